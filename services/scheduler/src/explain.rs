@@ -98,7 +98,7 @@ pub enum ScheduleResult {
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
     cache: ClusterCache,
-    budgets: Vec<Budget>,
+    budgets: Arc<[Budget]>,
     priority_classes: BTreeMap<String, PriorityClass>,
     /// Where the next pod's search for nodes starts.
     start: usize,

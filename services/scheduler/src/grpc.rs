@@ -40,7 +40,7 @@ impl Scheduler for SchedulerService {
             .pods
             .get(&namespace, &name)
             .ok_or_else(|| Status::not_found(format!("pods \"{name}\" not found in namespace \"{namespace}\"")))?;
-        let budgets: Vec<Budget> = self.budgets.list().iter().map(|budget| Budget::of(budget)).collect();
+        let budgets: Arc<[Budget]> = self.budgets.list().iter().map(|budget| Budget::of(budget)).collect();
         let cache = self.cache.read();
         let cache = cache.as_ref().ok_or_else(not_leader)?;
         let requirements = self.configuration.requirements(&pod);
@@ -78,7 +78,7 @@ fn explain_response(
     cache: &ClusterCache,
     pod: &Pod,
     requirements: &PodRequirements,
-    budgets: &[Budget],
+    budgets: &Arc<[Budget]>,
 ) -> ExplainResponse {
     let verdicts = explain(cache, requirements);
     let bound_to = model::pod::spec(pod).node_name.clone();
@@ -93,7 +93,7 @@ fn explain_response(
 }
 
 /// The message of the pod's condition, and which pods would be evicted for it.
-fn why_unschedulable(cache: &ClusterCache, pod: &PodRequirements, budgets: &[Budget]) -> String {
+fn why_unschedulable(cache: &ClusterCache, pod: &PodRequirements, budgets: &Arc<[Budget]>) -> String {
     let Decision::Unschedulable(error) = schedule(cache, pod, NodeSample::default()) else { return String::new() };
     match preemption::plan(cache, pod, &error, budgets, 0) {
         Preemption::Evict { node, victims } => {

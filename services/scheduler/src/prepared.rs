@@ -10,6 +10,7 @@ use crate::{
     cache::{Change, ClusterCache},
     cycle_state::FilterCounts,
     filter::Refusals,
+    preemption::Candidates,
     profile::Profile,
     requirements::{PodRequirements, PodTemplate},
     schedule::FitError,
@@ -38,6 +39,8 @@ pub struct Prepared {
     pub counts: Arc<FilterCounts>,
     pub score_counts: Arc<ScoreCounts>,
     pub refusals: Refusals,
+    /// What evictions would do for them.
+    pub candidates: Candidates,
     /// Why the last pod fitted no node, and why evictions would not have helped.
     failure: Option<(ClusterState, FitError)>,
     no_victims: Option<(ClusterState, FitError)>,
@@ -54,6 +57,7 @@ impl Prepared {
             counts: Arc::new(FilterCounts::of(cache, pod)),
             score_counts: Arc::new(ScoreCounts::of(cache, pod)),
             refusals: Refusals::default(),
+            candidates: Candidates::default(),
             failure: None,
             no_victims: None,
             kept_at: 0,
@@ -69,6 +73,7 @@ impl Prepared {
     ) {
         for Change { at, pod: other } in changes {
             self.refusals.forget(*at);
+            self.candidates.forget(*at);
             let Some((other, by)) = other else { continue };
             if self.counts.depend_on(other) {
                 Arc::make_mut(&mut self.counts).update(cache, pod, other, *at, *by);

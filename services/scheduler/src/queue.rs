@@ -41,8 +41,8 @@ impl Backoff {
 /// Position among active pods: highest priority first, then the pod that was added first.
 type Position = (Reverse<i32>, u64);
 
-/// Unschedulable pods that a change helps alike: those of one template and profile, by their addresses. A pod that waits for
-/// a node or claims of its own is alone.
+/// Unschedulable pods that a change helps alike: those of one template and profile, by their addresses. A pod with claims of
+/// its own is alone.
 type Group = (usize, usize, Option<PodKey>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,12 +121,11 @@ impl Queue {
         Some(entry.pod.clone())
     }
 
-    /// Puts back a pod that fits no node. `is_nominated`: a node is kept for it, so that other changes help it than its like.
-    pub fn add_unschedulable(&mut self, key: &PodKey, is_nominated: bool, now: Instant) {
+    /// Puts back a pod that fits no node.
+    pub fn add_unschedulable(&mut self, key: &PodKey, now: Instant) {
         let Some(entry) = self.in_flight(key) else { return };
-        let is_alone = is_nominated || entry.pod.has_claims();
         let addresses = (Arc::as_ptr(&entry.pod.template).addr(), Arc::as_ptr(&entry.pod.profile).addr());
-        let group = (addresses.0, addresses.1, is_alone.then(|| key.clone()));
+        let group = (addresses.0, addresses.1, entry.pod.has_claims().then(|| key.clone()));
         entry.failures += 1;
         entry.state = State::Unschedulable(now, group.clone());
         self.unschedulable.insert((now, key.clone()));
@@ -145,13 +144,19 @@ impl Queue {
     }
 
     /// Retries the unschedulable pods for which `retry` says so, after their backoff where it does not say now. It is asked
-    /// once for all pods that are alike.
-    pub fn requeue_unschedulable(&mut self, now: Instant, retry: impl Fn(&PodRequirements) -> Retry) {
+    /// once for all pods that are alike. `waits` tells which of them wait for pods that were evicted for them.
+    pub fn requeue_unschedulable(
+        &mut self,
+        now: Instant,
+        retry: impl Fn(&PodRequirements) -> Retry,
+        waits: impl Fn(&PodRequirements) -> bool,
+    ) {
         let mut requeued: Vec<(PodKey, Retry)> = Vec::new();
         for pods in self.groups.values() {
             let asked = pods.first().map_or(Retry::No, |key| retry(&self.entries[key].pod));
             if asked != Retry::No {
-                requeued.extend(pods.iter().map(|key| (key.clone(), asked)));
+                let helped = pods.iter().filter(|key| asked != Retry::ToPreempt || !waits(&self.entries[*key].pod));
+                requeued.extend(helped.map(|key| (key.clone(), asked)));
             }
         }
         requeued.into_iter().for_each(|(key, retry)| self.requeue(&key, retry, now));
@@ -164,12 +169,12 @@ impl Queue {
         let until = *since + self.times.after(entry.failures);
         match retry {
             Retry::No => {}
-            Retry::AfterBackoff if until > now => {
+            Retry::AfterBackoff | Retry::ToPreempt if until > now => {
                 self.leave_state(key);
                 self.backoff.insert((until, key.clone()));
                 self.entries.get_mut(key).expect("a requeued pod has an entry").state = State::Backoff(until);
             }
-            Retry::AfterBackoff | Retry::Now => self.activate(key),
+            Retry::AfterBackoff | Retry::ToPreempt | Retry::Now => self.activate(key),
         }
     }
 
@@ -269,13 +274,13 @@ mod tests {
         let (mut queue, start) = (Queue::default(), Instant::now());
         queue.add_or_update(pod("a", 0));
         let popped = queue.pop().unwrap();
-        queue.add_unschedulable(&popped.key, false, start);
+        queue.add_unschedulable(&popped.key, start);
 
         let later = start + Backoff::default().max;
         queue.flush(later);
-        queue.requeue_unschedulable(later, |_| Retry::No);
+        queue.requeue_unschedulable(later, |_| Retry::No, |_| false);
         assert!(!queue.has_active());
-        queue.requeue_unschedulable(later, |_| Retry::AfterBackoff);
+        queue.requeue_unschedulable(later, |_| Retry::AfterBackoff, |_| false);
         assert_eq!(pop_all(&mut queue), ["a"]);
     }
 
@@ -284,9 +289,9 @@ mod tests {
         let (mut queue, start) = (Queue::default(), Instant::now());
         queue.add_or_update(pod("a", 0));
         let popped = queue.pop().unwrap();
-        queue.add_unschedulable(&popped.key, false, start);
+        queue.add_unschedulable(&popped.key, start);
 
-        queue.requeue_unschedulable(start, |_| Retry::AfterBackoff);
+        queue.requeue_unschedulable(start, |_| Retry::AfterBackoff, |_| false);
         assert!(!queue.has_active());
         assert_eq!(queue.next_flush(), Some(start + Backoff::default().initial));
         queue.flush(start + Backoff::default().initial);
@@ -298,7 +303,7 @@ mod tests {
         let (mut queue, start) = (Queue::default(), Instant::now());
         queue.add_or_update(pod("a", 0));
         let popped = queue.pop().unwrap();
-        queue.add_unschedulable(&popped.key, false, start);
+        queue.add_unschedulable(&popped.key, start);
         let flush = queue.next_flush().unwrap();
         assert_eq!(flush, start + Duration::from_mins(5));
         queue.flush(flush);
@@ -310,8 +315,8 @@ mod tests {
         let (mut queue, start) = (Queue::default(), Instant::now());
         queue.add_or_update(pod("a", 0));
         let popped = queue.pop().unwrap();
-        queue.add_unschedulable(&popped.key, false, start);
-        queue.requeue_unschedulable(start, |_| Retry::Now);
+        queue.add_unschedulable(&popped.key, start);
+        queue.requeue_unschedulable(start, |_| Retry::Now, |_| false);
         assert_eq!(pop_all(&mut queue), ["a"]);
     }
 
@@ -328,7 +333,7 @@ mod tests {
         let (mut queue, start) = (Queue::default(), Instant::now());
         queue.add_or_update(pod("a", 0));
         let popped = queue.pop().unwrap();
-        queue.add_unschedulable(&popped.key, false, start);
+        queue.add_unschedulable(&popped.key, start);
 
         queue.add_or_update(pod("a", 0));
         assert!(!queue.has_active());
@@ -342,9 +347,9 @@ mod tests {
         queue.add_or_update(pod("a", 0));
         let popped = queue.pop().unwrap();
         queue.remove(&popped.key);
-        queue.add_unschedulable(&popped.key, false, start);
+        queue.add_unschedulable(&popped.key, start);
         queue.back_off(&popped.key, start);
-        queue.requeue_unschedulable(start + Backoff::default().max, |_| Retry::AfterBackoff);
+        queue.requeue_unschedulable(start + Backoff::default().max, |_| Retry::AfterBackoff, |_| false);
         assert_eq!((pop_all(&mut queue), queue.next_flush()), (Vec::new(), None));
     }
 
@@ -356,16 +361,15 @@ mod tests {
             queue.add_or_update(cache.share_template(pod(name, i32::from(name == "other"))));
         }
         while let Some(popped) = queue.pop() {
-            // A node is kept for c.
-            queue.add_unschedulable(&popped.key, *popped.key.name == *"c", start);
+            queue.add_unschedulable(&popped.key, start);
         }
-        let asked = std::cell::RefCell::new(Vec::new());
-        queue.requeue_unschedulable(start, |pod| {
-            asked.borrow_mut().push(pod.key.name.to_string());
-            if *pod.key.name == *"a" { Retry::Now } else { Retry::No }
-        });
-        asked.borrow_mut().sort();
-        assert_eq!(asked.into_inner(), ["a", "c", "other"]);
-        assert_eq!(pop_all(&mut queue), ["a", "b"]);
+        let asked = std::cell::RefCell::new(0);
+        let retry = |pod: &PodRequirements| {
+            *asked.borrow_mut() += 1;
+            if pod.priority == 0 { Retry::ToPreempt } else { Retry::No }
+        };
+        let later = start + Backoff::default().max;
+        queue.requeue_unschedulable(later, retry, |pod| *pod.key.name == *"c");
+        assert_eq!((asked.into_inner(), pop_all(&mut queue)), (2, vec!["a".to_owned(), "b".to_owned()]));
     }
 }

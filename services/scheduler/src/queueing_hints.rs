@@ -1,6 +1,6 @@
 //! Queueing hints: which unschedulable pods a change of the cluster may help.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
 use model::volume::ClaimUse;
 
@@ -9,6 +9,7 @@ use crate::{
     cycle_state::CycleState,
     filter::{self, Reason, pod_affinity::selects_all},
     preemption::has_ending_victims,
+    queue::Queue,
     requirements::{PodInfo, PodRequirements, ResourceClaimUse},
 };
 
@@ -16,6 +17,8 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retry {
     No,
+    /// Evictions may help it: after its backoff, unless pods that were evicted for it are still ending.
+    ToPreempt,
     AfterBackoff,
     Now,
 }
@@ -119,40 +122,57 @@ impl ClusterChanges {
         }
     }
 
-    /// Whether the pod may fit now, or after evictions. A wrong yes is possible and costs an attempt; a wrong no is
-    /// not.
-    pub fn retry(&self, cache: &ClusterCache, pod: &PodRequirements) -> Retry {
+    /// Retries the unschedulable pods that may fit now, or after evictions. A wrong yes is possible and costs an attempt; a
+    /// wrong no is not.
+    pub fn requeue(&self, cache: &ClusterCache, queue: &mut Queue, now: Instant) {
+        for nominated in self.nodes.iter().flat_map(|node| cache.nominations.on(node)) {
+            if let Some(pod) = queue.get(&nominated.key).cloned() {
+                queue.requeue(&pod.key, Self::retry_nominated(cache, &pod), now);
+            }
+        }
+        queue.requeue_unschedulable(now, |pod| self.retry(cache, pod), |pod| waits_for_victims(cache, pod));
+    }
+
+    /// Whether a pod whose nominated node has changed may fit there, or has to look for another one.
+    fn retry_nominated(cache: &ClusterCache, pod: &PodRequirements) -> Retry {
+        let node = cache.nominations.node_of(&pod.key).and_then(|name| cache.node(name));
         let alone = CycleState::of_pod_alone(cache, pod);
-        let capacity =
-            |name: &Arc<str>| cache.node(name).map_or(Capacity::Never, |node| Capacity::on(cache, node, &alone));
-        let nominated = cache.nominations.node_of(&pod.key);
-        let nominated_capacity = nominated.filter(|name| self.nodes.contains(*name)).map(capacity);
+        match node.map_or(Capacity::Never, |node| Capacity::on(cache, node, &alone)) {
+            Capacity::Free => Retry::Now,
+            Capacity::AfterEvictions if waits_for_victims(cache, pod) => Retry::No,
+            Capacity::AfterEvictions | Capacity::Never => Retry::AfterBackoff,
+        }
+    }
+
+    /// Whether the pod, and those like it, may fit now on some node.
+    pub(crate) fn retry(&self, cache: &ClusterCache, pod: &PodRequirements) -> Retry {
         let has_changed = |used: &ClaimUse| self.claims.contains(&claim_key(&pod.key.namespace, &used.claim));
         let has_other_devices = |used: &ResourceClaimUse| {
             used.claim.as_ref().is_some_and(|name| self.resource_claims.contains(&claim_key(&pod.key.namespace, name)))
         };
-        if nominated_capacity == Some(Capacity::Free)
-            || pod.claims.iter().any(has_changed)
-            || pod.resource_claims.iter().any(has_other_devices)
-        {
+        if pod.claims.iter().any(has_changed) || pod.resource_claims.iter().any(has_other_devices) {
             return Retry::Now;
         }
-        // While its victims are terminating, the pod evicts no others.
-        let nominated = nominated.and_then(|name| cache.node(name));
-        let is_waiting = nominated.is_some_and(|node| has_ending_victims(cache, pod, node));
-        let has_capacity = |name: &Arc<str>| match capacity(name) {
-            Capacity::Free => true,
-            Capacity::AfterEvictions => !is_waiting,
-            Capacity::Never => false,
-        };
-        // If it no longer fits its nominated node, it needs another one.
-        let may_fit = nominated_capacity == Some(Capacity::Never)
-            || self.may_change_rules(cache, pod)
+        let may_fit = self.may_change_rules(cache, pod)
             || (self.has_new_volumes && !pod.claims.is_empty())
             || (self.has_new_devices && !pod.resource_claims.is_empty())
-            || self.exclusive.iter().any(|other| excludes(cache, pod, other))
-            || self.nodes.iter().any(has_capacity);
-        if may_fit { Retry::AfterBackoff } else { Retry::No }
+            || self.exclusive.iter().any(|other| excludes(cache, pod, other));
+        if may_fit {
+            return Retry::AfterBackoff;
+        }
+        // Without a uid: the place that is kept for this pod is not free for those like it.
+        let anyone =
+            PodRequirements { info: Arc::new(PodInfo { uid: String::new(), ..PodInfo::clone(pod) }), ..pod.clone() };
+        let alone = CycleState::of_pod_alone(cache, &anyone);
+        let mut retry = Retry::No;
+        for node in self.nodes.iter().filter_map(|name| cache.node(name)) {
+            match Capacity::on(cache, node, &alone) {
+                Capacity::Free => return Retry::AfterBackoff,
+                Capacity::AfterEvictions => retry = Retry::ToPreempt,
+                Capacity::Never => {}
+            }
+        }
+        retry
     }
 
     /// Whether the pod's own rules about other pods may decide differently now.
@@ -163,6 +183,12 @@ impl ClusterChanges {
             || !(affinity.required.is_empty() && affinity.required_anti.is_empty() && pod.spread.required.is_empty());
         has_rules && (self.has_new_topology || self.pods.iter().any(|other| concerns(cache, pod, other)))
     }
+}
+
+/// Whether pods that were evicted for this one are still ending. Until they have, it evicts no others.
+fn waits_for_victims(cache: &ClusterCache, pod: &PodRequirements) -> bool {
+    let node = cache.nominations.node_of(&pod.key).and_then(|name| cache.node(name));
+    node.is_some_and(|node| has_ending_victims(cache, pod, node))
 }
 
 /// Whether a node has capacity for a pod, regardless of rules about other pods.
@@ -213,17 +239,34 @@ fn concerns(cache: &ClusterCache, pod: &PodRequirements, other: &PodInfo) -> boo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{PodBuilder, cache, node, pod, with_pods};
+    use crate::{
+        queue::Backoff,
+        testing::{PodBuilder, cache, node, pod, with_pods},
+    };
 
     /// A pod of this priority that takes so many of a node's four CPUs.
     fn cpu(name: &str, priority: i32, cpu: &str) -> PodBuilder {
         pod(name).priority(priority).requests(&[("cpu", cpu)])
     }
 
+    /// What becomes of a waiting pod after the changes.
+    fn retry(changes: &ClusterChanges, cache: &ClusterCache, pod: &PodRequirements) -> Retry {
+        let (mut queue, now) = (Queue::default(), Instant::now());
+        queue.add_or_update(pod.clone());
+        queue.pop();
+        queue.add_unschedulable(&pod.key, now);
+        changes.requeue(cache, &mut queue, now);
+        match queue.next_flush() {
+            None => Retry::Now,
+            Some(flush) if flush == now + Backoff::default().initial => Retry::AfterBackoff,
+            Some(_) => Retry::No,
+        }
+    }
+
     fn after_change_of(node: &str, cache: &ClusterCache, pod: &PodRequirements) -> Retry {
         let mut changes = ClusterChanges::default();
         changes.node(node);
-        changes.retry(cache, pod)
+        retry(&changes, cache, pod)
     }
 
     #[test]
@@ -234,7 +277,7 @@ mod tests {
             let (mut cache, mut changes) = (full.clone(), ClusterChanges::default());
             let (left, node) = cache.remove_pod(&pod(name).info().key).unwrap();
             changes.pod_left(left, node);
-            changes.retry(&cache, &cpu("new", 10, "3").requirements())
+            retry(&changes, &cache, &cpu("new", 10, "3").requirements())
         };
         assert_eq!((after_end_of("a"), after_end_of("b")), (Retry::AfterBackoff, Retry::No));
     }
@@ -262,6 +305,6 @@ mod tests {
         cache.nominations.remove(&pod("large").info().key);
         let mut changes = ClusterChanges::default();
         changes.released(cache.nominations.take_released());
-        assert_eq!(changes.retry(&cache, &cpu("small", 0, "1").requirements()), Retry::AfterBackoff);
+        assert_eq!(retry(&changes, &cache, &cpu("small", 0, "1").requirements()), Retry::AfterBackoff);
     }
 }

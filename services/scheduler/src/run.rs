@@ -55,6 +55,7 @@ pub struct Options {
 /// # Errors
 /// If it cannot listen on [`Options::listen`], or one of its tasks fails. An unreachable API server is no error.
 pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow::Result<()> {
+    let client = controller_runtime::metrics::measured(client);
     let shutdown = shutdown.child();
     let tasks = Tasks::of(&shutdown);
     let reflector = Reflector::builder(client.clone())

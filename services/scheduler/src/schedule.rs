@@ -166,10 +166,11 @@ impl<'a> Search<'a> {
         if let Some(Reason::DeviceFault(fault)) = found.last() {
             self.fault = Some(fault.clone());
         }
+        let (is_resolvable, nodes) = (found.iter().all(Reason::is_resolvable), self.cache.nodes().len());
         let is_for_all = outcome == Outcome::RefusesTemplate;
-        if is_for_all && refusals.is_some_and(|refusals| refusals.note(node.at, self.cache.nodes().len(), found)) {
+        if is_for_all && refusals.is_some_and(|refusals| refusals.note(node.at, nodes, found, is_resolvable)) {
             self.reasons.truncate(before);
-        } else if found.iter().all(Reason::is_resolvable) {
+        } else if is_resolvable {
             self.resolvable.push(node.at);
         }
     }

@@ -1,4 +1,4 @@
-//! Scheduling decisions per second without an API server, for the workloads of kube-scheduler's performance suite:
+//! Scheduling decisions per second of CPU time without an API server, for the workloads of kube-scheduler's performance suite:
 //!
 //!     cargo run --release -p scheduler --example rate [WORKLOAD]... [NODES]...
 #![allow(clippy::unwrap_used, reason = "the workloads are written here")]
@@ -7,13 +7,14 @@ mod workloads;
 
 use std::{
     collections::BTreeMap,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use proto::k8s::core::v1::Pod;
 use scheduler::{
     cache::ClusterCache,
-    preemption::{self, Preemption},
+    preemption::{self, Budget, Preemption},
     requirements::PodRequirements,
     schedule::{Decision, FitError, NodeSample, schedule},
 };
@@ -48,7 +49,7 @@ fn run(workload: &Workload, nodes: usize) {
     });
     let mut others = others.iter();
     let (mut placed, mut times) = (0, Vec::with_capacity(pods.len()));
-    let began = Instant::now();
+    let began = cpu_time();
     for (at, pod) in pods.iter().enumerate() {
         if at % every == every - 1 {
             others.next().map(|other| cluster.place(other));
@@ -57,7 +58,7 @@ fn run(workload: &Workload, nodes: usize) {
         placed += usize::from(cluster.place(pod));
         times.push(start.elapsed());
     }
-    let took = began.elapsed();
+    let took = cpu_time() - began;
     times.sort();
     let percentile = |percent: usize| -> Duration { times[(times.len() * percent / 100).min(times.len() - 1)] };
     let rate = pods.len() as f64 / took.as_secs_f64();
@@ -70,8 +71,15 @@ fn run(workload: &Workload, nodes: usize) {
     );
 }
 
+/// How long this thread has run. Unlike the time of day, that does not depend on what else the machine does.
+fn cpu_time() -> Duration {
+    let times = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
+    Duration::from_nanos(times.split(' ').next().unwrap().parse().unwrap())
+}
+
 struct Cluster {
     cache: ClusterCache,
+    budgets: Arc<[Budget]>,
     start: usize,
 }
 
@@ -86,7 +94,7 @@ impl Cluster {
         for n in 0..nodes {
             cache.observe_node(&node(n, zones));
         }
-        Self { cache, start: 0 }
+        Self { cache, budgets: Arc::default(), start: 0 }
     }
 
     /// Returns whether the pod got a node, after evictions if need be.
@@ -96,9 +104,8 @@ impl Cluster {
             Ok(()) => return true,
             Err(error) => error,
         };
-        let Preemption::Evict { node, victims } = preemption::plan(&self.cache, &pod, &error, &[], self.start) else {
-            return false;
-        };
+        let preemption = preemption::plan(&self.cache, &pod, &error, &self.budgets, self.start);
+        let Preemption::Evict { node, victims } = preemption else { return false };
         self.cache.nominations.nominate(&pod, &node);
         victims.iter().for_each(|victim| _ = self.cache.remove_pod(&victim.key));
         self.schedule(&pod).is_ok()

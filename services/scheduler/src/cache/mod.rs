@@ -83,7 +83,7 @@ pub struct ClusterCache {
     pub devices: DeviceCache,
     /// uids of pods that are being evicted, before the API shows it.
     evicting: HashSet<String>,
-    changes: ChangeLog,
+    changes: ChangeLog<Change>,
     /// Rises with each change that no log of pods and nodes can express: positions of nodes, their labels, those of
     /// namespaces, Services.
     epoch: u64,
@@ -191,9 +191,10 @@ impl ClusterCache {
                 return Observed::Unchanged;
             }
             let before = std::mem::replace(&mut before.info, pod.clone());
-            let at = self.index.get(node).copied();
-            let allocated = at.map(|at| &mut self.nodes[at].allocated).or_else(|| self.missing_nodes.get_mut(node));
-            if let Some(allocated) = allocated {
+            if let Some(&at) = self.index.get(node) {
+                self.nodes[at].allocated.replace(&before, &pod);
+                self.changes.push(Change { at, pod: None });
+            } else if let Some(allocated) = self.missing_nodes.get_mut(node) {
                 allocated.replace(&before, &pod);
             }
             return Observed::Replaced(before, node.into());
@@ -352,8 +353,10 @@ impl ClusterCache {
         if let Some(mut prepared) = self.prepared.take(pod)
             && prepared.state.epoch == state.epoch
             && let Some(changes) = self.changes.since(prepared.state.changes)
+            && let Some(nominated) = self.nominations.changes().since(prepared.state.nominations)
         {
             prepared.follow(self, pod, changes);
+            nominated.filter_map(|name| self.node(name)).for_each(|node| prepared.candidates.forget(node.at));
             prepared.state = state;
             return prepared;
         }
@@ -365,7 +368,7 @@ impl ClusterCache {
     }
 
     fn state(&self) -> ClusterState {
-        let (changes, nominations) = (self.changes.end(), self.nominations.changes());
+        let (changes, nominations) = (self.changes.end(), self.nominations.changes().end());
         ClusterState { epoch: self.epoch, changes, nominations }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use super::ChangeLog;
 use crate::requirements::{PodInfo, PodKey};
 
 #[derive(Clone, Debug, Default)]
@@ -10,8 +11,8 @@ pub struct Nominations {
     by_pod: HashMap<PodKey, Nomination>,
     /// Nodes on which nominations have ended.
     released: Vec<Arc<str>>,
-    /// Number of changes so far.
-    changes: u64,
+    /// Nodes whose nominated pods have changed.
+    changes: ChangeLog<Arc<str>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -24,14 +25,14 @@ struct Nomination {
 impl Nominations {
     /// Nominates a pod to a node, instead of any earlier one.
     pub fn nominate(&mut self, pod: &Arc<PodInfo>, node: &str) {
-        self.changes += 1;
-        if self.node_of(&pod.key).is_some_and(|present| **present == *node) {
-            let nominated = self.nodes.get_mut(node).into_iter().flatten();
+        let node: Arc<str> = node.into();
+        self.changes.push(node.clone());
+        if self.node_of(&pod.key) == Some(&node) {
+            let nominated = self.nodes.get_mut(&node).into_iter().flatten();
             nominated.filter(|nominated| nominated.key == pod.key).for_each(|nominated| *nominated = pod.clone());
             return;
         }
         self.clear(&pod.key);
-        let node: Arc<str> = node.into();
         self.nodes.entry(node.clone()).or_default().push(pod.clone());
         self.by_pod.entry(pod.key.clone()).or_default().node = Some(node);
     }
@@ -62,13 +63,13 @@ impl Nominations {
                 self.nodes.remove(&node);
             }
         }
+        self.changes.push(node.clone());
         self.released.push(node);
-        self.changes += 1;
     }
 
-    /// Number of changes so far.
-    pub fn changes(&self) -> u64 {
-        self.changes
+    /// The nodes whose nominated pods have changed.
+    pub fn changes(&self) -> &ChangeLog<Arc<str>> {
+        &self.changes
     }
 
     /// The nodes on which nominations have ended since the last call: others may fit there.

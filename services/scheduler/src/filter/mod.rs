@@ -247,6 +247,11 @@ impl Rules {
         Self(rules)
     }
 
+    /// Whether each of them looks at one node and the pod's template alone.
+    pub fn look_at_one_node(self) -> bool {
+        self.0 >> LOCAL_RULES == 0
+    }
+
     fn iter(self) -> impl Iterator<Item = usize> {
         (0..FILTERS.len()).filter(move |at| self.0 & (1 << at) != 0)
     }

@@ -1,8 +1,9 @@
 //! [`Refusals`]: which nodes refuse the pods of a template, and why, by rules that look at one node alone.
 
-use std::{collections::BTreeMap, fmt::Write};
-
-use super::Reason;
+use std::{
+    collections::BTreeMap,
+    fmt::{Display, Write},
+};
 
 #[derive(Clone, Debug, Default)]
 pub struct Refusals {
@@ -33,10 +34,9 @@ impl Refusals {
     }
 
     /// Notes why a node refuses. Returns false if there are too many different reasons to keep.
-    pub fn note(&mut self, node: usize, nodes: usize, reasons: &[Reason]) -> bool {
+    pub fn note(&mut self, node: usize, nodes: usize, reasons: &[impl Display], is_resolvable: bool) -> bool {
         self.scratch.clear();
         reasons.iter().for_each(|reason| _ = writeln!(self.scratch, "{reason}"));
-        let is_resolvable = reasons.iter().all(Reason::is_resolvable);
         let is_same = |known: &Refusal| known.reasons == self.scratch && known.is_resolvable == is_resolvable;
         let at = self.known.iter().position(is_same).unwrap_or_else(|| {
             self.known.push(Refusal { reasons: self.scratch.clone(), is_resolvable });

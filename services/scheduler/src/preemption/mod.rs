@@ -1,20 +1,21 @@
 //! Preemption: which pods to evict so that a pod of higher priority fits a node. Pure; [`evict`] carries it out.
 
 mod budget;
+mod candidates;
 mod evict;
 #[cfg(test)]
 mod tests;
 
-use std::{cmp::Reverse, collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 pub use budget::Budget;
+pub use candidates::Candidates;
 pub use evict::{Eviction, Evictor, evict};
 
 use crate::{
     cache::{ClusterCache, NodeInfo},
-    cycle_state::{CycleState, FilterCounts},
-    filter::{self, Reason},
-    plugin::Plugin,
+    cycle_state::CycleState,
+    prepared::Prepared,
     requirements::{PodInfo, PodRequirements},
     schedule::FitError,
 };
@@ -53,7 +54,7 @@ pub fn plan(
     cache: &ClusterCache,
     pod: &PodRequirements,
     error: &FitError,
-    budgets: &[Budget],
+    budgets: &Arc<[Budget]>,
     offset: usize,
 ) -> Preemption {
     if !pod.profile.can_preempt {
@@ -66,12 +67,20 @@ pub fn plan(
         return Preemption::NotEligible("not eligible due to a terminating pod on the nominated node.");
     }
     let mut prepared = cache.prepare(pod);
-    let preemption = match prepared.no_victims(pod) {
+    // The place that is kept for a pod is free for it, but for no other: what it finds there serves only itself.
+    let nominated = cache.nominations.node_of(&pod.key).and_then(|name| cache.node(name));
+    nominated.into_iter().for_each(|node| prepared.candidates.forget(node.at));
+    let preemption = match prepared.no_victims(pod).filter(|_| nominated.is_none()) {
         Some(error) => Preemption::NotHelpful(error.clone()),
-        None => search(cache, pod, prepared.counts.clone(), error, budgets, offset),
+        None => search(cache, pod, &mut prepared, error, budgets, offset),
     };
-    if let Preemption::NotHelpful(error) = &preemption {
-        prepared.set_no_victims(error);
+    match nominated {
+        Some(node) => prepared.candidates.forget(node.at),
+        None => {
+            if let Preemption::NotHelpful(error) = &preemption {
+                prepared.set_no_victims(error);
+            }
+        }
     }
     cache.keep(pod, prepared);
     preemption
@@ -80,37 +89,42 @@ pub fn plan(
 fn search(
     cache: &ClusterCache,
     pod: &PodRequirements,
-    counts: Arc<FilterCounts>,
+    prepared: &mut Prepared,
     error: &FitError,
-    budgets: &[Budget],
+    budgets: &Arc<[Budget]>,
     offset: usize,
 ) -> Preemption {
     let nodes = &error.resolvable;
     let mut reasons = BTreeMap::from([(NOT_HELPFUL.to_owned(), error.nodes - nodes.len())]);
-    let mut candidates: Vec<Candidate> = Vec::new();
     if cache.lowest_priority().is_some_and(|lowest| lowest < pod.priority) {
         let share = nodes.len() * pod.profile.preemption_nodes_percentage / 100;
-        let candidates_max = share.max(pod.profile.preemption_nodes_min);
-        let mut state = CycleState::with(cache, pod, counts);
-        for at in (0..nodes.len()).map(|step| nodes[(offset + step) % nodes.len()]) {
-            match Candidate::on(cache, &mut state, &cache.nodes()[at], budgets) {
-                Ok(candidate) => candidates.push(candidate),
-                Err(found) => found.into_iter().for_each(|reason| *reasons.entry(reason).or_default() += 1),
+        let compared_max = share.max(pod.profile.preemption_nodes_min);
+        let mut state = CycleState::with(cache, pod, prepared.counts.clone());
+        let candidates = &mut prepared.candidates;
+        candidates.begin(&state, budgets);
+        let (start, mut best) = (offset % nodes.len().max(1), None);
+        let (mut compared, mut is_harmless) = (0, false);
+        for &at in nodes[start..].iter().chain(&nodes[..start]) {
+            let Some(damage) = candidates.damage_on(cache, &mut state, at) else { continue };
+            if best.is_none_or(|(least, _)| damage < least) {
+                best = Some((damage, at));
             }
-            if candidates.len() >= candidates_max && candidates.iter().any(|candidate| candidate.violations == 0) {
+            compared += 1;
+            is_harmless |= damage.violations == 0;
+            if compared >= compared_max && is_harmless {
                 break;
             }
         }
+        if let Some((_, at)) = best {
+            let (node, victims) = (cache.nodes()[at].name.clone(), candidates.victims_on(at));
+            return Preemption::Evict { node, victims };
+        }
+        candidates.add_reasons(&mut reasons);
     } else {
         reasons.insert(NO_VICTIMS.to_owned(), nodes.len());
     }
-    match candidates.into_iter().min_by_key(Candidate::damage) {
-        Some(Candidate { node, victims, .. }) => Preemption::Evict { node, victims },
-        None => {
-            reasons.retain(|_, count| *count > 0);
-            Preemption::NotHelpful(FitError { nodes: error.nodes, reasons, resolvable: Vec::new() })
-        }
-    }
+    reasons.retain(|_, count| *count > 0);
+    Preemption::NotHelpful(FitError { nodes: error.nodes, reasons, resolvable: Vec::new() })
 }
 
 /// Whether pods that were evicted for this one are still ending.
@@ -123,91 +137,4 @@ fn waits_for_victims(cache: &ClusterCache, pod: &PodRequirements, error: &FitErr
 pub fn has_ending_victims(cache: &ClusterCache, pod: &PodInfo, node: &NodeInfo) -> bool {
     let is_ending = |other: &Arc<PodInfo>| other.priority < pod.priority && cache.is_preempted(other);
     node.allocated.pods.iter().any(is_ending)
-}
-
-/// A node on which the pod would fit, without the victims.
-#[derive(Debug)]
-struct Candidate {
-    node: Arc<str>,
-    /// The most important first.
-    victims: Vec<Arc<PodInfo>>,
-    /// Victims whose eviction violates a budget.
-    violations: usize,
-}
-
-impl Candidate {
-    /// The smallest set of victims on a node, or why even evicting all pods of lower priority does not help.
-    ///
-    /// As in Kubernetes: all are removed, then as many as possible are put back, first those protected by a budget, and
-    /// the most important of each first.
-    fn on<'a>(
-        cache: &'a ClusterCache,
-        state: &mut CycleState<'a>,
-        node: &NodeInfo,
-        budgets: &[Budget],
-    ) -> Result<Self, Vec<String>> {
-        let lower = node.allocated.pods_below(state.pod.priority);
-        if lower.is_empty() {
-            return Err(vec![NO_VICTIMS.to_owned()]);
-        }
-        let missing = shortages(cache, state.pod, node, lower);
-        if !missing.is_empty() {
-            return Err(missing);
-        }
-        let (mut left, mut unfit) = (node.clone(), Vec::new());
-        for other in lower {
-            left.allocated.subtract(other);
-            state.remove_pod(other, node);
-        }
-        if !filter::fits_beside_nominated(cache, state, &left, &mut unfit) {
-            let unfit = unfit.iter().map(Reason::to_string).collect();
-            lower.iter().for_each(|other| state.add_pod(other, node));
-            return Err(unfit);
-        }
-        let (protected, others) = budget::split(lower, budgets);
-        let (mut victims, mut violations) = (Vec::new(), 0);
-        for (other, is_protected) in protected.iter().map(|it| (it, true)).chain(others.iter().map(|it| (it, false))) {
-            left.allocated.add(other);
-            state.add_pod(other, node);
-            if !filter::fits_beside_nominated(cache, state, &left, &mut Vec::new()) {
-                left.allocated.subtract(other);
-                state.remove_pod(other, node);
-                victims.push(other.clone());
-                violations += usize::from(is_protected);
-            }
-        }
-        victims.iter().for_each(|victim| state.add_pod(victim, node));
-        victims.sort_by_key(|victim| victim.importance());
-        Ok(Self { node: node.name.clone(), victims, violations })
-    }
-
-    /// The least is best: violated budgets, the highest priority of a victim, the sum of priorities, the number of victims;
-    /// then the node whose most important victims have started last.
-    fn damage(&self) -> (usize, i32, i64, usize, Reverse<i64>) {
-        let highest = self.victims.iter().map(|victim| victim.priority).max().unwrap_or(i32::MIN);
-        // Shifted, so that several victims of negative priority do not count less than one.
-        let sum = self.victims.iter().map(|victim| i64::from(victim.priority) + i64::from(i32::MAX) + 1).sum();
-        let highest_started = self.victims.iter().filter(|victim| victim.priority == highest).map(started_at).min();
-        (self.violations, highest, sum, self.victims.len(), Reverse(highest_started.unwrap_or(i64::MAX)))
-    }
-}
-
-/// A pod that has not started yet counts as the last one.
-fn started_at(pod: &Arc<PodInfo>) -> i64 {
-    pod.started_at.unwrap_or(i64::MAX)
-}
-
-/// What a node has too little of even without the pods of lower priority. Most nodes that do not help are told by this.
-fn shortages(cache: &ClusterCache, pod: &PodRequirements, node: &NodeInfo, lower: &[Arc<PodInfo>]) -> Vec<String> {
-    if !pod.profile.filters.contains(Plugin::NodeResourcesFit) {
-        return Vec::new();
-    }
-    let mut requested = node.allocated.requested.clone();
-    let mut pods = node.allocated.pods.len() - lower.len();
-    lower.iter().for_each(|other| requested.subtract(&other.requests));
-    for nominated in filter::nominated(cache, pod, node) {
-        requested.add(&nominated.requests);
-        pods += 1;
-    }
-    filter::resources::shortages(pod, node, pods, &requested).map(|reason| reason.to_string()).collect()
 }

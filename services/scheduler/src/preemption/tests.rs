@@ -16,7 +16,7 @@ fn decide(cache: &ClusterCache, pod: PodBuilder, budgets: &[Budget]) -> String {
     let Decision::Unschedulable(error) = schedule(cache, &pod, NodeSample::default()) else {
         return "fits without preemption".to_owned();
     };
-    match plan(cache, &pod, &error, budgets, 0) {
+    match plan(cache, &pod, &error, &budgets.into(), 0) {
         Preemption::Evict { node, victims } => {
             let victims: Vec<&str> = victims.iter().map(|victim| &*victim.key.name).collect();
             format!("evict {} from {node}", victims.join(", "))

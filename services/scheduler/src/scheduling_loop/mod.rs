@@ -189,8 +189,7 @@ impl SchedulingLoop {
                     } else {
                         batch.evictions.extend(self.preempt(cache, queue, &pod, &error, *start));
                     }
-                    let is_nominated = cache.nominations.node_of(&pod.key).is_some();
-                    queue.add_unschedulable(&pod.key, is_nominated, Instant::now());
+                    queue.add_unschedulable(&pod.key, Instant::now());
                 }
             }
         }
@@ -309,7 +308,7 @@ fn remove_pod(cache: &mut ClusterCache, changed: &mut ClusterChanges, key: &PodK
 fn requeue_helped_pods(queue: &mut Queue, cache: &mut ClusterCache, mut changed: ClusterChanges) {
     changed.released(cache.nominations.take_released());
     if !changed.is_empty() && queue.has_unschedulable() {
-        queue.requeue_unschedulable(Instant::now(), |pod| changed.retry(cache, pod));
+        changed.requeue(cache, queue, Instant::now());
     }
 }
 

@@ -23,7 +23,7 @@ fn decide_by(cache: &ClusterCache, profile: Profile, pod: PodBuilder) -> String 
     pod.profile = Arc::new(profile);
     match schedule(cache, &pod, NodeSample::default()) {
         Decision::Bind { node, .. } => format!("bind {node}"),
-        Decision::Unschedulable(error) => format!("{error}{}", plan(cache, &pod, &error, &[], 0)),
+        Decision::Unschedulable(error) => format!("{error}{}", plan(cache, &pod, &error, &[].into(), 0)),
     }
 }
 

@@ -1,6 +1,9 @@
 //! Random clusters, held against a plain scheduler that reads every rule from the objects, for every node anew.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use proptest::prelude::*;
 use proto::{
@@ -230,7 +233,7 @@ fn schedule_both(
         }
         Decision::Unschedulable(error) => {
             prop_assert_eq!(&feasible, &BTreeSet::new(), "{}", error);
-            if let Preemption::Evict { node, victims } = plan(cache, &requirements, &error, &[], start) {
+            if let Preemption::Evict { node, victims } = plan(cache, &requirements, &error, &Arc::default(), start) {
                 let evicted: Vec<_> = victims.iter().filter_map(|it| reference.pods.remove(&*it.key.name)).collect();
                 prop_assert!(
                     !victims.is_empty() && victims.iter().all(|victim| victim.priority < requirements.priority)
@@ -276,7 +279,7 @@ proptest! {
                 Step::TerminatePod(name) => {
                     if let Some((pod, node)) = reference.pods.get_mut(&format!("p{name}")) {
                         pod.meta_mut().deletion_timestamp = Some(Default::default());
-                        cache.observe_assigned_pod(&std::sync::Arc::new(PodInfo::of(pod)), node);
+                        cache.observe_assigned_pod(&Arc::new(PodInfo::of(pod)), node);
                     }
                 }
                 Step::PutNode(node) => {

@@ -1,6 +1,9 @@
 //! Time to write the rules of many services into the kernel, as a starting node does, and to change one. No API server.
 
-use std::{net::SocketAddrV4, time::Instant};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    time::Instant,
+};
 
 use proxy::{
     dataplane::Dataplane,
@@ -67,8 +70,12 @@ pub fn run(mode: ProxyMode, scale: Scale) {
 }
 
 fn rule(nth: u32, endpoints: u32) -> (Frontend, Rule) {
-    let key = Frontend { address: Some((0x0a60_0000 + nth + 1).into()), protocol: Protocol::Tcp, port: 80 };
-    let endpoint = |of: u32| SocketAddrV4::new((0x0a80_0000 + nth * 128 + of + 1).into(), 8080);
+    let key = Frontend {
+        address: Some(Ipv4Addr::from_bits(0x0a60_0000 + nth + 1).into()),
+        protocol: Protocol::Tcp,
+        port: 80,
+    };
+    let endpoint = |of: u32| SocketAddr::from((Ipv4Addr::from_bits(0x0a80_0000 + nth * 128 + of + 1), 8080));
     let rule = Rule {
         service: ServiceKey { namespace: "default".to_owned(), name: format!("service-{nth}") },
         port_name: String::new(),

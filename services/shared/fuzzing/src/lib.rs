@@ -8,7 +8,7 @@ mod mutation;
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use mutation::Mutator;
@@ -16,7 +16,7 @@ use rand::{SeedableRng, rngs::StdRng};
 
 /// Damaged inputs, unless `PROPTEST_CASES` says otherwise.
 const CASES: u64 = 1500;
-/// For one input, in a debug build.
+/// CPU time for one input, in a debug build.
 const TIME_MAX: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 1000 });
 /// An input that took too long gets another chance: the machine may have been busy.
 const ATTEMPTS: usize = 3;
@@ -53,13 +53,13 @@ fn measured(input: &[u8], target: &impl Fn(&[u8]) -> bool) -> bool {
     let mut accepted = false;
     let mut shortest = Duration::MAX;
     for _ in 0..ATTEMPTS {
-        let start = Instant::now();
+        let start = cpu_time();
         let mut panic = None;
         let memory = allocation_counter::measure(|| match catch_unwind(AssertUnwindSafe(|| target(input))) {
             Ok(is_accepted) => accepted = is_accepted,
             Err(payload) => panic = Some(payload),
         });
-        shortest = shortest.min(start.elapsed());
+        shortest = shortest.min(cpu_time() - start);
         if let Some(payload) = panic {
             eprintln!("panics: {}", input.escape_ascii());
             resume_unwind(payload);
@@ -77,6 +77,16 @@ fn measured(input: &[u8], target: &impl Fn(&[u8]) -> bool) -> bool {
         }
     }
     panic!("takes {shortest:?} for {} bytes: {}", input.len(), input.escape_ascii());
+}
+
+/// How long this thread has run. Unlike the time of day, that does not depend on the tests beside it.
+fn cpu_time() -> Duration {
+    /// Of `utime` among the fields behind the thread's name; `stime` follows.
+    const POSITION: usize = 11;
+    const TICK: Duration = Duration::from_millis(10);
+    let stat = std::fs::read_to_string("/proc/thread-self/stat").expect("tests run on Linux");
+    let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');
+    fields.skip(POSITION).take(2).map(|ticks| TICK * ticks.parse::<u32>().expect("times are numbers")).sum()
 }
 
 #[cfg(test)]
@@ -102,8 +112,8 @@ mod tests {
         );
         assert!(problem(|input| vec![0_u8; input.len() * 4000 * 1024].len() > 1).starts_with("uses "));
         let slow = |_: &[u8]| {
-            let start = Instant::now();
-            while start.elapsed() <= TIME_MAX {}
+            let start = cpu_time();
+            while cpu_time() - start <= TIME_MAX {}
             true
         };
         assert!(problem(slow).starts_with("takes "));

@@ -98,16 +98,35 @@ pub struct EvictionManager {
     pub evictions: mpsc::Sender<Eviction>,
 }
 
+/// When the files of pods are measured again: the longer that takes, the rarer.
+struct Pace {
+    next: Instant,
+    last_duration: Duration,
+}
+
+impl Pace {
+    fn new(now: Instant) -> Self {
+        Self { next: now, last_duration: Duration::ZERO }
+    }
+
+    /// One slow measurement does not count: the runtime was busy, and pods must not fill the disk meanwhile.
+    fn measured(&mut self, began: Instant, now: Instant) {
+        let duration = now - began;
+        self.next = now + duration.min(self.last_duration) * MEASURING_SHARE;
+        self.last_duration = duration;
+    }
+}
+
 impl EvictionManager {
     /// Runs until shutdown.
     pub async fn run(self, shutdown: Shutdown) {
-        let (mut history, mut measure_at) = (History::default(), Instant::now());
+        let (mut history, mut pace) = (History::default(), Pace::new(Instant::now()));
         loop {
             tokio::select! {
                 () = shutdown.triggered() => return,
                 () = tokio::time::sleep(self.options.interval) => {}
             }
-            let evicted = self.evict(&mut history, &mut measure_at).await;
+            let evicted = self.evict(&mut history, &mut pace).await;
             if !evicted.is_empty() {
                 tokio::select! {
                     () = shutdown.triggered() => return,
@@ -118,7 +137,7 @@ impl EvictionManager {
     }
 
     /// Measures once. Returns the uids of the pods that it evicted.
-    async fn evict(&self, history: &mut History, measure_at: &mut Instant) -> Vec<String> {
+    async fn evict(&self, history: &mut History, pace: &mut Pace) -> Vec<String> {
         let (options, observed) = (&self.options, self.machine.observe());
         let Decision { pressures, crossed } =
             decide(history, &options.thresholds, &observed, options.transition, Timestamp::now());
@@ -128,10 +147,10 @@ impl EvictionManager {
         // Measuring files takes long, and memory runs out meanwhile. A full disk may have its cause in a pod above its
         // limits.
         let mut evicted = self.relieve(urgent.first().copied()).await;
-        if evicted.is_empty() && *measure_at <= Instant::now() {
+        if evicted.is_empty() && pace.next <= Instant::now() {
             let began = Instant::now();
             evicted = self.evict_above_limits().await;
-            *measure_at = Instant::now() + began.elapsed() * MEASURING_SHARE;
+            pace.measured(began, Instant::now());
         }
         if evicted.is_empty() {
             evicted = self.relieve(disk.first().copied()).await;
@@ -287,5 +306,20 @@ impl EvictionManager {
                 return;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_measurements_that_stay_slow_become_rare() {
+        let (start, second) = (Instant::now(), Duration::from_secs(1));
+        let mut pace = Pace::new(start);
+        pace.measured(start, start + second);
+        assert_eq!(pace.next, start + second);
+        pace.measured(start + second, start + 3 * second);
+        assert_eq!(pace.next, start + 3 * second + MEASURING_SHARE * second);
     }
 }

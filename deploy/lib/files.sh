@@ -42,6 +42,13 @@ remove_files() {
     rm -rf "$prefix/lib/forestay"
 }
 
+# remove_settings ETC: takes away the settings that installation and forestay-start have written. Other files are the
+# administrator's: keys of encrypted objects, without which no backup can be read.
+remove_settings() {
+    rm -f "$1"/{up,master,node,raft-store}
+    [ ! -d "$1" ] || rmdir "$1" 2>/dev/null || echo "Files of yours stay: $(ls -d "$1"/* | tr '\n' ' ')"
+}
+
 # reset_machine PROGRAM ETC FLAG...: `forestay reset`. Containers bear the name of their node, which flags can have set.
 reset_machine() {
     local program=$1 etc=$2 name

@@ -179,11 +179,11 @@ impl Dataplane for Ipvs {
 
     async fn apply(&mut self, changes: &Changes) -> anyhow::Result<()> {
         let family = self.ranges.family();
-        let affinity = nftables::affinity_before(family, changes).await?;
+        let affinity = self.nft_table.affinity(family, changes).await?;
         let script = self.nft_table.change(&self.ranges, changes, &affinity);
         let steps = self.virtual_services.change(changes, &self.node_addresses, Instant::now());
         self.apply_steps(&script, &steps).await?;
-        nftables::delete_late_affinity(family, changes).await
+        nftables::delete_late_affinity(&self.nft_table, family, changes).await
     }
 
     async fn maintenance_due(&mut self) {

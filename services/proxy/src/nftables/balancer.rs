@@ -12,7 +12,8 @@ use model::ip_family::Family;
 use netfilter::{address_type, header, loopback};
 
 use super::{
-    affinity::AffinityEntries,
+    affinity::{AffinityEntries, MapElement},
+    client_maps,
     script::{MASQUERADE_MARK, Ranges, TABLE, command, hook, nft_protocol, target},
 };
 use crate::{
@@ -20,8 +21,8 @@ use crate::{
     rules::{Backend, Frontend, Protocol, Rule},
 };
 
-/// Affinity entries of all Services together. Beyond it new clients are served without affinity.
-const AFFINITY_MAX: usize = 65535;
+/// Affinity entries of all Services together; for IPv6 of each frontend. Beyond it new clients are served without affinity.
+pub const AFFINITY_MAX: usize = 65535;
 
 /// The map that leads a connection to its chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -69,24 +70,24 @@ pub struct Balancer {
 struct Elements {
     delete: BTreeMap<String, Vec<String>>,
     add: BTreeMap<String, Vec<String>>,
-}
-
-/// Whether clients of an IP family can keep their backend. nft 1.0.6 fails on rules that would remember two IPv6 addresses.
-pub fn has_affinity(family: Family) -> bool {
-    family == Family::IPv4
+    /// Commands that delete what no element leads to any more.
+    cleanup: String,
 }
 
 /// The nft script that deletes the affinity of clients whose backend was removed.
 pub fn delete_stale_affinity(family: Family, changes: &Changes, affinity: &AffinityEntries) -> String {
-    let (mut known, mut clients) = (Vec::new(), Vec::new());
-    for (client, backend) in affinity.stale(changes) {
+    let mut stale: BTreeMap<String, [Vec<String>; 2]> = BTreeMap::new();
+    for MapElement { map, key, value } in affinity.stale(changes) {
+        let [known, clients] = stale.entry(map).or_default();
         // Deleting a missing element fails the whole transaction. The entry may have expired, so add it first.
-        known.push(format!("{client} : {} . {}", backend.ip(), backend.port()));
-        clients.push(client);
+        known.push(format!("{key} : {value}"));
+        clients.push(key);
     }
     let mut script = String::new();
-    command(&mut script, family, "add", "affinity", &known);
-    command(&mut script, family, "delete", "affinity", &clients);
+    for (map, [known, clients]) in &stale {
+        command(&mut script, family, "add", map, known);
+        command(&mut script, family, "delete", map, clients);
+    }
     script
 }
 
@@ -103,6 +104,11 @@ impl Balancer {
         }
     }
 
+    /// Whether the table remembers the clients of a frontend.
+    pub fn has_affinity(&self, key: &Frontend) -> bool {
+        self.sticky.contains_key(key)
+    }
+
     /// The nft script for a change. `affinity` has the current session affinity.
     pub fn change(&mut self, changes: &Changes, affinity: &AffinityEntries) -> String {
         let (mut script, mut elements) = (String::new(), Elements::default());
@@ -116,7 +122,7 @@ impl Balancer {
 
     /// Updates one frontend to its new rule.
     fn set(&mut self, key: &Frontend, rule: Option<&Rule>, script: &mut String, elements: &mut Elements) {
-        let affinity_seconds = rule.and_then(|rule| rule.affinity_seconds).filter(|_| has_affinity(self.family));
+        let affinity_seconds = rule.and_then(|rule| rule.affinity_seconds);
         let chain = |dispatch_map, masquerade| Chain {
             dispatch_map,
             protocol: key.protocol,
@@ -132,7 +138,8 @@ impl Balancer {
         self.set_endpoints(key, outside, chain(DispatchMap::of(key), masquerade), script, elements);
         // An endpoint may be on another node: masquerade, so that replies return through this one.
         self.set_endpoints(key, inside, chain(DispatchMap::Internal, true), script, elements);
-        self.set_affinity(key, affinity_seconds.filter(|_| !outside.is_empty() || !inside.is_empty()), elements);
+        let affinity_seconds = affinity_seconds.filter(|_| !outside.is_empty() || !inside.is_empty());
+        self.set_affinity(key, affinity_seconds, script, elements);
     }
 
     /// Updates the endpoints of a frontend in one dispatch map.
@@ -202,13 +209,16 @@ impl Balancer {
     }
 
     /// Sets the duration of a frontend's session affinity, or disables it.
-    fn set_affinity(&mut self, key: &Frontend, seconds: Option<u32>, elements: &mut Elements) {
+    fn set_affinity(&mut self, key: &Frontend, seconds: Option<u32>, script: &mut String, elements: &mut Elements) {
         let old = self.sticky.remove(key);
         if let Some(seconds) = seconds {
             self.sticky.insert(*key, seconds);
         }
         if old == seconds {
             return;
+        }
+        if self.family == Family::IPv6 {
+            return set_client_maps(key, old, seconds, script, elements);
         }
         if let Some(seconds) = old {
             elements.delete(&sticky_set(key, seconds), target(key));
@@ -220,7 +230,8 @@ impl Balancer {
 
     /// Creates a chain and its dependencies if they are missing.
     fn ensure_chain(&mut self, chain: Chain, script: &mut String) {
-        if let Some(seconds) = chain.affinity_seconds
+        let is_shared = self.family == Family::IPv4;
+        if let Some(seconds) = chain.affinity_seconds.filter(|_| is_shared)
             && self.known_timeouts.insert(seconds)
         {
             script.push_str(&affinity_chain(self.family, seconds));
@@ -255,14 +266,20 @@ impl ClientScope {
             ),
             Self::Internal => String::new(),
         };
+        let affinity = match family {
+            Family::IPv4 => format!(
+                " map affinity {{ type {kind} . {kind} . inet_proto . inet_service : {kind} . inet_service; size {AFFINITY_MAX}; flags dynamic,timeout; }}
+ chain remember {{
+ }}
+"
+            ),
+            Family::IPv6 => client_maps::base(),
+        };
         format!(
-            "{maps} map affinity {{ type {kind} . {kind} . inet_proto . inet_service : {kind} . inet_service; size {AFFINITY_MAX}; flags dynamic,timeout; }}
- chain dispatch {{
+            "{maps}{affinity} chain dispatch {{
 {from_pods}  fib saddr type local {service} @inside
 {others} }}
-{}{} chain remember {{
- }}
-",
+{}{}",
             hook("nat", "dispatch", "prerouting", -100),
             hook("nat", "dispatch", "output", -100)
         )
@@ -340,12 +357,39 @@ impl Chain {
             body += &format!("  meta mark set meta mark or {MASQUERADE_MARK}\n");
         }
         if self.affinity_seconds.is_some() {
-            body += &format!(
-                "  dnat {ip} addr . port to {ip} saddr . {ip} daddr . meta l4proto . th dport map @affinity\n"
-            );
+            body += &match family {
+                Family::IPv4 => format!(
+                    "  dnat {ip} addr . port to {ip} saddr . {ip} daddr . meta l4proto . th dport map @affinity\n"
+                ),
+                Family::IPv6 => client_maps::recall(&key, is_node_port),
+            };
         }
         body += &format!("  dnat {ip} addr . port to {key} . numgen random mod {} map @{map}\n", self.endpoints);
         format!("table {ip} {TABLE} {{\n chain {} {{\n{body} }}\n}}\n", self.name())
+    }
+}
+
+/// Creates, changes or removes the maps with the clients of an IPv6 frontend.
+fn set_client_maps(
+    key: &Frontend,
+    old: Option<u32>,
+    seconds: Option<u32>,
+    script: &mut String,
+    elements: &mut Elements,
+) {
+    let verdicts = client_maps::verdicts(key)
+        .map(|(kind, verdict)| (client_maps::verdict_map(kind, key.address.is_none()), verdict));
+    match (old, seconds) {
+        (Some(_), Some(seconds)) => script.push_str(&client_maps::change(key, seconds)),
+        (None, Some(seconds)) => {
+            script.push_str(&client_maps::creation(key, seconds));
+            verdicts.iter().for_each(|(map, verdict)| elements.add(map, format!("{} : {verdict}", target(key))));
+        }
+        (Some(_), None) => {
+            verdicts.iter().for_each(|(map, _)| elements.delete(map, target(key)));
+            elements.cleanup.push_str(&client_maps::removal(key));
+        }
+        (None, None) => {}
     }
 }
 
@@ -412,5 +456,6 @@ impl Elements {
                 command(script, family, verb, map, elements);
             }
         }
+        script.push_str(&self.cleanup);
     }
 }

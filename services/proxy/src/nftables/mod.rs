@@ -2,19 +2,22 @@
 
 mod affinity;
 mod balancer;
+mod client_maps;
 mod connections;
 mod script;
 mod set_elements;
 mod source_ranges;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
 use async_trait::async_trait;
 use model::ip_family::Family;
 use netfilter::{header, nft};
 use tokio::time::Instant;
-use tracing::{debug, warn};
+use tracing::debug;
 
-pub(crate) use affinity::AffinityEntries;
+pub(crate) use affinity::{AffinityEntries, MapElement};
 pub(crate) use balancer::ClientScope;
 pub(crate) use script::{MASQUERADE_MARK, TableState, command, guard, hook, nft_protocol, removal, target};
 pub use script::{Ranges, TABLE};
@@ -24,7 +27,7 @@ use crate::{
     dataplane::{CHECK_INTERVAL, ConnectionCounts, Dataplane, Maintenance},
     diff::Changes,
     route::Routes,
-    rules::{Frontend, Rule, RuleSet},
+    rules::{Frontend, RuleSet},
 };
 
 pub struct Nftables {
@@ -46,16 +49,6 @@ impl Nftables {
         let table_state = TableState::for_all(ranges.family());
         Ok(Self { ranges, table_state, next_check: Instant::now() + CHECK_INTERVAL })
     }
-
-    /// Says which Services ask for session affinity at addresses that cannot have it.
-    fn report_missing_affinity<'a>(&self, rules: impl Iterator<Item = (&'a Frontend, &'a Rule)>) {
-        if balancer::has_affinity(self.ranges.family()) {
-            return;
-        }
-        for (frontend, rule) in rules.filter(|(key, rule)| key.address.is_some() && rule.affinity_seconds.is_some()) {
-            warn!(service = %rule.service, %frontend, "no session affinity at this address: nftables has none for IPv6");
-        }
-    }
 }
 
 #[async_trait]
@@ -65,7 +58,6 @@ impl Dataplane for Nftables {
     }
 
     async fn rebuild(&mut self, rules: &RuleSet) -> anyhow::Result<()> {
-        self.report_missing_affinity(rules.iter());
         let (script, table_state) = script::rebuild(&self.ranges, rules);
         build_table(&script, &self.ranges, rules).await?;
         self.table_state = table_state;
@@ -74,13 +66,12 @@ impl Dataplane for Nftables {
 
     async fn apply(&mut self, changes: &Changes) -> anyhow::Result<()> {
         let family = self.ranges.family();
-        self.report_missing_affinity(changes.0.iter().filter_map(|(key, change)| Some((key, change.after.as_ref()?))));
-        let affinity = affinity_before(family, changes).await?;
+        let affinity = self.table_state.affinity(family, changes).await?;
         let script = self.table_state.change(&self.ranges, changes, &affinity);
         if !script.is_empty() {
             nft(&["--file", "-"], &script).await.context("change the service table")?;
         }
-        delete_late_affinity(family, changes).await
+        delete_late_affinity(&self.table_state, family, changes).await
     }
 
     async fn maintenance_due(&mut self) {
@@ -111,11 +102,14 @@ pub(crate) async fn table_exists(family: Family) -> bool {
 /// Replaces the table with the one of this script. Session affinity is kept where the rules still allow it.
 pub(crate) async fn build_table(script: &str, ranges: &Ranges, rules: &RuleSet) -> anyhow::Result<()> {
     // Without a table there are no entries.
-    let affinity = list_affinity(ranges.family()).await.unwrap_or_default();
+    let affinity = list_all_affinity(ranges.family()).await.unwrap_or_default();
     if !affinity.is_empty() {
         let own = Routes::open()?.own_addresses(ranges.services).await?;
-        let mut clients = String::new();
-        command(&mut clients, ranges.family(), "add", "affinity", &affinity.kept(ranges, &own, rules));
+        let (mut clients, mut elements) = (String::new(), BTreeMap::<_, Vec<_>>::new());
+        for MapElement { map, key, value } in affinity.kept(ranges, &own, rules) {
+            elements.entry(map).or_default().push(format!("{key} : {value}"));
+        }
+        elements.iter().for_each(|(map, elements)| command(&mut clients, ranges.family(), "add", map, elements));
         match nft(&["--file", "-"], &[script, &clients].concat()).await {
             Ok(_) => return Ok(()),
             Err(error) => {
@@ -127,22 +121,47 @@ pub(crate) async fn build_table(script: &str, ranges: &Ranges, rules: &RuleSet) 
     Ok(())
 }
 
-/// Affinity entries, if these changes may make some of them stale; else none.
-pub(crate) async fn affinity_before(family: Family, changes: &Changes) -> anyhow::Result<AffinityEntries> {
-    if AffinityEntries::is_needed_for(changes) { list_affinity(family).await } else { Ok(AffinityEntries::default()) }
+/// The affinity entries of these frontends; for IPv4 of all, if there are any.
+async fn list_affinity(family: Family, frontends: impl Iterator<Item = &Frontend>) -> anyhow::Result<AffinityEntries> {
+    let maps: BTreeSet<String> = match family {
+        Family::IPv4 => frontends.map(|_| "affinity".to_owned()).collect(),
+        Family::IPv6 => frontends.flat_map(client_maps::maps).collect(),
+    };
+    let mut listings = Vec::new();
+    for map in maps {
+        let listing = nft(&["--json", "list", "map", header(family), TABLE, &map], "").await;
+        listings.push(listing.context("list session affinity")?);
+    }
+    AffinityEntries::parse(&listings)
 }
 
-async fn list_affinity(family: Family) -> anyhow::Result<AffinityEntries> {
-    let listing = nft(&["--json", "list", "map", header(family), TABLE, "affinity"], "").await;
-    AffinityEntries::parse(&listing.context("list session affinity")?)
+/// The affinity entries of all frontends. There may be none that this process knows: another one has made the table.
+async fn list_all_affinity(family: Family) -> anyhow::Result<AffinityEntries> {
+    let listing = match family {
+        Family::IPv4 => nft(&["--json", "list", "map", header(family), TABLE, "affinity"], "").await?,
+        Family::IPv6 => {
+            let names = nft(&["--json", "--terse", "list", "maps", header(family)], "").await?;
+            // With their elements the maps of a large cluster take seconds.
+            if !String::from_utf8_lossy(&names).contains(client_maps::ADDRESS_MAP) {
+                return Ok(AffinityEntries::default());
+            }
+            nft(&["--json", "list", "maps", header(family)], "").await?
+        }
+    };
+    AffinityEntries::parse(&[listing])
 }
 
 /// Deletes stale affinity entries again, after the changes are applied.
 ///
 /// A client that connected between the listing and the change may have got a removed backend, and each retry would
 /// extend its entry. From now on no client gets that backend.
-pub(crate) async fn delete_late_affinity(family: Family, changes: &Changes) -> anyhow::Result<()> {
-    let script = balancer::delete_stale_affinity(family, changes, &affinity_before(family, changes).await?);
+pub(crate) async fn delete_late_affinity(
+    table_state: &TableState,
+    family: Family,
+    changes: &Changes,
+) -> anyhow::Result<()> {
+    let affinity = table_state.affinity(family, changes).await?;
+    let script = balancer::delete_stale_affinity(family, changes, &affinity);
     if !script.is_empty() {
         nft(&["--file", "-"], &script).await.context("delete session affinity of removed backends")?;
     }

@@ -70,6 +70,15 @@ impl TableState {
         [balancer, sets, self.source_ranges.change(ranges.family(), changes)].concat()
     }
 
+    /// Affinity entries of the table that these changes may make stale, or have made stale.
+    ///
+    /// # Errors
+    /// Where the table does not exist.
+    pub async fn affinity(&self, family: Family, changes: &Changes) -> anyhow::Result<AffinityEntries> {
+        let keys = AffinityEntries::needed_for(changes).filter(|key| self.balancer.has_affinity(key));
+        super::list_affinity(family, keys).await
+    }
+
     /// An empty table for all clients.
     pub fn for_all(family: Family) -> Self {
         Self::new(ClientScope::All, family, set_elements::elements)

@@ -4,7 +4,10 @@ use expect_test::expect;
 use proptest::prelude::*;
 
 use super::{
-    super::balancer::{DispatchMap, assign_slots},
+    super::{
+        affinity::MapElement,
+        balancer::{DispatchMap, assign_slots},
+    },
     *,
 };
 use crate::{
@@ -160,15 +163,16 @@ fn remembered_clients_of_an_endpoint_leave_with_it() {
         RuleSet::from([(key("10.96.0.1", 80), Rule { affinity_seconds: Some(60), ..rule("web", backends) })])
     };
     let (before, after) = (sticky(&[("10.244.1.1", 8080), ("10.244.1.2", 8080)]), sticky(&[("10.244.1.2", 8080)]));
-    let listing = br#"{"nftables": [{"metainfo": {"version": "1.0.6"}}, {"map": {"name": "affinity", "elem": [
+    let listing = br#"{"nftables": [{"metainfo": {"version": "1.0.6"}}, {"map": {"table": "forestay_proxy", "name": "affinity", "elem": [
         [{"elem": {"val": {"concat": ["10.0.0.1", "10.96.0.1", "tcp", 80]}, "timeout": 60, "expires": 59}}, {"concat": ["10.244.1.1", 8080]}],
         [{"elem": {"val": {"concat": ["10.0.0.2", "10.96.0.1", "tcp", 80]}, "timeout": 60, "expires": 59}}, {"concat": ["10.244.1.2", 8080]}],
         [{"elem": {"val": {"concat": ["10.0.0.3", "10.96.0.9", "tcp", 80]}, "timeout": 60, "expires": 59}}, {"concat": ["10.244.1.1", 8080]}]
     ]}}]}"#;
     let changes = diff(&before, &after);
-    assert!(AffinityEntries::is_needed_for(&changes) && !AffinityEntries::is_needed_for(&diff(&after, &before)));
+    let is_needed = |changes: &Changes| AffinityEntries::needed_for(changes).next().is_some();
+    assert!(is_needed(&changes) && !is_needed(&diff(&after, &before)));
     let (_, mut table_state) = rebuild(&ranges(), &before);
-    let script = table_state.change(&ranges(), &changes, &AffinityEntries::parse(listing).unwrap());
+    let script = table_state.change(&ranges(), &changes, &AffinityEntries::parse(&[listing.to_vec()]).unwrap());
     let about_memory: Vec<&str> = script.lines().filter(|line| line.contains(" affinity ")).collect();
     expect![[r#"
         [
@@ -200,10 +204,12 @@ fn clients_are_remembered_when_the_table_is_built_anew() {
         format!(r#"[{{"elem": {{"val": {key}, {times}}}}}, {{"concat": ["{backend}", 8080]}}]"#)
     };
     let elements = remembered.map(element).join(", ");
-    let listing = format!(r#"{{"nftables": [{{"map": {{"name": "affinity", "elem": [{elements}]}}}}]}}"#);
+    let listing =
+        format!(r#"{{"nftables": [{{"map": {{"table": "{TABLE}", "name": "affinity", "elem": [{elements}]}}}}]}}"#);
     let rules = RuleSet::from([(key("192.0.2.1", 80), web)]);
     let own = [[192, 168, 77, 1].into()].into();
-    let kept = AffinityEntries::parse(listing.as_bytes()).unwrap().kept(&ranges(), &own, &rules);
+    let kept = AffinityEntries::parse(&[listing.into_bytes()]).unwrap().kept(&ranges(), &own, &rules);
+    let kept: Vec<String> = kept.iter().map(|MapElement { key, value, .. }| format!("{key} : {value}")).collect();
     expect![[r#"
         [
             "10.0.0.1 . 192.0.2.1 . tcp . 80 timeout 60s expires 40s : 10.244.1.1 . 8080",
@@ -214,10 +220,108 @@ fn clients_are_remembered_when_the_table_is_built_anew() {
     .assert_debug_eq(&kept);
 }
 
+/// nft cannot keep the clients of all IPv6 frontends in one map.
+#[test]
+fn each_ipv6_frontend_has_maps_with_its_clients() {
+    let ranges = Ranges { services: "fd00:96::/112".parse().unwrap(), pods: "fd00:244::/56".parse().ok() };
+    let sticky = |seconds, backends: &[(&str, u16)]| {
+        let rule = Rule { affinity_seconds: seconds, ..rule("web", backends) };
+        RuleSet::from([(key("fd00:96::a", 80), rule)])
+    };
+    let both = [("fd00:244:1::1", 8080), ("fd00:244:1::2", 8081)];
+    let steps = [
+        sticky(None, &both),
+        sticky(Some(60), &both),
+        sticky(Some(90), &both),
+        sticky(Some(90), &both[1..]),
+        sticky(None, &both),
+    ];
+    let listing = |map: &str, values: [&str; 2]| {
+        let element = |(client, value)| {
+            format!(r#"[{{"elem": {{"val": "fd00:244::{client}", "timeout": 60, "expires": 59}}}}, {value}]"#)
+        };
+        let elements = [1, 2].into_iter().zip(values).map(element).collect::<Vec<_>>().join(", ");
+        let map =
+            format!(r#"{{"table": "{TABLE}", "name": "affinity_{map}_fd00-96--a_tcp_80", "elem": [{elements}]}}"#);
+        format!(r#"{{"nftables": [{{"map": {map}}}]}}"#).into_bytes()
+    };
+    let addresses = listing("address", [r#""fd00:244:1::1""#, r#""fd00:244:1::2""#]);
+    let affinity = AffinityEntries::parse(&[addresses, listing("port", ["8080", "8081"])]).unwrap();
+    let (_, mut table_state) = rebuild(&ranges, &steps[0]);
+    let scripts: Vec<String> =
+        steps.windows(2).map(|pair| table_state.change(&ranges, &diff(&pair[0], &pair[1]), &affinity)).collect();
+    expect![[r#"
+        table ip6 forestay_proxy {
+         chain service_tcp_sticky_60_2 {
+          ip6 daddr . meta l4proto . tcp dport vmap @recall
+          dnat ip6 addr . port to ip6 daddr . meta l4proto . tcp dport . numgen random mod 2 map @endpoints_tcp
+         }
+        }
+        table ip6 forestay_proxy {
+         map affinity_address_fd00-96--a_tcp_80 { type ipv6_addr : ipv6_addr; size 65535; flags dynamic,timeout; }
+         map affinity_port_fd00-96--a_tcp_80 { type ipv6_addr : inet_service; size 65535; flags dynamic,timeout; }
+         chain recall_fd00-96--a_tcp_80 {
+          meta l4proto tcp dnat ip6 to ip6 saddr map @affinity_address_fd00-96--a_tcp_80 : ip6 saddr map @affinity_port_fd00-96--a_tcp_80
+         }
+         chain record_fd00-96--a_tcp_80 {
+          meta l4proto tcp update @affinity_address_fd00-96--a_tcp_80 { ct original ip6 saddr timeout 60s : ip6 daddr } update @affinity_port_fd00-96--a_tcp_80 { ct original ip6 saddr timeout 60s : th dport }
+         }
+        }
+        delete element ip6 forestay_proxy services { fd00:96::a . tcp . 80 }
+        add element ip6 forestay_proxy recall { fd00:96::a . tcp . 80 : jump recall_fd00-96--a_tcp_80 }
+        add element ip6 forestay_proxy record { fd00:96::a . tcp . 80 : jump record_fd00-96--a_tcp_80 }
+        add element ip6 forestay_proxy services { fd00:96::a . tcp . 80 : goto service_tcp_sticky_60_2 }
+
+        table ip6 forestay_proxy {
+         chain service_tcp_sticky_90_2 {
+          ip6 daddr . meta l4proto . tcp dport vmap @recall
+          dnat ip6 addr . port to ip6 daddr . meta l4proto . tcp dport . numgen random mod 2 map @endpoints_tcp
+         }
+        }
+        flush chain ip6 forestay_proxy record_fd00-96--a_tcp_80
+        add rule ip6 forestay_proxy record_fd00-96--a_tcp_80 meta l4proto tcp update @affinity_address_fd00-96--a_tcp_80 { ct original ip6 saddr timeout 90s : ip6 daddr } update @affinity_port_fd00-96--a_tcp_80 { ct original ip6 saddr timeout 90s : th dport }
+        delete element ip6 forestay_proxy services { fd00:96::a . tcp . 80 }
+        add element ip6 forestay_proxy services { fd00:96::a . tcp . 80 : goto service_tcp_sticky_90_2 }
+
+        table ip6 forestay_proxy {
+         chain service_tcp_sticky_90_1 {
+          ip6 daddr . meta l4proto . tcp dport vmap @recall
+          dnat ip6 addr . port to ip6 daddr . meta l4proto . tcp dport . numgen random mod 1 map @endpoints_tcp
+         }
+        }
+        add element ip6 forestay_proxy affinity_address_fd00-96--a_tcp_80 { fd00:244::1 : fd00:244:1::1 }
+        delete element ip6 forestay_proxy affinity_address_fd00-96--a_tcp_80 { fd00:244::1 }
+        add element ip6 forestay_proxy affinity_port_fd00-96--a_tcp_80 { fd00:244::1 : 8080 }
+        delete element ip6 forestay_proxy affinity_port_fd00-96--a_tcp_80 { fd00:244::1 }
+        delete element ip6 forestay_proxy endpoints_tcp { fd00:96::a . tcp . 80 . 0, fd00:96::a . tcp . 80 . 1 }
+        delete element ip6 forestay_proxy services { fd00:96::a . tcp . 80 }
+        add element ip6 forestay_proxy endpoints_tcp { fd00:96::a . tcp . 80 . 0 : fd00:244:1::2 . 8081 }
+        add element ip6 forestay_proxy services { fd00:96::a . tcp . 80 : goto service_tcp_sticky_90_1 }
+
+        add element ip6 forestay_proxy affinity_address_fd00-96--a_tcp_80 { fd00:244::2 : fd00:244:1::2 }
+        delete element ip6 forestay_proxy affinity_address_fd00-96--a_tcp_80 { fd00:244::2 }
+        add element ip6 forestay_proxy affinity_port_fd00-96--a_tcp_80 { fd00:244::2 : 8081 }
+        delete element ip6 forestay_proxy affinity_port_fd00-96--a_tcp_80 { fd00:244::2 }
+        delete element ip6 forestay_proxy recall { fd00:96::a . tcp . 80 }
+        delete element ip6 forestay_proxy record { fd00:96::a . tcp . 80 }
+        delete element ip6 forestay_proxy services { fd00:96::a . tcp . 80 }
+        add element ip6 forestay_proxy endpoints_tcp { fd00:96::a . tcp . 80 . 1 : fd00:244:1::1 . 8080 }
+        add element ip6 forestay_proxy services { fd00:96::a . tcp . 80 : goto service_tcp_2 }
+        delete chain ip6 forestay_proxy recall_fd00-96--a_tcp_80
+        delete chain ip6 forestay_proxy record_fd00-96--a_tcp_80
+        delete map ip6 forestay_proxy affinity_address_fd00-96--a_tcp_80
+        delete map ip6 forestay_proxy affinity_port_fd00-96--a_tcp_80
+    "#]].assert_eq(&scripts.join("\n"));
+}
+
 #[test]
 fn an_unreadable_list_of_clients_is_an_error() {
-    for listing in [&b"{"[..], b"{}", br#"{"nftables": [{"map": {"elem": [["x"]]}}]}"#] {
-        assert!(AffinityEntries::parse(listing).is_err());
+    let listed = |elements: &str| {
+        let map = format!(r#"{{"table": "{TABLE}", "name": "affinity"{elements}}}"#);
+        format!(r#"{{"nftables": [{{"map": {map}}}]}}"#)
+    };
+    for listing in ["{".to_owned(), "{}".to_owned(), listed(r#", "elem": [["x"]]"#)] {
+        assert!(AffinityEntries::parse(&[listing.into_bytes()]).is_err());
     }
-    assert!(AffinityEntries::parse(br#"{"nftables": [{"map": {"name": "affinity"}}]}"#).is_ok());
+    assert!(AffinityEntries::parse(&[listed("").into_bytes()]).is_ok());
 }

@@ -37,7 +37,7 @@ pub const IPV6_PORT: u16 = 8081;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 pub const MODE: &str = "FORESTAY_PROXY_MODE";
-/// The mode that `auto` must detect here.
+/// The mode that `auto` must detect in this guest.
 pub const AUTO: &str = "FORESTAY_PROXY_AUTO";
 const GATEWAY: &str = "169.254.1.1";
 
@@ -468,7 +468,11 @@ impl Testbed {
 
     pub fn start_with(&mut self, options: Options) {
         let shutdown = Shutdown::new();
-        let running = tokio::spawn(proxy::run(options, self.client.clone(), shutdown.clone()));
+        let (client, stopped) = (self.client.clone(), shutdown.clone());
+        let running = tokio::spawn(async move {
+            // A test that waits for its rules would not say why there are none.
+            proxy::run(options, client, stopped).await.inspect_err(|error| eprintln!("the proxy has ended: {error:#}"))
+        });
         self.running = Some((shutdown, running));
     }
 

@@ -204,6 +204,15 @@ fn a_node_port_follows_the_nodes_addresses() {
     });
 }
 
+/// The packet filter that the kubelet has beside a proxy in this mode.
+pub async fn packet_filter(family: Family) -> PacketFilter {
+    match testbed::mode() {
+        Mode::Nftables => PacketFilter::nftables(family).await.unwrap(),
+        Mode::Iptables => PacketFilter::iptables(family).await.unwrap(),
+        _ => PacketFilter::find(family).await.unwrap(),
+    }
+}
+
 /// The rules of kubelet and proxy share one packet filter.
 #[test]
 fn host_ports_lead_to_their_pod_and_pods_leave_as_their_node() {
@@ -218,11 +227,7 @@ fn host_ports_lead_to_their_pod_and_pods_leave_as_their_node() {
         until("the services answer", || ask("10.96.0.10:80").is_ok() && more().is_ok());
         let before = testbed::packet_filter();
 
-        let filter = match testbed::mode() {
-            Mode::Nftables => PacketFilter::nftables(Family::IPv4).await.unwrap(),
-            Mode::Iptables => PacketFilter::iptables(Family::IPv4).await.unwrap(),
-            _ => PacketFilter::find(Family::IPv4).await.unwrap(),
-        };
+        let filter = packet_filter(Family::IPv4).await;
         let is_old =
             testbed::mode() == Mode::Iptables || std::env::var(testbed::AUTO).is_ok_and(|auto| auto == "iptables");
         assert_eq!(matches!(filter, PacketFilter::Iptables(_)), is_old, "{filter:?}");

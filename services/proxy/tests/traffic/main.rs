@@ -7,6 +7,7 @@
 
 mod announcing;
 mod host;
+mod ipv6;
 mod policies;
 mod policy_recipes;
 mod proxy_modes;

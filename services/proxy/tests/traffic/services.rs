@@ -4,9 +4,8 @@ use std::{collections::BTreeMap, io::ErrorKind, net::TcpListener, time::Duration
 
 use futures::TryStreamExt;
 use model::ip_family::Family;
-use proto::k8s::{core::v1::Service, discovery::v1::EndpointSlice};
 use proxy::{
-    Mode, Options,
+    Mode,
     rules::{Frontend, Protocol},
 };
 
@@ -425,48 +424,5 @@ fn ipvs_lets_go_of_pods_without_connections() {
         until("one is gone", || count() == 4);
         testbed.endpoints("web", &[]);
         until("all are gone", || count() == 0);
-    });
-}
-
-#[test]
-fn a_service_of_both_families_answers_at_both_addresses() {
-    in_namespace(async |testbed: &mut Testbed| {
-        for (name, address) in [("a", "fd00:244::1"), ("b", "fd00:244::2")] {
-            testbed.run_pod("default", name, "{app: web}");
-            testbed.add_ipv6(name, address);
-            testbed.pod(name).serve_ipv6(name);
-        }
-        testbed.apply::<Service>(
-            "metadata: {name: web, namespace: default}\n\
-             spec:\n  type: NodePort\n  clusterIP: 10.96.0.10\n  clusterIPs: [10.96.0.10, 'fd00:96::a']\n  \
-             ipFamilies: [IPv4, IPv6]\n  externalTrafficPolicy: Cluster\n  \
-             ports: [{port: 80, protocol: TCP, nodePort: 30080}]",
-        );
-        let slice = |family: &str, port: u16, addresses: [&str; 2]| {
-            let endpoints = addresses.map(|address| format!("{{addresses: ['{address}'], nodeName: n1}}")).join(", ");
-            format!(
-                "metadata: {{name: web-{family}, namespace: default, labels: {{kubernetes.io/service-name: web}}}}\n\
-                 addressType: {family}\nports: [{{port: {port}, protocol: TCP}}]\nendpoints: [{endpoints}]"
-            )
-        };
-        testbed.apply::<EndpointSlice>(&slice("IPv4", testbed::PORT, ["10.244.0.1", "10.244.0.2"]));
-        testbed.apply::<EndpointSlice>(&slice("IPv6", testbed::IPV6_PORT, ["fd00:244::1", "fd00:244::2"]));
-        testbed.start_with(Options {
-            service_cidr: "10.96.0.0/16,fd00:96::/112".parse().unwrap(),
-            cluster_cidr: "10.244.0.0/16,fd00:244::/56".parse().ok(),
-            ..testbed.options()
-        });
-        testbed::add_address_ipv6("fd00:77::1");
-        until("both addresses answer", || ask("10.96.0.10:80").is_ok() && ask("[fd00:96::a]:80").is_ok());
-        for address in ["10.96.0.10:80", "[fd00:96::a]:80", "[fd00:77::1]:30080"] {
-            assert_eq!(answers(60, address).len(), 2, "{address} from the node");
-            let from_pod = testbed.pod("a").run(move || answers(60, address));
-            assert_eq!(from_pod.len(), 2, "{address} from a pod");
-        }
-        assert_eq!(
-            testbed.pod("a").run(|| ask("[fd00:96::a]:80").unwrap().client).split("::").next(),
-            Some("fd00:244")
-        );
-        assert_eq!(ask("[fd00:96::b]:80").unwrap_err().kind(), ErrorKind::ConnectionRefused);
     });
 }

@@ -198,6 +198,7 @@ declare namespace K8s {
     targetPort?: number | string;
     nodePort?: number;
     protocol?: string;
+    appProtocol?: string;
   }
 
   interface Service extends Any {

@@ -78,15 +78,33 @@ test("a broken pod says why it does not run, and runs once the remedy is applied
   await heading("broken");
   await page.locator(".why .cause").getByText("settings").waitFor();
   await picture("why");
-  await go("apply");
-  await page.getByLabel("YAML", { exact: true }).fill("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings, namespace: shop}\ndata: {a: b}\n");
+  await page.getByRole("link", { name: "Create it here" }).click();
+  await heading("Apply YAML");
   await press("Show what changes");
   await see("kind: ConfigMap");
   await press("Apply");
-  await see("Applied");
+  await see("created");
+  // The way back keeps what was looked for.
+  for (const title of ["broken", "Pods"]) {
+    await page.goBack();
+    await heading(title);
+  }
+  assert.ok(await page.getByLabel("Only those in trouble").isChecked());
   await go("pods/shop/broken");
   await page.locator("main .actions .badge.good").getByText("Running").waitFor();
   await page.locator(".why .cause").waitFor({ state: "detached" });
+});
+
+test("the example is applied without a line of YAML written", async () => {
+  await go("apply");
+  await press("Example: Guestbook");
+  await until("it is there", WAIT_MS, async () => (await page.getByLabel("YAML", { exact: true }).inputValue()).includes("kind: Service"));
+  await press("Show what changes");
+  await page.locator(".diff .added").first().waitFor();
+  await press("Apply");
+  await page.getByRole("link", { name: "Service guestbook", exact: true }).click();
+  await heading("guestbook");
+  await see("3 of 3 are ready");
 });
 
 test("a Deployment is scaled, and its pods appear by themselves", async () => {
@@ -144,6 +162,7 @@ test("YAML is changed with help, after a look at what changes, and rolled back",
 });
 
 test("logs of several pods stand together, and are searched", async () => {
+  await see("Pods (3)");
   await page.getByRole("link", { name: "Logs", exact: true }).last().click();
   await heading("Logs");
   await until("three logs", WAIT_MS, async () => (await page.locator(".log .line").count()) === 3);
@@ -224,7 +243,7 @@ test("every page is readable on a phone, in light and dark, and by keyboard", as
   // From the title the next stop is in the content.
   await page.getByRole("heading", { level: 1 }).focus();
   const link = page.getByRole("link", { name: "web", exact: true });
-  for (let count = 0; count < 10 && !(await link.evaluate((node) => node === document.activeElement)); count++) await page.keyboard.press("Tab");
+  for (let count = 0; count < 20 && !(await link.evaluate((node) => node === document.activeElement)); count++) await page.keyboard.press("Tab");
   await page.keyboard.press("Enter");
   await heading("web");
 });

@@ -3,15 +3,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { DAEMON_SETS, DEPLOYMENTS, JOBS, pathOf, PODS } from "./js/api/resources.js";
+import { DAEMON_SETS, DEPLOYMENTS, JOBS, pathOf, PODS, REPLICATION_CONTROLLERS } from "./js/api/resources.js";
 import { changes, diff, merge } from "./js/model/diff.js";
 import { LogBuffer } from "./js/model/log.js";
 import { summary } from "./js/model/pod.js";
 import { amount, bytes, display } from "./js/model/quantity.js";
-import { route } from "./js/model/route.js";
+import { pageFor } from "./js/model/remedy.js";
+import { route, schemeOf } from "./js/model/route.js";
 import { span } from "./js/model/time.js";
 import { changesOf, histogram, ofEvent } from "./js/model/timeline.js";
-import { deploymentRevisions, progress, undo } from "./js/model/workload.js";
+import { deploymentRevisions, health, labelsOf, podsByWorkload, progress, undo } from "./js/model/workload.js";
 import { documents, fieldAt, withoutManagedFields } from "./js/model/yaml.js";
 
 const pod = (status, spec = {}, metadata = {}) => ({
@@ -57,6 +58,38 @@ test("a rollout says what is missing", () => {
   assert.equal(text(JOBS, {}, { conditions }), "too many failures (bad)");
 });
 
+test("a workload with broken pods says what breaks them", () => {
+  const owned = (uid, owner) => ({ uid, ownerReferences: owner ? [{ controller: true, uid: owner }] : [] });
+  const deployment = { metadata: { name: "web", uid: "1" }, spec: { replicas: 2 }, status: { replicas: 2, updatedReplicas: 2, readyReplicas: 1 } };
+  const set = { metadata: { name: "web-1", ...owned("2", "1") } };
+  const waiting = { name: "a", state: { waiting: { reason: "ImagePullBackOff" } } };
+  const pods = [
+    pod({ phase: "Pending", containerStatuses: [waiting] }, {}, owned("3", "2")),
+    pod({ containerStatuses: [{ name: "a", ready: true, state: { running: {} } }] }, {}, owned("4", "2")),
+    pod({}, {}, owned("5")),
+  ];
+  const mine = podsByWorkload(pods, [deployment, set]);
+  assert.deepEqual([...mine].map(([uid, { length }]) => `${uid}: ${length}`), ["2: 2", "1: 2"]);
+  const { text, mood } = health(DEPLOYMENTS, deployment, mine.get("1"));
+  assert.equal(`${text} (${mood})`, "ImagePullBackOff, 1 of 2 pods (bad)");
+  assert.equal(health(DEPLOYMENTS, deployment, pods.slice(1)).text, "1 of 2 pods are not ready");
+  assert.deepEqual(labelsOf(DEPLOYMENTS, { spec: { selector: { matchLabels: { app: "web" } } } }), { app: "web" });
+  assert.deepEqual(labelsOf(REPLICATION_CONTROLLERS, { spec: { selector: { app: "web" } } }), { app: "web" });
+});
+
+test("a remedy leads to the page that does the same", () => {
+  const address = (command) => {
+    const { path, query } = pageFor(command) ?? { path: [], query: {} };
+    return [...path, ...Object.entries(query).flatMap(([name, value]) => (value ? `${name}=${value}` : []))].join(" ");
+  };
+  assert.equal(address("stay logs pod/web -n shop -c app --previous"), "logs namespace=shop pod=web container=app previous=yes");
+  assert.equal(address("stay edit deployment/web -n shop"), "yaml apps v1 deployments shop web");
+  assert.equal(address("stay rollout undo deployment/web -n shop"), "workloads deployments shop web");
+  assert.match(address("stay create secret generic keys --from-literal=KEY=VALUE -n shop"), /^apply text=.*kind: Secret\n.*\n  name: keys\n  namespace: shop\nstringData:/s);
+  assert.equal(address("stay get pods -n shop"), "");
+  assert.equal(address("ssh n1 systemctl restart docker"), "");
+});
+
 test("a roll back restores the template and its cause, and not the hash", () => {
   const deployment = { metadata: { name: "web", uid: "1", annotations: { "deployment.kubernetes.io/revision": "2", "kubernetes.io/change-cause": "new" } } };
   const set = (revision, image) => ({
@@ -98,6 +131,7 @@ test("differences are shortest, and lead from one text to the other", () => {
   }
   const lines = diff("a\nb\nc\n", "a\nB\nc\n").flat().map(({ kind, text }) => `${kind} ${text}`);
   assert.deepEqual(lines, ["same a", "removed b", "added B", "same c"]);
+  assert.deepEqual(diff("", "a\n").flat().map(({ kind }) => kind), ["added"]);
 });
 
 test("changes of two people are merged, or stand beside one another", () => {
@@ -158,6 +192,14 @@ test("a request's path says where it breaks", () => {
   assert.match(problem([], [labelled([])]), /no container .* port named http/i);
   assert.match(problem([], []), /^No pod has the labels app=web/);
   assert.deepEqual(route(service, [slice(true)], [], []).backends[0].address, "10.244.0.2:8080");
+  // Nodes reach API servers without endpoints.
+  const api = { metadata: { name: "kubernetes", namespace: "default" }, spec: { clusterIP: "10.96.0.1", ports: [{ port: 443, targetPort: 6443 }] } };
+  assert.deepEqual(route(api, [], [], []).steps.filter(({ problem }) => problem), []);
+});
+
+test("ports for browsers are known", () => {
+  const schemes = [{ port: 80 }, { port: 443 }, { name: "https-admin", port: 9443 }, { name: "web", port: 1234 }, { name: "redis", port: 6379 }].map(schemeOf);
+  assert.deepEqual(schemes, ["http", "https", "https", "http", ""]);
 });
 
 test("logs of several containers are in the order of their times", () => {

@@ -31,6 +31,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "js/model/node.js"
     "js/model/pod.js"
     "js/model/quantity.js"
+    "js/model/remedy.js"
     "js/model/route.js"
     "js/model/screen.js"
     "js/model/time.js"
@@ -53,11 +54,16 @@ const FILES: &[(&str, &[u8])] = files! {
     "js/view/diff.js"
     "js/view/dom.js"
     "js/view/editor.js"
+    "js/view/filter.js"
     "js/view/login.js"
     "js/view/parts.js"
     "js/view/plan.js"
     "js/view/table.js"
 };
+
+/// What people can begin with. The packages have these files, too.
+const EXAMPLES: &[(&str, &[u8])] =
+    &[("examples/guestbook.yaml", include_bytes!("../../../deploy/examples/guestbook.yaml"))];
 
 pub struct Asset {
     pub bytes: &'static [u8],
@@ -87,7 +93,7 @@ impl Asset {
 
 pub fn find(path: &str) -> Option<&'static Asset> {
     static ASSETS: LazyLock<HashMap<&str, Asset>> =
-        LazyLock::new(|| FILES.iter().map(|(path, bytes)| (*path, Asset::new(path, bytes))).collect());
+        LazyLock::new(|| FILES.iter().chain(EXAMPLES).map(|(path, bytes)| (*path, Asset::new(path, bytes))).collect());
     ASSETS.get(path)
 }
 
@@ -98,6 +104,7 @@ fn media_type(path: &str) -> Option<&'static str> {
         "css" => "text/css; charset=utf-8",
         "svg" => "image/svg+xml",
         "txt" => "text/plain; charset=utf-8",
+        "yaml" => "application/yaml; charset=utf-8",
         _ => return None,
     })
 }

@@ -15,6 +15,7 @@ export const NAMESPACES = resource("", "v1", "namespaces", "Namespace", false);
 export const EVENTS = resource("", "v1", "events", "Event");
 export const SERVICES = resource("", "v1", "services", "Service");
 export const CONFIG_MAPS = resource("", "v1", "configmaps", "ConfigMap");
+export const REPLICATION_CONTROLLERS = resource("", "v1", "replicationcontrollers", "ReplicationController");
 export const DEPLOYMENTS = resource("apps", "v1", "deployments", "Deployment");
 export const REPLICA_SETS = resource("apps", "v1", "replicasets", "ReplicaSet");
 export const STATEFUL_SETS = resource("apps", "v1", "statefulsets", "StatefulSet");
@@ -24,11 +25,26 @@ export const JOBS = resource("batch", "v1", "jobs", "Job");
 export const CRON_JOBS = resource("batch", "v1", "cronjobs", "CronJob");
 export const ENDPOINT_SLICES = resource("discovery.k8s.io", "v1", "endpointslices", "EndpointSlice");
 export const INGRESSES = resource("networking.k8s.io", "v1", "ingresses", "Ingress");
+const SECRETS = resource("", "v1", "secrets", "Secret");
+const SERVICE_ACCOUNTS = resource("", "v1", "serviceaccounts", "ServiceAccount");
+const CLAIMS = resource("", "v1", "persistentvolumeclaims", "PersistentVolumeClaim");
+const VOLUMES = resource("", "v1", "persistentvolumes", "PersistentVolume", false);
+const QUOTAS = resource("", "v1", "resourcequotas", "ResourceQuota");
+const STORAGE_CLASSES = resource("storage.k8s.io", "v1", "storageclasses", "StorageClass", false);
+const NETWORK_POLICIES = resource("networking.k8s.io", "v1", "networkpolicies", "NetworkPolicy");
+const AUTOSCALERS = resource("autoscaling", "v2", "horizontalpodautoscalers", "HorizontalPodAutoscaler");
+const BUDGETS = resource("policy", "v1", "poddisruptionbudgets", "PodDisruptionBudget");
 export const NODE_METRICS = resource("metrics.k8s.io", "v1beta1", "nodes", "NodeMetrics", false);
 export const POD_METRICS = resource("metrics.k8s.io", "v1beta1", "pods", "PodMetrics");
 
 /** The kinds that run pods, as the console lists them. */
-export const WORKLOADS = [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, CRON_JOBS, JOBS, REPLICA_SETS];
+export const WORKLOADS = [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, CRON_JOBS, JOBS, REPLICA_SETS, REPLICATION_CONTROLLERS];
+
+/** Common kinds without a page of their own: their YAML is shown. */
+export const OTHERS = [
+  CONFIG_MAPS, SECRETS, SERVICE_ACCOUNTS, CLAIMS, VOLUMES, QUOTAS, STORAGE_CLASSES, INGRESSES, NETWORK_POLICIES, ENDPOINT_SLICES,
+  AUTOSCALERS, BUDGETS, NAMESPACES,
+];
 
 /** @param {K8s.Resource} resource */
 export const apiVersion = ({ group, version }) => (group ? `${group}/${version}` : version);

@@ -134,7 +134,7 @@ function same(group, lines, from, to, shift) {
 }
 
 /** @param {string} text */
-const split = (text) => text.replace(/\n$/, "").split("\n");
+const split = (text) => (text ? text.replace(/\n$/, "").split("\n") : []);
 
 /**
  * Applies the changes that two people made to the same text. Where they changed the same lines, both versions stand between

@@ -29,6 +29,10 @@ export function route(service, slices, pods, ingresses) {
   steps.push({ title: "Name", text: `${names} resolves to ${answer}`, problem: "" });
   steps.push(rule(service));
 
+  if (isApi(service)) {
+    steps.push({ title: "Endpoints", text: "Each node forwards connections to an API server that answers", problem: "" });
+    return { steps, backends: [] };
+  }
   const own = slices.filter(({ metadata }) => metadata.labels?.["kubernetes.io/service-name"] === name);
   const backends = own.flatMap((slice) => backendsOf(slice, pods));
   const ready = backends.filter(({ isReady }) => isReady).length;
@@ -39,6 +43,23 @@ export function route(service, slices, pods, ingresses) {
     problem: ready > 0 ? "" : whyNone(service, selected),
   });
   return { steps, backends };
+}
+
+/**
+ * The Service of the API servers. Nodes reach them without its endpoints, which they need not have.
+ *
+ * @param {K8s.Service} service
+ */
+export const isApi = ({ metadata }) => metadata.namespace === "default" && metadata.name === "kubernetes";
+
+/**
+ * Ports that browsers can show something of.
+ *
+ * @param {K8s.ServicePort} port
+ */
+export function schemeOf({ name = "", port, appProtocol = "" }) {
+  if (/https/i.test(name + appProtocol) || port === 443 || port === 8443) return "https";
+  return /http|web/i.test(name + appProtocol) || [80, 3000, 5000, 8000, 8080, 8888, 9090].includes(port) ? "http" : "";
 }
 
 /**

@@ -1,6 +1,9 @@
 // Workloads: how far they are, their revisions, and the patches that change them.
 
-import { CRON_JOBS, DAEMON_SETS, DEPLOYMENTS, JOBS, REPLICA_SETS, STATEFUL_SETS } from "../api/resources.js";
+import {
+  CRON_JOBS, DAEMON_SETS, DEPLOYMENTS, JOBS, REPLICATION_CONTROLLERS, REPLICA_SETS, STATEFUL_SETS,
+} from "../api/resources.js";
+import { summary } from "./pod.js";
 
 const REVISION = "deployment.kubernetes.io/revision";
 const CAUSE = "kubernetes.io/change-cause";
@@ -24,7 +27,7 @@ const TEMPLATE_HASH = "pod-template-hash";
 export function progress(resource, { metadata, spec = {}, status = {} }) {
   if (resource === CRON_JOBS) {
     const count = Array.isArray(status.active) ? status.active.length : 0;
-    const text = spec.suspend ? "Suspended" : `${spec.schedule ?? ""}${count ? `, ${count} running` : ""}`;
+    const text = spec.suspend ? "Suspended" : `Schedule: ${spec.schedule ?? ""}${count ? `, ${count} running` : ""}`;
     return { desired: count, ready: count, text, mood: spec.suspend ? "done" : "good" };
   }
   if (resource === JOBS) return jobProgress(spec, status);
@@ -41,7 +44,7 @@ export function progress(resource, { metadata, spec = {}, status = {} }) {
   if (spec.paused) return { ...counts, text: "Paused", mood: "busy" };
   const isSeen = (status.observedGeneration ?? 0) >= (metadata.generation ?? 0);
   if (!isSeen) return { ...counts, text: "Waiting for its controller", mood: "busy" };
-  if (resource !== REPLICA_SETS && updated < desired) {
+  if (resource !== REPLICA_SETS && resource !== REPLICATION_CONTROLLERS && updated < desired) {
     return { ...counts, text: `${updated} of ${desired} pods are of the new revision`, mood: "busy" };
   }
   const old = (status.replicas ?? 0) - updated;
@@ -65,6 +68,55 @@ function jobProgress({ completions, parallelism, suspend }, { succeeded = 0, fai
   if (holds("Complete")) return { ...counts, text: "Complete", mood: "done" };
   if (suspend) return { ...counts, text: "Suspended", mood: "done" };
   return { ...counts, text: `${active} running${failed ? `, ${failed} failed` : ""}`, mood: failed ? "bad" : "busy" };
+}
+
+/**
+ * As [progress], and what holds its pods up: that is no matter of waiting.
+ *
+ * @param {K8s.Resource} resource
+ * @param {K8s.Workload} workload
+ * @param {K8s.Pod[]} pods
+ * @returns {Progress}
+ */
+export function health(resource, workload, pods) {
+  const found = progress(resource, workload);
+  const troubled = pods.map(summary).filter(({ mood }) => mood === "bad");
+  const [first] = troubled;
+  if (found.mood !== "busy" || !first) return found;
+  return { ...found, mood: "bad", text: `${first.word}, ${troubled.length} of ${pods.length} pods` };
+}
+
+/**
+ * The pods of each workload by its uid, also those of what it has made: a Deployment has those of its ReplicaSets.
+ *
+ * @param {K8s.Pod[]} pods
+ * @param {K8s.Workload[]} workloads
+ */
+export function podsByWorkload(pods, workloads) {
+  const ownerOf = (/** @type {K8s.Any} */ { metadata }) => metadata.ownerReferences?.find(({ controller }) => controller)?.uid ?? "";
+  const owners = new Map(workloads.map((workload) => [workload.metadata.uid ?? "", ownerOf(workload)]));
+  /** @type {Map<string, K8s.Pod[]>} */
+  const found = new Map();
+  for (const pod of pods) {
+    for (let uid = ownerOf(pod); uid; uid = owners.get(uid) ?? "") {
+      const known = found.get(uid);
+      if (known) known.push(pod);
+      else found.set(uid, [pod]);
+    }
+  }
+  return found;
+}
+
+/**
+ * The labels of its pods, as far as it selects them by equality.
+ *
+ * @param {K8s.Resource} resource
+ * @param {K8s.Workload} workload
+ * @returns {K8s.Labels}
+ */
+export function labelsOf(resource, { spec }) {
+  const { selector } = spec ?? {};
+  return (resource === REPLICATION_CONTROLLERS ? /** @type {any} */ (selector) : selector?.matchLabels) ?? {};
 }
 
 /** @param {K8s.Workload} workload */
@@ -179,7 +231,7 @@ export const restart = (now) =>
 
 /** Which of the actions a kind has. */
 export const ACTIONS = {
-  scale: new Set([DEPLOYMENTS, STATEFUL_SETS, REPLICA_SETS]),
+  scale: new Set([DEPLOYMENTS, STATEFUL_SETS, REPLICA_SETS, REPLICATION_CONTROLLERS]),
   restart: new Set([DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS]),
   pause: new Set([DEPLOYMENTS]),
   suspend: new Set([JOBS, CRON_JOBS]),

@@ -85,11 +85,11 @@ export function withoutManagedFields(text) {
 }
 
 /**
- * Without what the server changes at each write, for comparisons.
+ * Without what the server writes itself, for comparisons.
  *
  * @param {string} text
  */
-export const comparable = (text) => text.replace(/^  (generation|resourceVersion): .*\n/gm, "");
+export const comparable = (text) => text.replace(/^  (creationTimestamp|generation|resourceVersion|uid): .*\n/gm, "");
 
 /**
  * What the objects of a text are called.

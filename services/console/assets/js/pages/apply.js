@@ -7,14 +7,19 @@ import { comparable, documents, withoutManagedFields } from "../model/yaml.js";
 import { diffView } from "../view/diff.js";
 import { h } from "../view/dom.js";
 import { Editor } from "../view/editor.js";
-import { action, section } from "../view/parts.js";
+import { action, badge, objectLink } from "../view/parts.js";
 import { askForPlan, planView } from "../view/plan.js";
 
 const YAML = "application/yaml";
 
+/** Files that the server has. @type {Record<string, string>} */
+const EXAMPLES = { guestbook: "Guestbook" };
+
 /**
  * @typedef {object} Outcome
- * @property {string} title
+ * @property {string} kind
+ * @property {string} namespace
+ * @property {string} name
  * @property {string} error
  * @property {boolean} isConflict
  * @property {import("../model/diff.js").Line[][]} changes
@@ -35,8 +40,23 @@ export function applyPage(app) {
   /** @type {Outcome[]} */
   let outcomes = [];
   let looked = "";
+  let isApplied = false;
   /** @type {Plan.Answer | undefined} */
   let plan;
+  const fill = (/** @type {string} */ text) => {
+    [editor.text, outcomes, plan, isApplied] = [text, [], undefined, false];
+    app.update();
+  };
+  const load = async (/** @type {string} */ name) => {
+    try {
+      fill(await app.api.text(`ui/examples/${name}.yaml`));
+    } catch (error) {
+      app.notify(asApiError(error).message, true);
+    }
+  };
+  editor.text = app.query.get("text") ?? "";
+  const example = app.query.get("example") ?? "";
+  if (example in EXAMPLES) void load(example);
 
   /**
    * @param {ReturnType<typeof documents>[number]} document
@@ -45,12 +65,12 @@ export function applyPage(app) {
    * @returns {Promise<Outcome>}
    */
   const apply = async (document, isDryRun, force) => {
-    const title = `${document.kind || "Object"} ${document.name}`;
     const resource = resourceOf(document);
-    const failed = (/** @type {string} */ error, isConflict = false) => ({ title, error, isConflict, changes: [] });
+    const namespace = resource?.isNamespaced === false ? "" : document.namespace || app.namespace || "default";
+    const object = { kind: document.kind || "Object", namespace, name: document.name };
+    const failed = (/** @type {string} */ error, isConflict = false) => ({ ...object, error, isConflict, changes: [] });
     if (!resource) return failed(`The server has no kind ${document.kind || "(missing)"} in ${document.apiVersion || "(no apiVersion)"}.`);
     if (!document.name) return failed("metadata.name is missing.");
-    const namespace = resource.isNamespaced ? document.namespace || app.namespace || "default" : "";
     const path = pathOf(resource, namespace, document.name);
     const query = { fieldManager: "console", fieldValidation: "Strict", force, dryRun: isDryRun ? "All" : undefined };
     const request = { method: "PATCH", body: document.text, type: "application/apply-patch+yaml", accept: YAML, query };
@@ -58,7 +78,7 @@ export function applyPage(app) {
       const old = await app.api.text(path, { accept: YAML }).catch((error) => (error.code === 404 ? "" : Promise.reject(error)));
       const fresh = await app.api.text(path, request);
       const changes = diff(comparable(withoutManagedFields(old)), comparable(withoutManagedFields(fresh)));
-      return { title, error: "", isConflict: false, changes, written: { change: old ? "configured" : "created", yaml: fresh } };
+      return { ...object, error: "", isConflict: false, changes, written: { change: old ? "configured" : "created", yaml: fresh } };
     } catch (error) {
       const { message, code } = asApiError(error);
       return failed(message, code === 409);
@@ -70,36 +90,66 @@ export function applyPage(app) {
    */
   const applyAll = async (isDryRun, force = false) => {
     const text = editor.text;
-    outcomes = [];
+    [outcomes, isApplied] = [[], false];
+    if (documents(text).length === 0) {
+      app.notify("There is no object in this text: each begins with apiVersion and kind", true);
+      return;
+    }
     // In their order: a namespace comes before what is in it.
     for (const document of documents(text)) outcomes.push(await apply(document, isDryRun, force));
     looked = outcomes.some(({ error }) => error) ? "" : text;
     plan = isDryRun ? await askForPlan(app.api, outcomes.flatMap(({ written }) => written ?? [])) : undefined;
     if (!isDryRun && looked) {
       app.notify("Applied");
-      looked = "";
+      [looked, isApplied] = ["", true];
     }
     app.update();
+  };
+  const opened = async (/** @type {{ target: HTMLInputElement }} */ { target }) => {
+    const texts = await Promise.all([...(target.files ?? [])].map((file) => file.text()));
+    target.value = "";
+    fill(texts.join("\n---\n"));
   };
   return {
     title: "Apply YAML",
     view() {
       const hasText = editor.text.trim() !== "";
+      const mayApply = hasText && looked === editor.text;
       return [
         h(
           "div",
           { class: "actions" },
-          action(hasText, "Show what changes", () => applyAll(true)),
-          action(hasText && looked === editor.text, "Apply", () => applyAll(false), "primary"),
+          h("button", { disabled: !hasText, onclick: () => void applyAll(true) }, "Show what changes"),
+          h("button", { class: "primary", disabled: !mayApply, title: mayApply ? "" : "First see what changes", onclick: () => void applyAll(false) }, "Apply"),
           action(outcomes.some(({ isConflict }) => isConflict), "Take over the fields of others", () => applyAll(false, true), "danger"),
+          h("label", { class: "button" }, "Open files", h("input", { class: "hidden", type: "file", accept: ".yaml,.yml,.json", multiple: true, onchange: opened })),
+          !hasText && Object.entries(EXAMPLES).map(([name, title]) => h("button", { key: name, onclick: () => void load(name) }, `Example: ${title}`)),
           h("span", { class: "quiet" }, `Objects without a namespace go to ${app.namespace || "default"}.`),
         ),
-        outcomes.map(({ title, error, changes }, at) =>
-          h("div", { key: `${at}` }, section(title, error ? h("p", { class: "bad box", role: "alert" }, error) : diffView(changes))),
-        ),
+        outcomes.map((outcome, at) => h("div", { key: `${at}` }, outcomeView(outcome, isApplied))),
         planView(plan),
         editor.view(false),
       ];
     },
   };
+}
+
+/**
+ * What became of an object, or would become of it.
+ *
+ * @param {Outcome} outcome
+ * @param {boolean} isApplied
+ */
+function outcomeView({ kind, namespace, name, error, changes, written }, isApplied) {
+  const title = `${kind} ${name}`;
+  if (isApplied && !error) {
+    const what = changes.length === 0 ? "unchanged" : written?.change === "created" ? "created" : "changed";
+    return h("p", null, badge("good", what), " ", objectLink(kind, namespace, name, title), namespace && ` in ${namespace}`);
+  }
+  return h(
+    "section",
+    { "aria-label": title },
+    h("h2", null, title, namespace && h("span", { class: "quiet" }, ` in ${namespace}`)),
+    error ? h("p", { class: "bad box", role: "alert" }, error) : diffView(changes),
+  );
 }

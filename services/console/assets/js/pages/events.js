@@ -15,10 +15,15 @@ const HOUR = 3_600_000;
 const BARS = 60;
 const MOODS = /** @type {const} */ ({ Warning: "bad", Normal: "done", Change: "good" });
 
+/** @param {number} time */
+const minuteText = (time) => new Date(time).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit" });
+
 /** @param {import("../view/app.js").App} app */
 export function eventsPage(app) {
-  let text = "";
-  let type = "";
+  let text = app.query.get("find") ?? "";
+  let type = app.query.get("type") ?? "";
+  /** The chosen minute, as its end. */
+  let minute = 0;
   const entries = remembered((/** @type {any[][]} */ ...[events = [], ...objects]) => {
     const changes = objects.flatMap((list, at) => list.flatMap((object) => changesOf(CHANGED[at]?.kind ?? "", object)));
     return [...events.map(ofEvent), ...changes].sort((a, b) => b.time - a.time);
@@ -30,27 +35,35 @@ export function eventsPage(app) {
       return (!type || entry.type === type) && words.toLowerCase().includes(wanted);
     });
   });
+  const ofMinute = remembered((/** @type {any[]} */ ...[entries, minute]) =>
+    /** @type {Entry[]} */ (entries).filter(({ time }) => time < minute && time >= minute - HOUR / BARS),
+  );
   /** @type {import("../view/table.js").Column<Entry>[]} */
   const columns = [
     { title: "Time", style: "short", cell: ({ time }) => since(new Date(time).toISOString()) },
-    { title: "What", cell: ({ type, reason }) => badge(MOODS[type], reason) },
+    { title: "What", style: "what", cell: ({ type, reason }) => badge(MOODS[type], reason) },
     { title: "Object", style: "name", cell: ({ kind, namespace, name }) => objectLink(kind, namespace, name, `${kind} ${name}`) },
     {
       title: "Message",
-      style: "long wide",
-      cell: ({ text, count: times }) => h("span", { title: text }, text, times > 1 && ` (${times} times)`),
+      style: "wide",
+      cell: ({ text, count: times }) => h("span", { title: text }, times > 1 && `${times} times: `, text),
     },
   ];
   const table = new Table(app, "Events", columns, ({ key }) => key);
+  const choose = (/** @type {number} */ end) => {
+    minute = minute === end ? 0 : end;
+    app.update();
+  };
   return {
     title: "Events",
     view() {
       const events = app.cluster.watch(EVENTS, app.namespace);
       const objects = CHANGED.map((resource) => app.cluster.watch(resource, app.namespace));
-      const rows = found(entries(events.items, ...objects.map(({ items }) => items)), text, type);
+      const all = found(entries(events.items, ...objects.map(({ items }) => items)), text, type);
+      const rows = minute ? ofMinute(all, minute) : all;
       return [
         state(events),
-        timeline(rows),
+        timeline(all, minute, choose),
         h(
           "div",
           { class: "actions" },
@@ -59,7 +72,7 @@ export function eventsPage(app) {
             value: text,
             oninput: (/** @type {{ target: HTMLInputElement }} */ { target }) => {
               text = target.value;
-              app.update();
+              app.remember({ find: text });
             },
           })),
           h(
@@ -72,7 +85,7 @@ export function eventsPage(app) {
                 value: type,
                 onchange: (/** @type {{ target: HTMLSelectElement }} */ { target }) => {
                   type = target.value;
-                  app.update();
+                  app.remember({ type });
                 },
               },
               h("option", { value: "" }, "Everything"),
@@ -80,6 +93,8 @@ export function eventsPage(app) {
               h("option", { value: "Change" }, "Changes by people"),
             ),
           ),
+          minute > 0 && h("button", { onclick: () => choose(minute) }, `Only ${minuteText(minute - HOUR / BARS)} to ${minuteText(minute)} ×`),
+          h("span", { class: "quiet", role: "status" }, count(rows.length, "entry", "entries")),
         ),
         table.view(rows),
       ];
@@ -88,12 +103,17 @@ export function eventsPage(app) {
 }
 
 /**
- * The last hour, minute by minute.
+ * The last hour, minute by minute. A click on one shows what happened then.
  *
  * @param {Entry[]} entries
+ * @param {number} chosen
+ * @param {(end: number) => void} choose
  */
-function timeline(entries) {
-  const bars = histogram(entries, clock.now(), HOUR, BARS);
+function timeline(entries, chosen, choose) {
+  // Whole minutes, so that the bars stand still.
+  const width = HOUR / BARS;
+  const end = Math.ceil(clock.now() / width) * width;
+  const bars = histogram(entries, end, HOUR, BARS);
   const highest = Math.max(1, ...bars.map(({ Normal, Warning, Change }) => Normal + Warning + Change));
   const total = (/** @type {"Normal" | "Warning" | "Change"} */ type) => bars.reduce((sum, bar) => sum + bar[type], 0);
   const counts = [count(total("Warning"), "warning"), count(total("Change"), "change"), count(total("Normal"), "other event")];
@@ -105,14 +125,18 @@ function timeline(entries) {
       "svg",
       { viewBox: `0 0 ${BARS * 10} 60`, preserveAspectRatio: "none", role: "img", "aria-label": label },
       bars.map((bar, at) => {
+        const until = end - (BARS - 1 - at) * width;
         let below = 60;
-        return /** @type {const} */ (["Normal", "Change", "Warning"]).map((type) => {
-          const height = (bar[type] / highest) * 58;
+        const parts = /** @type {const} */ (["Normal", "Change", "Warning"]).map((type) => {
+          // One warning among hundreds of others is still seen.
+          const height = bar[type] && Math.max(3, (bar[type] / highest) * 54);
           below -= height;
-          return h("rect", { key: `${at} ${type}`, class: type, x: at * 10 + 1, y: below, width: 8, height });
+          return h("rect", { key: type, class: type, x: at * 10 + 1, y: below, width: 8, height });
         });
+        const area = h("rect", { class: chosen === until ? "minute chosen" : "minute", x: at * 10, y: 0, width: 10, height: 60 });
+        return h("g", { key: `${until}`, onclick: () => choose(until) }, area, parts);
       }),
     ),
-    h("figcaption", null, label),
+    h("figcaption", null, h("span", null, "1 hour ago"), h("span", null, label), h("span", null, "now")),
   );
 }

@@ -4,7 +4,7 @@ import { PODS, pathOf } from "../api/resources.js";
 import { LogBuffer } from "../model/log.js";
 import { matches } from "../model/pod.js";
 import { h } from "../view/dom.js";
-import { badge, count, state } from "../view/parts.js";
+import { count, link, state } from "../view/parts.js";
 import { remembered } from "../view/table.js";
 
 /** @typedef {import("../view/app.js").App} App */
@@ -13,6 +13,8 @@ import { remembered } from "../view/table.js";
 const STREAMS_MAX = 50;
 /** Lines of each log at its beginning here. */
 const TAIL = 200;
+/** Of a single log. */
+const TAIL_ALONE = 5_000;
 const RETRY_MS = 1_000;
 const RETRY_MS_MAX = 30_000;
 /** As in the style sheet. */
@@ -23,17 +25,19 @@ export function logsPage(app) {
   const { query } = app;
   const namespace = query.get("namespace") ?? app.namespace;
   const selector = selectorOf(query.get("selector") ?? "");
-  const [pod, find] = [query.get("pod"), (query.get("find") ?? "").toLowerCase()];
-  const chosen = remembered((/** @type {K8s.Pod[]} */ pods) =>
-    pods.filter(({ metadata }) => {
+  const [pod, container] = [query.get("pod") ?? "", query.get("container") ?? ""];
+  let wanted = query.get("pods") ?? "";
+  let isPrevious = query.has("previous");
+  let search = query.get("search") ?? "";
+  const chosen = remembered((/** @type {any[]} */ ...[pods, wanted]) =>
+    /** @type {K8s.Pod[]} */ (pods).filter(({ metadata }) => {
       if (pod) return metadata.name === pod;
-      return matches({ matchLabels: selector }, metadata.labels) && metadata.name.includes(find);
+      return matches({ matchLabels: selector }, metadata.labels) && `${metadata.namespace} ${metadata.name}`.includes(wanted.trim().toLowerCase());
     }),
   );
-  const buffer = new LogBuffer();
+  let buffer = new LogBuffer();
   /** @type {Map<string, LogStream>} */
   const streams = new Map();
-  let search = "";
   let isFollowing = true;
   /** @type {HTMLElement | undefined} */
   let box;
@@ -45,19 +49,38 @@ export function logsPage(app) {
       stream.stop();
       streams.delete(key);
     }
-    const containers = pods.flatMap(({ metadata, spec }) => (spec?.containers ?? []).map(({ name }) => ({ metadata, name })));
-    for (const { metadata, name } of containers) {
+    const containers = pods.flatMap((pod) => logsOf(pod, isPrevious).map((name) => ({ metadata: pod.metadata, name })));
+    const found = containers.filter(({ name }) => !container || name === container);
+    for (const { metadata, name } of found) {
       const key = `${metadata.uid} ${name}`;
       if (streams.size >= STREAMS_MAX || streams.has(key)) continue;
-      const isSingle = containers.length === 1;
-      const source = isSingle ? "" : containers.some((one) => one.name !== name) ? `${metadata.name} ${name}` : metadata.name;
-      streams.set(key, new LogStream(app, metadata, name, source, buffer));
+      const isSingle = found.length === 1;
+      const source = isSingle ? "" : found.some((one) => one.name !== name) ? `${metadata.name} ${name}` : metadata.name;
+      streams.set(key, new LogStream(app, metadata, name, { source, isPrevious, tail: isSingle ? TAIL_ALONE : TAIL }, buffer));
     }
-    return containers.length;
+    return found.length;
+  };
+  const stop = () => {
+    for (const stream of streams.values()) stream.stop();
+    streams.clear();
+  };
+  const restart = () => {
+    stop();
+    [buffer, isFollowing] = [new LogBuffer(), true];
   };
   const searched = (/** @type {{ target: HTMLInputElement }} */ { target }) => {
     search = target.value;
-    app.update();
+    app.remember({ search });
+  };
+  const chose = (/** @type {{ target: HTMLInputElement }} */ { target }) => {
+    wanted = target.value;
+    restart();
+    app.remember({ pods: wanted });
+  };
+  const turnedBack = () => {
+    isPrevious = !isPrevious;
+    restart();
+    app.remember({ previous: isPrevious ? "yes" : "" });
   };
   const scrolled = () => {
     // Who scrolls up wants to read.
@@ -70,10 +93,11 @@ export function logsPage(app) {
   };
   return {
     title: pod ? `Logs of ${pod}` : "Logs",
-    stop: () => streams.forEach((stream) => stream.stop()),
+    parents: pod ? [["Pods", link("pods")], [namespace, ""], [pod, link("pods", namespace, pod)]] : undefined,
+    stop,
     view() {
       const pods = app.cluster.watch(PODS, namespace, pod ? { fieldSelector: `metadata.name=${pod}` } : {});
-      const found = follow(chosen(pods.items));
+      const found = follow(chosen(pods.items, wanted));
       const lines = buffer.matching(search);
       const errors = [...streams.values()].filter(({ error }) => error);
       if (isFollowing) queueMicrotask(() => box?.scrollTo(0, box.scrollHeight));
@@ -83,15 +107,52 @@ export function logsPage(app) {
           "div",
           { class: "actions" },
           h("label", null, h("span", null, "Search"), h("input", { type: "search", value: search, oninput: searched })),
+          !pod && h("label", null, h("span", null, "Pods"), h("input", { value: wanted, placeholder: "all", onchange: chose, size: 14 })),
+          h("label", null, h("input", { type: "checkbox", checked: isPrevious, onchange: turnedBack }), "Before the last restart"),
           h("span", { class: "quiet", role: "status" }, `${count(lines.length, "line")} of ${count(streams.size, "container")}`),
           !isFollowing && h("button", { onclick: toEnd }, "Follow"),
+          lines.length > 0 && h("button", { onclick: () => save(lines, pod || "pods") }, "Download"),
         ),
-        found > STREAMS_MAX && h("p", { class: "busy box" }, `These are ${found} containers. The first ${STREAMS_MAX} are shown: choose fewer pods for the others.`),
-        errors.slice(0, 5).map(({ source, container, error }) => h("p", { key: source || container }, badge("bad", `${source || container}: ${error}`))),
+        found > STREAMS_MAX && h("p", { class: "busy box" }, `These are ${found} containers. The first ${STREAMS_MAX} are shown: name fewer pods for the others.`),
+        found === 0 && pods.state === "live" && h("p", { class: "quiet" }, isPrevious ? "None of these containers was restarted." : "None of these containers has been started yet."),
+        errors.length > 0 &&
+          h(
+            "details",
+            { class: "bad box" },
+            h("summary", null, `${count(errors.length, "log")} cannot be read: ${errors[0]?.error}`),
+            errors.map(({ source, container, error }) => h("p", { key: source || container }, `${source || container}: ${error}`)),
+          ),
         lineList(lines, search, box, (node) => (box = node), scrolled),
       ];
     },
   };
+}
+
+/**
+ * The containers of a pod that have a log.
+ *
+ * @param {K8s.Pod} pod
+ * @param {boolean} isPrevious
+ */
+function logsOf({ status = {} }, isPrevious) {
+  const statuses = [...(status.initContainerStatuses ?? []), ...(status.containerStatuses ?? [])];
+  const hasLog = (/** @type {K8s.ContainerStatus} */ { state, restartCount = 0 }) =>
+    isPrevious ? restartCount > 0 : state?.running || state?.terminated || restartCount > 0;
+  return statuses.filter(hasLog).map(({ name }) => name);
+}
+
+/**
+ * Saves lines as a file.
+ *
+ * @param {import("../model/log.js").Line[]} lines
+ * @param {string} name
+ */
+function save(lines, name) {
+  const text = lines.map(({ time, source, text }) => [time, source, text].filter(Boolean).join(" ")).join("\n");
+  const href = URL.createObjectURL(new Blob([`${text}\n`], { type: "text/plain" }));
+  const anchor = Object.assign(document.createElement("a"), { href, download: `${name}.log` });
+  anchor.click();
+  URL.revokeObjectURL(href);
 }
 
 /**
@@ -118,7 +179,7 @@ function lineList(lines, search, box, mounted, onscroll) {
       h(
         "div",
         { key: `${number}`, class: "line" },
-        h("time", { datetime: time }, time.slice(11, 19)),
+        h("time", { datetime: time, title: time }, time && new Date(time).toLocaleTimeString("en-GB")),
         source && h("b", { class: `source-${hash(source) % 6}`, title: source }, source),
         marked(text, search),
       ),
@@ -155,14 +216,16 @@ class LogStream {
    * @param {App} app
    * @param {K8s.Metadata} metadata
    * @param {string} container
-   * @param {string} source How its lines are marked.
+   * @param {{ source: string, isPrevious: boolean, tail: number }} options How its lines are marked, and which ones are read.
    * @param {LogBuffer} buffer
    */
-  constructor(app, { namespace = "", name }, container, source, buffer) {
+  constructor(app, { namespace = "", name }, container, { source, isPrevious, tail }, buffer) {
     this.app = app;
     this.path = pathOf(PODS, namespace, name, "log");
     this.container = container;
     this.source = source;
+    this.isPrevious = isPrevious;
+    this.tail = tail;
     this.buffer = buffer;
     this.partial = "";
     this.last = "";
@@ -187,8 +250,9 @@ class LogStream {
   open() {
     [this.partial, this.after] = ["", this.last];
     /** @type {[string, string | number | boolean][]} */
-    const query = [["container", this.container], ["follow", true], ["timestamps", true]];
-    query.push(this.last ? ["sinceTime", this.last] : ["tailLines", TAIL]);
+    const query = [["container", this.container], ["timestamps", true]];
+    query.push(this.isPrevious ? ["previous", true] : ["follow", true]);
+    query.push(this.last ? ["sinceTime", this.last] : ["tailLines", this.tail]);
     const socket = this.app.api.socket(this.path, query, ["binary.k8s.io"]);
     socket.binaryType = "arraybuffer";
     this.socket = socket;
@@ -200,6 +264,7 @@ class LogStream {
       this.error = "";
     };
     socket.onmessage = ({ data }) => {
+      if (this.isStopped) return;
       hasText ||= data.byteLength > 0;
       this.buffer.add(this, decoder.decode(data, { stream: true }));
       this.app.changed();
@@ -207,8 +272,8 @@ class LogStream {
     socket.onclose = () => {
       if (this.isStopped) return;
       if (!wasOpen) void this.explain();
-      // Without times nobody knows which lines are new.
-      if (hasText && !this.last) return;
+      // What has ended stays as it is. Without times nobody knows which lines are new.
+      if (wasOpen && (this.isPrevious || (hasText && !this.last))) return;
       this.silences = this.last === this.after ? this.silences + 1 : 0;
       this.timer = setTimeout(() => this.open(), Math.min(RETRY_MS_MAX, RETRY_MS * 2 ** this.silences));
     };
@@ -217,7 +282,7 @@ class LogStream {
   /** A WebSocket that does not open says nothing of the reason. */
   async explain() {
     try {
-      await this.app.api.text(this.path, { query: { container: this.container, tailLines: 1 } });
+      await this.app.api.text(this.path, { query: { container: this.container, previous: this.isPrevious || undefined, tailLines: 1 } });
       this.error = "";
     } catch (error) {
       this.error = error instanceof Error ? error.message : String(error);

@@ -66,7 +66,7 @@ function card({ name, address, silence, version, kernel, certificates = [], stor
     title,
     store?.errors.map((error) => h("p", { key: error }, badge("bad", error))),
     facts([
-      ["Part", part],
+      ["Role", part],
       ["Term", store && store.term.toLocaleString()],
       ["Lag", store && `${lag.toLocaleString()} entries`],
       ["Disk", store && `${(store.syncSecondsP99 * 1000).toFixed(1)} ms per write (99th percentile)`],

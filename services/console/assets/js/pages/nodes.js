@@ -4,6 +4,7 @@ import { NODES, PODS, pathOf } from "../api/resources.js";
 import { nodeState, roles } from "../model/node.js";
 import { amount, display, requested } from "../model/quantity.js";
 import { h } from "../view/dom.js";
+import { Filter } from "../view/filter.js";
 import { action, badge, conditionsOf, eventsOf, facts, link, meter, section, since, state, why, yamlLink } from "../view/parts.js";
 import { Table, remembered } from "../view/table.js";
 import { podColumns, podKey } from "./pods.js";
@@ -27,20 +28,22 @@ export function nodesPage(app) {
   const podsOf = (node) => podsByNode(app.cluster.watch(PODS, "").items).get(node.metadata.name) ?? [];
   /** @type {import("../view/table.js").Column<K8s.Node>[]} */
   const columns = [
-    { title: "Name", style: "name", order: ({ metadata }) => metadata.name, cell: ({ metadata }) => h("a", { href: link("nodes", metadata.name) }, metadata.name) },
+    { title: "Name", style: "node", order: ({ metadata }) => metadata.name, cell: ({ metadata }) => h("a", { href: link("nodes", metadata.name) }, metadata.name) },
     { title: "Status", order: (node) => nodeState(node).text, cell: (node) => stateBadge(node) },
     { title: "Pods", style: "short", order: (node) => podsOf(node).length, cell: (node) => podsOf(node).length },
-    { title: "CPU", style: "wide", cell: (node) => use(app, node, podsOf(node), "cpu") },
-    { title: "Memory", style: "wide", cell: (node) => use(app, node, podsOf(node), "memory") },
-    { title: "Version", style: "wide", cell: ({ status }) => status?.nodeInfo?.kubeletVersion },
+    { title: "CPU", style: "use wide", cell: (node) => use(app, node, podsOf(node), "cpu") },
+    { title: "Memory", style: "use wide", cell: (node) => use(app, node, podsOf(node), "memory") },
+    { title: "Version", style: "what wide", cell: ({ status }) => status?.nodeInfo?.kubeletVersion },
     { title: "Age", style: "short wide", order: ({ metadata }) => metadata.creationTimestamp ?? "", cell: ({ metadata }) => since(metadata.creationTimestamp) },
   ];
   const table = new Table(app, "Nodes", columns, ({ metadata }) => metadata.name);
+  const words = (/** @type {K8s.Node} */ node) => `${node.metadata.name} ${nodeState(node).text} ${roles(node).join(" ")}`;
+  const filter = new Filter(app, words, (node) => nodeState(node).mood === "bad");
   return {
     title: "Nodes",
     view() {
       const nodes = app.cluster.watch(NODES, "");
-      return [state(nodes), table.view(nodes.items)];
+      return [state(nodes), filter.view(nodes.items), table.view(filter.rows(nodes.items))];
     },
   };
 }
@@ -75,6 +78,7 @@ export function nodePage(app, name) {
   const table = new Table(app, `Pods on ${name}`, podColumns(true), podKey);
   return {
     title: name,
+    parents: [["Nodes", link("nodes")]],
     view() {
       const nodes = app.cluster.watch(NODES, "");
       const pods = app.cluster.watch(PODS, "", { fieldSelector: `spec.nodeName=${name}` });

@@ -5,7 +5,7 @@ import { isReady } from "../model/node.js";
 import { summary } from "../model/pod.js";
 import { amount, display, requested } from "../model/quantity.js";
 import { h } from "../view/dom.js";
-import { badge, diagnosis, link, meter, objectLink, problem, section, state } from "../view/parts.js";
+import { badge, diagnosis, link, meter, objectLink, problem, section, state, withQuery } from "../view/parts.js";
 import { remembered } from "../view/table.js";
 
 /** @typedef {import("../view/app.js").App} App */
@@ -38,8 +38,10 @@ export function overviewPage(app) {
           meter(`${label} requested`, requests[resource], total, `${display(resource, requests[resource])} of ${of} requested`),
         );
       });
+      const isIdle = pods.state === "live" && !pods.items.some(({ metadata }) => metadata.namespace !== "kube-system");
       return [
         state(nodes, pods),
+        isIdle && firstSteps(app),
         h(
           "div",
           { class: "cards" },
@@ -56,6 +58,27 @@ export function overviewPage(app) {
       ];
     },
   };
+}
+
+/**
+ * For those who have just installed the cluster.
+ *
+ * @param {App} app
+ */
+function firstSteps(app) {
+  const place = app.namespace ? ` in ${app.namespace}` : "";
+  return h(
+    "div",
+    { class: "card" },
+    h("h2", null, `Nothing runs here yet${place}`),
+    h("p", null, "A guestbook shows how it goes: a few pods, and a page in your browser."),
+    h(
+      "div",
+      { class: "actions" },
+      h("a", { class: "button primary", href: withQuery(link("apply"), { example: "guestbook" }) }, "Start the guestbook"),
+      h("a", { class: "button", href: link("apply") }, "Start something of your own"),
+    ),
+  );
 }
 
 /** @param {App} app */

@@ -4,8 +4,11 @@ import { PODS } from "../api/resources.js";
 import { stateText, summary } from "../model/pod.js";
 import { amount, display } from "../model/quantity.js";
 import { h } from "../view/dom.js";
-import { badge, conditionsOf, deleteButton, eventsOf, facts, link, objectLink, section, since, state, why, yamlLink } from "../view/parts.js";
-import { Table, remembered } from "../view/table.js";
+import { Filter } from "../view/filter.js";
+import {
+  badge, conditionsOf, deleteButton, eventsOf, facts, link, objectLink, section, since, state, why, withQuery, yamlLink,
+} from "../view/parts.js";
+import { Table } from "../view/table.js";
 
 /** @typedef {import("../view/app.js").App} App */
 
@@ -36,62 +39,25 @@ export function podColumns(hasNamespace) {
       cell: ({ metadata }) => since(metadata.creationTimestamp),
     },
   ];
-  const namespace = { title: "Namespace", style: "wide", order: orderOfNamespace, cell: orderOfNamespace };
+  const namespace = { title: "Namespace", style: "kind wide", order: orderOfNamespace, cell: orderOfNamespace };
   return hasNamespace ? [namespace, ...columns] : columns;
 }
 
 /** @param {K8s.Pod} pod */
 const orderOfNamespace = ({ metadata }) => metadata.namespace ?? "";
 
-/**
- * Whether one of the words that a list shows of a pod contains the text.
- *
- * @param {K8s.Pod[]} pods
- * @param {string} text
- */
-function find(pods, text) {
-  const wanted = text.trim().toLowerCase();
-  if (!wanted) return pods;
-  return pods.filter((pod) => {
-    const { namespace, name } = pod.metadata;
-    return `${namespace} ${name} ${summary(pod).word} ${pod.spec?.nodeName ?? ""}`.toLowerCase().includes(wanted);
-  });
-}
-
 /** @param {App} app */
 export function podsPage(app) {
-  let text = app.query.get("find") ?? "";
-  let onlyTroubled = false;
-  const found = remembered((/** @type {any[]} */ ...[pods, text, onlyTroubled]) => {
-    const matching = find(pods, text);
-    return onlyTroubled ? matching.filter((pod) => summary(pod).mood === "bad") : matching;
-  });
+  const words = (/** @type {K8s.Pod} */ pod) =>
+    `${pod.metadata.namespace} ${pod.metadata.name} ${summary(pod).word} ${pod.spec?.nodeName ?? ""}`;
+  const filter = new Filter(app, words, (pod) => summary(pod).mood === "bad");
   const tables = [false, true].map((hasNamespace) => new Table(app, "Pods", podColumns(hasNamespace), podKey));
-  const search = (/** @type {{ target: HTMLInputElement }} */ { target }) => {
-    text = target.value;
-    app.update();
-  };
-  const filter = () => {
-    onlyTroubled = !onlyTroubled;
-    app.update();
-  };
   return {
     title: "Pods",
     view() {
       const pods = app.cluster.watch(PODS, app.namespace);
-      const rows = found(pods.items, text, onlyTroubled);
-      return [
-        state(pods),
-        h(
-          "div",
-          { class: "actions" },
-          h("label", null, h("span", null, "Find"), h("input", { type: "search", value: text, oninput: search })),
-          h("label", null, h("input", { type: "checkbox", checked: onlyTroubled, onchange: filter }), "Only those in trouble"),
-          h("a", { class: "button", href: `${link("logs")}?find=${encodeURIComponent(text)}` }, "Logs"),
-          h("span", { class: "quiet", role: "status" }, `${rows.length.toLocaleString()} of ${pods.items.length.toLocaleString()}`),
-        ),
-        tables[app.namespace ? 0 : 1]?.view(rows),
-      ];
+      const logs = h("a", { class: "button", href: withQuery(link("logs"), { pods: filter.text }) }, "Their logs");
+      return [state(pods), filter.view(pods.items, logs), tables[app.namespace ? 0 : 1]?.view(filter.rows(pods.items))];
     },
   };
 }
@@ -104,6 +70,7 @@ export function podsPage(app) {
 export function podPage(app, namespace, name) {
   return {
     title: name,
+    parents: [["Pods", link("pods")], [namespace, ""]],
     view() {
       const pods = app.cluster.watch(PODS, namespace, { fieldSelector: `metadata.name=${name}` });
       /** @type {K8s.Pod | undefined} */
@@ -112,20 +79,22 @@ export function podPage(app, namespace, name) {
       const { metadata, spec, status = {} } = pod;
       const { word, mood } = summary(pod);
       const owner = metadata.ownerReferences?.find(({ controller }) => controller);
-      const query = `?namespace=${encodeURIComponent(namespace)}&pod=${encodeURIComponent(name)}`;
+      const statuses = [...(status.initContainerStatuses ?? []), ...(status.containerStatuses ?? [])];
+      const hasLog = statuses.some(({ state, restartCount = 0 }) => state?.running || state?.terminated || restartCount > 0);
       return [
         h(
           "div",
           { class: "actions" },
           badge(mood, word),
-          app.cluster.may("get", PODS, namespace, "log") && h("a", { class: "button", href: `${link("logs")}${query}` }, "Logs"),
-          app.cluster.may("create", PODS, namespace, "exec") && h("a", { class: "button", href: link("shell", namespace, name) }, "Shell"),
+          hasLog && app.cluster.may("get", PODS, namespace, "log") && logsLink(namespace, name),
+          statuses.some(({ state }) => state?.running) &&
+            app.cluster.may("create", PODS, namespace, "exec") &&
+            h("a", { class: "button", href: link("shell", namespace, name) }, "Shell"),
           yamlLink(PODS, namespace, name),
           deleteButton(app, PODS, pod),
         ),
         why(app.cluster.why(PODS, pod)),
         facts([
-          ["Namespace", namespace],
           ["Node", spec?.nodeName && objectLink("Node", "", spec.nodeName)],
           ["Part of", owner && h("span", null, `${owner.kind} `, objectLink(owner.kind, namespace, owner.name))],
           ["Address", status.podIP],
@@ -140,6 +109,16 @@ export function podPage(app, namespace, name) {
       ];
     },
   };
+}
+
+/**
+ * @param {string} namespace
+ * @param {string} pod
+ * @param {{ container?: string, previous?: string }} [of]
+ */
+function logsLink(namespace, pod, of = {}) {
+  const text = of.previous ? "Log before the restart" : of.container ? "Log" : "Logs";
+  return h("a", { class: "button", href: withQuery(link("logs"), { namespace, pod, ...of }) }, text);
 }
 
 /**
@@ -173,7 +152,10 @@ function containers(app, { metadata, spec, status = {} }) {
       badge(mood, stateText(state)),
       h("p", { class: "quiet" }, container.image),
       resources.some(Boolean) && h("p", { class: "quiet" }, resources.filter(Boolean).join("; ")),
-      (found?.restartCount ?? 0) > 0 && h("p", null, `Restarted ${found?.restartCount} times`, last && [". Before: ", stateText({ terminated: last })]),
+      (found?.restartCount ?? 0) > 0 && [
+        h("p", null, `Restarted ${found?.restartCount} times`, last && [". Before: ", stateText({ terminated: last })]),
+        h("p", null, logsLink(metadata.namespace ?? "", metadata.name, { container: container.name, previous: "yes" })),
+      ],
     );
   });
 }

@@ -2,6 +2,7 @@
 
 import { discover, pathOf } from "../api/resources.js";
 import { h } from "../view/dom.js";
+import { Filter } from "../view/filter.js";
 import { link, problem } from "../view/parts.js";
 import { Table, remembered } from "../view/table.js";
 
@@ -70,11 +71,13 @@ export function resourcePage(app, group, version, plural, scope) {
       };
       return [{ title: name, style: at === 0 ? "name" : at > 2 ? "wide" : "", order, cell }];
     });
-    const namespace = { title: "Namespace", style: "wide", cell: (/** @type {Row} */ { object }) => object.metadata.namespace };
+    const namespace = { title: "Namespace", style: "kind wide", cell: (/** @type {Row} */ { object }) => object.metadata.namespace };
     return new Table(app, plural, isNamespaced ? [namespace, ...shown] : shown, (row) => `${row.object.metadata.namespace}/${row.object.metadata.name}`);
   });
+  const filter = new Filter(app, (/** @type {Row} */ { cells, object }) => `${object.metadata.namespace} ${cells.join(" ")}`);
   return {
     title: plural,
+    parents: [["All kinds", link("resources")]],
     view() {
       const path = pathOf(resource, app.namespace);
       const { value, error } = app.cluster.document(`table ${path}`, LIFETIME_MS, async () => {
@@ -85,7 +88,7 @@ export function resourcePage(app, group, version, plural, scope) {
       if (!value) return error ? problem(error) : h("p", { class: "quiet", role: "status" }, "Loading…");
       // The definitions are the same at each reading, and the table keeps its order by them.
       columns = JSON.stringify(columns) === JSON.stringify(value.columnDefinitions) ? columns : value.columnDefinitions;
-      return [problem(error), tableOf(columns).view(value.rows)];
+      return [problem(error), filter.view(value.rows), tableOf(columns).view(filter.rows(value.rows))];
     },
   };
 }

@@ -1,9 +1,12 @@
 // Services, each as the path that a request takes.
 
-import { ENDPOINT_SLICES, INGRESSES, PODS, SERVICES } from "../api/resources.js";
-import { route } from "../model/route.js";
+import { asApiError } from "../api/client.js";
+import { ENDPOINT_SLICES, INGRESSES, NODES, PODS, SERVICES } from "../api/resources.js";
+import { isReady } from "../model/node.js";
+import { isApi, route, schemeOf } from "../model/route.js";
 import { h } from "../view/dom.js";
-import { badge, deleteButton, eventsOf, facts, link, section, since, state, why, yamlLink } from "../view/parts.js";
+import { Filter } from "../view/filter.js";
+import { badge, commandLine, deleteButton, eventsOf, facts, link, section, since, state, why, yamlLink } from "../view/parts.js";
 import { Table, remembered } from "../view/table.js";
 
 /** @typedef {import("../view/app.js").App} App */
@@ -21,12 +24,17 @@ export function servicesPage(app) {
     }
     return counts;
   });
-  /** @param {K8s.Service} service */
-  const endpoints = ({ metadata, spec }) => {
-    if (spec?.type === "ExternalName") return badge("done", "Another name");
+  /**
+   * @param {K8s.Service} service
+   * @returns {{ mood: "good" | "bad" | "done", text: string }}
+   */
+  const endpoints = (service) => {
+    const { metadata, spec } = service;
+    if (spec?.type === "ExternalName") return { mood: "done", text: "Another name" };
+    if (isApi(service)) return { mood: "good", text: "API servers" };
     const slices = app.cluster.watch(ENDPOINT_SLICES, app.namespace);
     const count = readyCounts(slices.items).get(`${metadata.namespace}/${metadata.name}`) ?? 0;
-    return count > 0 ? badge("good", `${count} ready`) : badge("bad", "None ready");
+    return count > 0 ? { mood: "good", text: `${count} ready` } : { mood: "bad", text: "None ready" };
   };
   /** @type {import("../view/table.js").Column<K8s.Service>[]} */
   const columns = [
@@ -36,19 +44,21 @@ export function servicesPage(app) {
       order: ({ metadata }) => metadata.name,
       cell: ({ metadata: { namespace = "", name } }) => h("a", { href: link("services", namespace, name), title: name }, name),
     },
-    { title: "Namespace", style: "wide", order: ({ metadata }) => metadata.namespace ?? "", cell: ({ metadata }) => metadata.namespace },
-    { title: "Endpoints", cell: endpoints },
+    { title: "Namespace", style: "kind wide", order: ({ metadata }) => metadata.namespace ?? "", cell: ({ metadata }) => metadata.namespace },
+    { title: "Endpoints", cell: (service) => badge(endpoints(service).mood, endpoints(service).text) },
     { title: "Type", style: "wide", order: ({ spec }) => spec?.type ?? "", cell: ({ spec }) => spec?.type },
     { title: "Address", style: "wide", cell: ({ spec }) => spec?.clusterIP ?? spec?.externalName },
     { title: "Ports", style: "wide", cell: ({ spec }) => (spec?.ports ?? []).map(({ port, protocol = "TCP" }) => `${port}/${protocol}`).join(", ") },
     { title: "Age", style: "short wide", order: ({ metadata }) => metadata.creationTimestamp ?? "", cell: ({ metadata }) => since(metadata.creationTimestamp) },
   ];
   const table = new Table(app, "Services", columns, ({ metadata }) => metadata.uid ?? "");
+  const words = (/** @type {K8s.Service} */ { metadata, spec }) => `${metadata.namespace} ${metadata.name} ${spec?.type} ${spec?.clusterIP}`;
+  const filter = new Filter(app, words, (service) => endpoints(service).mood === "bad");
   return {
     title: "Services",
     view() {
       const services = app.cluster.watch(SERVICES, app.namespace);
-      return [state(services), table.view(services.items)];
+      return [state(services), filter.view(services.items), table.view(filter.rows(services.items))];
     },
   };
 }
@@ -59,8 +69,10 @@ export function servicesPage(app) {
  * @param {string} name
  */
 export function servicePage(app, namespace, name) {
+  const forwarded = forwarder(app, namespace, name);
   return {
     title: name,
+    parents: [["Services", link("services")], [namespace, ""]],
     view() {
       const services = app.cluster.watch(SERVICES, namespace);
       const others = [ENDPOINT_SLICES, PODS, INGRESSES].map((resource) => app.cluster.watch(resource, namespace));
@@ -78,9 +90,9 @@ export function servicePage(app, namespace, name) {
       return [
         h("div", { class: "actions" }, yamlLink(SERVICES, namespace, name), deleteButton(app, SERVICES, service)),
         why(app.cluster.why(SERVICES, service)),
+        addresses(app, service, forwarded),
         section("The path of a request", state(...others), h("ol", { class: "path" }, pathSteps), h("ul", { class: "ends" }, ends)),
         facts([
-          ["Namespace", namespace],
           ["Type", service.spec?.type],
           ["Selector", Object.entries(service.spec?.selector ?? {}).map(([key, value]) => `${key}=${value}`).join(", ")],
           ["Created", since(service.metadata.creationTimestamp)],
@@ -88,5 +100,76 @@ export function servicePage(app, namespace, name) {
         eventsOf(app, SERVICES, namespace, name),
       ];
     },
+  };
+}
+
+/**
+ * Where a browser finds the Service.
+ *
+ * @param {App} app
+ * @param {K8s.Service} service
+ * @param {(port: K8s.ServicePort) => import("../view/dom.js").View} forwarded
+ */
+function addresses(app, service, forwarded) {
+  const { metadata, spec = {}, status } = service;
+  const ports = (spec.ports ?? []).filter(({ protocol = "TCP" }) => protocol === "TCP");
+  if (spec.type === "ExternalName" || isApi(service) || ports.length === 0) return null;
+  /** @type {K8s.Node | undefined} */
+  const node = spec.type === "ClusterIP" ? undefined : app.cluster.watch(NODES, "").items.find(isReady);
+  const nodeAddress = node?.status?.addresses?.find(({ type }) => type === "InternalIP")?.address;
+  const balancers = (status?.loadBalancer?.ingress ?? []).map(({ ip, hostname }) => ip ?? hostname ?? "");
+  const rows = ports.map((port) => {
+    const outside = balancers.map((host) => webLink(port, host, port.port));
+    if (port.nodePort && nodeAddress && !nodeAddress.startsWith("127.")) outside.push(webLink(port, nodeAddress, port.nodePort));
+    return h("li", { key: `${port.port}` }, h("strong", null, `Port ${port.port}`), port.name && ` ${port.name}`, forwarded(port), outside);
+  });
+  const [first] = ports;
+  return section(
+    "Open it",
+    h("ul", { class: "revisions" }, rows),
+    !canForward() && first && commandLine(`stay port-forward service/${metadata.name} -n ${metadata.namespace} 8080:${first.port}`),
+  );
+}
+
+/**
+ * @param {K8s.ServicePort} port
+ * @param {string} host
+ * @param {number} number
+ */
+function webLink(port, host, number) {
+  const address = `${host.includes(":") ? `[${host}]` : host}:${number}`;
+  const scheme = schemeOf(port);
+  return scheme ? h("a", { key: address, href: `${scheme}://${address}/`, target: "_blank", rel: "noreferrer" }, address) : h("code", { key: address }, address);
+}
+
+/** `stay ui` forwards ports to this machine. It is the only one that serves the page without TLS. */
+const canForward = () => location.protocol === "http:";
+
+/**
+ * Forwards ports of a Service to this machine, each when it is asked for.
+ *
+ * @param {App} app
+ * @param {string} namespace
+ * @param {string} name
+ */
+function forwarder(app, namespace, name) {
+  /** @type {Map<number, { host: string, port: number }>} */
+  const opened = new Map();
+  const open = async (/** @type {K8s.ServicePort} */ port) => {
+    try {
+      const found = await app.api.json("ui/forward", { method: "POST", body: { namespace, service: name, port: port.port } });
+      opened.set(port.port, found);
+      app.update();
+      // Where the browser does not allow that, the link remains.
+      if (schemeOf(port)) window.open(`${schemeOf(port)}://${found.host}:${found.port}/`, "_blank", "noreferrer");
+    } catch (error) {
+      app.notify(asApiError(error).message, true);
+    }
+  };
+  return (/** @type {K8s.ServicePort} */ port) => {
+    if (!canForward() || !app.cluster.may("create", PODS, namespace, "portforward")) return null;
+    const found = opened.get(port.port);
+    if (found) return webLink(port, found.host, found.port);
+    return h("button", { class: "primary", onclick: () => void open(port) }, schemeOf(port) ? "Open in the browser" : "Forward to this machine");
   };
 }

@@ -1,30 +1,37 @@
 // Workloads, and one of them with its rollout, revision by revision.
 
-import { CONTROLLER_REVISIONS, DEPLOYMENTS, PODS, REPLICA_SETS, WORKLOADS, pathOf } from "../api/resources.js";
+import { CONTROLLER_REVISIONS, CRON_JOBS, DEPLOYMENTS, JOBS, PODS, REPLICA_SETS, WORKLOADS, pathOf } from "../api/resources.js";
 import { diff } from "../model/diff.js";
-import { matches } from "../model/pod.js";
 import {
-  ACTIONS, controllerRevisions, deploymentRevisions, images, pause, progress, restart, scale, suspend, undo,
+  ACTIONS, controllerRevisions, deploymentRevisions, health, images, labelsOf, pause, podsByWorkload, restart, scale, suspend, undo,
 } from "../model/workload.js";
 import { h } from "../view/dom.js";
 import { diffView } from "../view/diff.js";
-import { action, badge, conditionsOf, count, deleteButton, eventsOf, facts, link, section, since, state, why, yamlLink } from "../view/parts.js";
+import { Filter } from "../view/filter.js";
+import {
+  action, badge, conditionsOf, count, deleteButton, eventsOf, facts, link, section, since, state, why, withQuery, yamlLink,
+} from "../view/parts.js";
 import { Table, remembered } from "../view/table.js";
 import { podColumns, podKey } from "./pods.js";
 
 /** @typedef {import("../view/app.js").App} App */
-/** @typedef {{ resource: K8s.Resource, workload: K8s.Workload }} Row */
+/** @typedef {{ resource: K8s.Resource, workload: K8s.Workload, progress: import("../model/workload.js").Progress }} Row */
+
+/** @type {K8s.Workload[]} The same list each time, so that nothing is computed again. */
+const NONE = [];
 
 /** @param {App} app */
 export function workloadsPage(app) {
   // Those that another workload has made are on its page.
-  const listed = remembered((/** @type {K8s.Workload[][]} */ ...lists) =>
-    lists.flatMap((workloads, at) => {
+  const listed = remembered((/** @type {any[][]} */ ...[pods = [], ...lists]) => {
+    const owned = podsByWorkload(pods, lists.flat());
+    return lists.flatMap((workloads, at) => {
       const resource = /** @type {K8s.Resource} */ (WORKLOADS[at]);
-      const own = workloads.filter(({ metadata }) => !metadata.ownerReferences?.some(({ controller }) => controller));
-      return own.map((workload) => ({ resource, workload }));
-    }),
-  );
+      /** @type {K8s.Workload[]} */
+      const own = workloads.filter(({ metadata }) => !metadata.ownerReferences?.some((/** @type {K8s.OwnerReference} */ { controller }) => controller));
+      return own.map((workload) => ({ resource, workload, progress: health(resource, workload, owned.get(workload.metadata.uid ?? "") ?? []) }));
+    });
+  });
   /** @type {import("../view/table.js").Column<Row>[]} */
   const columns = [
     {
@@ -34,39 +41,29 @@ export function workloadsPage(app) {
       cell: ({ resource, workload: { metadata } }) =>
         h("a", { href: link("workloads", resource.plural, metadata.namespace ?? "", metadata.name), title: metadata.name }, metadata.name),
     },
-    { title: "Kind", style: "wide", order: ({ resource }) => resource.kind, cell: ({ resource }) => resource.kind },
-    { title: "Namespace", style: "wide", order: ({ workload }) => workload.metadata.namespace ?? "", cell: ({ workload }) => workload.metadata.namespace },
-    { title: "Ready", style: "short wide", cell: ({ resource, workload }) => counts(progress(resource, workload)) },
-    {
-      title: "Status",
-      style: "long",
-      order: ({ resource, workload }) => progress(resource, workload).text,
-      cell: ({ resource, workload }) => progressBadge(resource, workload),
-    },
+    { title: "Kind", style: "kind wide", order: ({ resource }) => resource.kind, cell: ({ resource }) => resource.kind },
+    { title: "Namespace", style: "kind wide", order: ({ workload }) => workload.metadata.namespace ?? "", cell: ({ workload }) => workload.metadata.namespace },
+    { title: "Ready", style: "short wide", cell: ({ progress }) => counts(progress) },
+    { title: "Status", style: "long", order: ({ progress }) => progress.text, cell: ({ progress }) => badge(progress.mood, progress.text) },
     { title: "Images", style: "wide", cell: ({ workload }) => h("span", { title: images(workload).join("\n") }, images(workload).join(", ")) },
     { title: "Age", style: "short wide", order: ({ workload }) => workload.metadata.creationTimestamp ?? "", cell: ({ workload }) => since(workload.metadata.creationTimestamp) },
   ];
   const table = new Table(app, "Workloads", columns, ({ workload }) => workload.metadata.uid ?? "");
+  const words = (/** @type {Row} */ { resource, workload: { metadata }, progress }) => `${resource.kind} ${metadata.namespace} ${metadata.name} ${progress.text}`;
+  const filter = new Filter(app, words, (/** @type {Row} */ { progress }) => progress.mood === "bad");
   return {
     title: "Workloads",
     view() {
       const collections = WORKLOADS.map((resource) => app.cluster.watch(resource, app.namespace));
-      return [state(...collections), table.view(listed(...collections.map(({ items }) => items)))];
+      const pods = app.cluster.watch(PODS, app.namespace);
+      const rows = listed(pods.items, ...collections.map(({ items }) => items));
+      return [state(...collections), filter.view(rows), table.view(filter.rows(rows))];
     },
   };
 }
 
 /** @param {import("../model/workload.js").Progress} progress */
 const counts = ({ ready, desired }) => `${ready}/${desired}`;
-
-/**
- * @param {K8s.Resource} resource
- * @param {K8s.Workload} workload
- */
-function progressBadge(resource, workload) {
-  const { text, mood } = progress(resource, workload);
-  return badge(mood, text);
-}
 
 /**
  * @param {App} app
@@ -77,35 +74,36 @@ function progressBadge(resource, workload) {
 export function workloadPage(app, plural, namespace, name) {
   const resource = WORKLOADS.find((resource) => resource.plural === plural) ?? DEPLOYMENTS;
   const table = new Table(app, `Pods of ${name}`, podColumns(false), podKey);
-  const own = remembered((/** @type {any[]} */ ...[pods, workload]) => podsOf(pods, workload));
+  // Its pods belong to what it has made.
+  const made = resource === DEPLOYMENTS ? REPLICA_SETS : resource === CRON_JOBS ? JOBS : undefined;
+  const own = remembered((/** @type {any[]} */ ...[pods, made, uid]) => podsByWorkload(pods, made).get(uid) ?? []);
   const revisions = revisionList(app, resource, namespace);
   return {
     title: name,
+    parents: [["Workloads", link("workloads")], [namespace, ""], [resource.kind, ""]],
     view() {
       const workloads = app.cluster.watch(resource, namespace);
       /** @type {K8s.Workload | undefined} */
       const workload = workloads.get(namespace, name);
       if (!workload) return [state(workloads), workloads.state === "live" && h("p", null, `There is no such ${resource.kind} any more.`)];
       const all = app.cluster.watch(PODS, namespace);
-      const pods = own(all.items, workload);
-      const { metadata, spec = {}, status = {} } = workload;
-      const selector = Object.entries(spec.selector?.matchLabels ?? {}).map(([key, value]) => `${key}=${value}`).join(",");
-      const logs = `${link("logs")}?namespace=${encodeURIComponent(namespace)}&selector=${encodeURIComponent(selector)}`;
+      const { metadata, status = {} } = workload;
+      const pods = own(all.items, made ? app.cluster.watch(made, namespace).items : NONE, metadata.uid);
+      const selector = Object.entries(labelsOf(resource, workload)).map(([key, value]) => `${key}=${value}`).join(",");
+      const progress = health(resource, workload, pods);
       return [
         h(
           "div",
           { class: "actions" },
-          progressBadge(resource, workload),
+          badge(progress.mood, progress.text),
           actions(app, resource, workload),
-          selector && h("a", { class: "button", href: logs }, "Logs"),
+          selector && h("a", { class: "button", href: withQuery(link("logs"), { namespace, selector }) }, "Logs"),
           yamlLink(resource, namespace, name),
           deleteButton(app, resource, workload),
         ),
         why(app.cluster.why(resource, workload)),
         facts([
-          ["Kind", resource.kind],
-          ["Namespace", namespace],
-          ["Ready", counts(progress(resource, workload))],
+          ["Ready", counts(progress)],
           ["Images", images(workload).join(", ")],
           ["Selector", selector],
           ["Created", since(metadata.creationTimestamp)],
@@ -117,18 +115,6 @@ export function workloadPage(app, plural, namespace, name) {
       ];
     },
   };
-}
-
-/**
- * The pods that a workload's selector finds; for a CronJob, those of its Jobs.
- *
- * @param {K8s.Pod[]} pods
- * @param {K8s.Workload} workload
- */
-function podsOf(pods, { metadata, spec }) {
-  if (spec?.selector) return pods.filter((pod) => matches(spec.selector, pod.metadata.labels));
-  const isOfJob = (/** @type {K8s.OwnerReference} */ { kind, name }) => kind === "Job" && name.startsWith(`${metadata.name}-`);
-  return pods.filter((pod) => pod.metadata.ownerReferences?.some(isOfJob));
 }
 
 /**

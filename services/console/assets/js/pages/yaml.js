@@ -1,13 +1,13 @@
 // An object as YAML: to read, and to change after a look at what would change.
 
-import { pathOf } from "../api/resources.js";
+import { OTHERS, pathOf } from "../api/resources.js";
 import { asApiError } from "../api/client.js";
 import { diff, merge } from "../model/diff.js";
 import { comparable, documents, withoutManagedFields } from "../model/yaml.js";
 import { diffView } from "../view/diff.js";
 import { h } from "../view/dom.js";
 import { Editor } from "../view/editor.js";
-import { action, link, problem, section } from "../view/parts.js";
+import { action, link, objectLink, problem, section } from "../view/parts.js";
 import { askForPlan, planView } from "../view/plan.js";
 
 const YAML = "application/yaml";
@@ -95,10 +95,13 @@ export function yamlPage(app, group, version, plural, namespace, name) {
     });
   void load();
   return {
-    title: name,
+    title: `YAML of ${name}`,
+    parents: [[plural, link("resources", group, version, plural, isNamespaced ? "namespaced" : "cluster")], [isNamespaced ? namespace : "", ""]],
     view() {
       const mayWrite = app.cluster.may("update", resource, place);
       const isChanged = editor.text !== base;
+      const kind = documents(base)[0]?.kind ?? "";
+      const own = objectLink(kind, place, name, "Its page");
       return [
         h(
           "div",
@@ -107,6 +110,7 @@ export function yamlPage(app, group, version, plural, namespace, name) {
           action(mayWrite && isChanged && preview !== undefined, "Save", save, "primary"),
           h("button", { onclick: () => void load() }, isChanged ? "Discard my changes" : "Read again"),
           !mayWrite && h("span", { class: "quiet" }, "You may only read it."),
+          !OTHERS.some((one) => one.kind === kind) && own.tag === "a" && own,
         ),
         problem(error),
         merged && h("p", { class: "busy box", role: "alert" }, merged),
@@ -116,7 +120,3 @@ export function yamlPage(app, group, version, plural, namespace, name) {
     },
   };
 }
-
-/** @param {K8s.Resource} resource @param {K8s.Any} object */
-export const yamlAddress = ({ group, version, plural }, { metadata }) =>
-  link("yaml", group || "core", version, plural, metadata.namespace || "-", metadata.name);

@@ -13,7 +13,13 @@ const NOTICE_MS = 8_000;
 const NAMESPACE = "forestay.namespace";
 
 /** @typedef {import("./dom.js").View} View */
-/** @typedef {{ title: string, view: () => View, stop?: () => void }} Page */
+/**
+ * @typedef {object} Page
+ * @property {string} title
+ * @property {string[][]} [parents] What it is part of: each with its address, or with "" for none.
+ * @property {() => View} view
+ * @property {() => void} [stop]
+ */
 /** @typedef {(app: App, ...parts: string[]) => Page} PageMaker */
 /** @typedef {{ text: string, action: string, resolve: (isYes: boolean) => void }} Question */
 
@@ -34,6 +40,10 @@ export class App {
     /** @type {Page} */
     this.page = { title: "", view: () => "" };
     this.address = "";
+    /** The entry of the browser's history, and how far each was scrolled: the way back leads to the same place. */
+    this.entry = 0;
+    /** @type {Map<number, number>} */
+    this.scrolled = new Map();
     /** @type {{ text: string, isError: boolean, ends: number }[]} */
     this.notices = [];
     /** @type {Question | undefined} */
@@ -45,8 +55,14 @@ export class App {
   }
 
   async start() {
+    history.scrollRestoration = "manual";
     addEventListener("hashchange", () => this.navigate());
-    for (const name of ["scroll", "resize"]) addEventListener(name, () => this.update(), { passive: true });
+    addEventListener("keydown", (event) => this.find(event));
+    addEventListener("resize", () => this.update(), { passive: true });
+    addEventListener("scroll", () => {
+      this.scrolled.set(this.entry, scrollY);
+      this.update();
+    }, { passive: true });
     setInterval(() => this.update(), TICK_MS);
     shareToken();
     const code = /^#login=(.+)$/.exec(location.hash)?.[1];
@@ -120,10 +136,48 @@ export class App {
     if (route) this.page = route.make(this, ...values);
     this.isMenuOpen = false;
     document.title = `${this.page.title} · Forestay`;
-    scrollTo(0, 0);
+    const known = history.state?.entry;
+    this.entry = known ?? Date.now();
+    if (known === undefined) history.replaceState({ entry: this.entry }, "");
+    const top = this.scrolled.get(this.entry) ?? 0;
     this.draw();
+    scrollTo(0, top);
     // Readers of the screen hear the new title. The first page has its own.
-    if (!isFirst) this.root.querySelector("h1")?.focus();
+    if (!isFirst) this.root.querySelector("h1")?.focus({ preventScroll: true });
+  }
+
+  /**
+   * Keeps what the user has set on a page in its address, for the way back and for copies.
+   *
+   * @param {Record<string, string>} values "" for what is not set.
+   */
+  remember(values) {
+    const { query } = this;
+    for (const [name, value] of Object.entries(values)) {
+      if (value) query.set(name, value);
+      else query.delete(name);
+    }
+    const [path = ""] = location.hash.replace(/^#\/?/, "").split("?");
+    this.address = `${path}?${query}`;
+    history.replaceState(history.state, "", query.size > 0 ? `#/${path}?${query}` : `#/${path}`);
+    this.update();
+  }
+
+  /**
+   * "/" leads to the field that searches the page.
+   *
+   * @param {KeyboardEvent} event
+   */
+  find(event) {
+    const { target } = event;
+    const isTyping = target instanceof HTMLElement && target.matches("input, textarea, select");
+    if (event.key !== "/" || event.ctrlKey || event.altKey || event.metaKey || isTyping) return;
+    /** @type {HTMLInputElement | null} */
+    const field = this.root.querySelector("main input[type=search]");
+    if (!field) return;
+    event.preventDefault();
+    field.focus();
+    field.select();
   }
 
   /** The parameters of the address. */
@@ -196,7 +250,8 @@ export class App {
   }
 
   frame() {
-    const current = this.address.split(/[/?]/)[0] || "overview";
+    const first = this.address.split(/[/?]/)[0] || "overview";
+    const current = { yaml: "resources", shell: "pods" }[first] ?? first;
     const links = this.routes.filter(({ name }) => name).map(({ path, name }) => {
       const isCurrent = path === current;
       return h("li", { key: path }, h("a", { href: `#/${path}`, "aria-current": isCurrent ? "page" : false }, name));
@@ -227,7 +282,8 @@ export class App {
       h("nav", { id: "views", class: this.isMenuOpen ? "open" : "", "aria-label": "Views" }, h("ul", null, links)),
       h(
         "main",
-        { key: `page ${this.address}` },
+        { key: `page ${this.entry}` },
+        this.trail(),
         h("h1", { tabindex: -1 }, this.page.title),
         this.page.view(),
       ),
@@ -236,12 +292,23 @@ export class App {
     ];
   }
 
+  /** What the page is part of. */
+  trail() {
+    const parents = (this.page.parents ?? []).filter(([title]) => title);
+    if (parents.length === 0) return null;
+    const steps = parents.map(([title, href], at) => h("li", { key: `${at}` }, href ? h("a", { href }, title) : title));
+    return h("ol", { class: "trail", "aria-label": "Part of" }, steps);
+  }
+
   /** A list of all namespaces; a text field for those who may not see it. */
   namespaceChooser() {
     const namespaces = this.cluster.watch(NAMESPACES, "");
     const choose = (/** @type {{ target: HTMLInputElement }} */ { target }) => {
       this.namespace = target.value.trim();
       sessionStorage.setItem(NAMESPACE, this.namespace);
+      // An object belongs to one namespace: its list shows the other one.
+      const [path = ""] = this.address.split(/[/?]/);
+      if (this.page.parents) location.hash = `#/${path === "yaml" ? "resources" : path}`;
       this.update();
     };
     const names = namespaces.items.map(({ metadata }) => metadata.name);

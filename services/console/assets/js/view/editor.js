@@ -16,6 +16,8 @@ export class Editor {
     this.resource = resource;
     this.text = "";
     this.cursor = 0;
+    /** @type {HTMLTextAreaElement | undefined} */
+    this.field = undefined;
   }
 
   /** @param {boolean} isReadOnly */
@@ -41,9 +43,25 @@ export class Editor {
         onkeydown: indent,
         onkeyup: changed,
         onclick: changed,
+        mounted: (/** @type {HTMLTextAreaElement} */ node) => (this.field = node),
       }),
       h("aside", { id: "help", "aria-label": "Help for the field at the cursor" }, this.help()),
     );
+  }
+
+  /**
+   * Completes what is written of a field.
+   *
+   * @param {string} word
+   * @param {string} name
+   */
+  write(word, name) {
+    const field = this.field;
+    if (!field || field.readOnly) return;
+    field.focus();
+    field.setSelectionRange(this.cursor - word.length, this.cursor);
+    // The only way that keeps the browser's undo.
+    document.execCommand("insertText", false, `${name}: `);
   }
 
   help() {
@@ -70,7 +88,7 @@ export class Editor {
           h(
             "div",
             { key: name },
-            h("dt", null, h("code", null, name), ` ${type}${isRequired ? ", required" : ""}`),
+            h("dt", null, exact ? h("code", null, name) : h("button", { class: "field", title: "Write it", onclick: () => this.write(word, name) }, name), ` ${type}${isRequired ? ", required" : ""}`),
             h("dd", null, description.split(/(?<=\.)\s/)[0]),
           ),
         ),

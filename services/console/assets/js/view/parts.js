@@ -1,6 +1,7 @@
 // Parts that several pages have.
 
-import { EVENTS, WORKLOADS, pathOf } from "../api/resources.js";
+import { EVENTS, OTHERS, WORKLOADS, pathOf } from "../api/resources.js";
+import { pageFor } from "../model/remedy.js";
 import { age, moment } from "../model/time.js";
 import { timeOf } from "../model/timeline.js";
 import { h } from "./dom.js";
@@ -21,8 +22,9 @@ export const badge = (mood, text) =>
 /**
  * @param {number} number
  * @param {string} thing
+ * @param {string} [things] The plural, where it has no -s.
  */
-export const count = (number, thing) => `${number.toLocaleString()} ${thing}${number === 1 ? "" : "s"}`;
+export const count = (number, thing, things = `${thing}s`) => `${number.toLocaleString()} ${number === 1 ? thing : things}`;
 
 /** @param {string | null | undefined} time */
 export const since = (time) => h("time", { datetime: time ?? "", title: moment(time) }, age(time));
@@ -31,7 +33,7 @@ export const since = (time) => h("time", { datetime: time ?? "", title: moment(t
 export const link = (...parts) => `#/${parts.map(encodeURIComponent).join("/")}`;
 
 /**
- * A link to the page of an object, where its kind has one.
+ * A link to the page of an object, or to its YAML.
  *
  * @param {string} kind
  * @param {string} namespace
@@ -43,7 +45,9 @@ export function objectLink(kind, namespace, name, text = name) {
   const page = { Pod: "pods", Service: "services" }[kind];
   if (kind === "Node") return h("a", { href: link("nodes", name) }, text);
   if (workload) return h("a", { href: link("workloads", workload.plural, namespace, name) }, text);
-  return page ? h("a", { href: link(page, namespace, name) }, text) : h("span", null, text);
+  if (page) return h("a", { href: link(page, namespace, name) }, text);
+  const other = OTHERS.find((resource) => resource.kind === kind);
+  return other ? h("a", { href: yamlAddress(other, namespace, name) }, text) : h("span", null, text);
 }
 
 /**
@@ -134,9 +138,14 @@ export function deleteButton(app, resource, { metadata }) {
  * @param {string} namespace
  * @param {string} name
  */
-export function yamlLink({ group, version, plural }, namespace, name) {
-  return h("a", { class: "button", href: link("yaml", group || "core", version, plural, namespace || "-", name) }, "YAML");
-}
+export const yamlLink = (resource, namespace, name) => h("a", { class: "button", href: yamlAddress(resource, namespace, name) }, "YAML");
+
+/**
+ * @param {K8s.Resource} resource
+ * @param {string} namespace
+ * @param {string} name
+ */
+const yamlAddress = ({ group, version, plural }, namespace, name) => link("yaml", group || "core", version, plural, namespace || "-", name);
 
 /**
  * Why an object is not as it should be, with what helps.
@@ -156,7 +165,7 @@ export function diagnosis({ cause, steps, remedies, unreadable }) {
     "div",
     { class: isProblem ? "why" : "why normal" },
     h("p", { class: "cause" }, cause),
-    remedies.map(({ text, command }, at) => h("p", { key: `remedy ${at}`, class: "remedy" }, text, command && h("code", null, command))),
+    remedies.map(({ text, command }, at) => h("div", { key: `remedy ${at}`, class: "remedy" }, h("p", null, text), command && commandLine(command))),
     steps.length > 0 &&
       h(
         "details",
@@ -166,6 +175,38 @@ export function diagnosis({ cause, steps, remedies, unreadable }) {
         unreadable.length > 0 && h("p", null, `You may not read: ${unreadable.join(", ")}. The cause may lie there.`),
       ),
   );
+}
+
+/**
+ * A command to copy, and the page that does the same.
+ *
+ * @param {string} command
+ */
+export function commandLine(command) {
+  const here = pageFor(command);
+  const copy = async (/** @type {{ target: HTMLElement }} */ { target }) => {
+    await navigator.clipboard.writeText(command);
+    // Until the page is drawn again.
+    target.textContent = "Copied";
+  };
+  return h(
+    "div",
+    { class: "command" },
+    h("code", { tabindex: 0 }, command),
+    h("button", { onclick: copy, title: "Copy the command" }, "Copy"),
+    here && h("a", { class: "button", href: withQuery(link(...here.path), here.query) }, here.text),
+  );
+}
+
+/**
+ * An address with those parameters that have a value.
+ *
+ * @param {string} address
+ * @param {Record<string, string>} values
+ */
+export function withQuery(address, values) {
+  const query = new URLSearchParams(Object.entries(values).filter(([, value]) => value));
+  return query.size > 0 ? `${address}?${query}` : address;
 }
 
 /**

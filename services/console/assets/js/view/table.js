@@ -13,7 +13,7 @@ const MORE_ROWS = 10;
  * @property {string} title
  * @property {(row: T) => import("./dom.js").View} cell
  * @property {(row: T) => string | number} [order] By what the column is sorted.
- * @property {string} [style] "wide" is left out on narrow screens; "name", "short" and "long" say how wide it is.
+ * @property {string} [style] "wide" is left out on narrow screens; "name", "kind", "short" and "long" say how wide it is.
  */
 
 /** @template T */

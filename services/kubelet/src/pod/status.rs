@@ -356,7 +356,7 @@ fn states(
             return (ContainerState { running: Some(running), ..Default::default() }, last);
         }
         Some(container) if container.is_dead() => container,
-        Some(_) | None => return (waiting(why_waiting(snapshot, spec, role)), last),
+        Some(_) | None => return (waiting(why_waiting(snapshot, spec)), last),
     };
     let ended = terminated(snapshot, newest);
     let may_restart = role != Role::Ephemeral && !snapshot.is_deleted() && !is_finished(snapshot);
@@ -381,18 +381,14 @@ fn states(
 }
 
 /// Why a container that has never run is waiting.
-fn why_waiting(snapshot: &Snapshot, spec: &ContainerSpec, role: Role) -> (String, String) {
-    if let Some(failure) = snapshot.failures.get(&spec.name) {
-        return waiting_reason(failure, spec, snapshot);
-    }
+fn why_waiting(snapshot: &Snapshot, spec: &ContainerSpec) -> (String, String) {
+    let (reason, message) = match snapshot.failures.get(&spec.name) {
+        Some(failure) => waiting_reason(failure, spec, snapshot),
+        None => ("ContainerCreating".to_owned(), String::new()),
+    };
+    // As in Kubernetes, also for the first init container, and after the last one.
     let has_inits = !snapshot.spec().init_containers.is_empty();
-    let is_behind = role != Role::Init && has_inits || is_later_init(snapshot, spec, role);
-    let reason = if is_behind && !is_initialized(snapshot) { "PodInitializing" } else { "ContainerCreating" };
-    (reason.to_owned(), String::new())
-}
-
-fn is_later_init(snapshot: &Snapshot, spec: &ContainerSpec, role: Role) -> bool {
-    role == Role::Init && snapshot.spec().init_containers.first().is_none_or(|first| first.name != spec.name)
+    (if has_inits && reason == "ContainerCreating" { "PodInitializing".to_owned() } else { reason }, message)
 }
 
 /// Reason and message after a failed action: first the error, later the back-off.

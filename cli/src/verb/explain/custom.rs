@@ -15,7 +15,7 @@ use crate::{output::Streams, resource, session::Session};
 const COMMON: &[(&str, &str, &str)] = &[
     ("apiVersion", "string", "APIVersion defines the schema of this object, by group and version: apps/v1."),
     ("kind", "string", "What this object is: Pod."),
-    ("metadata", "ObjectMeta", "What every object has, such as its name."),
+    ("metadata", "ObjectMeta", "Standard object's metadata, such as its name."),
 ];
 
 /// Explains a resource, or a field of it.

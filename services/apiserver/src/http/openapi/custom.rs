@@ -111,7 +111,7 @@ fn add_properties(schema: &mut Map<String, Value>, version: Version, metadata: &
         // `$ref` may have no siblings, such as a description.
         Version::V3 => json!({ "allOf": [reference(&name)] }),
     };
-    described["description"] = "What every object has, such as its name.".into();
+    described["description"] = "Standard object's metadata, such as its name.".into();
     let properties = schema.entry("properties").or_insert_with(|| json!({}));
     if let Value::Object(properties) = properties {
         properties.extend(type_meta());

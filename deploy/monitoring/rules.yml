@@ -104,7 +104,34 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The audit log loses events.
-          description: "{{ $labels.instance }} could not write {{ $value | humanize }} events in five minutes. Its log says why."
+          description: "{{ $labels.instance }} has lost {{ $value | humanize }} events in five minutes. Its log says why."
+
+  # In the masters' API servers.
+  - name: controllers
+    rules:
+      - alert: KubeControllerManagerDown
+        expr: absent(leader_election_master_status{name="kube-controller-manager"} == 1)
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: No master leads the controllers.
+          description: "Nothing is done about changed or failed workloads. On the masters: journalctl -u forestay-master."
+      - alert: KubeSchedulerDown
+        expr: absent(leader_election_master_status{name="kube-scheduler"} == 1)
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: No master leads the scheduler.
+          description: "New pods get no node. On the masters: journalctl -u forestay-master."
+      - alert: KubeClientErrors
+        expr: |
+          sum by (instance) (rate(rest_client_requests_total{code=~"5.."}[5m]))
+            / sum by (instance) (rate(rest_client_requests_total[5m])) > 0.01
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Requests of controllers or the scheduler fail.
+          description: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of their requests to the API server fail."
 
   # In masters, and in raft-store as a program of its own.
   - name: store

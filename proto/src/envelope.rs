@@ -35,16 +35,29 @@ pub enum Error {
 /// Puts an object's bytes into the envelope.
 pub fn wrap(api_version: &str, kind: &str, raw: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(raw.len() + api_version.len() + kind.len() + 32);
+    put_head(api_version, kind, raw.len(), &mut out);
+    out.extend_from_slice(raw);
+    out
+}
+
+/// The beginning of an envelope. The object's bytes follow, and are `length` in all: for one that is sent in pieces.
+pub fn head(api_version: &str, kind: &str, length: usize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(api_version.len() + kind.len() + 32);
+    put_head(api_version, kind, length, &mut out);
+    out
+}
+
+fn put_head(api_version: &str, kind: &str, length: usize, out: &mut Vec<u8>) {
     out.extend_from_slice(MAGIC);
     let type_meta = out.len();
     for (number, text) in [(1, api_version), (2, kind)] {
         if !text.is_empty() {
-            wire::put_bytes(number, text.as_bytes(), &mut out);
+            wire::put_bytes(number, text.as_bytes(), out);
         }
     }
-    wire::wrap(1, type_meta, &mut out);
-    wire::put_bytes(2, raw, &mut out);
-    out
+    wire::wrap(1, type_meta, out);
+    wire::put_tag(2, 2, out);
+    wire::put_varint(length as u64, out);
 }
 
 /// Takes an object out of its envelope, sharing the bytes.

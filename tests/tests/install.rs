@@ -39,7 +39,8 @@ fn node(folder: &Path, name: &str, flags: &[String]) -> Process {
 
 fn node_at(address: [u8; 4], folder: &Path, name: &str, flags: &[String]) -> Process {
     let mut settings = settings_on(&folder.join(name), spaced_free_ports(), &FAKE_NODE);
-    (settings.node_name, settings.advertise_address) = (Some(name.to_owned()), Some(address.into()));
+    (settings.node_name, settings.advertise_address) =
+        (Some(name.to_owned()), Some(std::net::IpAddr::from(address).into()));
     let flags: Vec<&str> = FAKE_NODE.into_iter().chain(flags.iter().map(String::as_str)).collect();
     Process::forestay(&arguments("node", &settings, &flags), &folder.join(format!("{name}.log")))
 }
@@ -314,6 +315,19 @@ fn systemd_accepts_the_installed_units() {
     let folder = tempfile::tempdir().unwrap();
     let (said, is_well) = run_isolated(CHECK, folder.path());
     assert!(is_well && said.is_empty(), "{said:#?}");
+}
+
+/// It deleted the keys of encrypted objects, without which no backup can be read.
+#[test]
+fn removal_leaves_the_files_of_the_administrator() {
+    const CHECK: &str = "deploy/install --root \"$1\"
+        touch \"$1/etc/forestay/encryption.yaml\" \"$1/etc/forestay/master\"
+        deploy/install --root \"$1\" --remove
+        ls \"$1/etc/forestay\"";
+    let folder = tempfile::tempdir().unwrap();
+    let output = Command::new("sh").args(["-ec", CHECK, "sh"]).arg(folder.path()).current_dir("..").output().unwrap();
+    let said = String::from_utf8(output.stdout).unwrap();
+    assert!(output.status.success() && said.ends_with("\nencryption.yaml\n"), "{said}");
 }
 
 /// Runs in a separate mount namespace, with a fake `systemctl` that prints the environment of a unit.

@@ -130,10 +130,17 @@ impl StoredObject {
             return Ok(json.clone());
         }
         let mut out = Vec::with_capacity(self.raw.len() * 4);
-        let GroupVersionKind { message, api_version, kind, .. } = self.gvk;
-        proto::codec::proto_to_json(message, &self.raw, Some((api_version, kind)), &mut out)
-            .map_err(StatusError::internal)?;
+        self.write_json(&mut out)?;
         Ok(self.json.get_or_init(|| out.into()).clone())
+    }
+
+    /// Appends the object as JSON, of which no copy is kept.
+    ///
+    /// # Errors
+    /// If the stored bytes cannot be decoded.
+    pub fn write_json(&self, out: &mut Vec<u8>) -> Result<()> {
+        let GroupVersionKind { message, api_version, kind, .. } = self.gvk;
+        proto::codec::proto_to_json(message, &self.raw, Some((api_version, kind)), out).map_err(StatusError::internal)
     }
 
     /// The object's row in a Table, rendered once and cached.
@@ -174,8 +181,8 @@ pub struct ListOptions {
     pub exact: bool,
 }
 
-/// One page of a list.
-#[derive(Debug)]
+/// One page of a list, or a part of it.
+#[derive(Debug, Default)]
 pub struct ObjectList {
     pub revision: u64,
     pub items: Vec<StoredObject>,
@@ -183,6 +190,8 @@ pub struct ObjectList {
     pub continue_: String,
     /// Objects after this page, if they were counted.
     pub remaining: Option<i64>,
+    /// Continue token for the next part, if the page has too many objects to be in memory at once.
+    pub rest: String,
 }
 
 /// One selection of objects to watch. A watch request may have several.

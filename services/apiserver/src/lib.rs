@@ -21,6 +21,7 @@ mod bootstrap;
 mod caches;
 mod config_file;
 mod default_storage_class;
+mod expiring_cache;
 mod flow_control;
 pub mod grpc;
 pub mod handlers;
@@ -46,6 +47,7 @@ pub use handlers::Api;
 pub use options::Options;
 pub use server::{Server, WeakServer};
 pub use status_error::StatusError;
+pub use webhook::WebhookServer;
 
 /// The version of Kubernetes' API.
 pub const VERSION_MAJOR: &str = "1";

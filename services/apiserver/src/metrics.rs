@@ -42,7 +42,8 @@ pub(crate) struct Metrics {
     wake_ups: IntCounter,
     flow: FlowFamilies,
     pub audit_events: IntCounter,
-    pub audit_errors: IntCounter,
+    /// Lost events, by what has lost them.
+    pub audit_errors: IntCounterVec,
     pub webhooks: WebhookMetrics,
     /// By the name of an APIService: 1 if it is not available.
     unavailable_apis: IntGaugeVec,
@@ -198,11 +199,13 @@ impl Default for Metrics {
             ),
             audit_events: registered(
                 &registry,
-                IntCounter::new("apiserver_audit_event_total", "Events written to the audit log."),
+                IntCounter::new("apiserver_audit_event_total", "Events for the audit log and its webhook."),
             ),
-            audit_errors: registered(
+            audit_errors: counters(
                 &registry,
-                IntCounter::new("apiserver_audit_error_total", "Events that the audit log has lost."),
+                "apiserver_audit_error_total",
+                "Events that the audit log, or its webhook, has lost.",
+                &["plugin"],
             ),
             registry,
         };
@@ -332,7 +335,7 @@ impl Api {
         for api in self.aggregation.apis() {
             self.metrics.unavailable_apis.with_label_values(&[&api.name]).set(i64::from(!api.is_available()));
         }
-        self.metrics.text()
+        self.metrics.text() + &(self.options.other_metrics)()
     }
 }
 
@@ -362,7 +365,7 @@ pub(crate) fn counters(registry: &Registry, name: &str, help: &str, labels: &[&s
     registered(registry, IntCounterVec::new(Opts::new(name, help), labels))
 }
 
-fn gauges(registry: &Registry, name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
+pub(crate) fn gauges(registry: &Registry, name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
     registered(registry, IntGaugeVec::new(Opts::new(name, help), labels))
 }
 

@@ -6,7 +6,13 @@ use ipnet::Ipv4Net;
 use model::ip_family::{Cidrs, nth_address};
 use process_runtime::tls::ClientTls;
 
-use crate::{audit::AuditLog, auth::authentication::AuthenticationOptions};
+use crate::{
+    audit::AuditLog,
+    auth::{
+        authentication::AuthenticationOptions,
+        authorization::{DEFAULT_MODES, Mode},
+    },
+};
 
 /// Configuration of an apiserver.
 #[derive(Clone, Debug)]
@@ -32,10 +38,14 @@ pub struct Options {
     /// The authority of clients' certificates, in PEM. Aggregated API servers find it in a ConfigMap.
     pub client_ca_pem: Option<String>,
     pub authentication: AuthenticationOptions,
+    /// Who decides what users may do, in this order.
+    pub authorization_modes: Vec<Mode>,
     /// Requests that may run at once. Priority levels share them and [`Options::mutating_requests_max`].
     pub requests_max: u32,
     pub mutating_requests_max: u32,
     pub audit: Option<AuditLog>,
+    /// Metrics of other parts of this process, in Prometheus' text format.
+    pub other_metrics: fn() -> String,
 }
 
 impl Default for Options {
@@ -51,9 +61,11 @@ impl Default for Options {
             kubelets: None,
             client_ca_pem: None,
             authentication: AuthenticationOptions::default(),
+            authorization_modes: DEFAULT_MODES.to_vec(),
             requests_max: 400,
             mutating_requests_max: 200,
             audit: None,
+            other_metrics: String::new,
         }
     }
 }

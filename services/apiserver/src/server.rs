@@ -191,6 +191,11 @@ impl Server {
             );
         }
         self.tasks.join(GRACE).await;
+        if let Some(audit) = &self.api.options.audit
+            && tokio::time::timeout(GRACE, audit.flush()).await.is_err()
+        {
+            warn!("the webhook for audit events has not taken the last ones: they are lost");
+        }
         Ok(self.tasks.check()?)
     }
 

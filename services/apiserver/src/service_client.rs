@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use axum::body::Body;
 use bytes::Bytes;
 use http::{Request, Response, Uri, uri::PathAndQuery};
@@ -18,7 +18,7 @@ use http_body_util::{BodyExt, Limited};
 use hyper_util::{
     client::legacy::{
         Client,
-        connect::{Connected, Connection},
+        connect::{self, Connection},
     },
     rt::{TokioExecutor, TokioIo, TokioTimer},
 };
@@ -29,7 +29,7 @@ use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
 };
-use tokio_rustls::{TlsConnector, client::TlsStream};
+use tokio_rustls::TlsConnector;
 use tower::Service;
 
 use crate::backends::{Backends, CONNECT_TIMEOUT, Stream};
@@ -56,8 +56,8 @@ pub(crate) struct ServerAddress {
 pub(crate) enum Location {
     /// A Service of the cluster. The server's certificate is for `NAME.NAMESPACE.svc`.
     Service { namespace: String, name: String, port: u16 },
-    /// `https://HOST[:PORT]`, as this machine reaches it.
-    Host { name: String, port: u16 },
+    /// `https://HOST[:PORT]`, as this machine reaches it. Without encryption `http://`.
+    Host { name: String, port: u16, is_encrypted: bool },
 }
 
 impl Location {
@@ -67,9 +67,27 @@ impl Location {
     /// It is no https URL.
     pub fn of_url(url: &Uri) -> anyhow::Result<Self> {
         ensure!(url.scheme_str() == Some("https"), "the URL {url} does not begin with https://");
+        Self::of_http_url(url)
+    }
+
+    /// As [`Self::of_url`], also for a URL that begins with `http://`.
+    ///
+    /// # Errors
+    /// It is neither.
+    pub fn of_http_url(url: &Uri) -> anyhow::Result<Self> {
+        let is_encrypted = match url.scheme_str() {
+            Some("https") => true,
+            Some("http") => false,
+            _ => bail!("the URL {url} does not begin with https://"),
+        };
         let authority = url.authority().context("the URL has no host")?;
         let name = authority.host().trim_matches(['[', ']']).to_owned();
-        Ok(Self::Host { name, port: authority.port_u16().unwrap_or(443) })
+        let port = authority.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 });
+        Ok(Self::Host { name, port, is_encrypted })
+    }
+
+    fn is_encrypted(&self) -> bool {
+        !matches!(self, Self::Host { is_encrypted: false, .. })
     }
 
     /// What the server's certificate is for.
@@ -85,8 +103,9 @@ impl Location {
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Self::Service { port, .. } | Self::Host { port, .. }) = self;
+        let scheme = if self.is_encrypted() { "https" } else { "http" };
         let host = self.host();
-        if host.contains(':') { write!(f, "https://[{host}]:{port}") } else { write!(f, "https://{host}:{port}") }
+        if host.contains(':') { write!(f, "{scheme}://[{host}]:{port}") } else { write!(f, "{scheme}://{host}:{port}") }
     }
 }
 
@@ -123,7 +142,7 @@ impl ServiceClients {
     /// # Errors
     /// The certificate or the certificate authorities cannot be read.
     pub fn client_as(&self, server: &ServerAddress, identity: Option<&Identity>) -> anyhow::Result<ServiceClient> {
-        ServiceClient::new(self.backends.clone(), server, identity)
+        ServiceClient::new(Some(self.backends.clone()), server, identity)
     }
 }
 
@@ -137,7 +156,15 @@ pub(crate) struct ServiceClient {
 }
 
 impl ServiceClient {
-    fn new(backends: Backends, server: &ServerAddress, identity: Option<&Identity>) -> anyhow::Result<Self> {
+    /// A client of a server that is no Service.
+    ///
+    /// # Errors
+    /// The certificate or the certificate authorities cannot be read.
+    pub fn of_host(server: &ServerAddress, identity: Option<&Identity>) -> anyhow::Result<Self> {
+        Self::new(None, server, identity)
+    }
+
+    fn new(backends: Option<Backends>, server: &ServerAddress, identity: Option<&Identity>) -> anyhow::Result<Self> {
         let trust = if server.skips_verification {
             Trust::Anyone
         } else if server.ca_bundle.is_empty() {
@@ -209,26 +236,33 @@ impl ServiceClient {
 /// Opens connections to one server.
 #[derive(Clone)]
 struct Connector {
-    backends: Backends,
+    /// `None` if the server is no Service.
+    backends: Option<Backends>,
     location: Arc<Location>,
     name: ServerName<'static>,
     tls: Arc<ClientConfig>,
 }
 
 impl Connector {
-    async fn connect(self) -> anyhow::Result<TokioIo<Secured>> {
+    async fn connect(self) -> anyhow::Result<TokioIo<Connected>> {
         let stream: Box<dyn Stream> = match &*self.location {
             Location::Service { namespace, name, port } => {
-                self.backends.of_service(namespace, name, *port).await?.connect().await?
+                let backends = self.backends.context("this client has no way to Services")?;
+                backends.of_service(namespace, name, *port).await?.connect().await?
             }
-            Location::Host { name, port } => Box::new(TcpStream::connect((name.as_str(), *port)).await?),
+            Location::Host { name, port, .. } => Box::new(TcpStream::connect((name.as_str(), *port)).await?),
         };
-        Ok(TokioIo::new(Secured(TlsConnector::from(self.tls).connect(self.name, stream).await?)))
+        if !self.location.is_encrypted() {
+            return Ok(TokioIo::new(Connected { stream, is_http2: false }));
+        }
+        let stream = TlsConnector::from(self.tls).connect(self.name, stream).await?;
+        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+        Ok(TokioIo::new(Connected { stream: Box::new(stream), is_http2 }))
     }
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<Secured>;
+    type Response = TokioIo<Connected>;
     type Error = anyhow::Error;
     type Future = Pin<Box<dyn Future<Output = anyhow::Result<Self::Response>> + Send>>;
 
@@ -246,37 +280,40 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// An encrypted connection, which tells its HTTP version.
-struct Secured(TlsStream<Box<dyn Stream>>);
+/// A connection, which tells its HTTP version.
+struct Connected {
+    stream: Box<dyn Stream>,
+    is_http2: bool,
+}
 
-impl Connection for Secured {
-    fn connected(&self) -> Connected {
-        let connected = Connected::new();
-        if self.0.get_ref().1.alpn_protocol() == Some(b"h2") { connected.negotiated_h2() } else { connected }
+impl Connection for Connected {
+    fn connected(&self) -> connect::Connected {
+        let connected = connect::Connected::new();
+        if self.is_http2 { connected.negotiated_h2() } else { connected }
     }
 }
 
-impl AsyncRead for Secured {
+impl AsyncRead for Connected {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(cx, buffer)
+        Pin::new(&mut self.stream).poll_read(cx, buffer)
     }
 }
 
-impl AsyncWrite for Secured {
+impl AsyncWrite for Connected {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<std::io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(cx, bytes)
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(cx)
+        Pin::new(&mut self.stream).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(cx)
+        Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }
 
@@ -290,6 +327,8 @@ mod tests {
         assert_eq!(of("https://hooks.example/review?x=1").unwrap(), "https://hooks.example:443");
         assert_eq!(of("https://[::1]:8443/").unwrap(), "https://[::1]:8443");
         assert!(of("http://hooks.example").is_err());
+        let local = Location::of_http_url(&"http://127.0.0.1/events".parse().unwrap()).unwrap();
+        assert_eq!(local.to_string(), "http://127.0.0.1:80");
         let service = Location::Service { namespace: "shop".into(), name: "hooks".into(), port: 8443 };
         assert_eq!(service.to_string(), "https://hooks.shop.svc:8443");
     }

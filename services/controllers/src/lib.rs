@@ -4,6 +4,7 @@
 mod attachdetach;
 mod autoscaler;
 mod availability;
+mod bootstrapsigner;
 mod catalog;
 mod certificates;
 mod clusterrole_aggregation;
@@ -40,8 +41,11 @@ mod volumes;
 
 use attachdetach::Attachments;
 use autoscaler::Autoscalers;
+use bootstrapsigner::BootstrapSigner;
 use certificates::CertificateRequests;
 use clusterrole_aggregation::AggregatedClusterRoles;
+/// Metrics of the controllers and of leader election in this process.
+pub use controller_runtime::metrics::text as metrics_text;
 use cronjob::CronJobs;
 use customresource::CustomResources;
 use daemonset::DaemonSets;

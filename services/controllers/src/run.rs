@@ -19,10 +19,11 @@ use proto::k8s::{apps::v1::ReplicaSet, core::v1::ReplicationController};
 use tokio::net::TcpListener;
 
 use crate::{
-    AddressRange, AggregatedClusterRoles, Attachments, AttributesClasses, Autoscalers, CertificateRequests, Claims,
-    CronJobs, CustomResources, DaemonSets, Deployments, DisruptionBudgets, EndpointsOfServices, EphemeralClaims,
-    Garbage, Jobs, LoadBalancers, Namespaces, Nodes, OrphanedJobPods, PodCidrs, PodGarbage, PodResourceClaims,
-    Replicas, ResourceClaims, ResourceQuotas, ServiceAccounts, ServiceCidrs, StatefulSets, TokenSecrets, Volumes,
+    AddressRange, AggregatedClusterRoles, Attachments, AttributesClasses, Autoscalers, BootstrapSigner,
+    CertificateRequests, Claims, CronJobs, CustomResources, DaemonSets, Deployments, DisruptionBudgets,
+    EndpointsOfServices, EphemeralClaims, Garbage, Jobs, LoadBalancers, Namespaces, Nodes, OrphanedJobPods, PodCidrs,
+    PodGarbage, PodResourceClaims, Replicas, ResourceClaims, ResourceQuotas, ServiceAccounts, ServiceCidrs,
+    StatefulSets, TokenSecrets, Volumes,
     catalog::Catalog,
     discovery::{self, ResourceChanges},
     explain_service, podgc,
@@ -172,6 +173,7 @@ fn start(
         .with(AggregatedClusterRoles)
         .with(PodGarbage { ended_pods_max: podgc::ENDED_PODS_MAX })
         .with(TokenSecrets::new(client.clone()))
+        .with(BootstrapSigner::new(client.clone()))
         .with(ServiceAccounts { root_ca_pem: options.root_ca_pem.as_str().into() });
     let metadata = manager()
         .with(Namespaces::new(client.clone(), catalog.clone(), changes.clone(), options.namespace_deletion_grace))

@@ -362,6 +362,28 @@ async fn a_quota_is_counted_off_when_pods_go() {
     cluster.stop().await;
 }
 
+/// A machine that has only its token knows by the signature that it may trust the authority in there.
+#[tokio::test]
+async fn cluster_info_is_signed_with_bootstrap_tokens() {
+    let cluster = Cluster::start().await;
+    let mut map = ConfigMap { data: [("kubeconfig".to_owned(), "{}".to_owned())].into(), ..ConfigMap::default() };
+    (map.meta_mut().namespace, map.meta_mut().name) = ("kube-public".into(), "cluster-info".into());
+    cluster.client.create(&map).await.unwrap();
+    let data = [("token-id", "abcdef"), ("token-secret", "0123456789abcdef"), ("usage-bootstrap-signing", "true")];
+    let data = data.map(|(key, value)| (key.to_owned(), value.as_bytes().to_vec())).into();
+    let mut token = Secret { r#type: "bootstrap.kubernetes.io/token".into(), data, ..Secret::default() };
+    (token.meta_mut().namespace, token.meta_mut().name) = ("kube-system".into(), "bootstrap-token-abcdef".into());
+    cluster.client.create(&token).await.unwrap();
+    let is_signed = |fake: &FakeApi| {
+        let map = fake.get::<ConfigMap>("kube-public", "cluster-info").unwrap();
+        map.data.contains_key("jws-kubeconfig-abcdef")
+    };
+    cluster.fake.until("the token signs", is_signed).await;
+    cluster.client.delete::<Secret>("kube-system", "bootstrap-token-abcdef", DeleteOptions::default()).await.unwrap();
+    cluster.fake.until("the signature is gone", |fake| !is_signed(fake)).await;
+    cluster.stop().await;
+}
+
 /// `kubectl delete -f` of a file with a namespace ended with "NotFound".
 #[tokio::test]
 async fn what_is_deleted_one_by_one_after_its_namespace_is_found() {

@@ -1,18 +1,28 @@
-//! Flags of authentication, with the names and meanings that kube-apiserver has for them. All masters share them.
+//! Flags of authentication and authorization, with the names and meanings that kube-apiserver has for them. All masters share them.
 
-use std::{fs, path::PathBuf};
+use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use apiserver::auth::{
     authentication::AuthenticationOptions,
+    authorization::{DEFAULT_MODES, Mode},
     tokens::{oidc::OidcOptions, static_tokens::StaticTokens},
+    webhook::{
+        access::{AccessWebhook, AccessWebhookOptions},
+        tokens::{TokenWebhook, TokenWebhookOptions},
+    },
 };
 use clap::Args;
 
-use crate::settings::absolute;
+use crate::{
+    settings::{absolute, duration},
+    webhook_file,
+};
 
 /// The path of the public keys of service-account tokens at the API server.
 const KEYS_PATH: &str = "/openid/v1/jwks";
+/// The version of reviews for webhooks, unless a flag says it.
+const REVIEW_VERSION: &str = "v1beta1";
 
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Authentication")]
@@ -70,19 +80,52 @@ pub struct AuthenticationFlags {
     /// File with the authority of the issuer's certificate, on every master [default: those that the machine trusts]
     #[arg(long, value_name = "PATH", value_parser = absolute(), requires = "oidc_issuer_url")]
     pub oidc_ca_file: Option<PathBuf>,
+
+    /// File in kubeconfig format with a webhook that says whose other tokens are, on every master
+    #[arg(long, value_name = "PATH", value_parser = absolute())]
+    pub authentication_token_webhook_config_file: Option<PathBuf>,
+
+    /// Version of the TokenReviews for the webhook: v1 or v1beta1 [default: v1beta1]
+    #[arg(long, value_name = "VERSION", requires = "authentication_token_webhook_config_file")]
+    pub authentication_token_webhook_version: Option<String>,
+
+    /// How long an answer of the webhook is valid, as in 30s [default: 2m]
+    #[arg(long, value_name = "DURATION", requires = "authentication_token_webhook_config_file")]
+    pub authentication_token_webhook_cache_ttl: Option<String>,
+
+    /// Who decides what users may do, in this order, separated by commas: Node, RBAC and Webhook [default: Node,RBAC]
+    #[arg(long, value_name = "MODES", value_delimiter = ',', help_heading = "Authorization")]
+    pub authorization_mode: Vec<String>,
+
+    /// File in kubeconfig format with the webhook of the mode Webhook, on every master
+    #[arg(long, value_name = "PATH", value_parser = absolute(), help_heading = "Authorization")]
+    pub authorization_webhook_config_file: Option<PathBuf>,
+
+    /// Version of the SubjectAccessReviews for the webhook: v1 or v1beta1 [default: v1beta1]
+    #[arg(long, value_name = "VERSION", help_heading = "Authorization")]
+    pub authorization_webhook_version: Option<String>,
+
+    /// How long it is valid that the webhook allows something, as in 30s [default: 5m]
+    #[arg(long, value_name = "DURATION", help_heading = "Authorization")]
+    pub authorization_webhook_cache_authorized_ttl: Option<String>,
+
+    /// How long it is valid that the webhook does not allow something [default: 30s]
+    #[arg(long, value_name = "DURATION", help_heading = "Authorization")]
+    pub authorization_webhook_cache_unauthorized_ttl: Option<String>,
 }
 
 impl AuthenticationFlags {
-    fn lists(&mut self) -> [(&'static str, &mut Vec<String>); 4] {
+    fn lists(&mut self) -> [(&'static str, &mut Vec<String>); 5] {
         [
             ("--service-account-issuer", &mut self.service_account_issuer),
             ("--api-audiences", &mut self.api_audiences),
             ("--oidc-required-claim", &mut self.oidc_required_claim),
             ("--oidc-signing-algs", &mut self.oidc_signing_algs),
+            ("--authorization-mode", &mut self.authorization_mode),
         ]
     }
 
-    fn texts(&mut self) -> [(&'static str, &mut Option<String>); 7] {
+    fn texts(&mut self) -> [(&'static str, &mut Option<String>); 12] {
         [
             ("--service-account-jwks-uri", &mut self.service_account_jwks_uri),
             ("--oidc-issuer-url", &mut self.oidc_issuer_url),
@@ -91,11 +134,21 @@ impl AuthenticationFlags {
             ("--oidc-username-prefix", &mut self.oidc_username_prefix),
             ("--oidc-groups-claim", &mut self.oidc_groups_claim),
             ("--oidc-groups-prefix", &mut self.oidc_groups_prefix),
+            ("--authentication-token-webhook-version", &mut self.authentication_token_webhook_version),
+            ("--authentication-token-webhook-cache-ttl", &mut self.authentication_token_webhook_cache_ttl),
+            ("--authorization-webhook-version", &mut self.authorization_webhook_version),
+            ("--authorization-webhook-cache-authorized-ttl", &mut self.authorization_webhook_cache_authorized_ttl),
+            ("--authorization-webhook-cache-unauthorized-ttl", &mut self.authorization_webhook_cache_unauthorized_ttl),
         ]
     }
 
-    fn files(&mut self) -> [(&'static str, &mut Option<PathBuf>); 2] {
-        [("--token-auth-file", &mut self.token_auth_file), ("--oidc-ca-file", &mut self.oidc_ca_file)]
+    fn files(&mut self) -> [(&'static str, &mut Option<PathBuf>); 4] {
+        [
+            ("--token-auth-file", &mut self.token_auth_file),
+            ("--oidc-ca-file", &mut self.oidc_ca_file),
+            ("--authentication-token-webhook-config-file", &mut self.authentication_token_webhook_config_file),
+            ("--authorization-webhook-config-file", &mut self.authorization_webhook_config_file),
+        ]
     }
 
     /// The flags that are set, as a command line has them.
@@ -154,7 +207,70 @@ impl AuthenticationFlags {
             root_ca_pem: root_ca_pem.to_owned(),
             static_tokens,
             oidc: self.oidc_options()?,
+            webhook: self.token_webhook()?,
         })
+    }
+
+    fn token_webhook(&self) -> Result<Option<Arc<TokenWebhook>>> {
+        let flag = "--authentication-token-webhook-config-file";
+        let Some(path) = &self.authentication_token_webhook_config_file else { return Ok(None) };
+        let ttl = &self.authentication_token_webhook_cache_ttl;
+        let options = TokenWebhookOptions {
+            server: webhook_file::read(flag, path)?,
+            version: version("--authentication-token-webhook-version", &self.authentication_token_webhook_version)?,
+            cache_ttl: ttl_or("--authentication-token-webhook-cache-ttl", ttl, Duration::from_secs(120))?,
+        };
+        TokenWebhook::new(options).map(Arc::new).map(Some).with_context(|| format!("read {flag} {}", path.display()))
+    }
+
+    /// Who decides what users may do.
+    ///
+    /// # Errors
+    /// Names the flag whose value or file is wrong.
+    pub fn authorization_modes(&self) -> Result<Vec<Mode>> {
+        let names = &self.authorization_mode;
+        let has = |mode: &str| names.iter().any(|name| name == mode);
+        let has_webhook = has("Webhook");
+        ensure!(
+            has_webhook || self.authorization_webhook_config_file.is_none(),
+            "--authorization-webhook-config-file has no effect without the webhook's mode: write --authorization-mode=Node,RBAC,Webhook"
+        );
+        if names.is_empty() {
+            return Ok(DEFAULT_MODES.to_vec());
+        }
+        let is_complete = has("Node") && has("RBAC") && names.len() == 2 + usize::from(has_webhook);
+        ensure!(
+            is_complete,
+            "--authorization-mode={}: the cluster's own parts need Node and RBAC; the only other mode is Webhook, and each counts once",
+            names.join(",")
+        );
+        let mode = |name: &String| {
+            Ok(match name.as_str() {
+                "Node" => Mode::Node,
+                "RBAC" => Mode::Rbac,
+                _ => Mode::Webhook(Arc::new(self.access_webhook()?)),
+            })
+        };
+        names.iter().map(mode).collect()
+    }
+
+    fn access_webhook(&self) -> Result<AccessWebhook> {
+        let flag = "--authorization-webhook-config-file";
+        let path = self.authorization_webhook_config_file.as_ref();
+        let path = path.with_context(|| format!("--authorization-mode=Webhook needs {flag}"))?;
+        let allowed = &self.authorization_webhook_cache_authorized_ttl;
+        let others = &self.authorization_webhook_cache_unauthorized_ttl;
+        let options = AccessWebhookOptions {
+            server: webhook_file::read(flag, path)?,
+            version: version("--authorization-webhook-version", &self.authorization_webhook_version)?,
+            authorized_ttl: ttl_or("--authorization-webhook-cache-authorized-ttl", allowed, Duration::from_secs(300))?,
+            unauthorized_ttl: ttl_or(
+                "--authorization-webhook-cache-unauthorized-ttl",
+                others,
+                Duration::from_secs(30),
+            )?,
+        };
+        AccessWebhook::new(options).with_context(|| format!("read {flag} {}", path.display()))
     }
 
     fn oidc_options(&self) -> Result<Option<OidcOptions>> {
@@ -189,6 +305,17 @@ impl AuthenticationFlags {
     }
 }
 
+fn version(flag: &str, value: &Option<String>) -> Result<String> {
+    let version = value.as_deref().unwrap_or(REVIEW_VERSION);
+    ensure!(matches!(version, "v1" | "v1beta1"), "{flag} {version:?} is not supported: write v1 or v1beta1");
+    Ok(version.to_owned())
+}
+
+fn ttl_or(flag: &str, value: &Option<String>, default: Duration) -> Result<Duration> {
+    let Some(text) = value else { return Ok(default) };
+    duration(text).map_err(|why| anyhow::anyhow!("{flag} {text:?} is no duration such as 30s: {why}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -221,6 +348,25 @@ mod tests {
         let options = AuthenticationFlags::default().options("c.example", "").unwrap();
         assert_eq!(options.issuers, ["https://kubernetes.default.svc.c.example"]);
         assert_eq!(options.keys_uri, "https://kubernetes.default.svc.c.example/openid/v1/jwks");
+    }
+
+    #[test]
+    fn modes_of_authorization_are_those_that_the_cluster_can_have() {
+        let modes = |flags: &[&str]| {
+            let modes = settings(flags).authentication.authorization_modes();
+            modes.map(|modes| format!("{modes:?}")).map_err(|error| error.to_string())
+        };
+        assert_eq!(modes(&[]).unwrap(), "[Node, Rbac]");
+        assert_eq!(modes(&["--authorization-mode=RBAC,Node"]).unwrap(), "[Rbac, Node]");
+        for (flags, expected) in [
+            (&["--authorization-mode=RBAC"][..], "need Node and RBAC"),
+            (&["--authorization-mode=Node,RBAC,AlwaysAllow"], "the only other mode is Webhook"),
+            (&["--authorization-mode=Node,RBAC,Webhook"], "needs --authorization-webhook-config-file"),
+            (&["--authorization-webhook-config-file=/x"], "write --authorization-mode=Node,RBAC,Webhook"),
+        ] {
+            let error = modes(flags).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
     }
 
     #[test]

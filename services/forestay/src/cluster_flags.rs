@@ -3,8 +3,10 @@
 use std::{fs, io, net::IpAddr};
 
 use anyhow::{Context, Result, ensure};
+use clap::{Args, Command, FromArgMatches};
 use controllers::AddressRange;
 use process_runtime::tls::write_private;
+use tracing::warn;
 
 use crate::settings::Settings;
 
@@ -75,18 +77,49 @@ impl Settings {
         Ok(write_private(&self.directories().cluster_flags(), &self.cluster_flags_text())?)
     }
 
-    /// Applies the flags that this machine received when it joined.
+    /// Applies the flags that this machine received when it joined, and warns about those of the command line that they
+    /// replace.
     ///
     /// # Errors
     /// Where the file cannot be read.
     pub fn load_cluster_flags(&mut self) -> Result<()> {
         let path = self.directories().cluster_flags();
         match fs::read_to_string(&path) {
-            Ok(flags) => self.apply_cluster_flags(flags.lines()).with_context(|| format!("read {}", path.display())),
+            Ok(flags) => {
+                let given = self.cluster_flags();
+                self.apply_cluster_flags(flags.lines()).with_context(|| format!("read {}", path.display()))?;
+                for (flag, used) in replaced(&given, &default_flags(), &self.cluster_flags()) {
+                    let file = path.display();
+                    warn!(%file, flag, used, "a flag has no effect, since the cluster has another value: change it in this file on each master");
+                }
+                Ok(())
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(error) => Err(error).with_context(|| format!("read {}", path.display())),
         }
     }
+}
+
+/// The cluster-wide flags of a command line without any.
+fn default_flags() -> Vec<String> {
+    let command = Settings::augment_args(Command::new("forestay"));
+    let matches = command.try_get_matches_from(["forestay"]).ok();
+    let defaults = matches.and_then(|matches| Settings::from_arg_matches(&matches).ok());
+    defaults.map(|settings| settings.cluster_flags()).unwrap_or_default()
+}
+
+/// The given flags that are no defaults and have another value now, with that value.
+fn replaced<'flags>(
+    given: &'flags [String],
+    defaults: &[String],
+    used: &'flags [String],
+) -> Vec<(&'flags str, &'flags str)> {
+    let changed = given.iter().filter(|flag| !defaults.contains(flag) && !used.contains(flag));
+    let used_instead = |flag: &str| {
+        let name = flag.split_once('=').map_or(flag, |(name, _)| name);
+        used.iter().find(|used| used.split_once('=').is_some_and(|(used, _)| used == name)).map_or("", String::as_str)
+    };
+    changed.map(|flag| (flag.as_str(), used_instead(flag))).collect()
 }
 
 /// Sets a value if there is one; false if not.
@@ -96,7 +129,26 @@ fn set<T>(place: &mut T, value: Option<T>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::settings::tests::settings;
+
+    #[test]
+    fn only_given_flags_are_reported_that_the_cluster_replaces() {
+        let given = settings(&[
+            "--pod-cidr=10.2.0.0/16",
+            "--eviction-seconds=7",
+            "--oidc-issuer-url=https://a",
+            "--oidc-client-id=b",
+        ]);
+        let mut used = given.clone();
+        used.apply_cluster_flags(
+            ["--pod-cidr=10.1.0.0/16", "--service-cidr=10.97.0.0/16", "--eviction-seconds=7"].into_iter(),
+        )
+        .unwrap();
+        let (given, used) = (given.cluster_flags(), used.cluster_flags());
+        let expected = [("--pod-cidr=10.2.0.0/16", "--pod-cidr=10.1.0.0/16")];
+        assert_eq!(replaced(&given, &default_flags(), &used), expected);
+    }
 
     #[test]
     fn what_the_machines_of_a_cluster_agree_on_reaches_one_that_joins() {

@@ -6,6 +6,7 @@ use std::{
     path::PathBuf,
 };
 
+use model::ip_family::Family;
 use nix::{ifaddrs::getifaddrs, net::if_::InterfaceFlags, sys::socket::SockaddrLike, unistd};
 
 /// The host name in lower case, as node names are.
@@ -30,7 +31,7 @@ pub fn resolv_conf_for_pods() -> PathBuf {
     if has_stub && behind.exists() { behind } else { RESOLV_CONF.into() }
 }
 
-/// The IPv4 addresses of all interfaces that are up, loopback included.
+/// The addresses of all interfaces that are up: those of IPv4, loopback included, and lasting ones of IPv6.
 pub fn addresses() -> Vec<IpAddr> {
     let mut found = vec![IpAddr::V4(Ipv4Addr::LOCALHOST)];
     for interface in getifaddrs().into_iter().flatten() {
@@ -42,12 +43,19 @@ pub fn addresses() -> Vec<IpAddr> {
             found.push(IpAddr::V4(address.ip()));
         }
     }
+    found.extend(kubelet::node::lasting_ipv6_addresses().into_iter().map(|(_, address)| IpAddr::V6(address)));
     found
 }
 
+/// Whether a listener on all addresses of IPv6 hears clients of IPv4, too.
+pub fn hears_both_families() -> bool {
+    // A kernel without IPv6 does not have the file.
+    fs::read_to_string("/proc/sys/net/ipv6/bindv6only").is_ok_and(|setting| setting.trim() == "0")
+}
+
 /// The address by which other machines reach this one: the source address of the default route, else the first
-/// address, else that of the IPv6 default route, else loopback.
-pub fn advertised_address() -> IpAddr {
+/// address, else one of the other IP family, else loopback.
+pub fn advertised_address(preferred: Family) -> IpAddr {
     let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
     // Connecting a datagram socket chooses a source address and sends nothing; the targets are for documentation (RFC 5737
     // and 3849).
@@ -57,10 +65,15 @@ pub fn advertised_address() -> IpAddr {
         let address = socket.local_addr().ok()?.ip();
         (!address.is_unspecified() && !address.is_loopback()).then_some(address)
     };
-    let ipv4 = by_route(Ipv4Addr::UNSPECIFIED.into(), [192, 0, 2, 1].into());
-    let ipv4 = ipv4.or_else(|| addresses().into_iter().find(|address| !address.is_loopback()));
-    let ipv6 = || by_route(Ipv6Addr::UNSPECIFIED.into(), [0x2001, 0xdb8, 0, 0, 0, 0, 0, 1].into());
-    ipv4.or_else(ipv6).unwrap_or(loopback)
+    let of_family = |family: Family| {
+        let routed = match family {
+            Family::IPv4 => by_route(Ipv4Addr::UNSPECIFIED.into(), [192, 0, 2, 1].into()),
+            Family::IPv6 => by_route(Ipv6Addr::UNSPECIFIED.into(), [0x2001, 0xdb8, 0, 0, 0, 0, 0, 1].into()),
+        };
+        let is_usable = |address: &IpAddr| Family::of(*address) == family && !address.is_loopback();
+        routed.or_else(|| addresses().into_iter().find(is_usable))
+    };
+    of_family(preferred).or_else(|| of_family(preferred.other())).unwrap_or(loopback)
 }
 
 /// "6.1.0-13-amd64"

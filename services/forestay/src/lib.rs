@@ -27,3 +27,4 @@ pub mod signing_keys;
 mod status;
 pub mod store;
 pub mod up;
+mod webhook_file;

@@ -1,16 +1,19 @@
 //! Flags of what every request passes: limits, audit log, encryption of what is stored. Names and meanings are those of
 //! kube-apiserver. The files are read on each master.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Result, ensure};
 use apiserver::{
-    audit::{AuditLog, LogOptions},
+    audit::{AuditLog, AuditWebhookOptions, LogOptions, SinkOptions},
     storage::{EncryptedStore, Store},
 };
 use clap::Args;
 
-use crate::settings::absolute;
+use crate::{
+    settings::{absolute, duration},
+    webhook_file,
+};
 
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Requests")]
@@ -29,7 +32,7 @@ pub struct RequestFlags {
     pub audit_log_path: Option<PathBuf>,
 
     /// File with the audit policy [default: metadata of all requests]
-    #[arg(long, value_name = "PATH", value_parser = absolute(), requires = "audit_log_path")]
+    #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub audit_policy_file: Option<PathBuf>,
 
     /// Days to keep rotated audit logs; 0: forever
@@ -43,6 +46,26 @@ pub struct RequestFlags {
     /// Size in MiB at which the audit log is rotated
     #[arg(long, value_name = "MIB", default_value_t = 100)]
     pub audit_log_maxsize: u64,
+
+    /// File in kubeconfig format with a webhook that gets the audit events, many at once
+    #[arg(long, value_name = "PATH", value_parser = absolute())]
+    pub audit_webhook_config_file: Option<PathBuf>,
+
+    /// Pause before events are sent to the webhook again
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
+    pub audit_webhook_initial_backoff: Duration,
+
+    /// Events that may wait for the webhook; more are lost
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
+    pub audit_webhook_batch_buffer_size: usize,
+
+    /// Most events that are sent to the webhook at once
+    #[arg(long, value_name = "N", default_value_t = 400, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
+    pub audit_webhook_batch_max_size: usize,
+
+    /// How long an event waits at most for others that are sent with it
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
+    pub audit_webhook_batch_max_wait: Duration,
 
     /// File that says which resources the store holds encrypted, and with which keys. The same on all masters
     #[arg(long, value_name = "PATH", value_parser = absolute())]
@@ -60,6 +83,12 @@ impl RequestFlags {
             "--max-requests-inflight and --max-mutating-requests-inflight are both 0, so no request could run: set at \
              least one of them to 1 or more"
         );
+        ensure!(
+            self.audit_policy_file.is_none()
+                || self.audit_log_path.is_some()
+                || self.audit_webhook_config_file.is_some(),
+            "--audit-policy-file has no effect without --audit-log-path or --audit-webhook-config-file"
+        );
         Ok(())
     }
 
@@ -72,6 +101,14 @@ impl RequestFlags {
             format!("--audit-log-maxbackup={}", self.audit_log_maxbackup),
             format!("--audit-log-maxsize={}", self.audit_log_maxsize),
         ];
+        if self.audit_webhook_config_file.is_some() {
+            flags.extend([
+                format!("--audit-webhook-initial-backoff={}ms", self.audit_webhook_initial_backoff.as_millis()),
+                format!("--audit-webhook-batch-buffer-size={}", self.audit_webhook_batch_buffer_size),
+                format!("--audit-webhook-batch-max-size={}", self.audit_webhook_batch_max_size),
+                format!("--audit-webhook-batch-max-wait={}ms", self.audit_webhook_batch_max_wait.as_millis()),
+            ]);
+        }
         let own_log = self.audit_log_path.as_ref().map(|path| match path.file_name().filter(|name| *name != "-") {
             Some(name) => path.with_file_name(format!("{node}-{}", name.to_string_lossy())),
             None => path.clone(),
@@ -79,25 +116,38 @@ impl RequestFlags {
         let files = [
             ("--audit-log-path", &own_log),
             ("--audit-policy-file", &self.audit_policy_file),
+            ("--audit-webhook-config-file", &self.audit_webhook_config_file),
             ("--encryption-provider-config", &self.encryption_provider_config),
         ];
         flags.extend(files.iter().filter_map(|(flag, path)| Some(format!("{flag}={}", path.as_ref()?.display()))));
         flags
     }
 
-    /// Opens the audit log, if there is one.
+    /// Opens the audit log, if there is one, or a webhook for it.
     ///
     /// # Errors
-    /// Where the policy has a mistake, or the log cannot be written.
+    /// Where a file has a mistake, or the log cannot be written.
     pub fn audit_log(&self) -> Result<Option<AuditLog>> {
-        let Some(path) = self.audit_log_path.clone() else { return Ok(None) };
-        let options = LogOptions {
+        let log = self.audit_log_path.clone().map(|path| LogOptions {
             path,
             age_days_max: self.audit_log_maxage,
             backups_max: self.audit_log_maxbackup,
             size_mib_max: self.audit_log_maxsize,
-        };
-        AuditLog::open(self.audit_policy_file.as_deref(), options).map(Some)
+        });
+        let webhook = self.audit_webhook_config_file.as_ref().map(|path| {
+            anyhow::Ok(AuditWebhookOptions {
+                server: webhook_file::read("--audit-webhook-config-file", path)?,
+                initial_backoff: self.audit_webhook_initial_backoff,
+                buffer_size: self.audit_webhook_batch_buffer_size,
+                batch_max_size: self.audit_webhook_batch_max_size,
+                batch_max_wait: self.audit_webhook_batch_max_wait,
+            })
+        });
+        let sinks = SinkOptions { log, webhook: webhook.transpose()? };
+        if sinks.log.is_none() && sinks.webhook.is_none() {
+            return Ok(None);
+        }
+        AuditLog::open(self.audit_policy_file.as_deref(), sinks).map(Some)
     }
 
     /// Encrypts what is written to a store, as the configuration file says.
@@ -124,6 +174,10 @@ mod tests {
                         --audit-log-maxbackup=0 --audit-log-maxsize=100 --audit-log-path=/var/log/m1-audit.log \
                         --encryption-provider-config=/etc/keys.yaml";
         assert_eq!(first.join(" "), expected);
+        let webhook = ["--audit-webhook-config-file=/etc/hook.yaml", "--audit-webhook-batch-max-wait=1s"];
+        let again =
+            settings(&settings(&webhook).requests.to_flags("m1").iter().map(String::as_str).collect::<Vec<_>>());
+        assert_eq!(again.requests.audit_webhook_batch_max_wait, std::time::Duration::from_secs(1));
         let standard_output = settings(&["--audit-log-path=-"]).requests.to_flags("m1");
         assert!(standard_output.contains(&"--audit-log-path=-".to_owned()));
     }

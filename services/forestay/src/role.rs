@@ -217,9 +217,11 @@ impl ProcessContext {
             kubelets: Some(ClientTls { ca_pem: cluster_ca.clone(), identity: Some(kubelets) }),
             client_ca_pem: Some(cluster_ca.clone()),
             authentication: settings.authentication.options(&settings.cluster_domain, &cluster_ca)?,
+            authorization_modes: settings.authentication.authorization_modes()?,
             requests_max: settings.requests.max_requests_inflight,
             mutating_requests_max: settings.requests.max_mutating_requests_inflight,
             audit: settings.requests.audit_log()?,
+            other_metrics: controllers::metrics_text,
             ..apiserver::Options::default()
         };
         let identity = certificates.identity(&Holder::ApiServer)?;
@@ -282,7 +284,7 @@ impl ProcessContext {
             node_name: node.to_owned(),
             runtime: kubelet::RuntimeChoice::Fake(Fake::default()),
             root_dir: self.settings.directories().root.join("hollow").join(node),
-            node_ip: Some(self.settings.advertise_address()),
+            node_ips: self.settings.advertise_addresses(),
             cluster_cidr: self.settings.pod_cidr,
             capacity: capacity.map(|(name, quantity)| (name.to_owned(), quantity.to_owned())).into(),
             pods_max: 1000,
@@ -319,7 +321,6 @@ impl ProcessContext {
                 listen: ports_and_paths::dns(address.is_ipv6()),
                 domain: settings.cluster_domain.clone(),
                 resolv_conf: settings.resolv_conf.clone().unwrap_or_else(|| host::RESOLV_CONF.into()),
-                ..proxy::dns::Options::default()
             }),
             api_proxy: self.pod_api_proxy,
             ..proxy::Options::default()
@@ -406,7 +407,7 @@ pub fn kubelet_options(settings: &Settings) -> kubelet::Options {
             RuntimeChoice::Fake | RuntimeChoice::None => kubelet::RuntimeChoice::Fake(Fake::default()),
         },
         root_dir: settings.directories().kubelet(),
-        node_ip: Some(settings.advertise_address()),
+        node_ips: settings.advertise_addresses(),
         cluster_cidr: settings.pod_cidr,
         cluster_dns: settings.cluster_dns(),
         cluster_domain: settings.cluster_domain.clone(),

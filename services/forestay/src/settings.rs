@@ -1,8 +1,9 @@
 //! The flags that all roles share. Each role uses those that concern it.
 
 use std::{
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::PathBuf,
+    str::FromStr,
     time::Duration,
 };
 
@@ -32,14 +33,14 @@ pub struct Settings {
     #[arg(long, value_name = "NAME")]
     pub node_name: Option<String>,
 
-    /// Address to listen on
+    /// Address to listen on; 0.0.0.0 stands for all, also those of IPv6 where --service-cidr has some
     #[arg(long, value_name = "ADDRESS", default_value_t = IpAddr::V4(Ipv4Addr::UNSPECIFIED))]
     pub bind_address: IpAddr,
 
-    /// Address by which other machines reach this one [default: --bind-address, or the source address of the default
-    /// route]
-    #[arg(long, value_name = "ADDRESS")]
-    pub advertise_address: Option<IpAddr>,
+    /// Address by which other machines reach this one, or one of each IP family, as in 10.0.0.7,fd00::7 [default:
+    /// --bind-address, or the source address of the default route; that of the second family is looked up on its interface]
+    #[arg(long, value_name = "ADDRESS[,ADDRESS]")]
+    pub advertise_address: Option<NodeAddresses>,
 
     /// URL of the API server, if it is another process; repeat for several
     #[arg(long = "server", value_name = "URL")]
@@ -210,6 +211,32 @@ pub enum ProxyChoice {
     None,
 }
 
+/// A machine's address, or one of each IP family.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeAddresses(Vec<IpAddr>);
+
+impl FromStr for NodeAddresses {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let mut addresses: Vec<IpAddr> = Vec::new();
+        for part in text.split(',') {
+            let address = part.parse().map_err(|_| format!("{part:?} is no IP address, such as 10.0.0.7"))?;
+            if let Some(other) = addresses.iter().find(|other| Family::of(**other) == Family::of(address)) {
+                return Err(format!("{other} and {address} are of the same IP family: use one of each"));
+            }
+            addresses.push(address);
+        }
+        Ok(Self(addresses))
+    }
+}
+
+impl From<IpAddr> for NodeAddresses {
+    fn from(address: IpAddr) -> Self {
+        Self(vec![address])
+    }
+}
+
 impl Settings {
     pub fn directories(&self) -> Directories {
         Directories::below(&self.data_dir)
@@ -223,19 +250,34 @@ impl Settings {
     #[must_use]
     pub fn with_resolved_identity(mut self) -> Self {
         self.node_name = Some(self.node_name());
-        self.advertise_address = Some(self.advertise_address());
+        self.advertise_address = Some(NodeAddresses(self.advertise_addresses()));
         self
     }
 
+    /// The address by which other machines reach this one, of the cluster's default IP family if possible.
     pub fn advertise_address(&self) -> IpAddr {
-        let bound = (!self.bind_address.is_unspecified()).then_some(self.bind_address);
-        self.advertise_address.or(bound).unwrap_or_else(host::advertised_address)
+        self.advertise_addresses()[0]
+    }
+
+    /// The same, and the address of the other IP family if it was given.
+    pub fn advertise_addresses(&self) -> Vec<IpAddr> {
+        let default = Family::of_network(self.service_cidr.first());
+        let mut addresses = self.advertise_address.clone().map(|given| given.0).unwrap_or_default();
+        if addresses.is_empty() {
+            let bound = (!self.bind_address.is_unspecified()).then_some(self.bind_address);
+            addresses.push(bound.unwrap_or_else(|| host::advertised_address(default)));
+        }
+        addresses.sort_by_key(|address| Family::of(*address) != default);
+        addresses
     }
 
     /// The source address of this machine's own connections to Services. Pods cannot answer to loopback.
     pub fn source_address(&self) -> IpAddr {
         let advertised = self.advertise_address();
-        if advertised.is_loopback() { host::advertised_address() } else { advertised }
+        match advertised.is_loopback() {
+            true => host::advertised_address(Family::of_network(self.service_cidr.first())),
+            false => advertised,
+        }
     }
 
     /// Logs the advertised address if it was not given.
@@ -288,7 +330,7 @@ impl Settings {
     /// The names and addresses for this machine's certificates.
     pub fn server_names(&self) -> ServerNames {
         let mut addresses = host::addresses();
-        for address in [self.advertise_address(), self.bind_address] {
+        for address in self.advertise_addresses().into_iter().chain([self.bind_address]) {
             if !address.is_unspecified() && !addresses.contains(&address) {
                 addresses.push(address);
             }
@@ -305,7 +347,7 @@ impl Settings {
     pub fn check(&self, ports: &[(Port, u16)]) -> Result<()> {
         ports_and_paths::check_distinct(ports)?;
         for &(port, number) in ports.iter().filter(|(_, number)| *number != 0) {
-            ports_and_paths::check_free(port, self.bind_address, number)?;
+            ports_and_paths::check_free(port, self.listen(number).ip(), number)?;
         }
         let (services, pods) = (self.service_cidr, self.pod_cidr);
         ensure!(
@@ -364,8 +406,11 @@ impl Settings {
         self.kubelet.check()
     }
 
+    /// Where to listen. On 0.0.0.0 no client of IPv6 would be heard.
     pub fn listen(&self, port: u16) -> SocketAddr {
-        SocketAddr::new(self.bind_address, port)
+        let is_any = self.bind_address == IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+        let has_ipv6 = self.service_cidr.of(Family::IPv6).is_some() && host::hears_both_families();
+        SocketAddr::new(if is_any && has_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { self.bind_address }, port)
     }
 
     pub fn certificate_lifetime(&self) -> Duration {
@@ -420,9 +465,33 @@ pub mod tests {
         assert_eq!(advertised(&["--bind-address=127.0.0.1"]), "127.0.0.1");
         assert_eq!(advertised(&["--bind-address=192.0.2.7"]), "192.0.2.7");
         assert_eq!(advertised(&["--bind-address=192.0.2.7", "--advertise-address=192.0.2.8"]), "192.0.2.8");
-        assert_eq!(advertised(&["--bind-address=0.0.0.0"]), host::advertised_address().to_string());
+        assert_eq!(advertised(&["--bind-address=0.0.0.0"]), host::advertised_address(Family::IPv4).to_string());
         // Pods cannot answer to loopback.
-        assert_eq!(settings(&["--bind-address=127.0.0.1"]).source_address(), host::advertised_address());
+        assert_eq!(settings(&["--bind-address=127.0.0.1"]).source_address(), host::advertised_address(Family::IPv4));
+    }
+
+    #[test]
+    fn a_machine_can_have_an_address_of_each_ip_family() {
+        let both = "--advertise-address=192.0.2.8,2001:db8::8";
+        let given = settings(&[both]).advertise_addresses();
+        assert_eq!(given, ["192.0.2.8".parse::<IpAddr>().unwrap(), "2001:db8::8".parse().unwrap()]);
+        assert!(given.iter().all(|address| settings(&[both]).server_names().addresses.contains(address)));
+        // The first is of the cluster's default family.
+        let ranges = ["--service-cidr=fd00:10:96::/112,10.96.0.0/16", "--pod-cidr=fd00:10:244::/56,10.244.0.0/16"];
+        let ipv6_first = settings(&[&ranges[..], &[both]].concat());
+        assert_eq!(ipv6_first.advertise_address(), given[1]);
+        assert!(ipv6_first.check(&[]).is_ok());
+        let same = "192.0.2.8,192.0.2.9".parse::<NodeAddresses>().unwrap_err();
+        assert!(same.contains("use one of each"), "{same}");
+    }
+
+    #[test]
+    fn clients_of_ipv6_are_heard_where_services_have_such_addresses() {
+        let listens = |flags: &[&str]| settings(flags).listen(6443).to_string();
+        assert_eq!(listens(&[]), "0.0.0.0:6443");
+        let both = "--service-cidr=10.96.0.0/16,fd00:10:96::/112";
+        assert_eq!(listens(&[both]), if host::hears_both_families() { "[::]:6443" } else { "0.0.0.0:6443" });
+        assert_eq!(listens(&[both, "--bind-address=127.0.0.1"]), "127.0.0.1:6443");
     }
 
     #[test]

@@ -122,7 +122,7 @@ async fn start(options: &Options, client: Client, tasks: &Tasks, shutdown: Shutd
     let is_hollow = matches!(options.runtime, RuntimeChoice::Fake(_));
     let runtime = open_runtime(options).await?;
     let version = runtime.version().await.context("read the version of the container runtime")?;
-    let machine = MachineInfo::read(&version.root_dir, options.node_ip, options.cluster_cidr.families());
+    let machine = MachineInfo::read(&version.root_dir, &options.node_ips, options.cluster_cidr.families());
     let listener = match options.listen {
         Some(address) => Some(TcpListener::bind(address).await.with_context(|| format!("listen on {address}"))?),
         None => None,
@@ -174,7 +174,7 @@ async fn start(options: &Options, client: Client, tasks: &Tasks, shutdown: Shutd
     }
     let network = open_network(options, pod_cidr, is_hollow).await?;
     let ips = profile.machine.ips.clone();
-    let node_ip = ips.first().copied().context("detect the node's address: set it with --node-ip")?;
+    let node_ip = ips.first().copied().context("detect the node's address: set it with --advertise-address")?;
     start_route_controllers(options, &network, &ips, &reflector, has_api, tasks, &shutdown).await?;
     let summaries = runtime.pods().await.context("list the runtime's containers")?;
     network.restore_addresses(&summaries);
@@ -261,7 +261,8 @@ async fn start(options: &Options, client: Client, tasks: &Tasks, shutdown: Shutd
     tasks.spawn("claimed volumes", claimed_volumes.clone().run(config_sender, shutdown.clone()));
     let probes = ProbeCounts::default();
     if let Some(listener) = listener {
-        let service = NodeService::new(runtime.clone(), node_config.clone(), pods.clone(), options.tls.is_some());
+        let service = NodeService::new(runtime.clone(), node_config.clone(), pods.clone(), options.tls.is_some())
+            .with_dns(ClusterDns { servers: options.cluster_dns.clone(), domain: options.cluster_domain.clone() });
         let details = NodeDetails {
             name: options.node_name.clone(),
             machine: profile.machine.clone(),

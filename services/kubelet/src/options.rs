@@ -33,9 +33,9 @@ pub struct Options {
     pub listen: Option<SocketAddr>,
     /// TLS for `listen`. None: plain text, for tests only.
     pub tls: Option<Arc<ServerTls>>,
-    /// The node's address as other machines reach it; None: detected. One of the other IP family is always detected, if the
-    /// cluster has both.
-    pub node_ip: Option<IpAddr>,
+    /// The node's addresses as other machines reach them, one of each IP family. Those that the cluster needs and that are
+    /// missing here are detected.
+    pub node_ips: Vec<IpAddr>,
     /// This node's pod CIDR; None: taken from the Node's `spec.podCIDR`.
     pub pod_cidr: Option<Cidrs>,
     /// The pod CIDR of the whole cluster. Traffic within it is not masqueraded.
@@ -103,7 +103,7 @@ impl Default for Options {
             manifests: None,
             listen: None,
             tls: None,
-            node_ip: None,
+            node_ips: Vec::new(),
             pod_cidr: None,
             cluster_cidr: Ipv4Net::new_assert([10, 244, 0, 0].into(), 16).into(),
             service_cidr: None,

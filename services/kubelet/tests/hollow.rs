@@ -32,7 +32,7 @@ fn options(fake: &Fake) -> Options {
         node_name: "n1".into(),
         runtime: RuntimeChoice::Fake(fake.clone()),
         root_dir: "/nonexistent".into(),
-        node_ip: Some([192, 0, 2, 7].into()),
+        node_ips: vec![[192, 0, 2, 7].into()],
         lease_interval: Duration::from_millis(50),
         backoff: BackoffPolicy {
             first: Duration::from_millis(20),

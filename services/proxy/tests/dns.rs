@@ -449,7 +449,7 @@ async fn a_resolver_that_asks_this_server_in_turn_is_left_out() {
     let (tell, told) = watch::channel(None);
     let circle = Resolver::passing_on(told).await;
     let fixture = DnsFixture::start(&[circle.address]).await;
-    tell.send_replace(Some(SocketAddr::from(fixture.place.udp)));
+    tell.send_replace(Some(fixture.place.udp));
     let left_out = async {
         for nth in 0.. {
             let name = format!("n{nth}.example.com.");

@@ -42,7 +42,7 @@ pub(crate) fn validate_update(
     let may_use = [&spec.signer_name, &any_of_domain].into_iter().any(|name| {
         let attributes =
             Attributes { verb, group: "certificates.k8s.io", resource: "signers", name, ..Attributes::default() };
-        api.authorize_attributes(context, &attributes).is_ok()
+        api.authorizer.authorize_now(context, &attributes).is_ok()
     });
     if may_use {
         return Ok(());

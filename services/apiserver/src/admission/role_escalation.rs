@@ -129,7 +129,7 @@ impl Writer<'_> {
 
     fn may(&self, verb: &str, resource: &str, namespace: &str, name: &str) -> bool {
         let attributes = Attributes { verb, group: GROUP, resource, namespace, name, ..Attributes::default() };
-        self.api.authorize_attributes(self.context, &attributes).is_ok()
+        self.api.authorizer.authorize_now(self.context, &attributes).is_ok()
     }
 
     /// # Errors

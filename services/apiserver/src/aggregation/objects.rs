@@ -53,8 +53,7 @@ impl AggregatedApi {
         Ok(ObjectList {
             revision: revision.unwrap_or_default(),
             items: items.collect::<Result<_>>()?,
-            continue_: String::new(),
-            remaining: None,
+            ..ObjectList::default()
         })
     }
 

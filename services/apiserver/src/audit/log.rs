@@ -17,6 +17,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use bytes::Bytes;
 use jiff::{Timestamp, ToSpan, tz::TimeZone};
 use process_runtime::clock::{self, Clock};
 use tracing::warn;
@@ -43,9 +44,8 @@ pub struct LogOptions {
 /// A handle to the writing thread, which ends when the last one is dropped.
 #[derive(Clone, Debug)]
 pub(super) struct Log {
-    lines: mpsc::SyncSender<Vec<u8>>,
+    lines: mpsc::SyncSender<Bytes>,
     queued_bytes: Arc<AtomicUsize>,
-    written: Arc<AtomicUsize>,
     lost: Arc<AtomicUsize>,
 }
 
@@ -54,21 +54,18 @@ impl Log {
     /// If the file cannot be created.
     pub fn open(options: LogOptions) -> Result<Self> {
         let (lines, received) = mpsc::sync_channel(QUEUED_EVENTS_MAX);
-        let log = Self { lines, queued_bytes: Arc::default(), written: Arc::default(), lost: Arc::default() };
+        let log = Self { lines, queued_bytes: Arc::default(), lost: Arc::default() };
         let mut writer = Writer::open(options, clock::system())?;
-        let Self { queued_bytes, written, lost, .. } = log.clone();
+        let Self { queued_bytes, lost, .. } = log.clone();
         let write = move || {
             let mut warned: Option<Instant> = None;
             while let Ok(first) = received.recv() {
                 // One flush for all that wait.
-                let batch: Vec<Vec<u8>> = std::iter::once(first).chain(received.try_iter()).collect();
-                queued_bytes.fetch_sub(batch.iter().map(Vec::len).sum(), Ordering::Relaxed);
-                let result = writer.write(&batch);
-                let counter = if result.is_ok() { &written } else { &lost };
-                counter.fetch_add(batch.len(), Ordering::Relaxed);
-                if let Err(error) = result
-                    && warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL)
-                {
+                let batch: Vec<Bytes> = std::iter::once(first).chain(received.try_iter()).collect();
+                queued_bytes.fetch_sub(batch.iter().map(Bytes::len).sum(), Ordering::Relaxed);
+                let Err(error) = writer.write(&batch) else { continue };
+                lost.fetch_add(batch.len(), Ordering::Relaxed);
+                if warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL) {
                     warn!(%error, "cannot write the audit log: its events are lost until this is mended");
                     warned = Some(Instant::now());
                 }
@@ -79,7 +76,7 @@ impl Log {
     }
 
     /// Writes a line soon, if there is room.
-    pub fn write(&self, line: Vec<u8>) {
+    pub fn write(&self, line: Bytes) {
         let length = line.len();
         let has_room = self.queued_bytes.fetch_add(length, Ordering::Relaxed) + length <= QUEUED_BYTES_MAX;
         if !has_room || self.lines.try_send(line).is_err() {
@@ -88,9 +85,9 @@ impl Log {
         }
     }
 
-    /// Events that were written and lost since the last call.
-    pub fn take_counts(&self) -> [usize; 2] {
-        [&self.written, &self.lost].map(|count| count.swap(0, Ordering::Relaxed))
+    /// Events that were lost since the last call.
+    pub fn take_lost(&self) -> usize {
+        self.lost.swap(0, Ordering::Relaxed)
     }
 }
 
@@ -128,7 +125,7 @@ impl Writer {
         Ok(())
     }
 
-    fn write(&mut self, lines: &[Vec<u8>]) -> io::Result<()> {
+    fn write(&mut self, lines: &[Bytes]) -> io::Result<()> {
         if self.is_standard_output() {
             let mut output = io::stdout().lock();
             lines.iter().try_for_each(|line| output.write_all(line))?;
@@ -226,7 +223,7 @@ mod tests {
         let options = LogOptions { path, backups_max: 2, size_mib_max: 1, ..LogOptions::default() };
         let time = clock::Manual::at("2026-05-06T07:08:09Z".parse().unwrap());
         let mut writer = Writer::open(options, Arc::new(time.clone())).unwrap();
-        let line = vec![b'x'; 600 << 10];
+        let line = Bytes::from(vec![b'x'; 600 << 10]);
         for _ in 0..3 {
             time.advance(Duration::from_millis(1500));
             writer.write(std::slice::from_ref(&line)).unwrap();
@@ -252,12 +249,12 @@ mod tests {
     fn a_disk_that_refuses_writes_loses_events_and_nothing_else() {
         let log = Log::open(LogOptions { path: "/dev/full".into(), ..LogOptions::default() }).unwrap();
         for _ in 0..3 {
-            log.write(b"{}\n".to_vec());
+            log.write("{}\n".into());
         }
         let mut lost = 0;
         while lost < 3 {
             thread::yield_now();
-            lost += log.take_counts()[1];
+            lost += log.take_lost();
         }
         assert_eq!(lost, 3);
     }

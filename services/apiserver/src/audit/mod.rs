@@ -1,10 +1,17 @@
-//! The audit log: who did what, and when, as JSON lines of `audit.k8s.io/v1` events. A policy says what is recorded.
+//! The audit log: who did what, and when, as `audit.k8s.io/v1` events in a file or for a webhook. A policy says what is recorded.
 
 mod event;
 mod log;
 mod policy;
+mod webhook;
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
 use anyhow::Result;
 use axum::body::Body;
@@ -16,12 +23,13 @@ use process_runtime::{clock::Clock, grpc::ConnectInfo};
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
-pub use self::log::LogOptions;
 use self::{
     event::{BODY_BYTES_MAX, Received},
     log::Log,
     policy::{Level, Policy, Recording, Stage},
+    webhook::Webhook,
 };
+pub use self::{log::LogOptions, webhook::AuditWebhookOptions};
 use crate::{
     admission::notes::Annotation, api::RequestContext, auth::authentication::Impersonator, config_file,
     metrics::Metrics, request_info::RequestInfo,
@@ -31,19 +39,58 @@ const API_VERSIONS: [&str; 1] = ["audit.k8s.io/v1"];
 /// Names the event in requests and answers.
 const AUDIT_ID: &str = "audit-id";
 
+/// Marks an answer with too many objects to be recorded.
+#[derive(Clone, Copy)]
+pub(crate) struct Streamed;
+
 /// Records requests as a policy says.
 #[derive(Clone, Debug)]
 pub struct AuditLog {
     policy: Arc<Policy>,
-    log: Log,
+    sinks: Sinks,
+}
+
+/// Where events go: to one or both.
+#[derive(Clone, Debug, Default)]
+pub struct SinkOptions {
+    pub log: Option<LogOptions>,
+    pub webhook: Option<AuditWebhookOptions>,
+}
+
+impl From<LogOptions> for SinkOptions {
+    fn from(log: LogOptions) -> Self {
+        Self { log: Some(log), webhook: None }
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Sinks {
+    log: Option<Log>,
+    webhook: Option<Webhook>,
+    /// Events since the last look at the metrics.
+    written: Arc<AtomicUsize>,
+}
+
+impl Sinks {
+    /// Takes a line with an event.
+    fn write(&self, line: Vec<u8>) {
+        let line = Bytes::from(line);
+        self.written.fetch_add(1, Ordering::Relaxed);
+        if let Some(webhook) = &self.webhook {
+            webhook.write(line.clone());
+        }
+        if let Some(log) = &self.log {
+            log.write(line);
+        }
+    }
 }
 
 impl AuditLog {
-    /// Opens the log. Without a policy file, metadata of all requests are recorded.
+    /// Opens the log, and starts the thread for the webhook. Without a policy file, metadata of all requests are recorded.
     ///
     /// # Errors
     /// If the policy has a mistake, or the log cannot be created.
-    pub fn open(policy_file: Option<&Path>, options: LogOptions) -> Result<Self> {
+    pub fn open(policy_file: Option<&Path>, sinks: impl Into<SinkOptions>) -> Result<Self> {
         let policy = match policy_file {
             None => Policy::metadata_of_everything(),
             Some(path) => {
@@ -52,7 +99,16 @@ impl AuditLog {
                 policy
             }
         };
-        Ok(Self { policy: policy.into(), log: Log::open(options)? })
+        let SinkOptions { log, webhook } = sinks.into();
+        let (log, webhook) = (log.map(Log::open).transpose()?, webhook.map(Webhook::start).transpose()?);
+        Ok(Self { policy: policy.into(), sinks: Sinks { log, webhook, written: Arc::default() } })
+    }
+
+    /// Waits until the webhook has all events of requests that have ended.
+    pub(crate) async fn flush(&self) {
+        if let Some(webhook) = &self.sinks.webhook {
+            webhook.flush().await;
+        }
     }
 
     /// Begins the record of a request; `None` if the policy wants none.
@@ -89,17 +145,22 @@ impl AuditLog {
             *request.body_mut() = copy.of(body);
             (copy, request.headers().clone())
         });
-        let (log, clock, ends_with) = (self.log.clone(), clock.clone(), Some(event::aborted()));
-        let record = Record { log, recording, event, id, request_body, clock, is_grpc, ends_with };
+        let (sinks, clock, ends_with) = (self.sinks.clone(), clock.clone(), Some(event::aborted()));
+        let record = Record { sinks, recording, event, id, request_body, clock, is_grpc, ends_with };
         record.write(Stage::RequestReceived, []);
         Some(record)
     }
 
     /// Updates the metrics.
     pub(crate) fn measure(&self, metrics: &Metrics) {
-        let [written, lost] = self.log.take_counts();
-        metrics.audit_events.inc_by(written as u64);
-        metrics.audit_errors.inc_by(lost as u64);
+        let Sinks { log, webhook, written } = &self.sinks;
+        metrics.audit_events.inc_by(written.swap(0, Ordering::Relaxed) as u64);
+        let lost = [("log", log.as_ref().map(Log::take_lost)), ("webhook", webhook.as_ref().map(Webhook::take_lost))];
+        for (plugin, lost) in lost {
+            if let Some(lost) = lost {
+                metrics.audit_errors.with_label_values(&[plugin]).inc_by(lost as u64);
+            }
+        }
     }
 }
 
@@ -139,7 +200,7 @@ impl Copied {
 
 /// The record of one request. Its last event is written when it is dropped, at the latest.
 pub(crate) struct Record {
-    log: Log,
+    sinks: Sinks,
     recording: Recording,
     event: Map<String, Value>,
     id: String,
@@ -182,7 +243,8 @@ impl Record {
             return Response::from_parts(parts, Body::new(body));
         }
         // Other answers have no object, and may be streams: the health of a service, a snapshot of the store.
-        let has_object = self.recording.level == Level::RequestResponse && self.request_body.is_some();
+        let is_streamed = parts.extensions.get::<Streamed>().is_some();
+        let has_object = self.recording.level == Level::RequestResponse && self.request_body.is_some() && !is_streamed;
         let (body, sent) = if has_object || !code.is_success() { collected(body).await } else { (body, None) };
         self.complete(code.as_u16(), &parts.headers, sent);
         Response::from_parts(parts, body)
@@ -234,7 +296,7 @@ impl Record {
         event.insert("stageTimestamp".to_owned(), json!(format!("{:.6}", self.clock.now())));
         let mut line = Value::Object(event).to_string().into_bytes();
         line.push(b'\n');
-        self.log.write(line);
+        self.sinks.write(line);
     }
 }
 

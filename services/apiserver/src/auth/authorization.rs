@@ -1,5 +1,8 @@
-//! Authorization: `system:masters` may do everything, nodes what their pods need, and everybody what RBAC roles allow.
+//! Authorization: `system:masters` may do everything, nodes what their pods need, and everybody what RBAC roles and a webhook allow.
 
+use std::{pin::pin, sync::Arc};
+
+use futures::FutureExt;
 use model::{
     rbac,
     selector::{Fields, Labels, Operator},
@@ -7,11 +10,13 @@ use model::{
 use proto::{codec::ResourceInfo, k8s::rbac::v1::PolicyRule};
 
 use super::{
-    node::{self, NodeGraph},
+    node::{self, NodeGraph, PodName},
     rbac::{Answer, Rbac},
+    webhook::access::{AccessWebhook, Opinion},
 };
 use crate::{
     api::{RequestContext, Target},
+    metrics::Metrics,
     status_error::{Result, StatusError},
     storage::{Event, Objects, protobuf_field},
 };
@@ -56,6 +61,7 @@ impl Verb {
 pub struct Attributes<'a> {
     pub verb: &'a str,
     pub group: &'a str,
+    pub version: &'a str,
     pub resource: &'a str,
     pub subresource: &'a str,
     pub namespace: &'a str,
@@ -75,6 +81,7 @@ impl<'a> Attributes<'a> {
         Self {
             verb: verb.as_str(),
             group: &resource.group,
+            version: &resource.version,
             resource: &resource.plural,
             subresource: target.subresource,
             namespace: if is_in_it { target.name } else { target.namespace },
@@ -107,6 +114,16 @@ impl<'a> Attributes<'a> {
     pub(super) fn as_rule_request(&self) -> rbac::Request<'a> {
         let Self { verb, group, resource, subresource, name, .. } = *self;
         rbac::Request::Resource { verb, group, resource, subresource, name }
+    }
+}
+
+impl<'a> Action<'a> {
+    /// The namespace, and the request as RBAC rules see it.
+    fn as_rule_request(self) -> (&'a str, rbac::Request<'a>) {
+        match self {
+            Self::Resource(attributes) => (attributes.namespace, attributes.as_rule_request()),
+            Self::Path { verb, path } => ("", rbac::Request::Path { verb, path }),
+        }
     }
 }
 
@@ -149,14 +166,53 @@ pub fn node_of(context: &RequestContext) -> Option<&str> {
     context.groups.iter().any(|group| group == NODES).then_some(node)
 }
 
-/// Decides by roles and bindings, and by what the pods of each node use. Both follow the store.
-#[derive(Default)]
+/// What somebody wants to do.
+#[derive(Clone, Copy)]
+pub enum Action<'a> {
+    Resource(&'a Attributes<'a>),
+    /// For a path that belongs to no resource: health, version, discovery, OpenAPI.
+    Path {
+        verb: &'a str,
+        path: &'a str,
+    },
+}
+
+/// One of the modes that decide, as in `--authorization-mode`.
+#[derive(Clone, Debug)]
+pub enum Mode {
+    Node,
+    Rbac,
+    Webhook(Arc<AccessWebhook>),
+}
+
+/// Asks one mode after the other, until one decides. Roles and bindings, and what the pods of each node use, follow the store.
 pub struct Authorizer {
     rbac: Rbac,
     graph: NodeGraph,
+    modes: Vec<Mode>,
+    metrics: Arc<Metrics>,
+}
+
+impl Default for Authorizer {
+    fn default() -> Self {
+        Self::new(DEFAULT_MODES.to_vec(), Arc::default())
+    }
+}
+
+pub const DEFAULT_MODES: [Mode; 2] = [Mode::Node, Mode::Rbac];
+
+/// Why somebody may not do something.
+struct Refusal {
+    reason: String,
+    /// A webhook has forbidden it, whatever roles allow.
+    is_denied: bool,
 }
 
 impl Authorizer {
+    pub(crate) fn new(modes: Vec<Mode>, metrics: Arc<Metrics>) -> Self {
+        Self { rbac: Rbac::default(), graph: NodeGraph::default(), modes, metrics }
+    }
+
     /// Whether decisions depend on the objects of this resource that users write.
     pub fn covers(resource: &ResourceInfo) -> bool {
         Rbac::covers(resource)
@@ -178,68 +234,101 @@ impl Authorizer {
         self.graph.observe(event);
     }
 
+    /// The pods of a node by namespace and name, and the revision since which these are all. `None` if they are a large part
+    /// of all pods.
+    pub fn pods_on(&self, node: &str) -> Option<(i64, Vec<PodName>)> {
+        self.graph.pods_on(node)
+    }
+
     /// Authorizes a request for a resource.
     ///
     /// # Errors
     /// 403.
-    pub fn authorize(&self, context: &RequestContext, attributes: &Attributes<'_>) -> Result<Decision> {
+    pub async fn authorize(&self, context: &RequestContext, attributes: &Attributes<'_>) -> Result<Decision> {
+        let decided = self.decide(context, Action::Resource(attributes), false).await;
+        decided.map(|(decision, _)| decision).map_err(|refusal| forbidden(context, attributes, &refusal.reason))
+    }
+
+    /// As [`Self::authorize`], for code that cannot wait, while an object is changed or an expression evaluated.
+    ///
+    /// # Errors
+    /// 403.
+    pub fn authorize_now(&self, context: &RequestContext, attributes: &Attributes<'_>) -> Result<Decision> {
+        now(self.authorize(context, attributes))
+    }
+
+    /// Authorizes a request for a path that belongs to no resource.
+    ///
+    /// # Errors
+    /// 403.
+    pub async fn authorize_path(&self, context: &RequestContext, verb: &str, path: &str) -> Result<()> {
+        let decided = self.decide(context, Action::Path { verb, path }, false).await;
+        decided.map(drop).map_err(|_| StatusError::forbidden_path(&context.user, verb, path))
+    }
+
+    /// For an access review: the decision with its reason.
+    pub async fn explain(&self, context: &RequestContext, action: Action<'_>) -> Answer {
+        match self.decide(context, action, true).await {
+            Ok((_, reason)) => Answer { is_allowed: true, is_denied: false, reason },
+            Err(Refusal { reason, is_denied }) => Answer { is_allowed: false, is_denied, reason },
+        }
+    }
+
+    /// As [`Self::explain`], for code that cannot wait.
+    pub fn explain_now(&self, context: &RequestContext, action: Action<'_>) -> Answer {
+        now(self.explain(context, action))
+    }
+
+    /// Asks one mode after the other, until one decides. `explains`: why a role allows it is wanted, too.
+    async fn decide(
+        &self,
+        context: &RequestContext,
+        action: Action<'_>,
+        explains: bool,
+    ) -> Result<(Decision, String), Refusal> {
         if is_superuser(context) {
-            return Ok(Decision::Allow);
+            return Ok((Decision::Allow, String::new()));
         }
-        let no_node_right = match self.decide_as_node(context, attributes) {
-            Ok(decision) => return Ok(decision),
-            Err(why) => why,
-        };
-        let request = attributes.as_rule_request();
-        if self.rbac.allows(context, attributes.namespace, &request) {
-            return Ok(Decision::Allow);
+        let mut reasons = String::new();
+        for mode in &self.modes {
+            let why = match mode {
+                Mode::Node => match self.decide_as_node(context, action) {
+                    Ok(decision) => return Ok((decision, String::new())),
+                    Err(why) => why,
+                },
+                Mode::Rbac => {
+                    let (namespace, request) = action.as_rule_request();
+                    if !explains && self.rbac.allows(context, namespace, &request) {
+                        return Ok((Decision::Allow, String::new()));
+                    }
+                    let answer = self.rbac.explain(context, namespace, &request);
+                    if answer.is_allowed {
+                        return Ok((Decision::Allow, answer.reason));
+                    }
+                    answer.reason
+                }
+                // Boxed, so that other requests have no room for it.
+                Mode::Webhook(webhook) => match Box::pin(webhook.ask(context, action, &self.metrics)).await {
+                    Opinion::Allowed(reason) => return Ok((Decision::Allow, reason)),
+                    Opinion::Denied(reason) => {
+                        return Err(Refusal { reason: joined(reasons, &reason), is_denied: true });
+                    }
+                    Opinion::None(why) => why,
+                },
+            };
+            reasons = joined(reasons, &why);
         }
-        let by_roles = self.rbac.explain(context, attributes.namespace, &request);
-        Err(forbidden(context, attributes, &joined(no_node_right, &by_roles.reason)))
+        Err(Refusal { reason: reasons, is_denied: false })
     }
 
     /// What a node may do by being that node.
     ///
     /// # Errors
     /// Why it may not; empty for users who are no nodes.
-    fn decide_as_node(&self, context: &RequestContext, attributes: &Attributes<'_>) -> Result<Decision, String> {
+    fn decide_as_node(&self, context: &RequestContext, action: Action<'_>) -> Result<Decision, String> {
+        let Action::Resource(attributes) = action else { return Err(String::new()) };
         let node = node_of(context).ok_or_else(String::new)?;
         node::authorize(&self.graph, node, attributes)
-    }
-
-    /// Authorizes a request for a path that belongs to no resource: health, version, discovery, OpenAPI.
-    ///
-    /// # Errors
-    /// 403.
-    pub fn authorize_path(&self, context: &RequestContext, verb: &str, path: &str) -> Result<()> {
-        if is_superuser(context) || self.rbac.allows(context, "", &rbac::Request::Path { verb, path }) {
-            return Ok(());
-        }
-        Err(StatusError::forbidden_path(&context.user, verb, path))
-    }
-
-    /// As [`Self::authorize`], for an access review: with the reason.
-    pub fn explain(&self, context: &RequestContext, attributes: &Attributes<'_>) -> Answer {
-        if is_superuser(context) {
-            return Answer::allowed();
-        }
-        let no_node_right = match self.decide_as_node(context, attributes) {
-            Ok(_) => return Answer::allowed(),
-            Err(why) => why,
-        };
-        let by_roles = self.rbac.explain(context, attributes.namespace, &attributes.as_rule_request());
-        if by_roles.is_allowed {
-            return by_roles;
-        }
-        Answer { is_allowed: false, reason: joined(no_node_right, &by_roles.reason) }
-    }
-
-    /// As [`Self::authorize_path`], for an access review: with the reason.
-    pub fn explain_path(&self, context: &RequestContext, verb: &str, path: &str) -> Answer {
-        if is_superuser(context) {
-            return Answer::allowed();
-        }
-        self.rbac.explain(context, "", &rbac::Request::Path { verb, path })
     }
 
     /// All rules that apply to a user in a namespace, with errors about roles that do not exist. Of a node these are not
@@ -251,6 +340,15 @@ impl Authorizer {
     /// The rules of a Role (with a namespace) or ClusterRole.
     pub fn rules_of_role(&self, namespace: &str, name: &str) -> Option<Vec<PolicyRule>> {
         self.rbac.rules_of_role(namespace, name)
+    }
+}
+
+/// A decision without waiting for it. Only a webhook takes time: other tasks move to another thread meanwhile.
+fn now<T>(decision: impl Future<Output = T>) -> T {
+    let mut decision = pin!(decision);
+    match decision.as_mut().now_or_never() {
+        Some(decided) => decided,
+        None => tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(decision)),
     }
 }
 

@@ -21,13 +21,14 @@ fn attributes<'a>(verb: &'a str, resource: &'a str, namespace: &'a str, name: &'
 /// The words are verbs and resources: "get pods".
 fn may(user: &RequestContext, namespace: &str, request: &str) -> bool {
     let (verb, resource) = request.split_once(' ').unwrap();
-    Authorizer::default().authorize(user, &attributes(verb, resource, namespace, "x")).is_ok()
+    Authorizer::default().authorize_now(user, &attributes(verb, resource, namespace, "x")).is_ok()
 }
 
 #[test]
 fn unknown_users_are_forbidden() {
     let authorizer = Authorizer::default();
-    let error = authorizer.authorize(&context("eve", &[]), &attributes("get", "pods", "default", "web")).unwrap_err();
+    let error =
+        authorizer.authorize_now(&context("eve", &[]), &attributes("get", "pods", "default", "web")).unwrap_err();
     assert_eq!(error.code(), 403);
     assert_eq!(
         error.message(),
@@ -39,14 +40,14 @@ fn unknown_users_are_forbidden() {
 #[test]
 fn superusers_may_do_everything() {
     let (authorizer, admin) = (Authorizer::default(), context("admin", &["system:masters"]));
-    assert_eq!(authorizer.authorize(&admin, &attributes("delete", "nodes", "", "n1")), Ok(Decision::Allow));
-    assert!(authorizer.authorize_path(&admin, "get", "/metrics").is_ok());
+    assert_eq!(authorizer.authorize_now(&admin, &attributes("delete", "nodes", "", "n1")), Ok(Decision::Allow));
+    assert!(now(authorizer.authorize_path(&admin, "get", "/metrics")).is_ok());
 }
 
 #[test]
 fn a_node_is_told_why_it_may_not() {
     let node = context("system:node:n1", &["system:nodes"]);
-    let error = Authorizer::default().authorize(&node, &attributes("get", "secrets", "shop", "key")).unwrap_err();
+    let error = Authorizer::default().authorize_now(&node, &attributes("get", "secrets", "shop", "key")).unwrap_err();
     let why = "in the namespace \"shop\": no relationship found between node 'n1' and this object";
     assert!(error.message().ends_with(why), "{error}");
     // The user name without the group system:nodes is no node.
@@ -118,13 +119,14 @@ fn components_hold_what_they_need() {
 
 #[test]
 fn paths_are_open_to_whom_kubernetes_opens_them() {
-    let may_get = |user: &RequestContext, path: &str| Authorizer::default().authorize_path(user, "get", path).is_ok();
+    let may_get =
+        |user: &RequestContext, path: &str| now(Authorizer::default().authorize_path(user, "get", path)).is_ok();
     let (anonymous, known) = (RequestContext::anonymous(), context("eve", &["system:authenticated"]));
     assert!(may_get(&anonymous, "/healthz") && may_get(&anonymous, "/version"));
     assert!(!may_get(&anonymous, "/apis") && !may_get(&anonymous, "/metrics"));
     assert!(may_get(&known, "/apis/apps/v1") && may_get(&known, "/openapi/v3") && !may_get(&known, "/metrics"));
     assert!(may_get(&context("prometheus", &["system:monitoring"]), "/metrics"));
-    assert!(Authorizer::default().authorize_path(&known, "post", "/apis").is_err());
+    assert!(now(Authorizer::default().authorize_path(&known, "post", "/apis")).is_err());
 }
 
 /// Run with `--run-ignored all --no-capture`, in a release build for figures.

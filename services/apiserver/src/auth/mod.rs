@@ -5,3 +5,4 @@ pub mod authorization;
 pub(crate) mod node;
 pub(crate) mod rbac;
 pub mod tokens;
+pub mod webhook;

@@ -31,7 +31,9 @@ impl ImagesService {
             return Err(StatusError::bad_request("node is required: the name of a node"));
         }
         let resource = self.api.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
-        self.api.authorize(context, verb, &Target { resource, namespace: "", name: node, subresource: "proxy" })?;
+        self.api
+            .authorize(context, verb, &Target { resource, namespace: "", name: node, subresource: "proxy" })
+            .await?;
         self.api.kubelet_channel(node).await.map(ImagesClient::new)
     }
 }

@@ -1,8 +1,10 @@
-//! The gRPC services `forestay.api.v1.Objects`, `forestay.node.v1.Node` and `forestay.node.v1.Images`.
+//! The gRPC services `forestay.api.v1.Objects`, `forestay.node.v1.Node`, `forestay.node.v1.Images` and
+//! `forestay.node.v1.Network`.
 //!
 //! Methods decode the request, call [`Api`], and encode the result. All rules are behind [`Api`], where REST uses them too.
 
 mod images;
+mod network;
 mod node;
 mod objects;
 mod response;
@@ -12,7 +14,7 @@ use std::sync::Arc;
 
 use proto::forestay::{
     api::v1::objects_server::ObjectsServer,
-    node::v1::{images_server::ImagesServer, node_server::NodeServer},
+    node::v1::{images_server::ImagesServer, network_server::NetworkServer, node_server::NodeServer},
 };
 use tonic::service::Routes;
 
@@ -32,11 +34,15 @@ pub async fn routes(api: Arc<Api>, routes: Routes) -> Routes {
         .max_decoding_message_size(SIZE_BYTES_MAX)
         .max_encoding_message_size(RESPONSE_BYTES_MAX);
     let images = ImagesServer::new(images::ImagesService::new(api.clone())).max_decoding_message_size(SIZE_BYTES_MAX);
+    let network =
+        NetworkServer::new(network::NetworkService::new(api.clone())).max_decoding_message_size(OPEN_REQUEST_BYTES_MAX);
     let node = NodeServer::new(node::NodeService::new(api)).max_decoding_message_size(SIZE_BYTES_MAX);
     health.set_serving::<ObjectsServer<objects::ObjectsService>>().await;
     health.set_serving::<NodeServer<node::NodeService>>().await;
     health.set_serving::<ImagesServer<images::ImagesService>>().await;
-    let mut routes = routes.add_service(objects).add_service(node).add_service(images).add_service(health_service);
+    health.set_serving::<NetworkServer<network::NetworkService>>().await;
+    let mut routes = routes.add_service(objects).add_service(node).add_service(images).add_service(network);
+    routes = routes.add_service(health_service);
     if let Ok(reflection) = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(proto::DESCRIPTORS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)

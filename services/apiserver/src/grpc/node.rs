@@ -28,7 +28,7 @@ impl NodeService {
     }
 
     /// Connects to the container that a request names.
-    async fn connect(
+    pub(super) async fn connect(
         &self,
         context: &RequestContext,
         requested: Option<wire::Container>,
@@ -54,7 +54,7 @@ impl NodeService {
             return Err(StatusError::bad_request("node is required: the name of a node"));
         }
         let resource = self.api.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
-        self.api.authorize(context, Verb::Get, &Target { resource, namespace: "", name, subresource })?;
+        self.api.authorize(context, Verb::Get, &Target { resource, namespace: "", name, subresource }).await?;
         self.api.kubelet(name).await
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures::{Stream, StreamExt, stream::BoxStream};
+use futures::{StreamExt, stream, stream::BoxStream};
 use proto::{
     Object, codec,
     forestay::api::v1::{self as wire, View, objects_server::Objects, patch_request, watch_event},
@@ -17,9 +17,13 @@ use super::{
 };
 use crate::{
     api::{
-        self, Batch, ChangeKind, FieldValidation, ListOptions, ObjectList, Patch, PatchKind, WatchSet, WriteOptions,
+        self, Batch, ChangeKind, FieldValidation, ListOptions, ObjectList, Patch, PatchKind, StoredObject, WatchSet,
+        WriteOptions,
     },
-    handlers::{Api, watch::random_lifetime},
+    audit::Streamed,
+    flow_control::Seat,
+    handlers::{Api, read::ListRest, watch::random_lifetime},
+    middleware::take_seat,
     registry::custom,
     status_error::{Result, StatusError},
 };
@@ -67,8 +71,16 @@ impl Objects for ObjectsService {
             revision: request.revision,
             exact: request.exact,
         };
-        let listed = self.api.list(&context, target.target(), options).await.map_err(status)?;
-        Ok(Response::new(chunks(listed, view).boxed()))
+        let first = self.api.list(&context, target.target(), options.clone()).await.map_err(status)?;
+        let rest = ListRest::of(&self.api, &target.target(), options, &first).map_err(status)?;
+        let is_long = rest.is_some();
+        let messages =
+            ListMessages { revision: first.revision, part: PartLeft::of(first), rest, view, _seat: take_seat() };
+        let mut response = Response::new(stream::try_unfold(Some(messages), ListMessages::next).boxed());
+        if is_long {
+            response.extensions_mut().insert(Streamed);
+        }
+        Ok(response)
     }
 
     type WatchStream = RpcStream<wire::WatchResponse>;
@@ -153,7 +165,7 @@ impl Objects for ObjectsService {
     }
 
     async fn resources(&self, request: Request<wire::ResourcesRequest>) -> RpcResult<wire::ResourcesResponse> {
-        self.api.authorize_path(&user(&request), "get", "/apis").map_err(status)?;
+        self.api.authorize_path(&user(&request), "get", "/apis").await.map_err(status)?;
         let resources = self.api.resources().map(|info| info.resource.clone()).collect();
         Ok(Response::new(wire::ResourcesResponse { resources }))
     }
@@ -259,34 +271,49 @@ fn message(batch: Batch, views: &[View]) -> Result<wire::WatchResponse> {
     })
 }
 
-/// Splits a list into messages. The last one has the continue token.
-fn chunks(
-    listed: ObjectList,
+/// A list in messages, of which the last one has the continue token. Its objects are read as the client takes them.
+struct ListMessages {
+    revision: u64,
+    part: PartLeft,
+    rest: Option<ListRest>,
     view: View,
-) -> impl Stream<Item = std::result::Result<wire::ListResponse, Status>> + Send {
-    let ObjectList { revision, items, continue_, remaining } = listed;
-    let mut items = items.into_iter().peekable();
-    let mut end = Some((continue_, remaining));
-    futures::stream::iter(std::iter::from_fn(move || {
-        end.as_ref()?;
-        let mut chunk = wire::ListResponse { revision, ..Default::default() };
+    _seat: Option<Seat>,
+}
+
+/// What has not been sent of a part of the list.
+struct PartLeft {
+    items: std::vec::IntoIter<StoredObject>,
+    continue_: String,
+    remaining: Option<i64>,
+}
+
+impl PartLeft {
+    fn of(listed: ObjectList) -> Self {
+        Self { items: listed.items.into_iter(), continue_: listed.continue_, remaining: listed.remaining }
+    }
+}
+
+impl ListMessages {
+    async fn next(list: Option<Self>) -> std::result::Result<Option<(wire::ListResponse, Option<Self>)>, Status> {
+        let Some(mut list) = list else { return Ok(None) };
+        let mut message = wire::ListResponse { revision: list.revision, ..Default::default() };
         let mut bytes = 0;
-        while chunk.items.len() < CHUNK_OBJECTS && bytes < CHUNK_BYTES {
-            let Some(stored) = items.next() else { break };
-            bytes += stored.raw.len();
-            match object(&stored, view) {
-                Ok(object) => chunk.items.push(object),
-                Err(error) => {
-                    end = None;
-                    return Some(Err(status(error)));
-                }
+        while message.items.len() < CHUNK_OBJECTS && bytes < CHUNK_BYTES {
+            if let Some(stored) = list.part.items.next() {
+                bytes += stored.raw.len();
+                message.items.push(object(&stored, list.view).map_err(status)?);
+                continue;
+            }
+            let Some(rest) = &mut list.rest else { break };
+            match rest.next().await.map_err(status)? {
+                Some(part) => list.part = PartLeft::of(part),
+                None => list.rest = None,
             }
         }
-        if items.peek().is_none()
-            && let Some((token, remaining)) = end.take()
-        {
-            (chunk.r#continue, chunk.remaining) = (token, remaining);
+        if !list.part.items.as_slice().is_empty() || list.rest.as_ref().is_some_and(|rest| !rest.is_at_end()) {
+            return Ok(Some((message, Some(list))));
         }
-        Some(Ok(chunk))
-    }))
+        (message.r#continue, message.remaining) = (list.part.continue_, list.part.remaining);
+        Ok(Some((message, None)))
+    }
 }

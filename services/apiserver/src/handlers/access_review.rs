@@ -15,12 +15,12 @@ use proto::{
 
 use crate::{
     api::{RequestContext, Target},
-    auth::authorization::{Attributes, Authorizer, node_of},
+    auth::authorization::{Action, Attributes, Authorizer, node_of},
     registry::Causes,
     status_error::{Result, StatusError},
 };
 
-pub(super) fn answer_self(
+pub(super) async fn answer_self(
     authorizer: &Authorizer,
     context: &RequestContext,
     resource: &ResourceInfo,
@@ -33,18 +33,22 @@ pub(super) fn answer_self(
         ..SubjectAccessReviewSpec::default()
     };
     refuse(resource, validate(&spec))?;
-    review.status = Some(status(authorizer, context, &spec));
+    review.status = Some(status(authorizer, context, &spec).await);
     Ok(())
 }
 
-pub(super) fn answer(authorizer: &Authorizer, resource: &ResourceInfo, review: &mut SubjectAccessReview) -> Result<()> {
+pub(super) async fn answer(
+    authorizer: &Authorizer,
+    resource: &ResourceInfo,
+    review: &mut SubjectAccessReview,
+) -> Result<()> {
     let spec = review.spec.clone().unwrap_or_default();
     refuse(resource, validate_with_user(&spec))?;
-    review.status = Some(status(authorizer, &user_of(&spec), &spec));
+    review.status = Some(status(authorizer, &user_of(&spec), &spec).await);
     Ok(())
 }
 
-pub(super) fn answer_local(
+pub(super) async fn answer_local(
     authorizer: &Authorizer,
     target: &Target<'_>,
     review: &mut LocalSubjectAccessReview,
@@ -61,7 +65,7 @@ pub(super) fn answer_local(
         causes.invalid_json("spec.nonResourceAttributes", shown(path), "disallowed on this kind of request");
     }
     refuse(target.resource, causes)?;
-    review.status = Some(status(authorizer, &user_of(&spec), &spec));
+    review.status = Some(status(authorizer, &user_of(&spec), &spec).await);
     Ok(())
 }
 
@@ -102,34 +106,37 @@ pub(super) fn answer_rules(
     Ok(())
 }
 
-fn status(authorizer: &Authorizer, user: &RequestContext, spec: &SubjectAccessReviewSpec) -> SubjectAccessReviewStatus {
+async fn status(
+    authorizer: &Authorizer,
+    user: &RequestContext,
+    spec: &SubjectAccessReviewSpec,
+) -> SubjectAccessReviewStatus {
     let mut ignored = Vec::new();
     let answer = match (&spec.resource_attributes, &spec.non_resource_attributes) {
         (Some(attributes), _) => {
             let (fields, labels) = (fields_of(attributes, &mut ignored), labels_of(attributes, &mut ignored));
             let (resource, subresource) = resource_of(attributes);
-            authorizer.explain(
-                user,
-                &Attributes {
-                    verb: &attributes.verb,
-                    group: &attributes.group,
-                    resource,
-                    subresource,
-                    namespace: &attributes.namespace,
-                    name: &attributes.name,
-                    fields: Some(&fields),
-                    labels: Some(&labels),
-                },
-            )
+            let attributes = Attributes {
+                verb: &attributes.verb,
+                group: &attributes.group,
+                version: &attributes.version,
+                resource,
+                subresource,
+                namespace: &attributes.namespace,
+                name: &attributes.name,
+                fields: Some(&fields),
+                labels: Some(&labels),
+            };
+            authorizer.explain(user, Action::Resource(&attributes)).await
         }
         (None, path) => {
             let path = path.clone().unwrap_or_default();
-            authorizer.explain_path(user, &path.verb, &path.path)
+            authorizer.explain(user, Action::Path { verb: &path.verb, path: &path.path }).await
         }
     };
     SubjectAccessReviewStatus {
         allowed: answer.is_allowed,
-        denied: false,
+        denied: answer.is_denied,
         reason: answer.reason,
         evaluation_error: ignored.join("; "),
     }

@@ -37,7 +37,7 @@ impl Api {
         let results = futures::stream::iter(bindings).map(|binding| async move {
             let target =
                 Target { resource: pods, namespace: &binding.namespace, name: &binding.name, subresource: "binding" };
-            self.authorize(context, Verb::Create, &target)?;
+            self.authorize(context, Verb::Create, &target).await?;
             let meta = ObjectMeta {
                 namespace: binding.namespace.clone(),
                 name: binding.name.clone(),
@@ -59,7 +59,7 @@ impl Api {
         raw: &[u8],
         options: &WriteOptions,
     ) -> Result<WriteResult> {
-        self.authorize(context, Verb::Create, &target)?;
+        self.authorize(context, Verb::Create, &target).await?;
         let pods = &*self.catalog.find("", "pods").ok_or_else(StatusError::unknown_resource)?;
         let mut sent = Binding::decode(raw)
             .map_err(|error| StatusError::bad_request(format!("the object is not a v1 Binding: {error}")))?;

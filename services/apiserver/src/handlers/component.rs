@@ -37,7 +37,7 @@ impl Api {
         context: &RequestContext,
         target: Target<'_>,
     ) -> Result<StoredObject> {
-        self.authorize(context, Verb::Get, &target)?;
+        self.authorize(context, Verb::Get, &target).await?;
         let found = self.component_health().await.into_iter().find(|(name, _)| *name == target.name);
         let (name, health) = found.ok_or_else(|| StatusError::not_found(target.resource, target.name))?;
         Ok(component_status(target.resource, name, health))
@@ -49,7 +49,7 @@ impl Api {
         target: Target<'_>,
         options: &ListOptions,
     ) -> Result<ObjectList> {
-        self.authorize(context, Verb::List, &target)?;
+        self.authorize(context, Verb::List, &target).await?;
         let filter = Filter::compile_unstored(target.resource, &options.selection)?;
         let all = self
             .component_health()
@@ -57,7 +57,7 @@ impl Api {
             .into_iter()
             .map(|(name, health)| component_status(target.resource, name, health));
         let items = all.filter(|status| filter.matches_object(&status.raw)).collect();
-        Ok(ObjectList { revision: self.watch_cache.head(), items, continue_: String::new(), remaining: None })
+        Ok(ObjectList { revision: self.watch_cache.head(), items, ..ObjectList::default() })
     }
 
     /// Name and health of every component.

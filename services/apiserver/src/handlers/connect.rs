@@ -84,7 +84,7 @@ impl Api {
         session: Session<'_>,
     ) -> Result<ContainerConnection> {
         let verb = if target.subresource == "log" { Verb::Get } else { Verb::Create };
-        self.authorize(context, verb, &target)?;
+        self.authorize(context, verb, &target).await?;
         if let Some((message, options)) = session.options(container) {
             self.admit_connection(context, target, message, options).await?;
         }

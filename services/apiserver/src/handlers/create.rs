@@ -61,7 +61,7 @@ impl Api {
             _ => return Err(StatusError::method_not_supported(target.resource, "create")),
         }
         let registered = &*self.registered(&target)?;
-        self.authorize(context, Verb::Create, &target)?;
+        self.authorize(context, Verb::Create, &target).await?;
         options.check_field_manager("CreateOptions")?;
         let mut object = self.decode_sent(target.resource, registered, &raw)?;
         let unknown = drop_unknown_fields(registered, &mut *object, options.field_validation)?;

@@ -46,7 +46,7 @@ impl Api {
         options: &DeleteOptions,
     ) -> Result<DeleteResult> {
         let registered = &*self.registered(&target)?;
-        let decision = self.authorize(context, Verb::Delete, &target)?;
+        let decision = self.authorize(context, Verb::Delete, &target).await?;
         if !target.subresource.is_empty() {
             return Err(StatusError::method_not_supported(target.resource, "delete"));
         }
@@ -142,7 +142,7 @@ impl Api {
         if !registered.info.resource.verbs.iter().any(|verb| verb == "deletecollection") {
             return Err(StatusError::method_not_supported(target.resource, "deletecollection"));
         }
-        self.authorize_selection(context, Verb::DeleteCollection, &target, selection)?;
+        self.authorize_selection(context, Verb::DeleteCollection, &target, selection).await?;
         check_options(options)?;
         // As in Kubernetes, webhooks learn the names from the objects.
         let caller = Caller { user: context, target, options: RequestOptions::Delete(options) };
@@ -161,10 +161,10 @@ impl Api {
                     Err(error) => return Err(error),
                 }
             }
-            if listed.continue_.is_empty() {
+            page.continue_ = if listed.rest.is_empty() { listed.continue_ } else { listed.rest };
+            if page.continue_.is_empty() {
                 return Ok(deleted);
             }
-            page.continue_ = listed.continue_;
         }
     }
 }

@@ -36,7 +36,7 @@ impl Api {
         options: &WriteOptions,
     ) -> Result<WriteResult> {
         // Whoever may create an Eviction need not be allowed to delete pods.
-        self.authorize(context, Verb::Create, &target)?;
+        self.authorize(context, Verb::Create, &target).await?;
         let mut sent = Eviction::decode(raw)
             .map_err(|error| StatusError::bad_request(format!("the object is not a policy/v1 Eviction: {error}")))?;
         meta::set_namespace_and_name(sent.metadata.get_or_insert_default(), &target)?;

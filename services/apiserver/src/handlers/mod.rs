@@ -13,10 +13,11 @@ mod create;
 mod delete;
 mod evict;
 pub(crate) mod guaranteed_update;
+mod node_pods;
 mod ownership;
 mod patch;
 pub(crate) mod proxy;
-mod read;
+pub(crate) mod read;
 mod resource_metrics;
 mod review;
 mod scale;
@@ -104,7 +105,7 @@ impl Api {
             admission_cache,
             webhooks: Webhooks::default(),
             policies: Policies::default(),
-            authorizer: Authorizer::default(),
+            authorizer: Authorizer::new(options.authorization_modes.clone(), metrics.clone()),
             evictions: NamespaceLocks::default(),
             ttl_leases: TtlLeases::default(),
             kubelets,
@@ -207,24 +208,29 @@ impl Api {
     ///
     /// # Errors
     /// 403.
-    pub fn authorize_path(&self, context: &RequestContext, verb: &str, path: &str) -> Result<()> {
-        self.authorizer.authorize_path(context, verb, path)
+    pub async fn authorize_path(&self, context: &RequestContext, verb: &str, path: &str) -> Result<()> {
+        self.authorizer.authorize_path(context, verb, path).await
     }
 
     /// Authorizes any attributes, such as the verb `impersonate`.
     ///
     /// # Errors
     /// 403.
-    pub fn authorize_attributes(&self, context: &RequestContext, attributes: &Attributes<'_>) -> Result<()> {
-        self.authorizer.authorize(context, attributes).map(drop)
+    pub async fn authorize_attributes(&self, context: &RequestContext, attributes: &Attributes<'_>) -> Result<()> {
+        self.authorizer.authorize(context, attributes).await.map(drop)
     }
 
-    pub(crate) fn authorize(&self, context: &RequestContext, verb: Verb, target: &Target<'_>) -> Result<Decision> {
-        self.authorizer.authorize(context, &Attributes::of(verb, target))
+    pub(crate) async fn authorize(
+        &self,
+        context: &RequestContext,
+        verb: Verb,
+        target: &Target<'_>,
+    ) -> Result<Decision> {
+        self.authorizer.authorize(context, &Attributes::of(verb, target)).await
     }
 
     /// Authorizes a request for several objects. One that selects an object by name needs a right to that object alone.
-    pub(crate) fn authorize_selection(
+    pub(crate) async fn authorize_selection(
         &self,
         context: &RequestContext,
         verb: Verb,
@@ -238,15 +244,20 @@ impl Api {
         if attributes.name.is_empty() && verb != Verb::DeleteCollection {
             attributes.name = fields.required("metadata.name").unwrap_or_default();
         }
-        self.authorize_attributes(context, &attributes)
+        self.authorize_attributes(context, &attributes).await
     }
 
     /// Authorizes a request by its target alone, before its body is read. The verb itself checks the object, too.
     ///
     /// # Errors
     /// 403.
-    pub(crate) fn authorize_early(&self, context: &RequestContext, verb: Verb, target: &Target<'_>) -> Result<()> {
-        self.authorize(context, verb, target).map(drop)
+    pub(crate) async fn authorize_early(
+        &self,
+        context: &RequestContext,
+        verb: Verb,
+        target: &Target<'_>,
+    ) -> Result<()> {
+        self.authorize(context, verb, target).await.map(drop)
     }
 }
 

@@ -41,7 +41,7 @@ impl Api {
         options: &WriteOptions,
     ) -> Result<WriteResult> {
         let registered = &*self.registered(&target)?;
-        let decision = self.authorize(context, Verb::Patch, &target)?;
+        let decision = self.authorize(context, Verb::Patch, &target).await?;
         check_options(&patch, options)?;
         if patch.kind == PatchKind::Strategic && registered.strategy.structural().is_some() {
             return Err(StatusError::unsupported_media_type(
@@ -132,7 +132,7 @@ impl Api {
         options: &WriteOptions,
     ) -> Result<WriteResult> {
         let registered = &*self.registered(&target)?;
-        self.authorize(context, Verb::Create, &target)?;
+        self.authorize(context, Verb::Create, &target).await?;
         let (gvk, manager) = (GroupVersionKind::of(target.resource), options.manager());
         let writer = ownership::writer(registered, &target, &manager, self.now());
         let writer = Writer { api_version: gvk.api_version, ..writer };

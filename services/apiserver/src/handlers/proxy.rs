@@ -71,7 +71,7 @@ impl Api {
     /// # Errors
     /// 400 for an invalid name or address, 403, 404, 503 if no pod is ready or its kubelet cannot be reached.
     pub async fn proxy_backend(&self, context: &RequestContext, verb: &str, target: Target<'_>) -> Result<Backend> {
-        self.authorize_attributes(context, &Attributes { verb, ..Attributes::of(Verb::Get, &target) })?;
+        self.authorize_attributes(context, &Attributes { verb, ..Attributes::of(Verb::Get, &target) }).await?;
         let resource = &target.resource.resource;
         let requested = ProxyTarget::parse(target.name).ok_or_else(|| {
             StatusError::bad_request(format!("invalid {} request {:?}", resource.singular, target.name))

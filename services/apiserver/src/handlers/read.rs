@@ -1,6 +1,11 @@
 //! get and list. Stored bytes are returned as they are; only the resourceVersion is inserted.
 //!
-//! List pagination: all pages are read at the revision of the first one, which the continue token carries.
+//! List pagination: all pages are read at the revision of the first one, which the continue token carries. A page with many
+//! objects is read in parts, so that no list is in memory as a whole.
+
+use std::sync::Arc;
+
+use proto::codec::ResourceInfo;
 
 use crate::{
     api::{ListOptions, ObjectList, RequestContext, StoredObject, Target},
@@ -11,8 +16,12 @@ use crate::{
     storage::{ContinueToken, Entry, keys},
 };
 
-/// Objects read at once if a selector filters them.
-const FILTERED_PAGE: i64 = 500;
+/// Objects read at once at first, while their size is not known.
+const FIRST_READ: i64 = 500;
+/// Most objects read at once.
+const READ_MAX: usize = 2000;
+/// A part of a list ends with the object that reaches this size.
+const PART_BYTES: usize = 4 << 20;
 
 impl Api {
     /// Reads one object or subresource.
@@ -27,7 +36,7 @@ impl Api {
             return self.get_resource_metrics(context, target).await;
         }
         let registered = &*self.registered(&target)?;
-        let decision = self.authorize(context, Verb::Get, &target)?;
+        let decision = self.authorize(context, Verb::Get, &target).await?;
         if !target.subresource.is_empty() && self.kind_of(target.resource, target.subresource).is_none() {
             return Err(StatusError::unknown_resource());
         }
@@ -45,7 +54,7 @@ impl Api {
         self.in_version(registered, entry).await
     }
 
-    /// Lists objects of a resource, at one revision.
+    /// Lists objects of a resource, at one revision. Of a long list this is the first part; [`ListRest`] reads on.
     ///
     /// # Errors
     /// 400 for an invalid selector or continue token, 403, 410 if the requested revision is compacted.
@@ -58,10 +67,8 @@ impl Api {
         }
         let registered = &*self.registered(&target)?;
         let filter = Filter::compile(target.resource, registered, &options.selection)?;
-        self.authorize_selection(context, Verb::List, &target, &options.selection)?;
-        let listed = self.list_stored(registered, &target, &filter, &options).await?;
-        let items = listed.items.into_iter().map(|item| item.converted_to(target.resource));
-        Ok(ObjectList { items: items.collect::<Result<_>>()?, ..listed })
+        self.authorize_selection(context, Verb::List, &target, &options.selection).await?;
+        self.list_stored(registered, &target, &filter, &options).await?.converted_to(target.resource)
     }
 
     /// As [`Api::list`], after the caller has authorized the request.
@@ -92,44 +99,55 @@ impl Api {
         if revision == 0 && options.revision > 0 && !options.exact {
             self.check_revision(options.revision).await?;
         }
-        let mut listed = ObjectList { revision: 0, items: Vec::new(), continue_: String::new(), remaining: None };
+        let mut on_node = match (after.is_empty(), options.exact) {
+            (true, false) => self.pods_on_node(registered, namespace, filter).await?,
+            _ => None,
+        };
+        let is_full = |listed: &ObjectList| options.limit > 0 && listed.items.len() as i64 == options.limit;
+        let (mut listed, mut listed_bytes, mut read_max) = (ObjectList::default(), 0, FIRST_READ);
         loop {
             let missing = options.limit - listed.items.len() as i64;
-            let limit = match (options.limit, filter.is_everything()) {
-                (0, _) => 0,
-                (_, true) => missing,
-                (_, false) => FILTERED_PAGE,
+            let limit = if options.limit > 0 && filter.is_everything() { missing.min(read_max) } else { read_max };
+            let page = match on_node.take() {
+                Some(pods) => pods.read(&self.objects).await?,
+                None => self.objects.list(&prefix, &after, limit, revision).await.map_err(|error| {
+                    if error.code() == 410 && !options.continue_.is_empty() {
+                        expired_continue_token(&after[prefix.len()..])
+                    } else {
+                        error
+                    }
+                })?,
             };
-            let page = self.objects.list(&prefix, &after, limit, revision).await.map_err(|error| {
-                if error.code() == 410 && !options.continue_.is_empty() {
-                    expired_continue_token(&after[prefix.len()..])
-                } else {
-                    error
-                }
-            })?;
             revision = page.revision;
             let is_last = page.remaining == 0;
-            let mut left = page.entries.len() as i64;
+            let (count, mut read_bytes) = (page.entries.len(), 0);
+            let mut left = count as i64;
             for entry in self.version_converter().entries(registered, page.entries).await? {
                 left -= 1;
+                read_bytes += entry.raw.len();
                 if filter.matches_object(&entry.raw) {
+                    listed_bytes += entry.raw.len();
                     listed.items.push(registered.read(&entry)?);
                 }
                 after = entry.key;
-                if options.limit > 0 && listed.items.len() as i64 == options.limit {
+                if is_full(&listed) || listed_bytes >= PART_BYTES {
                     break;
                 }
             }
-            let is_full = options.limit > 0 && listed.items.len() as i64 == options.limit;
-            if is_full && (left > 0 || !is_last) {
-                let last = after.split_off(prefix.len());
-                listed.continue_ = ContinueToken { revision, last }.encode();
-                listed.remaining = filter.is_everything().then_some(page.remaining + left);
+            if left == 0 && is_last {
                 break;
             }
-            if is_full || is_last {
+            if is_full(&listed) || listed_bytes >= PART_BYTES {
+                let token = ContinueToken { revision, last: after.split_off(prefix.len()) }.encode();
+                if is_full(&listed) {
+                    listed.continue_ = token;
+                    listed.remaining = filter.is_everything().then_some(page.remaining + left);
+                } else {
+                    listed.rest = token;
+                }
                 break;
             }
+            read_max = (PART_BYTES * count / read_bytes.max(1)).clamp(1, READ_MAX) as i64;
         }
         listed.revision = revision.unsigned_abs();
         Ok(listed)
@@ -154,7 +172,7 @@ impl Api {
         let entries = self.version_converter().entries(registered, entries).await?;
         let found = entries.into_iter().filter(|entry| filter.matches_object(&entry.raw));
         let items = found.map(|entry| registered.read(&entry)).collect::<Result<Vec<_>>>()?;
-        Ok(ObjectList { revision: page.revision.unsigned_abs(), items, continue_: String::new(), remaining: None })
+        Ok(ObjectList { revision: page.revision.unsigned_abs(), items, ..ObjectList::default() })
     }
 
     /// # Errors
@@ -165,6 +183,73 @@ impl Api {
             return Ok(());
         }
         Err(StatusError::resource_version_too_large(format!("{revision}, current: {head}")))
+    }
+}
+
+impl ObjectList {
+    fn converted_to(self, requested: &'static ResourceInfo) -> Result<Self> {
+        let items = self.items.into_iter().map(|item| item.converted_to(requested));
+        Ok(Self { items: items.collect::<Result<_>>()?, ..self })
+    }
+}
+
+/// What follows the first part of a list. It is read when it is asked for.
+#[derive(Clone)]
+pub struct ListRest {
+    api: Arc<Api>,
+    registered: Arc<RegisteredResource>,
+    requested: &'static ResourceInfo,
+    namespace: String,
+    filter: Filter,
+    /// With the token of the next part; without one, nothing is left.
+    options: ListOptions,
+}
+
+impl ListRest {
+    /// `options` are those of the first part.
+    ///
+    /// # Errors
+    /// 404 if the resource was removed meanwhile.
+    pub fn of(api: &Arc<Api>, target: &Target<'_>, options: ListOptions, first: &ObjectList) -> Result<Option<Self>> {
+        if first.rest.is_empty() {
+            return Ok(None);
+        }
+        let registered = api.registered(target)?;
+        let filter = Filter::compile(target.resource, &registered, &options.selection)?;
+        let (api, requested, namespace) = (api.clone(), target.resource, target.namespace.to_owned());
+        let mut rest = Self { api, registered, requested, namespace, filter, options };
+        rest.go_on_after(first);
+        Ok(Some(rest))
+    }
+
+    fn go_on_after(&mut self, part: &ObjectList) {
+        self.options.continue_.clone_from(&part.rest);
+        if self.options.limit > 0 {
+            self.options.limit -= part.items.len() as i64;
+        }
+    }
+
+    /// Whether the client wants a page with so many objects at most.
+    pub fn is_limited(&self) -> bool {
+        self.options.limit > 0
+    }
+
+    pub fn is_at_end(&self) -> bool {
+        self.options.continue_.is_empty()
+    }
+
+    /// The next part; `None` after the last one.
+    ///
+    /// # Errors
+    /// 410 if the revision was compacted: the client has taken too long.
+    pub async fn next(&mut self) -> Result<Option<ObjectList>> {
+        if self.is_at_end() {
+            return Ok(None);
+        }
+        let target = Target { resource: self.requested, namespace: &self.namespace, name: "", subresource: "" };
+        let part = self.api.list_stored(&self.registered, &target, &self.filter, &self.options).await?;
+        self.go_on_after(&part);
+        part.converted_to(self.requested).map(Some)
     }
 }
 

@@ -47,7 +47,7 @@ impl Api {
         context: &RequestContext,
         target: Target<'_>,
     ) -> Result<StoredObject> {
-        self.authorize(context, Verb::Get, &target)?;
+        self.authorize(context, Verb::Get, &target).await?;
         if let Some(other) = self.other_metrics_server(target.resource) {
             return other.get(self, context, target).await;
         }
@@ -68,13 +68,23 @@ impl Api {
         target: Target<'_>,
         options: &ListOptions,
     ) -> Result<ObjectList> {
-        self.authorize(context, Verb::List, &target)?;
+        self.authorize(context, Verb::List, &target).await?;
         if let Some(other) = self.other_metrics_server(target.resource) {
             return other.list(self, context, target, options).await;
         }
         let measured = self.measured_resource(target.resource)?;
-        let listed = self.list_authorized(&measured, &Target { resource: measured.info, ..target }, options).await?;
-        Ok(ObjectList { items: self.metrics_of(target.resource, listed.items).await?, ..listed })
+        let (target_measured, mut options) = (Target { resource: measured.info, ..target }, options.clone());
+        let mut metrics = Vec::new();
+        loop {
+            let listed = self.list_authorized(&measured, &target_measured, &options).await?;
+            let count = listed.items.len() as i64;
+            metrics.extend(self.metrics_of(target.resource, listed.items).await?);
+            if listed.rest.is_empty() {
+                return Ok(ObjectList { items: metrics, ..listed });
+            }
+            options.limit = (options.limit - count).max(0);
+            options.continue_ = listed.rest;
+        }
     }
 
     /// The server that an APIService puts in the place of this one.

@@ -40,22 +40,22 @@ impl Api {
         raw: &[u8],
         options: &WriteOptions,
     ) -> Result<WriteResult> {
-        self.authorize_early(context, Verb::Create, &target)?;
+        self.authorize_early(context, Verb::Create, &target).await?;
         let caller = Caller { user: context, target, options: RequestOptions::Write(options) };
         let bytes = match target.resource.resource.plural.as_str() {
             "selfsubjectaccessreviews" => {
                 let mut review = self.admitted(caller, raw).await?;
-                access_review::answer_self(&self.authorizer, context, target.resource, &mut review)?;
+                access_review::answer_self(&self.authorizer, context, target.resource, &mut review).await?;
                 review.encode_to_vec()
             }
             "subjectaccessreviews" => {
                 let mut review = self.admitted(caller, raw).await?;
-                access_review::answer(&self.authorizer, target.resource, &mut review)?;
+                access_review::answer(&self.authorizer, target.resource, &mut review).await?;
                 review.encode_to_vec()
             }
             "localsubjectaccessreviews" => {
                 let mut review = self.admitted(caller, raw).await?;
-                access_review::answer_local(&self.authorizer, &target, &mut review)?;
+                access_review::answer_local(&self.authorizer, &target, &mut review).await?;
                 review.encode_to_vec()
             }
             "selfsubjectrulesreviews" => {

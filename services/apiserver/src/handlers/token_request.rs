@@ -46,7 +46,7 @@ impl Api {
         raw: &[u8],
         options: &WriteOptions,
     ) -> Result<WriteResult> {
-        self.authorize(context, Verb::Create, &target)?;
+        self.authorize(context, Verb::Create, &target).await?;
         let mut request = TokenRequest::decode(raw)
             .map_err(|error| StatusError::bad_request(format!("the object is not a v1 TokenRequest: {error}")))?;
         check_names(request.metadata.get_or_insert_default(), &target)?;
@@ -213,7 +213,7 @@ impl Api {
             ..Attributes::of(Verb::Create, target)
         };
         if mounts_token_for(pod, audience)
-            || self.authorize_attributes(context, &attributes).is_ok()
+            || self.authorize_attributes(context, &attributes).await.is_ok()
             || self.has_driver_with_token_for(pod, audience).await?
         {
             return Ok(());

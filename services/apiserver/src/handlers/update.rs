@@ -30,7 +30,7 @@ impl Api {
         options: &WriteOptions,
     ) -> Result<WriteResult> {
         let registered = &*self.registered(&target)?;
-        let decision = self.authorize(context, Verb::Update, &target)?;
+        let decision = self.authorize(context, Verb::Update, &target).await?;
         options.check_field_manager("UpdateOptions")?;
         if target.subresource == "scale" {
             let mut written = self.update_scale(context, registered, &target, &raw, options).await?;

@@ -12,7 +12,7 @@ use proto::codec::ResourceInfo;
 use tokio::{sync::mpsc, time::Instant};
 use tonic::Status;
 
-use super::{Api, read::effective_namespace, versions::VersionConverter};
+use super::{Api, node_pods::PodsOnNode, read::effective_namespace, versions::VersionConverter};
 use crate::{
     api::{Batch, Change, ChangeKind, RequestContext, StoredObject, Target, WatchSet, WatchStream},
     auth::authorization::Verb,
@@ -127,7 +127,16 @@ impl Api {
             return Err(StatusError::bad_request(format!("a watch takes 1 to {SETS_MAX} sets, not {}", sets.len())));
         }
         let requested: Vec<_> = sets.iter().map(|set| set.resource).collect();
-        let selectors = sets.into_iter().map(|set| self.selector(context, set)).collect::<Result<Vec<_>>>()?;
+        let mut selectors = Vec::with_capacity(sets.len());
+        for set in sets {
+            selectors.push(self.selector(context, set).await?);
+        }
+        let mut on_node = None;
+        if let Some(index) = selectors.iter().position(|set| set.from == 0 && set.filter.required_node().is_some()) {
+            let set = &selectors[index];
+            let pods = self.pods_on_node(&set.registered, &set.namespace, &set.filter).await?;
+            on_node = pods.map(|pods| (index, pods));
+        }
         let (sender, receiver) = mpsc::channel(BUFFERED_BATCHES);
         let watcher = Watcher {
             objects: self.objects.clone(),
@@ -136,6 +145,7 @@ impl Api {
             shutdown: self.shutdown.clone(),
             seat: take_seat(),
             selectors,
+            on_node,
             sender,
         };
         tokio::spawn(watcher.run());
@@ -147,7 +157,7 @@ impl Api {
     }
 
     /// Authorizes a selection and parses its selectors.
-    fn selector(&self, context: &RequestContext, set: WatchSet) -> Result<Selector> {
+    async fn selector(&self, context: &RequestContext, set: WatchSet) -> Result<Selector> {
         let target = Target { resource: set.resource, namespace: &set.namespace, name: &set.name, subresource: "" };
         let named = &set.resource.resource;
         let (registered, replaced) = if set.resource.arm == custom::ARM {
@@ -160,7 +170,7 @@ impl Api {
         };
         let registered = registered.ok_or_else(|| StatusError::method_not_supported(set.resource, "watch"))?;
         let filter = Filter::compile(set.resource, &registered, &set.selection)?;
-        self.authorize_selection(context, Verb::Watch, &target, &set.selection)?;
+        self.authorize_selection(context, Verb::Watch, &target, &set.selection).await?;
         let namespace = effective_namespace(&target, &filter).to_owned();
         let name = if set.name.is_empty() { filter.required_name().unwrap_or_default().to_owned() } else { set.name };
         let events = self.metrics.watch_events(set.resource);
@@ -242,6 +252,8 @@ struct Watcher {
     /// Held until the current objects have been sent, which is the dear part.
     seat: Option<Seat>,
     selectors: Vec<Selector>,
+    /// The initial objects of one selector, if they are the pods of a node.
+    on_node: Option<(usize, PodsOnNode)>,
     sender: mpsc::Sender<Result<Batch>>,
 }
 
@@ -286,12 +298,13 @@ impl Watcher {
 
     /// Sends the current objects for all selections that request them, at one revision.
     async fn send_initial_objects(&mut self) -> Result<(), WatchEnd> {
-        let mut revision = 0;
+        let mut revision = self.on_node.as_ref().map_or(0, |(_, pods)| pods.revision);
         for index in 0..self.selectors.len() {
             if self.selectors[index].from == 0 {
                 revision = self.send_initial_objects_of(index, revision).await?;
             }
         }
+        self.on_node = None;
         if revision == 0 {
             return Ok(());
         }
@@ -316,7 +329,10 @@ impl Watcher {
             keys::object(resource, &set.namespace, &set.name)
         };
         loop {
-            let page = self.objects.list(&prefix, &after, limit, revision).await?;
+            let page = match &self.on_node {
+                Some((of, pods)) if *of == index => pods.read(&self.objects).await?,
+                _ => self.objects.list(&prefix, &after, limit, revision).await?,
+            };
             revision = page.revision;
             let is_last = page.remaining == 0;
             let (count, mut bytes_read) = (page.entries.len(), 0);

@@ -6,7 +6,6 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::{FutureExt, Stream, StreamExt};
 use http::request::Parts;
-use hyper_util::rt::TokioIo;
 use process_runtime::{long_running::until_shutdown, shutdown::Shutdown};
 use proto::{
     forestay::node::v1::{
@@ -104,9 +103,8 @@ pub async fn serve(
             sessions.track_future(async { tokio::join!(connection, session) }).await;
         }),
         Upgrade::Spdy(upgraded, protocol) => {
-            tokio::spawn(sessions.track_future(async move {
-                let Ok(connection) = upgraded.await else { return };
-                let (opened, connection) = spdy::serve(TokioIo::new(connection), session.shutdown.clone());
+            upgrade::to_spdy(upgraded, protocol, &sessions, move |connection| async move {
+                let (opened, connection) = spdy::serve(connection, session.shutdown.clone());
                 let session = async {
                     let streams = Streams::of_spdy(opened, &session.start, protocol);
                     if let Ok(Some(streams)) = tokio::time::timeout(STREAMS_TIMEOUT, streams).await {
@@ -114,8 +112,7 @@ pub async fn serve(
                     }
                 };
                 tokio::join!(connection, session);
-            }));
-            upgrade::spdy_response(protocol)
+            })
         }
     })
 }

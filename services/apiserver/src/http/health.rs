@@ -12,9 +12,9 @@ use crate::{handlers::Api, status_error::StatusError};
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Single checks, such as `/readyz/store`. `etcd` is Kubernetes' name for the store's check.
-const CHECKS: &[&str] = &["ping", "store", "etcd"];
+const CHECKS: &[&str] = &["ping", "store", "etcd", "kms-providers"];
 
-/// The server is live if it answers, and ready if its store does.
+/// The server is live if it answers, and ready if its store and the KMS plugins do.
 ///
 /// # Errors
 /// 404 for an unknown check.
@@ -24,20 +24,28 @@ pub async fn health(api: &Api, parts: &Parts) -> Result<Response, StatusError> {
     if !check.is_empty() && !CHECKS.contains(&check) {
         return Err(StatusError::unknown_resource());
     }
-    let is_readiness = match check {
-        "" => endpoint == "readyz",
-        check => check != "ping",
-    };
-    let store = if is_readiness { check_store(api).await } else { Ok(()) };
+    let is_wanted = |names: &[&str]| if check.is_empty() { endpoint == "readyz" } else { names.contains(&check) };
+    let mut results = vec![("ping", Ok(()))];
+    if is_wanted(&["store", "etcd"]) {
+        results.push(("store", check_store(api).await.map_err(|error| error.to_string())));
+    }
+    if is_wanted(&["kms-providers"])
+        && let Some(health) = api.objects.store().plugin_health()
+    {
+        results.push(("kms-providers", health));
+    }
     let verbose = Query::of(&parts.uri).is_ok_and(|query| query.flag("verbose").ok().flatten() == Some(true));
-    let code = if store.is_ok() { StatusCode::OK } else { StatusCode::INTERNAL_SERVER_ERROR };
-    let text = match (&store, verbose) {
-        (Ok(()), false) => "ok".to_owned(),
-        (Ok(()), true) if is_readiness => format!("[+]ping ok\n[+]store ok\n{endpoint} check passed\n"),
-        (Ok(()), true) => format!("[+]ping ok\n{endpoint} check passed\n"),
-        (Err(why), _) => format!("[+]ping ok\n[-]store failed: {why}\n{endpoint} check failed\n"),
+    let has_failed = results.iter().any(|(_, result)| result.is_err());
+    if !has_failed && !verbose {
+        return Ok(plain(StatusCode::OK, "ok".to_owned()));
+    }
+    let line = |(name, result): &(&str, Result<(), String>)| match result {
+        Ok(()) => format!("[+]{name} ok\n"),
+        Err(why) => format!("[-]{name} failed: {why}\n"),
     };
-    Ok(plain(code, text))
+    let (code, end) =
+        if has_failed { (StatusCode::INTERNAL_SERVER_ERROR, "failed") } else { (StatusCode::OK, "passed") };
+    Ok(plain(code, results.iter().map(line).collect::<String>() + &format!("{endpoint} check {end}\n")))
 }
 
 async fn check_store(api: &Api) -> Result<(), StatusError> {

@@ -14,6 +14,7 @@ mod exec;
 mod fuzz_tests;
 mod health;
 mod issuer;
+mod list;
 mod logs;
 mod objects;
 mod openapi;
@@ -100,12 +101,12 @@ async fn dispatch(state: &HttpState, parts: Parts, body: &mut Body) -> Result<Re
         Some(Path::Object(object)) => objects::serve(&state.api, &context, &object, parts, body).await,
         Some(path) => {
             read_only(&parts)?;
-            state.api.authorize_path(&context, "get", parts.uri.path())?;
+            state.api.authorize_path(&context, "get", parts.uri.path()).await?;
             document(state, &path, &parts).await
         }
         None if parts.uri.path() == "/" => {
             read_only(&parts)?;
-            state.api.authorize_path(&context, "get", "/")?;
+            state.api.authorize_path(&context, "get", "/").await?;
             let mut paths = discovery(&state.api).root_paths();
             if let Some(paths) = paths["paths"].as_array_mut() {
                 state.api.aggregation.merge_paths(paths);

@@ -1,5 +1,7 @@
 //! REST requests for objects: maps method and path to a verb, decodes the body, and encodes the result.
 
+use std::sync::Arc;
+
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use http::{Method, StatusCode, header, request::Parts};
@@ -11,7 +13,7 @@ use proto::{
 
 use super::{
     accept::{self, Accepted, View},
-    body, exec, logs,
+    body, exec, list, logs,
     path::ObjectPath,
     port_forward, proxy,
     query::{self, ListOrWatch, Query},
@@ -32,7 +34,7 @@ use crate::{
 
 /// A request for an object or a collection.
 struct ObjectRequest<'a> {
-    api: &'a Api,
+    api: &'a Arc<Api>,
     context: &'a RequestContext,
     path: &'a ObjectPath,
     parts: Parts,
@@ -43,7 +45,7 @@ struct ObjectRequest<'a> {
 }
 
 pub async fn serve(
-    api: &Api,
+    api: &Arc<Api>,
     context: &RequestContext,
     path: &ObjectPath,
     mut parts: Parts,
@@ -67,8 +69,8 @@ pub async fn serve(
     // Unauthorized requests are rejected before their body is read.
     match verb {
         Verb::Get | Verb::List | Verb::Watch => {}
-        Verb::DeleteCollection => api.authorize_selection(context, verb, &path.target(), &query.selection())?,
-        _ => api.authorize_early(context, verb, &path.target())?,
+        Verb::DeleteCollection => api.authorize_selection(context, verb, &path.target(), &query.selection()).await?,
+        _ => api.authorize_early(context, verb, &path.target()).await?,
     }
     let mut format = ResponseFormat::of(&parts.headers, &query, super::now(api))?;
     if format.view == View::Table && !path.resource.resource.verbs.iter().any(|verb| verb == "get") {
@@ -157,8 +159,7 @@ impl ObjectRequest<'_> {
     async fn read_collection(mut self) -> Result<Response> {
         match query::list_or_watch(&self.query, self.path.is_watch)? {
             ListOrWatch::List(options) => {
-                let listed = self.api.list(self.context, self.path.target(), options).await?;
-                response::list(self.gvk, &listed, self.format)
+                list::answer(self.api, self.context, self.path.target(), options, self.gvk, self.format).await
             }
             ListOrWatch::Watch(watch) => {
                 let set = WatchSet {
@@ -248,8 +249,7 @@ impl ObjectRequest<'_> {
         let selection = self.query.selection();
         let items = self.api.delete_collection(self.context, self.path.target(), &selection, &options).await?;
         let revision = items.iter().map(|item| item.revision).max().unwrap_or_default();
-        let listed = ObjectList { revision, items, continue_: String::new(), remaining: None };
-        response::list(self.gvk, &listed, self.format)
+        list::whole(self.gvk, &ObjectList { revision, items, ..ObjectList::default() }, self.format)
     }
 
     /// Reads DeleteOptions from the body or, if that is empty, from the query.

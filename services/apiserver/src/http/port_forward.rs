@@ -9,7 +9,6 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::StreamExt;
 use http::request::Parts;
-use hyper_util::rt::TokioIo;
 use process_runtime::{long_running::stopping, shutdown::Shutdown};
 use proto::forestay::node::v1::{Container, PortForwardRequest, node_client::NodeClient};
 use tokio::{
@@ -84,12 +83,8 @@ pub async fn serve(
             })
         }
         Upgrade::Spdy(upgraded, protocol) => {
-            tokio::spawn(sessions.track_future(async move {
-                if let Ok(connection) = upgraded.await {
-                    forwarder.serve_spdy(TokioIo::new(connection)).await;
-                }
-            }));
-            upgrade::spdy_response(protocol)
+            let session = move |connection| async move { forwarder.serve_spdy(connection).await };
+            upgrade::to_spdy(upgraded, protocol, &sessions, session)
         }
     })
 }

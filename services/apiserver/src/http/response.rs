@@ -4,7 +4,7 @@ use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use model::table::custom::CustomPrinter;
-use prost::{Message, encoding};
+use prost::Message;
 use proto::{
     codec::{self, schema},
     envelope,
@@ -18,7 +18,7 @@ use super::{
     table::{self, IncludeObject},
 };
 use crate::{
-    api::{GroupVersionKind, ObjectList, StoredObject},
+    api::StoredObject,
     registry::warnings::printable,
     status_error::{Result, StatusError},
 };
@@ -29,7 +29,7 @@ pub struct ResponseFormat {
     pub encoding: Encoding,
     pub view: View,
     pub include: IncludeObject,
-    pretty: bool,
+    pub pretty: bool,
     /// Seconds since 1970, for ages in a Table.
     pub now: i64,
     /// The columns of a custom resource.
@@ -102,37 +102,6 @@ pub fn object(code: StatusCode, stored: &StoredObject, format: ResponseFormat) -
 
 /// API version of Table and PartialObjectMetadata.
 pub const META: &str = "meta.k8s.io/v1";
-
-/// Encodes a list.
-///
-/// # Errors
-/// If the stored bytes cannot be decoded.
-pub fn list(gvk: GroupVersionKind, listed: &ObjectList, format: ResponseFormat) -> Result<Response> {
-    let meta = list_meta(listed.revision, &listed.continue_, listed.remaining);
-    let bytes = match (format.view, format.encoding) {
-        (View::Table, _) => {
-            let rows = listed.items.iter().map(|stored| table::row(stored, format));
-            joined(table::head(gvk, format, &meta), rows)?
-        }
-        (View::Full, Encoding::Protobuf) => {
-            let kind = format!("{}List", gvk.kind);
-            protobuf_list(gvk.api_version, &kind, &meta, listed.items.iter().map(|stored| Ok(stored.raw.clone())))?
-        }
-        (View::Full, _) => {
-            let head = list_head(&format!("{}List", gvk.kind), gvk.api_version, &meta, "items");
-            joined(head, listed.items.iter().map(StoredObject::json))?
-        }
-        (View::Metadata, Encoding::Protobuf) => {
-            let items = listed.items.iter().map(|stored| Ok(partial_metadata(stored)?.encode_to_vec().into()));
-            protobuf_list(META, "PartialObjectMetadataList", &meta, items)?
-        }
-        (View::Metadata, _) => {
-            let head = list_head("PartialObjectMetadataList", META, &meta, "items");
-            joined(head, listed.items.iter().map(|stored| partial_metadata_json(stored).map(Bytes::from)))?
-        }
-    };
-    encode(StatusCode::OK, bytes.into(), format)
-}
 
 /// Encodes a document that has no protobuf message, such as discovery: as JSON, or YAML if requested.
 ///
@@ -213,11 +182,11 @@ fn encode(code: StatusCode, bytes: Bytes, format: ResponseFormat) -> Result<Resp
     Ok(with_body(code, format.encoding.media_type(), bytes))
 }
 
-fn yaml_of(json: &[u8]) -> Result<String> {
+pub fn yaml_of(json: &[u8]) -> Result<String> {
     Ok(model::yaml::to_string(&serde_json::from_slice(json).map_err(StatusError::internal)?))
 }
 
-fn list_meta(revision: u64, continue_: &str, remaining: Option<i64>) -> ListMeta {
+pub fn list_meta(revision: u64, continue_: &str, remaining: Option<i64>) -> ListMeta {
     ListMeta {
         resource_version: revision.to_string(),
         r#continue: continue_.to_owned(),
@@ -235,38 +204,6 @@ pub fn list_meta_json(meta: &ListMeta) -> Value {
         value["remainingItemCount"] = remaining.into();
     }
     value
-}
-
-/// The beginning of a list, up to the opening bracket of its items.
-fn list_head(kind: &str, api_version: &str, meta: &ListMeta, elements: &str) -> Vec<u8> {
-    let meta = list_meta_json(meta);
-    format!("{{\"kind\":\"{kind}\",\"apiVersion\":\"{api_version}\",\"metadata\":{meta},\"{elements}\":[").into_bytes()
-}
-
-fn joined(mut out: Vec<u8>, elements: impl Iterator<Item = Result<Bytes>>) -> Result<Vec<u8>> {
-    for (index, element) in elements.enumerate() {
-        if index > 0 {
-            out.push(b',');
-        }
-        out.extend_from_slice(&element?);
-    }
-    out.extend_from_slice(b"]}");
-    Ok(out)
-}
-
-/// Encodes any List message: all have the metadata in field 1 and the items in field 2.
-fn protobuf_list(
-    api_version: &str,
-    kind: &str,
-    meta: &ListMeta,
-    items: impl Iterator<Item = Result<Bytes>>,
-) -> Result<Vec<u8>> {
-    let mut raw = Vec::new();
-    encoding::message::encode(1, meta, &mut raw);
-    for item in items {
-        encoding::bytes::encode(2, &item?, &mut raw);
-    }
-    Ok(envelope::wrap(api_version, kind, &raw))
 }
 
 /// The object's metadata as a message.
@@ -294,85 +231,11 @@ pub fn partial_metadata_json(stored: &StoredObject) -> Result<Vec<u8>> {
 mod tests {
     use expect_test::expect;
     use http_body_util::BodyExt;
-    use proto::k8s::core::v1::{Pod, PodStatus};
 
-    use super::{super::path, *};
-
-    fn pod(name: &str, phase: &str) -> StoredObject {
-        let status = Some(PodStatus { phase: phase.to_owned(), ..Default::default() });
-        let mut pod = Pod { status, ..Default::default() };
-        let meta = proto::Kind::meta_mut(&mut pod);
-        (meta.name, meta.namespace, meta.resource_version) = (name.to_owned(), "a".to_owned(), "7".to_owned());
-        StoredObject::new(path::resource("", "v1", "pods").unwrap(), 7, pod.encode_to_vec().into())
-    }
+    use super::*;
 
     async fn body(response: Response) -> Bytes {
         response.into_body().collect().await.unwrap().to_bytes()
-    }
-
-    async fn encoded_list(encoding: Encoding, view: View, include: IncludeObject) -> Bytes {
-        let listed = ObjectList {
-            revision: 9,
-            items: vec![pod("one", "Running"), pod("two", "Succeeded")],
-            continue_: "next".to_owned(),
-            remaining: Some(3),
-        };
-        let gvk = GroupVersionKind::of(path::resource("", "v1", "pods").unwrap());
-        body(list(gvk, &listed, ResponseFormat::new(encoding, view, include)).unwrap()).await
-    }
-
-    #[tokio::test]
-    async fn a_list_has_its_revision_and_the_remaining_item_count() {
-        let text = encoded_list(Encoding::Yaml, View::Metadata, IncludeObject::Metadata).await;
-        expect![[r#"
-            kind: PartialObjectMetadataList
-            apiVersion: meta.k8s.io/v1
-            metadata:
-              resourceVersion: "9"
-              continue: next
-              remainingItemCount: 3
-            items:
-            - kind: PartialObjectMetadata
-              apiVersion: meta.k8s.io/v1
-              metadata:
-                name: one
-                namespace: a
-                resourceVersion: "7"
-            - kind: PartialObjectMetadata
-              apiVersion: meta.k8s.io/v1
-              metadata:
-                name: two
-                namespace: a
-                resourceVersion: "7"
-        "#]]
-        .assert_eq(std::str::from_utf8(&text).unwrap());
-    }
-
-    #[tokio::test]
-    async fn a_table_has_rows_with_as_much_of_the_object_as_asked_for() {
-        let rows = |bytes: Bytes| {
-            let table: Value = serde_json::from_slice(&bytes).unwrap();
-            table["rows"].as_array().unwrap().iter().map(|row| format!("{row}\n")).collect::<String>()
-        };
-        expect![[r#"
-            {"cells":["one","0/0","Running","0","<unknown>","<none>","<none>","<none>","<none>"],"object":null}
-            {"cells":["two","0/0","Succeeded","0","<unknown>","<none>","<none>","<none>","<none>"],"conditions":[{"type":"Completed","status":"True","reason":"Succeeded","message":"The pod has run to its end."}],"object":null}
-        "#]]
-        .assert_eq(&rows(encoded_list(Encoding::Json, View::Table, IncludeObject::Nothing).await));
-        let with_metadata = rows(encoded_list(Encoding::Json, View::Table, IncludeObject::Metadata).await);
-        assert!(with_metadata.contains(r#""object":{"kind":"PartialObjectMetadata","#), "{with_metadata}");
-        let with_object = rows(encoded_list(Encoding::Json, View::Table, IncludeObject::Object).await);
-        assert!(with_object.contains(r#""object":{"kind":"Pod","#), "{with_object}");
-    }
-
-    #[tokio::test]
-    async fn protobuf_lists_are_enveloped_and_pass_stored_bytes_through() {
-        let bytes = encoded_list(Encoding::Protobuf, View::Full, IncludeObject::Metadata).await;
-        let (meta, raw) = envelope::unwrap(&bytes).unwrap();
-        assert_eq!((meta.api_version.as_str(), meta.kind.as_str()), ("v1", "PodList"));
-        let list = proto::k8s::core::v1::PodList::decode(raw).unwrap();
-        assert_eq!(list.metadata.unwrap().remaining_item_count, Some(3));
-        assert_eq!(list.items[1].encode_to_vec(), pod("two", "Succeeded").raw);
     }
 
     #[tokio::test]

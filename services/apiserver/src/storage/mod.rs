@@ -23,9 +23,11 @@ use proto::etcdserverpb::{
 use tonic::{Code, Status};
 
 pub use encryption::EncryptedStore;
+#[cfg(test)]
+pub(crate) use encryption::kms_testing;
 pub use etcd::EtcdStore;
 pub(crate) use objects::store_error;
-pub use objects::{AllocationChanges, AllocationKey, Entry, Objects, Outcome, RelatedUpdate, Write};
+pub use objects::{AllocationChanges, AllocationKey, Entry, Objects, Outcome, Page, RelatedUpdate, Write};
 pub use pagination::ContinueToken;
 pub(crate) use ttl_leases::TtlLeases;
 pub use watch_cache::{CacheRead, Event, FollowEnd, ResourceLookup, Revision, WatchCache};
@@ -61,5 +63,9 @@ pub trait Store: Send + Sync + 'static {
     /// The store's metrics in Prometheus' text format, if it runs in this process. Another process shows its own.
     async fn metrics_text(&self) -> String {
         String::new()
+    }
+    /// Whether the KMS plugins are healthy that encrypt what is stored; `None` without any.
+    fn plugin_health(&self) -> Option<Result<(), String>> {
+        None
     }
 }

@@ -127,7 +127,12 @@ impl Objects {
 
     /// The newest state of one object.
     pub async fn get(&self, key: &str) -> Result<Option<Entry>> {
-        let request = RangeRequest { key: key.as_bytes().to_vec().into(), ..RangeRequest::default() };
+        self.get_at(key, 0).await
+    }
+
+    /// One object at a revision; at the newest one if that is 0.
+    pub async fn get_at(&self, key: &str, revision: i64) -> Result<Option<Entry>> {
+        let request = RangeRequest { key: key.as_bytes().to_vec().into(), revision, ..RangeRequest::default() };
         let answer = self.store.range(request).await.map_err(store_error)?;
         answer.kvs.into_iter().next().map(Entry::read).transpose()
     }

@@ -7,11 +7,7 @@ use expect_test::expect;
 use futures::{StreamExt, stream};
 use http::StatusCode;
 use http_body_util::BodyExt;
-use hyper_util::{
-    rt::{TokioExecutor, TokioIo},
-    server::conn::auto,
-    service::TowerToHyperService,
-};
+use hyper_util::rt::TokioIo;
 use model::condition;
 use process_runtime::tls::{Ca, ClientAuth, Subject, server_config};
 use proto::k8s::{
@@ -27,7 +23,7 @@ use tokio::{
 };
 use tower::ServiceExt;
 
-use super::{one_port::serve, proxying::cluster_with_pod, *};
+use super::{https::serve_https, one_port::serve, proxying::cluster_with_pod, *};
 
 /// Tells its resources and, at other paths, who it thinks is asking.
 async fn answer(mut request: HttpRequest) -> axum::response::Response {
@@ -91,19 +87,7 @@ async fn aggregating_cluster() -> (Cluster, Ca) {
     let authority = published.await.data["requestheader-client-ca-file"].clone();
     let identity = ca.issue(&Subject::server("web", ["web.default.svc"]), Duration::from_secs(3600)).unwrap();
     let config = server_config(&identity, &authority, ClientAuth::Required, &["h2", "http/1.1"]).unwrap();
-    let acceptor = tokio_rustls::TlsAcceptor::from(config);
-    let service = TowerToHyperService::new(Router::new().fallback(answer));
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            // Clients without a certificate are refused.
-            let Ok(stream) = acceptor.accept(stream).await else { continue };
-            let service = service.clone();
-            tokio::spawn(async move {
-                let builder = auto::Builder::new(TokioExecutor::new());
-                builder.serve_connection_with_upgrades(TokioIo::new(stream), service).await
-            });
-        }
-    });
+    serve_https(listener, config, Router::new().fallback(answer));
     (cluster, ca)
 }
 

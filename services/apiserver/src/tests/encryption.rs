@@ -15,7 +15,7 @@ use super::*;
 use crate::{
     api::WatchSet,
     status_error::StatusError,
-    storage::{EncryptedStore, Store, keys},
+    storage::{EncryptedStore, Store, keys, kms_testing::TestPlugin},
 };
 
 const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
@@ -154,4 +154,45 @@ async fn secrets_are_encrypted_in_the_store_and_written_again_with_a_new_key() {
     tokio::time::sleep(Duration::from_secs(10)).await;
     let error = cluster.get::<Secret>("default", "s").await.unwrap_err();
     assert!(error.message().contains("lacks the key that it was encrypted with"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kms_plugin_keeps_the_key_and_may_change_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let (file, socket) = (folder.path().join("encryption.yaml"), folder.path().join("kms.sock"));
+    let kms = format!("  - kms: {{apiVersion: v2, name: vault, endpoint: 'unix://{}'}}", socket.display());
+    fs::write(&file, configuration("secrets", &kms)).unwrap();
+    let (plugin, memory) = (TestPlugin::start(&socket), MemoryStore::new());
+    let server = async || {
+        let store = EncryptedStore::open(Arc::new(memory.clone()), file.clone()).unwrap();
+        cluster_on(Options::default(), memory.clone(), Arc::new(store)).await
+    };
+    let cluster = server().await;
+    let mut secret = named("default", "s", Secret::default());
+    secret.data.insert("password".into(), b"hidden".to_vec());
+    let created = cluster.create(&secret).await.unwrap();
+    assert!(stored(&memory, "/registry/secrets/default/s").await.starts_with("k8s:enc:kms:v2:vault:"));
+    assert_eq!((cluster.get::<Secret>("default", "s").await.unwrap(), plugin.decrypted()), (created.clone(), 0));
+
+    // Another server has the seed decrypted, once for all that was encrypted with it.
+    let other = server().await;
+    assert_eq!(other.get::<Secret>("default", "s").await.unwrap(), created);
+    assert_eq!(plugin.decrypted(), 1);
+
+    plugin.set_key("two");
+    tokio::time::sleep(Duration::from_secs(61)).await;
+    let rewritten = cluster.update(&created).await.unwrap();
+    assert_ne!(rewritten.meta().resource_version, created.meta().resource_version, "the key has changed");
+    let same = cluster.update(&rewritten).await.unwrap();
+    assert_eq!(same.meta().resource_version, rewritten.meta().resource_version);
+
+    plugin.fail("sealed");
+    tokio::time::sleep(Duration::from_secs(241)).await;
+    let error = cluster.create(&named("default", "late", Secret::default())).await.unwrap_err();
+    assert!(error.message().contains("the KMS plugin \"vault\" cannot encrypt: it says: sealed"), "{error}");
+    assert_eq!(cluster.get::<Secret>("default", "s").await.unwrap().data, secret.data, "reads go on");
+    let health = cluster.api().objects.store().plugin_health();
+    assert_eq!(health, Some(Err("vault: it says: sealed".into())));
+    let metrics = cluster.api().objects.store().metrics_text().await;
+    assert!(metrics.contains("method_name=\"/v2.KeyManagementService/Status\""), "{metrics}");
 }

@@ -1,5 +1,6 @@
 //! Tests of the whole API, with an in-memory store.
 
+mod access_webhooks;
 mod admission;
 mod aggregation;
 mod applying;
@@ -9,6 +10,7 @@ mod deleting;
 mod encryption;
 mod evictions;
 mod grpc;
+pub mod https;
 mod listing;
 mod oidc;
 mod one_port;

@@ -6,7 +6,7 @@ use axum::{Router, body::Body, extract::Request as HttpRequest, response::IntoRe
 use expect_test::expect;
 use futures::{StreamExt, stream::BoxStream};
 use http_body_util::BodyExt;
-use hyper_util::{rt::TokioIo, service::TowerToHyperService};
+use hyper_util::rt::TokioIo;
 use process_runtime::{
     shutdown::Shutdown,
     tls::{Ca, ClientAuth, ClientTls, Subject, server_config},
@@ -29,7 +29,7 @@ use tokio_util::io::ReaderStream;
 use tonic::{Request, Response, Status, Streaming, service::RoutesBuilder};
 use tower::ServiceExt;
 
-use super::{one_port::serve, *};
+use super::{https::serve_https, one_port::serve, *};
 
 /// The local ports behind the ports of the pod "web".
 #[derive(Clone)]
@@ -122,18 +122,11 @@ async fn start_pod(ca: &Ca) -> [u16; 2] {
         (TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
     let ports = [&plain, &secure].map(|listener| listener.local_addr().unwrap().port());
     let router = Router::new().fallback(answer);
-    let service = TowerToHyperService::new(router.clone());
-    tokio::spawn(async move { axum::serve(plain, router).await });
+    let plain_router = router.clone();
+    tokio::spawn(async move { axum::serve(plain, plain_router).await });
     let identity = ca.issue(&Subject::server("web", ["any.name"]), std::time::Duration::from_secs(3600)).unwrap();
     let config = server_config(&identity, ca.cert_pem(), ClientAuth::Optional, &["http/1.1"]).unwrap();
-    let acceptor = tokio_rustls::TlsAcceptor::from(config);
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = secure.accept().await {
-            let stream = acceptor.accept(stream).await.unwrap();
-            let http = hyper::server::conn::http1::Builder::new();
-            tokio::spawn(http.serve_connection(TokioIo::new(stream), service.clone()));
-        }
-    });
+    serve_https(secure, config, router);
     ports
 }
 

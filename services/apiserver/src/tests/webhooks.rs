@@ -6,7 +6,6 @@ use axum::{Router, extract::Request as HttpRequest, response::IntoResponse};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use expect_test::expect;
 use http_body_util::BodyExt;
-use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use parking_lot::Mutex;
 use process_runtime::tls::{Ca, ClientAuth, Subject, server_config};
 use proto::{
@@ -24,7 +23,7 @@ use proto::{
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use super::*;
+use super::{https::serve_https, *};
 use crate::api::{Patch, PatchKind};
 
 /// What a webhook answers, by the path of its URL and the request.
@@ -45,7 +44,6 @@ impl Hooks {
         let port = listener.local_addr().unwrap().port();
         let identity = ca.issue(&Subject::server("hooks", ["localhost"]), Duration::from_secs(3600)).unwrap();
         let config = server_config(&identity, ca.cert_pem(), ClientAuth::Optional, &["http/1.1"]).unwrap();
-        let acceptor = tokio_rustls::TlsAcceptor::from(config);
         let seen = Arc::<Mutex<Vec<Value>>>::default();
         let log = seen.clone();
         let router = Router::new().fallback(async move |request: HttpRequest| {
@@ -64,14 +62,7 @@ impl Hooks {
                 .to_string()
                 .into_response()
         });
-        let service = TowerToHyperService::new(router);
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                let stream = acceptor.accept(stream).await.unwrap();
-                let http = hyper::server::conn::http1::Builder::new();
-                tokio::spawn(http.serve_connection(TokioIo::new(stream), service.clone()));
-            }
-        });
+        serve_https(listener, config, router);
         Self { port, ca, seen }
     }
 

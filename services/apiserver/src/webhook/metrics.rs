@@ -19,6 +19,8 @@ pub(crate) struct WebhookMetrics {
     failed_open: IntCounterVec,
     conversions: IntCounterVec,
     conversion_durations: HistogramVec,
+    authorizations: IntCounterVec,
+    authorization_durations: HistogramVec,
 }
 
 impl WebhookMetrics {
@@ -64,7 +66,26 @@ impl WebhookMetrics {
                 &converted,
                 &CONVERSION_DURATIONS,
             ),
+            authorizations: counters(
+                registry,
+                "apiserver_authorization_webhook_evaluations_total",
+                "Calls of the webhook for authorization.",
+                &["name", "result"],
+            ),
+            authorization_durations: histograms(
+                registry,
+                "apiserver_authorization_webhook_duration_seconds",
+                "Time until the webhook for authorization answered.",
+                &["name", "result"],
+                prometheus::DEFAULT_BUCKETS,
+            ),
         }
+    }
+
+    /// Counts a question to the webhook for authorization: "success", "timeout" or "error".
+    pub fn authorized(&self, result: &str, duration: Duration) {
+        self.authorizations.with_label_values(&["default", result]).inc();
+        self.authorization_durations.with_label_values(&["default", result]).observe(duration.as_secs_f64());
     }
 
     /// Counts a call by the webhook's name, type and the operation. `rejection`: why the request was refused.

@@ -2,6 +2,7 @@
 //!
 //! `admission/webhooks` and [`conversion`] say what is in the reviews.
 
+pub(crate) mod client;
 pub(crate) mod conversion;
 pub(crate) mod metrics;
 
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Request, header};
 use proto::k8s::{admissionregistration::v1 as admissionregistration, apiextensions::v1 as apiextensions};
 
+pub use self::client::WebhookServer;
 use crate::service_client::{Location, ServerAddress, ServiceClients};
 
 const PORT: i32 = 443;

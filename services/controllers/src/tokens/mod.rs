@@ -22,11 +22,12 @@ use proto::{
 use tracing::warn;
 
 use plan::{ACCOUNT_NAME, ACCOUNT_UID, Snapshot, plan};
+pub(crate) use plan::{BOOTSTRAP_TOKEN, Expiration};
 
 /// The index of Secrets by their account: "default/builder".
 const BY_ACCOUNT: &str = "account";
 const BOOTSTRAP_NAMESPACE: &str = "kube-system";
-const BOOTSTRAP_PREFIX: &str = "bootstrap-token-";
+pub(crate) const BOOTSTRAP_PREFIX: &str = "bootstrap-token-";
 
 pub struct TokenSecrets {
     client: Client,
@@ -103,6 +104,6 @@ fn account_of(secret: &ObjectMeta) -> Option<String> {
     secret.annotations.get(ACCOUNT_NAME).map(|account| format!("{}/{account}", secret.namespace))
 }
 
-fn is_bootstrap_token(meta: &ObjectMeta) -> bool {
+pub(crate) fn is_bootstrap_token(meta: &ObjectMeta) -> bool {
     meta.namespace == BOOTSTRAP_NAMESPACE && meta.name.starts_with(BOOTSTRAP_PREFIX)
 }

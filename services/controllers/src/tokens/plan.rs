@@ -16,7 +16,7 @@ use crate::time::instant;
 pub const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
 pub const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 const ACCOUNT_TOKEN: &str = "kubernetes.io/service-account-token";
-const BOOTSTRAP_TOKEN: &str = "bootstrap.kubernetes.io/token";
+pub const BOOTSTRAP_TOKEN: &str = "bootstrap.kubernetes.io/token";
 const TOKEN: &str = "token";
 const EXPIRATION: &str = "expiration";
 /// A Secret may be applied shortly before its account.
@@ -55,12 +55,31 @@ fn plan_account_token(secret: &Secret, account: Option<&ServiceAccount>, now: Ti
 }
 
 fn plan_bootstrap_token(secret: &Secret, now: Timestamp) -> Option<Action> {
-    let expiration = secret.data.get(EXPIRATION).filter(|expiration| !expiration.is_empty())?;
-    // What is no time has passed.
-    let end = std::str::from_utf8(expiration).ok().and_then(|text| text.parse::<Timestamp>().ok());
-    match end.filter(|end| *end > now) {
-        Some(end) => Some(Action::WakeAt(end)),
-        None => Some(Action::delete(secret)),
+    match Expiration::of(secret) {
+        Expiration::Never => None,
+        Expiration::At(end) if end > now => Some(Action::WakeAt(end)),
+        Expiration::At(_) | Expiration::Unreadable => Some(Action::delete(secret)),
+    }
+}
+
+/// When a bootstrap token expires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expiration {
+    Never,
+    At(Timestamp),
+    /// What is no time has passed.
+    Unreadable,
+}
+
+impl Expiration {
+    pub fn of(token: &Secret) -> Self {
+        match token.data.get(EXPIRATION).filter(|expiration| !expiration.is_empty()) {
+            None => Self::Never,
+            Some(expiration) => {
+                let end = std::str::from_utf8(expiration).ok().and_then(|text| text.parse().ok());
+                end.map_or(Self::Unreadable, Self::At)
+            }
+        }
     }
 }
 

@@ -27,7 +27,9 @@ const MASTER_HOURS: i64 = 2;
 /// Where this machine is no master, its API server does not answer, or a token does not exist.
 pub async fn run(flags: TokenFlags) -> Result<String> {
     match flags.action {
-        TokenAction::Create { settings, kind, ttl, description, print_join_command } => {
+        TokenAction::Create { mut settings, kind, ttl, description, print_join_command } => {
+            // They say which IP family this machine's address has.
+            settings.load_cluster_flags()?;
             let context = ProcessContext::new(settings);
             let token = create(&context, kind, ttl, description).await?;
             Ok(if print_join_command { join_command(&context.settings, kind, &token) } else { format!("{token}\n") })

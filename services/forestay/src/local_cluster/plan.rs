@@ -200,10 +200,11 @@ fn identity_flags(own: &Settings) -> Vec<String> {
 /// Flags that all processes of this cluster share: all but directory, name, ports and peers.
 fn shared_flags(own: &Settings) -> Vec<String> {
     let value = |choice: Option<PossibleValue>| choice.map(|value| value.get_name().to_owned()).unwrap_or_default();
+    let addresses: Vec<String> = own.advertise_addresses().iter().map(IpAddr::to_string).collect();
     let mut flags = own.cluster_flags();
     flags.extend([
         format!("--bind-address={}", own.bind_address),
-        format!("--advertise-address={}", own.advertise_address()),
+        format!("--advertise-address={}", addresses.join(",")),
         format!("--runtime={}", value(own.runtime.to_possible_value())),
         format!("--docker-socket={}", own.docker_socket.display()),
         format!("--proxy-mode={}", value(own.proxy_mode.to_possible_value())),

@@ -4,10 +4,12 @@
 //! [`Network::attach`] is idempotent, so a restarted kubelet calls it for every running pod. The [route controller](route_controller)
 //! maintains the routes to the pods of other nodes.
 
+pub mod connectivity;
 pub mod firewall;
 pub mod host_ports;
 pub mod ipam;
 mod kernel_routes;
+pub mod namespace;
 pub mod nat_rules;
 mod netlink;
 pub mod route_controller;
@@ -188,8 +190,8 @@ impl Network {
                 applied?;
                 firewall::delete_udp_conntrack(family, &udp).await;
             }
-            if has_ports && family == Family::IPv4 && matches!(firewall.filter, PacketFilter::Nftables) {
-                veths.accept_loopback(&pod.uid);
+            if has_ports && (family == Family::IPv6 || matches!(firewall.filter, PacketFilter::Nftables)) {
+                veths.accept_loopback(&pod.uid, family).await;
             }
         }
         Ok(())

@@ -21,9 +21,9 @@ const HOOKS: [(&str, &str); 3] =
 /// A pod that reaches itself through its host port is masqueraded, too. So is traffic from outside the pod CIDR that
 /// enters the tunnel to another node: replies to its own address would bypass the tunnel.
 ///
-/// With nftables, host ports answer on loopback addresses of IPv4 as well. Replies to these come in at the pods' interfaces,
-/// which must accept them: the chain `guard` drops everything else that pods send there. For IPv6 the kernel has no such
-/// setting.
+/// Host ports answer on the loopback address of IPv6 and, with nftables, on those of IPv4. Replies to these come in at the
+/// pods' interfaces, which must accept them ([`super::veth`]). For IPv4 the chain `guard` drops everything else that pods send
+/// there; the kernel does so for IPv6.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NatRules {
     /// The pod CIDR of the whole cluster.
@@ -45,19 +45,15 @@ impl NatRules {
             (header(family), address_type(family), loopback(family), tunnel_name(family));
         let not_services = self.service_cidr.map(|services| format!("{ip} daddr != {services} ")).unwrap_or_default();
         let enter = format!("{not_services}meta mark and {SERVICE_MARK} == 0 fib daddr type local jump open");
-        let (on_loopback, guard, from_loopback) = match family {
-            Family::IPv4 => (
-                String::new(),
-                format!(
-                    " chain guard {{
+        let guard = match family {
+            Family::IPv4 => format!(
+                " chain guard {{
   type filter hook input priority 0; policy accept;
   iifname != \"lo\" ip daddr {loopback} ct state new,invalid drop
  }}
 "
-                ),
-                format!("  ip saddr {loopback} ip daddr {pods} masquerade\n"),
             ),
-            Family::IPv6 => (format!("{ip} daddr != {loopback} "), String::new(), String::new()),
+            Family::IPv6 => String::new(),
         };
         let multicast = multicast(family);
         let mut script = format!(
@@ -77,12 +73,13 @@ table {ip} {TABLE} {{
  }}
  chain output {{
   type nat hook output priority -101; policy accept;
-  {on_loopback}{enter}
+  {enter}
  }}
 {guard} chain postrouting {{
   type nat hook postrouting priority 95; policy accept;
   ct status dnat {ip} saddr . {ip} daddr @hairpin masquerade
-{from_loopback}  {ip} saddr {pods} {ip} daddr != {pods} {ip} daddr != {multicast} masquerade
+  {ip} saddr {loopback} {ip} daddr {pods} masquerade
+  {ip} saddr {pods} {ip} daddr != {pods} {ip} daddr != {multicast} masquerade
   oifname \"{tunnel}\" {ip} saddr != {pods} masquerade
  }}
 }}
@@ -111,7 +108,9 @@ table {ip} {TABLE} {{
             chains.add("nat", chain, rule);
         }
         let mut enter = |rule: String| chains.add("nat", "FPOD-ENTER", rule);
-        enter(format!("-d {} -j RETURN", loopback(family)));
+        if family == Family::IPv4 {
+            enter(format!("-d {} -j RETURN", loopback(family)));
+        }
         if let Some(services) = self.service_cidr {
             enter(format!("-d {services} -j RETURN"));
         }
@@ -123,6 +122,9 @@ table {ip} {TABLE} {{
         let mut leave = |rule: String| chains.add("nat", "FPOD-LEAVE", rule);
         for ip in self.host_port_pods() {
             leave(format!("-s {ip}/{single} -d {ip}/{single} -m conntrack --ctstate DNAT -j MASQUERADE"));
+        }
+        if family == Family::IPv6 {
+            leave(format!("-s {} -d {pods} -j MASQUERADE", loopback(family)));
         }
         leave(format!("-s {pods} -d {} -j RETURN", multicast(family)));
         leave(format!("-s {pods} ! -d {pods} -j MASQUERADE"));

@@ -36,11 +36,15 @@ pub fn connect() -> Result<Handle, Error> {
 }
 
 pub fn is_missing(error: &rtnetlink::Error) -> bool {
-    let code = match error {
-        rtnetlink::Error::NetlinkError(message) => message.raw_code().abs(),
-        _ => return false,
-    };
-    [libc::ENODEV, libc::ENOENT, libc::ESRCH].contains(&code)
+    has_code(error, &[libc::ENODEV, libc::ENOENT, libc::ESRCH])
+}
+
+pub fn is_present(error: &rtnetlink::Error) -> bool {
+    has_code(error, &[libc::EEXIST])
+}
+
+fn has_code(error: &rtnetlink::Error, codes: &[i32]) -> bool {
+    matches!(error, rtnetlink::Error::NetlinkError(message) if codes.contains(&message.raw_code().abs()))
 }
 
 pub fn name(link: &LinkMessage) -> Option<&str> {

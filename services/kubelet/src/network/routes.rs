@@ -217,7 +217,7 @@ mod tests {
         let ipv6 = LocalNode {
             address: "fd00:10::1".parse().unwrap(),
             subnet: "fd00:10::/64".parse().unwrap(),
-            cluster_cidr: "fd00:244::/48".parse().unwrap(),
+            cluster_cidr: "fd00:244::/32".parse().unwrap(),
             ..local()
         };
         let of = |local| routes(&nodes, local).into_iter().map(|(to, next_hop)| format!("{to} {next_hop:?}"));

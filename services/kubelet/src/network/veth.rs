@@ -33,7 +33,9 @@ use tracing::{debug, info, warn};
 
 use super::{
     Config, Error, kernel_routes,
-    netlink::{alias, connect, destination, every_route, io_error, is_missing, link, name, netlink_error, route_to},
+    netlink::{
+        alias, connect, destination, every_route, io_error, is_missing, is_present, link, name, netlink_error, route_to,
+    },
 };
 
 /// The pods' gateway: a link-local address, the same in every pod.
@@ -46,6 +48,10 @@ pub const POD_INTERFACE: &str = "eth0";
 const PREFIX: &str = "fsp";
 /// A high metric: routes that an operator sets take precedence.
 const UNREACHABLE_METRIC: u32 = 4_278_198_272;
+/// The kernel's table of local addresses.
+const LOCAL_TABLE: u32 = 255;
+/// The route by the loopback interface has the metric 0 and stays in use for all others.
+const LOOPBACK_METRIC: u32 = 4096;
 /// Docker disables IPv6 in the network namespaces that it makes.
 const DISABLE_IPV6: &str = "/proc/sys/net/ipv6/conf/all/disable_ipv6";
 
@@ -198,10 +204,36 @@ impl VethPairs {
     }
 
     /// Lets the pod's interface pass packets of connections to loopback addresses of the node, for its host ports.
-    pub fn accept_loopback(&self, uid: &str) {
-        let path = format!("/proc/sys/net/ipv4/conf/{}/route_localnet", interface_name(uid));
-        if let Err(error) = fs::write(&path, "1") {
-            debug!(path, %error, "host ports do not answer on loopback addresses");
+    pub async fn accept_loopback(&self, uid: &str, family: Family) {
+        let interface = interface_name(uid);
+        let accepted = match family {
+            Family::IPv4 => {
+                let path = format!("/proc/sys/net/ipv4/conf/{interface}/route_localnet");
+                fs::write(&path, "1").map_err(io_error(format!("write {path}")))
+            }
+            Family::IPv6 => self.add_loopback_route(&interface).await,
+        };
+        if let Err(error) = accepted {
+            debug!(interface, %error, %family, "host ports do not answer on loopback addresses");
+        }
+    }
+
+    /// The kernel takes packets for ::1 only where the interface that they come from has a route to it. Those that a pod
+    /// sends to this address itself are dropped before.
+    async fn add_loopback_route(&self, interface: &str) -> Result<(), Error> {
+        let link = link(&self.handle, interface).await?;
+        let index = link.ok_or_else(|| Error::Refused(format!("{interface} disappeared")))?.header.index;
+        let route = route_to(IpAddr::V6(Ipv6Addr::LOCALHOST).into())
+            .kind(RouteType::Local)
+            .table_id(LOCAL_TABLE)
+            .output_interface(index)
+            // Each has its own, since the kernel takes routes with the same for one.
+            .priority(LOOPBACK_METRIC.saturating_add(index));
+        match self.handle.route().add(route.build()).execute().await {
+            Err(error) if !is_present(&error) => {
+                Err(netlink_error(format!("add the route to ::1 by {interface}"))(error))
+            }
+            _ => Ok(()),
         }
     }
 

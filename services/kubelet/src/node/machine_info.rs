@@ -27,15 +27,15 @@ pub struct MachineInfo {
 }
 
 impl MachineInfo {
-    /// `disk` is a path on the file system that pods use. `ip` is the node's address; None: detect it. The node also has an
-    /// address of each other family, if there is one.
-    pub fn read(disk: &Path, ip: Option<IpAddr>, families: impl Iterator<Item = Family>) -> Self {
+    /// `disk` is a path on the file system that pods use. `ips` are known addresses of the node; those of `families` that are
+    /// not among them are detected.
+    pub fn read(disk: &Path, ips: &[IpAddr], families: impl Iterator<Item = Family>) -> Self {
         Self {
             cpus: std::thread::available_parallelism().map_or(1, usize::from),
             memory_bytes: meminfo("MemTotal"),
             disk_bytes: DiskSpace::of(disk).map_or(0, |space| space.capacity_bytes),
             huge_pages: huge_pages(Path::new("/sys/kernel/mm/hugepages")),
-            ips: node_ips(ip, families),
+            ips: node_ips(ips, families),
             kernel: read_line("/proc/sys/kernel/osrelease"),
             os_image: os_image(&fs::read_to_string("/etc/os-release").unwrap_or_default()),
             machine_id: read_line("/etc/machine-id"),
@@ -135,18 +135,23 @@ pub fn boot_time() -> i64 {
     seconds.and_then(|seconds| seconds.trim().parse().ok()).unwrap_or_default()
 }
 
-/// The node's addresses: that of the default family first, then one of each other.
-fn node_ips(first: Option<IpAddr>, families: impl Iterator<Item = Family>) -> Vec<IpAddr> {
+/// The node's addresses: those that are known first, then one of each other family.
+fn node_ips(known: &[IpAddr], families: impl Iterator<Item = Family>) -> Vec<IpAddr> {
     let families: Vec<Family> = families.collect();
     let detected = || families.iter().find_map(|family| default_route_ip(*family)).or_else(first_interface_ip);
-    // Without any network pods can still run.
-    let first = first.or_else(detected).unwrap_or_else(|| IpAddr::from([127, 0, 0, 1]));
-    let others = families.into_iter().filter(|family| *family != Family::of(first));
-    let others = others.filter_map(|family| match family {
+    let mut ips = known.to_vec();
+    if ips.is_empty() {
+        // Without any network pods can still run.
+        ips.push(detected().unwrap_or_else(|| IpAddr::from([127, 0, 0, 1])));
+    }
+    let first = ips[0];
+    let missing = families.into_iter().filter(|family| !ips.iter().any(|ip| Family::of(*ip) == *family));
+    let others = missing.filter_map(|family| match family {
         Family::IPv4 => default_route_ip(family),
         Family::IPv6 => ipv6_beside(first).or_else(|| default_route_ip(family)),
     });
-    [first].into_iter().chain(others).collect()
+    let others: Vec<IpAddr> = others.collect();
+    [ips, others].concat()
 }
 
 /// The source address of packets to other networks. Nothing is sent to find it.
@@ -173,19 +178,24 @@ fn ipv6_beside(ip: IpAddr) -> Option<IpAddr> {
     })?;
     // An address with a label has it as its interface's name, as in eth0:1.
     let interface = found.interface_name.split(':').next().unwrap_or_default();
-    lasting_ipv6(&fs::read_to_string("/proc/net/if_inet6").unwrap_or_default(), interface).map(IpAddr::V6)
+    lasting_ipv6_addresses().into_iter().find(|(name, _)| name == interface).map(|(_, address)| IpAddr::V6(address))
 }
 
-/// The first global address of an interface in `/proc/net/if_inet6` that is neither temporary nor about to go.
-fn lasting_ipv6(text: &str, interface: &str) -> Option<Ipv6Addr> {
+/// The global addresses of this machine that are neither temporary nor about to go, with their interfaces.
+pub fn lasting_ipv6_addresses() -> Vec<(String, Ipv6Addr)> {
+    // A kernel without IPv6 does not have the file.
+    lasting_ipv6(&fs::read_to_string("/proc/thread-self/net/if_inet6").unwrap_or_default()).collect()
+}
+
+fn lasting_ipv6(text: &str) -> impl Iterator<Item = (String, Ipv6Addr)> {
     const GLOBAL: &str = "00";
     /// Temporary, without duplicate address detection so far or failed in it, deprecated.
     const UNUSABLE: u8 = 0x01 | 0x08 | 0x20 | 0x40;
-    text.lines().find_map(|line| {
+    text.lines().filter_map(|line| {
         let [address, _, _, scope, flags, name] = line.split_whitespace().collect::<Vec<_>>()[..] else { return None };
         let is_lasting = u8::from_str_radix(flags, 16).ok()? & UNUSABLE == 0;
         let address = Ipv6Addr::from_bits(u128::from_str_radix(address, 16).ok()?);
-        (name == interface && scope == GLOBAL && is_lasting).then_some(address)
+        (scope == GLOBAL && is_lasting).then(|| (name.to_owned(), address))
     })
 }
 
@@ -215,8 +225,15 @@ mod tests {
                     fd00001000000000a1b2c3d4e5f60718 02 40 00 01     eth0\n\
                     fd000010000000000000000000000003 03 40 00 80  docker0\n\
                     fd000010000000000000000000000002 02 40 00 80     eth0\n";
-        assert_eq!(lasting_ipv6(text, "eth0").unwrap().to_string(), "fd00:10::2");
-        assert_eq!(lasting_ipv6(text, "lo"), None);
+        let lasting: Vec<String> = lasting_ipv6(text).map(|(name, address)| format!("{name} {address}")).collect();
+        assert_eq!(lasting, ["docker0 fd00:10::3", "eth0 fd00:10::2"]);
+    }
+
+    #[test]
+    fn a_node_has_the_addresses_that_were_given() {
+        let given: [IpAddr; 2] = [[192, 0, 2, 7].into(), "2001:db8::7".parse().unwrap()];
+        assert_eq!(node_ips(&given, Family::ALL.into_iter()), given);
+        assert_eq!(node_ips(&given[..1], [Family::IPv4].into_iter()), given[..1]);
     }
 
     #[test]

@@ -34,7 +34,7 @@ use crate::{
 };
 pub use conditions::Health;
 use conditions::conditions;
-pub use machine_info::{DiskSpace, MachineInfo, boot_time, has_app_armor, meminfo, read_line};
+pub use machine_info::{DiskSpace, MachineInfo, boot_time, has_app_armor, lasting_ipv6_addresses, meminfo, read_line};
 
 /// The kubelet version that the Node reports.
 pub const KUBELET_VERSION: &str = concat!("v1.36.0+forestay.", env!("CARGO_PKG_VERSION"));

@@ -54,8 +54,8 @@ pub fn recall(folder: &Path, name: &str) -> Option<Node> {
     };
     let mut node = Node::default();
     (node.meta_mut().name, node.meta_mut().uid) = (remembered.name, remembered.uid);
-    let pod_cidrs = remembered.pod_cidr.split(',').map(str::to_owned).collect();
-    node.spec = Some(NodeSpec { pod_cidr: remembered.pod_cidr, pod_cidrs, ..Default::default() });
+    let pod_cidrs: Vec<String> = remembered.pod_cidr.split(',').map(str::to_owned).collect();
+    node.spec = Some(NodeSpec { pod_cidr: pod_cidrs[0].clone(), pod_cidrs, ..Default::default() });
     (node.meta().name == name).then_some(node)
 }
 

@@ -7,7 +7,7 @@ use http::{StatusCode, Uri, header::LOCATION};
 use http_body_util::{BodyExt, Empty};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use process_runtime::tls::connect_unverified;
+use process_runtime::tls::{authority, connect_unverified};
 use proto::k8s::core::v1::{HttpGetAction, HttpHeader};
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -26,7 +26,7 @@ struct Url {
 impl std::fmt::Display for Url {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let scheme = if self.is_https { "https" } else { "http" };
-        write!(f, "{scheme}://{}:{}{}", self.host, self.port, self.path)
+        write!(f, "{scheme}://{}{}", authority(&self.host, self.port), self.path)
     }
 }
 
@@ -51,7 +51,8 @@ impl Url {
             _ => return None,
         };
         let path = url.path_and_query().map_or("/", |path| path.as_str()).to_owned();
-        let is_same_host = url.host() == Some(self.host.as_str());
+        // In a URL an IPv6 address is in brackets.
+        let is_same_host = url.host().is_some_and(|host| host.trim_matches(['[', ']']) == self.host);
         is_same_host.then(|| Self { is_https, host: self.host.clone(), port: url.port_u16().unwrap_or(port), path })
     }
 }
@@ -96,7 +97,7 @@ async fn send_request(url: &Url, headers: &[HttpHeader]) -> Result<Result<Respon
         request = request.header(&header.name, &header.value);
     }
     if !headers.iter().any(|header| header.name.eq_ignore_ascii_case("host")) {
-        request = request.header("Host", format!("{}:{}", url.host, url.port));
+        request = request.header("Host", authority(&url.host, url.port));
     }
     if !headers.iter().any(|header| header.name.eq_ignore_ascii_case("user-agent")) {
         request = request.header("User-Agent", "kube-probe/1.36");

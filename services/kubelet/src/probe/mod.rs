@@ -7,6 +7,7 @@ mod threshold;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
+use process_runtime::tls::authority;
 use proto::k8s::{
     core::v1::{Container, ExecAction, GrpcAction, HttpGetAction, LifecycleHandler, Probe, TcpSocketAction},
     intstr::IntOrString,
@@ -256,7 +257,7 @@ impl Prober {
         let port = port(action.port.as_ref(), &target.container)?;
         let connect = async {
             let connected = tokio::net::TcpStream::connect((host.as_str(), port)).await;
-            connected.map(drop).map_err(|error| format!("dial tcp {host}:{port}: {error}"))
+            connected.map(drop).map_err(|error| format!("dial tcp {}: {error}", authority(&host, port)))
         };
         within(timeout, connect).await
     }

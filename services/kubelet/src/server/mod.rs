@@ -1,5 +1,5 @@
-//! Kubelet server: the gRPC services of `forestay.node.v1` for logs, exec, attach, port-forward, stats and images, and
-//! [the HTTPS API](http_api) of Kubernetes' kubelet on the same port.
+//! Kubelet server: the gRPC services of `forestay.node.v1` for logs, exec, attach, port-forward, stats, images and
+//! tries of the network, and [the HTTPS API](http_api) of Kubernetes' kubelet on the same port.
 //!
 //! Only the apiserver and administrators may use gRPC. The apiserver authorizes its own clients.
 
@@ -8,12 +8,13 @@ pub mod http_api;
 mod images;
 mod logs;
 mod metrics;
+pub mod network;
 pub mod stats;
 mod streaming;
 mod summary;
 
 use std::{
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
     pin::Pin,
     sync::Arc,
     time::Duration,
@@ -32,6 +33,7 @@ use proto::{
         Container as Target, ImportImageRequest, ImportImageResponse, LogsRequest, LogsResponse, PortForwardRequest,
         PortForwardResponse, StatsRequest, StatsResponse, StreamRequest, StreamResponse,
         images_server::ImagesServer,
+        network_server::NetworkServer,
         node_server::{Node, NodeServer},
     },
     k8s::core::v1::Pod,
@@ -52,6 +54,7 @@ use stats::StatsProvider;
 
 use crate::{
     ServerTls,
+    pod::dns::ClusterDns,
     pod::{
         runtime_config::NodeConfig,
         snapshot::{spec, status},
@@ -74,6 +77,7 @@ pub struct NodeService {
     runtime: Arc<dyn Runtime>,
     pods: NodePods,
     stats: Arc<StatsProvider>,
+    dns: ClusterDns,
     /// False only in tests without TLS.
     requires_administrator: bool,
 }
@@ -86,7 +90,13 @@ impl NodeService {
         requires_administrator: bool,
     ) -> Self {
         let stats = Arc::new(StatsProvider::new(runtime.clone(), node_config));
-        Self { stats, runtime, pods, requires_administrator }
+        Self { stats, runtime, pods, dns: ClusterDns::default(), requires_administrator }
+    }
+
+    /// With the DNS that pods ask.
+    #[must_use]
+    pub fn with_dns(self, dns: ClusterDns) -> Self {
+        Self { dns, ..self }
     }
 
     /// Serves gRPC and `http` until shutdown.
@@ -105,11 +115,13 @@ impl NodeService {
         let (health, health_server) = tonic_health::server::health_reporter();
         health.set_serving::<NodeServer<Self>>().await;
         health.set_serving::<ImagesServer<Self>>().await;
+        health.set_serving::<NetworkServer<Self>>().await;
         let reflection = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(proto::DESCRIPTORS)
             .build_v1()?;
         routes.add_service(health_server).add_service(reflection);
-        routes.add_service(ImagesServer::new(self.clone())).add_service(NodeServer::new(self));
+        routes.add_service(ImagesServer::new(self.clone())).add_service(NetworkServer::new(self.clone()));
+        routes.add_service(NodeServer::new(self));
         let routes = Routes::from(http.add_to(routes.routes().into_axum_router()));
         let (stopped, ending) = (shutdown.clone(), shutdown.clone());
         let stopped = async move { stopped.triggered().await };
@@ -270,8 +282,15 @@ impl Node for NodeService {
         let state = self.runtime.pod(&pod.meta().uid).await.map_err(|error| to_status(&error))?;
         let sandbox = state.live_sandbox();
         let sandbox = sandbox.ok_or_else(|| Status::failed_precondition("the pod is not running"))?;
-        let address = if first.at_pod_ip { pod_ip(&pod, sandbox)? } else { Ipv4Addr::LOCALHOST.into() };
-        let connected = streaming::connect_in(sandbox.pid, address, first.port).await?;
+        let addresses = match first.at_pod_ip {
+            true => vec![pod_ip(&pod, sandbox)?],
+            // A program may listen in one IP family only.
+            false if sandbox.ips.iter().any(IpAddr::is_ipv6) => {
+                vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]
+            }
+            false => vec![Ipv4Addr::LOCALHOST.into()],
+        };
+        let connected = streaming::connect_in(sandbox.pid, &addresses, first.port).await?;
         Ok(Response::new(streaming::forward(connected, first, input)))
     }
 

@@ -1,6 +1,11 @@
 //! Streaming in both directions: exec, attach and port-forward.
 
-use std::{fs::File, net::IpAddr, os::fd::AsFd, sync::Arc};
+use std::{
+    fs::File,
+    net::{IpAddr, SocketAddr},
+    os::fd::AsFd,
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -105,8 +110,9 @@ async fn close(stdin: Option<std::pin::Pin<Box<dyn tokio::io::AsyncWrite + Send>
 }
 
 /// Connects to an address in the network namespace of a process; 0 stands for the kubelet's own.
-pub async fn connect_in(pid: u32, address: IpAddr, port: u32) -> Result<TcpStream, Status> {
+pub async fn connect_in(pid: u32, addresses: &[IpAddr], port: u32) -> Result<TcpStream, Status> {
     let port = u16::try_from(port).map_err(|_| Status::invalid_argument(format!("port {port} is not a port")))?;
+    let addresses: Vec<SocketAddr> = addresses.iter().map(|address| SocketAddr::new(*address, port)).collect();
     let connect_error =
         |error: std::io::Error| Status::unavailable(format!("connect to port {port} in the pod: {error}"));
     let connect = move || {
@@ -114,7 +120,7 @@ pub async fn connect_in(pid: u32, address: IpAddr, port: u32) -> Result<TcpStrea
             let namespace = File::open(format!("/proc/{pid}/ns/net"))?;
             setns(namespace.as_fd(), CloneFlags::CLONE_NEWNET).map_err(std::io::Error::from)?;
         }
-        std::net::TcpStream::connect((address, port))
+        std::net::TcpStream::connect(addresses.as_slice())
     };
     // Uses a new thread: one that has changed its namespace must not run other tasks.
     let (sender, receiver) = tokio::sync::oneshot::channel();

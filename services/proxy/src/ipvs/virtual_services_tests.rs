@@ -182,7 +182,7 @@ impl Kernel {
 fn wanted(rules: &RuleSet) -> BTreeMap<Target, (Service, Vec<SocketAddr>)> {
     let with_backends = rules.iter().filter(|(_, rule)| !rule.backends.is_empty());
     let all = with_backends.flat_map(|(key, rule)| {
-        let backends: Vec<SocketAddr> = rule.backends.iter().map(|backend| backend.address.into()).collect();
+        let backends: Vec<SocketAddr> = rule.backends.iter().map(|backend| backend.address).collect();
         targets(key, &node_addresses())
             .into_iter()
             .map(move |target| (target, (service(target, rule), backends.clone())))

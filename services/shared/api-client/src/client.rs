@@ -1,6 +1,6 @@
 //! [`Client`]: the API's verbs over gRPC, typed by kind.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
@@ -8,7 +8,7 @@ use proto::{
     Object, Resource,
     forestay::{
         api::v1::{self as api, objects_client::ObjectsClient},
-        node::v1::node_client::NodeClient,
+        node::v1::{network_client::NetworkClient, node_client::NodeClient},
     },
     k8s::{
         authentication::v1::{TokenRequest, TokenRequestSpec, TokenRequestStatus},
@@ -37,7 +37,11 @@ pub struct Client {
     server: ObjectsClient<Channel>,
     channel: Channel,
     field_manager: Arc<str>,
+    observer: Option<Observer>,
 }
+
+/// Gets the HTTP method, the code and the duration of each request.
+pub type Observer = fn(&'static str, i32, Duration);
 
 /// Whether a call is retried after its connection failed.
 #[derive(Clone, Copy, PartialEq)]
@@ -62,7 +66,7 @@ impl Client {
         let server = ObjectsClient::new(channel.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        Self { server, channel, field_manager: Arc::from("") }
+        Self { server, channel, field_manager: Arc::from(""), observer: None }
     }
 
     /// Names the writer in managed fields and in the server's audit.
@@ -70,6 +74,12 @@ impl Client {
     pub fn with_field_manager(mut self, name: &str) -> Self {
         self.field_manager = Arc::from(name);
         self
+    }
+
+    /// Calls a function after each request, to count them.
+    #[must_use]
+    pub fn with_observer(self, observer: Observer) -> Self {
+        Self { observer: Some(observer), ..self }
     }
 
     /// The connection, which also carries requests of the REST API.
@@ -80,6 +90,11 @@ impl Client {
     /// A client for logs, commands and ports of pods, on the same connection.
     pub fn nodes(&self) -> NodeClient<Channel> {
         NodeClient::new(self.channel())
+    }
+
+    /// A client that tries the network from nodes and pods, on the same connection.
+    pub fn network(&self) -> NetworkClient<Channel> {
+        NetworkClient::new(self.channel())
     }
 
     /// The generated gRPC client.
@@ -97,7 +112,7 @@ impl Client {
     /// An object of any kind, not decoded.
     pub async fn get_object(&self, target: Target, view: api::View) -> Result<Object, Error> {
         let request = api::GetRequest { target: Some(target), view: view.into() };
-        self.call(Retry::Once, request, |mut server, request| async move { server.get(request).await }).await
+        self.call("GET", Retry::Once, request, |mut server, request| async move { server.get(request).await }).await
     }
 
     /// All objects of a namespace ("" for all namespaces) and the revision of the list.
@@ -129,7 +144,7 @@ impl Client {
             }
             Ok(tonic::Response::new((objects, revision)))
         };
-        self.call(Retry::Once, request, list).await
+        self.call("GET", Retry::Once, request, list).await
     }
 
     /// Creates an object, with namespace and name (or generateName) from its metadata.
@@ -142,7 +157,8 @@ impl Client {
     pub async fn create_object(&self, target: Target, object: Object) -> Result<Object, Error> {
         let request =
             api::CreateRequest { target: Some(target), object: Some(object), options: Some(self.write_options()) };
-        self.call(Retry::Never, request, |mut server, request| async move { server.create(request).await }).await
+        self.call("POST", Retry::Never, request, |mut server, request| async move { server.create(request).await })
+            .await
     }
 
     /// Requests a token of a service account.
@@ -172,7 +188,7 @@ impl Client {
     pub async fn update_object(&self, target: Target, object: Object) -> Result<Object, Error> {
         let request =
             api::UpdateRequest { target: Some(target), object: Some(object), options: Some(self.write_options()) };
-        self.call(Retry::Never, request, |mut server, request| async move { server.update(request).await }).await
+        self.call("PUT", Retry::Never, request, |mut server, request| async move { server.update(request).await }).await
     }
 
     /// Replaces only the status.
@@ -185,7 +201,13 @@ impl Client {
     pub async fn update_status_object(&self, target: Target, object: Object) -> Result<Object, Error> {
         let request =
             api::UpdateRequest { target: Some(target), object: Some(object), options: Some(self.write_options()) };
-        self.call(Retry::Never, request, |mut server, request| async move { server.update_status(request).await }).await
+        self.call(
+            "PUT",
+            Retry::Never,
+            request,
+            |mut server, request| async move { server.update_status(request).await },
+        )
+        .await
     }
 
     /// Changes an object by a patch; `subresource` is "status", "scale" or empty.
@@ -209,7 +231,8 @@ impl Client {
             options: Some(self.write_options()),
             force: false,
         };
-        self.call(Retry::Never, request, |mut server, request| async move { server.patch(request).await }).await
+        self.call("PATCH", Retry::Never, request, |mut server, request| async move { server.patch(request).await })
+            .await
     }
 
     /// Deletes an object, gracefully if its kind has a grace period.
@@ -224,7 +247,8 @@ impl Client {
 
     pub async fn delete_object(&self, target: Target, options: DeleteOptions) -> Result<DeleteResponse, Error> {
         let request = api::DeleteRequest { target: Some(target), options: Some(options) };
-        self.call(Retry::Never, request, |mut server, request| async move { server.delete(request).await }).await
+        self.call("DELETE", Retry::Never, request, |mut server, request| async move { server.delete(request).await })
+            .await
     }
 
     /// Deletes the selected objects of a resource in a namespace. Returns their number.
@@ -237,7 +261,9 @@ impl Client {
         let request =
             api::DeleteCollectionRequest { target: Some(target), selection: Some(selection), options: Some(options) };
         let answer = self
-            .call(Retry::Never, request, |mut server, request| async move { server.delete_collection(request).await })
+            .call("DELETE", Retry::Never, request, |mut server, request| async move {
+                server.delete_collection(request).await
+            })
             .await?;
         Ok(answer.deleted)
     }
@@ -246,7 +272,7 @@ impl Client {
     pub async fn bind(&self, bindings: Vec<PodBinding>) -> Result<Vec<Status>, Error> {
         let request = api::BindRequest { bindings };
         let bind = |mut server: ObjectsClient<Channel>, request| async move { server.bind(request).await };
-        Ok(self.call(Retry::Never, request, bind).await?.results)
+        Ok(self.call("POST", Retry::Never, request, bind).await?.results)
     }
 
     /// Watches several sets of objects with one stream, in revision order. The stream ends when the server stops;
@@ -256,19 +282,19 @@ impl Client {
         request: WatchRequest,
     ) -> Result<impl Stream<Item = Result<WatchResponse, Error>> + Send + Unpin + use<>, Error> {
         let watch = |mut server: ObjectsClient<Channel>, request| async move { server.watch(request).await };
-        let stream = self.call(Retry::Once, request, watch).await?;
+        let stream = self.call("GET", Retry::Once, request, watch).await?;
         Ok(stream.map(|message| message.map_err(Error::from)))
     }
 
     /// All resources that the server has.
     pub async fn resources(&self) -> Result<Vec<proto::schema::Resource>, Error> {
         let resources = |mut server: ObjectsClient<Channel>, request| async move { server.resources(request).await };
-        Ok(self.call(Retry::Once, api::ResourcesRequest {}, resources).await?.resources)
+        Ok(self.call("GET", Retry::Once, api::ResourcesRequest {}, resources).await?.resources)
     }
 
     pub async fn version(&self) -> Result<api::VersionResponse, Error> {
         let version = |mut server: ObjectsClient<Channel>, request| async move { server.version(request).await };
-        self.call(Retry::Once, api::VersionRequest {}, version).await
+        self.call("GET", Retry::Once, api::VersionRequest {}, version).await
     }
 
     /// Metadata of one object of any resource.
@@ -283,6 +309,7 @@ impl Client {
     /// Sends a request with a deadline. Retries a read once if the connection fails.
     async fn call<Request, Answer, Call, Pending>(
         &self,
+        method: &'static str,
         retry: Retry,
         request: Request,
         call: Call,
@@ -292,7 +319,31 @@ impl Client {
         Call: Fn(ObjectsClient<Channel>, Request) -> Pending,
         Pending: Future<Output = Result<tonic::Response<Answer>, tonic::Status>>,
     {
-        let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(CALL_SECONDS_MAX);
+        let began = tokio::time::Instant::now();
+        let answer = self.call_until(began + Duration::from_secs(CALL_SECONDS_MAX), retry, request, call).await;
+        if let Some(observe) = self.observer {
+            let code = match &answer {
+                Ok(_) if method == "POST" => 201,
+                Ok(_) => 200,
+                Err(error) => error.status().code,
+            };
+            observe(method, code, began.elapsed());
+        }
+        answer
+    }
+
+    async fn call_until<Request, Answer, Call, Pending>(
+        &self,
+        deadline: tokio::time::Instant,
+        retry: Retry,
+        request: Request,
+        call: Call,
+    ) -> Result<Answer, Error>
+    where
+        Request: Clone,
+        Call: Fn(ObjectsClient<Channel>, Request) -> Pending,
+        Pending: Future<Output = Result<tonic::Response<Answer>, tonic::Status>>,
+    {
         let mut retry = retry;
         loop {
             let answer = tokio::time::timeout_at(deadline, call(self.server.clone(), request.clone())).await;

@@ -212,14 +212,19 @@ fn impersonation_of(user: &Value) -> Impersonation {
     }
 }
 
-/// Adds the default port of HTTPS to an address without a port.
+/// Adds the default port to an address without a port.
 fn with_port(address: &str) -> String {
-    let address = address.trim_end_matches('/');
-    let address = if address.contains("://") { address.to_owned() } else { format!("https://{address}") };
-    let host = address.rsplit('/').next().unwrap_or_default();
+    let (scheme, rest) =
+        address.trim_end_matches('/').split_once("://").unwrap_or(("https", address.trim_end_matches('/')));
+    let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let has_port =
         host.rsplit_once(':').is_some_and(|(_, port)| !port.is_empty() && port.bytes().all(|b| b.is_ascii_digit()));
-    if has_port { address } else { format!("{address}:443") }
+    let port = match scheme {
+        _ if has_port => "",
+        "http" => ":80",
+        _ => ":443",
+    };
+    format!("{scheme}://{host}{port}{path}")
 }
 
 fn text<'value>(value: &'value Value, field: &str) -> &'value str {
@@ -269,6 +274,8 @@ users:
         let server = Some("https://a:1,b".to_owned());
         let config = kubeconfig().config(&Overrides { server, ..Default::default() }).unwrap();
         assert_eq!(config.servers, ["https://a:1", "https://b:443"]);
+        let addresses = ["b/", "http://b", "https://[::1]/a/b", "https://b:1/a"].map(with_port);
+        assert_eq!(addresses, ["https://b:443", "http://b:80", "https://[::1]:443/a/b", "https://b:1/a"]);
         // Entries of one file suit those of another.
         let cluster = Some("e".to_owned());
         let config = kubeconfig().config(&Overrides { cluster, ..Default::default() }).unwrap();

@@ -21,7 +21,8 @@ mod rest;
 
 pub use backoff::Backoff;
 pub use client::{
-    Client, DeleteResponse, PatchKind, PodBinding, Selection, Target, WatchRequest, WatchResponse, WatchSet, target,
+    Client, DeleteResponse, Observer, PatchKind, PodBinding, Selection, Target, WatchRequest, WatchResponse, WatchSet,
+    target,
 };
 pub use config::{Config, ConfigError, MASTERS_EXTENSION, servers_of};
 pub use credentials::Impersonation;

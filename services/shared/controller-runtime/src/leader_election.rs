@@ -12,6 +12,8 @@ use proto::{
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
+use crate::metrics;
+
 /// The lease, the candidate's identity, and the timing.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -87,7 +89,8 @@ pub struct Elector {
 
 impl Elector {
     pub fn new(client: Client, options: Options) -> Self {
-        Self { client, options, seen: None }
+        metrics::set_leader(&options.name, false);
+        Self { client: metrics::measured(client), options, seen: None }
     }
 
     /// Waits for leadership; `None` if `shutdown` is triggered before.
@@ -108,11 +111,13 @@ impl Elector {
             }
         };
         info!(lease = self.options.name, identity = self.options.identity, "became leader");
+        metrics::set_leader(&self.options.name, true);
         let revision = self.seen.as_ref().map_or(0, |(lease, _)| model::meta::revision(lease.meta()));
         let term = Term { over: shutdown.child(), done: Shutdown::new(), revision };
         let (over, done) = (term.over.clone(), term.done.clone());
         tasks.spawn("leader election", async move {
             self.renew_while_leading(acquired, &done).await;
+            metrics::set_leader(&self.options.name, false);
             over.trigger();
             self.release().await;
         });

@@ -11,6 +11,7 @@ mod event_message;
 mod executor;
 pub mod leader_election;
 mod manager;
+pub mod metrics;
 mod reconciler;
 mod work_queue;
 

@@ -16,6 +16,7 @@ use proto::schema::Resource;
 use crate::{
     Controller, Executor, Key, Queue,
     controller::{Explanation, Watches},
+    metrics,
     reconciler::{Explain, Reconciler},
 };
 
@@ -42,6 +43,7 @@ type WatchesOf = Box<dyn Fn(Builder, &Resource) -> Builder + Send + Sync>;
 
 impl Manager {
     pub fn new(client: Client, clock: Arc<dyn Clock>) -> Self {
+        let client = metrics::measured(client);
         let builder = Reflector::builder(client.clone());
         Self { builder, client, clock, starts: Vec::new(), watches_of: Vec::new(), resources: Resources::new() }
     }
@@ -62,7 +64,7 @@ impl Manager {
 
     #[must_use]
     pub fn with<C: Controller>(mut self, controller: C) -> Self {
-        let (queue, controller) = (Queue::new(), Arc::new(controller));
+        let (queue, controller) = (Queue::named(C::NAME), Arc::new(controller));
         self.builder = controller.watches(Watches { builder: self.builder, queue: queue.clone() }).builder;
         let (clock, of_each) = (self.clock.clone(), (controller.clone(), queue.clone()));
         self.watches_of.push(Box::new(move |builder, resource| {

@@ -1,15 +1,17 @@
 //! Work queue: [`Queue`] hands out each key to one worker at a time, and retries failed keys with backoff.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet, VecDeque},
+    collections::{BTreeMap, HashMap, VecDeque},
     hash::Hash,
-    sync::Arc,
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use api_client::Backoff;
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
+
+use crate::metrics::{QueueMetrics, Unfinished};
 
 const RETRY_MIN: Duration = Duration::from_millis(5);
 const RETRY_MAX: Duration = Duration::from_secs(60);
@@ -31,13 +33,16 @@ struct Shared<K> {
     changed: Notify,
     retry_min: Duration,
     retry_max: Duration,
+    /// Only of queues with a name.
+    metrics: Option<QueueMetrics>,
 }
 
 struct State<K> {
     ready: VecDeque<K>,
-    /// In `ready`, or to be put there once its work is done.
-    wanted: HashSet<K>,
-    working: HashSet<K>,
+    /// In `ready`, or to be put there once its work is done; since when.
+    wanted: HashMap<K, Instant>,
+    /// Since when a worker has each.
+    working: HashMap<K, Instant>,
     /// By due time; the number keeps equal times apart.
     delayed: BTreeMap<(Instant, u64), K>,
     due: HashMap<K, (Instant, u64)>,
@@ -59,10 +64,14 @@ impl<K: Clone + Eq + Hash> Queue<K> {
 
     /// A queue that retries failed keys with exponential backoff from `shortest` to `longest`.
     pub fn with_retries(shortest: Duration, longest: Duration) -> Self {
+        Self::with_metrics(shortest, longest, None)
+    }
+
+    fn with_metrics(retry_min: Duration, retry_max: Duration, metrics: Option<QueueMetrics>) -> Self {
         let state = State {
             ready: VecDeque::new(),
-            wanted: HashSet::new(),
-            working: HashSet::new(),
+            wanted: HashMap::new(),
+            working: HashMap::new(),
             delayed: BTreeMap::new(),
             due: HashMap::new(),
             sequence: 0,
@@ -70,12 +79,12 @@ impl<K: Clone + Eq + Hash> Queue<K> {
             is_closed: false,
         };
         let (state, changed) = (Mutex::new(state), Notify::new());
-        Self(Arc::new(Shared { state, changed, retry_min: shortest, retry_max: longest }))
+        Self(Arc::new(Shared { state, changed, retry_min, retry_max, metrics }))
     }
 
     /// Enqueues a key.
     pub fn add(&self, key: K) {
-        if self.0.state.lock().add(key) {
+        if self.0.state.lock().add(key, self.0.metrics.as_ref()) {
             self.0.changed.notify_one();
         }
     }
@@ -91,6 +100,9 @@ impl<K: Clone + Eq + Hash> Queue<K> {
 
     /// Enqueues a failed key after its backoff, which grows until [`Queue::forget`].
     pub fn retry(&self, key: K) {
+        if let Some(metrics) = &self.0.metrics {
+            metrics.retries.inc();
+        }
         let mut state = self.0.state.lock();
         let failures = state.failures.entry(key.clone()).or_default();
         let wait = Backoff::delay(self.0.retry_min, self.0.retry_max, *failures);
@@ -116,10 +128,15 @@ impl<K: Clone + Eq + Hash> Queue<K> {
                     self.0.changed.notify_one();
                     return None;
                 }
-                state.move_due(Instant::now());
+                let (now, metrics) = (Instant::now(), self.0.metrics.as_ref());
+                state.move_due(now, metrics);
                 if let Some(key) = state.ready.pop_front() {
-                    state.wanted.remove(&key);
-                    state.working.insert(key.clone());
+                    let since = state.wanted.remove(&key);
+                    state.working.insert(key.clone(), now);
+                    if let Some((metrics, since)) = metrics.zip(since) {
+                        metrics.depth.dec();
+                        metrics.waited.observe((now - since).as_secs_f64());
+                    }
                     if !state.ready.is_empty() {
                         self.0.changed.notify_one();
                     }
@@ -139,9 +156,15 @@ impl<K: Clone + Eq + Hash> Queue<K> {
     /// Marks a key from [`Queue::get`] as processed.
     pub fn done(&self, key: &K) {
         let mut state = self.0.state.lock();
-        state.working.remove(key);
-        if state.wanted.contains(key) {
+        let (since, metrics) = (state.working.remove(key), self.0.metrics.as_ref());
+        if let Some((metrics, since)) = metrics.zip(since) {
+            metrics.worked.observe(since.elapsed().as_secs_f64());
+        }
+        if state.wanted.contains_key(key) {
             state.ready.push_back(key.clone());
+            if let Some(metrics) = metrics {
+                metrics.depth.inc();
+            }
             drop(state);
             self.0.changed.notify_one();
         }
@@ -149,7 +172,13 @@ impl<K: Clone + Eq + Hash> Queue<K> {
 
     /// Closes the queue: workers get no more keys.
     pub fn close(&self) {
-        self.0.state.lock().is_closed = true;
+        let mut state = self.0.state.lock();
+        state.is_closed = true;
+        let left = std::mem::take(&mut state.ready).len();
+        drop(state);
+        if let Some(metrics) = &self.0.metrics {
+            metrics.depth.sub(left as i64);
+        }
         self.0.changed.notify_one();
     }
 
@@ -171,11 +200,16 @@ impl<K: Clone + Eq + Hash> Queue<K> {
 
 impl<K: Clone + Eq + Hash> State<K> {
     /// Returns whether a worker must be woken.
-    fn add(&mut self, key: K) -> bool {
-        if self.is_closed || !self.wanted.insert(key.clone()) {
+    fn add(&mut self, key: K, metrics: Option<&QueueMetrics>) -> bool {
+        if self.is_closed || self.wanted.contains_key(&key) {
             return false;
         }
-        let is_ready = !self.working.contains(&key);
+        self.wanted.insert(key.clone(), Instant::now());
+        let is_ready = !self.working.contains_key(&key);
+        if let Some(metrics) = metrics {
+            metrics.adds.inc();
+            metrics.depth.add(i64::from(is_ready));
+        }
         if is_ready {
             self.ready.push_back(key);
         }
@@ -195,21 +229,59 @@ impl<K: Clone + Eq + Hash> State<K> {
         self.delayed.insert((due, self.sequence), key);
     }
 
-    fn move_due(&mut self, now: Instant) {
+    fn move_due(&mut self, now: Instant, metrics: Option<&QueueMetrics>) {
         while let Some(first) = self.delayed.first_entry() {
             if first.key().0 > now {
                 return;
             }
             let key = first.remove();
             self.due.remove(&key);
-            self.add(key);
+            self.add(key, metrics);
         }
+    }
+}
+
+impl<K: Clone + Eq + Hash + Send + 'static> Queue<K> {
+    /// A queue with metrics under a name.
+    pub(crate) fn named(name: &'static str) -> Self {
+        let queue = Self::with_metrics(RETRY_MIN, RETRY_MAX, Some(QueueMetrics::of(name)));
+        let shared: Weak<Shared<K>> = Arc::downgrade(&queue.0);
+        QueueMetrics::follow(shared);
+        queue
+    }
+}
+
+impl<K: Send> Unfinished for Shared<K> {
+    fn unfinished(&self) -> (&'static str, Vec<Duration>) {
+        let running = self.state.lock().working.values().map(Instant::elapsed).collect();
+        (self.metrics.as_ref().map_or("", |metrics| metrics.name), running)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_queue_with_a_name_measures_its_work() {
+        let queue = Queue::named("test");
+        queue.add("a");
+        queue.add("b");
+        let line = |name: &str| {
+            let text = crate::metrics::text();
+            let found = text.lines().find_map(|line| line.strip_prefix(&format!("workqueue_{name}{{name=\"test\"}} ")));
+            found.unwrap().to_owned()
+        };
+        assert_eq!((line("depth"), line("adds_total")), ("2".into(), "2".into()));
+        assert_eq!(queue.get().await, Some("a"));
+        assert_eq!((line("depth"), line("queue_duration_seconds_count")), ("1".into(), "1".into()));
+        assert_ne!(line("longest_running_processor_seconds"), "0");
+        queue.retry("a");
+        queue.done(&"a");
+        assert_eq!((line("work_duration_seconds_count"), line("retries_total")), ("1".into(), "1".into()));
+        queue.close();
+        assert_eq!(line("depth"), "0");
+    }
 
     #[tokio::test]
     async fn a_key_is_handed_out_once_at_a_time() {
@@ -234,7 +306,7 @@ mod tests {
             queue.retry("a");
             let wait = queue.due_in(&"a").unwrap();
             waits.push(wait.as_secs_f64().div_euclid(3599.0));
-            queue.0.state.lock().move_due(Instant::now() + hours(9));
+            queue.0.state.lock().move_due(Instant::now() + hours(9), None);
         }
         queue.forget(&"a");
         queue.retry("a");

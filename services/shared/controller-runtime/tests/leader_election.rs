@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use api_client::error::failure;
 use client_testing::FakeApi;
-use controller_runtime::leader_election::{Elector, Options};
+use controller_runtime::{
+    leader_election::{Elector, Options},
+    metrics,
+};
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::k8s::coordination::v1::Lease;
 
@@ -24,6 +27,8 @@ async fn one_candidate_leads_and_hands_over_when_it_leaves() {
         async move { Elector::new(client, options).lead(&tasks, second).await }
     });
     assert!(!term.over().is_triggered() && !waiting.is_finished());
+    assert!(metrics::text().contains("leader_election_master_status{name=\"controllers\"}"));
+    assert!(metrics::text().contains("rest_client_requests_total{code=\"201\",method=\"POST\"}"));
     first.trigger();
     // Asked to stop, but still at work: the lease is kept.
     let renewed = || fake.get::<Lease>("kube-system", "controllers").unwrap().spec.unwrap().renew_time;

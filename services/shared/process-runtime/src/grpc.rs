@@ -129,6 +129,8 @@ async fn handshake(
             let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
             let (peer, certificate) =
                 (certificate.and_then(|own| peer_subject(own)), certificate.map(PeerCertificate::new));
+            // A listener for both IP families has clients of IPv4 in the form of IPv6.
+            let address = SocketAddr::new(address.ip().to_canonical(), address.port());
             Some(Connection { stream, info: ConnectInfo { address, peer, certificate } })
         }
         Ok(Err(error)) => {

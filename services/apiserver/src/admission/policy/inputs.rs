@@ -12,7 +12,7 @@ use super::evaluation::Inputs;
 use crate::{
     admission::request::{AdmissionRequest, View, is_namespaces},
     api::RequestContext,
-    auth::authorization::{Attributes, Authorizer as Rights},
+    auth::authorization::{Action, Attributes, Authorizer as Rights},
     status_error::{Result, StatusError},
 };
 
@@ -85,6 +85,7 @@ impl Authorizer for Asking<'_> {
             let attributes = Attributes {
                 verb: question.verb,
                 group,
+                version: "",
                 resource,
                 subresource,
                 namespace,
@@ -92,9 +93,9 @@ impl Authorizer for Asking<'_> {
                 fields: fields.as_ref(),
                 labels: labels.as_ref(),
             };
-            self.rights.explain(context, &attributes)
+            self.rights.explain_now(context, Action::Resource(&attributes))
         } else {
-            self.rights.explain_path(context, question.verb, path)
+            self.rights.explain_now(context, Action::Path { verb: question.verb, path })
         };
         Decision { is_allowed: answer.is_allowed, reason: answer.reason, error: None }
     }

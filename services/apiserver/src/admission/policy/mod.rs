@@ -117,9 +117,50 @@ impl Policies {
     }
 }
 
-/// The compiled expressions of a policy that is as before.
-fn known<K, E>(policy: &Arc<K>, before: &[Policy<K, E>]) -> Option<Arc<E>> {
-    before.iter().find(|known| Arc::ptr_eq(&known.source, policy)).map(|known| known.expressions.clone())
+/// What both kinds of policies say.
+struct Rules<'a> {
+    constraints: &'a Option<MatchResources>,
+    params: &'a Option<ParamKind>,
+    failure_policy: &'a Option<String>,
+}
+
+impl<K: Kind, E> Policy<K, E> {
+    /// `None` without bindings. The expressions of a policy that is as before stay compiled.
+    fn new(
+        source: &Arc<K>,
+        rules: Rules<'_>,
+        bindings: Vec<Binding>,
+        before: &[Self],
+        compile: impl FnOnce() -> E,
+    ) -> Option<Self> {
+        let known = before.iter().find(|known| Arc::ptr_eq(&known.source, source));
+        (!bindings.is_empty()).then(|| Self {
+            source: source.clone(),
+            name: source.meta().name.clone(),
+            constraints: constraints(&rules.constraints.clone().unwrap_or_default()),
+            params: rules.params.clone(),
+            expressions: known.map_or_else(|| Arc::new(compile()), |known| known.expressions.clone()),
+            fails_open: rules.failure_policy.as_deref() == Some("Ignore"),
+            is_reinvoked: false,
+            bindings,
+        })
+    }
+}
+
+impl Binding {
+    fn new(
+        binding: &impl Kind,
+        resources: &Option<MatchResources>,
+        params: &Option<ParamRef>,
+        actions: &[String],
+    ) -> Self {
+        Self {
+            name: binding.meta().name.clone(),
+            constraints: resources.as_ref().map(constraints),
+            params: params.clone(),
+            actions: actions.to_vec(),
+        }
+    }
 }
 
 fn constraints(resources: &MatchResources) -> Result<Constraints, String> {
@@ -131,28 +172,14 @@ fn validating(
     bindings: &[Arc<ValidatingAdmissionPolicyBinding>],
     before: &[ValidatingPolicy],
 ) -> Option<ValidatingPolicy> {
-    let name = &policy.meta().name;
     let binding = |binding: &Arc<ValidatingAdmissionPolicyBinding>| {
-        let spec = binding.spec.as_ref().filter(|spec| spec.policy_name == *name)?;
-        Some(Binding {
-            name: binding.meta().name.clone(),
-            constraints: spec.match_resources.as_ref().map(constraints),
-            params: spec.param_ref.clone(),
-            actions: spec.validation_actions.clone(),
-        })
+        let spec = binding.spec.as_ref().filter(|spec| spec.policy_name == policy.meta().name)?;
+        Some(Binding::new(&**binding, &spec.match_resources, &spec.param_ref, &spec.validation_actions))
     };
-    let bindings: Vec<_> = bindings.iter().filter_map(binding).collect();
-    let spec = policy.spec.as_ref().filter(|_| !bindings.is_empty())?;
-    Some(Policy {
-        source: policy.clone(),
-        name: name.clone(),
-        constraints: constraints(&spec.match_constraints.clone().unwrap_or_default()),
-        params: spec.param_kind.clone(),
-        expressions: known(policy, before).unwrap_or_else(|| Arc::new(Validations::compile(spec))),
-        fails_open: spec.failure_policy.as_deref() == Some("Ignore"),
-        is_reinvoked: false,
-        bindings,
-    })
+    let (bindings, spec) = (bindings.iter().filter_map(binding).collect(), policy.spec.as_ref()?);
+    let rules =
+        Rules { constraints: &spec.match_constraints, params: &spec.param_kind, failure_policy: &spec.failure_policy };
+    Policy::new(policy, rules, bindings, before, || Validations::compile(spec))
 }
 
 fn mutating(
@@ -160,28 +187,15 @@ fn mutating(
     bindings: &[Arc<MutatingAdmissionPolicyBinding>],
     before: &[MutatingPolicy],
 ) -> Option<MutatingPolicy> {
-    let name = &policy.meta().name;
     let binding = |binding: &Arc<MutatingAdmissionPolicyBinding>| {
-        let spec = binding.spec.as_ref().filter(|spec| spec.policy_name == *name)?;
-        Some(Binding {
-            name: binding.meta().name.clone(),
-            constraints: spec.match_resources.as_ref().map(constraints),
-            params: spec.param_ref.clone(),
-            actions: Vec::new(),
-        })
+        let spec = binding.spec.as_ref().filter(|spec| spec.policy_name == policy.meta().name)?;
+        Some(Binding::new(&**binding, &spec.match_resources, &spec.param_ref, &[]))
     };
-    let bindings: Vec<_> = bindings.iter().filter_map(binding).collect();
-    let spec = policy.spec.as_ref().filter(|_| !bindings.is_empty())?;
-    Some(Policy {
-        source: policy.clone(),
-        name: name.clone(),
-        constraints: constraints(&spec.match_constraints.clone().unwrap_or_default()),
-        params: spec.param_kind.clone(),
-        expressions: known(policy, before).unwrap_or_else(|| Arc::new(Mutations::compile(spec))),
-        fails_open: spec.failure_policy.as_deref() == Some("Ignore"),
-        is_reinvoked: spec.reinvocation_policy == "IfNeeded",
-        bindings,
-    })
+    let (bindings, spec) = (bindings.iter().filter_map(binding).collect(), policy.spec.as_ref()?);
+    let rules =
+        Rules { constraints: &spec.match_constraints, params: &spec.param_kind, failure_policy: &spec.failure_policy };
+    let prepared = Policy::new(policy, rules, bindings, before, || Mutations::compile(spec))?;
+    Some(Policy { is_reinvoked: spec.reinvocation_policy == "IfNeeded", ..prepared })
 }
 
 /// The expressions of a policy that are none.

@@ -69,6 +69,7 @@ impl Impersonation {
         let of = |group, resource, subresource, namespace, name| Attributes {
             verb: "impersonate",
             group,
+            version: "",
             resource,
             subresource,
             namespace,

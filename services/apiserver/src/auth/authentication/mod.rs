@@ -19,6 +19,7 @@ use super::{
         static_tokens::StaticTokens,
         verified::VerifiedTokens,
     },
+    webhook::tokens::TokenWebhook,
 };
 use crate::{
     api::RequestContext,
@@ -45,6 +46,8 @@ pub struct AuthenticationOptions {
     pub root_ca_pem: String,
     pub static_tokens: StaticTokens,
     pub oidc: Option<OidcOptions>,
+    /// Asked about tokens that are of nobody else.
+    pub webhook: Option<Arc<TokenWebhook>>,
 }
 
 impl Default for AuthenticationOptions {
@@ -57,6 +60,7 @@ impl Default for AuthenticationOptions {
             root_ca_pem: String::new(),
             static_tokens: StaticTokens::default(),
             oidc: None,
+            webhook: None,
         }
     }
 }
@@ -123,7 +127,9 @@ impl Api {
             return Ok(Requester { user, impersonator: None });
         };
         for attributes in impersonation.attributes() {
-            self.authorize_attributes(&user, &attributes).map_err(|_| impersonation::forbidden(&user, &attributes))?;
+            self.authorize_attributes(&user, &attributes)
+                .await
+                .map_err(|_| impersonation::forbidden(&user, &attributes))?;
         }
         Ok(Requester { user: Arc::new(impersonation.into_context()), impersonator: Some(user) })
     }

@@ -1,7 +1,7 @@
 //! What the pods of each node use. Follows the store, as the caches of admission do.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -41,10 +41,16 @@ pub struct NodeGraph {
     relations: RwLock<Relations>,
 }
 
+/// Namespace and name of a pod.
+pub type PodName = Arc<(String, String)>;
+
 #[derive(Default)]
 struct Relations {
-    /// Pods that are bound to a node, by namespace and name.
-    pods: HashMap<(String, String), BoundPod>,
+    /// Pods that are bound to a node.
+    pods: HashMap<PodName, BoundPod>,
+    pods_by_node: HashMap<Arc<str>, HashSet<PodName>>,
+    /// The revision of the last change of the above.
+    placed_at: i64,
     /// The nodes on which an object is used, each with the number of its pods that do.
     users: HashMap<Arc<UsedObject>, HashMap<Arc<str>, usize>>,
     volumes: HashMap<String, Volume>,
@@ -84,6 +90,7 @@ impl NodeGraph {
             };
             objects.for_each(&prefix, revision, add).await?;
         }
+        relations.placed_at = revision;
         *self.relations.write() = relations;
         Ok(())
     }
@@ -101,12 +108,23 @@ impl NodeGraph {
         {
             return;
         }
-        self.set(event.resource, &event.namespace, &event.name, raw);
+        let mut relations = self.relations.write();
+        relations.set(event.resource, &event.namespace, &event.name, raw);
+        relations.placed_at = i64::try_from(event.revision).unwrap_or_default();
     }
 
     /// Stores what an object relates to, or removes it if there is no message.
+    #[cfg(test)]
     pub(super) fn set(&self, info: &ResourceInfo, namespace: &str, name: &str, raw: Option<&[u8]>) {
         self.relations.write().set(info, namespace, name, raw);
+    }
+
+    /// The pods of a node, and the revision since which these are all. `None` if they are a quarter of all pods or more.
+    pub fn pods_on(&self, node: &str) -> Option<(i64, Vec<PodName>)> {
+        let relations = self.relations.read();
+        let pods = relations.pods_by_node.get(node);
+        let is_small = pods.map_or(0, HashSet::len) < relations.pods.len() / 4;
+        is_small.then(|| (relations.placed_at, pods.into_iter().flatten().cloned().collect()))
     }
 
     /// Whether a pod on the node uses the object, or a volume of such a pod does.
@@ -151,7 +169,7 @@ impl NodeGraph {
 #[cfg(test)]
 impl NodeGraph {
     pub(super) fn is_empty(&self) -> bool {
-        let Relations { pods, users, volumes, secrets_of_volumes, of_nodes } = &*self.relations.read();
+        let Relations { pods, users, volumes, secrets_of_volumes, of_nodes, .. } = &*self.relations.read();
         users.is_empty()
             && volumes.is_empty()
             && secrets_of_volumes.is_empty()
@@ -188,9 +206,15 @@ impl Relations {
     }
 
     fn set_pod(&mut self, namespace: &str, name: &str, raw: Option<&[u8]>) {
-        let key = (namespace.to_owned(), name.to_owned());
+        let key = Arc::new((namespace.to_owned(), name.to_owned()));
         if let Some(old) = self.pods.remove(&key) {
             self.release(&old);
+            if let Some(pods) = self.pods_by_node.get_mut(&old.node) {
+                pods.remove(&key);
+                if pods.is_empty() {
+                    self.pods_by_node.remove(&old.node);
+                }
+            }
         }
         let Some(raw) = raw.filter(|raw| !protobuf_field::text(raw, POD_NODE_NAME).is_empty()) else { return };
         let pod = match Pod::decode(raw) {
@@ -199,7 +223,9 @@ impl Relations {
                 return warn!(namespace, name, %error, "cannot decode a pod: its node may not read what it uses");
             }
         };
-        let node: Arc<str> = model::pod::spec(&pod).node_name.as_str().into();
+        let node = model::pod::spec(&pod).node_name.as_str();
+        let node = self.pods_by_node.get_key_value(node).map_or_else(|| node.into(), |(known, _)| known.clone());
+        self.pods_by_node.entry(node.clone()).or_default().insert(key.clone());
         let meta = proto::Kind::meta(&pod);
         // A node can create mirror pods: they must not give it access to anything.
         let used = if meta.annotations.contains_key(MIRROR_POD) { Vec::new() } else { of_pod(&pod) };

@@ -11,7 +11,7 @@ use model::{rbac, volume::local};
 use proto::k8s::rbac::v1::PolicyRule;
 
 pub use self::{
-    graph::NodeGraph,
+    graph::{NodeGraph, PodName},
     references::{UsedKind, of_pod},
 };
 use super::{

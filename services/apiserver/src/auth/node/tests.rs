@@ -69,6 +69,7 @@ fn check(graph: &NodeGraph, requests: &str, expected: expect_test::Expect) {
         let request = Attributes {
             verb: words[0],
             group,
+            version: "v1",
             resource,
             subresource,
             namespace,

@@ -193,7 +193,8 @@ impl Index {
         for binding in self.bindings_of(user, namespace) {
             match self.rules_of(binding) {
                 Some(rules) if rules.iter().any(|rule| rbac::allows(rule, request)) => {
-                    return Answer { is_allowed: true, reason: format!("RBAC: allowed by {}", binding.describe(user)) };
+                    let reason = format!("RBAC: allowed by {}", binding.describe(user));
+                    return Answer { is_allowed: true, is_denied: false, reason };
                 }
                 Some(_) => {}
                 None => add(&mut errors, missing_role(&binding.role)),
@@ -204,7 +205,7 @@ impl Index {
             [only] => format!("RBAC: {only}"),
             all => format!("RBAC: [{}]", all.join(", ")),
         };
-        Answer { is_allowed: false, reason }
+        Answer { is_allowed: false, is_denied: false, reason }
     }
 
     pub fn rules(&self, user: &RequestContext, namespace: &str) -> (Vec<PolicyRule>, Vec<String>) {

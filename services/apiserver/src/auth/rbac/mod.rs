@@ -42,15 +42,10 @@ impl Default for Rbac {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
     pub is_allowed: bool,
+    /// Nobody else may allow it.
+    pub is_denied: bool,
     /// Which binding allows it; or the bound roles that do not exist. May be empty.
     pub reason: String,
-}
-
-impl Answer {
-    /// Allowed without a role.
-    pub fn allowed() -> Self {
-        Self { is_allowed: true, reason: String::new() }
-    }
 }
 
 impl Rbac {

@@ -58,20 +58,28 @@ impl Api {
         if let Some(verified) = self.verify_account_token(token).await? {
             return Ok(verified);
         }
+        let options = &self.authentication.options;
         if let Some(bootstrap) = BootstrapToken::parse(token) {
             let name = bootstrap.secret_name();
             let kept = self.stored::<Secret>(bootstrap::NAMESPACE, &name).await?;
-            let kept = kept.ok_or_else(|| unauthorized("there is no such bootstrap token: create a new one"))?;
-            let user = bootstrap.user(&kept, self.clock.now()).map_err(unauthorized)?;
-            let depends_on = vec![ObjectKey::of::<Secret>(bootstrap::NAMESPACE, &name)];
-            return Ok(VerifiedToken { depends_on, ..of(Arc::new(user)) });
+            if let Some(kept) = &kept {
+                let user = bootstrap.user(kept, self.clock.now()).map_err(unauthorized)?;
+                let depends_on = vec![ObjectKey::of::<Secret>(bootstrap::NAMESPACE, &name)];
+                return Ok(VerifiedToken { depends_on, ..of(Arc::new(user)) });
+            }
+            if options.webhook.is_none() {
+                return Err(unauthorized("there is no such bootstrap token: create a new one"));
+            }
         }
         if let Some(issuer) = &self.authentication.oidc
             && let Some(verified) = issuer.verify(token, self.now_seconds()).await?
         {
             return Ok(verified);
         }
-        Err(unauthorized("the token is of no issuer that this cluster accepts: request a new one"))
+        match &options.webhook {
+            Some(webhook) => Box::pin(webhook.verify(token, hash, &options.audiences)).await,
+            None => Err(unauthorized("the token is of no issuer that this cluster accepts: request a new one")),
+        }
     }
 
     /// An object as the store has it.

@@ -40,7 +40,7 @@ pub async fn serve(
         return Err(StatusError::unknown_resource());
     }
     let info = RequestInfo::of_rest(&parts.method, &parts.uri);
-    authorize(api, context, &info, &parts)?;
+    authorize(api, context, &info, &parts).await?;
     if !aggregated.is_available() {
         let message = format!("the server behind APIService {} is unavailable: see its conditions", aggregated.name);
         return Err(StatusError::unavailable(message));
@@ -87,9 +87,9 @@ fn is_unambiguous(path: &str) -> bool {
     })
 }
 
-fn authorize(api: &Api, context: &RequestContext, info: &RequestInfo, parts: &Parts) -> Result<()> {
+async fn authorize(api: &Api, context: &RequestContext, info: &RequestInfo, parts: &Parts) -> Result<()> {
     if !info.is_resource {
-        return api.authorize_path(context, &info.verb, &info.path);
+        return api.authorize_path(context, &info.verb, &info.path).await;
     }
     let selection = Query::of(&parts.uri)?.selection();
     let fields = Fields::parse(&selection.fields).unwrap_or_default();
@@ -98,6 +98,7 @@ fn authorize(api: &Api, context: &RequestContext, info: &RequestInfo, parts: &Pa
     let attributes = Attributes {
         verb: &info.verb,
         group: &info.group,
+        version: &info.version,
         resource: &info.resource,
         subresource: &info.subresource,
         namespace: &info.namespace,
@@ -105,7 +106,7 @@ fn authorize(api: &Api, context: &RequestContext, info: &RequestInfo, parts: &Pa
         fields: Some(&fields),
         labels: Some(&labels),
     };
-    api.authorize_attributes(context, &attributes)
+    api.authorize_attributes(context, &attributes).await
 }
 
 fn request(parts: &Parts, context: &RequestContext, is_upgrade: bool, body: Body) -> Result<Request<Body>> {

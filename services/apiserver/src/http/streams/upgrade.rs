@@ -10,7 +10,9 @@ use http::{
     header::{self, AsHeaderName},
     request::Parts,
 };
-use hyper::upgrade::OnUpgrade;
+use hyper::upgrade::{OnUpgrade, Upgraded};
+use hyper_util::rt::TokioIo;
+use tokio_util::task::TaskTracker;
 
 use super::super::text;
 use crate::status_error::{Result, StatusError};
@@ -84,8 +86,22 @@ pub async fn websocket(parts: &mut Parts, served: &[&'static str]) -> Result<(We
     Ok((upgrade, name))
 }
 
-/// The response that changes the connection's protocol to SPDY/3.1.
-pub fn spdy_response(protocol: &'static str) -> Response {
+/// Changes the connection's protocol to SPDY/3.1, and runs a session on it. The server waits for its end when it stops.
+pub fn to_spdy<F: Future<Output = ()> + Send>(
+    upgraded: OnUpgrade,
+    protocol: &'static str,
+    sessions: &TaskTracker,
+    session: impl FnOnce(TokioIo<Upgraded>) -> F + Send + 'static,
+) -> Response {
+    sessions.spawn(async move {
+        if let Ok(connection) = upgraded.await {
+            session(TokioIo::new(connection)).await;
+        }
+    });
+    spdy_response(protocol)
+}
+
+fn spdy_response(protocol: &'static str) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     let headers = response.headers_mut();

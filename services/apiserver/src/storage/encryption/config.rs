@@ -1,6 +1,6 @@
 //! Reads kube-apiserver's EncryptionConfiguration.
 
-use std::path::Path;
+use std::{path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -11,6 +11,7 @@ use serde_json::{Map, Value};
 use super::{
     Provider, Providers,
     cipher::{self, Cipher},
+    kms::{KmsOptions, KmsPlugin},
 };
 use crate::config_file;
 
@@ -49,22 +50,39 @@ struct Key {
     secret: String,
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct Kms {
+    #[serde(default)]
+    api_version: String,
+    #[serde(default)]
+    name: String,
+    #[serde(default)]
+    endpoint: String,
+    #[serde(default)]
+    timeout: Option<String>,
+}
+
+/// How long a KMS plugin may take to answer, unless the configuration says it.
+const KMS_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Makes a cipher of a secret; `None` if that has a wrong length.
 type OpenCipher = fn(&[u8]) -> Option<Box<dyn Cipher>>;
 
-/// Reads the file; returns its text, too.
-pub(super) fn read(path: &Path) -> Result<(String, Providers)> {
+/// Reads the file; returns its text, too. Plugins that are configured as `before` are kept.
+pub(super) fn read(path: &Path, before: &[Arc<KmsPlugin>]) -> Result<(String, Providers)> {
     let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
-    let providers = parse(&text, &path.display().to_string())?;
+    let providers = parse(&text, &path.display().to_string(), before)?;
     Ok((text, providers))
 }
 
 /// # Errors
 /// Names the place of the first mistake. No error contains a secret.
-pub(super) fn parse(text: &str, source: &str) -> Result<Providers> {
+pub(super) fn parse(text: &str, source: &str, before: &[Arc<KmsPlugin>]) -> Result<Providers> {
     let (document, configuration): (Document, Configuration) = config_file::parse(text, source, &API_VERSIONS, KIND)?;
     let wrong = |path: &str, message: String| document.error(document.position_of(path), message);
     let mut all = Providers::default();
+    let mut plugins = Plugins { before, found: Vec::new() };
     if configuration.resources.is_empty() {
         return Err(wrong("resources", "resources: name at least one resource and its providers".to_owned()).into());
     }
@@ -77,15 +95,43 @@ pub(super) fn parse(text: &str, source: &str) -> Result<Providers> {
             let resource = resource(name, &all, &rule.resources[..index]);
             let place = format!("{place}.resources[{index}]");
             let resource = resource.map_err(|why| wrong(&place, format!("{place} {name:?}: {why}")))?;
-            let of_resource = all.0.entry(resource).or_default();
+            let of_resource = all.rules.entry(resource).or_default();
             for (index, provider) in rule.providers.iter().enumerate() {
                 let place = format!("resources[{at}].providers[{index}]");
-                let read = providers(provider).map_err(|why| wrong(&place, format!("{place}: {why}")))?;
+                let read = providers(provider, &place, &mut plugins)
+                    .map_err(|why| wrong(&place, format!("{place}: {why}")))?;
                 of_resource.extend(read);
             }
         }
     }
+    all.plugins = plugins.found.into_iter().map(|(_, plugin)| plugin).collect();
     Ok(all)
+}
+
+/// The KMS plugins of a configuration. All resources of a rule share one.
+struct Plugins<'a> {
+    before: &'a [Arc<KmsPlugin>],
+    /// With the place of each in the configuration.
+    found: Vec<(String, Arc<KmsPlugin>)>,
+}
+
+impl Plugins<'_> {
+    fn add(&mut self, place: &str, options: KmsOptions) -> Result<Arc<KmsPlugin>, String> {
+        match self.found.iter().find(|(_, known)| known.options.name == options.name) {
+            Some((known_place, known)) if known_place == place => return Ok(known.clone()),
+            Some((known_place, _)) => {
+                return Err(format!(
+                    "{known_place} is named {:?}, too: give each KMS plugin a name of its own",
+                    options.name
+                ));
+            }
+            None => {}
+        }
+        let known = self.before.iter().find(|known| known.options == options).cloned();
+        let plugin = known.unwrap_or_else(|| Arc::new(KmsPlugin::new(options)));
+        self.found.push((place.to_owned(), plugin.clone()));
+        Ok(plugin)
+    }
 }
 
 /// Group and plural of "secrets", "deployments.apps", "*.apps" or "*.*".
@@ -111,7 +157,7 @@ fn resource(name: &str, earlier: &Providers, beside: &[String]) -> Result<(Strin
     if beside.iter().any(overlaps) {
         return Err("another one in this list covers it, or is covered by it: write a rule for each");
     }
-    let has = |group: &str, plural: &str| earlier.0.contains_key(&(group.to_owned(), plural.to_owned()));
+    let has = |group: &str, plural: &str| earlier.rules.contains_key(&(group.to_owned(), plural.to_owned()));
     // A wildcard hides what follows it; Kubernetes refuses that, too.
     let is_hidden = (plural != "*" && has(group, "*")) || (group != "*" && has("*", "*"));
     if is_hidden {
@@ -120,19 +166,48 @@ fn resource(name: &str, earlier: &Providers, beside: &[String]) -> Result<(Strin
     Ok((group.to_owned(), plural.to_owned()))
 }
 
-/// The providers of one element: one for each key.
-fn providers(element: &Map<String, Value>) -> Result<Vec<Provider>, String> {
+/// # Errors
+/// What is wrong with the configuration of a KMS plugin.
+fn kms_options(value: &Value) -> Result<KmsOptions, String> {
+    let Kms { api_version, name, endpoint, timeout } = Kms::deserialize(value)
+        .map_err(|error| format!("kms takes apiVersion, name, endpoint and timeout: {error}"))?;
+    if api_version != "v2" {
+        return Err("only version 2 of the KMS API is supported: write `apiVersion: v2`".to_owned());
+    }
+    if name.is_empty() || name.contains(':') {
+        return Err("kms needs a name without ':'".to_owned());
+    }
+    let Some(path) = endpoint.strip_prefix("unix://").filter(|path| path.starts_with('/')) else {
+        return Err(format!("the endpoint {endpoint:?} is no Unix socket: write unix:///PATH"));
+    };
+    // Linux has sockets without a file.
+    let socket = path.strip_prefix("/@").map_or_else(|| path.to_owned(), |name| format!("\0{name}"));
+    let timeout = match timeout.as_deref().map(expressions::parse_duration) {
+        None => KMS_TIMEOUT,
+        Some(nanos) => nanos
+            .and_then(|nanos| u64::try_from(nanos).ok())
+            .filter(|nanos| *nanos > 0)
+            .map(Duration::from_nanos)
+            .ok_or("the timeout must be a duration above 0, such as 3s")?,
+    };
+    Ok(KmsOptions { name, socket: socket.into(), timeout })
+}
+
+/// The providers of the element at `place`: one for each key.
+fn providers(element: &Map<String, Value>, place: &str, plugins: &mut Plugins<'_>) -> Result<Vec<Provider>, String> {
     let mut found = element.iter().filter(|(_, value)| !value.is_null());
     let (Some((name, value)), None) = (found.next(), found.next()) else {
-        return Err("write one provider for each element of the list: aescbc, aesgcm, secretbox or identity".to_owned());
+        return Err(
+            "write one provider for each element of the list: kms, aescbc, aesgcm, secretbox or identity".to_owned()
+        );
     };
     let (open, lengths): (OpenCipher, _) = match name.as_str() {
         "identity" => return Ok(vec![Provider::Identity]),
         "aescbc" => (cipher::aes_cbc, "16, 24 or 32"),
         "aesgcm" => (cipher::aes_gcm, "16, 24 or 32"),
         "secretbox" => (cipher::secretbox, "32"),
-        "kms" => return Err("kms is not supported: use secretbox, aescbc or aesgcm".to_owned()),
-        other => return Err(format!("{other:?} is no provider: use secretbox, aescbc, aesgcm or identity")),
+        "kms" => return Ok(vec![Provider::Kms(plugins.add(place, kms_options(value)?)?)]),
+        other => return Err(format!("{other:?} is no provider: use kms, secretbox, aescbc, aesgcm or identity")),
     };
     // The error of serde could quote a secret.
     let keys = Keys::deserialize(value).map_err(|_| format!("{name} takes keys, each with a name and a secret"))?.keys;
@@ -162,7 +237,7 @@ mod tests {
     fn read(rules: &str) -> String {
         let text =
             format!("apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources:\n{rules}");
-        match parse(&text, "f") {
+        match parse(&text, "f", &[]) {
             Ok(_) => "accepted".to_owned(),
             Err(error) => format!("{error:#}"),
         }
@@ -177,7 +252,11 @@ mod tests {
             &format!("- {{resources: [secrets, secrets], {identity}}}"),
             &format!("- {{resources: [secrets], {identity}}}\n- {{resources: ['*'], {identity}}}"),
             "- {resources: [secrets], providers: []}",
-            "- {resources: [secrets], providers: [{kms: {name: a}}]}",
+            "- {resources: [secrets, configmaps], providers: [{kms: {apiVersion: v2, name: a, endpoint: 'unix:///a', timeout: 1s}}]}",
+            "- {resources: [secrets], providers: [{kms: {name: a, endpoint: 'unix:///a'}}]}",
+            "- {resources: [secrets], providers: [{kms: {apiVersion: v2, name: a, endpoint: 'tcp://a'}}]}",
+            "- {resources: [secrets], providers: [{kms: {apiVersion: v2, name: a, endpoint: 'unix:///a', cachesize: 1}}]}",
+            "- {resources: [secrets], providers: [{kms: {apiVersion: v2, name: a, endpoint: 'unix:///a'}}, {kms: {apiVersion: v2, name: a, endpoint: 'unix:///b'}}]}",
             "- {resources: [secrets], providers: [{identity: {}, aescbc: {keys: []}}]}",
             "- {resources: [secrets], providers: [{aescbc: {keys: [{name: a, secret: AAAA}]}}]}",
             "- {resources: [secrets], providers: [{aescbc: {keys: [{name: a, secret: '!'}]}}]}",
@@ -191,8 +270,12 @@ mod tests {
             f:4:25: resources[0].resources[1] "secrets": another one in this list covers it, or is covered by it: write a rule for each
             f:5:16: resources[1].resources[0] "*": write '*.' for all resources of the core group, or '*.*' for all
             f:4:3: resources[0] needs both resources and providers
-            f:4:38: resources[0].providers[0]: kms is not supported: use secretbox, aescbc or aesgcm
-            f:4:38: resources[0].providers[0]: write one provider for each element of the list: aescbc, aesgcm, secretbox or identity
+            accepted
+            f:4:38: resources[0].providers[0]: only version 2 of the KMS API is supported: write `apiVersion: v2`
+            f:4:38: resources[0].providers[0]: the endpoint "tcp://a" is no Unix socket: write unix:///PATH
+            f:4:38: resources[0].providers[0]: kms takes apiVersion, name, endpoint and timeout: unknown field `cachesize`, expected one of `apiVersion`, `name`, `endpoint`, `timeout`
+            f:4:95: resources[0].providers[1]: resources[0].providers[0] is named "a", too: give each KMS plugin a name of its own
+            f:4:38: resources[0].providers[0]: write one provider for each element of the list: kms, aescbc, aesgcm, secretbox or identity
             f:4:38: resources[0].providers[0]: the secret of key "a" has 3 bytes: aescbc takes 16, 24 or 32
             f:4:38: resources[0].providers[0]: the secret of key "a" is not in base64
         "#]]

@@ -4,9 +4,11 @@
 
 mod cipher;
 mod config;
+mod kms;
+mod metrics;
 mod store;
 
-use std::{collections::HashMap, path::PathBuf, time::Duration};
+use std::{borrow::Cow, collections::HashMap, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use bytes::Bytes;
@@ -14,8 +16,10 @@ use parking_lot::RwLock;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use self::cipher::Cipher;
+#[cfg(test)]
+pub(crate) use self::kms::testing as kms_testing;
 pub use self::store::EncryptedStore;
+use self::{cipher::Cipher, kms::KmsPlugin, metrics::EncryptionMetrics};
 
 /// The beginning of all encrypted values.
 const ENCRYPTED: &[u8] = b"k8s:enc:";
@@ -27,11 +31,16 @@ enum Provider {
     Identity,
     /// The cipher, and the prefix of its values: `k8s:enc:aescbc:v1:key1:`.
     Cipher(String, Box<dyn Cipher>),
+    Kms(Arc<KmsPlugin>),
 }
 
 /// The providers of each resource, by group and plural; `*` stands for all. The first one encrypts, all decrypt.
 #[derive(Default)]
-struct Providers(HashMap<(String, String), Vec<Provider>>);
+struct Providers {
+    rules: HashMap<(String, String), Vec<Provider>>,
+    /// All that the rules name.
+    plugins: Vec<Arc<KmsPlugin>>,
+}
 
 /// A value as it was before encryption.
 #[derive(Debug, PartialEq, Eq)]
@@ -44,53 +53,74 @@ struct Decrypted {
 impl Providers {
     /// The providers of a resource; `None` if it is not configured.
     fn of(&self, group: &str, plural: &str) -> Option<&[Provider]> {
-        let find = |group: &str, plural: &str| self.0.get(&(group.to_owned(), plural.to_owned()));
+        let find = |group: &str, plural: &str| self.rules.get(&(group.to_owned(), plural.to_owned()));
         find(group, plural).or_else(|| find(group, "*")).or_else(|| find("*", "*")).map(Vec::as_slice)
     }
 }
 
-/// Encrypts the value of a key with the first provider.
-fn encrypt(providers: Option<&[Provider]>, key: &[u8], value: Bytes) -> Bytes {
-    match providers.and_then(<[Provider]>::first) {
-        None | Some(Provider::Identity) => value,
-        Some(Provider::Cipher(prefix, cipher)) => {
-            let mut stored = prefix.clone().into_bytes();
-            stored.extend(cipher.encrypt(&value, key));
-            stored.into()
-        }
+impl Providers {
+    /// Connects to the KMS plugins that are new.
+    fn start(&self, metrics: &Arc<EncryptionMetrics>) {
+        self.plugins.iter().for_each(|plugin| plugin.start(metrics));
     }
+
+    /// `None` without KMS plugins.
+    fn plugin_health(&self) -> Option<Result<(), String>> {
+        let failure = |plugin: &Arc<KmsPlugin>| Some(format!("{}: {}", plugin.options.name, plugin.health().err()?));
+        let failures: Vec<String> = self.plugins.iter().filter_map(failure).collect();
+        (!self.plugins.is_empty()).then(|| if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) })
+    }
+}
+
+/// Encrypts the value of a key with the first provider.
+///
+/// # Errors
+/// Why its KMS plugin cannot.
+async fn encrypt(providers: Option<&[Provider]>, key: &[u8], value: Bytes) -> Result<Bytes, String> {
+    let (prefix, encrypted) = match providers.and_then(<[Provider]>::first) {
+        None | Some(Provider::Identity) => return Ok(value),
+        Some(Provider::Cipher(prefix, cipher)) => (prefix, cipher.encrypt(&value, key)),
+        Some(Provider::Kms(plugin)) => (&plugin.prefix, plugin.encrypt(&value, key).await?),
+    };
+    Ok([prefix.as_bytes(), &encrypted].concat().into())
 }
 
 /// Decrypts the value of a key with the provider that wrote it.
 ///
 /// # Errors
 /// Says why no provider can read it.
-fn decrypt(providers: Option<&[Provider]>, key: &[u8], value: Bytes) -> Result<Decrypted, &'static str> {
+async fn decrypt(providers: Option<&[Provider]>, key: &[u8], value: Bytes) -> Result<Decrypted, Cow<'static, str>> {
     let is_encrypted = value.starts_with(ENCRYPTED);
     let Some(providers) = providers else {
         return match is_encrypted {
-            true => Err("it is encrypted, and --encryption-provider-config has no provider for its resource"),
+            true => Err("it is encrypted, and --encryption-provider-config has no provider for its resource".into()),
             false => Ok(Decrypted { value, is_stale: false }),
         };
     };
-    let mut failure = match is_encrypted {
+    let mut failure = Cow::Borrowed(match is_encrypted {
         true => "--encryption-provider-config lacks the key that it was encrypted with",
         false => "it is not encrypted, and --encryption-provider-config has no `identity: {}` for its resource",
-    };
+    });
     for (index, provider) in providers.iter().enumerate() {
-        let decrypted = match provider {
-            Provider::Identity if is_encrypted => continue,
-            Provider::Identity => value.clone(),
+        let is_first = index == 0;
+        match provider {
+            Provider::Identity if is_encrypted => {}
+            Provider::Identity => return Ok(Decrypted { value, is_stale: !is_first }),
             Provider::Cipher(prefix, cipher) => {
                 let Some(encrypted) = value.strip_prefix(prefix.as_bytes()) else { continue };
-                let Some(decrypted) = cipher.decrypt(encrypted, key) else {
-                    failure = "it was encrypted with another key of this name, for another object, or is damaged";
-                    continue;
-                };
-                decrypted.into()
+                if let Some(decrypted) = cipher.decrypt(encrypted, key) {
+                    return Ok(Decrypted { value: decrypted.into(), is_stale: !is_first });
+                }
+                failure = "it was encrypted with another key of this name, for another object, or is damaged".into();
             }
-        };
-        return Ok(Decrypted { value: decrypted, is_stale: index > 0 });
+            Provider::Kms(plugin) => {
+                let Some(encrypted) = value.strip_prefix(plugin.prefix.as_bytes()) else { continue };
+                match plugin.decrypt(encrypted, key).await {
+                    Ok((value, is_old)) => return Ok(Decrypted { value: value.into(), is_stale: is_old || !is_first }),
+                    Err(why) => failure = why.into(),
+                }
+            }
+        }
     }
     Err(failure)
 }
@@ -98,23 +128,26 @@ fn decrypt(providers: Option<&[Provider]>, key: &[u8], value: Bytes) -> Result<D
 /// The configuration file and its providers. A changed file is read again within seconds.
 struct Configuration {
     path: PathBuf,
+    metrics: Arc<EncryptionMetrics>,
     current: RwLock<Current>,
 }
 
 struct Current {
-    providers: std::sync::Arc<Providers>,
+    providers: Arc<Providers>,
     text: String,
     checked: Instant,
 }
 
 impl Configuration {
     fn open(path: PathBuf) -> Result<Self> {
-        let (text, providers) = config::read(&path)?;
+        let (text, providers) = config::read(&path, &[])?;
+        let metrics = Arc::default();
+        providers.start(&metrics);
         let current = Current { providers: providers.into(), text, checked: Instant::now() };
-        Ok(Self { path, current: RwLock::new(current) })
+        Ok(Self { path, metrics, current: RwLock::new(current) })
     }
 
-    fn providers(&self) -> std::sync::Arc<Providers> {
+    fn providers(&self) -> Arc<Providers> {
         let current = self.current.read();
         if current.checked.elapsed() < RELOAD_INTERVAL {
             return current.providers.clone();
@@ -123,9 +156,10 @@ impl Configuration {
         let mut current = self.current.write();
         if current.checked.elapsed() >= RELOAD_INTERVAL {
             current.checked = Instant::now();
-            match config::read(&self.path) {
+            match config::read(&self.path, &current.providers.plugins) {
                 Ok((text, _)) if text == current.text => {}
                 Ok((text, providers)) => {
+                    providers.start(&self.metrics);
                     info!(file = %self.path.display(), "read the changed encryption configuration");
                     (current.text, current.providers) = (text, providers.into());
                 }

@@ -74,31 +74,36 @@ impl<'a> ProviderLookup<'a> {
         self.found
     }
 
-    fn decrypt(&mut self, pair: &mut KeyValue) -> Result<(), Status> {
+    async fn decrypt(&mut self, pair: &mut KeyValue) -> Result<(), Status> {
         // Some answers have keys alone.
         if pair.value.is_empty() {
             return Ok(());
         }
-        let decrypted = decrypt(self.of(&pair.key), &pair.key, pair.value.clone());
+        let decrypted = decrypt(self.of(&pair.key), &pair.key, pair.value.clone()).await;
         let key = || String::from_utf8_lossy(&pair.key);
         pair.value = decrypted.map_err(|why| Status::internal(format!("cannot decrypt {}: {why}", key())))?.value;
         Ok(())
     }
 }
 
-fn decrypt_all(providers: &Providers, response: &mut RangeResponse) -> Result<(), Status> {
+async fn decrypt_all(providers: &Providers, response: &mut RangeResponse) -> Result<(), Status> {
     let mut lookup = ProviderLookup::new(providers);
-    response.kvs.iter_mut().try_for_each(|pair| lookup.decrypt(pair))
+    for pair in &mut response.kvs {
+        lookup.decrypt(pair).await?;
+    }
+    Ok(())
 }
 
 /// A value that cannot be decrypted is emptied, which [`Event`](crate::storage::Event) takes for unreadable: one object must
 /// not end the watch of all others.
-fn decrypt_events(providers: &Providers, response: &mut WatchResponse) {
+async fn decrypt_events(providers: &Providers, response: &mut WatchResponse) {
     let mut lookup = ProviderLookup::new(providers);
-    for pair in response.events.iter_mut().flat_map(|event| event.kv.iter_mut().chain(&mut event.prev_kv)) {
-        if let Err(status) = lookup.decrypt(pair) {
-            error!(error = status.message(), "an event of the store cannot be read");
-            pair.value = Bytes::new();
+    for event in &mut response.events {
+        for pair in event.kv.iter_mut().chain(&mut event.prev_kv) {
+            if let Err(status) = lookup.decrypt(pair).await {
+                error!(error = status.message(), "an event of the store cannot be read");
+                pair.value = Bytes::new();
+            }
         }
     }
 }
@@ -107,7 +112,7 @@ fn decrypt_events(providers: &Providers, response: &mut WatchResponse) {
 impl Store for EncryptedStore {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status> {
         let mut response = self.store.range(request).await?;
-        decrypt_all(&self.configuration.providers(), &mut response)?;
+        decrypt_all(&self.configuration.providers(), &mut response).await?;
         Ok(response)
     }
 
@@ -118,7 +123,8 @@ impl Store for EncryptedStore {
                 Some(Request::RequestPut(put)) => {
                     let resource = resource_of(&put.key);
                     let found = resource.and_then(|(group, plural, _)| providers.of(group, plural));
-                    put.value = encrypt(found, &put.key, std::mem::take(&mut put.value));
+                    let encrypted = encrypt(found, &put.key, std::mem::take(&mut put.value)).await;
+                    put.value = encrypted.map_err(Status::internal)?;
                 }
                 Some(Request::RequestTxn(_)) => return Err(Status::unimplemented("nested transactions")),
                 Some(Request::RequestRange(_) | Request::RequestDeleteRange(_)) | None => {}
@@ -127,7 +133,7 @@ impl Store for EncryptedStore {
         let mut response = self.store.txn(request).await?;
         for op in &mut response.responses {
             if let Some(Response::ResponseRange(range)) = &mut op.response {
-                decrypt_all(&providers, range)?;
+                decrypt_all(&providers, range).await?;
             }
         }
         Ok(response)
@@ -142,10 +148,13 @@ impl Store for EncryptedStore {
         create: WatchCreateRequest,
     ) -> Result<BoxStream<'static, Result<WatchResponse, Status>>, Status> {
         let configuration = self.configuration.clone();
-        let responses = self.store.watch(create).await?.map(move |response| {
-            let mut response = response?;
-            decrypt_events(&configuration.providers(), &mut response);
-            Ok(response)
+        let responses = self.store.watch(create).await?.then(move |response| {
+            let configuration = configuration.clone();
+            async move {
+                let mut response = response?;
+                decrypt_events(&configuration.providers(), &mut response).await;
+                Ok(response)
+            }
         });
         Ok(responses.boxed())
     }
@@ -167,7 +176,7 @@ impl Store for EncryptedStore {
     }
 
     async fn metrics_text(&self) -> String {
-        self.store.metrics_text().await
+        self.store.metrics_text().await + &self.configuration.metrics.text()
     }
 
     async fn is_stale(&self, key: &str) -> Result<bool, Status> {
@@ -175,6 +184,11 @@ impl Store for EncryptedStore {
         let response = self.store.range(RangeRequest { key, ..RangeRequest::default() }).await?;
         let (providers, stored) = (self.configuration.providers(), response.kvs.into_iter().next());
         let Some(KeyValue { key, value, .. }) = stored else { return Ok(false) };
-        Ok(decrypt(ProviderLookup::new(&providers).of(&key), &key, value).is_ok_and(|decrypted| decrypted.is_stale))
+        let decrypted = decrypt(ProviderLookup::new(&providers).of(&key), &key, value).await;
+        Ok(decrypted.is_ok_and(|decrypted| decrypted.is_stale))
+    }
+
+    fn plugin_health(&self) -> Option<Result<(), String>> {
+        self.configuration.providers().plugin_health()
     }
 }

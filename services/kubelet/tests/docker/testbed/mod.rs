@@ -184,7 +184,7 @@ impl Testbed {
             root_dir: self.engine.dir.join("kubelet"),
             plugin_root: Some(self.engine.dir.join("plugins")),
             listen: Some(([127, 0, 0, 1], 0).into()),
-            node_ip: Some([192, 0, 2, 10].into()),
+            node_ips: vec![[192, 0, 2, 10].into()],
             pod_cidr: Some("10.244.9.0/24".parse().unwrap()),
             cluster_dns: vec![[10, 96, 0, 10].into()],
             cgroup_root: format!("fskubelet-{}", std::process::id()),

@@ -1,0 +1,59 @@
+//! `forestay.node.v1.Network` for the whole cluster: forwards each request to the kubelet of its node or pod.
+
+use std::sync::Arc;
+
+use proto::forestay::node::v1::{self as wire, network_client::NetworkClient};
+use tonic::{Request, Response, Status, transport::Channel};
+
+use super::{node::NodeService, response::status, user};
+use crate::{
+    api::{RequestContext, Target},
+    auth::authorization::Verb,
+    handlers::{Api, connect::Session},
+    status_error::{Result, StatusError},
+};
+
+pub struct NetworkService {
+    api: Arc<Api>,
+}
+
+impl NetworkService {
+    pub fn new(api: Arc<Api>) -> Self {
+        Self { api }
+    }
+
+    /// Connects to the kubelet. From a pod one connects to what a command in it could, so this needs the right to run one;
+    /// from a node, that to `nodes/proxy`.
+    async fn kubelet(
+        &self,
+        context: &RequestContext,
+        request: &mut wire::ProbeRequest,
+    ) -> Result<NetworkClient<Channel>> {
+        if let Some(pod) = request.pod.take() {
+            let command = wire::StreamStart::default();
+            let found = NodeService::new(self.api.clone()).connect(context, Some(pod), Session::Exec(&command)).await?;
+            request.pod = Some(found.target);
+            request.node = found.node;
+        } else if request.node.is_empty() {
+            return Err(StatusError::bad_request("node or pod is required: where to try from"));
+        } else {
+            let resource = self.api.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
+            let target = Target { resource, namespace: "", name: &request.node, subresource: "proxy" };
+            self.api.authorize(context, Verb::Create, &target).await?;
+        }
+        self.api.kubelet_channel(&request.node).await.map(NetworkClient::new)
+    }
+}
+
+#[tonic::async_trait]
+impl wire::network_server::Network for NetworkService {
+    async fn probe(
+        &self,
+        request: Request<wire::ProbeRequest>,
+    ) -> std::result::Result<Response<wire::ProbeResponse>, Status> {
+        let context = user(&request);
+        let mut request = request.into_inner();
+        let mut kubelet = self.kubelet(&context, &mut request).await.map_err(status)?;
+        kubelet.probe(request).await
+    }
+}

@@ -1,0 +1,58 @@
+//! Pods of one node, read by name. Each kubelet lists its own, and so do `kubectl describe node` and `kubectl drain`: with all
+//! pods of the cluster read for each, 5,000 nodes that connect again would read 750 million.
+
+use std::time::Duration;
+
+use super::Api;
+use crate::{
+    registry::{Filter, RegisteredResource},
+    status_error::Result,
+    storage::{Objects, Page, keys},
+};
+
+/// How long the names may take to reach the store's newest revision. After that all pods are read.
+const WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// The keys of a node's pods, in order.
+pub(super) struct PodsOnNode {
+    /// These were all pods of the node at this revision.
+    pub revision: i64,
+    keys: Vec<String>,
+}
+
+impl PodsOnNode {
+    pub async fn read(&self, objects: &Objects) -> Result<Page> {
+        let mut entries = Vec::with_capacity(self.keys.len());
+        for key in &self.keys {
+            entries.extend(objects.get_at(key, self.revision).await?);
+        }
+        Ok(Page { revision: self.revision, entries, remaining: 0 })
+    }
+}
+
+impl Api {
+    /// The pods that a selector can match, if it selects those of one node. `None` if reading all pods is as quick.
+    pub(super) async fn pods_on_node(
+        &self,
+        registered: &RegisteredResource,
+        namespace: &str,
+        filter: &Filter,
+    ) -> Result<Option<PodsOnNode>> {
+        let named = &registered.info.resource;
+        let is_pod = named.group.is_empty() && named.plural == "pods";
+        let Some(node) = filter.required_node().filter(|node| is_pod && !node.is_empty()) else { return Ok(None) };
+        if self.authorizer.pods_on(node).is_none() {
+            return Ok(None);
+        }
+        let newest = self.objects.revision().await?;
+        if !self.watch_cache.wait_for_revision(newest.unsigned_abs(), WAIT_MAX).await {
+            return Ok(None);
+        }
+        let Some((placed_at, pods)) = self.authorizer.pods_on(node) else { return Ok(None) };
+        let pods = pods.iter().filter(|pod| namespace.is_empty() || pod.0 == namespace);
+        let mut keys: Vec<String> = pods.map(|pod| keys::object(registered.info, &pod.0, &pod.1)).collect();
+        keys.sort_unstable();
+        // The last change may be newer than what the store had a moment ago.
+        Ok(Some(PodsOnNode { revision: newest.max(placed_at), keys }))
+    }
+}

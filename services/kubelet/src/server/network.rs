@@ -1,0 +1,75 @@
+//! Tries the network from this node or one of its pods: `forestay.node.v1.Network`.
+
+use std::net::IpAddr;
+
+use futures::future::try_join_all;
+use hickory_proto::rr::Name;
+use proto::forestay::node::v1::{
+    Container as Target, Echo, Endpoint, Probe as Wanted, ProbeRequest, ProbeResponse, network_server::Network,
+    probe::Target as What,
+};
+use tonic::{Request, Response, Status};
+
+use super::{NodeService, to_status};
+use crate::network::connectivity::{Probe, probe};
+
+/// Probes in one request.
+const PROBES_MAX: usize = 64;
+
+#[tonic::async_trait]
+impl Network for NodeService {
+    async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeResponse>, Status> {
+        self.authorize(request.extensions())?;
+        let ProbeRequest { pod, probes, .. } = request.into_inner();
+        if probes.len() > PROBES_MAX {
+            return Err(Status::invalid_argument(format!("probes: {} are more than {PROBES_MAX}", probes.len())));
+        }
+        let probes = probes.into_iter().map(|wanted| self.read(wanted)).collect::<Result<Vec<_>, _>>()?;
+        let pid = match pod {
+            Some(pod) => self.process_of(&pod).await?,
+            None => 0,
+        };
+        let results = try_join_all(probes.into_iter().map(|wanted| probe(pid, wanted))).await;
+        let results = results.map_err(|error| Status::internal(format!("try the network: {error}")))?;
+        Ok(Response::new(ProbeResponse { results }))
+    }
+}
+
+impl NodeService {
+    /// A process in the network namespace of a pod.
+    async fn process_of(&self, target: &Target) -> Result<u32, Status> {
+        let pod = self.pod(target)?;
+        let state = self.runtime.pod(&proto::Kind::meta(&*pod).uid).await.map_err(|error| to_status(&error))?;
+        match state.live_sandbox().map(|sandbox| sandbox.pid) {
+            Some(0) => Err(Status::failed_precondition("the pods of this node have no network of their own")),
+            Some(pid) => Ok(pid),
+            None => Err(Status::failed_precondition("the pod is not running")),
+        }
+    }
+
+    fn read(&self, wanted: Wanted) -> Result<Probe, Status> {
+        let refused = |field: &str, value: &str| Status::invalid_argument(format!("{field}: {value:?} is not valid"));
+        match wanted.target {
+            Some(What::Name(name)) => {
+                let server = self.dns.servers.first().copied();
+                let server =
+                    server.ok_or_else(|| Status::failed_precondition("the pods of this node use no cluster DNS"))?;
+                let whole = format!("{}.{}.", name.trim_end_matches('.'), self.dns.domain);
+                let name = Name::from_ascii(whole).map_err(|_| refused("name", &name))?;
+                Ok(Probe::Name { name, server })
+            }
+            Some(What::Tcp(Endpoint { address, port })) => {
+                let ip: IpAddr = address.parse().map_err(|_| refused("tcp.address", &address))?;
+                let port = u16::try_from(port).ok().filter(|port| *port > 0);
+                Ok(Probe::Tcp((ip, port.ok_or_else(|| refused("tcp.port", ""))?).into()))
+            }
+            Some(What::Echo(Echo { address, packet_bytes })) => {
+                let ip = address.parse().map_err(|_| refused("echo.address", &address))?;
+                let packet_bytes = u16::try_from(packet_bytes);
+                let packet_bytes = packet_bytes.map_err(|_| refused("echo.packet_bytes", "above 65535"))?;
+                Ok(Probe::Echo { address: ip, packet_bytes })
+            }
+            None => Err(Status::invalid_argument("target: name, tcp or echo is missing")),
+        }
+    }
+}

@@ -14,7 +14,10 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use crate::session::Session;
+use crate::{
+    paths::{self, Way},
+    session::Session,
+};
 
 /// Timeout of a status request.
 const ANSWER_WITHIN: Duration = Duration::from_secs(6);
@@ -38,6 +41,8 @@ pub struct Cluster {
     pub api: Option<String>,
     pub nodes: Vec<Node>,
     pub last_backup: Option<Timestamp>,
+    /// Between the nodes, if they were tried.
+    pub ways: Vec<Way>,
 }
 
 impl Cluster {
@@ -227,7 +232,7 @@ pub struct Problem {
     pub remedy: String,
 }
 
-fn error(what: impl Into<String>, remedy: impl Into<String>) -> Problem {
+pub fn error(what: impl Into<String>, remedy: impl Into<String>) -> Problem {
     Problem { severity: Severity::Error, what: what.into(), remedy: remedy.into() }
 }
 
@@ -249,6 +254,7 @@ impl Cluster {
             }
         }
         problems.extend(self.nodes.iter().flat_map(of_node));
+        problems.extend(paths::problems(&self.ways));
         problems.sort_by_key(|problem| problem.severity);
         problems
     }
@@ -456,6 +462,7 @@ pub mod tests {
             api: None,
             nodes: vec![node("w1", "True")],
             last_backup: Some(now() - SignedDuration::from_hours(3)),
+            ways: Vec::new(),
         }
     }
 

@@ -12,6 +12,7 @@ mod manifest;
 mod modification;
 mod output;
 mod pairs;
+mod paths;
 mod resource;
 mod selection;
 mod session;

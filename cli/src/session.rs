@@ -12,7 +12,7 @@ use proto::{
     codec::{ResourceInfo, schema},
     forestay::{
         api::v1 as api,
-        node::v1::{images_client::ImagesClient, node_client::NodeClient},
+        node::v1::{images_client::ImagesClient, network_client::NetworkClient, node_client::NodeClient},
     },
     k8s::{apiextensions::v1::CustomResourceDefinition, meta::v1::DeleteOptions},
     schema::Resource,
@@ -134,6 +134,23 @@ impl Session {
     /// As [`Self::client`].
     pub fn images_client(&self) -> anyhow::Result<ImagesClient<Channel>> {
         Ok(ImagesClient::new(self.node_channel()?.clone()))
+    }
+
+    /// The client that tries the network from nodes and pods.
+    ///
+    /// # Errors
+    /// As [`Self::client`].
+    pub fn network_client(&self) -> anyhow::Result<NetworkClient<Channel>> {
+        Ok(NetworkClient::new(self.node_channel()?.clone()))
+    }
+
+    /// What explanations read from.
+    ///
+    /// # Errors
+    /// As [`Self::client`].
+    pub fn diagnosis_source(&self) -> anyhow::Result<diagnosis::Source> {
+        let (client, nodes, network) = (self.client()?, self.node_client()?, self.network_client()?);
+        Ok(diagnosis::Source { client, nodes, network })
     }
 
     fn node_channel(&self) -> anyhow::Result<&Channel> {

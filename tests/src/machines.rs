@@ -13,7 +13,7 @@ use std::{
     collections::BTreeMap,
     fs::{self, File},
     io::{BufRead, BufReader},
-    net::Ipv4Addr,
+    net::{Ipv4Addr, Ipv6Addr},
     os::{fd::AsFd, unix::fs::PermissionsExt},
     panic::{AssertUnwindSafe, resume_unwind},
     path::{Path, PathBuf},
@@ -117,6 +117,7 @@ impl Testbed {
             .unwrap();
         ip("link set lo up");
         fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap();
+        fs::write("/proc/sys/net/ipv6/conf/all/forwarding", "1").unwrap();
         Self { name, folder, machines: BTreeMap::new(), cleaner }
     }
 
@@ -125,12 +126,13 @@ impl Testbed {
         &self.folder
     }
 
-    /// Starts machines, given by name and switch. Switch N has the network 10.88.N.0/24.
+    /// Starts machines, given by name and switch. Switch N has the networks 10.88.N.0/24 and fd00:88:N::/64.
     pub fn start(&mut self, machines: &[(&str, u8)]) {
         for (_, switch) in machines {
             if !Path::new(&format!("/proc/sys/net/ipv4/conf/switch{switch}")).exists() {
                 ip(&format!("link add switch{switch} type bridge"));
                 ip(&format!("address add 10.88.{switch}.254/24 dev switch{switch}"));
+                ip(&format!("address add fd00:88:{switch}::254/64 dev switch{switch} nodad"));
                 ip(&format!("link set switch{switch} up"));
             }
         }
@@ -212,6 +214,12 @@ impl Machine {
         Self { name: name.to_owned(), address, init, outer, logs: logs.to_owned(), programs: BTreeMap::new() }
     }
 
+    /// As in fd00:88:1::4 for 10.88.1.4.
+    pub fn ipv6_address(&self) -> Ipv6Addr {
+        let [.., switch, host] = self.address.octets();
+        Ipv6Addr::new(0xfd00, 0x88, switch.into(), 0, 0, 0, 0, host.into())
+    }
+
     fn port(&self) -> String {
         format!("port-{}", self.name)
     }
@@ -221,7 +229,9 @@ impl Machine {
         ip(&format!("link add {port} type veth peer name eth0 netns {}", self.init));
         ip(&format!("link set {port} master switch{switch} up"));
         let words = format!(
-            "ip address add {address}/24 dev eth0; ip link set eth0 up; ip route add default via 10.88.{switch}.254"
+            "ip address add {address}/24 dev eth0; ip address add {}/64 dev eth0 nodad; ip link set eth0 up; \
+             ip route add default via 10.88.{switch}.254; ip route add default via fd00:88:{switch}::254",
+            self.ipv6_address()
         );
         self.run("sh", &["-ec", &words]);
     }

@@ -3,6 +3,8 @@
 
 /// By this name `tests/run` knows them: they want the machine for themselves.
 mod many_machines {
+    mod ip_families;
+    mod ways;
     mod workloads;
 
     use std::{

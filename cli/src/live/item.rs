@@ -154,6 +154,8 @@ pub struct Measured {
     pub usage: Option<Resources>,
     /// Pods on a node.
     pub pods: usize,
+    /// What keeps the pods of a workload from running.
+    pub trouble: Option<String>,
 }
 
 macro_rules! items {
@@ -253,7 +255,8 @@ impl Item {
                 let name = format!("{}/{}", workload.kind().to_lowercase(), meta.name);
                 let ready = format!("{}/{}", rollout.ready, rollout.desired);
                 let age = table::age(meta.creation_timestamp.as_ref(), now);
-                vec![name, ready, rollout.text.replace('\n', " "), rollout.revision, workload.images(), age]
+                let text = measured.trouble.clone().unwrap_or_else(|| rollout.text.replace('\n', " "));
+                vec![name, ready, text, rollout.revision, workload.images(), age]
             }
         }
     }

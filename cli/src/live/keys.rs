@@ -32,6 +32,7 @@ Tables
   o               order by name, CPU or memory
   n               choose a namespace
   /               filter by typing; Esc shows all again
+  !               only what fails; again or Esc: all
   q               quit
 
 Texts
@@ -105,7 +106,7 @@ impl State {
             None => {
                 let table = self.table_mut();
                 if table.filter.is_empty() {
-                    table.subset = None;
+                    (table.subset, table.is_failing_only) = (None, false);
                 }
                 table.filter.clear();
             }
@@ -149,6 +150,10 @@ impl State {
             KeyCode::Tab | KeyCode::Right => self.tab = Tab::ALL[(self.tab as usize + 1) % tabs],
             KeyCode::BackTab | KeyCode::Left => self.tab = Tab::ALL[(self.tab as usize + tabs - 1) % tabs],
             KeyCode::Char(digit @ '1'..='4') => self.tab = Tab::ALL[digit as usize - '1' as usize],
+            KeyCode::Char('!') => {
+                let table = self.table_mut();
+                table.is_failing_only = !table.is_failing_only;
+            }
             KeyCode::Char('o') if matches!(self.tab, Tab::Nodes | Tab::Pods) => {
                 let table = self.table_mut();
                 table.order = table.order.next();

@@ -90,8 +90,8 @@ impl<'a> View<'a> {
         let namespace = self.session.explicit_namespace().unwrap_or_default();
         let mut state = State::new(&server, namespace, screen.size()?, now());
         state.update(self.watching());
-        let (client, nodes) = (self.session.client()?, self.session.node_client()?);
-        let mut requests = Requests::new(client, nodes, (&self.tasks, &self.shutdown), self.inputs.clone());
+        let source = self.session.diagnosis_source()?;
+        let mut requests = Requests::new(source, (&self.tasks, &self.shutdown), self.inputs.clone());
         let mut signals = pin!(signals()?);
         let mut seconds = interval(Duration::from_secs(1));
         seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);

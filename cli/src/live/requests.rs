@@ -24,8 +24,7 @@ const TAIL: i64 = 1_000;
 const LINE_BYTES_MAX: usize = 16 << 10;
 
 pub struct Requests {
-    client: Client,
-    nodes: NodeClient<Channel>,
+    source: Source,
     inputs: mpsc::Sender<Input>,
     tasks: Tasks,
     shutdown: Shutdown,
@@ -34,14 +33,9 @@ pub struct Requests {
 }
 
 impl Requests {
-    pub fn new(
-        client: Client,
-        nodes: NodeClient<Channel>,
-        (tasks, shutdown): (&Tasks, &Shutdown),
-        inputs: mpsc::Sender<Input>,
-    ) -> Self {
+    pub fn new(source: Source, (tasks, shutdown): (&Tasks, &Shutdown), inputs: mpsc::Sender<Input>) -> Self {
         let (tasks, shutdown) = (tasks.clone(), shutdown.clone());
-        Self { client, nodes, inputs, tasks, running: (0, shutdown.child()), shutdown }
+        Self { source, inputs, tasks, running: (0, shutdown.child()), shutdown }
     }
 
     pub fn stop(&self) {
@@ -50,17 +44,17 @@ impl Requests {
 
     /// Starts a request. Those of an earlier document end.
     pub fn start(&mut self, command: Command) {
-        let (client, nodes) = (self.client.clone(), self.nodes.clone());
+        let source = self.source.clone();
         match command {
             Command::Diagnose { document, target } => self.spawn(document, |answers| async move {
-                let found = match diagnose(Source { client, nodes }, &target).await {
+                let found = match diagnose(source, &target).await {
                     Ok(diagnosis) => diagnosis.to_string(),
                     Err(error) => failure::of_server(&error, ""),
                 };
                 answers.send(Answer::Diagnosis(found)).await;
             }),
             Command::ReadYaml { document, target } => self.spawn(document, |answers| async move {
-                let text = yaml(&client, target).await.unwrap_or_else(|error| failure::describe(&error));
+                let text = yaml(&source.client, target).await.unwrap_or_else(|error| failure::describe(&error));
                 answers.send(Answer::Lines(text::lines(&text))).await;
             }),
             Command::ReadLogs { document, containers, is_previous } => {
@@ -71,7 +65,7 @@ impl Requests {
                             true => String::new(),
                             false => format!("{}/{} ", container.pod, container.container),
                         };
-                        follow(nodes.clone(), container, is_previous, prefix, &answers)
+                        follow(source.nodes.clone(), container, is_previous, prefix, &answers)
                     });
                     join_all(logs).await;
                 })

@@ -261,6 +261,8 @@ impl State {
 
     fn arrange(&mut self) {
         let height = self.table_height();
+        let failing = self.tables[Tab::Pods as usize].failing_pods();
+        self.tables[Tab::Workloads as usize].judge_by_pods(&failing);
         for table in &mut self.tables {
             table.arrange(&self.namespace, &self.usage, height);
         }
@@ -329,7 +331,7 @@ impl State {
         let key = row.item.key();
         let pods = self.pods_on.get(&key.name).copied().unwrap_or_default();
         let usage = self.usage.get(&(key.namespace, key.name)).cloned();
-        row.item.cells(self.now, &Measured { usage, pods })
+        row.item.cells(self.now, &Measured { usage, pods, trouble: row.trouble.clone() })
     }
 
     pub fn table_height(&self) -> usize {

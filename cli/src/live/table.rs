@@ -6,9 +6,18 @@ use std::{
 };
 
 use model::{
+    meta::controller_of,
     pod,
     resources::{Amount, Resources},
     selector::Labels,
+};
+use proto::{
+    Kind as _,
+    k8s::{
+        apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
+        batch::v1::Job,
+        core::v1::{Pod, ReplicationController},
+    },
 };
 
 use super::item::{Health, Item, Key, Measured};
@@ -62,10 +71,17 @@ impl Subset {
 /// What objects use, by namespace and name; nodes have no namespace.
 pub type Usage = HashMap<(String, String), Resources>;
 
+/// Pods of workloads that do not run, with the status of one of them.
+pub type FailingPods = BTreeMap<Key, (usize, String)>;
+
 #[derive(Debug)]
 pub struct Row {
     pub item: Item,
     pub health: Health,
+    /// The status of a pod that fails.
+    status: String,
+    /// What keeps the pods of a workload from running.
+    pub trouble: Option<String>,
     /// What the filter looks through.
     searched: String,
     /// When an event was last seen.
@@ -74,10 +90,27 @@ pub struct Row {
 
 impl Row {
     pub fn new(item: Item, now: i64) -> Self {
-        let cells = item.cells(now, &Measured::default());
+        let mut cells = item.cells(now, &Measured::default());
         let seen = if let Item::Event(event) = &item { events::last_seen(event) } else { 0 };
-        Self { health: item.health(&cells), searched: item.searched(&cells), seen, item }
+        let (health, searched) = (item.health(&cells), item.searched(&cells));
+        let is_failing_pod = matches!(item, Item::Pod(_)) && health == Health::Failing;
+        let status = if is_failing_pod { cells.swap_remove(2) } else { String::new() };
+        Self { health, status, trouble: None, searched, seen, item }
     }
+}
+
+/// The workload of a pod. That of a Deployment belongs to a ReplicaSet, whose name has the hash of the template.
+fn workload_of(pod: &Pod) -> Option<Key> {
+    const KINDS: [&str; 5] =
+        [StatefulSet::KIND, DaemonSet::KIND, ReplicaSet::KIND, ReplicationController::KIND, Job::KIND];
+    let meta = pod.meta();
+    let owner = controller_of(meta)?;
+    let hash = meta.labels.get("pod-template-hash").filter(|_| owner.kind == ReplicaSet::KIND);
+    let (kind, name) = match hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-')) {
+        Some(name) => (Deployment::KIND, name),
+        None => (KINDS.into_iter().find(|kind| *kind == owner.kind)?, owner.name.as_str()),
+    };
+    Some(Key { namespace: meta.namespace.clone(), name: name.to_owned(), kind })
 }
 
 #[derive(Debug, Default)]
@@ -94,9 +127,38 @@ pub struct Table {
     pub filter: String,
     pub order: Order,
     pub subset: Option<Subset>,
+    /// Only rows that fail are shown.
+    pub is_failing_only: bool,
 }
 
 impl Table {
+    pub fn failing_pods(&self) -> FailingPods {
+        let mut found = FailingPods::new();
+        for row in self.rows.values().filter(|row| row.health == Health::Failing) {
+            let Item::Pod(pod) = &row.item else { continue };
+            if let Some(workload) = workload_of(pod) {
+                found.entry(workload).or_insert_with(|| (0, row.status.clone())).0 += 1;
+            }
+        }
+        found
+    }
+
+    /// A workload that waits for pods that do not run fails, too.
+    pub fn judge_by_pods(&mut self, failing: &FailingPods) {
+        for (key, row) in &mut self.rows {
+            let pods = failing.get(key);
+            if pods.is_none() && row.trouble.is_none() {
+                continue;
+            }
+            let health = row.item.health(&[]);
+            row.trouble = pods.filter(|_| health == Health::Progressing).map(|(count, status)| match count {
+                1 => format!("{status} in 1 pod"),
+                count => format!("{status} in {count} pods"),
+            });
+            row.health = if row.trouble.is_some() { Health::Failing } else { health };
+        }
+    }
+
     pub fn get(&self, key: &Key) -> Option<&Row> {
         self.rows.get(key)
     }
@@ -136,6 +198,7 @@ impl Table {
         let is_shown = |key: &Key, row: &Row| {
             (namespace.is_empty() || key.namespace.is_empty() || key.namespace == namespace)
                 && row.searched.contains(&filter)
+                && (!self.is_failing_only || row.health == Health::Failing)
                 && self.subset.as_ref().is_none_or(|subset| subset.has(&row.item))
         };
         let mut found: Vec<(&Key, &Row)> = self.rows.iter().filter(|(key, row)| is_shown(key, row)).collect();

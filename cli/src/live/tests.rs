@@ -227,6 +227,31 @@ fn typing_filters() {
 }
 
 #[test]
+fn a_workload_fails_with_its_pods() {
+    let mut person = Person::new(100, 8);
+    person.put(
+        "kind: Pod
+metadata:
+  name: web-6d4-x
+  namespace: shop
+  labels: {app: web, pod-template-hash: 6d4}
+  ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: web-6d4, controller: true}]
+status: {phase: Pending, containerStatuses: [{name: web, state: {waiting: {reason: ImagePullBackOff}}}]}
+",
+    );
+    person.screen();
+    person.type_text("2");
+    person.sees(&["2 Workloads 1 !1", "shop deployment/web 1/2 ImagePullBackOff in 1 pod"]);
+    person.delete_pod("shop", "web-6d4-x");
+    person.sees(&["2 Workloads 1 3 Pods", "1 of 2 pods are not ready"]);
+    person.type_text("3!");
+    let screen = person.screen();
+    assert!(screen.contains("only what fails") && screen.contains("web-2") && !screen.contains("web-1"), "{screen}");
+    person.press(KeyCode::Esc);
+    assert!(person.screen().contains("web-1"));
+}
+
+#[test]
 fn why_is_a_key_away_and_follows_the_object() {
     let mut person = Person::new(80, 26);
     person.screen();

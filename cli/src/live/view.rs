@@ -15,6 +15,7 @@ use super::{
     document::{Document, DocumentKind},
     item::{Health, Tab},
     state::{Connection, State},
+    table::Subset,
     text::width_of,
 };
 
@@ -105,9 +106,9 @@ fn draw_tabs(buffer: &mut Buffer, state: &State) {
         }
         column += 3;
     }
-    if let Some(subset) = &state.table().subset {
-        put(buffer, column, 1, &subset.title(), HEADING);
-    }
+    let failing = state.table().is_failing_only.then(|| "only what fails".to_owned());
+    let parts: Vec<String> = state.table().subset.iter().map(Subset::title).chain(failing).collect();
+    put(buffer, column, 1, &parts.join(", "), HEADING);
 }
 
 fn draw_table(buffer: &mut Buffer, state: &State) {
@@ -148,6 +149,7 @@ fn draw_table(buffer: &mut Buffer, state: &State) {
         let text = match state.connection {
             Connection::Reading => "Reading the cluster",
             _ if !state.table().filter.is_empty() => "Nothing matches the filter: Esc shows all",
+            _ if state.table().is_failing_only => "Nothing fails: Esc shows all",
             _ => "There are none here",
         };
         put(buffer, 0, 3, text, DIM);
@@ -217,6 +219,6 @@ fn keys(state: &State) -> &'static str {
         }
         Some(Document { kind: DocumentKind::Help, .. }) => "Esc back",
         Some(_) => "Esc back  / filter  w why  l logs  s shell  y YAML  ? all keys",
-        None => "Enter why  l logs  s shell  y YAML  p pods  n namespace  / filter  ? all keys  q quit",
+        None => "Enter why  l logs  s shell  y YAML  p pods  n namespace  / filter  ! failing  ? keys  q quit",
     }
 }

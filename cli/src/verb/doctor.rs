@@ -1,4 +1,4 @@
-//! `stay doctor`: problems of the cluster with their remedies.
+//! `stay doctor`: problems of the cluster and of the network between its nodes, with their remedies.
 
 use jiff::Timestamp;
 
@@ -6,6 +6,7 @@ use super::status::exit_code;
 use crate::{
     health::Cluster,
     output::{self, Format, Streams},
+    paths,
     session::Session,
 };
 
@@ -19,7 +20,8 @@ pub struct Doctor {
 
 impl Doctor {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
-        let (cluster, now) = (Cluster::observe(session).await?, Timestamp::now());
+        let (mut cluster, now) = (Cluster::observe(session).await?, Timestamp::now());
+        cluster.ways = paths::observe(&session.client()?, &session.network_client()?, &cluster.nodes).await;
         let problems = cluster.problems(now);
         match &self.output {
             Some(format) => output::print_value(streams.out, format, &cluster.to_value(now)["troubles"])?,

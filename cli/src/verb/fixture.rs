@@ -16,6 +16,7 @@ use futures::{Stream, StreamExt as _};
 use proto::forestay::node::v1::{
     self as node_api, LogsRequest, LogsResponse, StreamRequest, StreamResponse,
     images_server::{Images, ImagesServer},
+    network_server::{Network, NetworkServer},
     node_server::{Node, NodeServer},
     stream_request::Input,
     stream_response::Output,
@@ -42,7 +43,8 @@ impl Fixture {
         let node = format!("http://{}", listener.local_addr().unwrap());
         let server = tonic::transport::Server::builder()
             .add_service(NodeServer::new(FakeNode))
-            .add_service(ImagesServer::new(FakeNode));
+            .add_service(ImagesServer::new(FakeNode))
+            .add_service(NetworkServer::new(FakeNode));
         tokio::spawn(server.serve_with_incoming(tokio_stream::wrappers::TcpListenerStream::new(listener)));
         Self { client, fake, folder: tempfile::tempdir().unwrap(), node }
     }
@@ -238,6 +240,18 @@ impl Node for FakeNode {
         _: Request<Streaming<node_api::ImportImageRequest>>,
     ) -> Result<Response<node_api::ImportImageResponse>, Status> {
         Err(Status::unimplemented("no test imports images"))
+    }
+}
+
+/// Everybody gets everywhere.
+#[tonic::async_trait]
+impl Network for FakeNode {
+    async fn probe(
+        &self,
+        request: Request<node_api::ProbeRequest>,
+    ) -> Result<Response<node_api::ProbeResponse>, Status> {
+        let reached = node_api::ProbeResult { is_answered: true, ..Default::default() };
+        Ok(Response::new(node_api::ProbeResponse { results: vec![reached; request.into_inner().probes.len()] }))
     }
 }
 

@@ -3,10 +3,7 @@
 use std::collections::BTreeSet;
 
 use api_client::Error;
-use diagnosis::{
-    Source,
-    plan::{Change, Declared, plan},
-};
+use diagnosis::plan::{Change, Declared, plan};
 use proto::{
     Kind as _,
     k8s::{apiextensions::v1::CustomResourceDefinition, core::v1::Namespace},
@@ -45,8 +42,7 @@ impl Plan {
             }
             declared.push(one);
         }
-        let source = Source { client: session.client()?, nodes: session.node_client()? };
-        let plan = plan(source, &declared).await?;
+        let plan = plan(session.diagnosis_source()?, &declared).await?;
         output::print_result(streams.out, self.output.as_ref(), &plan)?;
         Ok(u8::from(!plan.is_feasible()))
     }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, bail};
-use api_client::Error;
+use api_client::{Client, Error, Selection};
 use futures::{StreamExt as _, stream::SelectAll};
 use model::pod;
 use proto::{
@@ -134,6 +134,49 @@ fn of_service(service: &Service, pod: &Pod, port: &str) -> anyhow::Result<(u16, 
     };
     let target = target.with_context(|| format!("the pod has no port for the service port {port}"))?;
     Ok((u16::try_from(found.port)?, u16::try_from(target)?))
+}
+
+/// Listens on loopback until the process ends, and forwards each connection to a ready pod of a Service. Returns the address.
+///
+/// # Errors
+/// There is no such Service or port, or no pod is ready.
+pub async fn listen_for_service(
+    (client, nodes): (Client, NodeClient<Channel>),
+    (namespace, name): (String, String),
+    port: i32,
+) -> anyhow::Result<SocketAddr> {
+    // Its errors are told at once.
+    ready_backend(&client, &namespace, &name, port).await?;
+    let listener = TcpListener::bind(("127.0.0.1", 0)).await.context("listen on a free port")?;
+    let address = listener.local_addr()?;
+    tokio::spawn(async move {
+        while let Ok((connection, _)) = listener.accept().await {
+            let (client, nodes, namespace, name) = (client.clone(), nodes.clone(), namespace.clone(), name.clone());
+            tokio::spawn(async move {
+                // The browser sees a connection that ends, and the page says why the Service does not work.
+                let (target, port) = ready_backend(&client, &namespace, &name, port).await?;
+                forward(nodes, connection, target, port).await
+            });
+        }
+    });
+    Ok(address)
+}
+
+/// A ready pod behind a port of a Service, and the port of the pod.
+async fn ready_backend(client: &Client, namespace: &str, name: &str, port: i32) -> anyhow::Result<(Container, u16)> {
+    let service: Service = client.get(namespace, name).await?;
+    let selector = service.spec.as_ref().map(|spec| &spec.selector).filter(|selector| !selector.is_empty());
+    let selector = selector.with_context(|| format!("the Service {name} has no selector, and so no pods"))?;
+    let labels = selector.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",");
+    let (pods, _) = client.list::<Pod>(namespace, Selection { labels, ..Selection::default() }).await?;
+    let ready: Vec<&Pod> = pods.iter().filter(|pod| pod::is_live(pod) && pod::is_ready(pod)).collect();
+    let chosen = usize::from(rand::random::<u16>()).checked_rem(ready.len());
+    let pod = chosen.map(|at| ready[at]).with_context(|| format!("no pod of the Service {name} is ready"))?;
+    let (_, target) = of_service(&service, pod, &port.to_string())?;
+    let meta = pod.metadata.clone().unwrap_or_default();
+    let container =
+        Container { namespace: namespace.to_owned(), pod: meta.name, uid: meta.uid, ..Container::default() };
+    Ok((container, target))
 }
 
 /// Listens on all addresses; `localhost` is 127.0.0.1 and, where there is IPv6, ::1.

@@ -5,9 +5,10 @@
 //! which has a token for this command alone (docs/design/0014).
 
 use std::{
+    collections::HashMap,
     convert::Infallible,
     env,
-    net::Ipv4Addr,
+    net::{Ipv4Addr, SocketAddr},
     process::{Command, Stdio},
     sync::{
         Arc,
@@ -16,24 +17,27 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, bail};
-use api_client::Config;
+use anyhow::{Context as _, anyhow, bail};
+use api_client::{Client, Config};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use http::{
     HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, Version,
     header::{self, HeaderName},
 };
-use http_body_util::{Empty, Full};
+use http_body_util::{BodyExt as _, Empty, Full, Limited};
 use hyper::{body::Incoming, client, server, service::service_fn};
 use hyper_util::rt::TokioIo;
 use process_runtime::tls::{self, ClientTls, Connector};
+use proto::forestay::node::v1::node_client::NodeClient;
 use rand::distr::{Alphanumeric, SampleString};
+use serde::Deserialize;
 use serde_json::json;
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, sync::Mutex};
 use tonic::{body::Body, transport::Channel};
 use tower::ServiceExt;
 
-use crate::{output::Streams, session::Session};
+use super::port_forward::listen_for_service;
+use crate::{failure, output::Streams, session::Session};
 
 /// How long the printed address is valid.
 const CODE_LIFETIME: Duration = Duration::from_secs(600);
@@ -41,6 +45,8 @@ const CODE_LIFETIME: Duration = Duration::from_secs(600);
 const SECRET_LENGTH: usize = 32;
 /// Begins the subprotocol of a WebSocket that is a token, since scripts cannot set its headers.
 const TOKEN_PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
+/// Largest request that is meant for this command, and not for the API.
+const REQUEST_BYTES_MAX: usize = 16 << 10;
 /// Headers of the browser's connection, and credentials that are not the kubeconfig's.
 const NOT_FORWARDED: [HeaderName; 8] = [
     header::AUTHORIZATION,
@@ -69,7 +75,13 @@ impl Ui {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, self.port)).await;
         let listener = listener.with_context(|| format!("unable to listen on port {}", self.port))?;
-        let proxy = Proxy { config: session.config()?, channel: session.channel()?.clone(), login: Login::new() };
+        let proxy = Proxy {
+            config: session.config()?,
+            channel: session.channel()?.clone(),
+            login: Login::new(),
+            clients: (session.client()?, session.node_client()?),
+            forwarded: Mutex::default(),
+        };
         proxy.check().await?;
         let address = format!("http://{}/ui/#login={}", listener.local_addr()?, proxy.login.code);
         writeln!(streams.out, "{address}")?;
@@ -131,6 +143,17 @@ struct Proxy {
     config: Config,
     channel: Channel,
     login: Login,
+    clients: (Client, NodeClient<Channel>),
+    /// Where ports of Services are forwarded from.
+    forwarded: Mutex<HashMap<ServicePort, SocketAddr>>,
+}
+
+/// A port of a Service that a page wants to open.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Hash)]
+struct ServicePort {
+    namespace: String,
+    service: String,
+    port: i32,
 }
 
 impl Proxy {
@@ -154,17 +177,38 @@ impl Proxy {
                 None => refuse(StatusCode::UNAUTHORIZED, "this address was used or has ended: start `stay ui` again"),
             };
         }
-        if !is_page(path) && token.as_deref() != Some(&self.login.token) {
+        let is_forward = request.method() == Method::POST && path == "/ui/forward";
+        if (is_forward || !is_page(path)) && token.as_deref() != Some(&self.login.token) {
             return refuse(
                 StatusCode::UNAUTHORIZED,
                 "start `stay ui` again, and log in with the address that it prints",
             );
+        }
+        if is_forward {
+            return match self.forward_port(request.into_body()).await {
+                Ok(address) => answer(StatusCode::OK, &json!({ "host": address.ip(), "port": address.port() })),
+                Err(error) => refuse(StatusCode::BAD_REQUEST, &failure::describe(&error)),
+            };
         }
         let is_websocket = request.headers().get(header::UPGRADE).is_some_and(|name| name.as_bytes() == b"websocket");
         let answer = if is_websocket { self.upgrade(request).await } else { self.forward(request).await };
         answer.unwrap_or_else(|error| {
             refuse(StatusCode::BAD_GATEWAY, &format!("the API server does not answer: {error:#}"))
         })
+    }
+
+    /// Lets the browser open a Service: it has an origin of its own, so that its scripts cannot act for the console.
+    async fn forward_port(&self, body: Incoming) -> anyhow::Result<SocketAddr> {
+        let body = Limited::new(body, REQUEST_BYTES_MAX).collect().await.map_err(|error| anyhow!(error))?;
+        let wanted: ServicePort = serde_json::from_slice(&body.to_bytes()).context("read the request")?;
+        let mut forwarded = self.forwarded.lock().await;
+        if let Some(address) = forwarded.get(&wanted) {
+            return Ok(*address);
+        }
+        let name = (wanted.namespace.clone(), wanted.service.clone());
+        let address = listen_for_service(self.clients.clone(), name, wanted.port).await?;
+        forwarded.insert(wanted, address);
+        Ok(address)
     }
 
     /// Over the connection that other commands use, too.
@@ -248,8 +292,11 @@ fn answer(code: StatusCode, value: &serde_json::Value) -> Response<Body> {
 
 #[cfg(test)]
 mod tests {
-    use http_body_util::BodyExt;
-    use tokio::net::TcpStream;
+    use proto::k8s::core::v1::Pod;
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _},
+        net::TcpStream,
+    };
 
     use super::*;
     use crate::verb::fixture::Fixture;
@@ -308,6 +355,67 @@ mod tests {
             // The fake server speaks gRPC alone, and says so.
             let (answered, _) = ask(Method::GET, "/api/v1/pods", token.as_str().unwrap()).await;
             assert!(answered.headers.contains_key("grpc-status"), "{answered:?}");
+        };
+        tokio::select! {
+            () = browser => {}
+            () = &mut running => {}
+        }
+    }
+
+    #[tokio::test]
+    async fn a_service_opens_in_the_browser() {
+        let fixture = Fixture::new().await;
+        let objects = "
+apiVersion: v1
+kind: Pod
+metadata: {name: web, labels: {app: web}}
+spec: {containers: [{name: a, image: i}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec: {selector: {app: web}, ports: [{port: 80, targetPort: 8080}]}
+";
+        fixture.create(objects).await;
+        let (output, mut running) = fixture.follow("ui --no-browser").await;
+        let browser = async {
+            output.wait_for("works once").await;
+            let text = output.text();
+            let (address, code) = text.lines().next().unwrap().split_once("/ui/#login=").unwrap();
+            let connection = TcpStream::connect(address.strip_prefix("http://").unwrap()).await.unwrap();
+            let (mut requests, connection) = client::conn::http1::handshake(TokioIo::new(connection)).await.unwrap();
+            tokio::spawn(connection);
+            let mut ask = async |path: &str, token: &str, body: &str| {
+                let request =
+                    Request::post(path).header("host", "x").header("authorization", format!("Bearer {token}"));
+                let request = request.body(Full::new(bytes::Bytes::from(body.to_owned()))).unwrap();
+                let (parts, body) = requests.send_request(request).await.unwrap().into_parts();
+                let body = body.collect().await.unwrap().to_bytes();
+                (parts.status.as_u16(), serde_json::from_slice::<serde_json::Value>(&body).unwrap())
+            };
+            let wanted = r#"{"namespace": "default", "service": "web", "port": 80}"#;
+            assert_eq!(ask("/ui/forward", "wrong", wanted).await.0, 401);
+            let (_, login) = ask("/ui/login", code, "").await;
+            let token = login["token"].as_str().unwrap().to_owned();
+            let (code, refusal) = ask("/ui/forward", &token, wanted).await;
+            assert!(code == 400 && refusal["message"].as_str().unwrap().contains("no pod"), "{refusal}");
+            fixture.fake.edit::<Pod>("default", "web", |pod| {
+                let ready = proto::k8s::core::v1::PodCondition {
+                    r#type: "Ready".into(),
+                    status: "True".into(),
+                    ..Default::default()
+                };
+                let status = pod.status.get_or_insert_default();
+                (status.phase, status.conditions) = ("Running".into(), vec![ready]);
+            });
+            let (_, found) = ask("/ui/forward", &token, wanted).await;
+            assert_eq!(ask("/ui/forward", &token, wanted).await.1, found, "each port is forwarded once");
+            let port = u16::try_from(found["port"].as_u64().unwrap()).unwrap();
+            let mut page = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+            page.write_all(b"hello").await.unwrap();
+            let mut answer = [0; 11];
+            page.read_exact(&mut answer).await.unwrap();
+            assert_eq!(&answer, b"8080: hello");
         };
         tokio::select! {
             () = browser => {}

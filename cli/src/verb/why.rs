@@ -1,6 +1,6 @@
 //! `stay why`: why objects do not work, and what helps.
 
-use diagnosis::{Diagnosis, Source, diagnose, diagnose_namespace};
+use diagnosis::{Diagnosis, diagnose, diagnose_from, diagnose_namespace};
 
 use crate::{
     failure::Failures,
@@ -21,14 +21,26 @@ pub struct Why {
     /// All that does not work in the cluster, with its nodes
     #[arg(short = 'A', long, conflicts_with = "words", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all_namespaces: bool,
+    /// Try Services from this pod: its name, or NAMESPACE/POD
+    #[arg(long, value_name = "POD", requires = "words")]
+    pub from: Option<String>,
     /// Output format: yaml, json or jsonpath=TEMPLATE
     #[arg(short = 'o', long)]
     pub output: Option<Format>,
 }
 
+/// Namespace and name of a pod: `web`, `pod/web` or `shop/web`.
+fn pod_of<'a>(text: &'a str, own: &'a str) -> (&'a str, &'a str) {
+    match text.split_once('/') {
+        Some(("pod" | "pods" | "po", name)) => (own, name),
+        Some((namespace, name)) => (namespace, name),
+        None => (own, text),
+    }
+}
+
 impl Why {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
-        let source = Source { client: session.client()?, nodes: session.node_client()? };
+        let source = session.diagnosis_source()?;
         if self.words.is_empty() {
             let namespace = if self.all_namespaces { String::new() } else { session.namespace() };
             let survey = diagnose_namespace(source, &namespace).await?;
@@ -38,7 +50,11 @@ impl Why {
         let selection = Selection { words: self.words, ..Selection::default() };
         let (mut failures, mut found) = (Failures::default(), Vec::new());
         for object in selection.references(session, streams).await? {
-            match diagnose(source.clone(), &object.target).await {
+            let diagnosis = match &self.from {
+                Some(from) => diagnose_from(source.clone(), &object.target, pod_of(from, &session.namespace())).await,
+                None => diagnose(source.clone(), &object.target).await,
+            };
+            match diagnosis {
                 Ok(diagnosis) => found.push(diagnosis),
                 Err(error) => failures.report(streams, &error.into())?,
             }
@@ -180,9 +196,15 @@ ports: [{port: 80}]
                       service/web          name web.default, address 10.96.0.9
                       endpointslice/web-1  nodes forward to 10.1.0.7
                       pod/web              accepts connections on port 80
+                      pod/web              finds the name, and connects to port 80 of 10.96.0.9
                 "#]],
             )
             .await;
+        let from = "kind: Pod\napiVersion: v1\nmetadata: {name: client}\nspec: {nodeName: n1, containers: [{name: a, image: b}]}\n";
+        fixture.create(from).await;
+        let tried = fixture.run("why svc web --from=pod/client").await;
+        assert!(tried.contains("pod/client           finds the name"), "{tried}");
+        assert!(fixture.run("why svc web --from=other/client").await.contains("pods \"client\" not found"));
     }
 
     /// Remedies are for people who type them as they stand.

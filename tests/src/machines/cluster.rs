@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    net::Ipv4Addr,
+    net::IpAddr,
     os::unix::net::UnixStream,
     path::Path,
     process::{Command, Stdio},
@@ -205,11 +205,11 @@ pub struct WebResponse {
 }
 
 impl WebResponse {
-    /// `web-1 [::ffff:10.244.0.2]`
+    /// `web-1 [::ffff:10.244.0.2]`, `web-1 [fd00:10:244::2]`
     fn read(text: &str) -> Option<Self> {
         let (pod, client) = text.trim().split_once(' ')?;
         let client = client.trim_matches(['[', ']']).trim_start_matches("::ffff:");
-        client.parse::<Ipv4Addr>().ok()?;
+        client.parse::<IpAddr>().ok()?;
         Some(Self { pod: pod.to_owned(), client: client.to_owned() })
     }
 }

@@ -27,6 +27,7 @@ mod other;
 pub mod plan;
 mod pod;
 mod probe;
+mod query;
 mod quota;
 mod read;
 mod refusal;
@@ -43,7 +44,8 @@ mod workload;
 mod tests;
 
 pub use explain::explain;
-pub use read::{Source, diagnose, diagnose_namespace};
+pub use query::{Answer, Destination, Query};
+pub use read::{Source, diagnose, diagnose_from, diagnose_namespace};
 pub use report::{Diagnosis, ObjectRef, Remedy, Step};
-pub use snapshot::{Answer, Query, Snapshot};
+pub use snapshot::Snapshot;
 pub use survey::{Survey, survey};

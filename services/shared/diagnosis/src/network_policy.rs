@@ -1,21 +1,22 @@
 //! Whether NetworkPolicies let traffic through to a Service's pods.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
+use ipnet::IpNet;
 use model::{pod::port_number, selector::Labels};
 use proto::{
     Kind,
     k8s::{
         core::v1::{Namespace, Pod},
         meta::v1::LabelSelector,
-        networking::v1::{NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort},
+        networking::v1::{IpBlock, NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort},
     },
 };
 
 use crate::{
     remedies::argument,
     report::ObjectRef,
-    snapshot::Snapshot,
+    snapshot::{Found, Snapshot},
     steps::{Cause, Steps},
 };
 
@@ -28,10 +29,11 @@ pub fn explain(
     steps: &mut Steps,
 ) -> Option<Cause> {
     let policies = snapshot.list::<NetworkPolicy>(&service.namespace)?;
-    let selecting: Vec<&Arc<NetworkPolicy>> = policies.into_iter().filter(|policy| restricts(policy, pod)).collect();
+    let selecting: Vec<&Arc<NetworkPolicy>> =
+        policies.into_iter().filter(|policy| restricts(policy, pod, INGRESS)).collect();
     let first = ObjectRef::of(&***selecting.first()?);
     let rules = selecting.iter().flat_map(|policy| policy.spec.iter().flat_map(|spec| &spec.ingress));
-    let open: Vec<&NetworkPolicyIngressRule> = rules.filter(|rule| covers(rule, pod, port, protocol)).collect();
+    let open: Vec<&NetworkPolicyIngressRule> = rules.filter(|rule| covers(&rule.ports, pod, port, protocol)).collect();
     if open.iter().any(|rule| rule.from.is_empty()) {
         return None;
     }
@@ -64,10 +66,63 @@ pub fn explain(
     )
 }
 
-fn restricts(policy: &NetworkPolicy, pod: &Pod) -> bool {
+const INGRESS: &str = "Ingress";
+const EGRESS: &str = "Egress";
+
+/// The policy that keeps a pod from connecting to a port of another one: `None` if there is none, or if that is not known.
+pub fn refusal(snapshot: &Snapshot, client: &Pod, pod: &Pod, (port, protocol): (i32, &str)) -> Option<ObjectRef> {
+    let policies = |of: &Pod, direction| {
+        let all = snapshot.list::<NetworkPolicy>(&of.meta().namespace).unwrap_or_default();
+        all.into_iter().filter(|policy| restricts(policy, of, direction)).collect::<Vec<_>>()
+    };
+    let allows = |own: &Pod, other: &Pod, peers: &[NetworkPolicyPeer], ports: &[NetworkPolicyPort]| {
+        covers(ports, pod, port, protocol)
+            && (peers.is_empty() || peers.iter().any(|peer| is_peer(snapshot, &own.meta().namespace, peer, other)))
+    };
+    let (leaving, entering) = (policies(client, EGRESS), policies(pod, INGRESS));
+    let may_leave = |policy: &NetworkPolicy| {
+        policy.spec.iter().flat_map(|spec| &spec.egress).any(|rule| allows(client, pod, &rule.to, &rule.ports))
+    };
+    let may_enter = |policy: &NetworkPolicy| {
+        policy.spec.iter().flat_map(|spec| &spec.ingress).any(|rule| allows(pod, client, &rule.from, &rule.ports))
+    };
+    // One of the policies has to allow it, and none can forbid it.
+    let left = leaving.first().filter(|_| !leaving.iter().any(|policy| may_leave(policy)));
+    let entered = entering.first().filter(|_| !entering.iter().any(|policy| may_enter(policy)));
+    left.or(entered).map(|policy| ObjectRef::of(&***policy))
+}
+
+/// Whether a rule of a policy in the namespace `own` means a pod.
+fn is_peer(snapshot: &Snapshot, own: &str, peer: &NetworkPolicyPeer, pod: &Pod) -> bool {
+    if let Some(block) = &peer.ip_block {
+        return contains(block, &model::pod::status(pod).pod_ip);
+    }
+    let meta = pod.meta();
+    let is_in_namespace = match &peer.namespace_selector {
+        None => meta.namespace == own,
+        Some(wanted) => match snapshot.get::<Namespace>("", &meta.namespace) {
+            Found::Present(found) => selector(Some(wanted)).matches(&found.meta().labels),
+            Found::Absent => false,
+            Found::Unknown => true,
+        },
+    };
+    is_in_namespace && selector(peer.pod_selector.as_ref()).matches(&meta.labels)
+}
+
+fn contains(IpBlock { cidr, except }: &IpBlock, address: &str) -> bool {
+    let Ok(address) = address.parse::<IpAddr>() else { return false };
+    let has = |net: &String| net.parse::<IpNet>().is_ok_and(|net| net.contains(&address));
+    has(cidr) && !except.iter().any(has)
+}
+
+/// Policies without types are for ingress, and for egress where they have rules for it.
+fn restricts(policy: &NetworkPolicy, pod: &Pod, direction: &str) -> bool {
     let Some(spec) = &policy.spec else { return false };
-    let is_ingress = spec.policy_types.is_empty() || spec.policy_types.iter().any(|kind| kind == "Ingress");
-    is_ingress && selector(spec.pod_selector.as_ref()).matches(&pod.meta().labels)
+    let is_directed = match spec.policy_types.as_slice() {
+        [] => direction == INGRESS || !spec.egress.is_empty(),
+        types => types.iter().any(|kind| kind == direction),
+    };
+    is_directed && selector(spec.pod_selector.as_ref()).matches(&pod.meta().labels)
 }
 
 /// Here, an empty or absent selector selects everything.
@@ -75,7 +130,7 @@ fn selector(selector: Option<&LabelSelector>) -> Labels {
     selector.map_or_else(Labels::everything, |_| Labels::of(selector).unwrap_or_else(|_| Labels::nothing()))
 }
 
-fn covers(rule: &NetworkPolicyIngressRule, pod: &Pod, port: i32, protocol: &str) -> bool {
+fn covers(ports: &[NetworkPolicyPort], pod: &Pod, port: i32, protocol: &str) -> bool {
     let is_it = |allowed: &NetworkPolicyPort| {
         if allowed.protocol.as_deref().unwrap_or("TCP") != protocol {
             return false;
@@ -84,7 +139,7 @@ fn covers(rule: &NetworkPolicyIngressRule, pod: &Pod, port: i32, protocol: &str)
         let Some(first) = port_number(pod, first, protocol) else { return false };
         (first..=allowed.end_port.unwrap_or(first)).contains(&port)
     };
-    rule.ports.is_empty() || rule.ports.iter().any(is_it)
+    ports.is_empty() || ports.iter().any(is_it)
 }
 
 /// Whether a peer can be anybody. What is not known, or an address, may be.

@@ -7,7 +7,10 @@ use futures::{StreamExt, stream};
 use proto::{
     forestay::{
         api::v1::View,
-        node::v1::{Container, LogsRequest, PortForwardRequest, node_client::NodeClient},
+        node::v1::{
+            Container, Endpoint, LogsRequest, PortForwardRequest, Probe, ProbeRequest, network_client::NetworkClient,
+            node_client::NodeClient, probe,
+        },
     },
     k8s::core::v1::{Event, Pod},
 };
@@ -15,8 +18,9 @@ use tonic::transport::Channel;
 
 use crate::{
     explain::explain,
+    query::{Answer, Destination, Query},
     report::Diagnosis,
-    snapshot::{Answer, Query, Snapshot},
+    snapshot::Snapshot,
     survey::{Survey, survey},
 };
 
@@ -37,11 +41,13 @@ pub struct Source {
     pub client: Client,
     /// For logs and ports of pods. The API server forwards these requests to the nodes.
     pub nodes: NodeClient<Channel>,
+    /// Tries the network from pods.
+    pub network: NetworkClient<Channel>,
 }
 
 impl From<&Client> for Source {
     fn from(client: &Client) -> Self {
-        Self { client: client.clone(), nodes: client.nodes() }
+        Self { client: client.clone(), nodes: client.nodes(), network: client.network() }
     }
 }
 
@@ -50,8 +56,24 @@ impl From<&Client> for Source {
 /// # Errors
 /// The object itself cannot be read. What else cannot be is in [`Diagnosis::unreadable`].
 pub async fn diagnose(source: impl Into<Source>, subject: &Target) -> Result<Diagnosis, Error> {
+    complete_diagnosis(source.into(), Snapshot::unread(now()).trying_ports(), subject).await
+}
+
+/// As [`diagnose`], and tries Services from the pod of this namespace and name.
+///
+/// # Errors
+/// As [`diagnose`]; or there is no such pod.
+pub async fn diagnose_from(
+    source: impl Into<Source>,
+    subject: &Target,
+    (namespace, pod): (&str, &str),
+) -> Result<Diagnosis, Error> {
     let source = source.into();
-    let mut snapshot = Snapshot::unread(now()).trying_ports();
+    source.client.get::<Pod>(namespace, pod).await?;
+    complete_diagnosis(source, Snapshot::unread(now()).trying_ports().from_pod(namespace, pod), subject).await
+}
+
+async fn complete_diagnosis(source: Source, mut snapshot: Snapshot, subject: &Target) -> Result<Diagnosis, Error> {
     let object = source.client.get_object(subject.clone(), View::Full).await?;
     snapshot.answer(Query::Objects(subject.clone()), Ok(Answer::Objects(vec![object])))?;
     let found = complete(&source, &mut snapshot, |snapshot| explain(snapshot, subject)).await?;
@@ -127,6 +149,20 @@ async fn read(source: &Source, query: &Query) -> Result<Answer, Error> {
             };
             Ok(Answer::Port(within_timeout(connect(source.nodes.clone(), first)).await?))
         }
+        Query::Reach { namespace, pod, destination } => {
+            let target = match destination.clone() {
+                Destination::Name(name) => probe::Target::Name(name),
+                Destination::Port { address, port } => {
+                    probe::Target::Tcp(Endpoint { address, port: u32::try_from(port).unwrap_or_default() })
+                }
+            };
+            let request = ProbeRequest {
+                pod: Some(container_of(namespace, pod, "")),
+                probes: vec![Probe { target: Some(target) }],
+                ..ProbeRequest::default()
+            };
+            Ok(Answer::Reach(within_timeout(reach(source.network.clone(), request)).await?))
+        }
     }
 }
 
@@ -164,6 +200,15 @@ async fn connect(
             None => Err(status),
         },
     }
+}
+
+async fn reach(
+    mut network: NetworkClient<Channel>,
+    request: ProbeRequest,
+) -> Result<Result<Vec<String>, String>, tonic::Status> {
+    let results = network.probe(request).await?.into_inner().results;
+    let result = results.into_iter().next().ok_or_else(|| tonic::Status::internal("the node has tried nothing"))?;
+    Ok(if result.error.is_empty() { Ok(result.addresses) } else { Err(result.error) })
 }
 
 pub fn now() -> i64 {

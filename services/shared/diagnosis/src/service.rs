@@ -1,7 +1,9 @@
-//! The path of a request to a Service: name, address, port, policies, endpoints and pods; and which part is broken.
+//! The path of a request to a Service: name, address, port, policies, endpoints and pods, and the way there from another
+//! pod; and which part is broken.
 
 mod no_pods;
 mod port;
+mod way;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -49,6 +51,10 @@ pub fn explain(snapshot: &Snapshot, service: &Service, steps: &mut Steps) -> Opt
         HEADLESS => steps.ok(object.clone(), format!("{name}, which stands for the addresses of its pods")),
         address => steps.ok(object.clone(), format!("{name}, address {address}")),
     }
+    if is_api(&object) {
+        steps.ok(object, "leads to the API servers: each node forwards connections to one that answers");
+        return None;
+    }
     if spec.selector.is_empty() {
         return without_selector(snapshot, &object, steps);
     }
@@ -90,6 +96,9 @@ pub fn explain(snapshot: &Snapshot, service: &Service, steps: &mut Steps) -> Opt
     if let Some(cause) = spec.ports.iter().find_map(|port| port::connect(snapshot, &object, port, &ready, steps)) {
         return Some(cause);
     }
+    if let Some(cause) = way::explain(snapshot, &object, &spec, &ready, steps) {
+        return Some(cause);
+    }
     from_outside(snapshot, service, &spec, &ready, steps)
 }
 
@@ -99,6 +108,11 @@ fn matches(selector: &Labels, labels: &Labels) -> bool {
 
 fn text(labels: &Labels) -> String {
     labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
+}
+
+/// Nodes reach the API servers without the endpoints of this Service. It has none where these have loopback addresses.
+fn is_api(object: &ObjectRef) -> bool {
+    (object.namespace.as_str(), object.name.as_str()) == ("default", "kubernetes")
 }
 
 fn external_name(object: &ObjectRef, name: &str, steps: &mut Steps) -> Option<Cause> {

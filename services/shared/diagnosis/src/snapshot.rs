@@ -5,7 +5,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
-    fmt,
     sync::{Arc, OnceLock},
 };
 
@@ -33,29 +32,11 @@ use proto::{
 };
 use scheduler::explain::Snapshot as SchedulerSnapshot;
 
-use crate::{report::ObjectRef, scheduling::cluster};
-
-/// Something to read.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Query {
-    /// One object; or all of a resource, in a namespace or everywhere.
-    Objects(Target),
-    /// The events about objects of this name.
-    Events { namespace: String, name: String },
-    /// The last lines of a container's log.
-    Log { namespace: String, pod: String, container: String, is_previous: bool },
-    /// Whether a TCP port of a pod accepts connections: at its address, or at its localhost.
-    Port { namespace: String, pod: String, port: i32, at_localhost: bool },
-}
-
-/// The answer to a [`Query`].
-#[derive(Clone, Debug)]
-pub enum Answer {
-    Objects(Vec<Object>),
-    Log(String),
-    /// Why nobody accepts the connection.
-    Port(Result<(), String>),
-}
+use crate::{
+    query::{Answer, Destination, Query},
+    report::ObjectRef,
+    scheduling::cluster,
+};
 
 /// Whether an object exists.
 #[derive(Clone, Copy, Debug)]
@@ -177,14 +158,17 @@ pub struct Snapshot {
     others: BTreeMap<[String; 4], Arc<DynamicObject>>,
     logs: HashMap<Query, String>,
     ports: HashMap<Query, Result<(), String>>,
+    reached: HashMap<Query, Result<Vec<String>, String>>,
     /// What was read; or why it could not be, which is empty where the user may not read it.
     answers: HashMap<Query, Result<(), String>>,
     /// What explanations have asked for in vain; also those of copies.
     missing: Arc<Mutex<HashSet<Query>>>,
     /// Nothing else exists.
     is_whole: bool,
-    /// Whether ports of pods are tried.
+    /// Whether ports of pods are tried, and the network from them.
     tries_ports: bool,
+    /// Namespace and name of the pod from which Services are tried; without one, any that may.
+    client: Option<(String, String)>,
     cluster: OnceLock<Option<SchedulerSnapshot>>,
 }
 
@@ -199,6 +183,12 @@ impl Snapshot {
     #[must_use]
     pub fn trying_ports(self) -> Self {
         Self { tries_ports: true, ..self }
+    }
+
+    /// Lets explanations try Services from this pod.
+    #[must_use]
+    pub fn from_pod(self, namespace: &str, name: &str) -> Self {
+        Self { client: Some((namespace.to_owned(), name.to_owned())), ..self }
     }
 
     /// A whole cluster: what is not among these objects does not exist. Logs and ports are as [`Self::answer`] says, or
@@ -235,6 +225,10 @@ impl Snapshot {
             }
             Ok(Answer::Port(accepted)) => {
                 self.ports.insert(query.clone(), accepted);
+                Ok(())
+            }
+            Ok(Answer::Reach(reached)) => {
+                self.reached.insert(query.clone(), reached);
                 Ok(())
             }
             // A resource that the server does not have has no objects.
@@ -276,9 +270,11 @@ impl Snapshot {
             others: self.others.clone(),
             logs: self.logs.clone(),
             ports: self.ports.clone(),
+            reached: self.reached.clone(),
             answers: self.answers.clone(),
             is_whole: self.is_whole,
             tries_ports: self.tries_ports,
+            client: self.client.clone(),
             missing: self.missing.clone(),
             cluster: OnceLock::new(),
         }
@@ -294,7 +290,7 @@ impl Snapshot {
         let unreadable =
             self.answers.iter().filter_map(|(query, answer)| match (query, answer.as_ref().err()?.as_str()) {
                 // Who may not do that learns nothing from it, and a container need not have a log.
-                (Query::Port { .. } | Query::Log { .. }, _) => None,
+                (Query::Port { .. } | Query::Log { .. } | Query::Reach { .. }, _) => None,
                 (query, "") => Some(query.to_string()),
                 (query, reason) => Some(format!("{query} ({reason})")),
             });
@@ -317,7 +313,7 @@ impl Snapshot {
             Query::Events { namespace, .. } => {
                 [namespace.as_str(), ""].map(|namespace| Query::Objects(target::<Event>(namespace, ""))).into()
             }
-            Query::Log { .. } | Query::Port { .. } => Vec::new(),
+            Query::Log { .. } | Query::Port { .. } | Query::Reach { .. } => Vec::new(),
         };
         if wider.iter().any(|wider| self.answers.get(wider) == Some(&Ok(()))) {
             return true;
@@ -422,6 +418,22 @@ impl Snapshot {
         known.map(|accepted| accepted.as_ref().copied().map_err(String::as_str))
     }
 
+    /// Namespace and name of the pod from which Services are tried, if one was named.
+    pub fn client(&self) -> Option<&(String, String)> {
+        self.client.as_ref()
+    }
+
+    /// Whether a pod gets somewhere: the addresses of a name, or why not; `None` if that is not known.
+    pub fn reach(&self, pod: &Pod, destination: Destination) -> Option<Result<&[String], &str>> {
+        let (namespace, name) = (pod.meta().namespace.clone(), pod.meta().name.clone());
+        let query = Query::Reach { namespace, pod: name, destination };
+        let known = self.reached.get(&query);
+        if known.is_none() && self.tries_ports {
+            self.is_known(query);
+        }
+        known.map(|reached| reached.as_ref().map(Vec::as_slice).map_err(String::as_str))
+    }
+
     /// The cluster as the scheduler sees it; `None` if nodes or pods are not known.
     pub fn cluster(&self) -> Option<&SchedulerSnapshot> {
         self.cluster.get_or_init(|| cluster::of(self)).as_ref()
@@ -438,21 +450,4 @@ pub fn last_seen(event: &Event) -> i64 {
         event.meta().creation_timestamp.as_ref().map(|time| time.seconds),
     ];
     times.into_iter().flatten().find(|seconds| *seconds > 0).unwrap_or_default()
-}
-
-impl fmt::Display for Query {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Objects(Target { resource, namespace, name, .. }) => {
-                let name = if name.is_empty() { String::new() } else { format!("/{name}") };
-                match namespace.as_str() {
-                    "" => write!(out, "{resource}{name}"),
-                    namespace => write!(out, "{resource}{name} in {namespace}"),
-                }
-            }
-            Self::Events { namespace, .. } => write!(out, "events in {namespace}"),
-            Self::Log { namespace, .. } => write!(out, "logs in {namespace}"),
-            Self::Port { namespace, .. } => write!(out, "ports of pods in {namespace}"),
-        }
-    }
 }

@@ -49,3 +49,9 @@ service:
     metadata: {labels: {app: web}}
     spec: {nodeName: n1, containers: [{name: web, image: "web:1", ports: [{containerPort: 8080, protocol: TCP}]}]}
     status: {phase: Running, podIP: 10.1.0.7, conditions: [{type: Ready, status: "True"}]}
+# A pod of another node, which may ask.
+client:
+  Pod/client:
+    metadata: {labels: {app: client}}
+    spec: {nodeName: n2, containers: [{name: client}]}
+    status: {phase: Running, podIP: 10.1.1.3, conditions: [{type: Ready, status: "True"}]}

@@ -14,12 +14,13 @@ use api_client::{CUSTOM_ARM, DynamicObject, Target, target_of};
 use expect_test::{ExpectFile, expect_file};
 use model::{patch, yaml};
 use proto::{
-    Object,
+    Kind as _, Object,
     codec::{ResourceInfo, schema, value_to_proto},
+    k8s::core::v1::{Service, ServiceSpec},
 };
 use serde_json::{Map, Value, json};
 
-use crate::{Answer, Query, Snapshot, explain};
+use crate::{Answer, Destination, Query, Snapshot, explain};
 
 /// 2026-01-05T12:00:00Z
 const NOW: i64 = 1_767_614_400;
@@ -145,6 +146,21 @@ impl Cluster {
                 snapshot.answer(query, Ok(Answer::Port(answer))).unwrap();
             }
         }
+        // "POD NAME: ADDRESS", "POD ADDRESS:PORT: ''"; an error begins with "!".
+        for (of, outcome) in case["reach"].as_object().into_iter().flatten() {
+            let ((pod, to), outcome) = (of.split_once(' ').unwrap(), outcome.as_str().unwrap());
+            let destination = match to.rsplit_once(':') {
+                Some((address, port)) => Destination::Port { address: address.to_owned(), port: port.parse().unwrap() },
+                None => Destination::Name(to.to_owned()),
+            };
+            let answer =
+                outcome.strip_prefix('!').map_or_else(|| Ok(vec![outcome.to_owned()]), |why| Err(why.to_owned()));
+            let query = Query::Reach { namespace: NAMESPACE.into(), pod: pod.to_owned(), destination };
+            snapshot.answer(query, Ok(Answer::Reach(answer))).unwrap();
+        }
+        if let Some(client) = case["from"].as_str() {
+            snapshot = snapshot.from_pod(NAMESPACE, client);
+        }
         Self { snapshot, objects }
     }
 }
@@ -185,6 +201,20 @@ fn storage() {
 #[test]
 fn network() {
     check(include_str!("network.yaml"), expect_file!["network.txt"]);
+}
+
+/// Each node forwards it to the API servers, also where it has no endpoints.
+#[test]
+fn the_service_of_the_api_needs_no_endpoints() {
+    let mut snapshot = Snapshot::whole(NOW, []).unwrap();
+    let mut service = Service {
+        spec: Some(ServiceSpec { cluster_ip: "10.96.0.1".into(), ..Default::default() }),
+        ..Default::default()
+    };
+    (service.meta_mut().namespace, service.meta_mut().name) = ("default".into(), "kubernetes".into());
+    snapshot.put(service);
+    let found = explain(&snapshot, &api_client::target::<Service>("default", "kubernetes"));
+    assert!(found.cause.is_empty() && !found.is_problem(), "{found}");
 }
 
 #[test]

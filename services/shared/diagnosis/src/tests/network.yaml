@@ -3,6 +3,43 @@
   with: [node, service]
   ports: {"web-1:8080": accepted}
 
+- case: another pod finds the Service and gets to it
+  why: Service/web
+  with: [node, service, client]
+  ports: {"web-1:8080": accepted}
+  reach: {"client web.shop.svc": 10.96.0.12, "client 10.96.0.12:80": ""}
+
+- case: the DNS of a node does not answer
+  why: Service/web
+  with: [node, service, client]
+  ports: {"web-1:8080": accepted}
+  reach: {"client web.shop.svc": "!the DNS server 10.96.0.10 does not answer", "client 10.96.0.12:80": ""}
+
+- case: a node does not forward connections to a Service
+  why: Service/web
+  with: [node, service, client]
+  ports: {"web-1:8080": accepted}
+  reach: {"client web.shop.svc": 10.96.0.12, "client 10.96.0.12:80": "!no answer", "client 10.1.0.7:8080": ""}
+
+- case: packets between two nodes are lost
+  why: Service/web
+  with: [node, service, client]
+  ports: {"web-1:8080": accepted}
+  reach: {"client web.shop.svc": 10.96.0.12, "client 10.96.0.12:80": "!no answer", "client 10.1.0.7:8080": "!no answer"}
+
+- case: a policy keeps out the pod that asks
+  why: Service/web
+  from: client
+  with: [node, service, client]
+  ports: {"web-1:8080": accepted}
+  reach: {"client web.shop.svc": 10.96.0.12, "client 10.96.0.12:80": "!no answer"}
+  objects:
+    Pod/front: {metadata: {labels: {app: frontend}}}
+    NetworkPolicy/web:
+      spec:
+        podSelector: {matchLabels: {app: web}}
+        ingress: [{from: [{podSelector: {matchLabels: {app: frontend}}}]}]
+
 - case: nothing listens on the target port
   why: Service/web
   with: [node, service]

@@ -1,0 +1,241 @@
+//! Whether pods on each node get to pods on the others, and with packets of which size.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use api_client::{Client, Selection};
+use futures::{StreamExt as _, stream};
+use model::{
+    pod::{is_live, is_ready, spec, status},
+    selector::Labels,
+};
+use proto::{
+    Kind as _,
+    forestay::node::v1::{
+        Echo, Endpoint, Probe, ProbeRequest, ProbeResult, network_client::NetworkClient, probe::Target,
+    },
+    k8s::{
+        core::v1::{Node, Pod},
+        networking::v1::NetworkPolicy,
+    },
+};
+use tokio::time::timeout;
+use tonic::transport::Channel;
+
+use crate::health::{Problem, error, is_ready as is_node_ready};
+
+/// Nodes that each node tries: in large clusters not all of them.
+const PEERS_MAX: usize = 16;
+const REQUESTS_MAX: usize = 16;
+const ANSWER_WITHIN: Duration = Duration::from_secs(6);
+/// The size of `ping`'s packets.
+const SMALL_BYTES: u32 = 84;
+/// What networks are known to pass, for the packets that are lost.
+const SIZES: [u32; 12] = [8_900, 4_000, 1_500, 1_480, 1_450, 1_430, 1_400, 1_380, 1_350, 1_300, 1_280, 576];
+
+/// A node that can be tried: the address of its kubelet and, if it runs one, of a pod.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Peer {
+    name: String,
+    address: String,
+    port: u32,
+    pod: String,
+}
+
+/// What came of the way from one node to another.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Way {
+    from: String,
+    to: Peer,
+    /// A connection to the kubelet.
+    node: ProbeResult,
+    /// A short packet to a pod, and the longest that the route allows.
+    small: ProbeResult,
+    large: ProbeResult,
+    /// The longest packet that got there, if the longest did not.
+    passes_bytes: u32,
+}
+
+/// Tries the ways between the nodes. Those that are not known, or that the user may not try, are left out.
+pub async fn observe(client: &Client, network: &NetworkClient<Channel>, nodes: &[Node]) -> Vec<Way> {
+    let pods = client.list::<Pod>("", Selection::default()).await.map(|(pods, _)| pods).unwrap_or_default();
+    let policies = client.list::<NetworkPolicy>("", Selection::default()).await;
+    let peers = peers(nodes, &pods, &policies.map(|(policies, _)| policies).unwrap_or_default());
+    if peers.len() < 2 {
+        return Vec::new();
+    }
+    let peers = Arc::new(peers);
+    let tried = (0..peers.len()).map(|at| {
+        // Those that follow, so that each is tried by as many.
+        let others = peers.iter().cycle().skip(at + 1).take((peers.len() - 1).min(PEERS_MAX)).cloned().collect();
+        try_from(network.clone(), peers[at].name.clone(), others)
+    });
+    stream::iter(tried).buffer_unordered(REQUESTS_MAX).collect::<Vec<_>>().await.concat()
+}
+
+/// Nodes with a network of their own, each with a pod that everybody may reach.
+fn peers(nodes: &[Node], pods: &[Pod], policies: &[NetworkPolicy]) -> Vec<Peer> {
+    let is_restricted = |pod: &Pod| {
+        let is_meant = |policy: &&NetworkPolicy| policy.meta().namespace == pod.meta().namespace;
+        let selectors = policies.iter().filter(is_meant).filter_map(|policy| policy.spec.as_ref());
+        selectors
+            .map(|spec| match &spec.pod_selector {
+                None => Labels::everything(),
+                selector => Labels::of(selector.as_ref()).unwrap_or_else(|_| Labels::everything()),
+            })
+            .any(|labels| labels.matches(&pod.meta().labels))
+    };
+    let peer = |node: &Node| {
+        let (name, status) = (node.meta().name.clone(), node.status.as_ref()?);
+        let info = status.node_info.as_ref()?;
+        let port = status.daemon_endpoints.as_ref()?.kubelet_endpoint.as_ref()?.port;
+        let address = status.addresses.iter().find(|address| address.r#type == "InternalIP")?.address.clone();
+        let is_own_network = !info.container_runtime_version.starts_with("fake:") && !address.starts_with("127.");
+        let is_reachable =
+            |pod: &&Pod| spec(pod).node_name == name && is_ready(pod) && is_live(pod) && !spec(pod).host_network;
+        let pod = pods.iter().filter(is_reachable).find(|pod| !is_restricted(pod));
+        let pod = pod.map(|pod| self::status(pod).pod_ip.clone()).unwrap_or_default();
+        let peer = Peer { name: name.clone(), address, port: u32::try_from(port).ok()?, pod };
+        (is_own_network && is_node_ready(node)).then_some(peer)
+    };
+    nodes.iter().filter_map(peer).collect()
+}
+
+async fn try_from(network: NetworkClient<Channel>, from: String, others: Vec<Peer>) -> Vec<Way> {
+    let ask = async |probes: Vec<Target>| {
+        let probes = probes.into_iter().map(|target| Probe { target: Some(target) }).collect();
+        let request = ProbeRequest { node: from.clone(), probes, ..ProbeRequest::default() };
+        let answer = timeout(ANSWER_WITHIN, network.clone().probe(request)).await;
+        answer.ok().and_then(Result::ok).map(|answer| answer.into_inner().results).unwrap_or_default()
+    };
+    let echo = |to: &Peer, packet_bytes| Target::Echo(Echo { address: to.pod.clone(), packet_bytes });
+    let with_pods: Vec<Peer> = others.into_iter().filter(|to| !to.pod.is_empty()).collect();
+    let probes = with_pods.iter().flat_map(|to| {
+        [Target::Tcp(Endpoint { address: to.address.clone(), port: to.port }), echo(to, SMALL_BYTES), echo(to, 0)]
+    });
+    let results = ask(probes.collect()).await;
+    let mut ways = Vec::new();
+    for (to, results) in with_pods.into_iter().zip(results.chunks_exact(3)) {
+        let [node, small, large] = [0, 1, 2].map(|at| results[at].clone());
+        let mut way = Way { from: from.clone(), to, node, small, large, passes_bytes: 0 };
+        if way.loses_long_packets() {
+            let sizes: Vec<u32> = SIZES.into_iter().filter(|size| *size < way.large.packet_bytes).collect();
+            let found = ask(sizes.iter().map(|size| echo(&way.to, *size)).collect()).await;
+            let passed = found.iter().filter(|result| result.is_answered).map(|result| result.packet_bytes);
+            way.passes_bytes = passed.max().unwrap_or(SMALL_BYTES);
+        }
+        ways.push(way);
+    }
+    ways
+}
+
+impl Way {
+    /// Routers tell of packets that are too long. Some firewalls keep that to themselves.
+    fn loses_long_packets(&self) -> bool {
+        self.small.is_answered && !self.large.is_answered && self.large.packet_bytes > SMALL_BYTES
+    }
+}
+
+/// What is in the way. Pure.
+pub fn problems(ways: &[Way]) -> Vec<Problem> {
+    // By what it is, and the node that is not reached: those that do not reach it.
+    let mut found: BTreeMap<(String, String), Vec<&str>> = BTreeMap::new();
+    for way in ways {
+        let Way { from, to: Peer { name, address, .. }, node, small, large, passes_bytes } = way;
+        let (what, remedy) = if way.loses_long_packets() {
+            let (sent, less) = (large.packet_bytes, large.packet_bytes - passes_bytes);
+            (
+                format!("packets of {sent} bytes to pods on {name} are lost, and those of {passes_bytes} are not"),
+                format!(
+                    "let the network between the nodes pass longer packets, or lower the MTU of the nodes' interfaces by \
+                     {less}: `ip link set dev INTERFACE mtu SIZE`"
+                ),
+            )
+        } else if small.is_answered {
+            continue;
+        } else if node.is_answered {
+            (
+                format!("pods on {name} are not reached, though the node is: {}", small.error),
+                "open UDP port 8472 between all nodes, in both directions; if a router or a cloud drops packets with \
+                 addresses of pods, start all nodes with --always-tunnel"
+                    .to_owned(),
+            )
+        } else {
+            (
+                format!("{name} is not reached at {address}: {}", node.error),
+                "let the nodes reach each other: a firewall may drop their packets, or a route may be missing; `ip route \
+                 get ADDRESS` on a node says which way it takes"
+                    .to_owned(),
+            )
+        };
+        found.entry((what, remedy)).or_default().push(from);
+    }
+    let problem = |((what, remedy), mut from): ((String, String), Vec<&str>)| {
+        from.sort_unstable();
+        error(format!("from {}: {what}", from.join(", ")), remedy)
+    };
+    found.into_iter().map(problem).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+
+    fn result(error: &str, packet_bytes: u32) -> ProbeResult {
+        ProbeResult { error: error.into(), is_answered: error.is_empty(), packet_bytes, ..ProbeResult::default() }
+    }
+
+    fn way(from: &str, to: &str, node: &str, small: &str, large: &str) -> Way {
+        let peer = Peer { name: to.into(), address: "10.0.0.9".into(), port: 10250, pod: "10.244.1.7".into() };
+        let (node, small, large) = (result(node, 0), result(small, SMALL_BYTES), result(large, 1450));
+        Way { from: from.into(), to: peer, node, small, large, passes_bytes: 1380 }
+    }
+
+    #[test]
+    fn what_is_in_the_way_is_told_once_for_all_nodes_that_it_concerns() {
+        let ways = [
+            way("n1", "n2", "", "", ""),
+            way("n3", "n2", "", "", "no answer"),
+            way("n2", "n1", "", "no answer", "no answer"),
+            way("n1", "n3", "no answer", "no answer", "no answer"),
+            way("n2", "n3", "no answer", "no answer", "no answer"),
+        ];
+        let told = problems(&ways).into_iter().map(|problem| format!("{}\n", problem.what)).collect::<String>();
+        expect![[r#"
+            from n1, n2: n3 is not reached at 10.0.0.9: no answer
+            from n3: packets of 1450 bytes to pods on n2 are lost, and those of 1380 are not
+            from n2: pods on n1 are not reached, though the node is: no answer
+        "#]]
+        .assert_eq(&told);
+    }
+
+    #[test]
+    fn nodes_are_tried_by_a_pod_that_everybody_may_reach() {
+        let node = |name: &str, runtime: &str| {
+            let text = format!(
+                "{{\"metadata\": {{\"name\": {name:?}}}, \"status\": {{\"conditions\": [{{\"type\": \"Ready\", \"status\": \
+                 \"True\"}}], \"addresses\": [{{\"type\": \"InternalIP\", \"address\": \"10.0.0.1\"}}], \"nodeInfo\": \
+                 {{\"containerRuntimeVersion\": {runtime:?}}}, \"daemonEndpoints\": {{\"kubeletEndpoint\": {{\"Port\": \
+                 10250}}}}}}}}"
+            );
+            crate::resource::decode_part::<Node>(Node::MESSAGE, &serde_json::from_str(&text).unwrap()).unwrap()
+        };
+        let pod = |name: &str, ip: &str| {
+            let text = format!(
+                "{{\"metadata\": {{\"name\": {name:?}, \"namespace\": \"shop\", \"labels\": {{\"app\": {name:?}}}}}, \
+                 \"spec\": {{\"nodeName\": \"n1\"}}, \"status\": {{\"phase\": \"Running\", \"podIP\": {ip:?}, \"conditions\": \
+                 [{{\"type\": \"Ready\", \"status\": \"True\"}}]}}}}"
+            );
+            crate::resource::decode_part::<Pod>(Pod::MESSAGE, &serde_json::from_str(&text).unwrap()).unwrap()
+        };
+        let policy = serde_json::json!({
+            "metadata": { "name": "p", "namespace": "shop" }, "spec": { "podSelector": { "matchLabels": { "app": "db" } } },
+        });
+        let policy = crate::resource::decode_part::<NetworkPolicy>(NetworkPolicy::MESSAGE, &policy).unwrap();
+        let nodes = [node("n1", "docker://20.10"), node("hollow", "fake://1.0")];
+        let found = peers(&nodes, &[pod("db", "10.244.0.2"), pod("web", "10.244.0.3")], &[policy]);
+        let expected = Peer { name: "n1".into(), address: "10.0.0.1".into(), port: 10250, pod: "10.244.0.3".into() };
+        assert_eq!(found, [expected]);
+    }
+}

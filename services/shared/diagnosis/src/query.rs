@@ -1,0 +1,61 @@
+//! What explanations may ask of the cluster, and the answers.
+
+use std::fmt;
+
+use api_client::Target;
+use proto::Object;
+
+/// Something to read.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Query {
+    /// One object; or all of a resource, in a namespace or everywhere.
+    Objects(Target),
+    /// The events about objects of this name.
+    Events { namespace: String, name: String },
+    /// The last lines of a container's log.
+    Log { namespace: String, pod: String, container: String, is_previous: bool },
+    /// Whether a TCP port of a pod accepts connections: at its address, or at its localhost.
+    Port { namespace: String, pod: String, port: i32, at_localhost: bool },
+    /// Where a pod gets to.
+    Reach { namespace: String, pod: String, destination: Destination },
+}
+
+/// Where a pod tries to get to.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Destination {
+    /// A name in the cluster's domain: `web.shop.svc`.
+    Name(String),
+    Port {
+        address: String,
+        port: i32,
+    },
+}
+
+/// The answer to a [`Query`].
+#[derive(Clone, Debug)]
+pub enum Answer {
+    Objects(Vec<Object>),
+    Log(String),
+    /// Why nobody accepts the connection.
+    Port(Result<(), String>),
+    /// The addresses of a name, none for a port; or why the pod does not get there.
+    Reach(Result<Vec<String>, String>),
+}
+
+impl fmt::Display for Query {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Objects(Target { resource, namespace, name, .. }) => {
+                let name = if name.is_empty() { String::new() } else { format!("/{name}") };
+                match namespace.as_str() {
+                    "" => write!(out, "{resource}{name}"),
+                    namespace => write!(out, "{resource}{name} in {namespace}"),
+                }
+            }
+            Self::Events { namespace, .. } => write!(out, "events in {namespace}"),
+            Self::Log { namespace, .. } => write!(out, "logs in {namespace}"),
+            Self::Port { namespace, .. } => write!(out, "ports of pods in {namespace}"),
+            Self::Reach { namespace, .. } => write!(out, "the network of pods in {namespace}"),
+        }
+    }
+}

@@ -65,7 +65,7 @@ async fn a_flood_of_writes_that_nobody_agrees_on_waits_with_the_clients() {
         }
     });
     futures::future::join_all(writers).await;
-    let grown = cluster.memory_peak(leader) - before;
+    let grown = cluster.memory_peak(leader).saturating_sub(before);
     assert!(refused.load(Ordering::Relaxed) > 1_000, "{refused:?} of {tried:?} refused");
     assert!(grown < 200 << 20, "n{leader} grew by {} MiB", grown >> 20);
     for other in others {
@@ -88,7 +88,7 @@ async fn a_flood_of_reads_that_no_quorum_confirms_waits_with_the_clients() {
     let answers = futures::future::join_all(reads).await;
     let refused = answers.iter().filter(|answer| answer.as_ref().is_err_and(is_too_many)).count();
     assert!(refused > 5_000 && answers.iter().all(Result::is_err), "{refused} refused");
-    let grown = cluster.memory_peak(leader) - before;
+    let grown = cluster.memory_peak(leader).saturating_sub(before);
     assert!(grown < 200 << 20, "n{leader} grew by {} MiB", grown >> 20);
     for other in others {
         cluster.signal(other, "CONT");
@@ -126,7 +126,7 @@ async fn wide_reads_share_a_budget_and_all_are_answered_in_the_end() {
         }
     });
     futures::future::join_all(readers).await;
-    let grown = cluster.memory_peak(1) - before;
+    let grown = cluster.memory_peak(1).saturating_sub(before);
     // Responses of 40 MB, and three times that to encode them: 4 GB in total, of which a quarter of one may be used.
     // The allocator does not return all freed memory at once.
     assert!(refused.load(Ordering::Relaxed) > 0);
@@ -187,7 +187,7 @@ async fn a_txn_that_reads_everything_a_hundred_times_is_written_and_costs_no_mem
     assert!(cluster.get(leader, "done").await.unwrap().is_some(), "it is not written");
     cluster.wait_until_consistent().await;
     for (number, before) in (1..).zip(before) {
-        let grown = cluster.memory_peak(number) - before;
+        let grown = cluster.memory_peak(number).saturating_sub(before);
         assert!(grown < 300 << 20, "n{number} grew by {} MiB", grown >> 20);
     }
 }
@@ -238,7 +238,7 @@ async fn streams_that_nobody_reads_hold_little_of_the_past() {
     // A client that reads gets all events, in spite of the others.
     let (_, answers) = unread.last_mut().unwrap();
     hear(answers, 200).await;
-    let grown = cluster.memory_peak(1) - before;
+    let grown = cluster.memory_peak(1).saturating_sub(before);
     println!("{STREAMS} streams, {} MiB", grown >> 20);
     assert!(grown < 400 << 20, "n1 grew by {} MiB by {STREAMS} streams", grown >> 20);
 }
@@ -255,7 +255,7 @@ async fn watches_of_one_stream_that_nobody_reads_hold_little_of_the_past() {
     }
     // A client that reads gets all events of each watch.
     hear(&mut answers, 10 * 200).await;
-    let grown = cluster.memory_peak(1) - before;
+    let grown = cluster.memory_peak(1).saturating_sub(before);
     println!("{WATCHES} watches, {} MiB", grown >> 20);
     assert!(grown < 100 << 20, "n1 grew by {} MiB", grown >> 20);
 }
@@ -289,7 +289,7 @@ async fn short_reads_of_large_values_share_a_budget_too() {
         }
     });
     futures::future::join_all(readers).await;
-    let grown = cluster.memory_peak(1) - before;
+    let grown = cluster.memory_peak(1).saturating_sub(before);
     println!("{refused:?} refused, {} MiB", grown >> 20);
     assert!(refused.load(Ordering::Relaxed) > 0);
     assert!(grown < 1_200 << 20, "n1 grew by {} MiB", grown >> 20);
@@ -307,7 +307,7 @@ async fn who_asks_for_progress_and_does_not_listen_costs_nothing() {
         asked += 1;
         assert!(asked < 2_000_000, "all {asked} questions are taken");
     }
-    let grown = cluster.memory_peak(1) - before;
+    let grown = cluster.memory_peak(1).saturating_sub(before);
     println!("{asked} questions, {} KiB", grown >> 10);
     assert!(grown < 32 << 20, "n1 grew by {} MiB by {asked} questions", grown >> 20);
     cluster.put(1, "others", "1").await.unwrap();

@@ -439,6 +439,9 @@ async fn masters_of_two_builds_work_together_during_an_upgrade() {
         masters.iter().any(|master| master.log_text().lines().any(upgraded)).then_some(())
     })
     .await;
+    // Once it answers a write, this master has started, and has applied the upgrade before that write.
+    let last = client_of(&servers[2..]);
+    eventually("the last master takes a write", || async { last.create(&config_map("upgraded")).await.ok() }).await;
     masters[2].upgrade(&older);
     eventually("the older build gives up", || std::future::ready((!masters[2].process.is_running()).then_some(())))
         .await;

@@ -5,7 +5,10 @@ use std::process::Command;
 use proxy::{Mode, Options};
 use vm::{File, Guest, Kernel};
 
-use crate::testbed::{self, Testbed, in_namespace};
+use crate::{
+    VIP,
+    testbed::{self, Testbed, ask, in_namespace, until},
+};
 
 #[test]
 fn a_kernel_without_ipvs_says_what_to_use_instead() {
@@ -21,6 +24,14 @@ fn a_kernel_without_ipvs_says_what_to_use_instead() {
     });
 }
 
+/// The tests that every mode runs after each change.
+const MAIN_TESTS: &str = "a_cluster_ip auto_takes cleaning_up host_ports an_event";
+
+#[test]
+fn a_kernel_with_ipvs_uses_it() {
+    holds_in_a_guest("ipvs", Vec::new(), "", &format!("{MAIN_TESTS} a_node_port_answers ipvs_is_told"));
+}
+
 #[test]
 fn the_same_holds_on_ipvs() {
     // The test that lists IPVS services fails in any other mode.
@@ -34,7 +45,22 @@ fn a_kernel_without_ipvs_and_nftables_gets_iptables() {
     let Some(iptables) = testbed::legacy_iptables() else {
         return eprintln!("SKIPPED: no iptables-legacy (Debian: apt-get install iptables)");
     };
-    holds_in_a_guest("iptables", iptables, AGE, "a_cluster_ip cleaning_up host_ports an_event");
+    holds_in_a_guest("iptables", iptables, AGE, MAIN_TESTS);
+}
+
+/// In a guest, which is made for one of them.
+#[test]
+fn auto_takes_the_best_mode_that_the_kernel_has() {
+    let Ok(best) = std::env::var(testbed::AUTO) else { return };
+    in_namespace(async move |testbed: &mut Testbed| {
+        testbed.pods(&["a"]);
+        testbed.service("web", VIP, &["a"], |_| ());
+        testbed.start_as(Mode::Auto).await;
+        until("the service answers", || ask("10.96.0.10:80").is_ok());
+        let has_chains = testbed::packet_filter().iter().any(|rule| rule.contains("FORESTAY-SERVICES"));
+        let found = (!testbed::virtual_services().is_empty(), has_chains);
+        assert_eq!(found, (best == "ipvs", best == "iptables"));
+    });
 }
 
 /// Runs the tests whose names contain one of these words, or all, in a guest where `auto` must detect this mode.
@@ -47,7 +73,7 @@ fn holds_in_a_guest(auto: &str, mut files: Vec<File>, prepare: &str, words: &str
     }
     files.push(File::this_program("/opt/traffic").unwrap());
     let mut guest = Guest::boot(Kernel::Emulated, &files).unwrap();
-    let mode = format!("{}=auto {}={auto}", testbed::MODE, testbed::AUTO);
+    let mode = format!("{}={auto} {}={auto}", testbed::MODE, testbed::AUTO);
     let tests = guest.run(&format!("{prepare} {mode} /opt/traffic --test-threads=2 {words}")).unwrap();
     println!("{}", tests.output);
     assert_eq!(tests.code, 0, "some behave differently there");

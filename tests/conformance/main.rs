@@ -74,6 +74,7 @@ fn main() {
         let kubeconfig = kubeconfig(cluster.testbed);
         println!("{} and {} are ready; running the specs, log: {}/log.txt", NODES[0], NODES[1], flags.output.display());
         run_specs(&flags, &kubeconfig);
+        keep_logs(cluster.testbed.folder(), &flags.output);
         results = Some(Results::of_report(&fs::read_to_string(flags.output.join("report.json")).unwrap()));
     });
     let Some(results) = results else { std::process::exit(1) };
@@ -101,6 +102,15 @@ fn kubeconfig(testbed: &Testbed) -> PathBuf {
     let path = testbed.folder().join("kubeconfig");
     fs::write(&path, lines.collect::<String>()).unwrap();
     path
+}
+
+/// What the machines' programs logged, beside the specs' log: the reason of a failure often stands there.
+fn keep_logs(folder: &Path, output: &Path) {
+    for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.extension().is_some_and(|extension| extension == "log") {
+            fs::copy(&path, output.join(path.file_name().unwrap())).unwrap();
+        }
+    }
 }
 
 /// Failed specs are results: ginkgo's exit code says nothing more.

@@ -1,4 +1,4 @@
-//! Benchmarks of the control plane: `tests/bench/run [start|idle|pod|creates|crowd|watchers|workloads|extensions|scheduler|lines]... [--runs N]`
+//! Benchmarks of the control plane: `tests/bench/run [BENCHMARK]... [--runs N]`
 //!
 //! Each figure is the median of five runs, each on a new cluster of one `forestay up` process from `bin/`. A slow
 //! result is no failure. `docs/benchmarks.md` has the results.
@@ -6,6 +6,7 @@
 
 mod creates;
 mod extensions;
+mod large;
 mod lines;
 mod pod;
 mod scheduler;
@@ -13,42 +14,58 @@ mod server;
 mod watchers;
 mod workloads;
 
-use std::time::Duration;
+use std::{num::NonZeroUsize, time::Duration};
 
+use clap::{Parser, ValueEnum};
 use server::{NodeMode, Server};
 
-const ALL: [&str; 10] =
-    ["lines", "start", "idle", "pod", "creates", "crowd", "watchers", "workloads", "extensions", "scheduler"];
+#[derive(Clone, Copy, ValueEnum)]
+enum Benchmark {
+    Lines,
+    Start,
+    Idle,
+    Pod,
+    Creates,
+    Crowd,
+    Watchers,
+    Workloads,
+    Extensions,
+    Scheduler,
+    Large,
+}
+
+/// Measure the control plane
+#[derive(Parser)]
+struct Flags {
+    /// What to measure [default: all]
+    benchmarks: Vec<Benchmark>,
+    /// Runs, of which each figure is the median
+    #[arg(long, default_value = "5")]
+    runs: NonZeroUsize,
+    #[command(flatten)]
+    scheduler: scheduler::Flags,
+    #[command(flatten)]
+    large: large::Flags,
+}
 
 #[tokio::main]
 async fn main() {
-    let mut runs = 5;
-    let mut wanted = Vec::new();
-    let mut arguments = std::env::args().skip(1);
-    while let Some(argument) = arguments.next() {
-        match argument.as_str() {
-            "--runs" => {
-                runs = arguments.next().and_then(|n| n.parse().ok()).filter(|n| *n > 0).expect("--runs takes a number")
-            }
-            name if ALL.contains(&name) => wanted.push(argument),
-            other => panic!("unknown benchmark {other:?}: use {}, or none for all", ALL.join(", ")),
-        }
-    }
-    if wanted.is_empty() {
-        wanted = ALL.map(str::to_owned).to_vec();
-    }
-    for name in &wanted {
-        match name.as_str() {
-            "start" => start(runs).await,
-            "idle" => idle(runs).await,
-            "pod" => pod::run(runs).await,
-            "creates" => creates::run(runs).await,
-            "crowd" => crowd(runs).await,
-            "watchers" => watchers::run(runs).await,
-            "workloads" => workloads::run(runs).await,
-            "extensions" => extensions::run(runs).await,
-            "scheduler" => scheduler::run(runs).await,
-            _ => lines::print(),
+    let flags = Flags::parse();
+    let runs = flags.runs.get();
+    let wanted = if flags.benchmarks.is_empty() { Benchmark::value_variants() } else { &flags.benchmarks };
+    for benchmark in wanted {
+        match benchmark {
+            Benchmark::Lines => lines::print(),
+            Benchmark::Start => start(runs).await,
+            Benchmark::Idle => idle(runs).await,
+            Benchmark::Pod => pod::run(runs).await,
+            Benchmark::Creates => creates::run(runs).await,
+            Benchmark::Crowd => crowd(runs).await,
+            Benchmark::Watchers => watchers::run(runs).await,
+            Benchmark::Workloads => workloads::run(runs).await,
+            Benchmark::Extensions => extensions::run(runs).await,
+            Benchmark::Scheduler => scheduler::run(runs, &flags.scheduler).await,
+            Benchmark::Large => large::run(&flags.large).await,
         }
     }
 }

@@ -1,95 +1,126 @@
 //! Pods bound per second through the API and its store, for workloads of kube-scheduler's performance suite.
 //!
-//! The pods are stored before. A scheduler in this process binds them; that of the cluster leaves them alone.
+//! The pods are stored before. A scheduler in this process binds them, or a kube-scheduler; that of the cluster leaves them alone.
 
 #[path = "../../services/scheduler/examples/rate/workloads.rs"]
 mod workloads;
 
-use std::{collections::HashSet, sync::Arc, time::Instant};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
-use api_client::{Client, WatchRequest, WatchSet};
+use api_client::{Client, Selection, WatchRequest, WatchSet};
 use forestay::{certificates::Holder, role::ProcessContext};
 use futures::StreamExt;
 use process_runtime::shutdown::Shutdown;
 use proto::{
     Kind, Resource,
+    forestay::api::v1::{View, watch_event::Type},
     k8s::{
         core::v1::{Namespace, Node, Pod, Service, ServiceAccount, ServicePort, ServiceSpec},
         meta::v1::ObjectMeta,
+        scheduling::v1::PriorityClass,
     },
 };
 use scheduler::{Configuration, Options, profile::Profile};
+use tests::{cluster::Process, usage::cpu_seconds};
+use tokio::time::{Instant, timeout_at};
 
 use crate::{
     median,
     server::{NodeMode, Server, until},
 };
-use workloads::{NAMESPACES, SERVICE, WORKLOADS, Workload, node};
+use workloads::{NAMESPACES, PRIORITY_CLASS, SERVICE, WORKLOADS, Workload, node};
 
-const NODES: [usize; 2] = [500, 5000];
 const SCHEDULER_NAME: &str = "measured";
 /// Requests at a time while the cluster is filled.
 const CLIENTS: usize = 64;
+/// A scheduler that takes longer is measured by the pods that it has bound until then.
+const MEASURED_MAX: Duration = Duration::from_secs(10);
+/// For the first pod, and for all of those that are there before.
+const WAIT_MAX: Duration = Duration::from_secs(120);
 
-pub async fn run(runs: usize) {
-    for nodes in NODES {
-        for workload in &WORKLOADS {
-            let (mut rates, mut cpu, mut bound) = (Vec::new(), Vec::new(), 0);
-            for _ in 0..runs {
-                let measured = measure(workload, nodes).await;
-                rates.push(measured.per_second);
-                cpu.push(measured.cpu_ms);
-                bound = measured.bound;
+#[derive(clap::Args)]
+#[group(id = "scheduler")]
+#[command(next_help_heading = "Scheduler")]
+pub struct Flags {
+    /// Measure this kube-scheduler, too, on the same API server
+    #[arg(long, value_name = "PROGRAM")]
+    kube_scheduler: Option<PathBuf>,
+    /// Sizes of the cluster
+    #[arg(long, value_name = "N", value_delimiter = ',', default_value = "500,5000")]
+    nodes: Vec<usize>,
+    /// Only these workloads
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = WORKLOADS.map(|workload| workload.name))]
+    workloads: Vec<String>,
+}
+
+pub async fn run(runs: usize, flags: &Flags) {
+    let is_wanted =
+        |workload: &&Workload| flags.workloads.is_empty() || flags.workloads.iter().any(|name| name == workload.name);
+    let schedulers: Vec<Option<&Path>> = [None].into_iter().chain(flags.kube_scheduler.as_deref().map(Some)).collect();
+    for &nodes in &flags.nodes {
+        for workload in WORKLOADS.iter().filter(is_wanted) {
+            for &program in &schedulers {
+                let mut all = Vec::new();
+                for _ in 0..runs {
+                    all.push(measure(workload, nodes, program).await);
+                }
+                let of = |value: fn(&Measured) -> f64| median(&mut all.iter().map(value).collect::<Vec<_>>());
+                println!(
+                    "{}, {nodes} nodes, {}: {:.0} pods, {:.0} bound a second; CPU-ms for each: {:.2} of the scheduler, {:.2} of the cluster",
+                    workload.name,
+                    if program.is_some() { "kube-scheduler" } else { "Forestay" },
+                    of(|measured| measured.bound as f64),
+                    of(|measured| measured.bound as f64 / measured.seconds),
+                    of(|measured| measured.scheduler_cpu_seconds * 1e3 / measured.bound as f64),
+                    of(|measured| measured.cluster_cpu_seconds * 1e3 / measured.bound as f64),
+                );
             }
-            println!(
-                "{}, {nodes} nodes: {bound} pods, {:.0} bound a second, {:.2} CPU-ms of the cluster each",
-                workload.name,
-                median(&mut rates),
-                median(&mut cpu)
-            );
         }
     }
 }
 
+/// From the first bound pod on.
 struct Measured {
     bound: usize,
-    per_second: f64,
-    cpu_ms: f64,
+    seconds: f64,
+    scheduler_cpu_seconds: f64,
+    cluster_cpu_seconds: f64,
 }
 
-async fn measure(workload: &Workload, nodes: usize) -> Measured {
+async fn measure(workload: &Workload, nodes: usize, kube_scheduler: Option<&Path>) -> Measured {
     // Nobody renews the leases of these nodes.
     let server = Server::start(NodeMode::Fake, &["--node-grace-seconds=3600"]).await;
-    let context = ProcessContext::new(server.settings.clone());
-    let client = context.client_as(&Holder::Admin).unwrap();
-    fill(&client, nodes, workload.zones).await;
+    let client = &server.client;
+    fill(client, nodes, workload.zones).await;
 
     let mut before: Vec<Pod> = (workload.before)(nodes).iter().flat_map(workloads::Pods::all).collect();
     before.iter_mut().for_each(leave_to_us);
-    create(&client, before.clone()).await;
-    bind(&context, &client, before.len()).await;
+    let count = before.len();
+    create(client, before).await;
+    let bound = bind(&server, None, count, WAIT_MAX).await.bound;
+    assert_eq!(bound, count, "{}: not all pods that are there before have a node", workload.name);
 
     let mut pods = (workload.measured)(nodes).all();
-    pods.iter_mut().for_each(leave_to_us);
     let count = pods.len();
     if let Some((every, between)) = workload.between {
         let mut between = between();
         between.count = count / every;
-        let mut between = between.all();
-        between.iter_mut().for_each(leave_to_us);
-        pods.extend(between);
+        pods.extend(between.all());
     }
-    create(&client, pods).await;
-    let used = server.cpu_seconds();
-    let per_second = bind(&context, &client, count).await;
-    Measured { bound: count, per_second, cpu_ms: (server.cpu_seconds() - used) * 1e3 / count as f64 }
+    pods.iter_mut().for_each(leave_to_us);
+    create(client, pods).await;
+    bind(&server, kube_scheduler, count, MEASURED_MAX).await
 }
 
 fn leave_to_us(pod: &mut Pod) {
     pod.spec.get_or_insert_default().scheduler_name = SCHEDULER_NAME.into();
 }
 
-/// Creates the namespaces, a Service, and nodes that are ready.
+/// Creates the namespaces, a Service, a priority class, and nodes that are ready.
 async fn fill(client: &Client, nodes: usize, zones: usize) {
     let named = |name: &str| Some(ObjectMeta { name: name.to_owned(), ..ObjectMeta::default() });
     for name in NAMESPACES {
@@ -104,6 +135,9 @@ async fn fill(client: &Client, nodes: usize, zones: usize) {
     let mut service = Service { metadata: named("service"), spec: Some(spec), ..Service::default() };
     service.meta_mut().namespace = "service-ns".to_owned();
     client.create(&service).await.unwrap();
+    let class =
+        PriorityClass { metadata: named(PRIORITY_CLASS.0), value: PRIORITY_CLASS.1, ..PriorityClass::default() };
+    client.create(&class).await.unwrap();
     create(client, (0..nodes).map(|n| node(n, zones)).collect()).await;
     let ready = (0..nodes).map(|n| async move {
         let mut created: Node = client.get("", &format!("node-{n}")).await.unwrap();
@@ -123,32 +157,63 @@ async fn create<K: Resource>(client: &Client, objects: Vec<K>) {
     futures::stream::iter(creates).buffer_unordered(CLIENTS).collect::<Vec<()>>().await;
 }
 
-/// Runs the scheduler until it has bound so many further pods. Returns how many it has bound a second, from the first one on.
-async fn bind(context: &ProcessContext, client: &Client, count: usize) -> f64 {
-    let set = WatchSet { target: Some(api_client::target::<Pod>("", "")), ..WatchSet::default() };
-    let mut changes = client.watch(WatchRequest { sets: vec![set] }).await.unwrap();
+/// Runs a scheduler until it has bound so many further pods, or for so long from the first one on.
+async fn bind(server: &Server, kube_scheduler: Option<&Path>, count: usize, duration_max: Duration) -> Measured {
+    let set = WatchSet {
+        target: Some(api_client::target::<Pod>("", "")),
+        selection: Some(Selection { fields: "spec.nodeName!=".to_owned(), ..Selection::default() }),
+        view: View::Metadata.into(),
+        ..WatchSet::default()
+    };
+    let mut changes = server.client.watch(WatchRequest { sets: vec![set] }).await.unwrap();
+    while !changes.next().await.unwrap().unwrap().synced {}
+    let shutdown = Shutdown::new();
+    let process = kube_scheduler.map(|program| start_kube_scheduler(server, program));
+    let own = process.is_none().then(|| tokio::spawn(run_scheduler(server, shutdown.clone())));
+    let scheduler = process.as_ref().map_or(std::process::id(), Process::id);
+    let look = || (Instant::now(), cpu_seconds(scheduler), server.cpu_seconds());
+
+    let (mut bound, mut first, mut deadline) = (0, None, Instant::now() + WAIT_MAX);
+    while bound < count {
+        let Ok(response) = timeout_at(deadline, changes.next()).await else { break };
+        let events = response.expect("the watch does not end").unwrap().events;
+        bound += events.iter().filter(|event| event.r#type() == Type::Added).count();
+        if bound > 0 && first.is_none() {
+            (first, deadline) = (Some(look()), Instant::now() + duration_max);
+        }
+    }
+    let (first, last) = (first.expect("the scheduler binds a pod"), look());
+    shutdown.trigger();
+    if let Some(own) = own {
+        own.await.unwrap().unwrap();
+    }
+    Measured {
+        bound,
+        seconds: (last.0 - first.0).as_secs_f64(),
+        scheduler_cpu_seconds: last.1 - first.1,
+        cluster_cpu_seconds: last.2 - first.2,
+    }
+}
+
+fn run_scheduler(server: &Server, shutdown: Shutdown) -> impl Future<Output = anyhow::Result<()>> + use<> {
     let profile = Profile { scheduler_name: SCHEDULER_NAME.to_owned(), ..Profile::default() };
     let configuration = Configuration { profiles: vec![Arc::new(profile)], ..Configuration::default() };
-    let options = Options { configuration, ..Options::default() };
-    let shutdown = Shutdown::new();
-    let own = context.client_as(&Holder::Scheduler).unwrap();
-    let running = tokio::spawn(scheduler::run(options, own, shutdown.clone()));
-    let (mut known, mut bound, mut is_synced) = (HashSet::new(), 0, false);
-    let mut first = None;
-    while bound < count {
-        let response = changes.next().await.expect("the watch does not end").unwrap();
-        for object in response.events.into_iter().filter_map(|event| event.object) {
-            let pod: Pod = object.decode_as().unwrap();
-            let has_node = pod.spec.as_ref().is_some_and(|spec| !spec.node_name.is_empty());
-            if has_node && known.insert(pod.meta().uid.clone()) && is_synced {
-                first.get_or_insert_with(Instant::now);
-                bound += 1;
-            }
-        }
-        is_synced |= response.synced;
-    }
-    let took = first.map_or(0.0, |first| first.elapsed().as_secs_f64());
-    shutdown.trigger();
-    running.await.unwrap().unwrap();
-    count as f64 / took
+    let client = ProcessContext::new(server.settings.clone()).client_as(&Holder::Scheduler).unwrap();
+    scheduler::run(Options { configuration, ..Options::default() }, client, shutdown)
+}
+
+/// With the limits of requests that its own performance suite has.
+fn start_kube_scheduler(server: &Server, program: &Path) -> Process {
+    let (folder, kubeconfig) = (&server.settings.data_dir, server.settings.directories().admin_kubeconfig());
+    let configuration = serde_json::json!({
+        "apiVersion": "kubescheduler.config.k8s.io/v1",
+        "kind": "KubeSchedulerConfiguration",
+        "clientConnection": { "kubeconfig": kubeconfig, "qps": 5000, "burst": 5000 },
+        "leaderElection": { "leaderElect": false },
+        "profiles": [{ "schedulerName": SCHEDULER_NAME }],
+    });
+    let file = folder.join("kube-scheduler.json");
+    std::fs::write(&file, configuration.to_string()).unwrap();
+    let arguments = [format!("--config={}", file.display()), "--secure-port=0".to_owned()];
+    Process::start(program, &arguments, &folder.join("kube-scheduler.log"))
 }

@@ -16,7 +16,7 @@ use crate::{
     server::{NodeMode, Server, until},
 };
 
-const REPLICAS: i32 = 1000;
+pub const REPLICAS: i32 = 1000;
 const CRON_JOBS: usize = 500;
 const HOLLOW: &str = "forestay.dev/hollow";
 
@@ -33,7 +33,7 @@ pub async fn run(runs: usize) {
         let server = Server::start(NodeMode::Fake, &["--hollow-nodes=30"]).await;
         costs[0].push(measure(&server, replica_set(&server)).await);
         let server = Server::start(NodeMode::Fake, &["--hollow-nodes=30"]).await;
-        costs[1].push(measure(&server, deployment(&server)).await);
+        costs[1].push(measure(&server, deployment(&server, "web")).await);
         costs[2].push(measure(&server, rolling_update(&server)).await);
         let server = Server::start(NodeMode::Fake, &["--hollow-nodes=30"]).await;
         costs[3].push(measure(&server, cron_jobs(&server)).await);
@@ -105,26 +105,30 @@ async fn replica_set(server: &Server) {
     .await;
 }
 
-async fn deployment(server: &Server) {
+/// Creates a Deployment, and waits until all its pods are available.
+pub async fn deployment(server: &Server, name: &str) {
+    let mut template = template(&[], "Always");
+    let labels = [("app".to_owned(), name.to_owned())];
+    template.metadata.get_or_insert_default().labels = labels.clone().into();
     let spec = DeploymentSpec {
         replicas: Some(REPLICAS),
-        selector: selector(),
-        template: Some(template(&[], "Always")),
+        selector: Some(LabelSelector { match_labels: labels.into(), ..LabelSelector::default() }),
+        template: Some(template),
         ..DeploymentSpec::default()
     };
-    server.client.create(&Deployment { metadata: named("web"), spec: Some(spec), status: None }).await.unwrap();
-    until_rolled_out(server, 1).await;
+    server.client.create(&Deployment { metadata: named(name), spec: Some(spec), status: None }).await.unwrap();
+    until_rolled_out(server, name, 1).await;
 }
 
 async fn rolling_update(server: &Server) {
     let image = r#"{"spec":{"template":{"spec":{"containers":[{"name":"main","image":"web:2"}]}}}}"#;
     let patched = server.client.patch::<Deployment>("default", "web", "", PatchKind::Strategic, image.as_bytes());
     patched.await.unwrap();
-    until_rolled_out(server, 2).await;
+    until_rolled_out(server, "web", 2).await;
 }
 
-async fn until_rolled_out(server: &Server, generation: i64) {
-    until::<Deployment>(&server.client, "default", "web", |deployment| {
+async fn until_rolled_out(server: &Server, name: &str, generation: i64) {
+    until::<Deployment>(&server.client, "default", name, |deployment| {
         deployment.and_then(|deployment| deployment.status.as_ref()).is_some_and(|status| {
             status.observed_generation >= generation
                 && status.updated_replicas == REPLICAS

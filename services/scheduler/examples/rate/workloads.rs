@@ -10,6 +10,9 @@ use serde_json::{Value, json};
 
 pub const NAMESPACES: [&str; 3] = ["sched-0", "sched-1", "service-ns"];
 
+/// Name and value of the class of pods that may evict others.
+pub const PRIORITY_CLASS: (&str, i32) = ("high", 10);
+
 pub struct Workload {
     pub name: &'static str,
     /// Zones that the nodes are spread over.
@@ -120,7 +123,7 @@ pub const WORKLOADS: [Workload; 13] = [
         name: "PreemptionBasic",
         zones: 1,
         before: |nodes| vec![requests(4 * nodes, "900m", 0)],
-        measured: |nodes| requests(nodes, "3", 10),
+        measured: |nodes| requests(nodes, "3", PRIORITY_CLASS.1),
         between: None,
     },
     Workload {
@@ -128,7 +131,7 @@ pub const WORKLOADS: [Workload; 13] = [
         zones: 1,
         before: |nodes| vec![plain(sized(nodes, 100, 10))],
         measured: |nodes| plain(sized(nodes, 10_000, 1000)),
-        between: Some((10, || requests(1, "9", 10))),
+        between: Some((10, || requests(1, "9", PRIORITY_CLASS.1))),
     },
 ];
 
@@ -177,7 +180,7 @@ fn pods(count: usize, namespace: &'static str, color: &str, mut spec: Value) -> 
 }
 
 fn containers(cpu: &str) -> Value {
-    json!([{ "name": "pause", "resources": { "requests": { "cpu": cpu, "memory": "500Mi" } } }])
+    json!([{ "name": "pause", "image": "pause:1", "resources": { "requests": { "cpu": cpu, "memory": "500Mi" } } }])
 }
 
 fn plain(count: usize) -> Pods {
@@ -185,12 +188,11 @@ fn plain(count: usize) -> Pods {
 }
 
 fn requests(count: usize, cpu: &str, priority: i32) -> Pods {
-    pods(
-        count,
-        "sched-1",
-        "none",
-        json!({ "priority": priority, "terminationGracePeriodSeconds": 0, "containers": containers(cpu) }),
-    )
+    let class = if priority == PRIORITY_CLASS.1 { PRIORITY_CLASS.0 } else { "" };
+    let spec = json!({
+        "priority": priority, "priorityClassName": class, "terminationGracePeriodSeconds": 0, "containers": containers(cpu),
+    });
+    pods(count, "sched-1", "none", spec)
 }
 
 fn term(color: &str, key: &str) -> Value {

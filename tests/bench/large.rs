@@ -1,0 +1,65 @@
+//! A large cluster in one process: thousands of hollow nodes with their leases and statuses, and pods from Deployments.
+
+use std::time::{Duration, Instant};
+
+use api_client::Selection;
+use proto::k8s::core::v1::Node;
+
+use crate::{
+    server::{NodeMode, Server},
+    workloads::{REPLICAS, deployment},
+};
+
+/// Two renewals of each lease.
+const IDLE: Duration = Duration::from_secs(20);
+
+#[derive(clap::Args)]
+#[group(id = "large")]
+#[command(next_help_heading = "Large cluster")]
+pub struct Flags {
+    /// Nodes of the large cluster
+    #[arg(long, value_name = "N", default_value_t = 5000)]
+    hollow_nodes: usize,
+    /// Its Deployments of 1,000 pods each
+    #[arg(long, value_name = "N", default_value_t = 150)]
+    deployments: i32,
+}
+
+pub async fn run(&Flags { hollow_nodes, deployments }: &Flags) {
+    let began = Instant::now();
+    // Each node gets 256 addresses.
+    let flags = [&format!("--hollow-nodes={hollow_nodes}"), "--pod-cidr=100.64.0.0/10"];
+    let server = Server::start(NodeMode::Fake, &flags).await;
+    while ready_nodes(&server).await <= hollow_nodes {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    report(&server, &format!("{hollow_nodes} nodes"), began).await;
+
+    let began = Instant::now();
+    for number in 1..=deployments {
+        deployment(&server, &format!("web-{number}")).await;
+        if number % 10 == 0 {
+            println!(
+                "{} pods: {:.0} s, RSS {:.0} MiB",
+                number * REPLICAS,
+                began.elapsed().as_secs_f64(),
+                server.rss_mib()
+            );
+        }
+    }
+    report(&server, &format!("{} pods", deployments * REPLICAS), began).await;
+}
+
+async fn ready_nodes(server: &Server) -> usize {
+    let (nodes, _) = server.client.list::<Node>("", Selection::default()).await.unwrap();
+    let conditions = nodes.iter().flat_map(|node| &node.status).flat_map(|status| &status.conditions);
+    conditions.filter(|condition| condition.r#type == "Ready" && condition.status == "True").count()
+}
+
+/// Prints the time since `began`, and what the cluster then takes while nothing changes.
+async fn report(server: &Server, what: &str, began: Instant) {
+    let (seconds, before) = (began.elapsed().as_secs_f64(), server.cpu_seconds());
+    tokio::time::sleep(IDLE).await;
+    let load = (server.cpu_seconds() - before) / IDLE.as_secs_f64() * 100.0;
+    println!("{what}: ready after {seconds:.0} s; then {load:.0} % of a core, RSS {:.0} MiB", server.rss_mib());
+}

@@ -83,7 +83,7 @@ pub async fn run(runs: usize, flags: &Flags) {
     }
 }
 
-/// From the first bound pod on.
+/// From the first pod on that is bound or evicted.
 struct Measured {
     bound: usize,
     seconds: f64,
@@ -139,12 +139,6 @@ async fn fill(client: &Client, nodes: usize, zones: usize) {
         PriorityClass { metadata: named(PRIORITY_CLASS.0), value: PRIORITY_CLASS.1, ..PriorityClass::default() };
     client.create(&class).await.unwrap();
     create(client, (0..nodes).map(|n| node(n, zones)).collect()).await;
-    let ready = (0..nodes).map(|n| async move {
-        let mut created: Node = client.get("", &format!("node-{n}")).await.unwrap();
-        created.status = node(n, zones).status;
-        client.update_status(&created).await.unwrap();
-    });
-    futures::stream::iter(ready).buffer_unordered(CLIENTS).collect::<Vec<()>>().await;
     for n in 0..nodes {
         let is_untainted =
             |node: Option<&Node>| node.is_some_and(|node| node.spec.as_ref().is_none_or(|spec| spec.taints.is_empty()));
@@ -177,9 +171,13 @@ async fn bind(server: &Server, kube_scheduler: Option<&Path>, count: usize, dura
     while bound < count {
         let Ok(response) = timeout_at(deadline, changes.next()).await else { break };
         let events = response.expect("the watch does not end").unwrap().events;
-        bound += events.iter().filter(|event| event.r#type() == Type::Added).count();
-        if bound > 0 && first.is_none() {
-            (first, deadline) = (Some(look()), Instant::now() + duration_max);
+        let added = events.iter().filter(|event| event.r#type() == Type::Added).count();
+        if bound == 0 && added > 0 {
+            deadline = Instant::now() + duration_max;
+        }
+        bound += added;
+        if !events.is_empty() {
+            first.get_or_insert_with(look);
         }
     }
     let (first, last) = (first.expect("the scheduler binds a pod"), look());

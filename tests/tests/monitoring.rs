@@ -139,9 +139,10 @@ async fn rules_and_dashboards_use_metrics_that_are_exported() {
         ..Pod::default()
     };
     cluster.client.create(&pod).await.unwrap();
-    let exported = eventually("the pod is measured", || async {
+    let exported = eventually("the pod is measured, and the controllers run", || async {
         let exported = labels_by_metric(&scrape(&cluster).await);
-        exported.contains_key("container_memory_working_set_bytes").then_some(exported)
+        let late = ["container_memory_working_set_bytes", "workqueue_depth", "workqueue_retries_total"];
+        late.iter().all(|name| exported.contains_key(*name)).then_some(exported)
     })
     .await;
 

@@ -329,6 +329,15 @@ mod tests {
         assert_eq!(login.redeem(&login.code, login.began), Some(&*login.token));
     }
 
+    /// A connection to the address that `stay ui` has printed, and the code to log in with.
+    async fn connect_to_printed_address(text: &str) -> (client::conn::http1::SendRequest<Full<bytes::Bytes>>, &str) {
+        let (address, code) = text.lines().next().unwrap().split_once("/ui/#login=").unwrap();
+        let connection = TcpStream::connect(address.strip_prefix("http://").unwrap()).await.unwrap();
+        let (requests, connection) = client::conn::http1::handshake(TokioIo::new(connection)).await.unwrap();
+        tokio::spawn(connection);
+        (requests, code)
+    }
+
     #[tokio::test]
     async fn one_browser_logs_in_and_is_forwarded_to_the_server() {
         let fixture = Fixture::new().await;
@@ -336,14 +345,11 @@ mod tests {
         let browser = async {
             output.wait_for("works once").await;
             let text = output.text();
-            let (address, code) = text.lines().next().unwrap().split_once("/ui/#login=").unwrap();
-            let connection = TcpStream::connect(address.strip_prefix("http://").unwrap()).await.unwrap();
-            let (mut requests, connection) = client::conn::http1::handshake(TokioIo::new(connection)).await.unwrap();
-            tokio::spawn(connection);
+            let (mut requests, code) = connect_to_printed_address(&text).await;
             let mut ask = async |method: Method, path: &str, token: &str| {
                 let request = Request::builder().method(method).uri(path).header("host", "x");
                 let request = request.header("authorization", format!("Bearer {token}"));
-                let answer = requests.send_request(request.body(Empty::<bytes::Bytes>::new()).unwrap()).await.unwrap();
+                let answer = requests.send_request(request.body(Full::default()).unwrap()).await.unwrap();
                 let (parts, body) = answer.into_parts();
                 (parts, body.collect().await.unwrap().to_bytes())
             };
@@ -381,10 +387,7 @@ spec: {selector: {app: web}, ports: [{port: 80, targetPort: 8080}]}
         let browser = async {
             output.wait_for("works once").await;
             let text = output.text();
-            let (address, code) = text.lines().next().unwrap().split_once("/ui/#login=").unwrap();
-            let connection = TcpStream::connect(address.strip_prefix("http://").unwrap()).await.unwrap();
-            let (mut requests, connection) = client::conn::http1::handshake(TokioIo::new(connection)).await.unwrap();
-            tokio::spawn(connection);
+            let (mut requests, code) = connect_to_printed_address(&text).await;
             let mut ask = async |path: &str, token: &str, body: &str| {
                 let request =
                     Request::post(path).header("host", "x").header("authorization", format!("Bearer {token}"));

@@ -4,6 +4,7 @@
 //! replaced.
 
 mod elements;
+mod operations;
 mod shape;
 mod strategic;
 mod three_way;
@@ -24,47 +25,12 @@ pub enum Error {
     Inapplicable(String),
 }
 
-/// Operations in one JSON patch.
-const OPERATIONS_MAX: usize = 10_000;
-/// Bytes that the copy operations of one JSON patch may add. Without a limit each could double the object.
-const COPIED_BYTES_MAX: usize = 3 * 1024 * 1024;
-
 /// Applies a JSON patch.
 ///
 /// # Errors
 /// If the patch is malformed or too large, or an operation fails. Then no operation is applied.
 pub fn json(object: &Value, patch: &[u8]) -> Result<Value, Error> {
-    let patch: json_patch::Patch =
-        serde_json::from_slice(patch).map_err(|problem| Error::Malformed(format!("the JSON patch: {problem}")))?;
-    if patch.0.len() > OPERATIONS_MAX {
-        let problem = format!("the JSON patch has {} operations, at most {OPERATIONS_MAX} are allowed", patch.0.len());
-        return Err(Error::Malformed(problem));
-    }
-    let (mut result, mut copied) = (object.clone(), 0);
-    for (at, operation) in patch.0.iter().enumerate() {
-        if let json_patch::PatchOperation::Copy(copy) = operation {
-            copied += result.pointer(copy.from.as_str()).map_or(0, |value| value.to_string().len());
-            if copied > COPIED_BYTES_MAX {
-                return Err(Error::Malformed(format!("the JSON patch copies more than {COPIED_BYTES_MAX} bytes")));
-            }
-        }
-        if let json_patch::PatchOperation::Test(test) = operation
-            && test.value.is_null()
-            && lacks_field(&result, test.path.as_str())
-        {
-            continue;
-        }
-        json_patch::patch(&mut result, std::slice::from_ref(operation))
-            .map_err(|problem| Error::Inapplicable(format!("the JSON patch's operation {at}: {}", problem.kind)))?;
-    }
-    Ok(result)
-}
-
-/// Whether only the last part of the path is missing. In tests that counts as null, unlike in RFC 6902: clients test so that
-/// they add the first finalizer.
-fn lacks_field(object: &Value, path: &str) -> bool {
-    let parent = path.rsplit_once('/').and_then(|(parent, _)| object.pointer(parent));
-    parent.is_some_and(Value::is_object) && object.pointer(path).is_none()
+    operations::apply(object, patch)
 }
 
 /// Applies a merge patch.

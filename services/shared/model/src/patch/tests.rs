@@ -30,6 +30,26 @@ fn json_patches_apply_in_order_or_not_at_all() {
     assert!(matches!(json(&object, b"{}"), Err(Error::Malformed(_))));
 }
 
+/// csi-snapshotter replaces the annotations of an object that has none.
+#[test]
+fn json_patches_may_replace_missing_fields_leave_out_values_and_count_from_the_end() {
+    let object = json!({"m": {}, "l": [{"a": 1}, {"a": 2}]});
+    let patched = |operation: Value| json(&object, json!([operation]).to_string().as_bytes()).ok();
+    let m = |operation| patched(operation).map(|result| result["m"].clone());
+    assert_eq!(m(json!({"op": "replace", "path": "/m/x", "value": 1})), Some(json!({"x": 1})));
+    assert_eq!(m(json!({"op": "replace", "path": "/m/x/y", "value": 1})), None);
+    assert_eq!(m(json!({"op": "add", "path": "/m/x"})), Some(json!({"x": null})));
+    assert_eq!(m(json!({"op": "copy", "from": "/m/y", "path": "/m/x"})), Some(json!({"x": null})));
+    assert_eq!(m(json!({"op": "add", "path": "/m/-1", "value": 1})), Some(json!({"-1": 1})));
+    assert_eq!(m(json!({"op": "remove", "path": "/m/x"})), None);
+    let l = |operation| patched(operation).map(|result| result["l"].clone());
+    assert_eq!(l(json!({"op": "replace", "path": "/l/-1/a", "value": 3})), Some(json!([{"a": 1}, {"a": 3}])));
+    assert_eq!(l(json!({"op": "add", "path": "/l/-1", "value": 3})), Some(json!([{"a": 1}, {"a": 2}, 3])));
+    assert_eq!(l(json!({"op": "remove", "path": "/l/-2"})), Some(json!([{"a": 2}])));
+    assert_eq!(l(json!({"op": "remove", "path": "/l/-3"})), None);
+    assert_eq!(l(json!({"op": "replace", "path": "/l/2", "value": 3})), None);
+}
+
 #[test]
 fn a_missing_field_is_null_to_the_tests_of_json_patches() {
     let object = json!({"metadata": {"name": "a"}});

@@ -1,0 +1,99 @@
+//! JSON patch (RFC 6902), with the liberties that clients of Kubernetes count on:
+//!
+//! - A missing field of an existing object is null: it can be tested, replaced and copied.
+//! - A missing `value` is null.
+//! - A negative index counts from the end of a list.
+
+use json_patch::{AddOperation, PatchOperation, jsonptr::PointerBuf};
+use serde_json::Value;
+
+use super::Error;
+
+/// Operations in one JSON patch.
+const OPERATIONS_MAX: usize = 10_000;
+/// Bytes that the copy operations of one JSON patch may add. Without a limit each could double the object.
+const COPIED_BYTES_MAX: usize = 3 * 1024 * 1024;
+
+pub(super) fn apply(object: &Value, patch: &[u8]) -> Result<Value, Error> {
+    let (mut result, mut copied) = (object.clone(), 0);
+    for (at, operation) in parse(patch)?.into_iter().enumerate() {
+        let Some(operation) = strict(operation, &result) else { continue };
+        if let PatchOperation::Copy(copy) = &operation {
+            copied += result.pointer(copy.from.as_str()).map_or(0, |value| value.to_string().len());
+            if copied > COPIED_BYTES_MAX {
+                return Err(Error::Malformed(format!("the JSON patch copies more than {COPIED_BYTES_MAX} bytes")));
+            }
+        }
+        json_patch::patch(&mut result, &[operation]).map_err(|problem| {
+            Error::Inapplicable(format!("the JSON patch's operation {at}: {}: {}", problem.kind, problem.path))
+        })?;
+    }
+    Ok(result)
+}
+
+fn parse(patch: &[u8]) -> Result<Vec<PatchOperation>, Error> {
+    let malformed = |problem: serde_json::Error| Error::Malformed(format!("the JSON patch: {problem}"));
+    let operations: Vec<Value> = serde_json::from_slice(patch).map_err(malformed)?;
+    if operations.len() > OPERATIONS_MAX {
+        let count = operations.len();
+        return Err(Error::Malformed(format!(
+            "the JSON patch has {count} operations, at most {OPERATIONS_MAX} are allowed"
+        )));
+    }
+    let parse = |mut operation: Value| {
+        if let Some(fields) = operation.as_object_mut() {
+            fields.entry("value").or_insert(Value::Null);
+        }
+        serde_json::from_value(operation).map_err(malformed)
+    };
+    operations.into_iter().map(parse).collect()
+}
+
+/// The operation that does the same to this object by RFC 6902; `None` if there is nothing to do.
+fn strict(mut operation: PatchOperation, object: &Value) -> Option<PatchOperation> {
+    let (path, from, is_insert) = match &mut operation {
+        PatchOperation::Add(add) => (&mut add.path, None, true),
+        PatchOperation::Remove(remove) => (&mut remove.path, None, false),
+        PatchOperation::Replace(replace) => (&mut replace.path, None, false),
+        PatchOperation::Test(test) => (&mut test.path, None, false),
+        PatchOperation::Move(moved) => (&mut moved.path, Some(&mut moved.from), false),
+        PatchOperation::Copy(copy) => (&mut copy.path, Some(&mut copy.from), true),
+    };
+    count_from_start(path, object, is_insert);
+    if let Some(from) = from {
+        count_from_start(from, object, false);
+    }
+    let add = |path, value| Some(PatchOperation::Add(AddOperation { path, value }));
+    match operation {
+        PatchOperation::Test(test) if test.value.is_null() && lacks_field(object, &test.path) => None,
+        PatchOperation::Replace(replace) if lacks_field(object, &replace.path) => add(replace.path, replace.value),
+        PatchOperation::Copy(copy) if lacks_field(object, &copy.from) => add(copy.path, Value::Null),
+        other => Some(other),
+    }
+}
+
+/// Replaces negative indices. An insert at -1 is one behind the last element.
+fn count_from_start(path: &mut PointerBuf, object: &Value, is_insert: bool) {
+    if !path.as_str().contains("/-") {
+        return;
+    }
+    let (mut counted, mut parent) = (String::new(), Some(object));
+    let mut tokens = path.as_str().split('/').skip(1).peekable();
+    while let Some(token) = tokens.next() {
+        let behind = usize::from(is_insert && tokens.peek().is_none());
+        let from_end = token.strip_prefix('-').and_then(|digits| digits.parse::<usize>().ok()).filter(|back| *back > 0);
+        let index = parent.and_then(Value::as_array).and_then(|list| (list.len() + behind).checked_sub(from_end?));
+        let step = index.map_or_else(|| format!("/{token}"), |index| format!("/{index}"));
+        parent = parent.and_then(|parent| parent.pointer(&step));
+        counted.push_str(&step);
+    }
+    if let Ok(counted) = counted.parse() {
+        *path = counted;
+    }
+}
+
+/// Whether only the last part of the path is missing.
+fn lacks_field(object: &Value, path: &PointerBuf) -> bool {
+    let parent = path.as_str().rsplit_once('/').and_then(|(parent, _)| object.pointer(parent));
+    parent.is_some_and(Value::is_object) && object.pointer(path.as_str()).is_none()
+}

@@ -175,7 +175,10 @@ pub fn volume_mounts(
         };
         let made = Mount {
             host_path: volume.path.clone(),
-            container_path: mount.mount_path.clone(),
+            container_path: match mount.mount_path.starts_with('/') {
+                true => mount.mount_path.clone(),
+                false => format!("/{}", mount.mount_path),
+            },
             read_only: mount.read_only || volume.read_only,
             recursive_read_only: match mount.recursive_read_only.as_deref() {
                 Some("Enabled") => RecursiveReadOnly::Enabled,

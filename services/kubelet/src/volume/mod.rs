@@ -7,6 +7,7 @@ pub mod atomic_writer;
 pub mod claims;
 pub mod csi;
 pub mod local_folder;
+mod mount_points;
 mod nfs;
 mod ownership;
 pub mod payload;
@@ -159,6 +160,10 @@ impl Volumes {
                 mount_tmpfs(&path, None, 0o755).map_err(|error| refuse(error.to_string()))?;
             }
             atomic_writer::write(&path, &payload.files, fs_group).map_err(|error| refuse(error.to_string()))?;
+            for point in mount_points::nested(sources.pod, &volume.name) {
+                let failed = |error| refuse(format!("create the mount point {}: {error}", point.display()));
+                mount_points::create(&path, &point).map_err(failed)?;
+            }
             return Ok(PodVolume { path, read_only: true });
         }
         if source.image.is_some() {

@@ -18,9 +18,32 @@ use proto::{
 };
 
 use crate::{
-    builders::{first, named, share},
+    builders::{first, host_path, named, share},
     testbed::{Testbed, in_testbed, pod, sh},
 };
+
+/// As in the manifests of Grafana and MetalLB, of log shippers, and in `kubectl debug node`.
+#[test]
+fn mounts_may_lie_in_a_config_map_have_a_relative_path_and_show_dockers_own_folder() {
+    in_testbed(async |testbed: &Testbed| {
+        let settings = ConfigMap { data: [("color".to_owned(), "red".to_owned())].into(), ..Default::default() };
+        testbed.client.create(&named(settings, "settings")).await.unwrap();
+        let mut web = pod("web", &[("a", "sleep 1000")]);
+        let reference = Some(LocalObjectReference { name: "settings".into() });
+        let config_map = Some(ConfigMapVolumeSource { local_object_reference: reference, ..Default::default() });
+        let empty = VolumeSource { empty_dir: Some(EmptyDirVolumeSource::default()), ..Default::default() };
+        share(&mut web, "settings", VolumeSource { config_map, ..Default::default() }, "/settings");
+        share(&mut web, "inner", empty.clone(), "/settings/more/inner");
+        share(&mut web, "relative", empty, "relative");
+        share(&mut web, "host", host_path(testbed.dir()), "/host");
+        testbed.client.create(&web).await.unwrap();
+        testbed.until_ready("web").await;
+        let script = "touch /settings/more/inner/a /relative/a && test -d /host/data/containers && cat /settings/color";
+        assert_eq!(testbed.shell("web", "a", script).await, "red");
+        testbed.api.edit::<ConfigMap>("default", "settings", |map| _ = map.data.insert("color".into(), "blue".into()));
+        testbed.until_shell_prints("web", "a", "test -f /settings/more/inner/a && cat /settings/color", "blue").await;
+    });
+}
 
 #[test]
 fn volumes_follow_their_sources_while_the_pod_runs() {

@@ -166,9 +166,11 @@ fn device(device: &crate::runtime::Device) -> DeviceMapping {
 
 fn mount(mount: &crate::runtime::Mount) -> Mount {
     let propagation = match mount.propagation {
-        "rslave" => MountBindOptionsPropagationEnum::RSLAVE,
-        "rshared" => MountBindOptionsPropagationEnum::RSHARED,
-        _ => MountBindOptionsPropagationEnum::RPRIVATE,
+        "rslave" => Some(MountBindOptionsPropagationEnum::RSLAVE),
+        "rshared" => Some(MountBindOptionsPropagationEnum::RSHARED),
+        // Private is Docker's default. It refuses the word for paths in and above its own folder, such as /, and makes these
+        // rslave.
+        _ => None,
     };
     let recursive = mount.recursive_read_only;
     Mount {
@@ -177,7 +179,7 @@ fn mount(mount: &crate::runtime::Mount) -> Mount {
         typ: Some(MountType::BIND),
         read_only: Some(mount.read_only),
         bind_options: Some(MountBindOptions {
-            propagation: Some(propagation),
+            propagation,
             // Docker 25 and newer make submounts of read-only mounts read-only by default.
             read_only_non_recursive: (mount.read_only && recursive == RecursiveReadOnly::Disabled).then_some(true),
             read_only_force_recursive: (recursive == RecursiveReadOnly::Enabled).then_some(true),

@@ -236,7 +236,10 @@ pub fn resource_value(sources: &ValueSources, own: &Container, field: &ResourceF
     }
     let resources = container.resources.as_ref();
     let quantity = match list {
-        "limits" => resources.and_then(|r| r.limits.get(resource)).or_else(|| sources.allocatable.get(resource)),
+        "limits" => {
+            let mut limits = resources.into_iter().chain(&spec(sources.pod).resources);
+            limits.find_map(|r| r.limits.get(resource)).or_else(|| sources.allocatable.get(resource))
+        }
         "requests" => resources.and_then(|r| r.requests.get(resource).or_else(|| r.limits.get(resource))),
         _ => return Err(unknown()),
     };

@@ -118,13 +118,15 @@ const SHARES_MAX: i64 = 262_144;
 /// CPU shares, limits and OOM score of one container.
 pub fn container_resources(spec: &PodSpec, container: &Container, node_memory: i64) -> Resources {
     let resources = container.resources.as_ref();
+    // A container without a limit gets that of the pod, where programs that size themselves by their cgroup see it.
+    let pod_limits = limits(spec.resources.as_ref());
     let (limits, requests) = (limits(resources), resources.map(|resources| &resources.requests));
     let cpu_limit = quantity(limits, "cpu");
     let cpu = quantity(requests, "cpu").or(cpu_limit);
     Resources {
         cpu_shares: cpu.map_or(SHARES_MIN, shares),
-        cpu_quota_us: cpu_limit.map_or(0, quota),
-        memory_bytes: quantity(limits, "memory").unwrap_or(0),
+        cpu_quota_us: cpu_limit.or(quantity(pod_limits, "cpu")).map_or(0, quota),
+        memory_bytes: quantity(limits, "memory").or(quantity(pod_limits, "memory")).unwrap_or(0),
         oom_score_adj: oom_score_adj(qos(spec), quantity(requests, "memory").unwrap_or(0), node_memory),
     }
 }

@@ -12,6 +12,7 @@ mod network;
 mod node_service;
 mod probes;
 mod registry;
+mod resize;
 mod restarts;
 mod testbed;
 mod volumes;

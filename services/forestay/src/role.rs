@@ -16,7 +16,7 @@ use process_runtime::{
 };
 use proto::forestay::cluster::v1::cluster_server::ClusterServer;
 use rustls::ServerConfig;
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, sync::Semaphore};
 use tonic::{service::Routes, transport::Channel};
 
 use crate::{
@@ -116,11 +116,19 @@ pub struct ProcessContext {
     pub pod_api_proxy: Option<SocketAddr>,
     /// Whether a parent process writes the kubeconfig and renews the certificates.
     pub is_supervised: bool,
+    hollow_starts: Arc<Semaphore>,
 }
 
 impl ProcessContext {
     pub fn new(settings: Settings) -> Self {
-        Self { settings: Arc::new(settings), store: None, servers: None, pod_api_proxy: None, is_supervised: false }
+        Self {
+            settings: Arc::new(settings),
+            store: None,
+            servers: None,
+            pod_api_proxy: None,
+            is_supervised: false,
+            hollow_starts: crate::hollow::start_slots(),
+        }
     }
 
     pub fn certificates(&self) -> Certificates {
@@ -133,12 +141,13 @@ impl ProcessContext {
     /// Where the role cannot start, or fails.
     pub async fn run(&self, role: &Role, shutdown: Shutdown) -> Result<()> {
         let ended = match role {
-            Role::RaftStore => self.raft_store(shutdown).await,
-            Role::Apiserver => self.apiserver(shutdown).await,
-            Role::Controllers => self.controllers(shutdown).await,
-            Role::Scheduler => self.scheduler(shutdown).await,
-            Role::Kubelet => self.kubelet(shutdown).await,
-            Role::Proxy => self.proxy(shutdown).await,
+            // Boxed, or each of thousands of hollow nodes would take the memory of the largest role.
+            Role::RaftStore => Box::pin(self.raft_store(shutdown)).await,
+            Role::Apiserver => Box::pin(self.apiserver(shutdown)).await,
+            Role::Controllers => Box::pin(self.controllers(shutdown)).await,
+            Role::Scheduler => Box::pin(self.scheduler(shutdown)).await,
+            Role::Kubelet => Box::pin(self.kubelet(shutdown)).await,
+            Role::Proxy => Box::pin(self.proxy(shutdown)).await,
             Role::HollowKubelet(node) => self.hollow_kubelet(node, shutdown).await,
         };
         ended.with_context(|| format!("run {}", role.name()))
@@ -288,6 +297,7 @@ impl ProcessContext {
             cluster_cidr: self.settings.pod_cidr,
             capacity: capacity.map(|(name, quantity)| (name.to_owned(), quantity.to_owned())).into(),
             pods_max: 1000,
+            node_starts: Some(self.hollow_starts.clone()),
             labels: [("forestay.dev/hollow".to_owned(), "true".to_owned())].into(),
             ..kubelet::Options::default()
         };

@@ -23,6 +23,7 @@ use tracing::{error, info, warn};
 use crate::{
     certificate_rotation,
     certificates::{Certificates, Holder},
+    hollow::HollowThreads,
     kubeconfig, node, reset,
     role::{ProcessContext, Role, store_failed},
     settings::Settings,
@@ -198,17 +199,21 @@ pub(crate) async fn run_until_first_exit(
     shutdown: &Shutdown,
 ) -> Result<()> {
     let stop = shutdown.child();
+    let is_hollow = |role: &Role| matches!(role, Role::HollowKubelet(_));
+    let hollow = roles.iter().any(is_hollow).then(HollowThreads::start).transpose();
+    let hollow = hollow.context("start the threads of hollow nodes")?;
     let mut running: FuturesUnordered<_> = roles
         .into_iter()
         .map(|role| {
-            let (context, stop) = (context.clone(), stop.clone());
-            async move {
-                let run = tokio::spawn({
-                    let (role, context, stop) = (role.clone(), context.clone(), stop.clone());
-                    async move { context.run(&role, stop).await }
-                });
-                (role, run.await)
-            }
+            let run = {
+                let (role, context, stop) = (role.clone(), context.clone(), stop.clone());
+                async move { context.run(&role, stop).await }
+            };
+            let run = match &hollow {
+                Some(threads) if is_hollow(&role) => threads.spawn(run),
+                _ => tokio::spawn(run),
+            };
+            async move { (role, run.await) }
         })
         .collect();
     let mut failure = None;

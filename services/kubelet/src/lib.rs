@@ -101,7 +101,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
     let tasks = Tasks::of(&shutdown);
     let outcome = tokio::select! {
         () = shutdown.triggered() => Ok(()),
-        outcome = start(&options, client, &tasks, shutdown.clone()) => outcome,
+        outcome = Box::pin(start(&options, client, &tasks, shutdown.clone())) => outcome,
     };
     if outcome.is_ok() {
         shutdown.triggered().await;
@@ -119,6 +119,10 @@ const REGISTER_RETRY: Duration = Duration::from_millis(500);
 const REGISTER_RETRY_MAX: Duration = Duration::from_secs(5);
 
 async fn start(options: &Options, client: Client, tasks: &Tasks, shutdown: Shutdown) -> anyhow::Result<()> {
+    let _permit = match &options.node_starts {
+        Some(slots) => Some(slots.acquire().await?),
+        None => None,
+    };
     let is_hollow = matches!(options.runtime, RuntimeChoice::Fake(_));
     let runtime = open_runtime(options).await?;
     let version = runtime.version().await.context("read the version of the container runtime")?;
@@ -205,7 +209,7 @@ async fn start(options: &Options, client: Client, tasks: &Tasks, shutdown: Shutd
         profile.clone(),
         client.clone(),
         runtime.clone(),
-        HealthSources { runtime_error, pressures, devices: devices.counts() },
+        HealthSources { runtime_error, pressures, devices: devices.counts(), nodes: reflector.cache() },
         Options { pod_cidr: Some(pod_cidr), ..options.clone() },
         events.clone(),
         shutdown.clone(),

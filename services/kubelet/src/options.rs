@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, net::IpAddr, net::SocketAddr, path::PathBuf, sy
 
 use ipnet::Ipv4Net;
 use model::ip_family::Cidrs;
+use tokio::sync::Semaphore;
 
 use crate::{
     eviction::EvictionOptions, image::ImageOptions, network, pod::backoff::BackoffPolicy, runtime::fake::Fake,
@@ -76,6 +77,8 @@ pub struct Options {
     pub pod_pids_max: Option<u32>,
     /// How long a node that was registered before waits for an API server until it starts its static pods.
     pub api_wait: Duration,
+    /// Shared by the nodes of one process: each holds a permit while it starts.
+    pub node_starts: Option<Arc<Semaphore>>,
     pub lease_interval: Duration,
     pub lease_duration: Duration,
     /// Longest time between two updates of the node's status.
@@ -126,6 +129,7 @@ impl Default for Options {
             single_process_oom_kill: false,
             pod_pids_max: None,
             api_wait: Duration::from_secs(5),
+            node_starts: None,
             lease_interval: Duration::from_secs(10),
             lease_duration: Duration::from_secs(40),
             status_interval: Duration::from_secs(300),

@@ -14,7 +14,7 @@ use api_client::{Client, Selection};
 use jiff::Timestamp;
 use model::volume::local;
 use proto::{
-    Kind,
+    Kind, codec,
     k8s::{
         core::v1::{
             ContainerImage, DaemonEndpoint, Node, NodeAddress, NodeDaemonEndpoints, NodeSpec, NodeStatus,
@@ -191,7 +191,9 @@ impl Profile {
     pub async fn register(&self, client: &Client, health: &Health, spec: NodeSpec) -> Result<Node, api_client::Error> {
         let node = Node { spec: Some(spec), ..self.node(health, Timestamp::now()) };
         match client.create(&node).await {
-            Ok(created) if created.status == node.status => return Ok(created),
+            Ok(created) if created.status.iter().zip(&node.status).any(|(kept, sent)| is_equivalent(kept, sent)) => {
+                return Ok(created);
+            }
             Ok(_) => {}
             Err(error) if error.is_already_exists() => self.update_metadata(client).await?,
             Err(error) => return Err(error),
@@ -274,14 +276,17 @@ fn with_extended(known: &BTreeMap<String, Quantity>, own: &BTreeMap<String, Quan
     all
 }
 
-/// Whether two statuses differ in heartbeat times only. Pure.
+/// Whether two statuses differ only in heartbeat times, and in what the API spells otherwise: it answers "1k" for "1000", and
+/// leaves out empty messages. Pure.
 fn is_equivalent(one: &NodeStatus, other: &NodeStatus) -> bool {
-    let without_heartbeats = |status: &NodeStatus| {
+    let as_stored = |status: &NodeStatus| {
         let mut status = status.clone();
         status.conditions.iter_mut().for_each(|condition| condition.last_heartbeat_time = None);
-        status
+        let encoded = prost::Message::encode_to_vec(&status);
+        let message = codec::schema().message("k8s.api.core.v1.NodeStatus");
+        message.and_then(|message| codec::canonical(message, &encoded).ok()).unwrap_or(encoded)
     };
-    without_heartbeats(one) == without_heartbeats(other)
+    as_stored(one) == as_stored(other)
 }
 
 /// The largest images that have a name: with all of them the Node object could outgrow its limit.
@@ -335,6 +340,19 @@ mod tests {
         assert_eq!(allocatable(&options), (3500, 3072 - 100, limits));
         options.runtime = RuntimeChoice::Fake(crate::runtime::fake::Fake::new());
         assert_eq!(allocatable(&options).1, 3072, "hollow nodes have no thresholds");
+    }
+
+    /// Nodes wrote their status every ten seconds.
+    #[test]
+    fn a_status_does_not_differ_from_the_way_in_which_the_api_spells_it() {
+        let status = |pods: &str, daemon_endpoints| NodeStatus {
+            capacity: [("pods".to_owned(), Quantity { string: pods.to_owned() })].into(),
+            daemon_endpoints,
+            ..NodeStatus::default()
+        };
+        let own = status("1000", Some(NodeDaemonEndpoints { kubelet_endpoint: Some(DaemonEndpoint { port: 0 }) }));
+        assert!(is_equivalent(&own, &status("1k", None)));
+        assert!(!is_equivalent(&own, &status("110", None)));
     }
 
     #[test]

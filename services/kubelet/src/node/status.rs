@@ -2,8 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use api_client::Client;
+use api_client::{Cache, Client};
 use process_runtime::shutdown::Shutdown;
+use proto::k8s::core::v1::{Node, NodeStatus};
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -29,6 +30,8 @@ pub struct HealthSources {
     pub runtime_error: watch::Receiver<Option<String>>,
     pub pressures: watch::Receiver<Pressures>,
     pub devices: watch::Receiver<DeviceCounts>,
+    /// Has the node's own object, which others write, too.
+    pub nodes: Cache<Node>,
 }
 
 impl HealthSources {
@@ -63,6 +66,8 @@ pub async fn run(
     // Kept in case the Node object is deleted: running pods have addresses of this CIDR.
     let mut pod_cidrs: Vec<String> =
         options.pod_cidr.iter().flat_map(|cidrs| cidrs.iter()).map(|net| net.to_string()).collect();
+    // The status in the API after the last update, and the devices in it.
+    let mut stored: Option<(Option<NodeStatus>, DeviceCounts)> = None;
     loop {
         let health = sources.health(&options);
         let known = reported.as_ref().map(|(_, images)| images.clone()).unwrap_or_default();
@@ -81,7 +86,16 @@ pub async fn run(
         let write = if is_due { StatusWrite::Always } else { StatusWrite::IfChanged };
         let mut pause = options.lease_interval;
         let devices = sources.devices.borrow().clone();
-        match profile.update_status(&client, &health, &images, &devices, write).await {
+        // No request while nothing has changed, neither here nor in the API.
+        let is_same_here = !is_due && reported.as_ref().is_some_and(|last| (&last.0, &last.1) == (&health, &images));
+        let last = stored.take().filter(|(_, counts)| is_same_here && *counts == devices);
+        let cached =
+            last.and_then(|(status, _)| sources.nodes.get("", &profile.name).filter(|node| node.status == status));
+        let updated = match cached {
+            Some(node) => Ok(Node::clone(&node)),
+            None => Box::pin(profile.update_status(&client, &health, &images, &devices, write)).await,
+        };
+        match updated {
             Ok(node) => {
                 retry.reset();
                 for reason in event_reasons(reported.as_ref().map(|(health, _)| health), &health) {
@@ -91,7 +105,7 @@ pub async fn run(
                 if let Some(spec) = node.spec.filter(|spec| !spec.pod_cidrs.is_empty()) {
                     pod_cidrs = spec.pod_cidrs;
                 }
-                reported = Some((health, images));
+                (reported, stored) = (Some((health, images)), Some((node.status, devices)));
                 if is_due {
                     written_at = tokio::time::Instant::now();
                 }
@@ -99,7 +113,7 @@ pub async fn run(
             Err(error) => {
                 pause = retry.wait();
                 if error.is_not_found() {
-                    let registered = profile.register_again(&client, &health, &pod_cidrs).await;
+                    let registered = Box::pin(profile.register_again(&client, &health, &pod_cidrs)).await;
                     match registered {
                         Ok(_) => {
                             warn!(node = profile.name, "the Node object was deleted, registered again")

@@ -123,7 +123,7 @@ pub fn spawn(
     let first = receiver.borrow().clone();
     let is_rejected = rejection.is_some();
     let rejection = rejection.or_else(|| first.eviction.clone());
-    let worker = Worker {
+    let mut worker = Worker {
         executor,
         backoff,
         pod: first.pod,
@@ -166,17 +166,16 @@ pub fn spawn(
     };
     tokio::spawn(async move {
         let key = snapshot::key(&worker.pod);
-        tokio::select! {
-            () = shutdown.triggered() => {}
-            outcome = AssertUnwindSafe(worker.run()).catch_unwind() => {
-                let has_panicked = outcome.is_err();
-                if has_panicked {
-                    error!(pod = %key, "pod worker panicked, restarting it");
-                    tokio::time::sleep(REPLACE_DELAY).await;
-                }
-                let _ = exits.send(WorkerExit { uid: key.uid, has_panicked });
-            }
+        let has_panicked = tokio::select! {
+            () = shutdown.triggered() => return,
+            outcome = AssertUnwindSafe(worker.run()).catch_unwind() => outcome.is_err(),
+        };
+        drop(worker);
+        if has_panicked {
+            error!(pod = %key, "pod worker panicked, restarting it");
+            tokio::time::sleep(REPLACE_DELAY).await;
         }
+        let _ = exits.send(WorkerExit { uid: key.uid, has_panicked });
     });
     Handle { desired: sender, is_rejected, triggers: trigger_sender }
 }
@@ -195,8 +194,8 @@ struct Worker {
     rejection: Option<Rejection>,
     desired: watch::Receiver<Desired>,
     triggers: mpsc::Receiver<Trigger>,
-    probe_sender: mpsc::Sender<ProbeUpdate>,
-    probe_updates: mpsc::Receiver<ProbeUpdate>,
+    probe_sender: mpsc::Sender<Box<ProbeUpdate>>,
+    probe_updates: mpsc::Receiver<Box<ProbeUpdate>>,
     state: PodState,
     needs_inspect: bool,
     /// The last read of `state` failed. No actions are started and no status is written until it succeeds.
@@ -241,12 +240,13 @@ struct Worker {
 }
 
 impl Worker {
-    async fn run(mut self) {
+    async fn run(&mut self) {
         self.start_grace_period();
-        self.allocate_devices().await;
+        // Boxed: a worker waits most of the time, and its task would keep the memory of these calls.
+        Box::pin(self.allocate_devices()).await;
         loop {
             if self.needs_inspect {
-                self.inspect().await;
+                Box::pin(self.inspect()).await;
             }
             let now = self.executor.now();
             let wake = if self.is_stale { None } else { self.sync(now) };
@@ -458,7 +458,7 @@ impl Worker {
                 Trigger::RuntimeChanged => self.needs_inspect = true,
                 Trigger::ConfigChanged => self.refresh_files(),
             },
-            Some(update) = self.probe_updates.recv() => self.handle_probe_update(update),
+            Some(update) = self.probe_updates.recv() => self.handle_probe_update(*update),
             Some(finished) = self.tasks.join_next(), if !self.tasks.is_empty() => match finished {
                 Ok(finished) => return self.handle_finished(finished),
                 Err(error) => {
@@ -593,7 +593,8 @@ impl Worker {
                         if let Some((_, version)) = &mut self.sent {
                             version.clone_from(&pod.meta().resource_version);
                         }
-                        if is_current(&pod, &self.pod) {
+                        // The same version from the watch is kept: the cache has it, too.
+                        if !is_current(&self.pod, &pod) {
                             // The API's spec may have resources that the pod was not given.
                             self.pod = Arc::new(Pod { spec: self.pod.spec.clone(), ..pod });
                         }

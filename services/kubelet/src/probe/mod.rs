@@ -101,7 +101,7 @@ pub struct ProbeTarget {
 impl Prober {
     /// Probes a container periodically and sends each new result. Ends when the receiver is gone, after the result of a
     /// startup probe, and after a failed liveness probe, which stops the container.
-    pub async fn run(self, pod: PodKey, kind: ProbeKind, target: ProbeTarget, updates: mpsc::Sender<ProbeUpdate>) {
+    pub async fn run(self, pod: PodKey, kind: ProbeKind, target: ProbeTarget, updates: mpsc::Sender<Box<ProbeUpdate>>) {
         let Some(probe) = kind.of(&target.container).cloned() else { return };
         let mut counter = Counter::new(&probe);
         let seconds = |value: i32, least: u64| Duration::from_secs(u64::try_from(value).unwrap_or(0).max(least));
@@ -148,7 +148,7 @@ impl Prober {
                 ProbeKind::Liveness => result == Some(ProbeResult::Failure),
                 ProbeKind::Readiness => false,
             };
-            if updates.send(update).await.is_err() || is_last {
+            if updates.send(Box::new(update)).await.is_err() || is_last {
                 return;
             }
         }

@@ -10,6 +10,7 @@ use std::{
 use parking_lot::RwLock;
 use proto::{Kind, Object, forestay::api::v1::View, k8s::meta::v1::ObjectMeta};
 
+use super::{shared, shrink::shrink};
 use crate::{DynamicObject, Error, Partial};
 
 /// An object that a cache can contain.
@@ -19,16 +20,26 @@ pub trait Entry: Send + Sync + Sized + 'static {
 
     fn read(object: &Object) -> Result<Self, Error>;
     fn meta(&self) -> &ObjectMeta;
+
+    /// The object for a cache. Other caches of the process may have the same one.
+    ///
+    /// # Errors
+    /// Those of [`Entry::read`].
+    fn read_shared(object: &Object) -> Result<Arc<Self>, Error> {
+        Self::read(object).map(Arc::new)
+    }
 }
 
 impl<K: Kind> Entry for K {
     /// Without managedFields, which would take much of the memory. An update without them keeps the stored ones.
     fn read(object: &Object) -> Result<Self, Error> {
         let mut decoded: K = object.decode_as()?;
-        if let Some(metadata) = decoded.metadata_mut() {
-            metadata.managed_fields = Vec::new();
-        }
+        shrink(&mut decoded);
         Ok(decoded)
+    }
+
+    fn read_shared(object: &Object) -> Result<Arc<Self>, Error> {
+        shared::get_or_decode(object, || Self::read(object))
     }
 
     fn meta(&self) -> &ObjectMeta {

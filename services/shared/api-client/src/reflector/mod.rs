@@ -8,6 +8,8 @@ mod builder;
 mod cache;
 mod changes;
 mod continuity;
+mod shared;
+mod shrink;
 mod stream;
 mod watch_set;
 

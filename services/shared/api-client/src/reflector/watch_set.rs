@@ -132,7 +132,7 @@ impl<E: Entry> EventDecoder for Decoder<E> {
     }
 
     fn list_item(&mut self, object: &Object) -> Result<(), Error> {
-        self.listed.push(Arc::new(E::read(object)?));
+        self.listed.push(E::read_shared(object)?);
         Ok(())
     }
 
@@ -159,7 +159,7 @@ impl<E: Entry> EventDecoder for Decoder<E> {
     }
 
     fn event(&self, is_deletion: bool, object: &Object) -> Result<CacheUpdate, Error> {
-        let (object, writer) = (Arc::new(E::read(object)?), self.writer.clone());
+        let (object, writer) = (E::read_shared(object)?, self.writer.clone());
         Ok(Box::new(move |indexers, notifications| {
             if is_deletion {
                 writer.remove(indexers, &object.meta().namespace, &object.meta().name, notifications);

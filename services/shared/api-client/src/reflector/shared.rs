@@ -1,0 +1,119 @@
+//! Decoded objects that the caches of one process share.
+//!
+//! Controllers, scheduler and kubelet each have a watch, and get the same pods from it. The first one decodes an object; the
+//! others find it here by its bytes. An object lasts only as long as a cache or a reader has it.
+
+use std::{
+    any::Any,
+    collections::HashMap,
+    hash::{BuildHasher, Hasher, RandomState},
+    sync::{Arc, LazyLock, Weak},
+};
+
+use parking_lot::Mutex;
+use proto::Object;
+
+/// Entries of dropped objects are removed when the table has grown by a quarter, and by at least this many.
+const GROWTH_MIN: usize = 256;
+
+static OBJECTS: LazyLock<SharedObjects> = LazyLock::new(SharedObjects::default);
+
+/// The decoded object with these bytes: one that the process has, or else that of `decode`.
+pub(super) fn get_or_decode<T: Any + Send + Sync, E>(
+    object: &Object,
+    decode: impl FnOnce() -> Result<T, E>,
+) -> Result<Arc<T>, E> {
+    OBJECTS.get_or_decode(object, decode)
+}
+
+/// 128 bits of a keyed hash: nobody can choose objects that have the same.
+type Digest = (u64, u64);
+
+#[derive(Default)]
+struct SharedObjects {
+    key: RandomState,
+    table: Mutex<Table>,
+}
+
+#[derive(Default)]
+struct Table {
+    objects: HashMap<Digest, Weak<dyn Any + Send + Sync>>,
+    /// The number of entries after the last removal of dropped objects.
+    cleaned_len: usize,
+}
+
+impl SharedObjects {
+    fn get_or_decode<T: Any + Send + Sync, E>(
+        &self,
+        object: &Object,
+        decode: impl FnOnce() -> Result<T, E>,
+    ) -> Result<Arc<T>, E> {
+        let digest = self.digest(object);
+        if let Some(known) = self.table.lock().get(digest) {
+            return Ok(known);
+        }
+        let decoded = Arc::new(decode()?);
+        let mut table = self.table.lock();
+        // Another thread may have decoded it meanwhile.
+        Ok(table.get(digest).unwrap_or_else(|| {
+            table.insert(digest, &decoded);
+            decoded
+        }))
+    }
+
+    fn digest(&self, object: &Object) -> Digest {
+        let mut hasher = self.key.build_hasher();
+        hasher.write_u32(object.arm);
+        hasher.write(&object.raw);
+        hasher.write_u8(0);
+        let first = hasher.finish();
+        hasher.write_u8(1);
+        (first, hasher.finish())
+    }
+}
+
+impl Table {
+    fn get<T: Any + Send + Sync>(&self, digest: Digest) -> Option<Arc<T>> {
+        self.objects.get(&digest)?.upgrade()?.downcast().ok()
+    }
+
+    fn insert<T: Any + Send + Sync>(&mut self, digest: Digest, object: &Arc<T>) {
+        if self.objects.len() >= self.cleaned_len + (self.cleaned_len / 4).max(GROWTH_MIN) {
+            self.objects.retain(|_, object| object.strong_count() > 0);
+            self.cleaned_len = self.objects.len();
+        }
+        let weak: Weak<T> = Arc::downgrade(object);
+        self.objects.insert(digest, weak);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::{Kind, k8s::core::v1::Pod};
+
+    use super::*;
+
+    fn read(shared: &SharedObjects, version: usize) -> Arc<Pod> {
+        let mut pod = Pod::default();
+        pod.meta_mut().resource_version = version.to_string();
+        let object = Object::of(&pod);
+        shared.get_or_decode(&object, || object.decode_as()).unwrap()
+    }
+
+    #[test]
+    fn only_objects_with_the_same_bytes_are_shared() {
+        let shared = SharedObjects::default();
+        let (first, again, other) = (read(&shared, 1), read(&shared, 1), read(&shared, 2));
+        assert!(Arc::ptr_eq(&first, &again));
+        assert_eq!((&*first.meta().resource_version, &*other.meta().resource_version), ("1", "2"));
+    }
+
+    #[test]
+    fn objects_that_nobody_has_are_forgotten() {
+        let shared = SharedObjects::default();
+        let kept = read(&shared, 0);
+        (1..10_000).for_each(|version| drop(read(&shared, version)));
+        assert!(shared.table.lock().objects.len() <= GROWTH_MIN + 1);
+        assert!(Arc::ptr_eq(&kept, &read(&shared, 0)));
+    }
+}

@@ -134,7 +134,7 @@ impl Elector {
                 () = tokio::time::sleep(pause) => {}
             }
             let (asked, deadline) = (Instant::now(), renewed + self.options.renew_deadline);
-            match tokio::time::timeout_at(deadline, self.acquire_or_renew()).await {
+            match tokio::time::timeout_at(deadline, self.renew()).await {
                 Ok(Ok(true)) => {
                     (renewed, pause) = (asked, self.options.renew_period.saturating_sub(asked.elapsed()));
                 }
@@ -150,6 +150,17 @@ impl Elector {
                 }
             }
         }
+    }
+
+    /// Renews the lease with one request, unless somebody else has written it. Returns whether this candidate holds it.
+    async fn renew(&mut self) -> Result<bool, Error> {
+        if let Some((own, _)) = self.seen.clone().filter(|(seen, _)| holder(seen) == self.options.identity) {
+            match self.client.update(&self.with_holder(own)).await {
+                Err(error) if error.is_conflict() || error.is_not_found() => {}
+                answer => return self.written(answer),
+            }
+        }
+        self.acquire_or_renew().await
     }
 
     /// Tries to acquire or renew the lease. Returns whether this candidate holds it.
@@ -168,7 +179,7 @@ impl Elector {
         if has_changed {
             self.seen = Some((present.clone(), Instant::now()));
         }
-        let holder = present.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref()).unwrap_or_default();
+        let holder = holder(&present);
         let is_expired = self.seen.as_ref().is_some_and(|(_, since)| since.elapsed() >= self.options.lease_duration);
         if holder.is_empty() || holder == identity || is_expired {
             return self.written(self.client.update(&self.with_holder(present)).await);
@@ -211,6 +222,10 @@ impl Elector {
             }
         }
     }
+}
+
+fn holder(lease: &Lease) -> &str {
+    lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref()).unwrap_or_default()
 }
 
 /// The current time in the format of leases.

@@ -68,16 +68,18 @@ impl Controller for Nodes {
                 let node = &model::pod::spec(pod).node_name;
                 (!node.is_empty()).then(|| node.clone()).into_iter().collect()
             })
-            .map::<Pod>(move |_, pod| {
+            .map::<Pod>(move |caches, pod| {
                 health_of_pods.lock().update_pod(pod, Instant::now());
                 let node = &model::pod::spec(pod).node_name;
-                (!node.is_empty()).then(|| Key::new("", node)).into_iter().collect()
+                let is_needed = !node.is_empty() && plan::needs_pods(caches.cache::<Node>().get("", node).as_deref());
+                is_needed.then(|| Key::new("", node)).into_iter().collect()
             })
     }
 
     fn observe(&self, caches: &Reflector, key: &Key, now: Timestamp) -> Option<Snapshot> {
         let node = caches.cache::<Node>().get("", &key.name);
-        let pods = caches.cache::<Pod>().by_index(BY_NODE, &key.name);
+        let pods = plan::needs_pods(node.as_deref()).then(|| caches.cache::<Pod>().by_index(BY_NODE, &key.name));
+        let pods = pods.unwrap_or_default();
         let mut health = self.health.lock();
         if node.is_none() && pods.is_empty() {
             health.forget(&key.name);

@@ -61,7 +61,7 @@ pub struct NodeTimeouts {
 pub struct Snapshot {
     /// None where it was deleted, or never was.
     pub node: Option<Arc<Node>>,
-    /// The pods bound to it.
+    /// The pods bound to it, if it [`needs_pods`].
     pub pods: Vec<Arc<Pod>>,
     /// The uids of those that are ready and were not marked as unready since the node is.
     pub unmarked: BTreeSet<String>,
@@ -104,6 +104,14 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     }
     actions.extend(evictions(node, snapshot));
     actions
+}
+
+/// Whether [`plan`] looks at the pods of this node. It does not while the node is ready and drives none away.
+pub fn needs_pods(node: Option<&Node>) -> bool {
+    node.is_none_or(|node| {
+        let mut taints = node.spec.iter().flat_map(|spec| &spec.taints);
+        ready_status(node) != Some("True") || taints.any(|taint| taint.effect == NO_EXECUTE)
+    })
 }
 
 /// The last heartbeat that stands in the node's status.

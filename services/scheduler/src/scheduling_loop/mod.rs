@@ -44,6 +44,8 @@ const BATCH_MAX: usize = 128;
 const BATCH_TIME: Duration = Duration::from_millis(4);
 /// Bind calls in flight; more would only queue up in the API server.
 const CALLS_MAX: usize = 8;
+/// Pods whose victims are being evicted at a time. With more, their bindings would wait behind the evictions for all others.
+const EVICTIONS_MAX: usize = 32;
 
 pub struct SchedulingLoop {
     pub configuration: Configuration,
@@ -96,11 +98,11 @@ impl SchedulingLoop {
         let mut queue = Queue::new(self.configuration.backoff);
         let mut start = 0;
         let (sender, mut finished) = mpsc::channel::<Finished>(CALLS_MAX);
-        let mut calls = 0;
+        let (mut calls, mut evicting) = (0, 0);
         self.load_caches(&mut queue);
         info!(nodes = self.nodes.len(), "scheduling");
         loop {
-            let can_schedule = queue.has_active() && calls < CALLS_MAX;
+            let can_schedule = queue.has_active() && calls < CALLS_MAX && evicting < EVICTIONS_MAX;
             let next_flush = queue.next_flush().map_or_else(far_future, tokio::time::Instant::from_std);
             tokio::select! {
                 biased;
@@ -111,7 +113,10 @@ impl SchedulingLoop {
                         self.handle_bind_results(&mut queue, results);
                     }
                     Finished::BindingWithClaims(results) => self.handle_bind_results(&mut queue, results),
-                    Finished::Eviction { preemptor, failed } => self.handle_eviction(&mut queue, &preemptor, &failed),
+                    Finished::Eviction { preemptor, failed } => {
+                        evicting -= 1;
+                        self.handle_eviction(&mut queue, &preemptor, &failed);
+                    }
                 },
                 batch = changes.recv_all() => {
                     if batch.is_empty() {
@@ -145,6 +150,7 @@ impl SchedulingLoop {
                             binder.devices.deallocate(&pod, &claim).await;
                         });
                     }
+                    evicting += evictions.len();
                     for eviction in evictions {
                         let (evictor, sender) = (self.evictor.clone(), sender.clone());
                         self.tasks.spawn("preempt", async move {
@@ -167,7 +173,8 @@ impl SchedulingLoop {
         let mut shared = self.cache.write();
         let cache = shared.get_or_insert_default();
         let mut changed = ClusterChanges::default();
-        while batch.bindings.len() < BATCH_MAX && began.elapsed() < BATCH_TIME {
+        while batch.bindings.len() < BATCH_MAX && batch.evictions.len() < EVICTIONS_MAX && began.elapsed() < BATCH_TIME
+        {
             let Some(pod) = queue.pop() else { break };
             let feasible_max = pod.profile.feasible_max(cache.nodes().len()).unwrap_or(FEASIBLE_MAX_DEFAULT);
             match schedule(cache, &pod, NodeSample { start: *start, feasible_max }) {

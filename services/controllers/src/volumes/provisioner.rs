@@ -125,7 +125,8 @@ fn unsupported(claim: &PersistentVolumeClaim, class: &StorageClass) -> Option<St
         return Some(format!("{why} {:?} has mount options [{options}]", class.meta().name));
     }
     let parameters: Vec<&str> = class.parameters.keys().map(String::as_str).collect();
-    (!parameters.is_empty()).then(|| {
+    // Minikube's provisioner ignores them, and classes that were written for it have some.
+    (!parameters.is_empty() && class.provisioner == local::PROVISIONER).then(|| {
         let (class, parameters) = (&class.meta().name, parameters.join(" "));
         format!("{name} has no parameters but StorageClass {class:?} has [{parameters}]")
     })

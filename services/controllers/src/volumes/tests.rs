@@ -252,6 +252,19 @@ fn without_a_consumer_the_node_with_the_fewest_volumes_gets_it() {
     );
 }
 
+/// The class of the Cassandra tutorial has one.
+#[test]
+fn parameters_are_refused_except_under_the_name_of_minikube() {
+    let is_provisioned = |provisioner: &str| {
+        let mut class = class("fast", provisioner, "Immediate");
+        class.parameters.insert("type".to_owned(), "pd-ssd".to_owned());
+        let (class, sites) = (Some(Arc::new(class)), vec![site("n1", 0)]);
+        let actions = binder::plan(&binder::Snapshot { class, sites, ..snapshot(claim("data", "fast", "1Gi")) });
+        actions.iter().any(|action| action.to_string().starts_with("create persistentvolume/"))
+    };
+    assert!(is_provisioned("k8s.io/minikube-hostpath") && !is_provisioned(local::PROVISIONER));
+}
+
 #[test]
 fn a_claim_without_a_class_gets_the_default_once_there_is_one() {
     let mut old = claim("old", "", "1Gi");

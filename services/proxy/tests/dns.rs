@@ -441,6 +441,15 @@ async fn silent_resolvers_hold_up_neither_the_clusters_names_nor_each_other() {
         assert_eq!(answer_to(&socket).await, ResponseCode::ServFail);
     }
     assert!(heard(&silent) - before < FLOOD / 8, "{} new questions reached it", heard(&silent) - before);
+
+    // Nor does the client of a trial wait for the timeouts, which take four seconds.
+    for name in (0..).map(|nth| format!("trial{nth}.example.com.")) {
+        let answer = tokio::time::timeout(std::time::Duration::from_secs(3), fixture.ask(&name)).await;
+        assert_eq!(answer, Ok(ResponseCode::ServFail));
+        if silent.times(&name) > 0 {
+            break;
+        }
+    }
     fixture.stop().await;
 }
 

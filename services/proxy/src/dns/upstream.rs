@@ -37,6 +37,8 @@ const DENIAL_GRACE: Duration = Duration::from_millis(100);
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(1);
 /// While no resolver responds, one query per interval is let through.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the client of that query waits for it.
+const TRIAL_WAIT: Duration = Duration::from_millis(200);
 /// How often to re-read the resolver configuration, if there are queries.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -135,6 +137,23 @@ impl Upstream {
         let Some(resolvers) = self.resolvers().filter(|resolvers| resolvers.may_query()) else {
             return Answer::server_failure();
         };
+        if !resolvers.are_down() {
+            return self.forward(&resolvers, question).await;
+        }
+        // A trial goes on without its client. Where queries are rare, each would be one, and wait for all timeouts.
+        let (sender, answer) = tokio::sync::oneshot::channel();
+        let (upstream, shutdown) = (self.clone(), self.shutdown.clone());
+        self.tasks.spawn("DNS trial query", async move {
+            tokio::select! {
+                () = shutdown.triggered() => {}
+                found = upstream.forward(&resolvers, question) => drop(sender.send(found)),
+            }
+        });
+        let answer = tokio::time::timeout(TRIAL_WAIT, answer).await;
+        answer.ok().and_then(Result::ok).unwrap_or_else(Answer::server_failure)
+    }
+
+    async fn forward(&self, resolvers: &Resolvers, question: Query) -> Answer {
         let Some(found) = resolvers.ask(&question).await else { return Answer::server_failure() };
         let answer = (*found.answer).clone();
         if !found.ttl.is_zero() {
@@ -226,6 +245,10 @@ impl Resolvers {
         builder.build().inspect_err(|error| warn!(%server, %error, "cannot use a resolver of the node")).ok()
     }
 
+    fn are_down(&self) -> bool {
+        self.next_try.lock().is_some()
+    }
+
     fn may_query(&self) -> bool {
         let mut next_try = self.next_try.lock();
         match *next_try {
@@ -240,10 +263,15 @@ impl Resolvers {
 
     /// `None` if no resolver responded.
     async fn ask(&self, question: &Query) -> Option<CachedAnswer> {
+        let was_down = self.are_down();
         let found = self.lookup(question, QUERY_TIMEOUT).await;
         // A single name may be slow. The resolvers count as down only if they do not even answer for the root.
         let root = Query::query(Name::root(), RecordType::NS);
         let is_alive = found.is_some() || self.lookup(&root, LIVENESS_TIMEOUT).await.is_some();
+        // Trials overlap: one that fails late says nothing against an answer that came meanwhile.
+        if was_down && !is_alive {
+            return None;
+        }
         let next_try = (!is_alive).then(|| Instant::now() + RETRY_INTERVAL);
         if std::mem::replace(&mut *self.next_try.lock(), next_try).is_none() && !is_alive {
             warn!("the node's DNS resolvers do not respond: external names fail immediately until one does");

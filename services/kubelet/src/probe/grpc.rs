@@ -10,7 +10,9 @@ use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus,
 pub async fn check(host: &str, port: u16, service: &str, timeout: Duration) -> Result<(), String> {
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
     let address = format!("{host}:{port}");
-    let failed = |error: tonic::transport::Error| format!("error: failed to connect service at {address:?}: {error}");
+    let failed = |error: tonic::transport::Error| {
+        format!("error: failed to connect service at {address:?}: {}", anyhow::Error::new(error).root_cause())
+    };
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(failed)?;
     let endpoint = endpoint.user_agent("kube-probe/1.36").map_err(failed)?;
     let answer = async {

@@ -89,6 +89,12 @@ impl Error {
         matches!(self, Self::Forbidden(_))
     }
 
+    /// Whether a create was refused because its namespace is being deleted.
+    pub fn is_namespace_terminating(&self) -> bool {
+        let mut causes = self.status().details.iter().flat_map(|details| &details.causes);
+        causes.any(|cause| cause.reason == "NamespaceTerminating")
+    }
+
     pub fn is_invalid(&self) -> bool {
         matches!(self, Self::Invalid(_))
     }

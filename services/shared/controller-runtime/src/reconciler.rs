@@ -144,7 +144,7 @@ impl<C: Controller> Reconciler<C> {
     }
 
     fn failed(&self, key: &Key, error: &Error) {
-        if error.is_conflict() || error.is_transient() {
+        if error.is_conflict() || error.is_transient() || error.is_namespace_terminating() {
             debug!(controller = C::NAME, %key, %error, "reconcile failed; retrying");
         } else {
             warn!(controller = C::NAME, %key, %error, "reconcile failed; retrying with backoff");

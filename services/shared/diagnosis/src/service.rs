@@ -55,6 +55,10 @@ pub fn explain(snapshot: &Snapshot, service: &Service, steps: &mut Steps) -> Opt
         steps.ok(object, "leads to the API servers: each node forwards connections to one that answers");
         return None;
     }
+    if spec.selector.is_empty() && (object.namespace.as_str(), object.name.as_str()) == ("kube-system", "kube-dns") {
+        steps.ok(object, "needs no pods: each node answers DNS queries for this address itself");
+        return None;
+    }
     if spec.selector.is_empty() {
         return without_selector(snapshot, &object, steps);
     }

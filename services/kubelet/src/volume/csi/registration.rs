@@ -187,6 +187,8 @@ impl Registration {
                     _ => continue,
                 }
             }
+            // The API leaves out a spec without drivers.
+            let known = CsiNode { spec: Some(known.spec.unwrap_or_default()), ..known };
             let mut changed = known.clone();
             change(&mut changed.spec.get_or_insert_default().drivers);
             let written = match known.meta().resource_version.is_empty() {

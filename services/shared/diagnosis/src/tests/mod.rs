@@ -203,18 +203,20 @@ fn network() {
     check(include_str!("network.yaml"), expect_file!["network.txt"]);
 }
 
-/// Each node forwards it to the API servers, also where it has no endpoints.
+/// Each node serves them, also where they have no endpoints.
 #[test]
-fn the_service_of_the_api_needs_no_endpoints() {
-    let mut snapshot = Snapshot::whole(NOW, []).unwrap();
-    let mut service = Service {
-        spec: Some(ServiceSpec { cluster_ip: "10.96.0.1".into(), ..Default::default() }),
-        ..Default::default()
-    };
-    (service.meta_mut().namespace, service.meta_mut().name) = ("default".into(), "kubernetes".into());
-    snapshot.put(service);
-    let found = explain(&snapshot, &api_client::target::<Service>("default", "kubernetes"));
-    assert!(found.cause.is_empty() && !found.is_problem(), "{found}");
+fn the_services_of_api_and_dns_need_no_endpoints() {
+    for (namespace, name) in [("default", "kubernetes"), ("kube-system", "kube-dns")] {
+        let mut snapshot = Snapshot::whole(NOW, []).unwrap();
+        let mut service = Service {
+            spec: Some(ServiceSpec { cluster_ip: "10.96.0.1".into(), ..Default::default() }),
+            ..Default::default()
+        };
+        (service.meta_mut().namespace, service.meta_mut().name) = (namespace.into(), name.into());
+        snapshot.put(service);
+        let found = explain(&snapshot, &api_client::target::<Service>(namespace, name));
+        assert!(found.cause.is_empty() && !found.is_problem(), "{found}");
+    }
 }
 
 #[test]

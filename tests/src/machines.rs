@@ -299,6 +299,11 @@ impl Machine {
         running.wait().unwrap();
     }
 
+    /// Waits until a program has exited.
+    pub fn wait(&mut self, name: &str) {
+        self.programs.remove(name).unwrap().wait().unwrap();
+    }
+
     fn kill(mut self) {
         // The kernel kills all processes of a PID namespace together with the first one.
         if Path::new(&format!("/proc/{}", self.init)).exists() {

@@ -99,6 +99,11 @@ impl<'testbed> Cluster<'testbed> {
         cluster
     }
 
+    /// Adds a flag for nodes that start from now on.
+    pub fn add_node_flag(&mut self, flag: &str) {
+        self.node.push(flag.to_owned());
+    }
+
     /// Starts a machine as a node.
     pub fn start_node(&mut self, name: &str) {
         let words: Vec<&str> = self.node.iter().map(String::as_str).collect();

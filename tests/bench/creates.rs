@@ -38,7 +38,7 @@ fn pod(name: String) -> Pod {
 }
 
 /// A pod for a scheduler that does not exist, so that only its creation is measured.
-fn unscheduled(name: String) -> Pod {
+pub fn unscheduled(name: String) -> Pod {
     let mut pod = pod(name);
     pod.spec.get_or_insert_default().scheduler_name = "nobody".into();
     pod

@@ -2,11 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use api_client::Selection;
-use proto::k8s::core::v1::Node;
-
 use crate::{
-    server::{NodeMode, Server},
+    server::Server,
     workloads::{REPLICAS, deployment},
 };
 
@@ -28,11 +25,7 @@ pub struct Flags {
 pub async fn run(&Flags { hollow_nodes, deployments }: &Flags) {
     let began = Instant::now();
     // Each node gets 256 addresses.
-    let flags = [&format!("--hollow-nodes={hollow_nodes}"), "--pod-cidr=100.64.0.0/10"];
-    let server = Server::start(NodeMode::Fake, &flags).await;
-    while ready_nodes(&server).await <= hollow_nodes {
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    }
+    let server = Server::with_hollow_nodes(hollow_nodes, &["--pod-cidr=100.64.0.0/10"]).await;
     report(&server, &format!("{hollow_nodes} nodes"), began).await;
 
     let began = Instant::now();
@@ -48,12 +41,6 @@ pub async fn run(&Flags { hollow_nodes, deployments }: &Flags) {
         }
     }
     report(&server, &format!("{} pods", deployments * REPLICAS), began).await;
-}
-
-async fn ready_nodes(server: &Server) -> usize {
-    let (nodes, _) = server.client.list::<Node>("", Selection::default()).await.unwrap();
-    let conditions = nodes.iter().flat_map(|node| &node.status).flat_map(|status| &status.conditions);
-    conditions.filter(|condition| condition.r#type == "Ready" && condition.status == "True").count()
 }
 
 /// Prints the time since `began`, and what the cluster then takes while nothing changes.

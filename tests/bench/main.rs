@@ -7,10 +7,12 @@
 mod creates;
 mod extensions;
 mod large;
+mod latency;
 mod lines;
 mod pod;
 mod scheduler;
 mod server;
+mod statuses;
 mod watchers;
 mod workloads;
 
@@ -26,11 +28,13 @@ enum Benchmark {
     Idle,
     Pod,
     Creates,
+    Statuses,
     Crowd,
     Watchers,
     Workloads,
     Extensions,
     Scheduler,
+    Latency,
     Large,
 }
 
@@ -60,11 +64,13 @@ async fn main() {
             Benchmark::Idle => idle(runs).await,
             Benchmark::Pod => pod::run(runs).await,
             Benchmark::Creates => creates::run(runs).await,
+            Benchmark::Statuses => statuses::run(runs).await,
             Benchmark::Crowd => crowd(runs).await,
             Benchmark::Watchers => watchers::run(runs).await,
             Benchmark::Workloads => workloads::run(runs).await,
             Benchmark::Extensions => extensions::run(runs).await,
             Benchmark::Scheduler => scheduler::run(runs, &flags.scheduler).await,
+            Benchmark::Latency => latency::run(runs, &flags.scheduler).await,
             Benchmark::Large => large::run(&flags.large).await,
         }
     }
@@ -100,7 +106,7 @@ async fn idle(runs: usize) {
 async fn crowd(runs: usize) {
     let (mut memory, mut peak, mut seconds) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..runs {
-        let server = Server::start(NodeMode::Fake, &["--hollow-nodes=30"]).await;
+        let server = Server::with_hollow_nodes(30, &[]).await;
         seconds.push(creates::until_all_run(&server, 3000).await.as_secs_f64());
         memory.push(server.rss_mib());
         peak.push(server.peak_rss_mib());

@@ -1,5 +1,5 @@
 //! Startup time of a pod with two containers, from `stay apply` to Ready; alternating with Docker alone, for
-//! comparison.
+//! comparison. Then many pods at once.
 
 use std::{
     collections::HashMap,
@@ -10,10 +10,13 @@ use std::{
 use api_client::Client;
 use bollard::{
     Docker,
-    models::ContainerCreateBody,
+    models::{ContainerCreateBody, HostConfig},
     query_parameters::{CreateContainerOptions, ListContainersOptions, RemoveContainerOptions, StartContainerOptions},
 };
-use proto::k8s::{core::v1::Pod, meta::v1::DeleteOptions};
+use proto::k8s::{
+    core::v1::{Container, Pod, PodSpec},
+    meta::v1::{DeleteOptions, ObjectMeta},
+};
 use tests::cluster::binary;
 use tokio::{io::AsyncWriteExt, process::Command};
 
@@ -23,6 +26,8 @@ use crate::{
 };
 
 const IMAGE: &str = "forestay/hello:1";
+
+const MANY: usize = 100;
 
 const MANIFEST: &str = r#"
 apiVersion: v1
@@ -40,10 +45,14 @@ pub async fn run(runs: usize) {
     let docker = Docker::connect_with_unix_defaults().expect("connect to Docker");
     let server = Server::start(NodeMode::Real, &[]).await;
     let (mut docker_ms, mut forestay_ms, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut sandbox_ms, mut as_pod_ms) = (Vec::new(), Vec::new());
     // The first run creates the pause image, and is not counted.
     for run in 0..=runs {
         let (by_docker, by_forestay) = (plain_docker(&docker).await, apply_to_ready(&server, &docker).await);
+        let (sandbox, as_pod) = docker_as_pod(&docker).await;
         if run > 0 {
+            sandbox_ms.push(sandbox.as_secs_f64() * 1e3);
+            as_pod_ms.push(as_pod.as_secs_f64() * 1e3);
             docker_ms.push(by_docker.as_secs_f64() * 1e3);
             forestay_ms.push(by_forestay.as_secs_f64() * 1e3);
             ratios.push(by_forestay.as_secs_f64() / by_docker.as_secs_f64());
@@ -55,6 +64,35 @@ pub async fn run(runs: usize) {
         median(&mut docker_ms),
         median(&mut ratios)
     );
+    println!(
+        "plain Docker in the shape of a pod: {:.0} ms, of which the sandbox {:.0} ms",
+        median(&mut as_pod_ms),
+        median(&mut sandbox_ms)
+    );
+    let (first, last) = many_at_once(&server).await;
+    println!("{MANY} pods at once: the first is ready after {first:.1?}, the last after {last:.1?}");
+}
+
+/// Returns when the first and the last pod are ready.
+async fn many_at_once(server: &Server) -> (Duration, Duration) {
+    let container = Container {
+        name: "one".into(),
+        image: IMAGE.into(),
+        command: ["sleep", "3600"].map(str::to_owned).to_vec(),
+        ..Container::default()
+    };
+    let spec = Some(PodSpec { containers: vec![container], ..PodSpec::default() });
+    let began = Instant::now();
+    let pods = (0..MANY).map(async |number| {
+        let name = format!("many-{number}");
+        let metadata = Some(ObjectMeta { name: name.clone(), namespace: "default".into(), ..ObjectMeta::default() });
+        server.client.create(&Pod { metadata, spec: spec.clone(), status: None }).await.unwrap();
+        until::<Pod>(&server.client, "default", &name, |pod| pod.is_some_and(is_ready)).await;
+        began.elapsed()
+    });
+    let mut times = futures::future::join_all(pods).await;
+    times.sort_unstable();
+    (times[0], times[MANY - 1])
 }
 
 /// Builds the image as `deploy/quickstart` does.
@@ -68,21 +106,42 @@ async fn build_image() {
 /// Creates and starts one container after the other, as two `docker run -d` would.
 async fn plain_docker(docker: &Docker) -> Duration {
     let began = Instant::now();
-    let mut ids = Vec::new();
-    for _ in 0..2 {
-        let command = ["sleep", "3600"].map(str::to_owned).to_vec();
-        let body =
-            ContainerCreateBody { image: Some(IMAGE.to_owned()), cmd: Some(command), ..ContainerCreateBody::default() };
-        let id = docker.create_container(None::<CreateContainerOptions>, body).await.expect("create a container").id;
-        docker.start_container(&id, None::<StartContainerOptions>).await.expect("start a container");
-        ids.push(id);
-    }
+    let ids = [run_container(docker, None).await, run_container(docker, None).await];
     let took = began.elapsed();
+    remove_containers(docker, &ids).await;
+    took
+}
+
+/// The least that Docker does for a pod: a sandbox without a network, then both containers at once in its namespace. Returns
+/// the time of the sandbox, and of all.
+async fn docker_as_pod(docker: &Docker) -> (Duration, Duration) {
+    let began = Instant::now();
+    let sandbox = run_container(docker, Some("none".to_owned())).await;
+    let sandbox_took = began.elapsed();
+    let network = || Some(format!("container:{sandbox}"));
+    let (one, two) = tokio::join!(run_container(docker, network()), run_container(docker, network()));
+    let took = began.elapsed();
+    remove_containers(docker, &[one, two, sandbox]).await;
+    (sandbox_took, took)
+}
+
+async fn run_container(docker: &Docker, network_mode: Option<String>) -> String {
+    let body = ContainerCreateBody {
+        image: Some(IMAGE.to_owned()),
+        cmd: Some(["sleep", "3600"].map(str::to_owned).to_vec()),
+        host_config: Some(HostConfig { network_mode, ..HostConfig::default() }),
+        ..ContainerCreateBody::default()
+    };
+    let id = docker.create_container(None::<CreateContainerOptions>, body).await.expect("create a container").id;
+    docker.start_container(&id, None::<StartContainerOptions>).await.expect("start a container");
+    id
+}
+
+async fn remove_containers(docker: &Docker, ids: &[String]) {
     for id in ids {
         let options = RemoveContainerOptions { force: true, ..RemoveContainerOptions::default() };
-        docker.remove_container(&id, Some(options)).await.expect("remove a container");
+        docker.remove_container(id, Some(options)).await.expect("remove a container");
     }
-    took
 }
 
 async fn apply_to_ready(server: &Server, docker: &Docker) -> Duration {

@@ -3,24 +3,26 @@
 //! The pods are stored before. A scheduler in this process binds them, or a kube-scheduler; that of the cluster leaves them alone.
 
 #[path = "../../services/scheduler/examples/rate/workloads.rs"]
-mod workloads;
+pub mod workloads;
 
 use std::{
+    convert::Infallible,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
 use api_client::{Client, Selection, WatchRequest, WatchSet};
+use clap::builder::PossibleValuesParser;
 use forestay::{certificates::Holder, role::ProcessContext};
 use futures::StreamExt;
 use process_runtime::shutdown::Shutdown;
 use proto::{
-    Kind, Resource,
+    Resource,
     forestay::api::v1::{View, watch_event::Type},
     k8s::{
         core::v1::{Namespace, Node, Pod, Service, ServiceAccount, ServicePort, ServiceSpec},
-        meta::v1::ObjectMeta,
+        meta::v1::{DeleteOptions, ObjectMeta},
         scheduling::v1::PriorityClass,
     },
 };
@@ -41,6 +43,14 @@ const CLIENTS: usize = 64;
 const MEASURED_MAX: Duration = Duration::from_secs(10);
 /// For the first pod, and for all of those that are there before.
 const WAIT_MAX: Duration = Duration::from_secs(120);
+/// The basic workload, while objects come and go.
+const CHURN: Workload = Workload { name: "SchedulingWithMixedChurn", ..WORKLOADS[0] };
+/// A tenth of the suite's, whose runs take that much longer.
+const CHURN_INTERVAL: Duration = Duration::from_millis(100);
+
+fn all_workloads() -> Vec<Workload> {
+    WORKLOADS.into_iter().chain([CHURN]).collect()
+}
 
 #[derive(clap::Args)]
 #[group(id = "scheduler")]
@@ -51,9 +61,9 @@ pub struct Flags {
     kube_scheduler: Option<PathBuf>,
     /// Sizes of the cluster
     #[arg(long, value_name = "N", value_delimiter = ',', default_value = "500,5000")]
-    nodes: Vec<usize>,
+    pub nodes: Vec<usize>,
     /// Only these workloads
-    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = WORKLOADS.map(|workload| workload.name))]
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = PossibleValuesParser::new(all_workloads().into_iter().map(|workload| workload.name)))]
     workloads: Vec<String>,
 }
 
@@ -62,7 +72,7 @@ pub async fn run(runs: usize, flags: &Flags) {
         |workload: &&Workload| flags.workloads.is_empty() || flags.workloads.iter().any(|name| name == workload.name);
     let schedulers: Vec<Option<&Path>> = [None].into_iter().chain(flags.kube_scheduler.as_deref().map(Some)).collect();
     for &nodes in &flags.nodes {
-        for workload in WORKLOADS.iter().filter(is_wanted) {
+        for workload in all_workloads().iter().filter(is_wanted) {
             for &program in &schedulers {
                 let mut all = Vec::new();
                 for _ in 0..runs {
@@ -92,10 +102,8 @@ struct Measured {
 }
 
 async fn measure(workload: &Workload, nodes: usize, kube_scheduler: Option<&Path>) -> Measured {
-    // Nobody renews the leases of these nodes.
-    let server = Server::start(NodeMode::Fake, &["--node-grace-seconds=3600"]).await;
+    let server = cluster(nodes, workload.zones).await;
     let client = &server.client;
-    fill(client, nodes, workload.zones).await;
 
     let mut before: Vec<Pod> = (workload.before)(nodes).iter().flat_map(workloads::Pods::all).collect();
     before.iter_mut().for_each(leave_to_us);
@@ -113,7 +121,48 @@ async fn measure(workload: &Workload, nodes: usize, kube_scheduler: Option<&Path
     }
     pods.iter_mut().for_each(leave_to_us);
     create(client, pods).await;
-    bind(&server, kube_scheduler, count, MEASURED_MAX).await
+    tokio::select! {
+        measured = bind(&server, kube_scheduler, count, MEASURED_MAX) => measured,
+        never = churn(client, nodes), if workload.name == CHURN.name => match never {},
+    }
+}
+
+/// A cluster with nodes that are only objects.
+pub async fn cluster(nodes: usize, zones: usize) -> Server {
+    // Nobody renews their leases.
+    let server = Server::start(NodeMode::Fake, &["--node-grace-seconds=3600"]).await;
+    fill(&server.client, nodes, zones).await;
+    server
+}
+
+/// Creates and deletes, in turn: a node, a Service, and a pod of high priority that fits nowhere.
+async fn churn(client: &Client, nodes: usize) -> Infallible {
+    let mut ticks = tokio::time::interval(CHURN_INTERVAL);
+    let (node, service) = (node(nodes, 1), service("churn"));
+    let mut pod = workloads::too_large().all().remove(0);
+    leave_to_us(&mut pod);
+    loop {
+        ticks.tick().await;
+        tokio::try_join!(client.create(&node), client.create(&service), client.create(&pod)).unwrap();
+        ticks.tick().await;
+        tokio::join!(delete(client, &node), delete(client, &service), delete(client, &pod));
+    }
+}
+
+async fn delete<K: Resource>(client: &Client, object: &K) {
+    let ObjectMeta { namespace, name, .. } = object.meta();
+    let options = DeleteOptions { grace_period_seconds: Some(0), ..DeleteOptions::default() };
+    client.delete::<K>(namespace, name, options).await.unwrap();
+}
+
+fn service(name: &str) -> Service {
+    let spec = ServiceSpec {
+        selector: [(SERVICE.0.to_owned(), SERVICE.1.to_owned())].into(),
+        ports: vec![ServicePort { port: 80, ..ServicePort::default() }],
+        ..ServiceSpec::default()
+    };
+    let metadata = ObjectMeta { name: name.to_owned(), namespace: "service-ns".to_owned(), ..ObjectMeta::default() };
+    Service { metadata: Some(metadata), spec: Some(spec), ..Service::default() }
 }
 
 fn leave_to_us(pod: &mut Pod) {
@@ -127,14 +176,7 @@ async fn fill(client: &Client, nodes: usize, zones: usize) {
         client.create(&Namespace { metadata: named(name), ..Namespace::default() }).await.unwrap();
         until::<ServiceAccount>(client, name, "default", |account| account.is_some()).await;
     }
-    let spec = ServiceSpec {
-        selector: [(SERVICE.0.to_owned(), SERVICE.1.to_owned())].into(),
-        ports: vec![ServicePort { port: 80, ..ServicePort::default() }],
-        ..ServiceSpec::default()
-    };
-    let mut service = Service { metadata: named("service"), spec: Some(spec), ..Service::default() };
-    service.meta_mut().namespace = "service-ns".to_owned();
-    client.create(&service).await.unwrap();
+    client.create(&service("service")).await.unwrap();
     let class =
         PriorityClass { metadata: named(PRIORITY_CLASS.0), value: PRIORITY_CLASS.1, ..PriorityClass::default() };
     client.create(&class).await.unwrap();

@@ -69,6 +69,18 @@ impl Server {
         Self { settings, client, answers_after, ready_after, mode, process, _folder: folder }
     }
 
+    /// Starts a cluster, and waits until all its hollow nodes take pods: the first one could get more than it has addresses.
+    pub async fn with_hollow_nodes(count: usize, extra_flags: &[&str]) -> Self {
+        let flag = format!("--hollow-nodes={count}");
+        let server = Self::start(NodeMode::Fake, &[&[flag.as_str()], extra_flags].concat()).await;
+        let takes_pods =
+            |node: &Node| node.spec.as_ref().is_some_and(|spec| spec.taints.is_empty() && !spec.pod_cidr.is_empty());
+        for number in 0..count {
+            until(&server.client, "", &format!("hollow-{number}"), |node| node.is_some_and(takes_pods)).await;
+        }
+        server
+    }
+
     /// The API server's metrics, as text.
     pub async fn metrics(&self) -> String {
         let certificates = Certificates::of(&self.settings.directories());

@@ -13,7 +13,7 @@ use proto::k8s::{
 
 use crate::{
     median,
-    server::{NodeMode, Server, until},
+    server::{Server, until},
 };
 
 pub const REPLICAS: i32 = 1000;
@@ -30,12 +30,12 @@ struct Cost {
 pub async fn run(runs: usize) {
     let mut costs: [Vec<Cost>; 4] = Default::default();
     for _ in 0..runs {
-        let server = Server::start(NodeMode::Fake, &["--hollow-nodes=30"]).await;
+        let server = Server::with_hollow_nodes(30, &[]).await;
         costs[0].push(measure(&server, replica_set(&server)).await);
-        let server = Server::start(NodeMode::Fake, &["--hollow-nodes=30"]).await;
+        let server = Server::with_hollow_nodes(30, &[]).await;
         costs[1].push(measure(&server, deployment(&server, "web")).await);
         costs[2].push(measure(&server, rolling_update(&server)).await);
-        let server = Server::start(NodeMode::Fake, &["--hollow-nodes=30"]).await;
+        let server = Server::with_hollow_nodes(30, &[]).await;
         costs[3].push(measure(&server, cron_jobs(&server)).await);
     }
     let names = [

@@ -131,7 +131,7 @@ pub const WORKLOADS: [Workload; 13] = [
         zones: 1,
         before: |nodes| vec![plain(sized(nodes, 100, 10))],
         measured: |nodes| plain(sized(nodes, 10_000, 1000)),
-        between: Some((10, || requests(1, "9", PRIORITY_CLASS.1))),
+        between: Some((10, too_large)),
     },
 ];
 
@@ -183,8 +183,13 @@ fn containers(cpu: &str) -> Value {
     json!([{ "name": "pause", "image": "pause:1", "resources": { "requests": { "cpu": cpu, "memory": "500Mi" } } }])
 }
 
-fn plain(count: usize) -> Pods {
+pub fn plain(count: usize) -> Pods {
     pods(count, "sched-1", "none", json!({}))
+}
+
+/// A pod of high priority that fits no node.
+pub fn too_large() -> Pods {
+    requests(1, "9", PRIORITY_CLASS.1)
 }
 
 fn requests(count: usize, cpu: &str, priority: i32) -> Pods {

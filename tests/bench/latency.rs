@@ -2,18 +2,13 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use api_client::{Selection, WatchRequest, WatchSet};
 use futures::StreamExt;
-use proto::{
-    Kind,
-    forestay::api::v1::{View, watch_event::Type},
-    k8s::core::v1::Pod,
-};
+use proto::{Kind, forestay::api::v1::watch_event::Type};
 use tokio::time::Instant;
 
 use crate::{
     median,
-    scheduler::{Flags, cluster, workloads::plain},
+    scheduler::{Flags, cluster, watch_bound_pods, workloads::plain},
 };
 
 const PODS_PER_SECOND: u32 = 500;
@@ -39,14 +34,7 @@ pub async fn run(runs: usize, flags: &Flags) {
 /// Returns p50, p99 and CPU time per pod in milliseconds, and the memory afterwards in MiB.
 async fn measure(nodes: usize) -> [f64; 4] {
     let server = cluster(nodes, 1).await;
-    let set = WatchSet {
-        target: Some(api_client::target::<Pod>("", "")),
-        selection: Some(Selection { fields: "spec.nodeName!=".to_owned(), ..Selection::default() }),
-        view: View::Metadata.into(),
-        ..WatchSet::default()
-    };
-    let mut changes = server.client.watch(WatchRequest { sets: vec![set] }).await.unwrap();
-    while !changes.next().await.unwrap().unwrap().synced {}
+    let mut changes = watch_bound_pods(&server.client).await;
 
     // Each pod counts from when it is due: a server that falls behind does not slow the load.
     let pods = plain((PODS_PER_SECOND * SECONDS) as usize).all();

@@ -12,10 +12,10 @@ use std::{
     time::Duration,
 };
 
-use api_client::{Client, Selection, WatchRequest, WatchSet};
+use api_client::{Client, Error, Selection, WatchRequest, WatchResponse, WatchSet};
 use clap::builder::PossibleValuesParser;
 use forestay::{certificates::Holder, role::ProcessContext};
-use futures::StreamExt;
+use futures::{Stream, StreamExt};
 use process_runtime::shutdown::Shutdown;
 use proto::{
     Resource,
@@ -193,16 +193,22 @@ async fn create<K: Resource>(client: &Client, objects: Vec<K>) {
     futures::stream::iter(creates).buffer_unordered(CLIENTS).collect::<Vec<()>>().await;
 }
 
-/// Runs a scheduler until it has bound so many further pods, or for so long from the first one on.
-async fn bind(server: &Server, kube_scheduler: Option<&Path>, count: usize, duration_max: Duration) -> Measured {
+/// Changes of the pods that have a node, from now on.
+pub async fn watch_bound_pods(client: &Client) -> impl Stream<Item = Result<WatchResponse, Error>> + Unpin + use<> {
     let set = WatchSet {
         target: Some(api_client::target::<Pod>("", "")),
         selection: Some(Selection { fields: "spec.nodeName!=".to_owned(), ..Selection::default() }),
         view: View::Metadata.into(),
         ..WatchSet::default()
     };
-    let mut changes = server.client.watch(WatchRequest { sets: vec![set] }).await.unwrap();
+    let mut changes = client.watch(WatchRequest { sets: vec![set] }).await.unwrap();
     while !changes.next().await.unwrap().unwrap().synced {}
+    changes
+}
+
+/// Runs a scheduler until it has bound so many further pods, or for so long from the first one on.
+async fn bind(server: &Server, kube_scheduler: Option<&Path>, count: usize, duration_max: Duration) -> Measured {
+    let mut changes = watch_bound_pods(&server.client).await;
     let shutdown = Shutdown::new();
     let process = kube_scheduler.map(|program| start_kube_scheduler(server, program));
     let own = process.is_none().then(|| tokio::spawn(run_scheduler(server, shutdown.clone())));

@@ -50,6 +50,22 @@ impl HealthSources {
     }
 }
 
+/// What the last update has reported.
+struct Reported {
+    health: Health,
+    images: Vec<Image>,
+    devices: DeviceCounts,
+    /// What the API has made of it.
+    status: Option<NodeStatus>,
+}
+
+impl Reported {
+    /// Whether nothing has changed since, neither on the node nor in the API.
+    fn is_current(&self, health: &Health, images: &[Image], devices: &DeviceCounts, node: &Node) -> bool {
+        self.health == *health && self.images == images && self.devices == *devices && self.status == node.status
+    }
+}
+
 /// Keeps the node's status up to date until shutdown.
 pub async fn run(
     profile: Arc<Profile>,
@@ -60,17 +76,17 @@ pub async fn run(
     events: Events,
     shutdown: Shutdown,
 ) {
-    let mut reported: Option<(Health, Vec<Image>)> = None;
+    let mut reported: Option<Reported> = None;
     let mut written_at = tokio::time::Instant::now();
     let mut retry = Retry::new(RETRY.min(options.lease_interval), options.lease_interval);
     // Kept in case the Node object is deleted: running pods have addresses of this CIDR.
     let mut pod_cidrs: Vec<String> =
         options.pod_cidr.iter().flat_map(|cidrs| cidrs.iter()).map(|net| net.to_string()).collect();
-    // The status in the API after the last update, and the devices in it.
-    let mut stored: Option<(Option<NodeStatus>, DeviceCounts)> = None;
+    // An update that failed may have been written all the same.
+    let mut has_failed = false;
     loop {
         let health = sources.health(&options);
-        let known = reported.as_ref().map(|(_, images)| images.clone()).unwrap_or_default();
+        let known = reported.as_ref().map(|last| last.images.clone()).unwrap_or_default();
         let images = match health.not_ready {
             Some(_) => known,
             // A runtime that stops answering must not delay the status update that reports it.
@@ -86,26 +102,25 @@ pub async fn run(
         let write = if is_due { StatusWrite::Always } else { StatusWrite::IfChanged };
         let mut pause = options.lease_interval;
         let devices = sources.devices.borrow().clone();
-        // No request while nothing has changed, neither here nor in the API.
-        let is_same_here = !is_due && reported.as_ref().is_some_and(|last| (&last.0, &last.1) == (&health, &images));
-        let last = stored.take().filter(|(_, counts)| is_same_here && *counts == devices);
-        let cached =
-            last.and_then(|(status, _)| sources.nodes.get("", &profile.name).filter(|node| node.status == status));
+        let last = reported.as_ref().filter(|_| !is_due && !has_failed);
+        let is_current = |node: &Arc<Node>| last.is_some_and(|last| last.is_current(&health, &images, &devices, node));
+        let cached = sources.nodes.get("", &profile.name).filter(is_current);
         let updated = match cached {
             Some(node) => Ok(Node::clone(&node)),
             None => Box::pin(profile.update_status(&client, &health, &images, &devices, write)).await,
         };
+        has_failed = updated.is_err();
         match updated {
             Ok(node) => {
                 retry.reset();
-                for reason in event_reasons(reported.as_ref().map(|(health, _)| health), &health) {
+                for reason in event_reasons(reported.as_ref().map(|last| &last.health), &health) {
                     let message = format!("Node {} status is now: {reason}", profile.name);
                     events.node(&node, reason, &message);
                 }
                 if let Some(spec) = node.spec.filter(|spec| !spec.pod_cidrs.is_empty()) {
                     pod_cidrs = spec.pod_cidrs;
                 }
-                (reported, stored) = (Some((health, images)), Some((node.status, devices)));
+                reported = Some(Reported { health, images, devices, status: node.status });
                 if is_due {
                     written_at = tokio::time::Instant::now();
                 }

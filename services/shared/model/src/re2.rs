@@ -11,6 +11,8 @@ const REPEAT_MAX: u32 = 1000;
 const BYTES_MAX: usize = 10 << 20;
 /// Groups and repetitions within each other: compiling them takes stack.
 const DEPTH_MAX: u32 = 64;
+/// Unicode classes such as `\pL`. Each is expanded to hundreds of ranges before [`BYTES_MAX`] is checked.
+const CATEGORIES_MAX: usize = 1000;
 
 /// The names in `[[:alpha:]]`.
 const CLASSES: &[&str] = &[
@@ -24,6 +26,12 @@ const CLASSES: &[&str] = &[
 /// Why Go refuses it, or that it takes too much memory.
 pub fn compile(pattern: &str) -> Result<Regex, String> {
     let translated = translate(pattern).map_err(|why| format!("error parsing regexp: {why}"))?;
+    let categories = translated.matches(r"\p{").count() + translated.matches(r"\P{").count();
+    if categories > CATEGORIES_MAX {
+        return Err(format!(
+            "error parsing regexp: {categories} Unicode classes, at most {CATEGORIES_MAX} are allowed"
+        ));
+    }
     RegexBuilder::new(&translated).size_limit(BYTES_MAX).nest_limit(DEPTH_MAX).build().map_err(|error| match error {
         regex::Error::CompiledTooBig(_) => "error parsing regexp: expression too large".to_owned(),
         // The text shows the translated expression in several lines; the last one has the reason.
@@ -291,6 +299,12 @@ mod tests {
         for (pattern, text) in [(r"^\d$", "٣"), (r"^\w+$", "ü"), (r"^[\w]+$", "ü"), (r"^.$", "\n"), ("^a$", "a\n")] {
             assert!(!matches(pattern, text), "{pattern} {text}");
         }
+    }
+
+    #[test]
+    fn too_many_unicode_classes_are_refused_before_they_are_expanded() {
+        let error = compile(&r"\pL[\PN]".repeat(501)).unwrap_err();
+        assert_eq!(error, "error parsing regexp: 1002 Unicode classes, at most 1000 are allowed");
     }
 
     #[test]

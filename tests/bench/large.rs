@@ -9,6 +9,7 @@ use crate::{
 
 /// Two renewals of each lease.
 const IDLE: Duration = Duration::from_secs(20);
+const SYNCS: &str = "etcd_disk_wal_fsync_duration_seconds_count";
 
 #[derive(clap::Args)]
 #[group(id = "large")]
@@ -45,8 +46,13 @@ pub async fn run(&Flags { hollow_nodes, deployments }: &Flags) {
 
 /// Prints the time since `began`, and what the cluster then takes while nothing changes.
 async fn report(server: &Server, what: &str, began: Instant) {
-    let (seconds, before) = (began.elapsed().as_secs_f64(), server.cpu_seconds());
+    let seconds = began.elapsed().as_secs_f64();
+    let (synced, before) = (server.metric(SYNCS).await, server.cpu_seconds());
     tokio::time::sleep(IDLE).await;
     let load = (server.cpu_seconds() - before) / IDLE.as_secs_f64() * 100.0;
-    println!("{what}: ready after {seconds:.0} s; then {load:.0} % of a core, RSS {:.0} MiB", server.rss_mib());
+    let syncs = (server.metric(SYNCS).await - synced) / IDLE.as_secs_f64();
+    println!(
+        "{what}: ready after {seconds:.0} s; then {load:.0} % of a core, {syncs:.0} disk syncs/s, RSS {:.0} MiB",
+        server.rss_mib()
+    );
 }

@@ -97,6 +97,13 @@ impl Server {
         String::from_utf8(body.to_vec()).unwrap()
     }
 
+    /// The value of a metric without labels.
+    pub async fn metric(&self, name: &str) -> f64 {
+        let metrics = self.metrics().await;
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        value.map_or(f64::NAN, |value| value.parse().unwrap())
+    }
+
     pub fn rss_mib(&self) -> f64 {
         memory_mib(self.process.id(), "VmRSS:")
     }

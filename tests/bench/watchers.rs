@@ -78,7 +78,5 @@ async fn renew(clients: &[Client], mut leases: Vec<Lease>) {
 }
 
 async fn wake_up_count(server: &Server) -> f64 {
-    let metrics = server.metrics().await;
-    let line = metrics.lines().find_map(|line| line.strip_prefix("forestay_watcher_wake_ups_total "));
-    line.map_or(f64::NAN, |count| count.parse().unwrap())
+    server.metric("forestay_watcher_wake_ups_total").await
 }

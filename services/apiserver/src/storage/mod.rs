@@ -5,6 +5,7 @@
 pub(crate) mod compaction;
 mod encryption;
 mod etcd;
+mod group_commit;
 pub mod keys;
 mod objects;
 mod pagination;

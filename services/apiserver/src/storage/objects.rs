@@ -17,7 +17,7 @@ use proto::{
 };
 use tonic::Code;
 
-use super::{Store, keys};
+use super::{Store, group_commit::GroupCommit, keys};
 use crate::status_error::{Result, StatusError};
 
 /// Objects that are read at once, where all are.
@@ -95,6 +95,12 @@ pub struct Write {
     pub lease: i64,
 }
 
+impl Write {
+    fn is_lease_renewal(&self) -> bool {
+        self.expected_revision != 0 && self.value.is_some() && self.key.starts_with(keys::NODE_LEASES)
+    }
+}
+
 /// The result of a [`Write`]. All but `Written` changed nothing.
 #[derive(Debug)]
 pub enum Outcome {
@@ -114,11 +120,12 @@ pub enum Outcome {
 #[derive(Clone)]
 pub struct Objects {
     store: Arc<dyn Store>,
+    lease_renewals: Arc<GroupCommit>,
 }
 
 impl Objects {
     pub fn new(store: Arc<dyn Store>) -> Self {
-        Self { store }
+        Self { store, lease_renewals: Arc::default() }
     }
 
     pub fn store(&self) -> &Arc<dyn Store> {
@@ -224,6 +231,9 @@ impl Objects {
 
     /// Writes one object if nothing conflicts.
     pub async fn commit(&self, write: &Write) -> Result<Outcome> {
+        if write.is_lease_renewal() {
+            self.lease_renewals.join().await;
+        }
         let answer = self.store.txn(transaction(write)).await.map_err(store_error)?;
         let revision = answer.header.as_ref().map_or(0, |header| header.revision);
         if answer.succeeded {

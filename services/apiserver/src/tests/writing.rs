@@ -2,6 +2,7 @@ use proto::{
     Kind,
     k8s::{
         apps::v1::{Deployment, DeploymentSpec},
+        coordination::v1::{Lease, LeaseSpec},
         core::v1::{ConfigMap, Namespace, Node, Pod, PodStatus, PodTemplateSpec, ReplicationController, Secret, Taint},
         meta::v1::{LabelSelector, ObjectMeta},
         networking::v1::{Ingress, IngressBackend, IngressServiceBackend, IngressSpec, ServiceBackendPort},
@@ -305,6 +306,23 @@ async fn the_first_namespaces_are_created() {
         .map(|ns| ns.meta().name.clone())
         .collect();
     assert_eq!(names, ["default", "kube-node-lease", "kube-public", "kube-system"]);
+}
+
+/// Writes that reach the store together share a disk sync. Leaders need their answer at once.
+#[tokio::test(start_paused = true)]
+async fn only_renewals_of_node_leases_wait_for_each_other() {
+    let cluster = cluster().await;
+    let began = tokio::time::Instant::now();
+    let renew = async |namespace: &str, name: &str, at: u64| {
+        let mut lease = cluster.create(&named(namespace, name, Lease::default())).await.unwrap();
+        tokio::time::sleep(std::time::Duration::from_millis(at)).await;
+        lease.spec = Some(LeaseSpec { holder_identity: Some(name.into()), ..LeaseSpec::default() });
+        cluster.update(&lease).await.unwrap();
+        began.elapsed().as_millis()
+    };
+    let nodes = "kube-node-lease";
+    let written = tokio::join!(renew(nodes, "n1", 10), renew(nodes, "n2", 70), renew("kube-system", "leader", 20));
+    assert_eq!(written, (110, 110, 20));
 }
 
 #[tokio::test]

@@ -11,12 +11,13 @@ use super::path::is_served;
 use crate::{VERSION_MAJOR, VERSION_MINOR, git_version, registry::custom::version_order};
 
 /// Paths of no resource.
-const ROOT_PATHS: [&str; 9] = [
+const ROOT_PATHS: [&str; 10] = [
     "/.well-known/openid-configuration",
     "/apis",
     "/healthz",
     "/livez",
     "/metrics",
+    "/metrics/slis",
     "/openapi/v3",
     "/openid/v1/jwks",
     "/readyz",

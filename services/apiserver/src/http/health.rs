@@ -1,4 +1,4 @@
-//! Health checks: `/healthz`, `/livez`, `/readyz`.
+//! Health checks: `/healthz`, `/livez`, `/readyz`, and their results as metrics at `/metrics/slis`.
 
 use std::time::Duration;
 
@@ -46,6 +46,18 @@ pub async fn health(api: &Api, parts: &Parts) -> Result<Response, StatusError> {
     let (code, end) =
         if has_failed { (StatusCode::INTERNAL_SERVER_ERROR, "failed") } else { (StatusCode::OK, "passed") };
     Ok(plain(code, results.iter().map(line).collect::<String>() + &format!("{endpoint} check {end}\n")))
+}
+
+/// The results of all checks, under Kubernetes' names.
+pub async fn metrics(api: &Api) -> Response {
+    let mut results = ["healthz", "livez", "readyz"].map(|endpoint| ("ping", endpoint, true)).to_vec();
+    results.push(("etcd", "readyz", check_store(api).await.is_ok()));
+    results.extend(api.objects.store().plugin_health().map(|health| ("kms-providers", "readyz", health.is_ok())));
+    let line = |&(name, endpoint, passes): &(&str, &str, bool)| {
+        format!("kubernetes_healthcheck{{name=\"{name}\",type=\"{endpoint}\"}} {}\n", u8::from(passes))
+    };
+    let head = "# HELP kubernetes_healthcheck Whether a health check passes.\n# TYPE kubernetes_healthcheck gauge\n";
+    plain(StatusCode::OK, head.to_owned() + &results.iter().map(line).collect::<String>())
 }
 
 async fn check_store(api: &Api) -> Result<(), StatusError> {

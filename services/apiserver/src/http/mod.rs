@@ -183,6 +183,7 @@ async fn document(state: &HttpState, path: &Path, parts: &Parts) -> Result<Respo
         (Path::OpenApi(name), _) => return openapi_document(state, name, parts).await,
         (Path::Version, _) => Some(discovery::version()),
         (Path::Health, _) => return health::health(&state.api, parts).await,
+        (Path::HealthMetrics, _) => return Ok(health::metrics(&state.api).await),
         (Path::Metrics, _) => {
             let of_store = state.api.objects.store().metrics_text().await;
             return Ok(plain(StatusCode::OK, state.api.metrics_text() + &of_store));

@@ -29,6 +29,8 @@ pub enum Path {
     Version,
     Health,
     Metrics,
+    /// `/metrics/slis`
+    HealthMetrics,
     /// `/.well-known/openid-configuration`
     IssuerConfiguration,
     /// `/openid/v1/jwks`
@@ -89,6 +91,7 @@ pub fn parse(path: &str, resource: Lookup<'_>) -> Option<Path> {
         ["version"] => Path::Version,
         ["healthz" | "livez" | "readyz", ..] => Path::Health,
         ["metrics"] => Path::Metrics,
+        ["metrics", "slis"] => Path::HealthMetrics,
         [".well-known", "openid-configuration"] => Path::IssuerConfiguration,
         ["openid", "v1", "jwks"] => Path::IssuerKeys,
         _ => return None,

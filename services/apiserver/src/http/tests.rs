@@ -443,6 +443,14 @@ async fn unknown_health_checks_are_not_found() {
 }
 
 #[tokio::test]
+async fn health_checks_are_metrics_too() {
+    let answer = TestApi::start().await.send("GET", "/metrics/slis", &[], "").await;
+    let body = axum::body::to_bytes(answer.into_body(), usize::MAX).await.unwrap();
+    let text = String::from_utf8_lossy(&body);
+    assert!(text.contains("\nkubernetes_healthcheck{name=\"etcd\",type=\"readyz\"} 1\n"), "{text}");
+}
+
+#[tokio::test]
 async fn invalid_delete_options_delete_nothing() {
     let api = TestApi::start().await;
     api.create_config_map("a").await;

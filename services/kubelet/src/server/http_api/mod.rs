@@ -47,6 +47,12 @@ use crate::{
 };
 use access::Access;
 
+/// `/healthz` passes whenever the kubelet answers.
+const HEALTH_METRICS: &str = "# HELP kubernetes_healthcheck Whether a health check passes.
+# TYPE kubernetes_healthcheck gauge
+kubernetes_healthcheck{name=\"ping\",type=\"healthz\"} 1
+";
+
 /// What the paths show, besides the pods and their containers.
 pub struct NodeDetails {
     pub name: String,
@@ -113,6 +119,7 @@ impl HttpApi {
             ["metrics", "resource"] => text(metrics::resource(&*self.measure().await)),
             ["metrics", "cadvisor"] => text(metrics::cadvisor(&*self.measure().await, &self.details.machine)),
             ["metrics", "probes"] => text(metrics::probes(&self.details.probes)),
+            ["metrics", "slis"] => text(HEALTH_METRICS.to_owned()),
             ["stats"] | ["stats", "summary"] => json(self.summary(uri).await.to_string().into_bytes()),
             ["containerLogs", namespace, pod, container] => {
                 let target = Target {

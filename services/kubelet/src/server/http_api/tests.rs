@@ -109,7 +109,7 @@ async fn get(channel: &mut Channel, path: &str, token: &str) -> (u16, String) {
 async fn prometheus_reads_metrics_with_its_token_and_nothing_else() {
     let kubelet = kubelet().await;
     let mut prometheus = kubelet.channel(None);
-    for path in ["/metrics", "/metrics/resource", "/metrics/cadvisor", "/metrics/probes"] {
+    for path in ["/metrics", "/metrics/resource", "/metrics/cadvisor", "/metrics/probes", "/metrics/slis"] {
         assert_eq!(get(&mut prometheus, path, "prometheus").await.0, 200, "{path}");
     }
     let (_, text) = get(&mut prometheus, "/metrics/resource", "prometheus").await;

@@ -68,7 +68,7 @@ impl Member {
     /// # Errors
     /// The listener fails.
     pub async fn serve(&self, listener: TcpListener, tls: Option<Arc<ServerConfig>>) -> anyhow::Result<()> {
-        let routes = self.routes().await?;
+        let routes = self.routes().await;
         let shutdown = self.until_shutdown();
         let server = Server::builder()
             .http2_keepalive_interval(Some(Duration::from_secs(10)))
@@ -92,16 +92,13 @@ impl Member {
         serving.await.context("serve the metrics")
     }
 
-    async fn routes(&self) -> anyhow::Result<Routes> {
+    async fn routes(&self) -> Routes {
         let service = EtcdService { member: self.clone() };
         let bytes_max = self.options().request_bytes_max + OVERHEAD_BYTES;
         let (health, health_service) = tonic_health::server::health_reporter();
         set_health(&health, ServingStatus::Serving).await;
         tokio::spawn(follow_health(self.clone(), health));
-        let reflection = tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(proto::DESCRIPTORS)
-            .build_v1()
-            .context("load the descriptors of the gRPC services")?;
+        let reflection = process_runtime::reflection::Reflection::new(proto::DESCRIPTORS);
         let kv =
             KvServer::new(service.clone()).max_decoding_message_size(bytes_max).max_encoding_message_size(usize::MAX);
         let watch = WatchServer::new(service.clone())
@@ -123,10 +120,10 @@ impl Member {
             .add_service(ServiceMiddleware::unguarded(self, MaintenanceServer::new(service)));
         let routes = routes.routes();
         if !self.options().grpc_gateway {
-            return Ok(routes);
+            return routes;
         }
         let gateway = gateway::routes(routes.clone(), bytes_max);
-        Ok(Routes::from(routes.into_axum_router().merge(gateway)))
+        Routes::from(routes.into_axum_router().merge(gateway))
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use anyhow::Context;
 use controller_runtime::{Key, Running};
 use parking_lot::Mutex;
 use proto::forestay::controllers::v1::{
@@ -48,17 +47,14 @@ impl Controllers for ExplainService {
 }
 
 /// The package itself, with health and reflection.
-pub async fn routes(explain_service: ExplainService) -> anyhow::Result<RoutesBuilder> {
+pub async fn routes(explain_service: ExplainService) -> RoutesBuilder {
     let (reporter, health) = tonic_health::server::health_reporter();
     reporter.set_serving::<ControllersServer<ExplainService>>().await;
-    let reflection = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(proto::DESCRIPTORS)
-        .build_v1()
-        .context("build reflection")?;
+    let reflection = process_runtime::reflection::Reflection::new(proto::DESCRIPTORS);
     let mut routes = RoutesBuilder::default();
     routes.add_service(health).add_service(reflection).add_service(ControllersServer::with_interceptor(
         explain_service,
         process_runtime::grpc::require_system_masters,
     ));
-    Ok(routes)
+    routes
 }

@@ -94,7 +94,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
     let explain_service = explain_service::ExplainService::default();
     if let (Some(address), Some(tls)) = (options.listen, options.tls.clone()) {
         let listener = TcpListener::bind(address).await.with_context(|| format!("listen on {address}"))?;
-        let routes = explain_service::routes(explain_service.clone()).await?;
+        let routes = explain_service::routes(explain_service.clone()).await;
         let stop = shutdown.clone();
         tasks.spawn("controllers' server", async move {
             if let Err(error) = process_runtime::grpc::serve(listener, tls, routes, stop).await {

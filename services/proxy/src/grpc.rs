@@ -40,10 +40,7 @@ pub async fn serve(options: &Options, service: ProxyService, tasks: &Tasks, shut
     let listener =
         TcpListener::bind(address).await.with_context(|| format!("listen on {address} for forestay.proxy.v1"))?;
     let (health, health_service) = tonic_health::server::health_reporter();
-    let reflection = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(proto::DESCRIPTORS)
-        .build_v1()
-        .context("build reflection")?;
+    let reflection = process_runtime::reflection::Reflection::new(proto::DESCRIPTORS);
     health.set_not_serving::<ProxyServer<ProxyService>>().await;
     let mut sync_status = service.sync_status.clone();
     let mut routes = tonic::service::RoutesBuilder::default();

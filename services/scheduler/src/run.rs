@@ -181,10 +181,7 @@ async fn serve(
         .await
         .with_context(|| format!("listen on {address} for forestay.scheduler.v1"))?;
     let (health, health_service) = tonic_health::server::health_reporter();
-    let reflection = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(proto::DESCRIPTORS)
-        .build_v1()
-        .context("build reflection")?;
+    let reflection = process_runtime::reflection::Reflection::new(proto::DESCRIPTORS);
     let service = SchedulerService {
         pods: reflector.cache(),
         budgets: reflector.cache(),

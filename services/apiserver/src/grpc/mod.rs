@@ -41,16 +41,8 @@ pub async fn routes(api: Arc<Api>, routes: Routes) -> Routes {
     health.set_serving::<NodeServer<node::NodeService>>().await;
     health.set_serving::<ImagesServer<images::ImagesService>>().await;
     health.set_serving::<NetworkServer<network::NetworkService>>().await;
-    let mut routes = routes.add_service(objects).add_service(node).add_service(images).add_service(network);
-    routes = routes.add_service(health_service);
-    if let Ok(reflection) = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(proto::DESCRIPTORS)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .build_v1()
-    {
-        routes = routes.add_service(reflection.max_decoding_message_size(OPEN_REQUEST_BYTES_MAX));
-    }
-    routes
+    let routes = routes.add_service(objects).add_service(node).add_service(images).add_service(network);
+    routes.add_service(health_service).add_service(process_runtime::reflection::Reflection::new(proto::DESCRIPTORS))
 }
 
 /// The answer to a request whose user is unknown, or may not act as another one.

@@ -116,9 +116,7 @@ impl NodeService {
         health.set_serving::<NodeServer<Self>>().await;
         health.set_serving::<ImagesServer<Self>>().await;
         health.set_serving::<NetworkServer<Self>>().await;
-        let reflection = tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(proto::DESCRIPTORS)
-            .build_v1()?;
+        let reflection = process_runtime::reflection::Reflection::new(proto::DESCRIPTORS);
         routes.add_service(health_server).add_service(reflection);
         routes.add_service(ImagesServer::new(self.clone())).add_service(NetworkServer::new(self.clone()));
         routes.add_service(NodeServer::new(self));

@@ -12,6 +12,7 @@ pub mod message_size;
 pub mod name_service;
 pub mod permissions;
 pub mod ports_and_paths;
+pub mod reflection;
 pub mod sd_notify;
 pub mod shutdown;
 pub mod telemetry;

@@ -4,10 +4,9 @@
 # image NAME CONFIG PROGRAM...: writes an archive that `docker load` takes, and that is an OCI layout. Programs are paths, or
 # names of Debian's programs; CONFIG is JSON of the image's configuration.
 image() {
-    local name=$1 config=$2 layout tree architecture program archive layer manifest
+    local name=$1 config=$2 layout tree program archive layer manifest
     shift 2
     layout=$work/$name-layout tree=$work/$name-tree
-    architecture=$(dpkg --print-architecture)
     archive=$to/$name-image-$version-$architecture.tar
     say "Making $archive"
     mkdir -p "$layout/blobs/sha256"

@@ -61,6 +61,31 @@ need_rust() {
     rust_is_new_enough || fail "Rust $(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$root/Cargo.toml") or newer is needed; found: $(rustc --version 2>&1). Debian's security suite has it as rustc-web and cargo-web; rustup has it too"
 }
 
+# The beginning of the names of GCC and binutils, where they are those for another architecture than this machine's.
+cross=
+
+# choose_architecture [amd64|arm64]: sets `architecture`, `processor`, `rust_target` and `cross`; without a name, for this machine.
+choose_architecture() {
+    architecture=${1:-$(dpkg --print-architecture)}
+    case $architecture in
+        amd64) processor=x86_64 ;;
+        arm64) processor=aarch64 ;;
+        *) fail "the architecture is amd64 or arm64, not $architecture" ;;
+    esac
+    rust_target=$processor-unknown-linux-gnu
+    [ "$processor" = "$(uname -m)" ] || cross=$processor-linux-gnu-
+}
+
+# need_cross_compilers: Rust and GCC for the chosen architecture.
+need_cross_compilers() {
+    [ -d "$(rustc --print target-libdir --target "$rust_target")" ] ||
+        fail "Rust's library for $rust_target is missing. With rustup: rustup target add $rust_target. With Debian's Rust: dpkg --add-architecture $architecture; apt update; apt install libstd-rust-web-dev:$architecture"
+    need_packages "g++-${processor//_/-}-linux-gnu"
+    local name=${rust_target//-/_}
+    # Debian's Snappy is that of this machine.
+    export "CARGO_TARGET_${name^^}_LINKER=${cross}gcc" SNAPPY_COMPILE=1
+}
+
 # reuse_build: all clones build in one folder, and cargo compiles what is newer than its last build there. So a fresh clone would
 # compile everything, and one that is older than another's build nothing. Files that are the same in the clone that built last
 # get their times from there; all others count as new.
@@ -98,7 +123,7 @@ optimized_rocksdb_environment() {
     local version folder
     rocksdb_environment
     version=$(sed -n '/^name = "librocksdb-sys"/{n;s/^version = ".*+\(.*\)"/\1/p}' "$root/Cargo.lock")
-    folder=$CARGO_TARGET_DIR/rocksdb-$version
+    folder=$CARGO_TARGET_DIR/rocksdb-$version${cross:+-$architecture}
     if [ ! -f "$folder/librocksdb.a" ]; then
         [ "${1:-}" != --if-there ] || return 0
         need_packages g++
@@ -108,7 +133,8 @@ optimized_rocksdb_environment() {
 }
 
 compile_rocksdb() {
-    local folder=$1
+    local folder=$1 target=()
+    [ -z "$cross" ] || target=(--target "$rust_target")
     # An interrupted script leaves this running: whoever comes next waits for it.
     mkdir -p "$folder"
     exec 9>"$folder/lock"
@@ -116,8 +142,9 @@ compile_rocksdb() {
     [ ! -f "$folder/librocksdb.a" ] || return 0
     rm -rf "$folder/build"
     # Optimized as Debian does it. GCC 13 and newer miss a header in it.
-    ROCKSDB_COMPILE=1 CXXFLAGS="-include cstdint ${CXXFLAGS:-}" CARGO_PROFILE_RELEASE_OPT_LEVEL=2 cargo build --locked --release -p librocksdb-sys --target-dir "$folder/build"
-    mv "$folder"/build/release/build/librocksdb-sys-*/out/librocksdb.a "$folder/"
+    ROCKSDB_COMPILE=1 CXXFLAGS="-include cstdint ${CXXFLAGS:-}" CARGO_PROFILE_RELEASE_OPT_LEVEL=2 \
+        cargo build --locked --release "${target[@]}" -p librocksdb-sys --target-dir "$folder/build"
+    mv "$folder"/build/${cross:+$rust_target/}release/build/librocksdb-sys-*/out/librocksdb.a "$folder/"
     rm -rf "$folder/build"
 }
 

@@ -1,4 +1,4 @@
-//! Clusters in virtual machines: pods and Services on IPVS and systemd, lost workers, reboots and power cuts.
+//! Clusters in virtual machines: pods and Services on IPVS and systemd, NFS, lost workers, reboots and power cuts.
 #![allow(clippy::unwrap_used)]
 
 /// `tests/run` selects tests by this name.
@@ -102,7 +102,7 @@ spec:
         cluster.testbed().machine(machine).unwrap().shell(line).await.unwrap()
     }
 
-    /// The only test here that plain `tests/run` includes; it selects it by name.
+    /// `tests/run vm-short` selects this test by name.
     #[tokio::test]
     async fn applied_yaml_becomes_containers_and_a_service() {
         let Some(cluster) = cluster(1, 1, 0).await else { return };
@@ -210,6 +210,119 @@ spec:
             let responses = parse_responses(&shell(cluster, machine, &curl(service)).await);
             assert_eq!(responses.len(), 3, "pods that respond to {machine} after the reboot: {responses:?}");
         }
+    }
+
+    /// A pod on the first worker that has `volume` at /data.
+    fn pod_with_volume(name: &str, volume: &str) -> String {
+        format!(
+            "---
+apiVersion: v1
+kind: Pod
+metadata: {{name: {name}, labels: {{app: volumes}}}}
+spec:
+  nodeName: w1
+  terminationGracePeriodSeconds: 1
+  volumes: [{{name: data, {volume}}}]
+  containers:
+  - {{name: main, image: 'vm/busybox:1', imagePullPolicy: Never, command: [sleep, '9999'], volumeMounts: [{{name: data, mountPath: /data}}]}}
+"
+        )
+    }
+
+    async fn exec(cluster: &Cluster, pod: &str, line: &str) -> anyhow::Result<String> {
+        cluster.admin.stay(&["exec", pod, "--", "sh", "-c", line], "").await
+    }
+
+    /// Waits until the first worker has so many pods, by each of containers, links, directories, mounts and cgroups.
+    async fn until_worker_has_pods(cluster: &Cluster, count: usize) {
+        let script = "docker ps -aq --filter status=running | wc -l; ip -o link | grep -c fsp; \
+                      find /var/lib/forestay -path '*/pods/*' -prune | wc -l; \
+                      grep -o '/pods/[^/]*' /proc/mounts | sort -u | wc -l; \
+                      find /sys/fs/cgroup -type d -name '*pod*_*.slice' | wc -l";
+        // A pod has two containers, with its sandbox.
+        let expected = format!("{}\n{}", 2 * count, format!("{count}\n").repeat(4));
+        let mut found = String::new();
+        let is_so = cluster.until("the worker has what its pods need, and no more", async || {
+            found = shell(cluster, "w1", script).await;
+            (found == expected).then_some(())
+        });
+        let outcome = is_so.await;
+        assert!(outcome.is_ok(), "counted {found:?}, not {expected:?}: {outcome:?}");
+    }
+
+    async fn check_pods_leave_nothing(cluster: &Cluster) {
+        cluster.admin.stay(&["delete", "pods", "-l", "app=volumes"], "").await.unwrap();
+        until_worker_has_pods(cluster, 0).await;
+        assert_eq!(shell(cluster, "w1", "docker ps -a --format '{{.Names}}'").await, "");
+    }
+
+    #[tokio::test]
+    async fn a_power_cut_of_a_worker_leaves_nothing_behind_and_runs_nothing_twice() {
+        let Some(mut cluster) = cluster(1, 1, 0).await else { return };
+        let pods = |names: [&str; 2]| names.map(|name| pod_with_volume(name, "emptyDir: {}")).concat();
+        cluster.admin.stay(&["apply", "-f", "-"], &pods(["stays", "goes"])).await.unwrap();
+        cluster.ready_pods("app=volumes", 2).await.unwrap();
+        until_worker_has_pods(&cluster, 2).await;
+        exec(&cluster, "stays", "echo before >/data/note").await.unwrap();
+        shell(&cluster, "w1", "sync").await;
+
+        // The power fails while Docker makes the containers of two more.
+        cluster.admin.stay(&["apply", "-f", "-"], &pods(["starts", "starts-and-goes"])).await.unwrap();
+        shell(&cluster, "w1", "until [ $(docker ps -aq | wc -l) -gt 4 ]; do sleep 0.1; done").await;
+        cluster.testbed_mut().inject(&Fault::PowerCut { machines: vec!["w1".into()] }).await.unwrap();
+        let delete = ["delete", "pods", "goes", "starts-and-goes", "--force", "--grace-period=0"];
+        cluster.admin.stay(&delete, "").await.unwrap();
+        cluster.testbed_mut().inject(&Fault::PowerOn { machines: vec!["w1".into()] }).await.unwrap();
+
+        let restarts = cluster.until("the pods run again", async || {
+            let pods = cluster.ready_pods("app=volumes", 2).await.ok()?;
+            let pod = pods.iter().find(|pod| name(pod) == "stays")?;
+            pod["status"]["containerStatuses"][0]["restartCount"].as_u64().filter(|&count| count > 0)
+        });
+        assert_eq!(restarts.await.unwrap(), 1);
+        until_worker_has_pods(&cluster, 2).await;
+        assert_eq!(exec(&cluster, "stays", "cat /data/note").await.unwrap(), "before\n");
+        check_pods_leave_nothing(&cluster).await;
+    }
+
+    #[tokio::test]
+    async fn pods_share_an_nfs_volume_whose_files_outlast_them() {
+        let Some(cluster) = cluster(1, 1, 0).await else { return };
+        // The master's folder for Docker is on a disk, and empty. The server's units are masked, so that machines boot fast.
+        let serve = "mkdir /var/lib/docker/share && modprobe nfsd && (mountpoint -q /proc/fs/nfsd || mount -t nfsd nfsd /proc/fs/nfsd) && \
+                     exportfs -o rw,no_root_squash,no_subtree_check,fsid=0 '*:/var/lib/docker' && \
+                     systemd-run rpc.mountd --foreground -N 3 && rpc.nfsd -N 3 --grace-time 10 --lease-time 10";
+        shell(&cluster, "m1", serve).await;
+        let server = cluster.testbed().machine("m1").unwrap().address();
+        let claim = format!(
+            "apiVersion: v1
+kind: PersistentVolume
+metadata: {{name: share}}
+spec:
+  capacity: {{storage: 1Gi}}
+  accessModes: [ReadWriteMany]
+  mountOptions: [vers=4.1]
+  nfs: {{server: {server}, path: /share}}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {{name: share}}
+spec: {{storageClassName: '', accessModes: [ReadWriteMany], resources: {{requests: {{storage: 1Gi}}}}}}
+"
+        );
+        let writer = pod_with_volume("writer", "persistentVolumeClaim: {claimName: share}");
+        let reader = pod_with_volume("reader", &format!("nfs: {{server: {server}, path: /share, readOnly: true}}"));
+        cluster.admin.stay(&["apply", "-f", "-"], &[claim, writer, reader].concat()).await.unwrap();
+        cluster.ready_pods("app=volumes", 2).await.unwrap();
+
+        let mounts = exec(&cluster, "writer", "echo shared >/data/note && cat /proc/mounts").await.unwrap();
+        assert!(mounts.lines().any(|line| line.contains(" /data nfs4 rw") && line.contains("vers=4.1")), "{mounts}");
+        assert_eq!(exec(&cluster, "reader", "cat /data/note").await.unwrap(), "shared\n");
+        let refused = exec(&cluster, "reader", "echo changed >/data/note").await.unwrap_err();
+        assert!(refused.to_string().contains("Read-only file system"), "{refused}");
+
+        check_pods_leave_nothing(&cluster).await;
+        assert_eq!(shell(&cluster, "m1", "cat /var/lib/docker/share/note").await, "shared\n");
     }
 
     /// All objects of [`KINDS`] with their uids, so that a replaced pod differs.

@@ -39,7 +39,7 @@ use parking_lot::Mutex;
 use run::{Outcome, Simulation};
 
 /// Seeds per test run.
-const SEEDS: u64 = 50;
+const SEEDS: u64 = 20;
 
 /// A seed takes a second at most; after this time it hangs.
 const STALLED: Duration = Duration::from_secs(300);

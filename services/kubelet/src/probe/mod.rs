@@ -112,8 +112,13 @@ impl Prober {
         let mut pause = Duration::ZERO;
         loop {
             tokio::time::sleep(pause).await;
+            // A container that has had no time yet is not stopped: in Kubernetes the first probe waits for the next period.
+            let may_fail = kind == ProbeKind::Readiness || !pause.is_zero();
             pause = if pause.is_zero() { period.mul_f64(rand::random_range(0.5..1.0)) } else { period };
             let answer = self.probe_once(&probe, &target, timeout).await;
+            if answer.is_err() && !may_fail {
+                continue;
+            }
             self.count(&pod, &target.container.name, kind, &answer);
             let answer = match answer {
                 Ok(warning) => Ok(warning),
@@ -326,7 +331,22 @@ mod tests {
         assert!(matches!(ask("false").await, Err(ProbeError::RuntimeUnavailable(_))));
     }
 
-    #[tokio::test]
+    /// With a threshold of one, a server that took a moment to listen was restarted for ever.
+    #[tokio::test(start_paused = true)]
+    async fn only_readiness_fails_at_the_moment_of_the_start() {
+        for kind in [ProbeKind::Liveness, ProbeKind::Startup, ProbeKind::Readiness] {
+            let ((updates, mut received), began) = (mpsc::channel(8), tokio::time::Instant::now());
+            let mut target = target(probe("false"));
+            target.container.startup_probe = Some(probe("false"));
+            target.container.readiness_probe = Some(probe("false"));
+            tokio::spawn(prober(&Fake::new()).run(PodKey::default(), kind, target, updates));
+            assert_eq!(received.recv().await.unwrap().result, Some(ProbeResult::Failure));
+            let expected = if kind == ProbeKind::Readiness { 0..=0 } else { 5..=10 };
+            assert!(expected.contains(&began.elapsed().as_secs()), "{kind:?} after {:?}", began.elapsed());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_failed_liveness_probe_is_not_repeated() {
         let (updates, mut received) = mpsc::channel(8);
         let prober = prober(&Fake::new());

@@ -133,11 +133,18 @@ impl FailureReason {
 const MOUNT_BACKOFF: BackoffPolicy =
     BackoffPolicy { first: Duration::from_millis(500), max: Duration::from_secs(122), reset_after: Duration::ZERO };
 
+/// A container starts soon after the ConfigMap or Secret is there that it lacked, however long that took.
+const CONFIG_BACKOFF: BackoffPolicy =
+    BackoffPolicy { first: Duration::from_secs(1), max: Duration::from_secs(10), reset_after: Duration::ZERO };
+
 impl Failure {
     /// The back-off that follows.
     pub fn delay(&self, backoff: &BackoffPolicy) -> Duration {
-        let backoff = if self.reason == FailureReason::Mount { &MOUNT_BACKOFF } else { backoff };
-        backoff.delay(self.count)
+        match self.reason {
+            FailureReason::Mount => MOUNT_BACKOFF.delay(self.count),
+            FailureReason::Config => CONFIG_BACKOFF.delay(self.count).min(backoff.delay(self.count)),
+            _ => backoff.delay(self.count),
+        }
     }
 
     /// When the action may be retried.
@@ -285,4 +292,21 @@ pub fn target_container<'a>(spec: &'a PodSpec, name: &str) -> &'a str {
     let mut ephemeral = spec.ephemeral_containers.iter();
     let found = ephemeral.find(|container| container.ephemeral_container_common.as_ref().is_some_and(is_meant));
     found.map_or("", |container| container.target_container_name.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_secret_is_looked_for_every_ten_seconds_at_least() {
+        let delays = |reason| {
+            [1, 2, 5, 50].map(|count| {
+                let failure = Failure { reason, count, at: Timestamp::UNIX_EPOCH, message: String::new() };
+                failure.delay(&BackoffPolicy::default()).as_secs()
+            })
+        };
+        assert_eq!(delays(FailureReason::Config), [1, 2, 10, 10]);
+        assert_eq!(delays(FailureReason::ImagePull), [10, 20, 160, 300]);
+    }
 }

@@ -36,6 +36,33 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Caus
     })
 }
 
+/// The kubelet's `message` names a ConfigMap or Secret as missing that has been made or completed since. Holds only where
+/// [`explain`] finds nothing.
+pub fn corrected(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps) -> Option<Cause> {
+    references(pod).into_iter().find_map(|reference| match reference.is_secret {
+        true => exists_now::<Secret>(snapshot, pod, reference.name, message, steps),
+        false => exists_now::<ConfigMap>(snapshot, pod, reference.name, message, steps),
+    })
+}
+
+fn exists_now<K: Stored>(
+    snapshot: &Snapshot,
+    pod: &Pod,
+    name: &str,
+    message: &str,
+    steps: &mut Steps,
+) -> Option<Cause> {
+    let (namespace, kind) = (&pod.meta().namespace, K::KIND);
+    let is_named = message.ends_with(&format!("{} \"{name}\" not found", kind.to_lowercase()))
+        || message.ends_with(&format!(" in {kind} {namespace}/{name}"));
+    if !is_named || !matches!(snapshot.get::<K>(namespace, name), Found::Present(_)) {
+        return None;
+    }
+    steps.ok(ObjectRef::named::<K>(namespace, name), "has what is needed now");
+    let text = format!("The {kind} {name:?} has what {} needs now.", ObjectRef::of(pod));
+    Some(Cause::new(text).advise("Wait: the node tries again every few seconds"))
+}
+
 fn check<K: Stored>(
     snapshot: &Snapshot,
     pod: &Pod,

@@ -82,6 +82,9 @@ fn of_status(snapshot: &Snapshot, pod: &Pod, status: &ContainerStatus, steps: &m
     if let Some(missing) = configuration::explain(snapshot, pod, steps) {
         return Some(missing);
     }
+    if let Some(corrected) = configuration::corrected(snapshot, pod, message, steps) {
+        return Some(corrected);
+    }
     let cause = Cause::new(format!(
         "Container {name:?} of {object} cannot start: {}.",
         quoted(message.split(" (pod: ").next().unwrap_or_default())

@@ -154,6 +154,24 @@
         - name: tool
           state: {waiting: {reason: CreateContainerConfigError, message: "couldn't find key password in Secret shop/login"}}
 
+- case: a missing Secret has just been made
+  why: Pod/tool
+  with: [node]
+  objects:
+    Secret/login: {data: {password: YWRtaW4=}}
+    Pod/tool:
+      spec:
+        nodeName: n1
+        containers:
+        - name: tool
+          image: tool:1
+          env: [{name: PASSWORD, valueFrom: {secretKeyRef: {name: login, key: password}}}]
+      status:
+        phase: Pending
+        containerStatuses:
+        - name: tool
+          state: {waiting: {reason: CreateContainerConfigError, message: 'secret "login" not found'}}
+
 - case: a volume needs a Secret that does not exist
   why: Pod/tool
   with: [node]

@@ -11,6 +11,7 @@ data:
   page: |
     #!/bin/sh
     entries=http://guestbook-entries/cgi-bin/entries
+    echo "A visit from $REMOTE_ADDR" >&2
     if [ -n "$QUERY_STRING" ]; then
         wget -q -O /dev/null "$entries?$QUERY_STRING"
         printf 'Status: 303 See Other\r\nLocation: /cgi-bin/page\r\n\r\n'
@@ -32,7 +33,8 @@ data:
     printf 'Content-Type: text/html; charset=utf-8\r\n\r\n'
     text=$(httpd -d "$(echo "${QUERY_STRING#text=}" | tr + ' ')")
     if [ -n "$text" ]; then
-        echo "<li>$(httpd -e "$text")</li>" >>/data/entries
+        echo "A new entry" >&2
+        echo "<li>$(printf %s "$text" | sed 's/&/\&amp;/g; s/</\&lt;/g')</li>" >>/data/entries
     fi
     cat /data/entries 2>/dev/null
 ---
@@ -50,7 +52,7 @@ spec:
       containers:
         - name: entries
           image: busybox:1.37
-          command: [httpd, -f, -v, -p, "8080", -h, /www]
+          command: [httpd, -f, -p, "8080", -h, /www]
           ports: [{containerPort: 8080}]
           readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 1}
           resources: {requests: {cpu: 10m, memory: 8Mi}}
@@ -88,7 +90,7 @@ spec:
         - name: page
           image: busybox:1.37
           # The first address leads to the page.
-          command: [sh, -c, 'mkdir -p /www && ln -s /scripts /www/cgi-bin && echo "<meta http-equiv=refresh content=0;url=/cgi-bin/page>" >/www/index.html && exec httpd -f -v -p 8080 -h /www']
+          command: [sh, -c, 'mkdir -p /www && ln -s /scripts /www/cgi-bin && echo "<meta http-equiv=refresh content=0;url=/cgi-bin/page>" >/www/index.html && exec httpd -f -p 8080 -h /www']
           ports: [{containerPort: 8080}]
           readinessProbe: {httpGet: {path: /, port: 8080}, periodSeconds: 1}
           resources: {requests: {cpu: 10m, memory: 8Mi}}

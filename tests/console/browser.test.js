@@ -102,7 +102,8 @@ test("the example is applied without a line of YAML written", async () => {
   await press("Show what changes");
   await page.locator(".diff .added").first().waitFor();
   await press("Apply");
-  await page.getByRole("link", { name: "Service guestbook", exact: true }).click();
+  await page.getByRole("link", { name: "Service guestbook", exact: true }).waitFor();
+  await page.getByRole("link", { name: "Go to the guestbook" }).click();
   await heading("guestbook");
   await see("3 of 3 are ready");
 });

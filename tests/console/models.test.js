@@ -86,6 +86,7 @@ test("a remedy leads to the page that does the same", () => {
   assert.equal(address("stay edit deployment/web -n shop"), "yaml apps v1 deployments shop web");
   assert.equal(address("stay rollout undo deployment/web -n shop"), "workloads deployments shop web");
   assert.match(address("stay create secret generic keys --from-literal=KEY=VALUE -n shop"), /^apply text=.*kind: Secret\n.*\n  name: keys\n  namespace: shop\nstringData:/s);
+  assert.match(address("stay create configmap look -n shop --from-literal=color=VALUE --from-literal=no=VALUE"), /\ndata:\n  "color": VALUE\n  "no": VALUE\n$/);
   assert.equal(address("stay get pods -n shop"), "");
   assert.equal(address("ssh n1 systemctl restart docker"), "");
 });
@@ -195,6 +196,10 @@ test("a request's path says where it breaks", () => {
   // Nodes reach API servers without endpoints.
   const api = { metadata: { name: "kubernetes", namespace: "default" }, spec: { clusterIP: "10.96.0.1", ports: [{ port: 443, targetPort: 6443 }] } };
   assert.deepEqual(route(api, [], [], []).steps.filter(({ problem }) => problem), []);
+  // They answer DNS queries themselves, unless the Service selects pods.
+  const dns = (/** @type {object} */ spec) => route({ metadata: { name: "kube-dns", namespace: "kube-system" }, spec }, [], [], []).steps.at(-1).problem;
+  assert.equal(dns({}), "");
+  assert.match(dns({ selector: { app: "coredns" } }), /^No pod has the labels/);
 });
 
 test("ports for browsers are known", () => {

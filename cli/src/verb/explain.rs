@@ -98,10 +98,10 @@ impl Explain {
             fields.push((
                 "apiVersion",
                 "<string>".to_owned(),
-                "APIVersion defines the schema of this object, by group and version: apps/v1.",
+                "APIVersion defines the schema of this object, by group and version, such as apps/v1.",
                 None,
             ));
-            fields.push(("kind", "<string>".to_owned(), "What this object is: Pod.", None));
+            fields.push(("kind", "<string>".to_owned(), "What this object is, such as Pod.", None));
         }
         fields.sort_by_key(|(name, ..)| *name);
         for (name, of_type, text, field) in fields {

@@ -13,8 +13,8 @@ use crate::{output::Streams, resource, session::Session};
 
 /// What every object has, beside its schema.
 const COMMON: &[(&str, &str, &str)] = &[
-    ("apiVersion", "string", "APIVersion defines the schema of this object, by group and version: apps/v1."),
-    ("kind", "string", "What this object is: Pod."),
+    ("apiVersion", "string", "APIVersion defines the schema of this object, by group and version, such as apps/v1."),
+    ("kind", "string", "What this object is, such as Pod."),
     ("metadata", "ObjectMeta", "Standard object's metadata, such as its name."),
 ];
 

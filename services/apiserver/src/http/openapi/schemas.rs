@@ -174,8 +174,11 @@ fn of_message(id: MessageId) -> Value {
 pub fn type_meta() -> [(String, Value); 2] {
     let text = |description: &str| json!({ "type": "string", "description": description });
     [
-        ("apiVersion".to_owned(), text("APIVersion defines the schema of this object, by group and version: apps/v1.")),
-        ("kind".to_owned(), text("What this object is: Pod.")),
+        (
+            "apiVersion".to_owned(),
+            text("APIVersion defines the schema of this object, by group and version, such as apps/v1."),
+        ),
+        ("kind".to_owned(), text("What this object is, such as Pod.")),
     ]
 }
 

@@ -39,9 +39,11 @@ export function pageFor(command) {
  * @param {string} namespace
  * @returns {Place | undefined}
  */
-function pageToCreate([what, first = "", second = ""], namespace) {
+function pageToCreate([what, first = "", second = "", ...rest], namespace) {
   const [kind, name, field] = what === "configmap" ? ["ConfigMap", first, "data"] : ["Secret", second, "stringData"];
   if (what !== "configmap" && !(what === "secret" && first === "generic")) return undefined;
-  const text = `apiVersion: v1\nkind: ${kind}\nmetadata:\n  name: ${name}\n  namespace: ${namespace}\n${field}:\n  KEY: VALUE\n`;
+  const keys = [second, ...rest].flatMap((word) => /^--from-literal=([^=]+)=/.exec(word)?.[1] ?? []);
+  const entries = (keys.length > 0 ? keys : ["KEY"]).map((key) => `  ${JSON.stringify(key)}: VALUE\n`).join("");
+  const text = `apiVersion: v1\nkind: ${kind}\nmetadata:\n  name: ${name}\n  namespace: ${namespace}\n${field}:\n${entries}`;
   return { text: "Create it here", path: ["apply"], query: { text } };
 }

@@ -29,8 +29,9 @@ export function route(service, slices, pods, ingresses) {
   steps.push({ title: "Name", text: `${names} resolves to ${answer}`, problem: "" });
   steps.push(rule(service));
 
-  if (isApi(service)) {
-    steps.push({ title: "Endpoints", text: "Each node forwards connections to an API server that answers", problem: "" });
+  if (isApi(service) || isDns(service)) {
+    const text = isApi(service) ? "Each node forwards connections to an API server that answers" : "Each node answers the queries of its pods itself";
+    steps.push({ title: "Endpoints", text, problem: "" });
     return { steps, backends: [] };
   }
   const own = slices.filter(({ metadata }) => metadata.labels?.["kubernetes.io/service-name"] === name);
@@ -51,6 +52,13 @@ export function route(service, slices, pods, ingresses) {
  * @param {K8s.Service} service
  */
 export const isApi = ({ metadata }) => metadata.namespace === "default" && metadata.name === "kubernetes";
+
+/**
+ * The Service of the built-in DNS, which has no pods. With a selector it belongs to another DNS server.
+ *
+ * @param {K8s.Service} service
+ */
+export const isDns = ({ metadata, spec }) => metadata.namespace === "kube-system" && metadata.name === "kube-dns" && !spec?.selector;
 
 /**
  * Ports that browsers can show something of.

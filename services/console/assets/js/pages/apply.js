@@ -7,12 +7,12 @@ import { comparable, documents, withoutManagedFields } from "../model/yaml.js";
 import { diffView } from "../view/diff.js";
 import { h } from "../view/dom.js";
 import { Editor } from "../view/editor.js";
-import { action, badge, objectLink } from "../view/parts.js";
+import { action, badge, link, objectLink } from "../view/parts.js";
 import { askForPlan, planView } from "../view/plan.js";
 
 const YAML = "application/yaml";
 
-/** Files that the server has. @type {Record<string, string>} */
+/** Files that the server has, each with a Service of its name. @type {Record<string, string>} */
 const EXAMPLES = { guestbook: "Guestbook" };
 
 /**
@@ -41,15 +41,18 @@ export function applyPage(app) {
   let outcomes = [];
   let looked = "";
   let isApplied = false;
+  /** The example in the editor. */
+  let loaded = "";
   /** @type {Plan.Answer | undefined} */
   let plan;
   const fill = (/** @type {string} */ text) => {
-    [editor.text, outcomes, plan, isApplied] = [text, [], undefined, false];
+    [editor.text, outcomes, plan, isApplied, loaded] = [text, [], undefined, false, ""];
     app.update();
   };
   const load = async (/** @type {string} */ name) => {
     try {
       fill(await app.api.text(`ui/examples/${name}.yaml`));
+      loaded = name;
     } catch (error) {
       app.notify(asApiError(error).message, true);
     }
@@ -119,12 +122,13 @@ export function applyPage(app) {
         h(
           "div",
           { class: "actions" },
-          h("button", { disabled: !hasText, onclick: () => void applyAll(true) }, "Show what changes"),
-          h("button", { class: "primary", disabled: !mayApply, title: mayApply ? "" : "First see what changes", onclick: () => void applyAll(false) }, "Apply"),
+          isApplied && loaded && h("a", { class: "button primary", href: link("services", app.namespace || "default", loaded) }, `Go to the ${loaded}`),
+          h("button", { class: mayApply || isApplied ? "" : "primary", disabled: !hasText, onclick: () => void applyAll(true) }, "Show what changes"),
+          h("button", { class: mayApply ? "primary" : "", disabled: !mayApply, onclick: () => void applyAll(false) }, "Apply"),
           action(outcomes.some(({ isConflict }) => isConflict), "Take over the fields of others", () => applyAll(false, true), "danger"),
           h("label", { class: "button" }, "Open files", h("input", { class: "hidden", type: "file", accept: ".yaml,.yml,.json", multiple: true, onchange: opened })),
           !hasText && Object.entries(EXAMPLES).map(([name, title]) => h("button", { key: name, onclick: () => void load(name) }, `Example: ${title}`)),
-          h("span", { class: "quiet" }, `Objects without a namespace go to ${app.namespace || "default"}.`),
+          h("span", { class: "quiet" }, hasText && !mayApply && !isApplied && "First see what changes, then apply it. ", `Objects without a namespace go to ${app.namespace || "default"}.`),
         ),
         outcomes.map((outcome, at) => h("div", { key: `${at}` }, outcomeView(outcome, isApplied))),
         planView(plan),

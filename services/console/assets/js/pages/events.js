@@ -42,7 +42,7 @@ export function eventsPage(app) {
   const columns = [
     { title: "Time", style: "short", cell: ({ time }) => since(new Date(time).toISOString()) },
     { title: "What", style: "what", cell: ({ type, reason }) => badge(MOODS[type], reason) },
-    { title: "Object", style: "name", cell: ({ kind, namespace, name }) => objectLink(kind, namespace, name, `${kind} ${name}`) },
+    { title: "Object", style: "name", cell: ({ kind, namespace, name }) => h("span", { title: `${kind} ${name}` }, objectLink(kind, namespace, name, `${kind} ${name}`)) },
     {
       title: "Message",
       style: "wide",
@@ -90,7 +90,7 @@ export function eventsPage(app) {
               },
               h("option", { value: "" }, "Everything"),
               h("option", { value: "Warning" }, "Warnings"),
-              h("option", { value: "Change" }, "Changes by people"),
+              h("option", { value: "Change" }, "Changes, and by which program"),
             ),
           ),
           minute > 0 && h("button", { onclick: () => choose(minute) }, `Only ${minuteText(minute - HOUR / BARS)} to ${minuteText(minute)} ×`),

@@ -29,7 +29,7 @@ export function overviewPage(app) {
       const resources = /** @type {const} */ ([["CPU", "cpu"], ["Memory", "memory"]]).map(([label, resource]) => {
         const total = sum(nodes.items.map(({ status }) => amount(status?.allocatable?.[resource])));
         const used = sum([...usage.values()].map((quantities) => amount(quantities[resource])));
-        const of = display(resource, total);
+        const of = display(resource, total) + (resource !== "cpu" ? "" : total === 1 ? " core" : " cores");
         return h(
           "div",
           { class: "card", key: label },
@@ -75,7 +75,7 @@ function firstSteps(app) {
     h(
       "div",
       { class: "actions" },
-      h("a", { class: "button primary", href: withQuery(link("apply"), { example: "guestbook" }) }, "Start the guestbook"),
+      h("a", { class: "button primary", href: withQuery(link("apply"), { example: "guestbook" }) }, "Set up the guestbook"),
       h("a", { class: "button", href: link("apply") }, "Start something of your own"),
     ),
   );

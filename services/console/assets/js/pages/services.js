@@ -3,7 +3,7 @@
 import { asApiError } from "../api/client.js";
 import { ENDPOINT_SLICES, INGRESSES, NODES, PODS, SERVICES } from "../api/resources.js";
 import { isReady } from "../model/node.js";
-import { isApi, route, schemeOf } from "../model/route.js";
+import { isApi, isDns, route, schemeOf } from "../model/route.js";
 import { h } from "../view/dom.js";
 import { Filter } from "../view/filter.js";
 import { badge, commandLine, deleteButton, eventsOf, facts, link, section, since, state, why, yamlLink } from "../view/parts.js";
@@ -32,6 +32,7 @@ export function servicesPage(app) {
     const { metadata, spec } = service;
     if (spec?.type === "ExternalName") return { mood: "done", text: "Another name" };
     if (isApi(service)) return { mood: "good", text: "API servers" };
+    if (isDns(service)) return { mood: "good", text: "Every node" };
     const slices = app.cluster.watch(ENDPOINT_SLICES, app.namespace);
     const count = readyCounts(slices.items).get(`${metadata.namespace}/${metadata.name}`) ?? 0;
     return count > 0 ? { mood: "good", text: `${count} ready` } : { mood: "bad", text: "None ready" };
@@ -113,7 +114,7 @@ export function servicePage(app, namespace, name) {
 function addresses(app, service, forwarded) {
   const { metadata, spec = {}, status } = service;
   const ports = (spec.ports ?? []).filter(({ protocol = "TCP" }) => protocol === "TCP");
-  if (spec.type === "ExternalName" || isApi(service) || ports.length === 0) return null;
+  if (spec.type === "ExternalName" || isApi(service) || isDns(service) || ports.length === 0) return null;
   /** @type {K8s.Node | undefined} */
   const node = spec.type === "ClusterIP" ? undefined : app.cluster.watch(NODES, "").items.find(isReady);
   const nodeAddress = node?.status?.addresses?.find(({ type }) => type === "InternalIP")?.address;

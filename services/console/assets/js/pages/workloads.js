@@ -201,7 +201,7 @@ function revisionList(app, resource, namespace) {
         "li",
         { key: `${number}`, class: isCurrent ? "current" : "" },
         h("strong", null, `Revision ${number}`),
-        isCurrent && badge("good", "current"),
+        isCurrent && badge("done", "current"),
         since(created),
         h("span", null, annotations["kubernetes.io/change-cause"] || images.join(", "), pods !== undefined && `, ${count(pods, "pod")}`),
         previous && h("button", { "aria-expanded": String(isOpen), onclick: toggle }, "What changed"),

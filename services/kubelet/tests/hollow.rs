@@ -46,21 +46,26 @@ fn options(fake: &Fake) -> Options {
 }
 
 async fn start() -> HollowNode {
+    start_with(|_| ()).await
+}
+
+async fn start_with(change: impl FnOnce(&mut Options)) -> HollowNode {
     let (client, api) = FakeApi::start().await;
     for namespace in ["default", "kube-node-lease"] {
         let mut object = Namespace::default();
         object.meta_mut().name = namespace.into();
         api.put(&object);
     }
-    let hollow = run(client, api, Fake::new());
+    let hollow = run(client, api, Fake::new(), change);
     hollow.api.until("the node is registered", |api| api.get::<Node>("", "n1").is_some()).await;
     hollow.api.edit::<Node>("", "n1", |node| node.spec.get_or_insert_default().pod_cidr = "10.244.7.0/24".into());
     hollow
 }
 
-fn run(client: api_client::Client, api: FakeApi, fake: Fake) -> HollowNode {
-    let shutdown = Shutdown::new();
-    let task = tokio::spawn(kubelet::run(options(&fake), client.clone(), shutdown.clone()));
+fn run(client: api_client::Client, api: FakeApi, fake: Fake, change: impl FnOnce(&mut Options)) -> HollowNode {
+    let (shutdown, mut options) = (Shutdown::new(), options(&fake));
+    change(&mut options);
+    let task = tokio::spawn(kubelet::run(options, client.clone(), shutdown.clone()));
     HollowNode { api, client, fake, shutdown, task }
 }
 
@@ -276,6 +281,36 @@ async fn a_pod_can_be_deleted_during_an_image_pull() {
     hollow.stop().await;
 }
 
+#[tokio::test]
+async fn no_more_images_are_pulled_at_once_than_allowed() {
+    let hollow = start_with(|options| options.images.pulls_max = 2).await;
+    hollow.fake.stall_pull("stalled:1");
+    let pulling = |name: &str, image: &str| {
+        let mut pod = pod(name, &["a"]);
+        let container = &mut pod.spec.as_mut().unwrap().containers[0];
+        (container.image, container.image_pull_policy) = (image.into(), "Always".into());
+        pod
+    };
+    let has_sandbox = |pod: &Pod| condition(pod, "PodReadyToStartContainers") == "True";
+    hollow.client.create(&pulling("first", "stalled:1")).await.unwrap();
+    hollow.until_pod("first", "its pull has begun", has_sandbox).await;
+    hollow.client.create(&pulling("beside", "img:1")).await.unwrap();
+    hollow.until_ready("beside").await;
+
+    hollow.client.create(&pulling("second", "stalled:1")).await.unwrap();
+    hollow.until_pod("second", "its pull has begun", has_sandbox).await;
+    hollow.client.create(&pulling("third", "img:1")).await.unwrap();
+    let uid = hollow.until_pod("third", "it wants to pull", has_sandbox).await.meta().uid.clone();
+    // A later pod that needs no pull overtakes it.
+    hollow.client.create(&pod("present", &["a"])).await.unwrap();
+    hollow.until_ready("present").await;
+    assert!(hollow.fake.state(&uid).containers.is_empty());
+
+    hollow.client.delete::<Pod>("default", "first", DeleteOptions::default()).await.unwrap();
+    hollow.until_ready("third").await;
+    hollow.stop().await;
+}
+
 /// The time of the kill overflowed, the worker panicked, and the pod was never removed.
 #[tokio::test]
 async fn a_pod_with_an_overflowing_grace_period_can_be_deleted() {
@@ -334,7 +369,7 @@ async fn a_restarted_kubelet_touches_no_container_and_removes_orphans() {
     let before = fake.state(&stays.meta().uid);
     assert!(api.remove::<Pod>("default", "goes"));
 
-    let hollow = run(client, api, fake);
+    let hollow = run(client, api, fake, |_| ());
     let gone = goes.meta().uid.clone();
     until("the orphan is removed", || hollow.fake.state(&gone).is_empty()).await;
     assert_eq!(hollow.fake.state(&stays.meta().uid), before);

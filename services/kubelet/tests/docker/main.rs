@@ -8,6 +8,7 @@ mod containers;
 mod csi;
 mod deletion;
 mod devices;
+mod eviction;
 mod network;
 mod node_service;
 mod probes;

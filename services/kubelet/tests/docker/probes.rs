@@ -102,3 +102,24 @@ fn hooks_run_after_the_start_and_before_the_stop() {
         assert_eq!(log(), "main\nstarted\nleaving\nsignal\n");
     });
 }
+
+/// With shared processes the signal has to reach a command that is not process 1.
+#[test]
+fn containers_that_share_processes_see_each_other_and_get_their_stop_signal() {
+    in_testbed(async |testbed: &Testbed| {
+        let kept = testbed.dir().join("kept");
+        // "sleep 4242" is in no command line before the trap is set.
+        let script = "trap 'echo USR1 > /kept/signal; exit 0' USR1; n=4242; /bin/sleep $n & wait";
+        let mut both = pod("both", &[("a", script), ("b", "sleep 1000")]);
+        let spec = both.spec.as_mut().unwrap();
+        (spec.share_process_namespace, spec.termination_grace_period_seconds) = (Some(true), Some(10));
+        share(&mut both, "kept", host_path(&kept), "/kept");
+        first(&mut both).lifecycle = Some(Lifecycle { stop_signal: Some("SIGUSR1".into()), ..Default::default() });
+        testbed.client.create(&both).await.unwrap();
+        testbed.until_ready("both").await;
+        testbed.until_shell_prints("both", "b", "ps", "sleep 4242").await;
+        testbed.client.delete::<Pod>("default", "both", DeleteOptions::default()).await.unwrap();
+        testbed.until_gone("both").await;
+        assert_eq!(std::fs::read_to_string(kept.join("signal")).unwrap_or_default(), "USR1\n");
+    });
+}

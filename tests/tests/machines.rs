@@ -27,7 +27,8 @@ mod many_machines {
             coordination::v1::Lease,
             core::v1::{ConfigMap, ContainerPort, Node, Pod, Service, ServicePort, ServiceSpec},
             intstr::IntOrString,
-            meta::v1::{DeleteOptions, ObjectMeta},
+            meta::v1::{DeleteOptions, LabelSelector, ObjectMeta},
+            networking::v1::{NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicySpec},
         },
     };
     use tests::{
@@ -99,6 +100,7 @@ mod many_machines {
             services_are_reachable_from_everywhere(&cluster, &pods, &address, node_port).await;
             host_ports_lead_to_their_pod(&cluster, &pods[1]).await;
             a_restarted_node_changes_nothing(&mut cluster, &pods).await;
+            policies_hold_for_pods_of_other_nodes(&cluster, &pods[1..]).await;
             let lost = a_lost_nodes_pods_run_elsewhere(&mut cluster, &address).await;
             let left: Vec<&str> = nodes.into_iter().filter(|node| *node != lost).collect();
             a_reset_leaves_nothing(&mut cluster, left[1], left[0]).await;
@@ -194,6 +196,48 @@ mod many_machines {
         let changes = std::fs::read_to_string(cluster.testbed.folder().join("w1.ip.log")).unwrap();
         let is_ours = |line: &str| line.contains("10.244.") && line.contains("proto 245");
         assert!(!changes.lines().any(is_ours), "{changes}");
+    }
+
+    /// A policy for the pods of an application, which lets in those of `peers`.
+    fn policy(name: &str, app: &str, peers: &[&str]) -> NetworkPolicy {
+        let selector = |app: &str| {
+            let match_labels = [("app".to_owned(), app.to_owned())].into();
+            Some(LabelSelector { match_labels, ..LabelSelector::default() })
+        };
+        let rule = |peer: &&str| NetworkPolicyIngressRule {
+            from: vec![NetworkPolicyPeer { pod_selector: selector(peer), ..NetworkPolicyPeer::default() }],
+            ..NetworkPolicyIngressRule::default()
+        };
+        let spec = NetworkPolicySpec {
+            pod_selector: selector(app),
+            ingress: peers.iter().map(rule).collect(),
+            ..NetworkPolicySpec::default()
+        };
+        NetworkPolicy { metadata: meta(name, app), spec: Some(spec) }
+    }
+
+    /// Waits until one pod gets an answer from another, or none within a second: policies drop packets silently.
+    async fn until_reaches(cluster: &Cluster<'_>, from: &Pod, to: &Pod, is_reached: bool) {
+        let ask = format!("timeout 1 wget -q -O - http://{}:{PORT}/cgi-bin/who; true", ip_of(to));
+        let (client, server) = (from.meta().name.as_str(), to.meta().name.as_str());
+        eventually(&format!("{client} reaches {server}: {is_reached}"), || async {
+            (cluster.run_in_pod(from, &ask).await.starts_with(server) == is_reached).then_some(())
+        })
+        .await;
+    }
+
+    /// The pod `late` of w1 is closed, then opened for `clients`: one on a neighbour, one behind the tunnel.
+    async fn policies_hold_for_pods_of_other_nodes(cluster: &Cluster<'_>, clients: &[Pod]) {
+        let late = cluster.ready("late", 1).await.remove(0);
+        for client in clients {
+            until_reaches(cluster, client, &late, true).await;
+        }
+        for (name, peers) in [("deny", &[][..]), ("allow", &["web"][..])] {
+            cluster.client.create(&policy(name, "late", peers)).await.unwrap();
+            for client in clients {
+                until_reaches(cluster, client, &late, !peers.is_empty()).await;
+            }
+        }
     }
 
     /// Simulates a power failure of a node that runs one of three pods, and waits until all run elsewhere. Returns its

@@ -3,11 +3,13 @@
 use std::{
     collections::BTreeMap,
     net::{SocketAddr, TcpListener, TcpStream, UdpSocket},
+    process::Command,
     sync::Arc,
     thread,
     time::Duration,
 };
 
+use kubelet::network::{firewall, host_ports::HostPorts, nat_rules::NatRules};
 use proto::{
     Kind,
     k8s::{
@@ -181,6 +183,34 @@ fn a_table_that_somebody_flushes_comes_back() {
         testbed::flush_packet_filter();
         until("the table is there again", testbed::has_policies);
         assert!(!is_reached());
+    });
+}
+
+/// The kubelet opens such a firewall for all packets of pods. That must not override policies.
+#[test]
+fn a_policy_holds_beside_a_firewall_that_is_open_only_for_pods() {
+    if testbed::is_ipvs() || !testbed::has("iptables") {
+        return eprintln!("SKIPPED: no iptables to close the machine with");
+    }
+    in_namespace(async |testbed: &mut Testbed| {
+        shop(testbed);
+        testbed.apply::<NetworkPolicy>(ONLY_API);
+        enforce(testbed).await;
+        let address = format!("{}:8080", testbed.pod("web").address);
+        let is_reached = |client: &str| {
+            let address = address.clone();
+            testbed.pod(client).run(move || is_open(&address))
+        };
+        testbed::let_nothing_in();
+        assert!(Command::new("iptables").args(["-w", "-P", "FORWARD", "DROP"]).status().unwrap().success());
+        // Nor does a policy override the firewall.
+        assert!(!is_reached("api"));
+
+        let pods = "10.244.0.0/16".parse().unwrap();
+        let rules = NatRules { pod_cidr: pods, service_cidr: "10.96.0.0/16".parse().ok(), ports: HostPorts::default() };
+        firewall::add_accept_rules(&rules).await;
+        until("the allowed pod passes the firewall", || is_reached("api"));
+        assert!(!is_reached("db"));
     });
 }
 

@@ -53,10 +53,43 @@ fn is_so(what: &str, place: &str, name: &str, json_name: &str) -> bool {
     match what {
         // "object": its fields are those of an object that is created from it.
         "honoured" | "object" => source().contains(name),
-        "refused" => !source().is_empty(),
+        "refused" => is_refused(&services.join(place), name, json_name),
         "warned" => POD_FIELDS.iter().any(|(path, _)| path.split(['.', '=']).any(|step| step == json_name)),
         // The place is the reason.
         "no effect" => !place.is_empty(),
         _ => false,
     }
+}
+
+/// Whether the file refuses the field by its name, or refuses all that it does not know and no code in its folder knows
+/// the field.
+fn is_refused(file: &Path, name: &str, json_name: &str) -> bool {
+    let source = code(file);
+    let mut errors = source.lines().filter_map(|line| line.split_once("Err(")?.1.split('"').nth(1));
+    let is_in_error = errors.any(|message| has_word(message, json_name));
+    let is_in_table = source.contains(&format!("(\"{json_name}\", ")) && source.contains("causes.forbidden(");
+    is_in_error || is_in_table || (source.contains("not supported") && !has_word(&code(file.parent().unwrap()), name))
+}
+
+/// The source of a file, or of all below a folder, without tests and comments.
+fn code(path: &Path) -> String {
+    if path.is_dir() {
+        return fs::read_dir(path).unwrap().map(|entry| code(&entry.unwrap().path())).collect();
+    }
+    if path.to_string_lossy().ends_with("tests.rs") {
+        return String::new();
+    }
+    let source = fs::read_to_string(path).unwrap_or_default();
+    let before_tests = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    before_tests.split_inclusive('\n').filter(|line| !line.trim_start().starts_with("//")).collect()
+}
+
+fn has_word(text: &str, word: &str) -> bool {
+    text.split(|letter: char| !letter.is_alphanumeric() && letter != '_').any(|found| found == word)
+}
+
+#[test]
+fn a_field_that_has_an_effect_does_not_pass_as_refused() {
+    assert!(!is_so("refused", "kubelet/src/volume/claims.rs", "csi", "csi"));
+    assert!(!is_so("refused", "kubelet/src/pod/runtime_config.rs", "volume_devices", "volumeDevices"));
 }

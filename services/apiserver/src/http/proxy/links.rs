@@ -73,4 +73,17 @@ mod tests {
             check(same, same);
         }
     }
+
+    #[test]
+    fn damaged_links_stay_or_get_the_prefix_once() {
+        let links = Links { prefix: "/p/proxy".into(), backend: "10.0.0.2:80".into(), host: "localhost:8001".into() };
+        let samples = ["/a/?q=/x#y", "http://10.0.0.2:80/a", "//localhost:8001/a"];
+        fuzzing::fuzz(&samples, &["//", ":", "?", "#", "@", "/p/proxy", "\u{e9}"], |bytes| {
+            let link = String::from_utf8_lossy(bytes).into_owned();
+            let rewritten = links.rewritten(&link);
+            assert!(rewritten == link || rewritten.contains("/p/proxy"));
+            assert_eq!(links.rewritten(&rewritten), rewritten);
+            rewritten != link
+        });
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::{
     borrow::Cow,
+    collections::BTreeMap,
     io::{self, Write},
     sync::Arc,
 };
@@ -110,8 +111,11 @@ impl Page {
 fn settings(links: Links) -> Settings<'static, 'static> {
     let rewrite = move |element: &mut Element<'_, '_>| -> HandlerResult {
         let name = element.tag_name();
-        let found = element.attributes().iter().filter(|attribute| is_link(&name, &attribute.name()));
-        let found: Vec<(String, String)> = found.map(|attribute| (attribute.name(), attribute.value())).collect();
+        // Of attributes with the same name browsers take the first, and that is the one that `set_attribute` changes.
+        let mut found: BTreeMap<String, String> = BTreeMap::new();
+        for attribute in element.attributes().iter().filter(|attribute| is_link(&name, &attribute.name())) {
+            found.entry(attribute.name()).or_insert_with(|| attribute.value());
+        }
         for (attribute, link) in found {
             let rewritten = links.rewritten(&link);
             if rewritten != link {
@@ -216,5 +220,24 @@ mod tests {
         flate2::read::DeflateDecoder::new(&*answer).read_to_string(&mut text).unwrap();
         assert_eq!(text, REWRITTEN);
         assert_eq!(rewritten(Some("gzip"), Vec::new()).await, "");
+    }
+
+    #[tokio::test]
+    async fn a_repeated_attribute_does_not_replace_the_first_link() {
+        assert_eq!(rewritten(None, "<a href=/a href=/b>".into()).await, "<a href=\"/p/a\" href=/b>");
+    }
+
+    #[test]
+    fn damaged_pages_are_rewritten_or_break_off() {
+        let mut gzip = GzEncoder::new(Vec::new(), Compression::default());
+        gzip.write_all(PAGE.as_bytes()).unwrap();
+        let samples = [PAGE.as_bytes().to_vec(), gzip.finish().unwrap()];
+        let words = ["<", ">", "</a>", "<!--", "<script>", "<svg>", "<![CDATA[", " href=/", "'", "&#", "\0"];
+        fuzzing::fuzz(&samples, &words, |bytes| {
+            let links = Links { prefix: "/p".into(), backend: String::new(), host: "localhost".into() };
+            let mut page = Page::new(links, bytes.starts_with(b"\x1f\x8b").then_some("gzip")).unwrap();
+            let (first, second) = bytes.split_at(bytes.len() / 2);
+            page.push(first).is_ok() && page.push(second).is_ok() && page.end().is_ok()
+        });
     }
 }

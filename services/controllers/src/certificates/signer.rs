@@ -165,6 +165,7 @@ fn check_client_usages(usages: &[String]) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
+    use base64::{Engine, engine::general_purpose::STANDARD};
     use expect_test::expect;
 
     use super::*;
@@ -191,6 +192,25 @@ mod tests {
         assert_eq!(user.user(), Some("jane"));
         assert_eq!(user.organizations, texts(&["developers", "testers"]));
         assert!(Subject::of_request(b"no PEM").is_err());
+    }
+
+    #[test]
+    fn damaged_requests_are_read_or_refused() {
+        let samples = [
+            include_bytes!("../../testdata/kubelet-serving.csr").as_slice(),
+            include_bytes!("../../testdata/user.csr").as_slice(),
+        ];
+        fuzzing::fuzz(&samples, &["-----", "-----BEGIN ", "-----END ", "\n", "="], |pem| {
+            Subject::of_request(pem).is_ok()
+        });
+
+        // Damaged base64 is mostly refused as such: here the DER is damaged before it is encoded.
+        let contents = samples.map(|pem| Pem::iter_from_buffer(pem).next().unwrap().unwrap().contents);
+        fuzzing::fuzz(&contents, &["0\0", "1\0", "\u{5}\0", "\u{6}\u{3}U\u{4}\u{3}"], |der| {
+            let text = STANDARD.encode(der);
+            let pem = format!("-----BEGIN CERTIFICATE REQUEST-----\n{text}\n-----END CERTIFICATE REQUEST-----\n");
+            Subject::of_request(pem.as_bytes()).is_ok()
+        });
     }
 
     #[test]

@@ -129,4 +129,27 @@ mod tests {
             assert_eq!(BootstrapToken::parse(text), None, "{text}");
         }
     }
+
+    #[test]
+    fn damaged_tokens_log_nobody_in_and_damaged_secrets_give_no_other_groups() {
+        const TOKEN: &str = "abcdef.0123456789abcdef";
+        let now: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
+        fuzzing::fuzz(&[TOKEN], &[".", "/", "A", "\u{e9}"], |bytes| {
+            let text = String::from_utf8_lossy(bytes);
+            let is_accepted = BootstrapToken::parse(&text).is_some_and(|token| token.user(&kept(&[]), now).is_ok());
+            assert_eq!(is_accepted, text == TOKEN);
+            is_accepted
+        });
+
+        let token = BootstrapToken::parse(TOKEN).unwrap();
+        let sample = "2026-01-02T00:00:00Z system:bootstrappers:nodes,system:bootstrappers:rack-1";
+        fuzzing::fuzz(&[sample], &[",", ":", ",system:masters", "+25:00", "[UTC]", "\u{e9}"], |bytes| {
+            let text = String::from_utf8_lossy(bytes);
+            let (expiration, groups) = text.split_once(' ').unwrap_or_default();
+            let secret = kept(&[("expiration", expiration), ("auth-extra-groups", groups)]);
+            let Ok(user) = token.user(&secret, now) else { return false };
+            assert!(user.groups.iter().all(|group| group.starts_with(GROUP) || group == AUTHENTICATED));
+            true
+        });
+    }
 }

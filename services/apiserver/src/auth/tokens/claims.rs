@@ -177,4 +177,14 @@ mod tests {
         assert_eq!([939, 940, 4660, 4661].map(is_valid), [false, true, true, false]);
         assert!(!is_valid(i64::MIN) && !is_valid(i64::MAX));
     }
+
+    #[test]
+    fn damaged_claims_are_refused_or_name_a_service_account() {
+        let words = [r#""secret":{"name":"s"},"#, r#""warnafter":1,"#, r#""pod":null,"#, "\\u0000", ":"];
+        fuzzing::fuzz(&[serde_json::to_vec(&claims()).unwrap()], &words, |bytes| {
+            let Ok(read) = serde_json::from_slice::<Claims>(bytes) else { return false };
+            assert!(read.context().user.starts_with("system:serviceaccount:"));
+            read.check_times(2000).is_ok()
+        });
+    }
 }

@@ -156,6 +156,7 @@ fn without_zeros(number: &[u8]) -> &[u8] {
 
 #[cfg(test)]
 mod tests {
+    use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
     use serde_json::Value;
 
     use super::*;
@@ -189,5 +190,30 @@ mod tests {
         for text in ["", ".", "..", "a.b.c", "abcdef.0123456789abcdef", unsigned, "\u{1F511}.\u{1F511}.x"] {
             assert!(UnverifiedClaims::of(text).is_none(), "{text}");
         }
+    }
+
+    #[test]
+    fn damaged_tokens_are_read_but_not_verified() {
+        let [modulus, token] = include_str!("../../../testdata/rs256-token.txt").lines().collect::<Vec<_>>()[..] else {
+            panic!("the file has two lines")
+        };
+        let key = DecodingKey::from_rsa_components(modulus, "AQAB").unwrap();
+        let (content, signature) = token.rsplit_once('.').unwrap();
+        let is_verified = |text: &str| {
+            let Some(unverified) = UnverifiedClaims::of(text) else { return false };
+            let is_signed = verify::<Value>(text, &key, unverified.algorithm).is_ok();
+            assert!(!is_signed || text.rsplit_once('.').is_some_and(|(signed, _)| signed == content));
+            is_signed
+        };
+        fuzzing::fuzz(&[token], &[".", "=", "e30", "\u{1F511}"], |bytes| is_verified(&String::from_utf8_lossy(bytes)));
+
+        // Damaged base64 is hardly ever JSON: here header and claims are damaged before they are encoded, a line each.
+        let decoded: Vec<Vec<u8>> = content.split('.').map(|part| URL_SAFE_NO_PAD.decode(part).unwrap()).collect();
+        let words = [r#""alg":"HS256","#, r#""jwk":{"kty":"EC"},"#, r#""crit":["exp"],"#, r#""exp":1,"#, "null", "\\u"];
+        fuzzing::fuzz(&[decoded.join(&b'\n')], &words, |bytes| {
+            let parts: Vec<String> =
+                bytes.splitn(2, |byte| *byte == b'\n').map(|part| URL_SAFE_NO_PAD.encode(part)).collect();
+            is_verified(&format!("{}.{signature}", parts.join(".")))
+        });
     }
 }

@@ -12,6 +12,7 @@ use proto::{
 };
 
 use super::*;
+use crate::api::PodBinding;
 
 fn amounts(pairs: &[(&str, &str)]) -> model::resources::Quantities {
     pairs.iter().map(|(name, text)| ((*name).to_owned(), Quantity { string: (*text).to_owned() })).collect()
@@ -122,4 +123,35 @@ async fn a_pod_gets_the_priority_of_its_class_or_of_the_default_one() {
     let spec = again.spec.as_mut().unwrap();
     (spec.priority, spec.preemption_policy) = (None, None);
     assert_eq!(priority(cluster.update(&again).await.unwrap()), ("high".into(), 1000));
+}
+
+#[tokio::test]
+async fn a_pod_gets_the_zone_and_region_of_its_node() {
+    let cluster = cluster().await;
+    let node: Node = from_yaml(
+        "
+        metadata:
+          name: n1
+          labels: {topology.kubernetes.io/zone: north-1, topology.kubernetes.io/region: north, disk: ssd}
+        ",
+    );
+    let revision: u64 = cluster.create(&node).await.unwrap().meta().resource_version.parse().unwrap();
+    assert!(cluster.api().watch_cache.wait_for_revision(revision, std::time::Duration::from_secs(5)).await);
+    let labels =
+        |pod: Pod| -> Vec<String> { pod.meta().labels.iter().map(|(key, value)| format!("{key}={value}")).collect() };
+    let expected = ["app=web", "topology.kubernetes.io/region=north", "topology.kubernetes.io/zone=north-1"];
+
+    let mut web = pod("bound");
+    web.meta_mut().labels.insert("app".into(), "web".into());
+    web.meta_mut().labels.insert("topology.kubernetes.io/zone".into(), "guessed".into());
+    assert_eq!(labels(cluster.create(&web).await.unwrap()), ["app=web", "topology.kubernetes.io/zone=guessed"]);
+    let binding =
+        PodBinding { namespace: "default".into(), name: "bound".into(), uid: String::new(), node: "n1".into() };
+    cluster.api().bind(&cluster.context, vec![binding]).await.remove(0).unwrap();
+    assert_eq!(labels(cluster.get::<Pod>("default", "bound").await.unwrap()), expected);
+
+    // A pod that names its node is never bound.
+    web.meta_mut().name = "placed".into();
+    web.spec.as_mut().unwrap().node_name = "n1".into();
+    assert_eq!(labels(cluster.create(&web).await.unwrap()), expected);
 }

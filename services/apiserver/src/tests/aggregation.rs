@@ -25,6 +25,20 @@ use tower::ServiceExt;
 
 use super::{https::serve_https, one_port::serve, proxying::cluster_with_pod, *};
 
+const OPENAPI_V3: &str = "/openapi/v3/apis/ships.org/v1?hash=1234";
+
+/// With a group that no APIService gives to this server.
+fn openapi_v2() -> Value {
+    let item = |kind: &str| {
+        let schema = json!({ "$ref": format!("#/definitions/{kind}") });
+        json!({ "get": { "responses": { "200": { "description": "OK", "schema": schema } } } })
+    };
+    json!({
+        "paths": { "/apis/ships.org/v1/ships": item("Ship"), "/apis/cars.org/v1/cars": item("Car") },
+        "definitions": { "Ship": { "type": "object" }, "Car": { "type": "object" } },
+    })
+}
+
 /// Tells its resources and, at other paths, who it thinks is asking.
 async fn answer(mut request: HttpRequest) -> axum::response::Response {
     let resource = |name: &str, kind: &str| {
@@ -38,7 +52,12 @@ async fn answer(mut request: HttpRequest) -> axum::response::Response {
             json!({ "resources": [resource("nodes", "NodeMetrics")] }).to_string().into_response()
         }
         "/apis/metrics.k8s.io/v1beta1/nodes" => json!({ "items": [node] }).to_string().into_response(),
-        "/apis" | "/openapi/v3" | "/openapi/v2" => StatusCode::NOT_FOUND.into_response(),
+        "/apis" => StatusCode::NOT_FOUND.into_response(),
+        "/openapi/v2" => openapi_v2().to_string().into_response(),
+        "/openapi/v3" => {
+            json!({ "paths": { "apis/ships.org/v1": { "serverRelativeURL": OPENAPI_V3 } } }).to_string().into_response()
+        }
+        "/openapi/v3/apis/ships.org/v1" => json!({ "info": { "title": "Ships" } }).to_string().into_response(),
         "/apis/ships.org/v1/moved" => (StatusCode::FOUND, [("location", "https://example.com/")]).into_response(),
         "/apis/ships.org/v1/ships" if request.uri().query() == Some("watch=true") => {
             let events = stream::iter(["{\"type\":\"ADDED\"}\n"]).map(Ok::<_, std::convert::Infallible>);
@@ -169,6 +188,30 @@ async fn requests_reach_the_server_of_their_group_with_the_callers_identity() {
     let watch = send(&cluster, masters, "GET", "/apis/ships.org/v1/ships?watch=true", Body::empty()).await;
     let first = watch.into_body().into_data_stream().next().await.unwrap().unwrap();
     assert_eq!(first, "{\"type\":\"ADDED\"}\n");
+}
+
+#[tokio::test]
+async fn the_openapi_documents_describe_the_group_of_an_aggregated_server() {
+    let (cluster, ca) = aggregating_cluster().await;
+    cluster.create(&api_service(&ca, "ships.org", "v1")).await.unwrap();
+    availability(&cluster, "v1.ships.org", "True").await;
+    let get = async |path: &str| {
+        let response = send(&cluster, &["system:masters"], "GET", path, Body::empty()).await;
+        assert_eq!(response.status(), StatusCode::OK, "{path}");
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        serde_json::from_slice::<Value>(&body).unwrap()
+    };
+    let index = get("/openapi/v3").await;
+    assert_eq!(index["paths"]["apis/ships.org/v1"]["serverRelativeURL"], OPENAPI_V3);
+    assert!(index["paths"]["apis/apps/v1"].is_object(), "{index}");
+    assert_eq!(get(OPENAPI_V3).await["info"]["title"], "Ships");
+
+    let (merged, own) = (get("/openapi/v2").await, openapi_v2());
+    let ships = "/apis/ships.org/v1/ships";
+    assert_eq!(merged["paths"][ships], own["paths"][ships]);
+    assert_eq!(merged["definitions"]["Ship"], own["definitions"]["Ship"]);
+    assert!(merged["paths"]["/apis/apps/v1/deployments"].is_object());
+    assert!(merged["paths"]["/apis/cars.org/v1/cars"].is_null() && merged["definitions"]["Car"].is_null());
 }
 
 #[tokio::test]

@@ -86,6 +86,35 @@ async fn apply_creates_what_is_missing_and_changes_nothing_the_second_time() {
 }
 
 #[tokio::test]
+async fn a_dry_run_of_apply_answers_with_the_result_and_changes_nothing() {
+    let cluster = cluster().await;
+    let (target, dry) =
+        (cluster.target::<ConfigMap>("default", "owned"), WriteOptions { dry_run: true, ..options("two") });
+    let try_out = async |config: &str, force: bool| {
+        let patch = Patch { kind: PatchKind::Apply, body: config.as_bytes(), force };
+        cluster.api().patch(&cluster.context, target, patch, &dry).await
+    };
+    let created = try_out(OWNED, false).await.unwrap();
+    assert!(created.created);
+    assert_eq!(typed::<ConfigMap>(&created.object).data["colour"], "blue");
+    assert_eq!(cluster.get::<ConfigMap>("default", "owned").await.unwrap_err().code(), 404);
+
+    let config = OWNED.replace("colour: blue", "colour: blue, size: '1'");
+    cluster.apply::<ConfigMap>("one", "owned", &config, false).await.unwrap();
+    let before: ConfigMap = cluster.get("default", "owned").await.unwrap();
+    let red = OWNED.replace("blue", "red");
+    assert_eq!(try_out(&red, false).await.unwrap_err().code(), 409);
+    let forced: ConfigMap = typed(&try_out(&red, true).await.unwrap().object);
+    assert_eq!((forced.data["colour"].as_str(), forced.data["size"].as_str()), ("red", "1"));
+    expect![[r#"
+        one Apply v1 {"f:data":{"f:size":{}}}
+        two Apply v1 {"f:data":{"f:colour":{}}}
+    "#]]
+    .assert_eq(&forced.meta().managed_fields.iter().map(line).collect::<String>());
+    assert_eq!(cluster.get::<ConfigMap>("default", "owned").await.unwrap(), before);
+}
+
+#[tokio::test]
 async fn a_conflict_names_the_field_and_its_owner() {
     let cluster = cluster().await;
     cluster.apply::<ConfigMap>("one", "owned", OWNED, false).await.unwrap();

@@ -11,7 +11,7 @@ use proto::{
     Kind,
     forestay::api::v1::{self as wire, objects_client::ObjectsClient},
     k8s::{
-        core::v1::{CsiVolumeSource, Secret, ServiceAccount, Volume, VolumeSource},
+        core::v1::{CsiVolumeSource, Node, Secret, ServiceAccount, Volume, VolumeSource},
         storage::v1::{CsiDriver, CsiDriverSpec, TokenRequest},
     },
 };
@@ -119,6 +119,36 @@ async fn a_pods_token_logs_in_until_the_pod_is_gone() {
     cluster.create(&pod_of_web()).await.unwrap();
     catch_up(&cluster).await;
     assert_eq!(nobody.bearer(&token).await.unwrap_err(), ended);
+}
+
+/// A token that is bound to this object logs in until the object is deleted.
+async fn check_token_ends_with<K: Resource>(object: &K) {
+    let (cluster, admin, nobody) = shop().await;
+    let (kind, namespace, name) = (K::KIND, object.meta().namespace.as_str(), object.meta().name.as_str());
+    cluster.create(object).await.unwrap();
+    catch_up(&cluster).await;
+    let bound = json!({ "apiVersion": "v1", "kind": kind, "name": name });
+    let token = request_token(&admin, json!({ "boundObjectRef": bound })).await;
+    assert_eq!(nobody.bearer(&token).await.unwrap()["username"], "system:serviceaccount:default:web");
+
+    assert!(cluster.delete::<K>(namespace, name, DeleteOptions::default()).await.unwrap());
+    catch_up(&cluster).await;
+    let ended = format!("401 Unauthorized: the token has ended with its {kind} {name}: request a new one");
+    assert_eq!(nobody.bearer(&token).await.unwrap_err(), ended);
+    // Another object with that name does not revive it.
+    cluster.create(object).await.unwrap();
+    catch_up(&cluster).await;
+    assert_eq!(nobody.bearer(&token).await.unwrap_err(), ended);
+}
+
+#[tokio::test]
+async fn a_token_bound_to_a_secret_logs_in_until_the_secret_is_gone() {
+    check_token_ends_with(&named("default", "session", Secret::default())).await;
+}
+
+#[tokio::test]
+async fn a_token_bound_to_a_node_logs_in_until_the_node_is_gone() {
+    check_token_ends_with(&named("", "n1", Node::default())).await;
 }
 
 #[tokio::test]

@@ -1,9 +1,14 @@
 use std::time::Duration;
 
+use axum::body::Body;
+use http_body_util::BodyExt;
 use proto::{
-    Kind,
-    k8s::core::v1::{ConfigMap, Pod},
+    Kind, envelope,
+    forestay::api::v1::{self as wire, objects_client::ObjectsClient},
+    k8s::core::v1::{ConfigMap, ConfigMapList, Pod},
 };
+use serde_json::Value;
+use tower::ServiceExt;
 
 use super::*;
 use crate::api::Selection;
@@ -141,5 +146,72 @@ async fn a_future_revision_is_a_timeout_with_its_cause() {
         let error = cluster.list::<ConfigMap>("default", ahead).await.unwrap_err();
         assert_eq!((error.code(), error.reason()), (504, "Timeout"));
         assert_eq!(error.status().details.as_ref().unwrap().causes[0].reason, "ResourceVersionTooLarge");
+    }
+}
+
+/// Six ConfigMaps of 1 MB and a small one, in the order of their names: more than one part of a list.
+async fn large_maps() -> (Cluster, Vec<ConfigMap>) {
+    let cluster = cluster().await;
+    let mut maps = Vec::new();
+    for name in ["a", "b", "c", "d", "e", "f", "g"] {
+        let mut map = named("default", name, ConfigMap::default());
+        map.data.insert("text".into(), name.repeat(if name == "g" { 1 } else { 1_000_000 }));
+        maps.push(cluster.create(&map).await.unwrap());
+    }
+    let first = cluster.list::<ConfigMap>("default", ListOptions::default()).await.unwrap();
+    assert!(first.len() < 6, "the first part has all large maps: make more of them");
+    (cluster, maps)
+}
+
+/// Compares without printing megabytes.
+fn check_maps(listed: &[ConfigMap], expected: &[ConfigMap]) {
+    assert_eq!(names(listed), names(expected));
+    assert!(listed == expected, "the names are right, but not the contents");
+}
+
+#[tokio::test]
+async fn a_list_in_parts_comes_whole_and_in_order_over_http() {
+    let (cluster, maps) = large_maps().await;
+    let get = async |query: &str, accept: &str| {
+        let request = http::Request::get(format!("/api/v1/namespaces/default/configmaps{query}"));
+        let request = request.header("accept", accept).extension(Arc::new(RequestContext::apiserver()));
+        let router = crate::http::router(cluster.server.api().clone(), axum::Router::new());
+        let response = router.oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
+        assert_eq!(response.status(), http::StatusCode::OK);
+        response.into_body().collect().await.unwrap().to_bytes()
+    };
+    // The page ends in the second part.
+    for (query, count, remaining) in [("", 7_usize, None), ("?limit=6", 6, Some(1_i64))] {
+        let list: Value = serde_json::from_slice(&get(query, "application/json").await).unwrap();
+        let items = list["items"].as_array().unwrap();
+        let listed: Vec<&str> = items.iter().map(|item| item["metadata"]["name"].as_str().unwrap()).collect();
+        assert_eq!(names(&maps[..count]), listed);
+        assert!(items.iter().zip(&maps).all(|(item, map)| item["data"]["text"] == map.data["text"].as_str()));
+        assert_eq!(list["metadata"]["remainingItemCount"].as_i64(), remaining);
+
+        let body = get(query, "application/vnd.kubernetes.protobuf").await;
+        let list = ConfigMapList::decode(envelope::unwrap(&body).unwrap().1).unwrap();
+        check_maps(&list.items, &maps[..count]);
+        let meta = list.metadata.unwrap();
+        assert_eq!((meta.remaining_item_count, meta.r#continue.is_empty()), (remaining, remaining.is_none()));
+    }
+}
+
+#[tokio::test]
+async fn a_list_in_parts_comes_whole_and_in_order_over_grpc() {
+    let (cluster, maps) = large_maps().await;
+    let mut client = ObjectsClient::new(cluster.server.channel_as(RequestContext::apiserver()));
+    let target = wire::Target { resource: "configmaps".into(), namespace: "default".into(), ..Default::default() };
+    // The page ends in the second part.
+    for (limit, count, remaining) in [(0_i64, 7_usize, None), (6, 6, Some(1_i64))] {
+        let request = wire::ListRequest { target: Some(target.clone()), limit, ..Default::default() };
+        let mut messages = client.list(request).await.unwrap().into_inner();
+        let (mut listed, mut last) = (Vec::new(), wire::ListResponse::default());
+        while let Some(message) = messages.message().await.unwrap() {
+            listed.extend(message.items.iter().map(|item| item.decode_as::<ConfigMap>().unwrap()));
+            last = message;
+        }
+        check_maps(&listed, &maps[..count]);
+        assert_eq!((last.remaining, last.r#continue.is_empty()), (remaining, remaining.is_none()));
     }
 }

@@ -38,6 +38,14 @@ async fn a_service_is_given_an_address_and_defaults() {
 }
 
 #[tokio::test]
+async fn the_name_of_a_service_may_begin_with_a_digit() {
+    let cluster = cluster().await;
+    assert!(spec(&cluster.create(&service("1web", "")).await.unwrap()).cluster_ip.starts_with("10.96."));
+    let error = cluster.create(&service("1.web", "")).await.unwrap_err();
+    assert!(error.code() == 422 && error.message().contains("must not contain dots"), "{error}");
+}
+
+#[tokio::test]
 async fn an_address_belongs_to_one_service_until_that_is_deleted() {
     let cluster = cluster().await;
     let mut first = service("a", "");

@@ -24,7 +24,10 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::{https::serve_https, *};
-use crate::api::{Patch, PatchKind};
+use crate::{
+    api::{Patch, PatchKind},
+    audit::{AuditLog, LogOptions},
+};
 
 /// What a webhook answers, by the path of its URL and the request.
 type Answer = fn(&str, &Value) -> Value;
@@ -291,6 +294,64 @@ async fn users_see_the_warnings_of_webhooks() {
     // Both were asked at the same time.
     warnings.sort_unstable();
     assert_eq!(warnings, ["careful", "seen two"]);
+}
+
+#[tokio::test]
+async fn the_audit_log_has_the_annotations_of_webhooks_and_patches_only_at_the_level_request() {
+    fn annotate(path: &str, request: &Value) -> Value {
+        let mut response = sign(path, request);
+        response["auditAnnotations"] = json!({ "path": path });
+        response
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let (policy, path) = (folder.path().join("policy.yaml"), folder.path().join("audit.log"));
+    let rules = "apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages: [RequestReceived]\n\
+                 rules: [{level: Request, verbs: [create]}, {level: Metadata}]\n";
+    std::fs::write(&policy, rules).unwrap();
+    let audit = AuditLog::open(Some(&policy), LogOptions { path: path.clone(), ..LogOptions::default() }).unwrap();
+    let cluster = cluster_with(Options { audit: Some(audit), ..Options::default() }).await;
+    let hooks = Hooks::start(annotate).await;
+    cluster.create::<MutatingWebhookConfiguration>(&hooks.configuration("sign", &[("a", json!({}))])).await.unwrap();
+    // The second answers with a patch, which a validating webhook must not.
+    let webhooks = [("allow", json!({})), ("broken", json!({ "failurePolicy": "Ignore" }))];
+    cluster.create::<ValidatingWebhookConfiguration>(&hooks.configuration("check", &webhooks)).await.unwrap();
+
+    let jane = RequestContext { user: "jane".into(), groups: vec!["system:masters".into()], ..Default::default() };
+    let mut client = ObjectsClient::new(cluster.server.channel_as(jane));
+    let mut map = config_map("one");
+    client.create(wire::CreateRequest { object: Some(Object::of(&map)), ..Default::default() }).await.unwrap();
+    map.data.insert("c".into(), "d".into());
+    client.update(wire::UpdateRequest { object: Some(Object::of(&map)), ..Default::default() }).await.unwrap();
+
+    let written = async {
+        let mut log = String::new();
+        while log.matches('\n').count() < 2 {
+            tokio::task::yield_now().await;
+            log = std::fs::read_to_string(&path).unwrap();
+        }
+        log
+    };
+    let log = tokio::time::timeout(Duration::from_secs(20), written).await.expect("both requests are recorded");
+    let mut lines = Vec::new();
+    for event in log.lines() {
+        let event: Value = serde_json::from_str(event).unwrap();
+        for (key, value) in event["annotations"].as_object().unwrap() {
+            lines.push(format!("{} {key}: {}\n", event["level"].as_str().unwrap(), value.as_str().unwrap()));
+        }
+    }
+    lines.sort();
+    expect![[r#"
+        Metadata a.example.com/path: /a
+        Metadata allow.example.com/path: /allow
+        Metadata failed-open.validating.webhook.admission.k8s.io/round_0_index_1: broken.example.com
+        Metadata mutation.webhook.admission.k8s.io/round_0_index_0: {"configuration":"sign","webhook":"a.example.com","mutated":true}
+        Request a.example.com/path: /a
+        Request allow.example.com/path: /allow
+        Request failed-open.validating.webhook.admission.k8s.io/round_0_index_1: broken.example.com
+        Request mutation.webhook.admission.k8s.io/round_0_index_0: {"configuration":"sign","webhook":"a.example.com","mutated":true}
+        Request patch.webhook.admission.k8s.io/round_0_index_0: {"configuration":"sign","webhook":"a.example.com","patch":[{"op":"add","path":"/data/signed","value":"a"}],"patchType":"JSONPatch"}
+    "#]]
+    .assert_eq(&lines.concat());
 }
 
 /// Webhooks that write the user's name, or rules of their own, gain nothing.

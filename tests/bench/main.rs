@@ -9,6 +9,7 @@ mod extensions;
 mod large;
 mod latency;
 mod lines;
+mod placements;
 mod pod;
 mod scheduler;
 mod server;

@@ -1,6 +1,7 @@
 //! Pods bound per second through the API and its store, for workloads of kube-scheduler's performance suite.
 //!
 //! The pods are stored before. A scheduler in this process binds them, or a kube-scheduler; that of the cluster leaves them alone.
+//! Afterwards the result is read from the API: a broken rule fails the benchmark.
 
 #[path = "../../services/scheduler/examples/rate/workloads.rs"]
 pub mod workloads;
@@ -31,7 +32,7 @@ use tests::{cluster::Process, usage::cpu_seconds};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    median,
+    median, placements,
     server::{NodeMode, Server, until},
 };
 use workloads::{NAMESPACES, PRIORITY_CLASS, SERVICE, WORKLOADS, Workload, node};
@@ -121,10 +122,30 @@ async fn measure(workload: &Workload, nodes: usize, kube_scheduler: Option<&Path
     }
     pods.iter_mut().for_each(leave_to_us);
     create(client, pods).await;
-    tokio::select! {
+    let measured = tokio::select! {
         measured = bind(&server, kube_scheduler, count, MEASURED_MAX) => measured,
         never = churn(client, nodes), if workload.name == CHURN.name => match never {},
-    }
+    };
+    let broken = violations(client, nodes).await;
+    assert!(
+        broken.is_empty(),
+        "{}, {nodes} nodes, {}: {} violations, such as\n{}",
+        workload.name,
+        if kube_scheduler.is_some() { "kube-scheduler" } else { "Forestay" },
+        broken.len(),
+        broken[..broken.len().min(10)].join("\n"),
+    );
+    measured
+}
+
+/// The rules that are broken by what the API shows.
+async fn violations(client: &Client, nodes: usize) -> Vec<String> {
+    let (mut pods, _) = client.list::<Pod>("", Selection::default()).await.unwrap();
+    let (listed, _) = client.list::<Node>("", Selection::default()).await.unwrap();
+    // Pods outlast the node of the churn: it is gone by now, or new and still tainted.
+    let churned = format!("node-{nodes}");
+    pods.retain(|pod| model::pod::spec(pod).node_name != churned);
+    placements::violations(&pods, &listed, SCHEDULER_NAME)
 }
 
 /// A cluster with nodes that are only objects.

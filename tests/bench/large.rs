@@ -9,6 +9,8 @@ use crate::{
 
 /// Two renewals of each lease.
 const IDLE: Duration = Duration::from_secs(20);
+/// Between two looks at the server's memory.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 const SYNCS: &str = "etcd_disk_wal_fsync_duration_seconds_count";
 
 #[derive(clap::Args)]
@@ -42,6 +44,27 @@ pub async fn run(&Flags { hollow_nodes, deployments }: &Flags) {
         }
     }
     report(&server, &format!("{} pods", deployments * REPLICAS), began).await;
+    list_all_pods(&server).await;
+}
+
+/// Lists all pods as JSON, without paging, and prints what that takes. The answer is discarded as it arrives.
+async fn list_all_pods(server: &Server) {
+    let (before, began) = (server.rss_mib(), Instant::now());
+    let (mut bytes, mut most) = (0_usize, before);
+    let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
+    let sample = async {
+        loop {
+            ticks.tick().await;
+            most = most.max(server.rss_mib());
+        }
+    };
+    tokio::select! {
+        () = server.get("/api/v1/pods", |chunk| bytes += chunk.len()) => {}
+        () = sample => {}
+    }
+    let seconds = began.elapsed().as_secs_f64();
+    let grown = most.max(server.rss_mib()) - before;
+    println!("a list of all pods: {bytes} bytes of JSON in {seconds:.1} s; RSS grew by {grown:.0} MiB at most");
 }
 
 /// Prints the time since `began`, and what the cluster then takes while nothing changes.

@@ -83,6 +83,13 @@ impl Server {
 
     /// The API server's metrics, as text.
     pub async fn metrics(&self) -> String {
+        let mut body = Vec::new();
+        self.get("/metrics", |chunk| body.extend_from_slice(chunk)).await;
+        String::from_utf8(body).unwrap()
+    }
+
+    /// Asks for a path of the REST API, and passes the answer to `read` piece by piece, as it arrives.
+    pub async fn get(&self, path: &str, mut read: impl FnMut(&[u8])) {
         let certificates = Certificates::of(&self.settings.directories());
         let identity = certificates.identity(&Holder::Admin).unwrap();
         let config = process_runtime::tls::client_config(&certificates.cluster_ca().unwrap(), Some(&identity)).unwrap();
@@ -92,9 +99,15 @@ impl Server {
         let stream = tokio_rustls::TlsConnector::from(config).connect(name, stream).await.unwrap();
         let (mut sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
         tokio::spawn(connection);
-        let request = Request::get(format!("https://{address}/metrics")).body(Empty::<Bytes>::new()).unwrap();
-        let body = sender.send_request(request).await.unwrap().into_body().collect().await.unwrap().to_bytes();
-        String::from_utf8(body.to_vec()).unwrap()
+        let request = Request::get(format!("https://{address}{path}")).body(Empty::<Bytes>::new()).unwrap();
+        let response = sender.send_request(request).await.unwrap();
+        assert!(response.status().is_success(), "GET {path}: {}", response.status());
+        let mut body = response.into_body();
+        while let Some(frame) = body.frame().await {
+            if let Ok(chunk) = frame.unwrap().into_data() {
+                read(&chunk);
+            }
+        }
     }
 
     /// The value of a metric without labels.

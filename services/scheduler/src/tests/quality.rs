@@ -1,10 +1,15 @@
 //! Placements are as good as those of a plain scheduler that looks at all nodes for each pod.
 
-use proto::{Kind, k8s::core::v1::Pod};
+use proto::{
+    Kind,
+    k8s::core::v1::{ContainerPort, Node, Pod},
+};
 
-use super::reference::{Reference, cpu};
+use super::reference::Reference;
 use crate::{
     cache::ClusterCache,
+    queue::Queue,
+    requirements::PodRequirements,
     schedule::{Decision, NodeSample, schedule},
     testing::{HOST, PodBuilder, ZONE, node, pod, spread, term},
 };
@@ -23,78 +28,109 @@ impl Numbers {
     }
 }
 
+/// Every tenth one is tainted.
+fn nodes() -> Vec<Node> {
+    let build = |at: u64| {
+        let node = node(&format!("n{at}")).zone(&(at % 3).to_string());
+        if at % 10 == 9 { node.taint("team", "a", "NoSchedule").build() } else { node.build() }
+    };
+    (0..NODES).map(build).collect()
+}
+
 fn any_pod(numbers: &mut Numbers, at: u64) -> PodBuilder {
     let cpu = format!("{}m", 100 * (1 + numbers.below(12)));
-    let pod = pod(&format!("p{at}")).requests(&[("cpu", &cpu)]).priority(numbers.below(3) as i32);
-    match numbers.below(10) {
+    let (priority, kind) = (numbers.below(3) as i32, numbers.below(10));
+    let memory = format!("{}Mi", 128 * (1 + numbers.below(16)));
+    let pod = pod(&format!("p{at}")).requests(&[("cpu", &cpu), ("memory", &memory)]).priority(priority);
+    match kind {
         0 => pod.labels("app=db").apart(term(HOST, "app=db")),
         1 | 2 => pod.labels("app=web").spread(spread(ZONE, 2, "app=web")),
         3 => pod.near(term(ZONE, "app=db")),
+        // In the same container: a further one would count in the scores with default requests, which loads do not show.
+        4 => {
+            pod.spec(|spec| spec.containers[0].ports.push(ContainerPort { host_port: 80, ..ContainerPort::default() }))
+        }
+        5..=7 => pod.tolerates("team", "Exists", "", ""),
         _ => pod,
     }
 }
 
-/// What a scheduler made of the pods.
+fn empty_cluster() -> Reference {
+    let nodes = nodes().into_iter().map(|node| (node.meta().name.clone(), node)).collect();
+    Reference { nodes, ..Reference::default() }
+}
+
+/// Takes the pods in the order of the queue, and the best of so many feasible nodes for each.
+fn by_the_scheduler(pods: &[Pod], feasible_max: usize) -> Reference {
+    let (mut cache, mut queue, mut cluster) = (ClusterCache::default(), Queue::default(), empty_cluster());
+    for node in nodes() {
+        cache.observe_node(&node);
+    }
+    for pod in pods {
+        queue.add_or_update(cache.share_template(PodRequirements::of(pod)));
+    }
+    let mut start = 0;
+    while let Some(requirements) = queue.pop() {
+        let pod = pods.iter().find(|pod| pod.meta().name.as_str() == &*requirements.key.name).unwrap();
+        if let Decision::Bind { node, examined } = schedule(&cache, &requirements, NodeSample { start, feasible_max }) {
+            assert!(cluster.allows(pod, &cluster.nodes[&*node]), "{node} does not fit {pod:?}");
+            start = (start + examined + 1) % cache.nodes().len();
+            cache.assume(&requirements, &node);
+            cluster.pods.insert(pod.meta().name.clone(), (pod.clone(), node.to_string()));
+        }
+    }
+    cluster
+}
+
+/// Takes the pods by priority, and the emptiest of all feasible nodes for each.
+fn by_the_reference(pods: &[Pod]) -> Reference {
+    let (mut pods, mut cluster) = (pods.to_vec(), empty_cluster());
+    pods.sort_by_key(|pod| std::cmp::Reverse(model::pod::spec(pod).priority));
+    for pod in pods {
+        let emptiest = cluster.feasible(&pod).into_iter().min_by_key(|name| cluster.load(name));
+        if let Some(node) = emptiest {
+            cluster.pods.insert(pod.meta().name.clone(), (pod, node));
+        }
+    }
+    cluster
+}
+
+/// What a scheduler made of the pods, summed up over all clusters.
 #[derive(Debug, Default)]
 struct ScheduleQuality {
-    placed: u64,
+    placed: usize,
     /// Those of the highest priority.
-    important: u64,
-    /// The difference between the fullest and the emptiest node, in percent of their CPUs.
+    important: usize,
+    /// The difference between the loads of the fullest and the emptiest node.
     imbalance: i64,
 }
 
-fn placements(reference: &Reference) -> ScheduleQuality {
-    let is_important = |pod: &Pod| model::pod::spec(pod).priority == Some(2);
-    let used = |name: &String| reference.on(name).map(cpu).sum::<i64>() / 40;
-    let shares: Vec<i64> = reference.nodes.keys().map(used).collect();
-    ScheduleQuality {
-        placed: reference.pods.len() as u64,
-        important: reference.pods.values().filter(|(pod, _)| is_important(pod)).count() as u64,
-        imbalance: shares.iter().max().unwrap() - shares.iter().min().unwrap(),
+fn quality(place: impl Fn(&[Pod]) -> Reference) -> ScheduleQuality {
+    let mut total = ScheduleQuality::default();
+    for seed in 0..CLUSTERS {
+        let mut numbers = Numbers(seed);
+        let pods: Vec<Pod> = (0..PODS).map(|at| any_pod(&mut numbers, at).build()).collect();
+        let cluster = place(&pods);
+        let loads: Vec<i64> = cluster.nodes.keys().map(|name| cluster.load(name)).collect();
+        total.placed += cluster.pods.len();
+        total.important += cluster.pods.values().filter(|(pod, _)| model::pod::spec(pod).priority == Some(2)).count();
+        total.imbalance += loads.iter().max().unwrap() - loads.iter().min().unwrap();
     }
+    total
 }
 
 #[test]
 fn as_many_pods_are_placed_and_as_evenly_as_by_looking_at_all_nodes() {
-    let (mut ours, mut plain) = (ScheduleQuality::default(), ScheduleQuality::default());
-    for seed in 0..CLUSTERS {
-        let mut numbers = Numbers(seed);
-        let (mut cache, mut own, mut exhaustive) =
-            (ClusterCache::default(), Reference::default(), Reference::default());
-        for at in 0..NODES {
-            let node = node(&format!("n{at}")).zone(&(at % 3).to_string()).build();
-            cache.observe_node(&node);
-            own.nodes.insert(node.meta().name.clone(), node.clone());
-            exhaustive.nodes.insert(node.meta().name.clone(), node);
-        }
-        let mut pods: Vec<Pod> = (0..PODS).map(|at| any_pod(&mut numbers, at).build()).collect();
-        pods.sort_by_key(|pod| std::cmp::Reverse(model::pod::spec(pod).priority));
-        let mut start = 0;
-        for pod in pods {
-            let requirements = cache.share_template(crate::requirements::PodRequirements::of(&pod));
-            // A quarter of the nodes at most.
-            if let Decision::Bind { node, examined } =
-                schedule(&cache, &requirements, NodeSample { start, feasible_max: 5 })
-            {
-                assert!(own.allows(&pod, &own.nodes[&*node]), "{node} does not fit {pod:?}");
-                start = (start + examined + 1) % cache.nodes().len();
-                cache.assume(&requirements, &node);
-                own.pods.insert(pod.meta().name.clone(), (pod.clone(), node.to_string()));
-            }
-            let emptiest =
-                exhaustive.feasible(&pod).into_iter().min_by_key(|name| exhaustive.on(name).map(cpu).sum::<i64>());
-            if let Some(node) = emptiest {
-                exhaustive.pods.insert(pod.meta().name.clone(), (pod, node));
-            }
-        }
-        for (total, cluster) in [(&mut ours, placements(&own)), (&mut plain, placements(&exhaustive))] {
-            total.placed += cluster.placed;
-            total.important += cluster.important;
-            total.imbalance += cluster.imbalance;
-        }
+    let plain = quality(by_the_reference);
+    println!("{CLUSTERS} clusters, the reference: {plain:?}");
+    // The points of imbalance that a cluster may have more. A quarter of the nodes often lacks the emptiest one. Among all
+    // nodes, ties are broken in another order, and the scores also weigh affinity and the balance of CPU and memory.
+    for (feasible_max, points) in [(NODES as usize, 2), (NODES as usize / 4, 10)] {
+        let ours = quality(|pods| by_the_scheduler(pods, feasible_max));
+        println!("{CLUSTERS} clusters, the best of {feasible_max} nodes: {ours:?}");
+        // Neither side looks ahead: which gaps are left for the last pods is chance, in either direction.
+        assert!(ours.placed * 100 >= plain.placed * 99, "{ours:?}, the reference {plain:?}");
+        assert!(ours.important >= plain.important, "{ours:?}, the reference {plain:?}");
+        assert!(ours.imbalance <= plain.imbalance + points * CLUSTERS as i64, "{ours:?}, the reference {plain:?}");
     }
-    assert!(ours.placed * 100 >= plain.placed * 99, "{ours:?}, by looking at all nodes {plain:?}");
-    assert!(ours.important >= plain.important, "{ours:?}, by looking at all nodes {plain:?}");
-    assert!(ours.imbalance <= plain.imbalance + 10 * CLUSTERS as i64, "{ours:?}, by looking at all nodes {plain:?}");
 }

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use proto::{
     Kind,
     k8s::{
-        core::v1::{Node, Pod, PodAffinityTerm, TopologySpreadConstraint},
+        core::v1::{ContainerPort, Node, Pod, PodAffinityTerm, Taint, Toleration, TopologySpreadConstraint},
         meta::v1::LabelSelector,
         resource::Quantity,
     },
@@ -55,10 +55,32 @@ fn terms(pod: &Pod) -> (Vec<PodAffinityTerm>, Vec<PodAffinityTerm>) {
     (near, affinity.pod_anti_affinity.unwrap_or_default().required_during_scheduling_ignored_during_execution)
 }
 
-/// The CPU that a pod without init containers requests.
-pub fn cpu(pod: &Pod) -> i64 {
+/// What a pod without init containers requests, in thousandths.
+fn request(pod: &Pod, resource: &str) -> i64 {
     let requests = model::pod::spec(pod).containers.iter().filter_map(|container| container.resources.as_ref());
-    requests.filter_map(|resources| resources.requests.get("cpu")).map(Quantity::milli).sum()
+    requests.filter_map(|resources| resources.requests.get(resource)).map(Quantity::milli).sum()
+}
+
+fn allocatable(node: &Node, resource: &str) -> i64 {
+    node.status.as_ref().unwrap().allocatable[resource].milli()
+}
+
+/// The ports that pods have here are all TCP ports of the host.
+fn host_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
+    model::pod::spec(pod).containers.iter().flat_map(|container| &container.ports)
+}
+
+fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
+    (toleration.key.is_empty() || toleration.key == taint.key)
+        && (toleration.effect.is_empty() || toleration.effect == taint.effect)
+        && (toleration.operator == "Exists" || toleration.value == taint.value)
+}
+
+fn tolerates_taints(pod: &Pod, node: &Node) -> bool {
+    let taints = node.spec.iter().flat_map(|spec| &spec.taints);
+    taints
+        .filter(|taint| taint.effect != "PreferNoSchedule")
+        .all(|taint| model::pod::spec(pod).tolerations.iter().any(|toleration| tolerates(toleration, taint)))
 }
 
 impl Reference {
@@ -76,15 +98,40 @@ impl Reference {
         nodes.flat_map(|other| self.on(&other.meta().name))
     }
 
+    fn requested(&self, node: &Node, resource: &str) -> i64 {
+        self.on(&node.meta().name).map(|pod| request(pod, resource)).sum()
+    }
+
+    /// The mean of the requested shares of a node's CPU and memory, in percent.
+    pub fn load(&self, node: &str) -> i64 {
+        let node = &self.nodes[node];
+        let share = |resource: &str| self.requested(node, resource) * 100 / allocatable(node, resource);
+        (share("cpu") + share("memory")) / 2
+    }
+
     pub fn allows(&self, pod: &Pod, node: &Node) -> bool {
-        let allocatable = &node.status.as_ref().unwrap().allocatable;
-        let used: i64 = self.on(&node.meta().name).map(cpu).sum();
-        // A pod that requests nothing fits on a node that has shrunk below what its pods request.
-        (cpu(pod) == 0 || used + cpu(pod) <= allocatable["cpu"].milli())
-            && (self.on(&node.meta().name).count() as i64) < allocatable["pods"].value()
+        // A pod that requests none of a resource fits on a node that has shrunk below what its pods request.
+        let has_enough = |resource: &str| {
+            let wanted = request(pod, resource);
+            wanted == 0 || self.requested(node, resource) + wanted <= allocatable(node, resource)
+        };
+        has_enough("cpu")
+            && has_enough("memory")
+            && (self.on(&node.meta().name).count() as i64) < allocatable(node, "pods") / 1000
+            && tolerates_taints(pod, node)
+            && self.allows_host_ports(pod, node)
             && self.is_selected(pod, node)
             && self.allows_affinity(pod, node)
             && model::pod::spec(pod).topology_spread_constraints.iter().all(|it| self.allows_spread(it, pod, node))
+    }
+
+    fn allows_host_ports(&self, pod: &Pod, node: &Node) -> bool {
+        host_ports(pod).all(|port| {
+            self.on(&node.meta().name).flat_map(host_ports).all(|used| {
+                let overlaps = used.host_ip == port.host_ip || used.host_ip.is_empty() || port.host_ip.is_empty();
+                used.host_port != port.host_port || !overlaps
+            })
+        })
     }
 
     fn is_selected(&self, pod: &Pod, node: &Node) -> bool {
@@ -177,8 +224,38 @@ prop_compose! {
     }
 }
 
+fn effect() -> impl Strategy<Value = &'static str> {
+    prop::sample::select(vec!["NoSchedule", "NoExecute", "PreferNoSchedule"])
+}
+
+/// Key, operator, value and effect.
+fn any_toleration() -> impl Strategy<Value = [&'static str; 4]> {
+    prop::sample::select(vec![
+        ["", "Exists", "", ""],
+        ["team", "Exists", "", "NoSchedule"],
+        ["team", "Equal", "a", ""],
+        ["team", "Equal", "b", ""],
+        ["other", "Exists", "", ""],
+    ])
+}
+
+fn address() -> impl Strategy<Value = &'static str> {
+    prop::sample::select(vec!["", "10.0.0.1", "10.0.0.2"])
+}
+
 prop_compose! {
-    fn any_pod()(name in 0..30u8, namespace in prop::sample::select(vec!["a", "b"]), labels in labels(), cpu in 0..20i64,
+    fn any_pod()(base in pod_with_relations(), memory in 0..4i64, port in prop::option::weighted(0.3, 80..82i32),
+                 address in address(), toleration in prop::option::weighted(0.4, any_toleration())) -> PodBuilder {
+        let memory = format!("{memory}Gi");
+        let mut pod = base.requests(&[("memory", &memory)]);
+        if let Some(port) = port { pod = pod.host_port(port, address); }
+        if let Some([key, operator, value, effect]) = toleration { pod = pod.tolerates(key, operator, value, effect); }
+        pod
+    }
+}
+
+prop_compose! {
+    fn pod_with_relations()(name in 0..30u8, namespace in prop::sample::select(vec!["a", "b"]), labels in labels(), cpu in 0..20i64,
                  near in prop::option::weighted(0.2, any_term()), apart in prop::option::weighted(0.3, any_term()),
                  spread in prop::option::weighted(0.3, any_constraint()), second in prop::option::weighted(0.1, any_constraint()),
                  zone in prop::option::weighted(0.1, 0..3u8), priority in 0..3i32) -> PodBuilder {
@@ -194,11 +271,13 @@ prop_compose! {
 
 prop_compose! {
     fn any_node()(name in 0..6u8, cpu in 1..6i64, pods in 1..8i64, zone in prop::option::weighted(0.9, 0..3u8),
-                  rack in prop::option::weighted(0.5, 0..2u8)) -> NodeBuilder {
-        let (cpu, pods) = (cpu.to_string(), pods.to_string());
-        let mut node = node(&format!("n{name}")).allocatable(&[("cpu", &cpu), ("memory", "8Gi"), ("pods", &pods)]);
+                  rack in prop::option::weighted(0.5, 0..2u8), memory in 2..12i64,
+                  taint in prop::option::weighted(0.25, effect())) -> NodeBuilder {
+        let (cpu, memory, pods) = (cpu.to_string(), format!("{memory}Gi"), pods.to_string());
+        let mut node = node(&format!("n{name}")).allocatable(&[("cpu", &cpu), ("memory", &memory), ("pods", &pods)]);
         if let Some(zone) = zone { node = node.zone(&zone.to_string()); }
         if let Some(rack) = rack { node = node.label("rack", &rack.to_string()); }
+        if let Some(effect) = taint { node = node.taint("team", "a", effect); }
         node
     }
 }

@@ -1,7 +1,12 @@
-//! The size limit of objects, and the compaction of their history.
+//! The limits of requests and objects, and the compaction of history.
 #![allow(clippy::unwrap_used)]
 
-use api_client::target;
+use std::{fs, future::poll_fn, path::Path};
+
+use api_client::{Config, target};
+use bytes::Bytes;
+use http::{Request, header};
+use http_body_util::{BodyExt, Full};
 use proto::{
     Kind,
     forestay::api::v1::ListRequest,
@@ -10,8 +15,13 @@ use proto::{
         meta::v1::ObjectMeta,
     },
 };
-use tests::{cluster::Cluster, eventually, load::config_map};
-use tonic::Code;
+use serde_json::{Value, json};
+use tests::{
+    cluster::{Cluster, Process, admin_client, binary, fake_node_settings, up_arguments},
+    eventually,
+    load::config_map,
+};
+use tonic::{Code, body::Body, codegen::Service, transport::Channel};
 
 const OBJECT_BYTES_MAX: usize = 1_572_864;
 
@@ -68,4 +78,129 @@ async fn history_is_compacted_after_the_configured_time() {
     .await;
     assert_eq!(cluster.client.get::<ConfigMap>("default", "old").await.unwrap(), made);
     cluster.stop().await.unwrap();
+}
+
+/// The cap on the heap and the stacks of a whole cluster, which needs about a fifth of it.
+const MEMORY_BYTES_MAX: u64 = 2 << 30;
+
+const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+
+/// A request of the REST API.
+struct Call {
+    method: &'static str,
+    path: &'static str,
+    content_type: &'static str,
+    body: String,
+}
+
+impl Call {
+    fn json(path: &'static str, body: impl ToString) -> Self {
+        Self { method: "POST", path, content_type: "application/json", body: body.to_string() }
+    }
+
+    /// Creates a ConfigMap.
+    fn yaml(body: String) -> Self {
+        Self { method: "POST", path: MAPS, content_type: "application/yaml", body }
+    }
+
+    /// Patches the ConfigMap `patched`.
+    fn patch(operations: Vec<Value>) -> Self {
+        let (path, body) = ("/api/v1/namespaces/default/configmaps/patched", Value::from(operations).to_string());
+        Self { method: "PATCH", path, content_type: "application/json-patch+json", body }
+    }
+
+    /// Defines widgets, whose `spec` has this schema.
+    fn define(spec: Value) -> Self {
+        let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}});
+        let versions = json!([{"name": "v1", "served": true, "storage": true, "schema": schema}]);
+        let names = json!({"plural": "widgets", "kind": "Widget"});
+        let spec = json!({"group": "example.com", "scope": "Cluster", "names": names, "versions": versions});
+        Self::json(DEFINITIONS, json!({"metadata": {"name": "widgets.example.com"}, "spec": spec}))
+    }
+
+    /// Returns the code and the body of the answer.
+    async fn send(self, channel: &mut Channel) -> anyhow::Result<(u16, String)> {
+        let request = Request::builder().method(self.method).uri(self.path);
+        let request = request.header(header::CONTENT_TYPE, self.content_type);
+        let request = request.body(Body::new(Full::new(Bytes::from(self.body))))?;
+        poll_fn(|context| channel.poll_ready(context)).await?;
+        let answer = channel.call(request).await?;
+        let code = answer.status().as_u16();
+        let body = answer.into_body().collect().await?.to_bytes();
+        Ok((code, String::from_utf8_lossy(&body).into_owned()))
+    }
+}
+
+/// Requests beyond a limit, each with the code of its answer and a part of the message. Without their limits the
+/// aliases, the copies and the defaults would become many gigabytes, and what is nested would overflow the stack.
+fn beyond_limits() -> Vec<(Call, u16, &'static str)> {
+    let map = |bytes: usize| json!({"metadata": {"name": "m"}, "data": {"a": "v".repeat(bytes)}});
+    let annotated = json!({"metadata": {"name": "m", "annotations": {"a": "v".repeat(257 << 10)}}});
+    let nested = "[".repeat(100_000) + &"]".repeat(100_000);
+    let mut aliases = vec!["a0: &a0 [x]".to_owned()];
+    aliases.extend((1..=12).map(|at| format!("a{at}: &a{at} [{}]", format!("*a{},", at - 1).repeat(10))));
+    let mut copies = vec![json!({"op": "copy", "from": "/a", "path": "/a/-"}); 40];
+    copies.insert(0, json!({"op": "add", "path": "/a", "value": ["v".repeat(1024)]}));
+    let pattern = json!({"type": "string", "pattern": "((a{1000}){1000}){1000}"});
+    let rule = |rule: String| {
+        Call::define(
+            json!({"type": "array", "items": {"type": "integer"}, "x-kubernetes-validations": [{"rule": rule}]}),
+        )
+    };
+    let items = vec![json!({}); 50_000];
+    let widget = json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "w"}, "spec": items});
+    vec![
+        (Call::json(MAPS, map(3 << 20)), 413, "the limit is 3145728 bytes"),
+        (Call::json(MAPS, map((1 << 20) + 1)), 422, "may not be more than 1048576 bytes"),
+        (Call::json(MAPS, annotated), 422, "may not be more than 262144 bytes"),
+        (Call::json(MAPS, format!(r#"{{"a":{nested}}}"#)), 400, "nest too deep"),
+        (Call::yaml(map(2 << 20).to_string()), 413, "the limit is 1572864 bytes"),
+        (Call::yaml(format!("a: {nested}")), 400, "nest deeper than 120 levels"),
+        (Call::yaml(format!("a: [{}]", "1,".repeat(110_000))), 400, "more than 100000 values"),
+        (Call::yaml(aliases.join("\n")), 400, "more than 100000 values"),
+        (Call::patch(vec![json!({"op": "remove", "path": "/a"}); 10_001]), 400, "at most 10000 are allowed"),
+        (Call::patch(copies), 400, "copies more than 3145728 bytes"),
+        (Call::define(pattern), 422, "error parsing regexp"),
+        (rule(" ".repeat(100_000) + "true"), 422, "exceeds limit"),
+        (rule("(".repeat(10_000) + "true" + &")".repeat(10_000)), 422, "max recursion depth exceeded"),
+        (rule("1+".repeat(10_000) + "1>0"), 422, "max recursion depth exceeded"),
+        (rule("self.all(a, self.all(b, a == b))".to_owned()), 422, "exceeds budget"),
+        (Call::json("/apis/example.com/v1/widgets", widget), 413, "Request entity too large"),
+    ]
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn under_a_cap_on_memory_the_server_refuses_what_is_beyond_its_limits_and_lives() {
+    let folder = tempfile::tempdir().unwrap();
+    let (settings, log) = (fake_node_settings(folder.path(), &[]), folder.path().join("log"));
+    // The cap also counts what is only reserved: mimalloc's arenas, 1 GiB each by default, and a stack per thread.
+    let mut arguments = vec![format!("--data={MEMORY_BYTES_MAX}")];
+    arguments.extend(["env", "MIMALLOC_ARENA_RESERVE=64MiB", "TOKIO_WORKER_THREADS=2"].map(str::to_owned));
+    arguments.push(binary("forestay").display().to_string());
+    arguments.extend(up_arguments(&settings, &[]));
+    let mut server = Process::start(Path::new("prlimit"), &arguments, &log);
+    let client = admin_client(&settings).await;
+    let limits = fs::read_to_string(format!("/proc/{}/limits", server.id())).unwrap();
+    assert!(limits.contains(&MEMORY_BYTES_MAX.to_string()), "{limits}");
+    let kubeconfig = settings.directories().admin_kubeconfig();
+    eventually("the kubeconfig is written", || async { kubeconfig.exists().then_some(()) }).await;
+    let mut channel = Config::from_kubeconfig(&kubeconfig).unwrap().channel().unwrap();
+
+    let patched = client.create(&config_map("patched")).await.unwrap();
+    let item = json!({"type": "object", "properties": {"text": {"type": "string", "default": "v".repeat(100 << 10)}}});
+    let (code, answer) = Call::define(json!({"type": "array", "items": item})).send(&mut channel).await.unwrap();
+    assert_eq!(code, 201, "{answer:.1000}");
+    eventually("widgets are served", || async { client.get_json("/apis/example.com/v1/widgets").await.ok() }).await;
+
+    for (call, expected, message) in beyond_limits() {
+        let (code, answer) = match call.send(&mut channel).await {
+            Ok(answer) => answer,
+            Err(error) => panic!("no answer with {message:?}: {error:#}\n{}", fs::read_to_string(&log).unwrap()),
+        };
+        assert!(code == expected && answer.contains(message), "not {expected} {message:?}: {code} {answer:.1000}");
+    }
+    assert_eq!(client.get::<ConfigMap>("default", "patched").await.unwrap(), patched);
+    client.create(&config_map("afterwards")).await.unwrap();
+    assert!(server.is_running());
 }

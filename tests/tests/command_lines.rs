@@ -214,6 +214,81 @@ async fn server_side_apply_takes_over_from_both_tools() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_side_diff_shows_changes_and_conflicts_and_stores_nothing() {
+    let Some(fixture) = Fixture::set_up().await else { return };
+    let map = |data: &str| format!("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: web\ndata: {data}\n");
+    fixture.file("before.yaml", &map("{a: one, b: two}"));
+    fixture.file("after.yaml", &map("{b: three}"));
+    fixture.run_ok("stay", "apply --server-side -f before.yaml");
+    let changes = |tool: &str, flags: &str| {
+        let output = fixture.run(tool, &format!("diff --server-side {flags} -f after.yaml"));
+        assert_eq!(output.status.code(), Some(1), "{tool}: {output:?}");
+        let text = String::from_utf8(output.stdout).unwrap();
+        let lines: Vec<&str> = text.lines().filter(|line| line.starts_with("- ") || line.starts_with("+ ")).collect();
+        lines.join("\n")
+    };
+    for tool in ["kubectl", "stay"] {
+        assert_eq!(fixture.run_ok(tool, "diff --server-side -f before.yaml"), "", "{tool}");
+        assert_eq!(changes(tool, ""), "-  a: one\n-  b: two\n+  b: three", "{tool}");
+    }
+
+    fixture.run_ok("stay", r#"patch cm web --type=merge -p {"data":{"b":"other"}}"#);
+    for tool in ["kubectl", "stay"] {
+        let output = fixture.run(tool, "diff --server-side -f after.yaml");
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && error.contains("Apply failed with 1 conflict"), "{tool}: {output:?}");
+        assert_eq!(changes(tool, "--force-conflicts"), "-  a: one\n-  b: other\n+  b: three", "{tool}");
+    }
+    assert_eq!(fixture.run_ok("stay", "get cm web -o jsonpath={.data.a},{.data.b}"), "one,other");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_token_with_the_role_view_in_one_namespace_reads_there_and_does_nothing_else() {
+    let Some(fixture) = Fixture::set_up().await else { return };
+    for line in [
+        "create namespace shop",
+        "create configmap prices -n shop",
+        "create serviceaccount reader -n shop",
+        "create rolebinding reader -n shop --clusterrole=view --serviceaccount=shop:reader",
+    ] {
+        fixture.run_ok("stay", line);
+    }
+    let token = fixture.run_ok("stay", "create token reader -n shop");
+    fs::copy(fixture.cluster.kubeconfig(), fixture.folder.path().join("reader")).unwrap();
+    let reader = |line: &str| format!("--kubeconfig=reader {line}");
+    fixture.run_ok("kubectl", &reader(&format!("config set-credentials reader --token={token}")));
+    fixture.run_ok("kubectl", &reader("config set-context --current --user=reader"));
+    // A controller gathers the rules of the role.
+    eventually("the binding holds", || async {
+        fixture.run("stay", &reader("auth can-i list configmaps -n shop")).status.success().then_some(())
+    })
+    .await;
+
+    for tool in ["kubectl", "stay"] {
+        let names = fixture.run_ok(tool, &reader("get configmaps -n shop -o name"));
+        assert!(names.contains("configmap/prices\n"), "{tool}: {names}");
+        for (line, refused) in [
+            ("get configmaps -n default", r#"list resource "configmaps" in API group "" in the namespace "default""#),
+            ("get configmaps -A", r#"list resource "configmaps" in API group "" at the cluster scope"#),
+            ("get secrets -n shop", r#"list resource "secrets""#),
+            ("create configmap more -n shop", r#"create resource "configmaps""#),
+            ("delete configmap prices -n shop", r#"delete resource "configmaps""#),
+        ] {
+            let output = fixture.run(tool, &reader(line));
+            let expected = format!(r#"User "system:serviceaccount:shop:reader" cannot {refused}"#);
+            assert_eq!(output.status.code(), Some(1), "{tool} {line}: {output:?}");
+            assert!(String::from_utf8_lossy(&output.stderr).contains(&expected), "{tool} {line}: {output:?}");
+        }
+        let rights = |namespace: &str| {
+            let table = fixture.run_ok(tool, &reader(&format!("auth can-i --list -n {namespace}")));
+            words(table.as_bytes()).into_iter().find(|row| row[0] == "configmaps").map(|row| row.join(" "))
+        };
+        assert_eq!(rights("shop").as_deref(), Some("configmaps [] [] [get list watch]"), "{tool}");
+        assert_eq!(rights("default"), None, "{tool}");
+    }
+}
+
 /// The words of an output, without column widths, which depend on the ages. The name of the tool is replaced.
 fn words(text: &[u8]) -> Vec<Vec<String>> {
     let is_age = |word: &str| {

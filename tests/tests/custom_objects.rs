@@ -9,8 +9,9 @@ use proto::{
     forestay::api::v1::View,
     k8s::{
         apiextensions::v1::CustomResourceDefinition,
-        core::v1::{ConfigMap, Namespace},
+        core::v1::{ConfigMap, Namespace, ResourceQuota, ResourceQuotaSpec},
         meta::v1::{DeleteOptions, OwnerReference},
+        resource::Quantity,
     },
 };
 use tests::{cluster::Cluster, eventually};
@@ -56,5 +57,37 @@ async fn custom_objects_go_with_their_namespace_and_their_definition() {
     assert!(client.get_object(target, View::Full).await.unwrap_err().is_not_found());
     let dependent = || async { client.get::<ConfigMap>("custom-resources", "of-w").await.err() };
     eventually("what belonged to the widget is gone", dependent).await;
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_quota_counts_the_objects_of_a_new_definition_and_refuses_one_too_many() {
+    let cluster = Cluster::start(&[]).await;
+    let client = &cluster.client;
+    // It leaves a widget in another namespace, which does not count.
+    client_testing::contract::custom_resources(client).await;
+    let resources = client.resources().await.unwrap();
+    let widgets = &resources.into_iter().find(|resource| resource.plural == "widgets").unwrap();
+    let count = &format!("count/{DEFINITION}");
+    let hard = [(count.clone(), Quantity { string: "1".into() })].into();
+    let spec = ResourceQuotaSpec { hard, ..ResourceQuotaSpec::default() };
+    let mut quota = ResourceQuota { spec: Some(spec), ..ResourceQuota::default() };
+    (quota.meta_mut().namespace, quota.meta_mut().name) = ("default".into(), "few".into());
+    client.create(&quota).await.unwrap();
+    let shows = |used: &'static str| async move {
+        let status = client.get::<ResourceQuota>("default", "few").await.unwrap().status?;
+        (status.used.get(count)?.string == used).then_some(())
+    };
+    let create = |name: &'static str| async move {
+        let widget = DynamicObject::new(widgets, "default", name).to_object().unwrap();
+        client.create_object(target_of(widgets, "default", name), widget).await
+    };
+
+    eventually("the quota shows no widget", || shows("0")).await;
+    create("first").await.unwrap();
+    eventually("the quota shows one widget", || shows("1")).await;
+    let refusal = create("second").await.unwrap_err();
+    assert_eq!(refusal.status().code, 403, "{refusal}");
+    assert!(refusal.to_string().contains(&format!("exceeded quota: few, requested: {count}=1")), "{refusal}");
     cluster.stop().await.unwrap();
 }

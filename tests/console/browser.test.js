@@ -39,6 +39,9 @@ const go = (address, target = page) => target.evaluate((address) => (location.ha
 const heading = (text, target = page) => target.getByRole("heading", { level: 1, name: text, exact: true }).waitFor();
 const see = (text, target = page) => target.getByText(text).first().waitFor();
 const press = (name, target = page) => target.getByRole("button", { name, exact: true }).click();
+/** The value beside a name in a list of facts. */
+const fact = (name) => page.locator(".facts > div").filter({ has: page.locator("dt").getByText(name, { exact: true }) }).locator("dd");
+const row = (table, text) => page.getByRole("table", { name: table, exact: true }).getByRole("row").filter({ hasText: text });
 
 async function picture(name, target = page) {
   if (pictures) await target.screenshot({ path: `${pictures}/${name}.png` });
@@ -106,6 +109,29 @@ test("the example is applied without a line of YAML written", async () => {
   await page.getByRole("link", { name: "Go to the guestbook" }).click();
   await heading("guestbook");
   await see("3 of 3 are ready");
+});
+
+test("before YAML is applied, the scheduler's plan says where its pods would run, or why they would not", async () => {
+  const deployment = (name, replicas, more) => `
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: ${name}, namespace: shop}
+spec:
+  replicas: ${replicas}
+  selector: {matchLabels: {app: ${name}}}
+  template:
+    metadata: {labels: {app: ${name}}}
+    spec: {containers: [{name: main, image: "main:1", ${more}}]}
+`;
+  await go("apply");
+  await heading("Apply YAML");
+  const text = `${deployment("small", 2, "")}---${deployment("huge", 1, "resources: {requests: {cpu: 10000}}")}`;
+  await page.getByLabel("YAML", { exact: true }).fill(text);
+  await press("Show what changes");
+  const plan = (name) => page.getByRole("list", { name: `Pods of ${name}` }).textContent();
+  assert.match(await plan("small"), /2 pods would run on n1/);
+  assert.match(await plan("huge"), /1 pod would not run: .*requests cpu 10000, and n1 has only/);
+  assert.doesNotMatch(await cluster.stay("get", "deployments", "-n", "shop"), /small|huge/);
 });
 
 test("a Deployment is scaled, and its pods appear by themselves", async () => {
@@ -186,6 +212,42 @@ test("a Service is the path of a request, and says where it breaks", async () =>
   await picture("service");
   await go("services/shop/lost");
   await see("No pod has the labels app=gone");
+});
+
+test("the page of the masters shows the leader, its term and when its certificates end", async () => {
+  await go("masters");
+  await heading("Masters");
+  await page.getByRole("heading", { level: 2, name: "n1", exact: true }).waitFor();
+  assert.equal(await fact("Role").textContent(), "Leader");
+  assert.match(await fact("Term").textContent(), /^[1-9]\d*$/);
+  const certificates = await fact("Certificates").locator("li .badge.good").allTextContents();
+  assert.match(certificates.join("\n"), /apiserver: (89|90) days$/m);
+  assert.match(certificates.join("\n"), /cluster authority: 36\d\d days$/m);
+  await see("There is none. forestay backup");
+});
+
+test("a node is shown with its state, its version and its pods", async () => {
+  const version = await cluster.stay("get", "node", "n1", "-o", "jsonpath={.status.nodeInfo.kubeletVersion}");
+  await go("nodes");
+  await row("Nodes", "n1").locator(".badge.good").getByText("Ready").waitFor();
+  await row("Nodes", "n1").getByText(version).waitFor();
+  await row("Nodes", "n1").getByRole("link", { name: "n1" }).click();
+  await heading("n1");
+  assert.match(await fact("Addresses").textContent(), /127\.0\.0\.1 \(InternalIP\)/);
+  await row("Pods on n1", "broken").getByText("Running").waitFor();
+});
+
+test("events stand beside what people changed, and are searched", async () => {
+  await go("events");
+  await heading("Events");
+  await page.getByLabel("Find").fill("broken");
+  await row("Events", "Scheduled").filter({ hasText: "shop/broken to n1" }).waitFor();
+  await page.getByLabel("Show").selectOption("Warning");
+  await row("Events", "Scheduled").waitFor({ state: "detached" });
+  await row("Events", "Pod broken").filter({ hasText: "settings" }).first().waitFor();
+  await page.getByLabel("Show").selectOption("Change");
+  await page.getByLabel("Find").fill("settings");
+  await row("Events", "ConfigMap settings").getByText("Created by console").waitFor();
 });
 
 test("who logs in with a token sees and may do what the roles allow", async () => {

@@ -90,18 +90,18 @@ const CALLS: &[Call] = &[
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 
 /// A store, and the ids of its members.
-struct Asked {
+struct StoreClient {
     channel: Channel,
     own: Member,
     added: u64,
 }
 
-impl Asked {
-    async fn at(channel: Channel) -> Asked {
+impl StoreClient {
+    async fn at(channel: Channel) -> StoreClient {
         let mut client = ClusterClient::new(channel.clone());
         let list = client.member_list(MemberListRequest { linearizable: true }).await.unwrap();
         let own = list.into_inner().members.remove(0);
-        Asked { channel, own, added: 0 }
+        StoreClient { channel, own, added: 0 }
     }
 
     fn id(&self, who: Who) -> u64 {
@@ -247,7 +247,7 @@ async fn members_and_maintenance_go_as_those_of_etcd() {
     for program in ETCDS.into_iter().filter(|program| is_installed(program)) {
         let (_etcd, theirs) = etcd(program).await;
         let (node, _folder, ours) = ours_with_a_door().await;
-        let (mut theirs, mut ours) = (Asked::at(theirs).await, Asked::at(ours).await);
+        let (mut theirs, mut ours) = (StoreClient::at(theirs).await, StoreClient::at(ours).await);
         let mut differences = Vec::new();
         for (number, call) in CALLS.iter().enumerate() {
             let expected = loop {

@@ -78,15 +78,15 @@ pub fn check(actions: impl IntoIterator<Item = Action>, expected: Expect) {
 
 /// Objects that plans are done on, as the API would, without its refusals.
 #[derive(Default, Debug)]
-pub struct World {
+pub struct FakeObjects {
     objects: BTreeMap<(u32, String, String), Object>,
     made: u64,
 }
 
-/// Revisions of a [`World`] begin here: no object that a test names has one as high.
+/// Revisions of a [`FakeObjects`] begin here: no object that a test names has one as high.
 const FIRST_REVISION: u64 = 1000;
 
-impl World {
+impl FakeObjects {
     pub fn with<K: Resource>(mut self, objects: impl IntoIterator<Item = K>) -> Self {
         for object in objects {
             self.put(&object);
@@ -152,27 +152,27 @@ impl World {
 /// # Panics
 /// Where that does not happen within `rounds`.
 pub fn settles(
-    world: &mut World,
+    fake_objects: &mut FakeObjects,
     rounds: usize,
-    plan: impl Fn(&World) -> Vec<Action>,
-    act: &[fn(&mut World, &Action)],
+    plan: impl Fn(&FakeObjects) -> Vec<Action>,
+    act: &[fn(&mut FakeObjects, &Action)],
 ) {
     for _ in 0..rounds {
-        let actions = plan(world);
+        let actions = plan(fake_objects);
         if !actions.iter().any(Action::is_write) {
             return;
         }
         for action in &actions {
-            act.iter().for_each(|act| act(world, action));
+            act.iter().for_each(|act| act(fake_objects, action));
         }
     }
-    let left: Vec<String> = plan(world).iter().map(Action::to_string).collect();
+    let left: Vec<String> = plan(fake_objects).iter().map(Action::to_string).collect();
     assert!(left.is_empty(), "not settled after {rounds} rounds: {left:#?}");
 }
 
 /// Does actions on one kind, for [`settles`].
-pub fn acting<K: Resource>(world: &mut World, action: &Action) {
-    world.act::<K>(action);
+pub fn acting<K: Resource>(fake_objects: &mut FakeObjects, action: &Action) {
+    fake_objects.act::<K>(action);
 }
 
 /// Does plans, with every pod running and ready after each, until one has nothing to write. Gives all they wrote but statuses,
@@ -180,10 +180,14 @@ pub fn acting<K: Resource>(world: &mut World, action: &Action) {
 ///
 /// # Panics
 /// Where that does not happen within 100 plans.
-pub fn transcript(world: &mut World, plan: impl Fn(&World) -> Vec<Action>, act: &[fn(&mut World, &Action)]) -> String {
+pub fn transcript(
+    fake_objects: &mut FakeObjects,
+    plan: impl Fn(&FakeObjects) -> Vec<Action>,
+    act: &[fn(&mut FakeObjects, &Action)],
+) -> String {
     let mut lines = Vec::new();
     for _ in 0..100 {
-        let actions: Vec<Action> = plan(world).into_iter().filter(Action::is_write).collect();
+        let actions: Vec<Action> = plan(fake_objects).into_iter().filter(Action::is_write).collect();
         if actions.is_empty() {
             return lines.join("--\n");
         }
@@ -191,10 +195,10 @@ pub fn transcript(world: &mut World, plan: impl Fn(&World) -> Vec<Action>, act: 
         let told: String = told.map(|action| format!("{action}\n")).collect();
         lines.extend((!told.is_empty()).then_some(told));
         for action in &actions {
-            act.iter().for_each(|act| act(world, action));
+            act.iter().for_each(|act| act(fake_objects, action));
         }
-        for pod in world.list::<Pod>().iter().filter(|pod| !model::pod::is_ready(pod)) {
-            world.put(&ready(running(Pod::clone(pod), "n1", "10.0.0.1"), 60));
+        for pod in fake_objects.list::<Pod>().iter().filter(|pod| !model::pod::is_ready(pod)) {
+            fake_objects.put(&ready(running(Pod::clone(pod), "n1", "10.0.0.1"), 60));
         }
     }
     panic!("not settled after 100 plans: {lines:#?}");

@@ -24,7 +24,7 @@ pub type Values = Result<Vec<MetricValue>, String>;
 
 /// Where a metric is read.
 #[derive(Debug, PartialEq)]
-enum Place {
+enum MetricPath {
     /// A path below the version of the custom metrics API.
     Custom(String),
     /// A path below the external metrics API.
@@ -44,14 +44,14 @@ pub async fn read(
         Some(if group.is_empty() { found.plural } else { format!("{}.{group}", found.plural) })
     };
     let places = metrics.iter().filter_map(|metric| Some((metric, place(metric, namespace, selector, &resource)?)));
-    let places: Vec<(&MetricSpec, Result<Place, String>)> = places.collect();
-    let is_custom = places.iter().any(|(_, place)| matches!(place, Ok(Place::Custom(_))));
+    let places: Vec<(&MetricSpec, Result<MetricPath, String>)> = places.collect();
+    let is_custom = places.iter().any(|(_, place)| matches!(place, Ok(MetricPath::Custom(_))));
     let version = if is_custom { custom_version(client).await } else { Ok("") };
     let mut read = Vec::with_capacity(places.len());
     for (metric, place) in places {
         let path = match place {
-            Ok(Place::Custom(path)) => version.clone().map(|version| format!("/apis/{CUSTOM}/{version}/{path}")),
-            Ok(Place::External(path)) => Ok(format!("/apis/{EXTERNAL}/{path}")),
+            Ok(MetricPath::Custom(path)) => version.clone().map(|version| format!("/apis/{CUSTOM}/{version}/{path}")),
+            Ok(MetricPath::External(path)) => Ok(format!("/apis/{EXTERNAL}/{path}")),
             Err(error) => Err(error),
         };
         let found = match path {
@@ -80,7 +80,7 @@ fn place(
     namespace: &str,
     selector: &str,
     resource: &impl Fn(&str, &str) -> Option<String>,
-) -> Option<Result<Place, String>> {
+) -> Option<Result<MetricPath, String>> {
     let query = |pairs: &[(&str, &str)]| {
         let pairs = pairs.iter().filter(|(_, value)| !value.is_empty());
         let pairs: Vec<String> = pairs.map(|(name, value)| format!("{name}={}", escaped(value))).collect();
@@ -95,7 +95,7 @@ fn place(
     if let Some(source) = &metric.pods {
         return Some(labels(&source.metric).map(|(name, labels)| {
             let query = query(&[("labelSelector", selector), ("metricLabelSelector", &labels)]);
-            Place::Custom(format!("namespaces/{namespace}/pods/*/{name}{query}"))
+            MetricPath::Custom(format!("namespaces/{namespace}/pods/*/{name}{query}"))
         }));
     }
     if let Some(source) = &metric.object {
@@ -105,16 +105,16 @@ fn place(
             let query = query(&[("metricLabelSelector", &labels)]);
             if group.is_empty() && object.kind == "Namespace" {
                 // Its own, whatever the name says: other namespaces are none of its business.
-                return Ok(Place::Custom(format!("namespaces/{namespace}/metrics/{name}{query}")));
+                return Ok(MetricPath::Custom(format!("namespaces/{namespace}/metrics/{name}{query}")));
             }
             let plural = resource(group, &object.kind);
             let plural = plural.ok_or_else(|| format!("no matches for kind {:?} in group {group:?}", object.kind))?;
-            Ok(Place::Custom(format!("namespaces/{namespace}/{plural}/{}/{name}{query}", escaped(&object.name))))
+            Ok(MetricPath::Custom(format!("namespaces/{namespace}/{plural}/{}/{name}{query}", escaped(&object.name))))
         }));
     }
     let source = metric.external.as_ref()?;
     Some(labels(&source.metric).map(|(name, labels)| {
-        Place::External(format!("namespaces/{namespace}/{name}{}", query(&[("labelSelector", &labels)])))
+        MetricPath::External(format!("namespaces/{namespace}/{name}{}", query(&[("labelSelector", &labels)])))
     }))
 }
 

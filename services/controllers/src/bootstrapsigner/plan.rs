@@ -80,7 +80,7 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
-    use crate::testing::{World, acting, check, named, now, settles};
+    use crate::testing::{FakeObjects, acting, check, named, now, settles};
 
     const CONTENT: &str = "clusters: []";
 
@@ -116,21 +116,21 @@ mod tests {
             token("eeeeee", &[("token-id", "ffffff")]),
             token("gggggg", &[]),
         ];
-        let mut world = World::default().with([cluster_info(&["bbbbbb", "gggggg"])]);
-        let observe = |world: &World| Snapshot {
-            cluster_info: world.get("cluster-info").unwrap(),
+        let mut fake_objects = FakeObjects::default().with([cluster_info(&["bbbbbb", "gggggg"])]);
+        let observe = |fake_objects: &FakeObjects| Snapshot {
+            cluster_info: fake_objects.get("cluster-info").unwrap(),
             tokens: Some(tokens.clone()),
             now: now(),
         };
         check(
-            plan(&observe(&world)),
+            plan(&observe(&fake_objects)),
             expect![[r#"
                 wake at 1970-01-12T13:46:41Z
                 update configmap/cluster-info signatures
             "#]],
         );
-        settles(&mut world, 2, |world| plan(&observe(world)), &[acting::<ConfigMap>]);
-        let signed = world.get::<ConfigMap>("cluster-info").unwrap();
+        settles(&mut fake_objects, 2, |fake_objects| plan(&observe(fake_objects)), &[acting::<ConfigMap>]);
+        let signed = fake_objects.get::<ConfigMap>("cluster-info").unwrap();
         let keys: Vec<&str> = signed.data.keys().map(String::as_str).collect();
         assert_eq!(keys, ["jws-kubeconfig-aaaaaa", "jws-kubeconfig-gggggg", "kubeconfig", "note"]);
         assert_ne!(signed.data["jws-kubeconfig-gggggg"], "old");

@@ -5,7 +5,7 @@ use proto::k8s::certificates::v1::{
 };
 
 use super::*;
-use crate::testing::{World, acting, ago, check, named, now, settles};
+use crate::testing::{FakeObjects, acting, ago, check, named, now, settles};
 
 const KUBELET: &str = "kubernetes.io/kube-apiserver-client-kubelet";
 const USER: &str = "kubernetes.io/kube-apiserver-client";
@@ -153,9 +153,9 @@ proptest! {
         can_sign: bool,
     ) {
         let conditions: Vec<(&str, i64)> = conditions.iter().map(|(kind, age)| (kind.as_str(), *age)).collect();
-        let mut world = World::default().with([request(&signer, &user, &conditions)]);
-        let observed = |world: &World| {
-            let Some(request) = world.get::<CertificateSigningRequest>("r") else { return Vec::new() };
+        let mut fake_objects = FakeObjects::default().with([request(&signer, &user, &conditions)]);
+        let observed = |fake_objects: &FakeObjects| {
+            let Some(request) = fake_objects.get::<CertificateSigningRequest>("r") else { return Vec::new() };
             let answer = match next_step(&request) {
                 Step::Approve(approvals) if may_be_approved => Some(Answer::Allowed(approvals[0])),
                 Step::Sign if can_sign => Some(Answer::Signed("PEM".into())),
@@ -163,6 +163,6 @@ proptest! {
             };
             plan(&Snapshot { request, answer, now: now() })
         };
-        settles(&mut world, 3, observed, &[acting::<CertificateSigningRequest>]);
+        settles(&mut fake_objects, 3, observed, &[acting::<CertificateSigningRequest>]);
     }
 }

@@ -59,7 +59,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::testing::{World, acting, check, labels, named, settles};
+    use crate::testing::{FakeObjects, acting, check, labels, named, settles};
 
     fn part(name: &str, to: &str, resource: &str) -> ClusterRole {
         let mut role: ClusterRole = named(name);
@@ -74,21 +74,21 @@ mod tests {
         ClusterRole { aggregation_rule, ..named(name) }
     }
 
-    fn snapshot(world: &World, name: &str) -> Snapshot {
-        Snapshot { role: world.get(name).unwrap(), all: world.list() }
+    fn snapshot(fake_objects: &FakeObjects, name: &str) -> Snapshot {
+        Snapshot { role: fake_objects.get(name).unwrap(), all: fake_objects.list() }
     }
 
     #[test]
     fn a_role_follows_those_that_it_selects() {
         let roles = [whole("view", "to-view"), part("pods", "to-view", "pods"), part("jobs", "to-edit", "jobs")];
-        let mut world = World::default().with(roles);
-        check(plan(&snapshot(&world, "view")), expect!["update clusterrole/view\n"]);
-        check(plan(&snapshot(&world, "pods")), expect![""]);
-        settles(&mut world, 1, |world| plan(&snapshot(world, "view")), &[acting::<ClusterRole>]);
-        assert_eq!(world.get::<ClusterRole>("view").unwrap().rules[0].resources, ["pods"]);
-        let mut world = world.without::<ClusterRole>("pods");
-        settles(&mut world, 1, |world| plan(&snapshot(world, "view")), &[acting::<ClusterRole>]);
-        assert!(world.get::<ClusterRole>("view").unwrap().rules.is_empty());
+        let mut fake_objects = FakeObjects::default().with(roles);
+        check(plan(&snapshot(&fake_objects, "view")), expect!["update clusterrole/view\n"]);
+        check(plan(&snapshot(&fake_objects, "pods")), expect![""]);
+        settles(&mut fake_objects, 1, |fake_objects| plan(&snapshot(fake_objects, "view")), &[acting::<ClusterRole>]);
+        assert_eq!(fake_objects.get::<ClusterRole>("view").unwrap().rules[0].resources, ["pods"]);
+        let mut fake_objects = fake_objects.without::<ClusterRole>("pods");
+        settles(&mut fake_objects, 1, |fake_objects| plan(&snapshot(fake_objects, "view")), &[acting::<ClusterRole>]);
+        assert!(fake_objects.get::<ClusterRole>("view").unwrap().rules.is_empty());
     }
 
     #[test]
@@ -96,9 +96,11 @@ mod tests {
         let mut view = whole("view", "to-view");
         view.meta_mut().labels = labels(&[("to-edit", "true")]);
         let roles = [whole("edit", "to-edit"), view, part("pods", "to-view", "pods")];
-        let mut world = World::default().with(roles);
-        let both = |world: &World| ["view", "edit"].iter().flat_map(|name| plan(&snapshot(world, name))).collect();
-        settles(&mut world, 3, both, &[acting::<ClusterRole>]);
-        assert_eq!(world.get::<ClusterRole>("edit").unwrap().rules[0].resources, ["pods"]);
+        let mut fake_objects = FakeObjects::default().with(roles);
+        let both = |fake_objects: &FakeObjects| {
+            ["view", "edit"].iter().flat_map(|name| plan(&snapshot(fake_objects, name))).collect()
+        };
+        settles(&mut fake_objects, 3, both, &[acting::<ClusterRole>]);
+        assert_eq!(fake_objects.get::<ClusterRole>("edit").unwrap().rules[0].resources, ["pods"]);
     }
 }

@@ -12,10 +12,10 @@ use proto::k8s::{
 use super::*;
 use crate::{
     revisions::Revisions,
-    testing::{World, acting, ago, check, labels, named, now, ready, running, transcript},
+    testing::{FakeObjects, acting, ago, check, labels, named, now, ready, running, transcript},
 };
 
-const ACT: [fn(&mut World, &Action); 3] = [acting::<DaemonSet>, acting::<Pod>, acting::<ControllerRevision>];
+const ACT: [fn(&mut FakeObjects, &Action); 3] = [acting::<DaemonSet>, acting::<Pod>, acting::<ControllerRevision>];
 
 fn agent() -> DaemonSet {
     let mut set: DaemonSet = named("agent");
@@ -55,49 +55,49 @@ fn linux(count: usize) -> impl Iterator<Item = Node> {
     (1..=count).map(|at| node(&format!("n{at}"), "linux", None))
 }
 
-fn observe(world: &World) -> Snapshot {
+fn observe(fake_objects: &FakeObjects) -> Snapshot {
     Snapshot {
-        set: world.get("agent").unwrap(),
-        nodes: world.list(),
-        pods: world.list(),
-        revisions: Revisions { seen: world.list(), same_name: None },
+        set: fake_objects.get("agent").unwrap(),
+        nodes: fake_objects.list(),
+        pods: fake_objects.list(),
+        revisions: Revisions { seen: fake_objects.list(), same_name: None },
         retries: HashMap::new(),
         now: now(),
     }
 }
 
-fn planned(world: &World) -> Vec<Action> {
-    plan(&observe(world))
+fn planned(fake_objects: &FakeObjects) -> Vec<Action> {
+    plan(&observe(fake_objects))
 }
 
-fn edit<K: proto::Resource>(world: &mut World, name: &str, edit: impl FnOnce(&mut K)) {
-    let mut object = K::clone(&world.get::<K>(name).unwrap());
+fn edit<K: proto::Resource>(fake_objects: &mut FakeObjects, name: &str, edit: impl FnOnce(&mut K)) {
+    let mut object = K::clone(&fake_objects.get::<K>(name).unwrap());
     edit(&mut object);
-    world.put(&object);
+    fake_objects.put(&object);
 }
 
 /// Binds each pod to the node it was made for, as the scheduler does, and lets it run there.
-fn run(world: &mut World, pod: &Pod) {
+fn run(fake_objects: &mut FakeObjects, pod: &Pod) {
     let node = placement::node_of(pod).unwrap().to_owned();
-    world.put(&ready(running(pod.clone(), &node, "10.0.0.1"), 60));
+    fake_objects.put(&ready(running(pod.clone(), &node, "10.0.0.1"), 60));
 }
 
 /// All that follows from the objects, with every pod ready at once.
-fn settle(world: &mut World) -> String {
-    let bind = |world: &mut World, action: &Action| {
+fn settle(fake_objects: &mut FakeObjects) -> String {
+    let bind = |fake_objects: &mut FakeObjects, action: &Action| {
         if let Action::Create(_) = action {
-            for pod in world.list::<Pod>().iter().filter(|pod| !model::pod::is_scheduled(pod)) {
-                run(world, pod);
+            for pod in fake_objects.list::<Pod>().iter().filter(|pod| !model::pod::is_scheduled(pod)) {
+                run(fake_objects, pod);
             }
         }
     };
-    transcript(world, planned, &[ACT[0], ACT[1], ACT[2], bind])
+    transcript(fake_objects, planned, &[ACT[0], ACT[1], ACT[2], bind])
 }
 
-fn settled(nodes: impl IntoIterator<Item = Node>) -> World {
-    let mut world = World::default().with([agent()]).with(nodes);
-    settle(&mut world);
-    world
+fn settled(nodes: impl IntoIterator<Item = Node>) -> FakeObjects {
+    let mut fake_objects = FakeObjects::default().with([agent()]).with(nodes);
+    settle(&mut fake_objects);
+    fake_objects
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn each_node_that_fits_gets_one_pod() {
         node("cordoned", "linux", Some(("node.kubernetes.io/unschedulable", "NoSchedule"))),
         node("silent", "linux", Some(("node.kubernetes.io/unreachable", "NoExecute"))),
     ];
-    let mut world = World::default().with([agent()]).with(nodes);
+    let mut fake_objects = FakeObjects::default().with([agent()]).with(nodes);
     expect![[r#"
         create controllerrevision/agent-757f64466f
         --
@@ -117,31 +117,31 @@ fn each_node_that_fits_gets_one_pod() {
         create pod/agent-* on plain
         create pod/agent-* on silent
     "#]]
-    .assert_eq(&settle(&mut world));
-    assert_eq!(planned(&world), [], "it is settled");
+    .assert_eq(&settle(&mut fake_objects));
+    assert_eq!(planned(&fake_objects), [], "it is settled");
 }
 
 #[test]
 fn a_pod_is_made_for_one_node_of_the_present_revision() {
-    let world = settled([node("n1", "linux", None)]);
-    let [pod] = &world.list::<Pod>()[..] else { panic!("one pod") };
+    let fake_objects = settled([node("n1", "linux", None)]);
+    let [pod] = &fake_objects.list::<Pod>()[..] else { panic!("one pod") };
     let mut unbound = Pod::clone(pod);
     unbound.spec.as_mut().unwrap().node_name.clear();
     assert_eq!(placement::node_of(&unbound), Some("n1"));
-    let revision = &world.list::<ControllerRevision>()[0];
+    let revision = &fake_objects.list::<ControllerRevision>()[0];
     assert_eq!(pod.meta().labels["controller-revision-hash"], revision.meta().labels["controller-revision-hash"]);
     assert_eq!(model::pod::spec(pod).tolerations.len(), 6);
 }
 
 #[test]
 fn a_node_that_changes_gains_keeps_or_loses_its_pod() {
-    let mut world = settled(linux(3));
-    edit(&mut world, "n1", |node: &mut Node| node.meta_mut().labels = labels(&[("os", "other")]));
-    edit(&mut world, "n2", |it: &mut Node| it.spec = node("", "", Some(("dedicated", "NoSchedule"))).spec);
-    edit(&mut world, "n3", |it: &mut Node| it.spec = node("", "", Some(("dedicated", "NoExecute"))).spec);
-    world.put(&node("n4", "linux", None));
+    let mut fake_objects = settled(linux(3));
+    edit(&mut fake_objects, "n1", |node: &mut Node| node.meta_mut().labels = labels(&[("os", "other")]));
+    edit(&mut fake_objects, "n2", |it: &mut Node| it.spec = node("", "", Some(("dedicated", "NoSchedule"))).spec);
+    edit(&mut fake_objects, "n3", |it: &mut Node| it.spec = node("", "", Some(("dedicated", "NoExecute"))).spec);
+    fake_objects.put(&node("n4", "linux", None));
     check(
-        planned(&world),
+        planned(&fake_objects),
         expect![[r#"
         status daemonset/agent desired=1 current=0 ready=0 updated=0 available=0 misscheduled=3
         delete pod/agent-8
@@ -153,12 +153,12 @@ fn a_node_that_changes_gains_keeps_or_loses_its_pod() {
 
 #[test]
 fn a_pod_for_a_node_that_is_gone_is_deleted_unless_it_was_bound() {
-    let mut world = settled(linux(2));
-    let pod = world.list::<Pod>()[0].clone();
-    edit(&mut world, &pod.meta().name, |pod: &mut Pod| pod.spec.as_mut().unwrap().node_name.clear());
-    world = world.without::<Node>("n1").without::<Node>("n2");
+    let mut fake_objects = settled(linux(2));
+    let pod = fake_objects.list::<Pod>()[0].clone();
+    edit(&mut fake_objects, &pod.meta().name, |pod: &mut Pod| pod.spec.as_mut().unwrap().node_name.clear());
+    fake_objects = fake_objects.without::<Node>("n1").without::<Node>("n2");
     check(
-        planned(&world),
+        planned(&fake_objects),
         expect![[r#"
         status daemonset/agent desired=0 current=0 ready=0 updated=0 available=0 misscheduled=0
         delete pod/agent-11
@@ -168,8 +168,8 @@ fn a_pod_for_a_node_that_is_gone_is_deleted_unless_it_was_bound() {
 
 #[test]
 fn a_new_template_replaces_as_many_pods_as_may_be_unavailable() {
-    let mut world = settled(linux(5));
-    edit(&mut world, "agent", |set: &mut DaemonSet| {
+    let mut fake_objects = settled(linux(5));
+    edit(&mut fake_objects, "agent", |set: &mut DaemonSet| {
         image(set, "b");
         rolling(set, 2, 0);
     });
@@ -192,13 +192,13 @@ fn a_new_template_replaces_as_many_pods_as_may_be_unavailable() {
         --
         create pod/agent-* on n5
     "#]]
-    .assert_eq(&settle(&mut world));
+    .assert_eq(&settle(&mut fake_objects));
 }
 
 #[test]
 fn a_surge_makes_the_new_pod_before_the_old_one_goes() {
-    let mut world = settled(linux(2));
-    edit(&mut world, "agent", |set: &mut DaemonSet| {
+    let mut fake_objects = settled(linux(2));
+    edit(&mut fake_objects, "agent", |set: &mut DaemonSet| {
         image(set, "b");
         rolling(set, 0, 1);
     });
@@ -213,13 +213,13 @@ fn a_surge_makes_the_new_pod_before_the_old_one_goes() {
         --
         delete pod/agent-11
     "#]]
-    .assert_eq(&settle(&mut world));
+    .assert_eq(&settle(&mut fake_objects));
 }
 
 #[test]
 fn pods_are_replaced_by_hand_where_the_strategy_says_so() {
-    let mut world = settled(linux(2));
-    edit(&mut world, "agent", |set: &mut DaemonSet| {
+    let mut fake_objects = settled(linux(2));
+    edit(&mut fake_objects, "agent", |set: &mut DaemonSet| {
         image(set, "b");
         set.spec.as_mut().unwrap().update_strategy =
             Some(DaemonSetUpdateStrategy { r#type: "OnDelete".into(), rolling_update: None });
@@ -227,24 +227,24 @@ fn pods_are_replaced_by_hand_where_the_strategy_says_so() {
     expect![[r#"
         create controllerrevision/agent-9997b97c8
     "#]]
-    .assert_eq(&settle(&mut world));
-    let updated = world.get::<DaemonSet>("agent").unwrap().status.as_ref().unwrap().updated_number_scheduled;
+    .assert_eq(&settle(&mut fake_objects));
+    let updated = fake_objects.get::<DaemonSet>("agent").unwrap().status.as_ref().unwrap().updated_number_scheduled;
     assert_eq!(updated, 0);
 }
 
 /// A node's only pod has failed, and may be replaced in 8 s.
-fn with_failed_pod(mut world: World) -> (Snapshot, Timestamp) {
-    let pod = world.list::<Pod>()[0].clone();
-    edit(&mut world, &pod.meta().name, |pod: &mut Pod| pod.status.as_mut().unwrap().phase = "Failed".into());
+fn with_failed_pod(mut fake_objects: FakeObjects) -> (Snapshot, Timestamp) {
+    let pod = fake_objects.list::<Pod>()[0].clone();
+    edit(&mut fake_objects, &pod.meta().name, |pod: &mut Pod| pod.status.as_mut().unwrap().phase = "Failed".into());
     let due = now() + jiff::SignedDuration::from_secs(8);
-    (Snapshot { retries: [(pod.meta().uid.clone(), due)].into(), ..observe(&world) }, due)
+    (Snapshot { retries: [(pod.meta().uid.clone(), due)].into(), ..observe(&fake_objects) }, due)
 }
 
 #[test]
 fn a_failed_pod_keeps_its_place_until_its_back_off_is_over_also_where_a_surge_is_allowed() {
-    let mut world = settled(linux(1));
-    edit(&mut world, "agent", |set: &mut DaemonSet| rolling(set, 0, 1));
-    let (mut snapshot, due) = with_failed_pod(world);
+    let mut fake_objects = settled(linux(1));
+    edit(&mut fake_objects, "agent", |set: &mut DaemonSet| rolling(set, 0, 1));
+    let (mut snapshot, due) = with_failed_pod(fake_objects);
     check(
         plan(&snapshot),
         expect![[r#"
@@ -283,12 +283,12 @@ fn a_failed_pod_is_replaced_when_its_back_off_is_over() {
 
 #[test]
 fn a_surplus_pod_goes_and_the_oldest_stays() {
-    let mut world = settled(linux(1));
-    let mut twin = Pod::clone(&world.list::<Pod>()[0]);
+    let mut fake_objects = settled(linux(1));
+    let mut twin = Pod::clone(&fake_objects.list::<Pod>()[0]);
     (twin.meta_mut().name, twin.meta_mut().creation_timestamp) = ("elder".into(), Some(ago(9000)));
-    world.put(&twin);
+    fake_objects.put(&twin);
     check(
-        planned(&world),
+        planned(&fake_objects),
         expect![[r#"
         delete pod/agent-8
     "#]],
@@ -305,9 +305,9 @@ proptest! {
         updates in proptest::collection::vec((0..3_u8, any::<bool>(), 1..4_usize), 1..4),
         luck in proptest::collection::vec(any::<bool>(), 0..300),
     ) {
-        let (mut world, mut luck) = (settled(linux(nodes)), luck.into_iter());
+        let (mut fake_objects, mut luck) = (settled(linux(nodes)), luck.into_iter());
         for (template, is_surge, limit) in updates {
-            edit(&mut world, "agent", |set: &mut DaemonSet| {
+            edit(&mut fake_objects, "agent", |set: &mut DaemonSet| {
                 image(set, &template.to_string());
                 let limit = i32::try_from(limit).unwrap();
                 if is_surge { rolling(set, 0, limit) } else { rolling(set, limit, 0) }
@@ -315,9 +315,9 @@ proptest! {
             let (min, max) = if is_surge { (nodes, nodes + limit) } else { (nodes.saturating_sub(limit), nodes) };
             let mut is_settled = false;
             for _ in 0..400 {
-                let actions: Vec<Action> = planned(&world).into_iter().filter(Action::is_write).collect();
-                actions.iter().for_each(|action| ACT.iter().for_each(|act| act(&mut world, action)));
-                let pods = world.list::<Pod>();
+                let actions: Vec<Action> = planned(&fake_objects).into_iter().filter(Action::is_write).collect();
+                actions.iter().for_each(|action| ACT.iter().for_each(|act| act(&mut fake_objects, action)));
+                let pods = fake_objects.list::<Pod>();
                 let up = pods.iter().filter(|pod| model::pod::is_ready(pod)).count();
                 prop_assert!(up >= min, "{} pods are up, at least {} are needed", up, min);
                 prop_assert!(pods.len() <= max, "{} pods, at most {} are allowed", pods.len(), max);
@@ -327,16 +327,16 @@ proptest! {
                 }
                 for pod in pods.iter().filter(|pod| !model::pod::is_ready(pod)) {
                     if luck.next().unwrap_or(true) {
-                        run(&mut world, pod);
+                        run(&mut fake_objects, pod);
                     }
                 }
             }
             prop_assert!(is_settled, "the update does not end");
-            let status = world.get::<DaemonSet>("agent").unwrap().status.clone().unwrap();
+            let status = fake_objects.get::<DaemonSet>("agent").unwrap().status.clone().unwrap();
             let counts = (status.desired_number_scheduled, status.updated_number_scheduled, status.number_available);
             let nodes = i32::try_from(nodes).unwrap();
             prop_assert_eq!(counts, (nodes, nodes, nodes));
-            prop_assert_eq!(world.list::<Pod>().len(), usize::try_from(nodes).unwrap());
+            prop_assert_eq!(fake_objects.list::<Pod>().len(), usize::try_from(nodes).unwrap());
         }
     }
 }

@@ -10,7 +10,7 @@ use proto::k8s::{
 };
 
 use super::{size::size, *};
-use crate::testing::{World, acting, ago, check, labels, named, now, pod};
+use crate::testing::{FakeObjects, acting, ago, check, labels, named, now, pod};
 
 fn web(replicas: i32, image: &str) -> Deployment {
     let mut deployment: Deployment = named("web");
@@ -258,14 +258,14 @@ fn a_name_that_belongs_to_another_leads_to_the_next_one() {
 }
 
 /// What the ReplicaSet controller, the scheduler and the kubelets make of the sizes: pods come and go by and by.
-fn advance(world: &mut World, luck: &mut impl Iterator<Item = u8>) {
-    for set in world.list::<ReplicaSet>() {
+fn advance(fake_objects: &mut FakeObjects, luck: &mut impl Iterator<Item = u8>) {
+    for set in fake_objects.list::<ReplicaSet>() {
         let mut set = ReplicaSet::clone(&set);
         let before = set.status.as_ref().map_or(0, |status| status.available_replicas);
         let more = i32::from(luck.next().unwrap_or(9) % 4);
         let now_available = (before + more).min(size(&set));
         available(&mut set, now_available);
-        world.put(&set);
+        fake_objects.put(&set);
     }
 }
 
@@ -278,44 +278,44 @@ proptest! {
         templates in proptest::collection::vec(0..4_u8, 1..4), luck in proptest::collection::vec(any::<u8>(), 0..200),
     ) {
         let mut luck = luck.into_iter();
-        let mut world = World::default().with([web(replicas, "first")]);
-        let step = |world: &mut World| -> bool {
-            let deployment = world.get::<Deployment>("web").unwrap();
-            let sets = world.list::<ReplicaSet>().iter().map(|set| ReplicaSet::clone(set)).collect();
+        let mut fake_objects = FakeObjects::default().with([web(replicas, "first")]);
+        let step = |fake_objects: &mut FakeObjects| -> bool {
+            let deployment = fake_objects.get::<Deployment>("web").unwrap();
+            let sets = fake_objects.list::<ReplicaSet>().iter().map(|set| ReplicaSet::clone(set)).collect();
             let actions = plan(&snapshot(&deployment, sets));
             for action in &actions {
-                acting::<ReplicaSet>(world, action);
-                acting::<Deployment>(world, action);
+                acting::<ReplicaSet>(fake_objects, action);
+                acting::<Deployment>(fake_objects, action);
             }
             actions.iter().any(Action::is_write)
         };
-        let settle = |world: &mut World, luck: &mut std::vec::IntoIter<u8>, min: i32, max: i32| {
+        let settle = |fake_objects: &mut FakeObjects, luck: &mut std::vec::IntoIter<u8>, min: i32, max: i32| {
             for _ in 0..400 {
-                let is_busy = step(world);
-                let sets = world.list::<ReplicaSet>();
+                let is_busy = step(fake_objects);
+                let sets = fake_objects.list::<ReplicaSet>();
                 let total: i32 = sets.iter().map(|set| size(set)).sum();
                 let ready: i32 = sets.iter().map(|set| size::available(set).min(size(set))).sum();
                 prop_assert!(total <= max, "{} pods, at most {} are allowed", total, max);
                 prop_assert!(ready >= min, "{} available pods, at least {} are needed", ready, min);
                 let is_ready = ready == total;
-                advance(world, luck);
+                advance(fake_objects, luck);
                 if !is_busy && is_ready {
                     return Ok(());
                 }
             }
             Err(TestCaseError::fail("the rollout does not end"))
         };
-        settle(&mut world, &mut luck, 0, replicas)?;
+        settle(&mut fake_objects, &mut luck, 0, replicas)?;
         for template in templates {
-            let before = world.get::<Deployment>("web").unwrap();
+            let before = fake_objects.get::<Deployment>("web").unwrap();
             let mut next = web(replicas, &template.to_string());
             rolling(&mut next, surge, unavailable);
             next.status.clone_from(&before.status);
             next.metadata.clone_from(&before.metadata);
             let limits = size::RollingUpdateLimits::of(&next);
-            world.put(&next);
-            settle(&mut world, &mut luck, replicas - limits.unavailable, replicas + limits.surge)?;
-            let new = world.list::<ReplicaSet>().into_iter().find(|set| size(set) > 0);
+            fake_objects.put(&next);
+            settle(&mut fake_objects, &mut luck, replicas - limits.unavailable, replicas + limits.surge)?;
+            let new = fake_objects.list::<ReplicaSet>().into_iter().find(|set| size(set) > 0);
             prop_assert_eq!(new.map_or(0, |set| size(&set)), replicas);
         }
     }

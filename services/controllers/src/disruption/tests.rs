@@ -9,7 +9,7 @@ use proto::k8s::{
 };
 
 use super::*;
-use crate::testing::{World, acting, ago, check, labels, named, now, pod, ready, running, settles};
+use crate::testing::{FakeObjects, acting, ago, check, labels, named, now, pod, ready, running, settles};
 
 fn number(int_val: i32) -> Option<IntOrString> {
     Some(IntOrString { int_val, ..Default::default() })
@@ -173,13 +173,13 @@ proptest! {
     #[test]
     fn budgets_settle(min in 0i32..6, replicas in 0i32..6, healthy in 0usize..6, is_share: bool) {
         let bound = if is_share { percent(&format!("{}%", min * 20)) } else { number(min) };
-        let mut world = World::default().with([budget(None, bound)]);
-        let observe = |world: &World| {
-            let budget: Arc<PodDisruptionBudget> = world.get("web").unwrap();
+        let mut fake_objects = FakeObjects::default().with([budget(None, bound)]);
+        let observe = |fake_objects: &FakeObjects| {
+            let budget: Arc<PodDisruptionBudget> = fake_objects.get("web").unwrap();
             snapshot(PodDisruptionBudget::clone(&budget), replicas, healthy)
         };
-        settles(&mut world, 2, |world| plan(&observe(world)), &[acting::<PodDisruptionBudget>]);
-        let status = world.get::<PodDisruptionBudget>("web").unwrap().status.clone().unwrap();
+        settles(&mut fake_objects, 2, |fake_objects| plan(&observe(fake_objects)), &[acting::<PodDisruptionBudget>]);
+        let status = fake_objects.get::<PodDisruptionBudget>("web").unwrap().status.clone().unwrap();
         // Whatever is allowed leaves as many healthy pods as the budget wants.
         prop_assert!(status.disruptions_allowed == 0
             || status.current_healthy - status.disruptions_allowed >= status.desired_healthy);

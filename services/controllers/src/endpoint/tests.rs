@@ -8,7 +8,7 @@ use proto::k8s::{
 };
 
 use super::*;
-use crate::testing::{World, acting, ago, check, labels, named, pod, ready, running, settles};
+use crate::testing::{FakeObjects, acting, ago, check, labels, named, pod, ready, running, settles};
 
 fn service() -> Service {
     let mut service: Service = named("web");
@@ -29,30 +29,30 @@ fn member(number: usize) -> Pod {
     ready(running(pod(&format!("p{number}"), &[("app", "web")]), "n1", &ip), 5)
 }
 
-fn snapshot(world: &World) -> Snapshot {
-    let service: Option<Arc<Service>> = world.get("web");
+fn snapshot(fake_objects: &FakeObjects) -> Snapshot {
+    let service: Option<Arc<Service>> = fake_objects.get("web");
     let is_mine = |pod: &Arc<Pod>| service.as_ref().is_some_and(|service| backend::selects(service, pod));
     Snapshot {
-        pods: world.list::<Pod>().into_iter().filter(is_mine).collect(),
-        endpoints: world.get("web"),
-        slices: world.list(),
+        pods: fake_objects.list::<Pod>().into_iter().filter(is_mine).collect(),
+        endpoints: fake_objects.get("web"),
+        slices: fake_objects.list(),
         service,
     }
 }
 
-const ACTING: &[fn(&mut World, &Action)] = &[acting::<Endpoints>, acting::<EndpointSlice>];
+const ACTING: &[fn(&mut FakeObjects, &Action)] = &[acting::<Endpoints>, acting::<EndpointSlice>];
 
-fn settled(service: Service, pods: impl IntoIterator<Item = Pod>) -> World {
-    let mut world = World::default().with([service]).with(pods);
-    settles(&mut world, 3, |world| plan(&snapshot(world)), ACTING);
-    world
+fn settled(service: Service, pods: impl IntoIterator<Item = Pod>) -> FakeObjects {
+    let mut fake_objects = FakeObjects::default().with([service]).with(pods);
+    settles(&mut fake_objects, 3, |fake_objects| plan(&snapshot(fake_objects)), ACTING);
+    fake_objects
 }
 
 #[test]
 fn a_service_without_pods_has_empty_endpoints_and_one_empty_slice() {
-    let world = World::default().with([service()]);
+    let fake_objects = FakeObjects::default().with([service()]);
     check(
-        plan(&snapshot(&world)),
+        plan(&snapshot(&fake_objects)),
         expect![[r#"
         create endpoints/web ready=0 notReady=0
         create endpointslice/web-* endpoints=0 ready=0
@@ -65,13 +65,13 @@ fn only_ready_pods_get_traffic() {
     let unready = running(pod("unready", &[("app", "web")]), "n1", "10.244.0.9");
     let mut leaving = member(3);
     leaving.meta_mut().deletion_timestamp = Some(ago(0));
-    let world = settled(service(), [member(1), unready, leaving]);
-    let endpoints: Arc<Endpoints> = world.get("web").unwrap();
+    let fake_objects = settled(service(), [member(1), unready, leaving]);
+    let endpoints: Arc<Endpoints> = fake_objects.get("web").unwrap();
     let ips = |addresses: &[EndpointAddress]| addresses.iter().map(|it| it.ip.clone()).collect::<Vec<_>>();
     assert_eq!(ips(&endpoints.subsets[0].addresses), ["10.244.0.2"]);
     assert_eq!(ips(&endpoints.subsets[0].not_ready_addresses), ["10.244.0.9"]);
     assert_eq!(endpoints.subsets[0].ports[0].port, 8080);
-    let slices = world.list::<EndpointSlice>();
+    let slices = fake_objects.list::<EndpointSlice>();
     let said: Vec<String> = slices[0]
         .endpoints
         .iter()
@@ -100,8 +100,8 @@ fn only_ready_pods_get_traffic() {
 fn unready_addresses_are_published_where_asked_for() {
     let mut eager = service();
     eager.spec.as_mut().unwrap().publish_not_ready_addresses = true;
-    let world = settled(eager, [running(pod("unready", &[("app", "web")]), "n1", "10.244.0.9")]);
-    assert_eq!(world.get::<Endpoints>("web").unwrap().subsets[0].addresses.len(), 1);
+    let fake_objects = settled(eager, [running(pod("unready", &[("app", "web")]), "n1", "10.244.0.9")]);
+    assert_eq!(fake_objects.get::<Endpoints>("web").unwrap().subsets[0].addresses.len(), 1);
 }
 
 #[test]
@@ -116,19 +116,20 @@ fn a_named_port_is_what_each_pod_calls_so() {
         });
         pod
     };
-    let world = settled(by_name, [offering(member(1), 8080), offering(member(2), 9090), member(3)]);
-    let ports: Vec<i32> = world.get::<Endpoints>("web").unwrap().subsets.iter().map(|it| it.ports[0].port).collect();
+    let fake_objects = settled(by_name, [offering(member(1), 8080), offering(member(2), 9090), member(3)]);
+    let ports: Vec<i32> =
+        fake_objects.get::<Endpoints>("web").unwrap().subsets.iter().map(|it| it.ports[0].port).collect();
     assert_eq!(ports, [8080, 9090]);
-    assert_eq!(world.list::<EndpointSlice>().len(), 2);
+    assert_eq!(fake_objects.list::<EndpointSlice>().len(), 2);
 }
 
 #[test]
 fn one_new_pod_rewrites_one_slice() {
-    let mut world = settled(service(), (0..250).map(member));
-    assert_eq!(world.list::<EndpointSlice>().len(), 3);
-    world.put(&member(250));
+    let mut fake_objects = settled(service(), (0..250).map(member));
+    assert_eq!(fake_objects.list::<EndpointSlice>().len(), 3);
+    fake_objects.put(&member(250));
     check(
-        plan(&snapshot(&world)),
+        plan(&snapshot(&fake_objects)),
         expect![[r#"
             update endpoints/web ready=251 notReady=0
             update endpointslice/web-8 endpoints=51 ready=51
@@ -138,18 +139,18 @@ fn one_new_pod_rewrites_one_slice() {
 
 #[test]
 fn the_old_form_is_cut_at_a_thousand_addresses() {
-    let world = settled(service(), (0..1100).map(member));
-    let endpoints = world.get::<Endpoints>("web").unwrap();
+    let fake_objects = settled(service(), (0..1100).map(member));
+    let endpoints = fake_objects.get::<Endpoints>("web").unwrap();
     assert_eq!(endpoints.subsets[0].addresses.len(), 1000);
     assert_eq!(endpoints.meta().annotations["endpoints.kubernetes.io/over-capacity"], "truncated");
-    let all: usize = world.list::<EndpointSlice>().iter().map(|slice| slice.endpoints.len()).sum();
+    let all: usize = fake_objects.list::<EndpointSlice>().iter().map(|slice| slice.endpoints.len()).sum();
     assert_eq!(all, 1100);
 }
 
 #[test]
 fn what_was_made_goes_with_the_service_and_what_was_not_stays() {
-    let world = settled(service(), [member(1)]);
-    let mut gone = snapshot(&world);
+    let fake_objects = settled(service(), [member(1)]);
+    let mut gone = snapshot(&fake_objects);
     gone.service = None;
     check(
         plan(&gone),
@@ -174,15 +175,15 @@ fn endpoints_written_by_hand_are_mirrored_into_slices() {
         ports: vec![proto::k8s::core::v1::EndpointPort { port: 5432, ..Default::default() }],
         ..Default::default()
     });
-    let mut world = World::default().with([manual]).with([endpoints]);
+    let mut fake_objects = FakeObjects::default().with([manual]).with([endpoints]);
     check(
-        plan(&snapshot(&world)),
+        plan(&snapshot(&fake_objects)),
         expect![[r#"
         create endpointslice/web-* endpoints=1 ready=1
     "#]],
     );
-    settles(&mut world, 2, |world| plan(&snapshot(world)), ACTING);
-    let slice = world.list::<EndpointSlice>().remove(0);
+    settles(&mut fake_objects, 2, |fake_objects| plan(&snapshot(fake_objects)), ACTING);
+    let slice = fake_objects.list::<EndpointSlice>().remove(0);
     assert_eq!(
         (slice.meta().labels["tier"].as_str(), slice.meta().owner_references[0].kind.as_str()),
         ("db", "Endpoints")
@@ -194,16 +195,16 @@ proptest! {
 
     #[test]
     fn endpoints_settle(before in proptest::collection::hash_set(0usize..400, 0..300), after in proptest::collection::hash_set(0usize..400, 0..300)) {
-        let mut world = settled(service(), before.iter().copied().map(member));
+        let mut fake_objects = settled(service(), before.iter().copied().map(member));
         let names: HashSet<String> = before.iter().map(|number| format!("p{number}")).collect();
-        let mut changed = World::default().with([service()]).with(after.iter().copied().map(member));
-        for slice in world.list::<EndpointSlice>() {
+        let mut changed = FakeObjects::default().with([service()]).with(after.iter().copied().map(member));
+        for slice in fake_objects.list::<EndpointSlice>() {
             changed.put(slice.as_ref());
         }
-        changed.put(world.get::<Endpoints>("web").unwrap().as_ref());
-        world = changed;
-        settles(&mut world, 3, |world| plan(&snapshot(world)), ACTING);
-        let slices = world.list::<EndpointSlice>();
+        changed.put(fake_objects.get::<Endpoints>("web").unwrap().as_ref());
+        fake_objects = changed;
+        settles(&mut fake_objects, 3, |fake_objects| plan(&snapshot(fake_objects)), ACTING);
+        let slices = fake_objects.list::<EndpointSlice>();
         let found: HashSet<String> =
             slices.iter().flat_map(|slice| &slice.endpoints).map(|it| it.target_ref.clone().unwrap().name).collect();
         prop_assert_eq!(found.len(), after.len());

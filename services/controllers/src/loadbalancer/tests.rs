@@ -14,7 +14,7 @@ use proto::{
 };
 
 use super::{AddressRange, Snapshot, plan::plan};
-use crate::testing::{World, acting, ago, check, named, now, settles};
+use crate::testing::{FakeObjects, acting, ago, check, named, now, settles};
 
 fn service(name: &str, change: impl FnOnce(&mut ServiceSpec)) -> Service {
     let mut service: Service = named(name);
@@ -47,28 +47,28 @@ fn pool(ranges: &str) -> Arc<[AddressRange]> {
     ranges.split_whitespace().map(|range| range.parse().unwrap()).collect()
 }
 
-fn snapshot(ranges: &str, world: &World) -> Snapshot {
-    Snapshot { pool: pool(ranges), services: world.list(), nodes: BTreeMap::new(), now: now() }
+fn snapshot(ranges: &str, fake_objects: &FakeObjects) -> Snapshot {
+    Snapshot { pool: pool(ranges), services: fake_objects.list(), nodes: BTreeMap::new(), now: now() }
 }
 
 /// What is written until all is settled, one plan after the other.
-fn written(ranges: &str, world: &mut World) -> String {
+fn written(ranges: &str, fake_objects: &mut FakeObjects) -> String {
     let mut lines = Vec::new();
     for _ in 0..10 {
-        let actions = plan(&snapshot(ranges, world));
+        let actions = plan(&snapshot(ranges, fake_objects));
         if !actions.iter().any(Action::is_write) {
             return lines.join("--\n");
         }
         let writes = actions.iter().filter(|action| action.is_write());
         lines.push(writes.clone().map(|action| format!("{action}\n")).collect::<String>());
-        writes.for_each(|action| acting::<Service>(world, action));
+        writes.for_each(|action| acting::<Service>(fake_objects, action));
     }
     panic!("not settled: {lines:#?}");
 }
 
 /// The first address of each Service that has one.
-fn addresses(world: &World) -> BTreeMap<String, IpAddr> {
-    let services = world.list::<Service>();
+fn addresses(fake_objects: &FakeObjects) -> BTreeMap<String, IpAddr> {
+    let services = fake_objects.list::<Service>();
     let held = services.iter().filter_map(|it| Some((it.meta().name.clone(), load_balancer::addresses(it).next()?)));
     held.collect()
 }
@@ -81,9 +81,9 @@ fn host(last: u8) -> IpAddr {
 fn the_oldest_get_the_lowest_addresses_and_the_last_hears_that_there_are_none_left() {
     let mut old = plain("web");
     old.meta_mut().creation_timestamp = Some(ago(9999));
-    let world = World::default().with([plain("a"), plain("b"), old]);
+    let fake_objects = FakeObjects::default().with([plain("a"), plain("b"), old]);
     check(
-        plan(&snapshot("10.0.0.7 10.0.0.1", &world)),
+        plan(&snapshot("10.0.0.7 10.0.0.1", &fake_objects)),
         expect![[r#"
             status service/web Assigned IP 10.0.0.7
             event service/web Normal IPAllocated: Assigned IP 10.0.0.7
@@ -97,14 +97,14 @@ fn the_oldest_get_the_lowest_addresses_and_the_last_hears_that_there_are_none_le
 
 #[test]
 fn an_address_is_free_again_once_its_service_is_gone_or_no_longer_of_this_type() {
-    let mut world = World::default().with([plain("a"), plain("b"), plain("c")]);
-    written("10.0.0.1-10.0.0.2", &mut world);
-    world = world.without::<Service>("a");
-    expect![["status service/c Assigned IP 10.0.0.1\n"]].assert_eq(&written("10.0.0.1-10.0.0.2", &mut world));
-    let mut changed = Service::clone(&world.get::<Service>("b").unwrap());
+    let mut fake_objects = FakeObjects::default().with([plain("a"), plain("b"), plain("c")]);
+    written("10.0.0.1-10.0.0.2", &mut fake_objects);
+    fake_objects = fake_objects.without::<Service>("a");
+    expect![["status service/c Assigned IP 10.0.0.1\n"]].assert_eq(&written("10.0.0.1-10.0.0.2", &mut fake_objects));
+    let mut changed = Service::clone(&fake_objects.get::<Service>("b").unwrap());
     changed.spec.as_mut().unwrap().r#type = "ClusterIP".to_owned();
-    world.put(&changed);
-    world.put(&plain("d"));
+    fake_objects.put(&changed);
+    fake_objects.put(&plain("d"));
     // Nobody gets the address before its former holder's status is written.
     expect![[r#"
         status service/b released
@@ -112,14 +112,14 @@ fn an_address_is_free_again_once_its_service_is_gone_or_no_longer_of_this_type()
         --
         status service/d Assigned IP 10.0.0.2
     "#]]
-    .assert_eq(&written("10.0.0.1-10.0.0.2", &mut world));
-    assert!(world.get::<Service>("b").unwrap().status.as_ref().unwrap().conditions.is_empty());
+    .assert_eq(&written("10.0.0.1-10.0.0.2", &mut fake_objects));
+    assert!(fake_objects.get::<Service>("b").unwrap().status.as_ref().unwrap().conditions.is_empty());
 }
 
 #[test]
 fn a_wished_address_is_given_if_it_is_free() {
     let annotation = annotated(plain("b"), "metallb.universe.tf/loadBalancerIPs", "fd00::1, 10.0.0.2");
-    let world = World::default().with([
+    let fake_objects = FakeObjects::default().with([
         plain("a"),
         annotation,
         asks_for("c", "10.0.0.1"),
@@ -129,7 +129,7 @@ fn a_wished_address_is_given_if_it_is_free() {
         asks_for("g", "10.0.0.5"),
     ]);
     let nodes = [(host(5), "n1".to_owned())].into();
-    let actions = plan(&Snapshot { nodes, ..snapshot("10.0.0.1-10.0.0.9", &world) });
+    let actions = plan(&Snapshot { nodes, ..snapshot("10.0.0.1-10.0.0.9", &fake_objects) });
     check(
         actions.into_iter().filter(Action::is_write),
         expect![[r#"
@@ -146,15 +146,15 @@ fn a_wished_address_is_given_if_it_is_free() {
 
 #[test]
 fn two_services_can_exchange_their_addresses() {
-    let mut world = World::default().with([asks_for("a", "10.0.0.1"), asks_for("b", "10.0.0.2")]);
-    written("10.0.0.1-10.0.0.2", &mut world);
+    let mut fake_objects = FakeObjects::default().with([asks_for("a", "10.0.0.1"), asks_for("b", "10.0.0.2")]);
+    written("10.0.0.1-10.0.0.2", &mut fake_objects);
     for (name, address) in [("a", "10.0.0.2"), ("b", "10.0.0.1")] {
-        let mut changed = Service::clone(&world.get::<Service>(name).unwrap());
+        let mut changed = Service::clone(&fake_objects.get::<Service>(name).unwrap());
         changed.spec.as_mut().unwrap().load_balancer_ip = address.to_owned();
-        world.put(&changed);
+        fake_objects.put(&changed);
     }
-    written("10.0.0.1-10.0.0.2", &mut world);
-    assert_eq!(addresses(&world), [("a".into(), host(2)), ("b".into(), host(1))].into());
+    written("10.0.0.1-10.0.0.2", &mut fake_objects);
+    assert_eq!(addresses(&fake_objects), [("a".into(), host(2)), ("b".into(), host(1))].into());
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn services_with_one_key_share_an_address_unless_they_have_a_port_in_common() {
         spec.selector.insert("app".to_owned(), app.to_owned());
         local
     };
-    let mut world = World::default().with([
+    let mut fake_objects = FakeObjects::default().with([
         plain("a"),
         sharing("b", 53),
         sharing("c", 54),
@@ -175,8 +175,8 @@ fn services_with_one_key_share_an_address_unless_they_have_a_port_in_common() {
         local("f", 91, "web"),
         local("g", 92, "other"),
     ]);
-    written("10.0.0.0/24", &mut world);
-    let address = |name: &str| addresses(&world)[name];
+    written("10.0.0.0/24", &mut fake_objects);
+    let address = |name: &str| addresses(&fake_objects)[name];
     assert_eq!(["a", "b", "c", "d", "e", "f", "g"].map(address), [1, 2, 2, 3, 4, 4, 5].map(host));
 }
 
@@ -194,7 +194,7 @@ fn given(mut service: Service, address: IpAddr) -> Service {
 
 #[test]
 fn what_another_load_balancer_has_given_is_left_alone_and_not_given_twice() {
-    let mut world = World::default().with([
+    let mut fake_objects = FakeObjects::default().with([
         given(of_class("cloud", "example.com/cloud"), host(1)),
         given(plain("metal"), host(2)),
         of_class("own", load_balancer::CLASS),
@@ -204,36 +204,36 @@ fn what_another_load_balancer_has_given_is_left_alone_and_not_given_twice() {
         status service/own Assigned IP 10.0.0.3
         status service/web Assigned IP 10.0.0.4
     "#]]
-    .assert_eq(&written("10.0.0.1-10.0.0.9", &mut world));
-    assert_eq!(written("", &mut world), "", "a master without the flag takes nothing away");
+    .assert_eq(&written("10.0.0.1-10.0.0.9", &mut fake_objects));
+    assert_eq!(written("", &mut fake_objects), "", "a master without the flag takes nothing away");
     // An address that is no longer in the pool is replaced.
     expect![[r#"
         status service/own Assigned IP 10.0.0.5
     "#]]
-    .assert_eq(&written("10.0.0.4-10.0.0.9", &mut world));
+    .assert_eq(&written("10.0.0.4-10.0.0.9", &mut fake_objects));
 }
 
 #[test]
 fn without_a_pool_each_service_hears_so_once_unless_another_load_balancer_is_quick() {
     let mut new = plain("new");
     new.meta_mut().creation_timestamp = Some(ago(3));
-    let mut world = World::default().with([new, plain("old"), of_class("cloud", "example.com/cloud")]);
+    let mut fake_objects = FakeObjects::default().with([new, plain("old"), of_class("cloud", "example.com/cloud")]);
     check(
-        plan(&snapshot("", &world)),
+        plan(&snapshot("", &fake_objects)),
         expect![[r#"
             wake at 1970-01-12T13:46:47Z
             status service/old no load balancer has given this Service an address: start the masters with --load-balancer-addresses, or install a load balancer such as MetalLB
             event service/old Warning AllocationFailed: no load balancer has given this Service an address: start the masters with --load-balancer-addresses, or install a load balancer such as MetalLB
         "#]],
     );
-    written("", &mut world);
-    check(plan(&snapshot("", &world)), expect![["wake at 1970-01-12T13:46:47Z\n"]]);
+    written("", &mut fake_objects);
+    check(plan(&snapshot("", &fake_objects)), expect![["wake at 1970-01-12T13:46:47Z\n"]]);
     // Another load balancer comes.
-    let late = given(Service::clone(&world.get::<Service>("old").unwrap()), host(1));
-    world.put(&late);
-    expect![["status service/old released\n"]].assert_eq(&written("", &mut world));
-    let status = world.get::<Service>("old").unwrap().status.clone().unwrap();
-    assert_eq!((addresses(&world).get("old"), status.conditions.len()), (Some(&host(1)), 0));
+    let late = given(Service::clone(&fake_objects.get::<Service>("old").unwrap()), host(1));
+    fake_objects.put(&late);
+    expect![["status service/old released\n"]].assert_eq(&written("", &mut fake_objects));
+    let status = fake_objects.get::<Service>("old").unwrap().status.clone().unwrap();
+    assert_eq!((addresses(&fake_objects).get("old"), status.conditions.len()), (Some(&host(1)), 0));
 }
 
 #[test]
@@ -245,36 +245,36 @@ fn a_service_gets_an_address_of_each_of_its_families_that_the_pool_has() {
     wishing.spec.as_mut().unwrap().load_balancer_ip = "fd00::9".to_owned();
     let services =
         [of_families("a", &["IPv6", "IPv4"]), of_families("b", &["IPv4"]), of_families("c", &["IPv6"]), wishing];
-    let mut world = World::default().with(services.clone());
+    let mut fake_objects = FakeObjects::default().with(services.clone());
     expect![[r#"
         status service/a Assigned IP fd00::1, 10.0.0.1
         status service/b Assigned IP 10.0.0.2
         status service/c all IPv6 addresses of --load-balancer-addresses are in use: add more there, or delete a Service of type LoadBalancer
         status service/d spec.loadBalancerIP: "fd00::9" is of another IP family than the Service: choose an IPv4 address
     "#]]
-    .assert_eq(&written("10.0.0.1-10.0.0.9 fd00::1", &mut world));
-    let mut world = World::default().with(services);
+    .assert_eq(&written("10.0.0.1-10.0.0.9 fd00::1", &mut fake_objects));
+    let mut fake_objects = FakeObjects::default().with(services);
     expect![[r#"
         status service/a Assigned IP 10.0.0.1
         status service/b Assigned IP 10.0.0.2
         status service/c --load-balancer-addresses has no IPv6 addresses: add some there
         status service/d spec.loadBalancerIP: "fd00::9" is of another IP family than the Service: choose an IPv4 address
     "#]]
-    .assert_eq(&written("10.0.0.1-10.0.0.9", &mut world));
+    .assert_eq(&written("10.0.0.1-10.0.0.9", &mut fake_objects));
 }
 
 #[test]
 fn a_family_that_is_used_up_does_not_cost_a_service_its_other_address() {
-    let mut world = World::default().with([plain("a")]);
-    written("10.0.0.1 fd00::1", &mut world);
-    let mut both = Service::clone(&world.get::<Service>("a").unwrap());
+    let mut fake_objects = FakeObjects::default().with([plain("a")]);
+    written("10.0.0.1 fd00::1", &mut fake_objects);
+    let mut both = Service::clone(&fake_objects.get::<Service>("a").unwrap());
     both.spec.as_mut().unwrap().ip_families = vec!["IPv4".to_owned(), "IPv6".to_owned()];
     both.spec.as_mut().unwrap().external_ips = Vec::new();
-    world.put(&both);
-    world.put(&service("b", |spec| spec.external_ips = vec!["fd00::1".to_owned()]));
-    written("10.0.0.1 fd00::1", &mut world);
-    assert_eq!(addresses(&world), [("a".to_owned(), host(1))].into());
-    let message = world.get::<Service>("a").unwrap().status.clone().unwrap().conditions[0].message.clone();
+    fake_objects.put(&both);
+    fake_objects.put(&service("b", |spec| spec.external_ips = vec!["fd00::1".to_owned()]));
+    written("10.0.0.1 fd00::1", &mut fake_objects);
+    assert_eq!(addresses(&fake_objects), [("a".to_owned(), host(1))].into());
+    let message = fake_objects.get::<Service>("a").unwrap().status.clone().unwrap().conditions[0].message.clone();
     assert!(message.starts_with("Assigned IP 10.0.0.1; all IPv6 addresses"), "{message}");
 }
 
@@ -296,15 +296,18 @@ fn any_step() -> impl Strategy<Value = Step> {
 }
 
 /// No two Services have an address in common, except those that may share it.
-fn assert_distinct(world: &World) -> Result<(), TestCaseError> {
+fn assert_distinct(fake_objects: &FakeObjects) -> Result<(), TestCaseError> {
     let mut seen: BTreeSet<(IpAddr, Option<String>, i32)> = BTreeSet::new();
-    for service in world.list::<Service>() {
+    for service in fake_objects.list::<Service>() {
         let Some(address) = load_balancer::addresses(&service).next() else { continue };
         let key = service.meta().annotations.get("metallb.io/allow-shared-ip").cloned();
         let port = service.spec.as_ref().unwrap().ports[0].port;
         let others: Vec<_> = seen.iter().filter(|(taken, ..)| *taken == address).cloned().collect();
         for (_, others_key, others_port) in &others {
-            prop_assert!(key.is_some() && key == *others_key && port != *others_port, "{address} twice: {world:#?}");
+            prop_assert!(
+                key.is_some() && key == *others_key && port != *others_port,
+                "{address} twice: {fake_objects:#?}"
+            );
         }
         seen.insert((address, key, port));
     }
@@ -317,10 +320,10 @@ proptest! {
     fn no_address_is_given_twice_and_none_moves_without_a_reason(
         steps in prop::collection::vec((any_step(), any::<u64>()), 1..20),
     ) {
-        let (mut world, mut ranges) = (World::default(), "10.0.0.0-10.0.0.3".to_owned());
+        let (mut fake_objects, mut ranges) = (FakeObjects::default(), "10.0.0.0-10.0.0.3".to_owned());
         for (step, order) in steps {
             match step {
-                Step::Delete(name) => world = world.without::<Service>(&format!("s{name}")),
+                Step::Delete(name) => fake_objects = fake_objects.without::<Service>(&format!("s{name}")),
                 Step::Pool(last) => ranges = format!("10.0.0.0-10.0.0.{last}"),
                 Step::Put { name, wish, key, port, is_balanced } => {
                     let name = format!("s{name}");
@@ -332,26 +335,26 @@ proptest! {
                     if let Some(key) = key {
                         service = annotated(service, "metallb.io/allow-shared-ip", &key.to_string());
                     }
-                    service.status = world.get::<Service>(&name).and_then(|present| present.status.clone());
+                    service.status = fake_objects.get::<Service>(&name).and_then(|present| present.status.clone());
                     // A user may make two that share an address incompatible; then the plan parts them.
-                    world.put(&service);
+                    fake_objects.put(&service);
                 }
             }
             // Writes fail, or are done in any order.
-            let before = addresses(&world);
-            let is_distinct = assert_distinct(&world).is_ok();
-            let actions = plan(&snapshot(&ranges, &world));
+            let before = addresses(&fake_objects);
+            let is_distinct = assert_distinct(&fake_objects).is_ok();
+            let actions = plan(&snapshot(&ranges, &fake_objects));
             for (at, action) in actions.iter().enumerate().filter(|(at, _)| order >> (at % 64) & 1 == 1) {
-                acting::<Service>(&mut world, action);
+                acting::<Service>(&mut fake_objects, action);
                 if is_distinct {
-                    prop_assert!(assert_distinct(&world).is_ok(), "after action {at}: {actions:#?}");
+                    prop_assert!(assert_distinct(&fake_objects).is_ok(), "after action {at}: {actions:#?}");
                 }
             }
-            settles(&mut world, 4, |world| plan(&snapshot(&ranges, world)), &[acting::<Service>]);
-            assert_distinct(&world)?;
+            settles(&mut fake_objects, 4, |fake_objects| plan(&snapshot(&ranges, fake_objects)), &[acting::<Service>]);
+            assert_distinct(&fake_objects)?;
             // Who had an address that still suits has it still.
-            let after = addresses(&world);
-            for service in world.list::<Service>() {
+            let after = addresses(&fake_objects);
+            for service in fake_objects.list::<Service>() {
                 let (name, wish) = (&service.meta().name, &service.spec.as_ref().unwrap().load_balancer_ip);
                 let Some(address) = before.get(name).filter(|_| is_distinct && load_balancer::is_own(&service)) else { continue };
                 let suits = (wish.is_empty() || *wish == address.to_string())

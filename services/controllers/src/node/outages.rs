@@ -22,7 +22,7 @@ use super::{
     plan::{NodeTimeouts, plan, ready_status},
 };
 use crate::{
-    testing::{World, acting, labels, named, now, pod, ready, running},
+    testing::{FakeObjects, acting, labels, named, now, pod, ready, running},
     time::api_time,
 };
 
@@ -33,7 +33,7 @@ const RENEWAL: u64 = 10;
 
 /// Nodes with a pod each, their kubelets, and the controller.
 struct Cluster {
-    world: World,
+    fake_objects: FakeObjects,
     health: NodeHealthMap,
     names: Vec<String>,
     start: Instant,
@@ -50,7 +50,7 @@ impl Cluster {
     fn new(zones: &[(&str, usize)]) -> Self {
         let start = Instant::now();
         let mut cluster = Self {
-            world: World::default(),
+            fake_objects: FakeObjects::default(),
             health: NodeHealthMap::default(),
             names: Vec::new(),
             start,
@@ -64,8 +64,8 @@ impl Cluster {
                 let name = format!("{zone}{at}");
                 let mut node: Node = named(&name);
                 node.meta_mut().labels = labels(&[("topology.kubernetes.io/zone", zone)]);
-                cluster.world.put(&node);
-                cluster.world.put(&ready(running(pod(&format!("on-{name}"), &[]), &name, "10.0.0.1"), 5));
+                cluster.fake_objects.put(&node);
+                cluster.fake_objects.put(&ready(running(pod(&format!("on-{name}"), &[]), &name, "10.0.0.1"), 5));
                 cluster.names.push(name);
             }
         }
@@ -93,42 +93,42 @@ impl Cluster {
         let mut lease: Lease = named(name);
         lease.spec.get_or_insert_default().renew_time =
             Some(MicroTime { seconds: self.second.try_into().unwrap(), nanos: 0 });
-        self.world.put(&lease);
-        let mut node = Node::clone(&self.world.get::<Node>(name).unwrap());
+        self.fake_objects.put(&lease);
+        let mut node = Node::clone(&self.fake_objects.get::<Node>(name).unwrap());
         let is_ready = NodeCondition { r#type: "Ready".into(), status: "True".into(), ..Default::default() };
         if model::condition::set(&mut node.status.get_or_insert_default().conditions, is_ready, api_time(self.now())) {
-            self.world.put(&node);
+            self.fake_objects.put(&node);
         }
     }
 
     fn reconcile(&mut self, name: &str) {
         let instant = self.start + Duration::from_secs(self.second);
-        let node = self.world.get::<Node>(name);
+        let node = self.fake_objects.get::<Node>(name);
         self.health.update(name, node.as_deref(), instant);
-        let pods: Vec<Arc<Pod>> = self.world.get(&format!("on-{name}")).into_iter().collect();
+        let pods: Vec<Arc<Pod>> = self.fake_objects.get(&format!("on-{name}")).into_iter().collect();
         let clocks = Clocks { now: self.now(), instant, current_since: self.current_since };
-        let observed = NodeObjects { node, lease: self.world.get(name), pods };
+        let observed = NodeObjects { node, lease: self.fake_objects.get(name), pods };
         let snapshot = self.health.snapshot(name, observed, clocks, TIMEOUTS);
         for action in plan(&snapshot) {
             let line = action.to_string();
             if line.starts_with("delete") {
                 self.transcript += &format!("{} s: {line}\n", self.second);
             }
-            acting::<Node>(&mut self.world, &action);
-            acting::<Pod>(&mut self.world, &action);
+            acting::<Node>(&mut self.fake_objects, &action);
+            acting::<Pod>(&mut self.fake_objects, &action);
         }
     }
 
     /// A kubelet says that its node's pod is ready.
     fn answer(&mut self, name: &str) {
-        let mut pod = Pod::clone(&self.world.get::<Pod>(&format!("on-{name}")).unwrap());
+        let mut pod = Pod::clone(&self.fake_objects.get::<Pod>(&format!("on-{name}")).unwrap());
         self.health.update_pod(&pod, self.start);
         pod = ready(pod, 5);
-        self.world.put(&pod);
+        self.fake_objects.put(&pod);
     }
 
     fn not_ready(&self) -> usize {
-        self.world.list::<Node>().iter().filter(|node| ready_status(node) != Some("True")).count()
+        self.fake_objects.list::<Node>().iter().filter(|node| ready_status(node) != Some("True")).count()
     }
 
     fn check(&self, expected: Expect) {
@@ -210,7 +210,7 @@ fn a_lost_zone_is_given_up() {
 fn a_kubelet_that_still_answers_is_not_contradicted() {
     let mut cluster = Cluster::new(&[("a", 3)]);
     cluster.run(20, |_| false);
-    let is_ready = |cluster: &Cluster| model::pod::is_ready(&cluster.world.get::<Pod>("on-a1").unwrap());
+    let is_ready = |cluster: &Cluster| model::pod::is_ready(&cluster.fake_objects.get::<Pod>("on-a1").unwrap());
     for _ in 0..2 {
         cluster.run(60, |name| name == "a1");
         assert!(!is_ready(&cluster), "the node has become NotReady");
@@ -254,6 +254,7 @@ fn what_was_not_heard_while_the_controller_was_cut_off_is_no_silence() {
     }
     cluster.run(30, |_| false);
     assert_eq!(cluster.not_ready(), 0);
-    let names: BTreeSet<String> = cluster.world.list::<Pod>().iter().map(|pod| pod.meta().name.clone()).collect();
+    let names: BTreeSet<String> =
+        cluster.fake_objects.list::<Pod>().iter().map(|pod| pod.meta().name.clone()).collect();
     assert_eq!(names.len(), 5);
 }

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use proto::k8s::core::v1::{NodeCondition, Toleration};
 
 use super::{plan::Eviction, *};
-use crate::testing::{World, acting, ago, check, named, now, pod, ready, running, settles};
+use crate::testing::{FakeObjects, acting, ago, check, named, now, pod, ready, running, settles};
 
 const TIMEOUTS: NodeTimeouts =
     NodeTimeouts { grace: SignedDuration::from_secs(40), eviction_after: SignedDuration::from_secs(300) };
@@ -334,14 +334,14 @@ proptest! {
             start.spec.as_mut().unwrap().taints.push(taint);
         }
         let pods = (0..pods).map(|at| ready(member(&format!("p{at}")), 5));
-        let mut world = World::default().with([start]).with(pods);
-        let observe = |world: &World| Snapshot {
-            node: world.get("n1"),
-            pods: world.list(),
-            unmarked: ready_pods(&world.list::<Pod>()),
+        let mut fake_objects = FakeObjects::default().with([start]).with(pods);
+        let observe = |fake_objects: &FakeObjects| Snapshot {
+            node: fake_objects.get("n1"),
+            pods: fake_objects.list(),
+            unmarked: ready_pods(&fake_objects.list::<Pod>()),
             eviction,
-            ..silent_for(silent, world.get("n1").map(|node| Node::clone(&node)), vec![])
+            ..silent_for(silent, fake_objects.get("n1").map(|node| Node::clone(&node)), vec![])
         };
-        settles(&mut world, 6, |world| plan(&observe(world)), &[acting::<Node>, acting::<Pod>]);
+        settles(&mut fake_objects, 6, |fake_objects| plan(&observe(fake_objects)), &[acting::<Node>, acting::<Pod>]);
     }
 }

@@ -110,7 +110,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::testing::{World, acting, check, named, settles};
+    use crate::testing::{FakeObjects, acting, check, named, settles};
 
     fn node(name: &str, cidr: &str) -> Node {
         let mut node: Node = named(name);
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn nodes_get_a_network_of_each_family_also_when_the_second_comes_later() {
         let both = snapshot("10.244.0.0/16,fd00:10:244::/56", [node("a", "10.244.7.0/24"), node("b", "")]);
-        let mut world = World::default().with([node("a", "10.244.7.0/24"), node("b", "")]);
+        let mut fake_objects = FakeObjects::default().with([node("a", "10.244.7.0/24"), node("b", "")]);
         check(
             plan(&both),
             expect![[r#"
@@ -147,8 +147,13 @@ mod tests {
             update node/b 10.244.0.0/24,fd00:10:244:1::/64
         "#]],
         );
-        settles(&mut world, 2, |world| plan(&Snapshot { nodes: world.list(), ..both.clone() }), &[acting::<Node>]);
-        let spec = world.get::<Node>("a").unwrap().spec.clone().unwrap();
+        settles(
+            &mut fake_objects,
+            2,
+            |fake_objects| plan(&Snapshot { nodes: fake_objects.list(), ..both.clone() }),
+            &[acting::<Node>],
+        );
+        let spec = fake_objects.get::<Node>("a").unwrap().spec.clone().unwrap();
         assert_eq!(
             (spec.pod_cidr.as_str(), spec.pod_cidrs.join(" ")),
             ("10.244.7.0/24", "10.244.7.0/24 fd00:10:244::/64".into())
@@ -185,16 +190,16 @@ mod tests {
                 // What users gave twice stays theirs.
                 node(&format!("n{at:02}"), &cidr)
             });
-            let mut world = World::default().with(nodes);
-            let before: usize = world.list::<Node>().iter().filter(|it| !it.spec.as_ref().unwrap().pod_cidr.is_empty()).count();
-            let distinct = |world: &World| {
-                world.list::<Node>().iter().map(|it| it.spec.clone().unwrap().pod_cidr).collect::<HashSet<_>>()
+            let mut fake_objects = FakeObjects::default().with(nodes);
+            let before: usize = fake_objects.list::<Node>().iter().filter(|it| !it.spec.as_ref().unwrap().pod_cidr.is_empty()).count();
+            let distinct = |fake_objects: &FakeObjects| {
+                fake_objects.list::<Node>().iter().map(|it| it.spec.clone().unwrap().pod_cidr).collect::<HashSet<_>>()
             };
-            let given: HashSet<String> = distinct(&world).into_iter().filter(|cidr| !cidr.is_empty()).collect();
-            let observe = |world: &World| Snapshot { nodes: world.list(), ..snapshot("10.244.0.0/16", []) };
-            settles(&mut world, 2, |world| plan(&observe(world)), &[acting::<Node>]);
-            let count = world.list::<Node>().len();
-            prop_assert_eq!(distinct(&world).len(), given.len() + count - before);
+            let given: HashSet<String> = distinct(&fake_objects).into_iter().filter(|cidr| !cidr.is_empty()).collect();
+            let observe = |fake_objects: &FakeObjects| Snapshot { nodes: fake_objects.list(), ..snapshot("10.244.0.0/16", []) };
+            settles(&mut fake_objects, 2, |fake_objects| plan(&observe(fake_objects)), &[acting::<Node>]);
+            let count = fake_objects.list::<Node>().len();
+            prop_assert_eq!(distinct(&fake_objects).len(), given.len() + count - before);
         }
     }
 }

@@ -10,7 +10,7 @@ use proto::k8s::{
 use std::sync::Arc;
 
 use super::*;
-use crate::testing::{World, acting, ago, check, labels, named, now, pod, ready, running, settles};
+use crate::testing::{FakeObjects, acting, ago, check, labels, named, now, pod, ready, running, settles};
 
 fn web(replicas: i32) -> ReplicationController {
     let mut controller: ReplicationController = named("web");
@@ -274,18 +274,18 @@ proptest! {
             }
             if is_ready { ready(made, age) } else { made }
         });
-        let mut world = World::default().with([web(replicas)]).with(pods);
-        let observe = |world: &World| {
-            let owner = world.get::<ReplicationController>("web").unwrap();
+        let mut fake_objects = FakeObjects::default().with([web(replicas)]).with(pods);
+        let observe = |fake_objects: &FakeObjects| {
+            let owner = fake_objects.get::<ReplicationController>("web").unwrap();
             let mine = |pod: &Arc<Pod>| match model::meta::controller_of(pod.meta()) {
                 Some(it) => it.uid == owner.meta().uid,
                 None => owner.selector().matches(&pod.meta().labels),
             };
-            let pods = world.list::<Pod>().into_iter().filter(mine).collect();
+            let pods = fake_objects.list::<Pod>().into_iter().filter(mine).collect();
             Snapshot { pods, owner, pods_per_node: HashMap::new(), failure: None, now: now() }
         };
-        settles(&mut world, 8, |world| plan(&observe(world)), &[acting::<Pod>, acting::<ReplicationController>]);
-        let end = observe(&world);
+        settles(&mut fake_objects, 8, |fake_objects| plan(&observe(fake_objects)), &[acting::<Pod>, acting::<ReplicationController>]);
+        let end = observe(&fake_objects);
         let live = end.pods.iter().filter(|pod| model::pod::is_live(pod)).count();
         prop_assert_eq!(live as i32, replicas);
         prop_assert_eq!(end.owner.status.as_ref().unwrap().replicas, replicas);

@@ -154,7 +154,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::testing::{World, acting, check, named, now, pod, settles};
+    use crate::testing::{FakeObjects, acting, check, named, now, pod, settles};
 
     fn quota(hard: &[(&str, &str)]) -> ResourceQuota {
         let quantity = |text: &str| Quantity { string: text.to_owned() };
@@ -218,13 +218,13 @@ mod tests {
         #[test]
         fn quotas_settle(cpus in proptest::collection::vec(0u32..5000, 0..20)) {
             let pods: Vec<Pod> = cpus.iter().enumerate().map(|(at, cpu)| asking(&format!("p{at}"), &format!("{cpu}m"))).collect();
-            let mut world = World::default().with([quota(&[("pods", "4"), ("cpu", "2"), ("count/pods", "9")])]);
-            let observe = |world: &World| {
-                let quota: Arc<ResourceQuota> = world.get("limit").unwrap();
+            let mut fake_objects = FakeObjects::default().with([quota(&[("pods", "4"), ("cpu", "2"), ("count/pods", "9")])]);
+            let observe = |fake_objects: &FakeObjects| {
+                let quota: Arc<ResourceQuota> = fake_objects.get("limit").unwrap();
                 snapshot(ResourceQuota::clone(&quota), &pods)
             };
-            settles(&mut world, 2, |world| plan(&observe(world)), &[acting::<ResourceQuota>]);
-            let status = world.get::<ResourceQuota>("limit").unwrap().status.clone().unwrap();
+            settles(&mut fake_objects, 2, |fake_objects| plan(&observe(fake_objects)), &[acting::<ResourceQuota>]);
+            let status = fake_objects.get::<ResourceQuota>("limit").unwrap().status.clone().unwrap();
             prop_assert_eq!(&status.used["count/pods"].string, &pods.len().to_string());
         }
     }

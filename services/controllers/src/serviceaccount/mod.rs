@@ -89,7 +89,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::testing::{World, acting, ago, check, named, settles};
+    use crate::testing::{FakeObjects, acting, ago, check, named, settles};
 
     fn snapshot() -> Snapshot {
         Snapshot { namespace: Arc::new(named("web")), account: None, root_ca: None, root_ca_pem: "PEM".into() }
@@ -138,15 +138,15 @@ mod tests {
             namespace.meta_mut().deletion_timestamp = is_leaving.then(|| ago(1));
             let map = ca.map(|ca| ConfigMap { data: [(CA_KEY.into(), ca)].into(), ..named(ROOT_CA) });
             let account: Option<ServiceAccount> = has_account.then(|| named(ACCOUNT));
-            let mut world = World::default().with(account).with(map);
+            let mut fake_objects = FakeObjects::default().with(account).with(map);
             let namespace = Arc::new(namespace);
-            let observe = |world: &World| Snapshot {
+            let observe = |fake_objects: &FakeObjects| Snapshot {
                 namespace: namespace.clone(),
-                account: world.get(ACCOUNT),
-                root_ca: world.get(ROOT_CA),
+                account: fake_objects.get(ACCOUNT),
+                root_ca: fake_objects.get(ROOT_CA),
                 root_ca_pem: pem.as_str().into(),
             };
-            settles(&mut world, 1, |world| plan(&observe(world)), &[acting::<ServiceAccount>, acting::<ConfigMap>]);
+            settles(&mut fake_objects, 1, |fake_objects| plan(&observe(fake_objects)), &[acting::<ServiceAccount>, acting::<ConfigMap>]);
         }
     }
 }

@@ -140,7 +140,7 @@ mod tests {
     use proto::k8s::networking::v1::ServiceCidrSpec;
 
     use super::*;
-    use crate::testing::{World, acting, ago, check, named, now, settles};
+    use crate::testing::{FakeObjects, acting, ago, check, named, now, settles};
 
     fn range(deleted: Option<i64>, finalizers: &[&str]) -> ServiceCidr {
         let spec = ServiceCidrSpec { cidrs: vec!["10.97.0.0/24".into(), "fd00::/112".into()] };
@@ -181,12 +181,12 @@ mod tests {
         #[test]
         fn ranges_settle(deleted in prop::option::of(0..60_i64), is_protected: bool, is_used: bool) {
             let finalizers: &[&str] = if is_protected { &[FINALIZER] } else { &[] };
-            let mut world = World::default().with([range(deleted, finalizers)]);
+            let mut fake_objects = FakeObjects::default().with([range(deleted, finalizers)]);
             let user = is_used.then_some([10, 97, 0, 5].into());
-            let observed = |world: &World| {
-                world.get("more").map(|range| plan(&Snapshot { range, user, now: now() })).unwrap_or_default()
+            let observed = |fake_objects: &FakeObjects| {
+                fake_objects.get("more").map(|range| plan(&Snapshot { range, user, now: now() })).unwrap_or_default()
             };
-            settles(&mut world, 2, observed, &[acting::<ServiceCidr>]);
+            settles(&mut fake_objects, 2, observed, &[acting::<ServiceCidr>]);
         }
     }
 }

@@ -15,10 +15,10 @@ use proto::k8s::{
 use super::*;
 use crate::{
     revisions::Revisions,
-    testing::{World, acting, ago, check, labels, named, now, pod, ready, running, transcript},
+    testing::{FakeObjects, acting, ago, check, labels, named, now, pod, ready, running, transcript},
 };
 
-const ACT: [fn(&mut World, &Action); 4] =
+const ACT: [fn(&mut FakeObjects, &Action); 4] =
     [acting::<StatefulSet>, acting::<Pod>, acting::<PersistentVolumeClaim>, acting::<ControllerRevision>];
 
 fn web(replicas: i32) -> StatefulSet {
@@ -61,38 +61,38 @@ fn with_claims(set: &mut StatefulSet, when_scaled: &str, when_deleted: &str) {
     });
 }
 
-fn observe(world: &World) -> Snapshot {
-    let claims = world.list::<PersistentVolumeClaim>().into_iter();
+fn observe(fake_objects: &FakeObjects) -> Snapshot {
+    let claims = fake_objects.list::<PersistentVolumeClaim>().into_iter();
     Snapshot {
-        set: world.get("web").unwrap(),
-        pods: world.list(),
+        set: fake_objects.get("web").unwrap(),
+        pods: fake_objects.list(),
         claims: claims.map(|claim| (claim.meta().name.clone(), claim)).collect::<BTreeMap<_, _>>(),
-        revisions: Revisions { seen: world.list(), same_name: None },
+        revisions: Revisions { seen: fake_objects.list(), same_name: None },
         now: now(),
     }
 }
 
 /// All that follows from the objects, with every pod ready at once.
-fn settle(world: &mut World) -> String {
-    transcript(world, |world| plan(&observe(world)), &ACT)
+fn settle(fake_objects: &mut FakeObjects) -> String {
+    transcript(fake_objects, |fake_objects| plan(&observe(fake_objects)), &ACT)
 }
 
 /// Changes the set as a user does.
-fn edit(world: &mut World, edit: impl FnOnce(&mut StatefulSet)) {
-    let mut set = StatefulSet::clone(&world.get::<StatefulSet>("web").unwrap());
+fn edit(fake_objects: &mut FakeObjects, edit: impl FnOnce(&mut StatefulSet)) {
+    let mut set = StatefulSet::clone(&fake_objects.get::<StatefulSet>("web").unwrap());
     edit(&mut set);
     set.meta_mut().generation += 1;
-    world.put(&set);
+    fake_objects.put(&set);
 }
 
-fn settled(set: StatefulSet) -> World {
-    let mut world = World::default().with([set]);
-    settle(&mut world);
-    world
+fn settled(set: StatefulSet) -> FakeObjects {
+    let mut fake_objects = FakeObjects::default().with([set]);
+    settle(&mut fake_objects);
+    fake_objects
 }
 
-fn status(world: &World) -> String {
-    let status = world.get::<StatefulSet>("web").unwrap().status.clone().unwrap();
+fn status(fake_objects: &FakeObjects) -> String {
+    let status = fake_objects.get::<StatefulSet>("web").unwrap().status.clone().unwrap();
     let is_complete = status.current_revision == status.update_revision;
     format!("{}/{} of {}, {is_complete}", status.current_replicas, status.updated_replicas, status.replicas)
 }
@@ -101,7 +101,7 @@ fn status(world: &World) -> String {
 fn each_pod_follows_its_claim_and_the_pods_before_it() {
     let mut set = web(2);
     with_claims(&mut set, "Retain", "Retain");
-    let mut world = World::default().with([set]);
+    let mut fake_objects = FakeObjects::default().with([set]);
     expect![[r#"
         create controllerrevision/web-64bfb779
         --
@@ -113,15 +113,15 @@ fn each_pod_follows_its_claim_and_the_pods_before_it() {
         --
         create pod/web-1
     "#]]
-    .assert_eq(&settle(&mut world));
-    assert_eq!(status(&world), "2/2 of 2, true");
+    .assert_eq(&settle(&mut fake_objects));
+    assert_eq!(status(&fake_objects), "2/2 of 2, true");
 }
 
 #[test]
 fn pods_managed_in_parallel_come_and_go_at_once() {
     let mut set = web(3);
     parallel(&mut set);
-    let mut world = World::default().with([set]);
+    let mut fake_objects = FakeObjects::default().with([set]);
     expect![[r#"
         create controllerrevision/web-64bfb779
         --
@@ -129,13 +129,13 @@ fn pods_managed_in_parallel_come_and_go_at_once() {
         create pod/web-1
         create pod/web-2
     "#]]
-    .assert_eq(&settle(&mut world));
-    edit(&mut world, |set| set.spec.as_mut().unwrap().replicas = Some(1));
+    .assert_eq(&settle(&mut fake_objects));
+    edit(&mut fake_objects, |set| set.spec.as_mut().unwrap().replicas = Some(1));
     expect![[r#"
         delete pod/web-2
         delete pod/web-1
     "#]]
-    .assert_eq(&settle(&mut world));
+    .assert_eq(&settle(&mut fake_objects));
 }
 
 #[test]
@@ -143,22 +143,22 @@ fn a_pod_has_the_identity_of_its_ordinal() {
     let mut set = web(1);
     with_claims(&mut set, "Retain", "Retain");
     set.spec.as_mut().unwrap().ordinals = Some(StatefulSetOrdinals { start: 5 });
-    let world = settled(set);
-    let pod = world.get::<Pod>("web-5").unwrap();
+    let fake_objects = settled(set);
+    let pod = fake_objects.get::<Pod>("web-5").unwrap();
     let labels = &pod.meta().labels;
     assert_eq!((&*labels[identity::POD_NAME], &*labels[identity::POD_INDEX]), ("web-5", "5"));
-    assert_eq!(labels[identity::REVISION], world.list::<ControllerRevision>()[0].meta().name);
+    assert_eq!(labels[identity::REVISION], fake_objects.list::<ControllerRevision>()[0].meta().name);
     let spec = model::pod::spec(&pod);
     assert_eq!((&*spec.hostname, &*spec.subdomain), ("web-5", "web"));
     let claim = spec.volumes[0].volume_source.clone().unwrap().persistent_volume_claim.unwrap();
     assert_eq!((&*spec.volumes[0].name, &*claim.claim_name), ("data", "data-web-5"));
-    assert_eq!(world.get::<PersistentVolumeClaim>("data-web-5").unwrap().meta().labels["app"], "web");
+    assert_eq!(fake_objects.get::<PersistentVolumeClaim>("data-web-5").unwrap().meta().labels["app"], "web");
 }
 
 #[test]
 fn a_new_template_replaces_pods_from_the_last_down_to_the_partition() {
-    let mut world = settled(web(3));
-    edit(&mut world, |set| {
+    let mut fake_objects = settled(web(3));
+    edit(&mut fake_objects, |set| {
         image(set, "b");
         rolling(set, 1, None);
     });
@@ -173,28 +173,28 @@ fn a_new_template_replaces_pods_from_the_last_down_to_the_partition() {
         --
         create pod/web-1
     "#]]
-    .assert_eq(&settle(&mut world));
-    assert_eq!(status(&world), "1/2 of 3, false");
+    .assert_eq(&settle(&mut fake_objects));
+    assert_eq!(status(&fake_objects), "1/2 of 3, false");
     // Below the partition a lost pod comes back as it was.
-    world = world.without::<Pod>("web-0");
-    settle(&mut world);
-    assert_eq!(world.get::<Pod>("web-0").unwrap().spec.as_ref().unwrap().containers[0].image, "a");
-    edit(&mut world, |set| rolling(set, 0, None));
+    fake_objects = fake_objects.without::<Pod>("web-0");
+    settle(&mut fake_objects);
+    assert_eq!(fake_objects.get::<Pod>("web-0").unwrap().spec.as_ref().unwrap().containers[0].image, "a");
+    edit(&mut fake_objects, |set| rolling(set, 0, None));
     expect![[r#"
         delete pod/web-0
         --
         create pod/web-0
     "#]]
-    .assert_eq(&settle(&mut world));
-    assert_eq!(status(&world), "3/3 of 3, true");
+    .assert_eq(&settle(&mut fake_objects));
+    assert_eq!(status(&fake_objects), "3/3 of 3, true");
 }
 
 #[test]
 fn as_many_pods_are_replaced_at_once_as_may_be_unavailable() {
     let mut set = web(5);
     parallel(&mut set);
-    let mut world = settled(set);
-    edit(&mut world, |set| {
+    let mut fake_objects = settled(set);
+    edit(&mut fake_objects, |set| {
         image(set, "b");
         rolling(set, 0, Some(2));
     });
@@ -217,13 +217,13 @@ fn as_many_pods_are_replaced_at_once_as_may_be_unavailable() {
         --
         create pod/web-0
     "#]]
-    .assert_eq(&settle(&mut world));
+    .assert_eq(&settle(&mut fake_objects));
 }
 
 #[test]
 fn pods_are_replaced_by_hand_where_the_strategy_says_so() {
-    let mut world = settled(web(2));
-    edit(&mut world, |set| {
+    let mut fake_objects = settled(web(2));
+    edit(&mut fake_objects, |set| {
         image(set, "b");
         set.spec.as_mut().unwrap().update_strategy =
             Some(StatefulSetUpdateStrategy { r#type: "OnDelete".into(), rolling_update: None });
@@ -231,10 +231,10 @@ fn pods_are_replaced_by_hand_where_the_strategy_says_so() {
     expect![[r#"
         create controllerrevision/web-659785df44
     "#]]
-    .assert_eq(&settle(&mut world));
-    world = world.without::<Pod>("web-0");
-    settle(&mut world);
-    let image = |name: &str| world.get::<Pod>(name).unwrap().spec.as_ref().unwrap().containers[0].image.clone();
+    .assert_eq(&settle(&mut fake_objects));
+    fake_objects = fake_objects.without::<Pod>("web-0");
+    settle(&mut fake_objects);
+    let image = |name: &str| fake_objects.get::<Pod>(name).unwrap().spec.as_ref().unwrap().containers[0].image.clone();
     assert_eq!((image("web-0"), image("web-1")), ("b".to_owned(), "a".to_owned()));
 }
 
@@ -243,13 +243,13 @@ fn pods_are_replaced_by_hand_where_the_strategy_says_so() {
 fn claims_go_with_the_pods_that_the_set_is_scaled_down_by_where_the_policy_says_so() {
     let mut set = web(3);
     with_claims(&mut set, "Delete", "Delete");
-    let mut world = settled(set);
-    let owner = |world: &World, claim: &str| {
-        let claim = world.get::<PersistentVolumeClaim>(claim).unwrap();
+    let mut fake_objects = settled(set);
+    let owner = |fake_objects: &FakeObjects, claim: &str| {
+        let claim = fake_objects.get::<PersistentVolumeClaim>(claim).unwrap();
         claim.meta().owner_references.iter().map(|owner| owner.name.clone()).collect::<Vec<_>>()
     };
-    assert_eq!(owner(&world, "data-web-2"), ["web"]);
-    edit(&mut world, |set| set.spec.as_mut().unwrap().replicas = Some(1));
+    assert_eq!(owner(&fake_objects, "data-web-2"), ["web"]);
+    edit(&mut fake_objects, |set| set.spec.as_mut().unwrap().replicas = Some(1));
     expect![[r#"
         update persistentvolumeclaim/data-web-2 owner
         --
@@ -259,12 +259,15 @@ fn claims_go_with_the_pods_that_the_set_is_scaled_down_by_where_the_policy_says_
         --
         delete pod/web-1
     "#]]
-    .assert_eq(&settle(&mut world));
-    assert_eq!((owner(&world, "data-web-2"), owner(&world, "data-web-0")), (vec!["web-2".into()], vec!["web".into()]));
+    .assert_eq(&settle(&mut fake_objects));
+    assert_eq!(
+        (owner(&fake_objects, "data-web-2"), owner(&fake_objects, "data-web-0")),
+        (vec!["web-2".into()], vec!["web".into()])
+    );
     // The next pod of that name waits until the claim has gone, too.
-    edit(&mut world, |set| set.spec.as_mut().unwrap().replicas = Some(2));
-    expect![[""]].assert_eq(&settle(&mut world));
-    world = world.without::<PersistentVolumeClaim>("data-web-1");
+    edit(&mut fake_objects, |set| set.spec.as_mut().unwrap().replicas = Some(2));
+    expect![[""]].assert_eq(&settle(&mut fake_objects));
+    fake_objects = fake_objects.without::<PersistentVolumeClaim>("data-web-1");
     expect![[r#"
         create persistentvolumeclaim/data-web-1 Pod web-1
         --
@@ -272,38 +275,40 @@ fn claims_go_with_the_pods_that_the_set_is_scaled_down_by_where_the_policy_says_
         --
         update persistentvolumeclaim/data-web-1 owner
     "#]]
-    .assert_eq(&settle(&mut world));
+    .assert_eq(&settle(&mut fake_objects));
 }
 
 #[test]
 fn a_pod_that_has_ended_or_was_evicted_is_replaced_under_its_name() {
-    let mut world = settled(web(2));
-    let mut evicted = Pod::clone(&world.get::<Pod>("web-0").unwrap());
+    let mut fake_objects = settled(web(2));
+    let mut evicted = Pod::clone(&fake_objects.get::<Pod>("web-0").unwrap());
     evicted.status.as_mut().unwrap().phase = "Failed".into();
-    world.put(&evicted);
+    fake_objects.put(&evicted);
     expect![[r#"
         delete pod/web-0
         --
         create pod/web-0
     "#]]
-    .assert_eq(&settle(&mut world));
+    .assert_eq(&settle(&mut fake_objects));
 }
 
 #[test]
 fn an_unhealthy_pod_stops_the_order_but_not_itself_from_going() {
-    let mut world = settled(web(3));
-    let mut unready = Pod::clone(&world.get::<Pod>("web-1").unwrap());
+    let mut fake_objects = settled(web(3));
+    let mut unready = Pod::clone(&fake_objects.get::<Pod>("web-1").unwrap());
     unready.status.as_mut().unwrap().conditions.clear();
-    world.put(&unready);
-    let planned = |world: &World| plan(&observe(world)).into_iter().filter(|it| !matches!(it, Action::UpdateStatus(_)));
+    fake_objects.put(&unready);
+    let planned = |fake_objects: &FakeObjects| {
+        plan(&observe(fake_objects)).into_iter().filter(|it| !matches!(it, Action::UpdateStatus(_)))
+    };
     for replicas in [5, 2] {
-        edit(&mut world, |set| set.spec.as_mut().unwrap().replicas = Some(replicas));
-        check(planned(&world), expect![[""]]);
+        edit(&mut fake_objects, |set| set.spec.as_mut().unwrap().replicas = Some(replicas));
+        check(planned(&fake_objects), expect![[""]]);
     }
-    edit(&mut world, |set| set.spec.as_mut().unwrap().replicas = Some(1));
-    world = world.without::<Pod>("web-2");
+    edit(&mut fake_objects, |set| set.spec.as_mut().unwrap().replicas = Some(1));
+    fake_objects = fake_objects.without::<Pod>("web-2");
     check(
-        planned(&world),
+        planned(&fake_objects),
         expect![[r#"
         delete pod/web-1
     "#]],
@@ -312,17 +317,17 @@ fn an_unhealthy_pod_stops_the_order_but_not_itself_from_going() {
 
 #[test]
 fn a_name_that_belongs_to_a_pod_of_others_is_waited_for() {
-    let mut world = World::default().with([web(1)]).with([pod("web-0", &[("app", "other")])]);
+    let mut fake_objects = FakeObjects::default().with([web(1)]).with([pod("web-0", &[("app", "other")])]);
     expect![[r#"
         create controllerrevision/web-64bfb779
     "#]]
-    .assert_eq(&settle(&mut world));
+    .assert_eq(&settle(&mut fake_objects));
 }
 
 #[test]
 fn an_orphan_with_its_name_and_labels_is_adopted() {
     let orphan = ready(running(pod("web-0", &[("app", "web")]), "n1", "10.0.0.1"), 60);
-    let mut world = World::default().with([web(1)]).with([orphan]);
+    let mut fake_objects = FakeObjects::default().with([web(1)]).with([orphan]);
     expect![[r#"
         update pod/web-0 adopted
         --
@@ -334,18 +339,18 @@ fn an_orphan_with_its_name_and_labels_is_adopted() {
         --
         create pod/web-0
     "#]]
-    .assert_eq(&settle(&mut world));
+    .assert_eq(&settle(&mut fake_objects));
 }
 
 #[test]
 fn a_ready_pod_counts_once_it_has_been_so_for_long_enough() {
-    let mut world = settled(web(2));
-    edit(&mut world, |set| {
+    let mut fake_objects = settled(web(2));
+    edit(&mut fake_objects, |set| {
         set.spec.as_mut().unwrap().min_ready_seconds = 100;
         set.spec.as_mut().unwrap().replicas = Some(3);
     });
     check(
-        plan(&observe(&world)),
+        plan(&observe(&fake_objects)),
         expect![[r#"
         wake at 1970-01-12T13:47:20Z
         status statefulset/web replicas=2 ready=2 available=0 current=2 updated=2
@@ -355,10 +360,10 @@ fn a_ready_pod_counts_once_it_has_been_so_for_long_enough() {
 
 #[test]
 fn a_set_that_is_being_deleted_only_counts() {
-    let mut world = settled(web(2)).without::<Pod>("web-1");
-    edit(&mut world, |set| set.meta_mut().deletion_timestamp = Some(ago(1)));
+    let mut fake_objects = settled(web(2)).without::<Pod>("web-1");
+    edit(&mut fake_objects, |set| set.meta_mut().deletion_timestamp = Some(ago(1)));
     check(
-        plan(&observe(&world)),
+        plan(&observe(&fake_objects)),
         expect![[r#"
         status statefulset/web replicas=1 ready=1 available=1 current=1 updated=1
     "#]],
@@ -380,17 +385,17 @@ proptest! {
         if is_parallel {
             parallel(&mut set);
         }
-        let (mut world, mut luck) = (settled(set), luck.into_iter());
+        let (mut fake_objects, mut luck) = (settled(set), luck.into_iter());
         for (template, partition, max_unavailable) in updates {
-            edit(&mut world, |set| {
+            edit(&mut fake_objects, |set| {
                 image(set, &template.to_string());
                 rolling(set, partition, max_unavailable);
             });
             let mut is_settled = false;
             for _ in 0..400 {
-                let actions: Vec<Action> = plan(&observe(&world)).into_iter().filter(Action::is_write).collect();
-                actions.iter().for_each(|action| ACT.iter().for_each(|act| act(&mut world, action)));
-                let pods = world.list::<Pod>();
+                let actions: Vec<Action> = plan(&observe(&fake_objects)).into_iter().filter(Action::is_write).collect();
+                actions.iter().for_each(|action| ACT.iter().for_each(|act| act(&mut fake_objects, action)));
+                let pods = fake_objects.list::<Pod>();
                 let up = pods.iter().filter(|pod| model::pod::is_ready(pod)).count();
                 let min = usize::try_from(replicas - max_unavailable.unwrap_or(1)).unwrap_or(0);
                 prop_assert!(up >= min, "{} pods are up, at least {} are needed", up, min);
@@ -400,15 +405,15 @@ proptest! {
                 }
                 for pod in pods.iter().filter(|pod| !model::pod::is_ready(pod)) {
                     if luck.next().unwrap_or(true) {
-                        world.put(&ready(running(Pod::clone(pod), "n1", "10.0.0.1"), 60));
+                        fake_objects.put(&ready(running(Pod::clone(pod), "n1", "10.0.0.1"), 60));
                     }
                 }
             }
             prop_assert!(is_settled, "the update does not end");
-            let (update, pods) = (world.get::<StatefulSet>("web").unwrap().status.clone().unwrap(), world.list::<Pod>());
+            let (update, pods) = (fake_objects.get::<StatefulSet>("web").unwrap().status.clone().unwrap(), fake_objects.list::<Pod>());
             prop_assert_eq!(pods.len(), usize::try_from(replicas).unwrap());
             for ordinal in start + partition..start + replicas {
-                let pod: Arc<Pod> = world.get(&format!("web-{ordinal}")).unwrap();
+                let pod: Arc<Pod> = fake_objects.get(&format!("web-{ordinal}")).unwrap();
                 prop_assert_eq!(identity::revision(&pod), &update.update_revision);
             }
         }

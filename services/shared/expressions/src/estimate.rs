@@ -60,7 +60,7 @@ impl Span {
 
 /// Where in the schema a value is.
 #[derive(Clone, Debug)]
-enum Place {
+enum SchemaPosition {
     /// It is no part of an object.
     None,
     /// The schema does not say.
@@ -80,7 +80,7 @@ struct Estimate {
     cost: Span,
     size: Option<Span>,
     entries: Option<Entries>,
-    place: Place,
+    place: SchemaPosition,
     found: Type,
 }
 
@@ -107,16 +107,16 @@ impl Estimator<'_> {
         match &step.task {
             Task::Constant(value @ Value::Type(_)) => {
                 let _ = value;
-                self.at(Span::of(1), Place::At(self.root.clone()), found)
+                self.at(Span::of(1), SchemaPosition::At(self.root.clone()), found)
             }
             Task::Constant(value) => Estimate {
                 cost: Span::of(0),
                 size: Some(Span::of(value.size().unwrap_or(1))),
                 entries: None,
-                place: Place::None,
+                place: SchemaPosition::None,
                 found,
             },
-            Task::Variable(_) => self.at(Span::of(1), Place::At(self.root.clone()), found),
+            Task::Variable(_) => self.at(Span::of(1), SchemaPosition::At(self.root.clone()), found),
             Task::Local(index) => self.locals[*index].clone(),
             Task::Select { operand, field, mode } => self.select(operand, field, *mode, found),
             Task::Index { operand, index, is_optional } => self.index(operand, index, *is_optional, found),
@@ -165,13 +165,13 @@ impl Estimator<'_> {
     /// A value of which only the type tells the size.
     fn plain(&self, cost: Span, found: Type) -> Estimate {
         let size = is_scalar(&found).then_some(Span::of(1));
-        Estimate { cost, size, entries: None, place: Place::None, found }
+        Estimate { cost, size, entries: None, place: SchemaPosition::None, found }
     }
 
     /// A value at a place of the schema.
-    fn at(&self, cost: Span, place: Place, found: Type) -> Estimate {
+    fn at(&self, cost: Span, place: SchemaPosition, found: Type) -> Estimate {
         let mut estimate = self.plain(cost, found);
-        if let Place::At(shape) = &place {
+        if let SchemaPosition::At(shape) = &place {
             estimate.size = Some(Span { min: 0, max: shape.elements_max });
         }
         estimate.place = place;
@@ -179,11 +179,11 @@ impl Estimator<'_> {
     }
 
     /// A place below another one. What is no part of an object counts as if it were one: so does Kubernetes.
-    fn below(&self, place: &Place, find: impl Fn(&Shape) -> Option<Arc<Shape>>) -> Place {
+    fn below(&self, place: &SchemaPosition, find: impl Fn(&Shape) -> Option<Arc<Shape>>) -> SchemaPosition {
         match place {
-            Place::None => Place::At(self.root.clone()),
-            Place::Unknown => Place::Unknown,
-            Place::At(shape) => find(shape).map_or(Place::Unknown, Place::At),
+            SchemaPosition::None => SchemaPosition::At(self.root.clone()),
+            SchemaPosition::Unknown => SchemaPosition::Unknown,
+            SchemaPosition::At(shape) => find(shape).map_or(SchemaPosition::Unknown, SchemaPosition::At),
         }
     }
 

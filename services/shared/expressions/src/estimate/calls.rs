@@ -1,6 +1,6 @@
 //! Estimates of functions.
 
-use super::{Estimate, Estimator, Place, Span, UNKNOWN, elements_of};
+use super::{Estimate, Estimator, SchemaPosition, Span, UNKNOWN, elements_of};
 use crate::{cost::LIST, types::Type};
 
 impl Estimator<'_> {
@@ -119,7 +119,9 @@ impl Estimator<'_> {
 
     fn element_size(&self, list: &Estimate) -> Span {
         match self.below(&list.place, elements_of) {
-            Place::At(shape) if !matches!(list.place, Place::None) => Span { min: 0, max: shape.elements_max },
+            SchemaPosition::At(shape) if !matches!(list.place, SchemaPosition::None) => {
+                Span { min: 0, max: shape.elements_max }
+            }
             _ => UNKNOWN,
         }
     }

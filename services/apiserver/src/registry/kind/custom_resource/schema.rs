@@ -18,7 +18,7 @@ const ROOT_FIELDS: &str = "[Description Type Format Title Maximum ExclusiveMaxim
 
 /// What the surroundings of a schema forbid.
 #[derive(Clone, Copy, Default)]
-struct Place<'a> {
+struct SchemaContext<'a> {
     is_root: bool,
     is_in_metadata: bool,
     /// Why it may have no default.
@@ -35,7 +35,7 @@ pub(super) fn validate(schema: &JsonSchemaProps, has_status: bool, field: &str, 
     }
     let mut found = Causes::default();
     structure::validate(schema, field, &mut found);
-    validate_part(schema, Place { is_root: true, ..Place::default() }, field, &mut found);
+    validate_part(schema, SchemaContext { is_root: true, ..SchemaContext::default() }, field, &mut found);
     if found.is_empty() {
         match Structural::compile(schema) {
             Ok(structural) => {
@@ -81,11 +81,11 @@ fn validate_root_fields(schema: &JsonSchemaProps, field: &str, causes: &mut Caus
     }
 }
 
-fn validate_part(schema: &JsonSchemaProps, place: Place<'_>, field: &str, causes: &mut Causes) {
+fn validate_part(schema: &JsonSchemaProps, place: SchemaContext<'_>, field: &str, causes: &mut Causes) {
     validate_supported(schema, place, field, causes);
     validate_list(schema, field, causes);
     validate_unique_elements(schema, field, causes);
-    let inner = Place { is_root: false, ..place };
+    let inner = SchemaContext { is_root: false, ..place };
     if let Some(additional) = &schema.additional_properties {
         let field = format!("{field}.additionalProperties");
         if !schema.properties.is_empty() && (!additional.allows || additional.schema.is_some()) {
@@ -94,14 +94,14 @@ fn validate_part(schema: &JsonSchemaProps, place: Place<'_>, field: &str, causes
         if let Some(schema) = additional.schema.as_deref() {
             let reason = "inside additionalProperties applying to object metadata";
             let forbids_default = if place.is_in_metadata { Some(reason) } else { place.forbids_default };
-            validate_part(schema, Place { forbids_default, ..inner }, &field, causes);
+            validate_part(schema, SchemaContext { forbids_default, ..inner }, &field, causes);
         }
     }
     for (name, property) in &schema.properties {
         let is_metadata = matches!(name.as_str(), "apiVersion" | "kind" | "metadata")
             && (place.is_root || schema.x_kubernetes_embedded_resource);
         let reason = format!("in top-level {name}");
-        let inner = Place {
+        let inner = SchemaContext {
             is_root: false,
             is_in_metadata: place.is_in_metadata || is_metadata,
             forbids_default: if is_metadata && place.is_root { Some(&reason) } else { place.forbids_default },
@@ -122,7 +122,7 @@ fn validate_part(schema: &JsonSchemaProps, place: Place<'_>, field: &str, causes
 }
 
 /// Refuses parts of JSON Schema that OpenAPI or Kubernetes do not have.
-fn validate_supported(schema: &JsonSchemaProps, place: Place<'_>, field: &str, causes: &mut Causes) {
+fn validate_supported(schema: &JsonSchemaProps, place: SchemaContext<'_>, field: &str, causes: &mut Causes) {
     if !schema.r#type.is_empty() && !TYPES.contains(&schema.r#type.as_str()) {
         causes.not_supported(format!("{field}.type"), &schema.r#type, TYPES);
     }

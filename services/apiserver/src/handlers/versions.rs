@@ -76,9 +76,18 @@ impl VersionConverter {
         if registered.info.arm != custom::ARM {
             return Ok(object.clone());
         }
-        let convert = || async { Ok((registered.clone(), self.event_alone(registered, object).await?)) };
+        let convert = || async {
+            Ok((
+                registered.clone() as Arc<dyn std::any::Any + Send + Sync>,
+                self.event_alone(registered, object).await?,
+            ))
+        };
         let (version, shared) = object.converted().get_or_try_init(convert).await?;
-        if Arc::ptr_eq(version, registered) { Ok(shared.clone()) } else { self.event_alone(registered, object).await }
+        if std::ptr::addr_eq(Arc::as_ptr(version), Arc::as_ptr(registered)) {
+            Ok(shared.clone())
+        } else {
+            self.event_alone(registered, object).await
+        }
     }
 
     async fn event_alone(&self, registered: &RegisteredResource, object: &StoredObject) -> Result<Arc<StoredObject>> {

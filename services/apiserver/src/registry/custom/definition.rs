@@ -20,7 +20,8 @@ use proto::{
 };
 use tracing::warn;
 
-use super::{CustomStrategy, interned};
+use super::CustomStrategy;
+use crate::api::interned;
 use crate::registry::RegisteredResource;
 
 const VERBS: [&str; 8] = ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];

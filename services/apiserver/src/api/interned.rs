@@ -15,8 +15,7 @@ use proto::{
     schema::Resource,
 };
 
-use super::ARM;
-use crate::api::GroupVersionKind;
+use super::{CUSTOM_ARM, GroupVersionKind};
 
 #[derive(Default)]
 struct Interned {
@@ -40,9 +39,9 @@ pub fn resource(resource: Resource) -> &'static ResourceInfo {
         return known;
     }
     let message = schema().custom_object();
-    let info: &'static ResourceInfo = Box::leak(Box::new(ResourceInfo { resource, message, arm: ARM }));
+    let info: &'static ResourceInfo = Box::leak(Box::new(ResourceInfo { resource, message, arm: CUSTOM_ARM }));
     let api_version: &'static str = info.api_version().leak();
-    let kind = GroupVersionKind { message, arm: ARM, api_version, kind: &info.resource.kind };
+    let kind = GroupVersionKind { message, arm: CUSTOM_ARM, api_version, kind: &info.resource.kind };
     interned.kinds.insert(address(info), kind);
     interned.resources.insert(encoded, info);
     info

@@ -1,6 +1,9 @@
 //! Request and response types, the same for REST and gRPC. Plain data: no rules, no locks, no connections.
 
+pub(crate) mod interned;
+
 use std::{
+    any::Any,
     collections::BTreeMap,
     sync::{Arc, LazyLock, OnceLock},
 };
@@ -10,13 +13,12 @@ use proto::{
     codec::{MessageId, ResourceInfo},
     k8s::meta::v1::ObjectMeta,
 };
-
 use tokio::sync::OnceCell;
 
-use crate::{
-    registry::{RegisteredResource, custom},
-    status_error::{Result, StatusError},
-};
+use crate::status_error::{Result, StatusError};
+
+/// The field number of custom objects in `forestay.api.v1.Object`. All custom resources have it.
+pub const CUSTOM_ARM: u32 = 9;
 
 /// The user that a request runs as. The server adds it to each request's extensions, as `Arc<RequestContext>`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,8 +58,8 @@ pub struct StoredObject {
     converted: OnceLock<Box<ConvertedObject>>,
 }
 
-/// A custom object as one version of its resource has it.
-type ConvertedObject = OnceCell<(Arc<RegisteredResource>, Arc<StoredObject>)>;
+/// A custom object as one version of its resource has it, after that version's entry in the catalog, which is only compared.
+type ConvertedObject = OnceCell<(Arc<dyn Any + Send + Sync>, Arc<StoredObject>)>;
 
 /// An API kind and its message in the protobuf schema.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -90,16 +92,16 @@ impl GroupVersionKind {
     /// The kind of a stored object. One of a custom resource may be in another version than is stored now.
     pub fn of_stored(resource: &ResourceInfo, api_version: &str) -> Self {
         let kind = Self::of(resource);
-        if resource.arm != custom::ARM || kind.api_version == api_version {
+        if resource.arm != CUSTOM_ARM || kind.api_version == api_version {
             return kind;
         }
-        Self { api_version: custom::interned_text(api_version), ..kind }
+        Self { api_version: interned::text(api_version), ..kind }
     }
 
     /// The kind of a resource's objects.
     pub fn of(resource: &ResourceInfo) -> Self {
-        if resource.arm == custom::ARM {
-            return custom::kind_of(resource);
+        if resource.arm == CUSTOM_ARM {
+            return interned::kind_of(resource);
         }
         Self::by_field_number(resource.arm).expect("Object has a field for the kind of every resource")
     }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
+use api_client::kubeconfig::Kubeconfig;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use model::yaml;
 use serde_json::{Value, json};
@@ -104,13 +105,15 @@ pub struct SetContext {
 
 /// The kubeconfig files of a command.
 struct Files {
-    files: Vec<(PathBuf, Value)>,
+    merged: Kubeconfig,
+    /// Is made where none exists.
+    first: Option<PathBuf>,
 }
 
 impl Config {
     pub fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
         let connection = session.connection();
-        let mut files = Files::read(connection)?;
+        let files = Files::read(connection)?;
         match self.action {
             Action::View(view) => return view.run(&files, connection, streams),
             Action::CurrentContext => match files.current_context() {
@@ -160,58 +163,39 @@ impl Config {
 
 impl Files {
     fn read(connection: &Connection) -> anyhow::Result<Self> {
-        let mut files = Vec::new();
-        for path in kubeconfig::paths(connection) {
-            let text = match fs::read_to_string(&path) {
-                Ok(text) => text,
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
-                Err(error) => return Err(error).with_context(|| format!("read kubeconfig {}", path.display())),
-            };
-            let document = yaml::parse(&text, &path.display().to_string())?.into_iter().next();
-            files.push((path, document.map(|document| document.value).unwrap_or(Value::Null)));
-        }
-        Ok(Self { files })
+        let paths = kubeconfig::paths(connection);
+        let present: Vec<&PathBuf> = paths.iter().filter(|path| path.try_exists().unwrap_or(true)).collect();
+        Ok(Self { merged: Kubeconfig::read(&present)?, first: paths.first().cloned() })
     }
 
-    /// The name that the first file sets; empty if none does.
+    /// Empty if none is set.
     fn current_context(&self) -> &str {
-        let names = self.files.iter().filter_map(|(_, file)| file["current-context"].as_str());
-        names.into_iter().find(|name| !name.is_empty()).unwrap_or_default()
+        self.merged.current_context().unwrap_or_default()
     }
 
-    /// The entries of `contexts`, `clusters` or `users` by name; earlier files take precedence.
+    /// The entries of `contexts`, `clusters` or `users`, by name.
     fn entries(&self, list: &str) -> Vec<Value> {
-        let mut entries: Vec<Value> = Vec::new();
-        for entry in self.files.iter().flat_map(|(_, file)| file[list].as_array().into_iter().flatten()) {
-            if !entries.iter().any(|known| known["name"] == entry["name"]) {
-                entries.push(entry.clone());
-            }
-        }
-        entries.sort_by(|a, b| a["name"].as_str().cmp(&b["name"].as_str()));
-        entries
+        self.merged.entries(list).into_values().map(|(_, entry)| entry.clone()).collect()
     }
 
-    fn find(&self, list: &str, name: &str) -> Option<Value> {
-        self.entries(list).into_iter().find(|entry| entry["name"] == name)
+    /// The file that has an entry.
+    fn find(&self, list: &str, name: &str) -> Option<&Path> {
+        self.merged.entries(list).get(name).map(|&(path, _)| path)
     }
 
     /// Changes and saves one file: the one with this context, else the first that exists.
-    fn change(&mut self, context: Option<&str>, change: impl FnOnce(&mut Value)) -> anyhow::Result<()> {
-        let has_context = |file: &Value| {
-            file["contexts"]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .any(|entry| Some(entry["name"].as_str().unwrap_or_default()) == context)
+    fn change(&self, context: Option<&str>, change: impl FnOnce(&mut Value)) -> anyhow::Result<()> {
+        let with_context = context.and_then(|name| self.find("contexts", name));
+        let is_meant = |path: &Path, file: &Value| !file.is_null() && with_context.is_none_or(|meant| meant == path);
+        let (path, mut file) = match self.merged.documents().find(|(path, file)| is_meant(path, file)) {
+            Some((path, file)) => (path, file.clone()),
+            None => {
+                let first = self.first.as_deref().context("no kubeconfig file is known: pass --kubeconfig")?;
+                (first, json!({"apiVersion": "v1", "kind": "Config"}))
+            }
         };
-        let at = self.files.iter().position(|(_, file)| has_context(file));
-        let at = at.or_else(|| self.files.iter().position(|(_, file)| !file.is_null())).unwrap_or(0);
-        let (path, file) = self.files.get_mut(at).context("no kubeconfig file is known: pass --kubeconfig")?;
-        if file.is_null() {
-            *file = json!({"apiVersion": "v1", "kind": "Config"});
-        }
-        change(file);
-        save(path, file)
+        change(&mut file);
+        save(path, &file)
     }
 }
 
@@ -297,15 +281,14 @@ impl View {
             clusters.retain(|cluster| cluster["name"] == used["cluster"]);
             users.retain(|user| user["name"] == used["user"]);
         }
-        for entry in clusters
-            .iter_mut()
-            .map(|entry| &mut entry["cluster"])
-            .chain(users.iter_mut().map(|entry| &mut entry["user"]))
-        {
-            if self.flatten {
-                flatten(entry, files)?;
-            } else if !self.raw {
-                hide_secrets(entry);
+        for (list, field, entries) in [("clusters", "cluster", &mut clusters), ("users", "user", &mut users)] {
+            for entry in entries {
+                if self.flatten {
+                    let file = files.find(list, entry["name"].as_str().unwrap_or_default());
+                    flatten(&mut entry[field], file.and_then(Path::parent).unwrap_or(Path::new("")))?;
+                } else if !self.raw {
+                    hide_secrets(&mut entry[field]);
+                }
             }
         }
         let config = json!({
@@ -328,9 +311,8 @@ fn hide_secrets(entry: &mut Value) {
     }
 }
 
-/// Replaces names of files by their content. Relative paths start at the folder of the first kubeconfig file.
-fn flatten(entry: &mut Value, files: &Files) -> anyhow::Result<()> {
-    let folder = files.files.first().and_then(|(path, _)| path.parent()).unwrap_or(Path::new(""));
+/// Replaces names of files by their content. Relative paths start at `folder`, that of the entry's kubeconfig file.
+fn flatten(entry: &mut Value, folder: &Path) -> anyhow::Result<()> {
     let Some(fields) = entry.as_object_mut() else { return Ok(()) };
     for field in FILES {
         let Some(path) = fields.shift_remove(field) else { continue };

@@ -1,6 +1,7 @@
 //! kubeconfig files: merged as kubectl merges them, certificates inline or in files.
 
 use std::{
+    collections::BTreeMap,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -67,17 +68,34 @@ impl Kubeconfig {
         Ok(Self { files: paths.iter().map(|path| read(path.as_ref())).collect::<Result<_, ConfigError>>()? })
     }
 
+    /// Each file, with what it holds; null if it is empty.
+    pub fn documents(&self) -> impl Iterator<Item = (&Path, &Value)> {
+        self.files.iter().map(|file| (file.path.as_path(), &file.value))
+    }
+
+    /// The name in the first file that sets one.
+    pub fn current_context(&self) -> Option<&str> {
+        self.files.iter().map(|file| text(&file.value, "current-context")).find(|name| !name.is_empty())
+    }
+
+    /// The entries of `contexts`, `clusters` or `users` by name, each with the file that has it first.
+    pub fn entries(&self, list: &str) -> BTreeMap<&str, (&Path, &Value)> {
+        let mut entries = BTreeMap::new();
+        for (path, document) in self.documents() {
+            for entry in document[list].as_array().into_iter().flatten() {
+                entries.entry(text(entry, "name")).or_insert((path, entry));
+            }
+        }
+        entries
+    }
+
     /// The configuration for a context with these overrides.
     ///
     /// # Errors
     /// Names the file and what it lacks.
     pub fn config(&self, overrides: &Overrides) -> Result<Config, ConfigError> {
-        let current = || {
-            let names = self.files.iter().map(|file| text(&file.value, "current-context"));
-            names.filter(|name| !name.is_empty()).map(str::to_owned).next()
-        };
-        let context = match overrides.context.clone().or_else(current) {
-            Some(name) => self.named("contexts", "context", &name)?.value,
+        let context = match overrides.context.as_deref().or_else(|| self.current_context()) {
+            Some(name) => self.named("contexts", "context", name)?.value,
             None => &Value::Null,
         };
         let chosen = |given: &Option<String>, field: &str| {
@@ -154,10 +172,10 @@ impl Kubeconfig {
 
     /// The entry of `clusters`, `users` or `contexts` with this name.
     fn named(&self, list: &str, field: &str, name: &str) -> Result<Entry<'_>, ConfigError> {
-        let found = self.files.iter().find_map(|file| {
-            let entry = file.value[list].as_array()?.iter().find(|entry| text(entry, "name") == name)?;
-            Some(Entry { value: &entry[field], folder: file.path.parent().unwrap_or(Path::new("")) })
-        });
+        let found = self
+            .entries(list)
+            .get(name)
+            .map(|&(path, entry)| Entry { value: &entry[field], folder: path.parent().unwrap_or(Path::new("")) });
         found.ok_or_else(|| self.problem(&format!("it has no {field} named \"{name}\"")))
     }
 

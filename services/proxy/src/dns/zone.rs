@@ -311,10 +311,14 @@ impl<V: ClusterView> Cluster<'_, V> {
             target.set_fqdn(true);
             return Some(Lookup::Alias(target));
         }
-        let addresses = match is_headless(spec) {
+        let addresses: Vec<IpAddr> = match is_headless(spec) {
             true => self.endpoints(service).into_iter().flat_map(|endpoint| endpoint.addresses).collect(),
             false => cluster_addresses(spec),
         };
+        // The specification's section 2.4.1: without ready endpoints the name does not exist.
+        if is_headless(spec) && addresses.is_empty() {
+            return None;
+        }
         let mut records = RecordSet { data: self.addresses(addresses), ..RecordSet::default() };
         if self.wants(RecordType::SRV) {
             self.add_ports(service, spec, |_| true, &mut records);

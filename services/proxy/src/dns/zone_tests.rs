@@ -219,7 +219,7 @@ fn endpoints_that_are_not_ready_count_only_where_the_service_says_so() {
         expect![[r#"
             eager.shop.svc.cluster.local. A: No Error
               eager.shop.svc.cluster.local. 5 IN A 10.244.0.5
-            asleep.shop.svc.cluster.local. A: No Error
+            asleep.shop.svc.cluster.local. A: Non-Existent Domain
               authority cluster.local. 5 IN SOA ns.dns.cluster.local. hostmaster.cluster.local. 41 7200 1800 86400 5
         "#]],
     );

@@ -22,6 +22,9 @@ use parking_lot::Mutex;
 
 use super::links::{Links, is_link};
 
+/// So much is decompressed at a time: it may become a thousand times as large.
+const PIECE_BYTES: usize = 4096;
+
 /// One page on its way to the client.
 pub struct Page {
     decoder: Decoder,
@@ -91,10 +94,14 @@ impl Page {
 
     fn push(&mut self, chunk: &[u8]) -> io::Result<Bytes> {
         self.is_empty &= chunk.is_empty();
-        let html = self.decoder.decode(chunk)?;
-        self.rewriter.write(&html).map_err(io::Error::other)?;
-        let rewritten = std::mem::take(&mut *self.output.0.lock());
-        self.encoder.encode(rewritten)
+        let mut encoded = Vec::new();
+        for piece in chunk.chunks(PIECE_BYTES) {
+            let html = self.decoder.decode(piece)?;
+            self.rewriter.write(&html).map_err(io::Error::other)?;
+            let rewritten = std::mem::take(&mut *self.output.0.lock());
+            encoded.extend_from_slice(&self.encoder.encode(rewritten)?);
+        }
+        Ok(encoded.into())
     }
 
     fn end(self) -> io::Result<Bytes> {

@@ -163,10 +163,12 @@ impl EvictionManager {
         let Some(threshold) = crossed else { return Vec::new() };
         let resource = threshold.signal.resource();
         self.events.node_warning(&self.node, "EvictionThresholdMet", &format!("Attempting to reclaim {resource}"));
+        // Listed first: a pod that ends meanwhile keeps its files, and the next one must not be evicted for them.
+        let pods = self.active_pods();
         if threshold.signal.pressure() == Pressure::Disk && self.reclaim_disk().await {
             return Vec::new();
         }
-        self.evict_first(threshold).await.into_iter().collect()
+        self.evict_first(pods, threshold).await.into_iter().collect()
     }
 
     /// Pods that run on this node and may be evicted.
@@ -223,9 +225,9 @@ impl EvictionManager {
     }
 
     /// Evicts the pod that comes first, if there is one.
-    async fn evict_first(&self, threshold: &Threshold) -> Option<String> {
+    async fn evict_first(&self, pods: Vec<Arc<Pod>>, threshold: &Threshold) -> Option<String> {
         let mut candidates = Vec::new();
-        for pod in self.active_pods() {
+        for pod in pods {
             let cgroup = cgroup_parent(spec(&pod), &self.node_config, &pod.meta().uid);
             let is_disk = threshold.signal.pressure() == Pressure::Disk;
             let disk = if is_disk { self.disk_use(&pod).await.total() } else { FileUse::default() };

@@ -91,6 +91,10 @@ pub struct KubeletFlags {
     /// When a container's memory runs out, end one of its processes, not all. On cgroup v1 it is always one
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub single_process_oom_kill: bool,
+
+    /// Sysctls that pods may set besides the safe ones, as in kernel.msg*,net.core.somaxconn; empty for none
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', default_value = "*")]
+    pub allowed_unsafe_sysctls: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -214,6 +218,7 @@ impl KubeletFlags {
             format!("--system-reserved={}", self.system_reserved),
             format!("--kube-reserved={}", self.kube_reserved),
             format!("--single-process-oom-kill={}", self.single_process_oom_kill),
+            format!("--allowed-unsafe-sysctls={}", self.allowed_unsafe_sysctls.join(",")),
         ]);
         flags
     }
@@ -238,6 +243,7 @@ mod tests {
             "--system-reserved=cpu=100m,memory=1Gi",
             "--kube-reserved=cpu=400m",
             "--single-process-oom-kill",
+            "--allowed-unsafe-sysctls=",
         ];
         let first = settings(&given).kubelet;
         first.check().unwrap();
@@ -248,6 +254,7 @@ mod tests {
         assert_eq!(first.eviction().unwrap().thresholds.len(), 2, "of the node, and of its pods");
         assert_eq!(second.pod_manifest_path, Some("/etc/kubernetes/manifests".into()));
         assert!(second.single_process_oom_kill && second.pod_max_pids == Some(99));
+        assert_eq!(second.allowed_unsafe_sysctls.concat(), "");
         let reserved = [("cpu", "500m"), ("memory", "1Gi")].map(|(name, amount)| (name.to_owned(), amount.to_owned()));
         assert_eq!(second.reserved().unwrap(), reserved.into());
         let images = first.images();

@@ -432,6 +432,7 @@ pub fn kubelet_options(settings: &Settings) -> kubelet::Options {
         images: settings.kubelet.images(),
         eviction: settings.kubelet.eviction().unwrap_or_default(),
         reserved: settings.kubelet.reserved().unwrap_or_default(),
+        allowed_unsafe_sysctls: settings.kubelet.allowed_unsafe_sysctls.clone(),
         single_process_oom_kill: settings.kubelet.single_process_oom_kill,
         pod_pids_max: settings.kubelet.pod_max_pids,
         ..kubelet::Options::default()

@@ -73,6 +73,8 @@ pub struct Options {
     /// Let the kernel kill single processes of a container whose memory runs out, not all. Cgroup v1 cannot do
     /// otherwise.
     pub single_process_oom_kill: bool,
+    /// Sysctls that pods may set besides the safe ones: names, or their beginnings with `*`.
+    pub allowed_unsafe_sysctls: Vec<String>,
     /// Processes and threads that a pod may have; None: any number.
     pub pod_pids_max: Option<u32>,
     /// How long a node that was registered before waits for an API server until it starts its static pods.
@@ -127,6 +129,7 @@ impl Default for Options {
             images: ImageOptions::default(),
             eviction: EvictionOptions::default(),
             single_process_oom_kill: false,
+            allowed_unsafe_sysctls: vec!["*".to_owned()],
             pod_pids_max: None,
             api_wait: Duration::from_secs(5),
             node_starts: None,

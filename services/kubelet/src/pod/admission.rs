@@ -16,8 +16,24 @@ use proto::{
     },
 };
 
-use super::security::needs_app_armor;
+use super::{runtime_config::with_dots, security::needs_app_armor};
 use crate::eviction::{EVICTED, Pressure, Pressures, ranking::is_critical};
+
+/// Sysctls that affect nothing but the pod that sets them.
+const SAFE_SYSCTLS: [&str; 12] = [
+    "kernel.shm_rmid_forced",
+    "net.ipv4.ip_local_port_range",
+    "net.ipv4.ip_local_reserved_ports",
+    "net.ipv4.ip_unprivileged_port_start",
+    "net.ipv4.ping_group_range",
+    "net.ipv4.tcp_fin_timeout",
+    "net.ipv4.tcp_keepalive_intvl",
+    "net.ipv4.tcp_keepalive_probes",
+    "net.ipv4.tcp_keepalive_time",
+    "net.ipv4.tcp_rmem",
+    "net.ipv4.tcp_syncookies",
+    "net.ipv4.tcp_wmem",
+];
 
 /// Why a pod cannot run on this node, or not any longer; its status in the API says so.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -95,6 +111,26 @@ pub fn check_app_armor(pod: &Pod, has_app_armor: bool) -> Result<(), Rejection> 
     Err(Rejection { reason: "AppArmor".to_owned(), message, ..Rejection::default() })
 }
 
+/// Refuses pods that set sysctls which can affect other pods or the node, unless a pattern of `allowed` has them.
+///
+/// # Errors
+/// The pod has to fail with this reason.
+pub fn check_sysctls(pod: &Pod, allowed: &[String]) -> Result<(), Rejection> {
+    let is_allowed = |name: &str| {
+        let name = with_dots(name);
+        let matches =
+            |pattern: &str| pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start));
+        SAFE_SYSCTLS.contains(&name.as_str()) || allowed.iter().any(|pattern| matches(&with_dots(pattern)))
+    };
+    let mut sysctls = spec(pod).security_context.iter().flat_map(|context| &context.sysctls);
+    let Some(sysctl) = sysctls.find(|sysctl| !is_allowed(&sysctl.name)) else { return Ok(()) };
+    let message = format!(
+        "Pod was rejected: forbidden sysctl: {:?} not allowlisted. Add it to the node's --allowed-unsafe-sysctls",
+        sysctl.name
+    );
+    Err(Rejection { reason: "SysctlForbidden".to_owned(), message, ..Rejection::default() })
+}
+
 /// Checks a new pod against the node and its other pods.
 ///
 /// # Errors
@@ -149,7 +185,8 @@ fn overlaps(one: &(&str, &str, i32), other: &(&str, &str, i32)) -> bool {
 #[cfg(test)]
 mod tests {
     use proto::k8s::core::v1::{
-        Container, ContainerPort, NodeSpec, PodOs, PodSpec, PodStatus, ResourceRequirements, Toleration,
+        Container, ContainerPort, NodeSpec, PodOs, PodSecurityContext, PodSpec, PodStatus, ResourceRequirements,
+        Sysctl, Toleration,
     };
 
     use super::*;
@@ -207,6 +244,25 @@ mod tests {
         let taint = Taint { key: "broken".into(), effect: "NoExecute".into(), ..Taint::default() };
         node.spec = Some(NodeSpec { taints: vec![taint], ..Default::default() });
         assert_eq!(refused(|_| {}, &node), "TaintToleration");
+    }
+
+    #[test]
+    fn unsafe_sysctls_need_the_permission_of_the_node() {
+        let reason = |name: &str, allowed: &[&str]| {
+            let sysctls = vec![Sysctl { name: name.into(), value: "1".into() }];
+            let security_context = Some(PodSecurityContext { sysctls, ..Default::default() });
+            let pod = Pod { spec: Some(PodSpec { security_context, ..Default::default() }), ..Default::default() };
+            let allowed: Vec<String> = allowed.iter().map(|&pattern| pattern.into()).collect();
+            check_sysctls(&pod, &allowed).err().map(|rejection| rejection.reason).unwrap_or_default()
+        };
+        assert_eq!(reason("kernel.shm_rmid_forced", &[]), "");
+        assert_eq!(reason("net/ipv4/tcp_syncookies", &[]), "");
+        for allowed in [&[][..], &[""], &["kernel.msg"], &["net.*"]] {
+            assert_eq!(reason("kernel.msgmax", allowed), "SysctlForbidden", "{allowed:?}");
+        }
+        for allowed in ["kernel.msgmax", "kernel/msg*", "*"] {
+            assert_eq!(reason("kernel.msgmax", &["net.*", allowed]), "", "{allowed}");
+        }
     }
 
     #[test]

@@ -274,6 +274,7 @@ impl PodFixture {
             messages: &self.messages,
             node: &self.node,
             discarded_limits: self.discarded_limits,
+            has_recursive_read_only: false,
             backoff: &BACK_OFF,
             rejection: self.rejection.as_ref(),
             now: self.now,

@@ -37,6 +37,9 @@ pub struct NodeConfig {
     /// Folder of seccomp profiles.
     pub seccomp_profiles: PathBuf,
     pub has_app_armor: bool,
+    pub has_recursive_read_only: bool,
+    /// Names, or their beginnings with `*`.
+    pub allowed_unsafe_sysctls: Vec<String>,
     /// Processes and threads that a pod may have; None: any number.
     pub pod_pids_max: Option<u32>,
     pub discarded_limits: DiscardedLimits,
@@ -56,10 +59,23 @@ pub fn sandbox_config(pod: &Pod, node: &NodeConfig, attempt: u32, ips: Vec<IpAdd
         host_pid: spec.host_pid,
         host_ipc: spec.host_ipc,
         cgroup_parent: cgroup_parent(spec, node, &key.uid),
-        sysctls: sysctls.iter().map(|sysctl| (sysctl.name.clone(), sysctl.value.clone())).collect(),
+        sysctls: sysctls.iter().map(|sysctl| (with_dots(&sysctl.name), sysctl.value.clone())).collect(),
         pod: key,
         ..Default::default()
     })
+}
+
+/// The name of a sysctl with dots as separators. If its first separator is a slash, slashes and dots have changed roles.
+pub fn with_dots(name: &str) -> String {
+    if name.chars().find(|letter| matches!(letter, '.' | '/')) != Some('/') {
+        return name.to_owned();
+    }
+    let swapped = |letter| match letter {
+        '.' => '/',
+        '/' => '.',
+        other => other,
+    };
+    name.chars().map(swapped).collect()
 }
 
 /// The name of a pod's cgroup.

@@ -46,6 +46,8 @@ pub struct Snapshot<'a> {
     pub messages: &'a BTreeMap<String, String>,
     pub node: &'a NodeIdentity,
     pub discarded_limits: DiscardedLimits,
+    /// Whether `recursiveReadOnly: IfPossible` is possible.
+    pub has_recursive_read_only: bool,
     pub backoff: &'a BackoffPolicy,
     /// Why the node refused the pod or evicts it, if it does.
     pub rejection: Option<&'a Rejection>,

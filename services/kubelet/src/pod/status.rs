@@ -8,7 +8,8 @@ use proto::{
     k8s::{
         core::v1::{
             Container as ContainerSpec, ContainerState, ContainerStateRunning, ContainerStateTerminated,
-            ContainerStateWaiting, ContainerStatus, HostIp, Pod, PodIp, PodStatus, ResourceRequirements,
+            ContainerStateWaiting, ContainerStatus, HostIp, Pod, PodIp, PodStatus, ResourceRequirements, VolumeMount,
+            VolumeMountStatus,
         },
         meta::v1::Time,
     },
@@ -289,6 +290,26 @@ fn container_status(snapshot: &Snapshot, spec: &ContainerSpec, role: Role) -> Co
         allocated_resources: spec.resources.as_ref().map(|r| r.requests.clone()).unwrap_or_default(),
         resources: (role != Role::Ephemeral).then(|| resources(snapshot, spec, newest)),
         allocated_resources_status: snapshot.devices.get(&spec.name).cloned().unwrap_or_default(),
+        volume_mounts: spec
+            .volume_mounts
+            .iter()
+            .map(|mount| mount_status(mount, snapshot.has_recursive_read_only))
+            .collect(),
+        ..Default::default()
+    }
+}
+
+fn mount_status(mount: &VolumeMount, has_recursive_read_only: bool) -> VolumeMountStatus {
+    let is_recursive = match mount.recursive_read_only.as_deref() {
+        Some("Enabled") => true,
+        Some("IfPossible") => has_recursive_read_only,
+        _ => false,
+    };
+    VolumeMountStatus {
+        name: mount.name.clone(),
+        mount_path: mount.mount_path.clone(),
+        read_only: mount.read_only,
+        recursive_read_only: mount.read_only.then(|| if is_recursive { "Enabled" } else { "Disabled" }.to_owned()),
         ..Default::default()
     }
 }

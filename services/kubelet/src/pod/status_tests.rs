@@ -12,6 +12,32 @@ fn check(fixture: &PodFixture, expected: expect_test::Expect) {
 }
 
 #[test]
+fn mounts_are_reported_with_what_became_of_recursive_read_only() {
+    let mut fixture = pod(&["a"]);
+    let asked = [(false, None), (true, None), (true, Some("IfPossible")), (true, Some("Enabled"))];
+    let mount = |(read_only, recursive): (bool, Option<&str>)| super::VolumeMount {
+        name: "data".into(),
+        mount_path: "/data".into(),
+        read_only,
+        recursive_read_only: recursive.map(Into::into),
+        ..Default::default()
+    };
+    let container = &mut fixture.spec().containers[0];
+    container.volume_mounts = asked.map(mount).into();
+    let container = container.clone();
+    for (has_recursive_read_only, if_possible) in [(false, "Disabled"), (true, "Enabled")] {
+        let snapshot = super::Snapshot { has_recursive_read_only, ..fixture.snapshot() };
+        let mounts = super::container_status(&snapshot, &container, super::Role::Main).volume_mounts;
+        let reported: Vec<_> = mounts.iter().map(|mount| mount.recursive_read_only.as_deref()).collect();
+        assert_eq!(reported, [None, Some("Disabled"), Some(if_possible), Some("Enabled")]);
+        assert_eq!(
+            (mounts[1].name.as_str(), mounts[1].mount_path.as_str(), mounts[1].read_only),
+            ("data", "/data", true)
+        );
+    }
+}
+
+#[test]
 fn a_new_pod_is_pending_and_its_containers_are_being_created() {
     check(
         &pod(&["a"]),

@@ -324,6 +324,7 @@ impl Worker {
             messages: &self.messages,
             node: &self.executor.node,
             discarded_limits: self.executor.node_config.discarded_limits,
+            has_recursive_read_only: self.executor.node_config.has_recursive_read_only,
             backoff: &self.backoff,
             rejection: self.rejection.as_ref(),
             now,

@@ -476,7 +476,12 @@ impl Runtime for Fake {
         Ok(names)
     }
 
-    async fn pull_image(&self, name: &str, _credentials: Option<&RegistryCredentials>) -> Result<(), Error> {
+    async fn pull_image(
+        &self,
+        name: &str,
+        _credentials: Option<&RegistryCredentials>,
+        _report: &(dyn Fn(super::PullProgress) + Sync),
+    ) -> Result<(), Error> {
         let is_stalled = self.0.fake.lock().stalled_images.contains(name);
         if is_stalled {
             return std::future::pending().await;

@@ -293,6 +293,13 @@ pub struct Image {
     pub user: String,
 }
 
+/// How far a pull is. It counts the layers whose download has begun.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PullProgress {
+    pub received_bytes: i64,
+    pub total_bytes: i64,
+}
+
 /// Name, version and settings of the runtime.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Version {
@@ -306,6 +313,8 @@ pub struct Version {
     pub discarded_limits: DiscardedLimits,
     /// Only images that a registry has have digests.
     pub has_registry_digests: bool,
+    /// Mounts below a read-only mount can be made read-only, too.
+    pub has_recursive_read_only: bool,
 }
 
 /// Limits that containers do not get, because the kernel lacks what they need. The runtime forgets them.
@@ -491,8 +500,13 @@ pub trait Runtime: Send + Sync + 'static {
     async fn mount_image(&self, id: &str, target: &Path) -> Result<(), Error>;
     /// Loads all images of an archive that `docker save` wrote. Returns their names, or the id of one without a name.
     async fn load_images(&self, archive: BoxStream<'static, Bytes>) -> Result<Vec<String>, Error>;
-    /// Pulls an image, anonymously without credentials.
-    async fn pull_image(&self, name: &str, credentials: Option<&RegistryCredentials>) -> Result<(), Error>;
+    /// Pulls an image, anonymously without credentials. Reports how far it is, if that takes long.
+    async fn pull_image(
+        &self,
+        name: &str,
+        credentials: Option<&RegistryCredentials>,
+        report: &(dyn Fn(PullProgress) + Sync),
+    ) -> Result<(), Error>;
 
     /// Imports a root file system or a `docker save` archive as image `name`. Returns its id.
     async fn import_image(

@@ -63,9 +63,9 @@ fn starting(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
     let node = &model::pod::spec(pod).node_name;
     let events = snapshot.events(Pod::KIND, &meta.namespace, &meta.name, &meta.uid);
     // Later events say that it is done, or has failed.
-    let pulling: Option<&&Event> = events.first().filter(|event| event.reason == "Pulling");
-    if let Some(pulling) = pulling {
-        let time = span((snapshot.now - last_seen(pulling)).max(0));
+    let pulls: Vec<&&Event> = events.iter().take_while(|event| event.reason == "Pulling").collect();
+    if let (Some(pulling), Some(begin)) = (pulls.first(), pulls.last()) {
+        let time = span((snapshot.now - last_seen(begin)).max(0));
         steps.problem(object.clone(), format!("is on {node}, which has pulled an image for {time}"));
         steps.evidence(&pulling.message);
         return Cause::normal(format!("{object} starts once {node} has pulled its image, which it began {time} ago."));

@@ -14,7 +14,7 @@ use crate::{
         runtime_config::{PullPolicy, pull_policy},
         snapshot::{FailureReason, spec},
     },
-    runtime::Image,
+    runtime::{Image, PullProgress},
     volume::payload,
 };
 
@@ -59,7 +59,12 @@ impl PodExecutor {
         let asked = Instant::now();
         let slot = self.image_pulls.slots.acquire().await;
         let began = Instant::now();
-        let image = self.pull(pod, name, &reference).await.map_err(|error| {
+        let report = |PullProgress { received_bytes, total_bytes }| {
+            let (received, total) = (received_bytes >> 20, total_bytes >> 20);
+            let message = format!("Pulling image \"{name}\": {received} of at least {total} MiB are downloaded");
+            self.events.container(pod, container, "Pulling", &message);
+        };
+        let image = self.pull(pod, name, &reference, &report).await.map_err(|error| {
             let message = format!("Failed to pull image \"{name}\": {error}");
             fail("Failed", FailureReason::ImagePull, message)
         })?;
@@ -86,14 +91,20 @@ impl PodExecutor {
     }
 
     /// Pulls an image with each of the pod's credentials for it, until one is accepted; without any, anonymously.
-    async fn pull(&self, pod: &Pod, name: &str, reference: &Reference) -> Result<Image, String> {
+    async fn pull(
+        &self,
+        pod: &Pod,
+        name: &str,
+        reference: &Reference,
+        report: &(dyn Fn(PullProgress) + Sync),
+    ) -> Result<Image, String> {
         let credentials = self.pull_credentials(pod, reference).await?;
         let records = &self.image_pulls.records;
         let _running = records.begin_pull(reference);
         let attempts = credentials.iter().map(Some).chain(credentials.is_empty().then_some(None));
         let mut errors = Vec::new();
         for credentials in attempts {
-            match self.runtime.pull_image(name, credentials.map(|credentials| &credentials.login)).await {
+            match self.runtime.pull_image(name, credentials.map(|credentials| &credentials.login), report).await {
                 Ok(()) => {
                     let image = self.runtime.image(name).await.map_err(|error| error.to_string())?;
                     let image = image.ok_or_else(|| "it is gone after its pull".to_owned())?;

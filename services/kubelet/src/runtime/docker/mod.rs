@@ -34,8 +34,8 @@ use futures::{StreamExt, TryStreamExt, future::join_all, stream::BoxStream};
 
 use super::{
     CgroupDriver, ContainerConfig, ContainerSummary, DiscardedLimits, Error, Event, ExecResult, Image, LogOptions,
-    Mount, PodState, RecursiveReadOnly, RegistryCredentials, Resources, Runtime, Sandbox, SandboxConfig, Seccomp,
-    Session, SessionId, Stats, Streams, Version,
+    Mount, PodState, PullProgress, RecursiveReadOnly, RegistryCredentials, Resources, Runtime, Sandbox, SandboxConfig,
+    Seccomp, Session, SessionId, Stats, Streams, Version,
     labels::{self, NODE, POD_UID},
 };
 use crate::disk_use::{FileUse, disk_use};
@@ -183,7 +183,9 @@ fn may_lower_oom_score() -> bool {
 impl Runtime for Docker {
     async fn version(&self) -> Result<Version, Error> {
         let info = self.engine.info().await.map_err(runtime_error)?;
+        let api = self.engine.client_version();
         Ok(Version {
+            has_recursive_read_only: (api.major_version, api.minor_version) >= RECURSIVE_READ_ONLY_SINCE,
             name: "docker".to_owned(),
             version: info.server_version.unwrap_or_default(),
             cgroup_driver: match info.cgroup_driver {
@@ -372,7 +374,12 @@ impl Runtime for Docker {
         Ok(names)
     }
 
-    async fn pull_image(&self, name: &str, credentials: Option<&RegistryCredentials>) -> Result<(), Error> {
+    async fn pull_image(
+        &self,
+        name: &str,
+        credentials: Option<&RegistryCredentials>,
+        report: &(dyn Fn(PullProgress) + Sync),
+    ) -> Result<(), Error> {
         let (from_image, tag) = split_tag(name);
         let options = CreateImageOptions { from_image: Some(from_image), tag: Some(tag), ..Default::default() };
         let credentials = credentials.map(|credentials| DockerCredentials {
@@ -380,7 +387,9 @@ impl Runtime for Docker {
             password: Some(credentials.password.clone()),
             ..Default::default()
         });
-        progress::finish(self.engine.create_image(Some(options), None, credentials)).await
+        let mut layers = progress::Layers::new();
+        let messages = self.engine.create_image(Some(options), None, credentials);
+        progress::finish(messages.map_ok(move |message| layers.count(&message).into_iter().for_each(report))).await
     }
 
     async fn import_image(

@@ -285,6 +285,34 @@ spec:
         check_pods_leave_nothing(&cluster).await;
     }
 
+    /// What needs a kernel with AppArmor, huge pages and cgroup v2.
+    #[tokio::test]
+    async fn app_armor_huge_pages_and_oom_groups_hold() {
+        let Some(cluster) = cluster(1, 1, 0).await else { return };
+        let prepare = "echo 'profile no-notes flags=(attach_disconnected) { file, signal, deny /tmp/note w, }' | apparmor_parser -r && \
+                       echo 4 >/proc/sys/vm/nr_hugepages && systemctl restart forestay-node";
+        shell(&cluster, "w1", prepare).await;
+        let has_pages = cluster.until("the node has huge pages", async || {
+            let node = cluster.admin.get("node w1").await.ok()?;
+            (node["status"]["allocatable"]["hugepages-2Mi"] == "8Mi").then_some(())
+        });
+        has_pages.await.unwrap();
+        let more = "securityContext: {appArmorProfile: {type: Localhost, localhostProfile: no-notes}}, \
+                    resources: {limits: {memory: 64Mi, hugepages-2Mi: 4Mi}}, volumeMounts:";
+        let pod = pod_with_volume("confined", "emptyDir: {medium: HugePages}").replace("volumeMounts:", more);
+        cluster.admin.stay(&["apply", "-f", "-"], &pod).await.unwrap();
+        cluster.ready_pods("app=volumes", 1).await.unwrap();
+
+        let refused = exec(&cluster, "confined", "echo >/tmp/other && echo >/tmp/note").await.unwrap_err();
+        assert!(refused.to_string().contains("/tmp/note: Permission denied"), "{refused}");
+        let mounts = exec(&cluster, "confined", "cat /proc/mounts").await.unwrap();
+        assert!(mounts.contains(" /data hugetlbfs "), "{mounts}");
+        let limit = "cat $(find /sys/fs/cgroup -type d -name '*pod*_*.slice')/hugetlb.2MB.max";
+        assert_eq!(shell(&cluster, "w1", limit).await, format!("{}\n", 4 << 20));
+        assert_eq!(exec(&cluster, "confined", "cat /sys/fs/cgroup/memory.oom.group").await.unwrap(), "1\n");
+        check_pods_leave_nothing(&cluster).await;
+    }
+
     #[tokio::test]
     async fn pods_share_an_nfs_volume_whose_files_outlast_them() {
         let Some(cluster) = cluster(1, 1, 0).await else { return };

@@ -48,6 +48,8 @@ fn main() -> ExitCode {
     };
     let (mut out, mut err) = (io::BufWriter::new(io::stdout()), io::stderr());
     let mut streams = Streams { out: &mut out, err: &mut err };
+    // As kubectl: the 1 of `diff` means that there are differences.
+    let failed = if matches!(args.verb, Verb::Diff(_)) { 2 } else { 1 };
     let outcome = runtime.block_on(run(args, &mut streams));
     // Do not wait for a blocked read of standard input.
     runtime.shutdown_background();
@@ -59,7 +61,7 @@ fn main() -> ExitCode {
             if !failure::is_reported(&error) {
                 eprintln!("{}", failure::describe(&error));
             }
-            1
+            failed
         }
     };
     match out.flush() {

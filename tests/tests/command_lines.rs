@@ -237,7 +237,10 @@ async fn a_server_side_diff_shows_changes_and_conflicts_and_stores_nothing() {
     for tool in ["kubectl", "stay"] {
         let output = fixture.run(tool, "diff --server-side -f after.yaml");
         let error = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && error.contains("Apply failed with 1 conflict"), "{tool}: {output:?}");
+        assert!(
+            output.status.code() == Some(2) && error.contains("Apply failed with 1 conflict"),
+            "{tool}: {output:?}"
+        );
         assert_eq!(changes(tool, "--force-conflicts"), "-  a: one\n-  b: other\n+  b: three", "{tool}");
     }
     assert_eq!(fixture.run_ok("stay", "get cm web -o jsonpath={.data.a},{.data.b}"), "one,other");

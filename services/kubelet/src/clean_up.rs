@@ -1,10 +1,14 @@
 //! Removes everything that a stopped kubelet left on the machine.
 
+use std::{fs, path::Path};
+
 use anyhow::{Context, ensure};
 use tracing::warn;
 
 use crate::{
-    Options, RuntimeChoice, cgroup, network,
+    Options, RuntimeChoice, cgroup,
+    devices::registration,
+    network,
     pod::resources,
     runtime::{CgroupDriver, Runtime, docker::Docker},
     volume::csi,
@@ -61,7 +65,24 @@ pub async fn clean_up(options: &Options, unreachable: UnreachableDocker) -> anyh
     for uid in volumes.uids() {
         volumes.remove(&uid).with_context(|| format!("remove the files of pod {uid}"))?;
     }
+    if let Some(root) = &options.plugin_root {
+        remove_plugin_folders(root);
+    }
     Ok(())
+}
+
+/// Removes the folders in which plugins look for a kubelet, unless another one uses them. Those with files of plugins stay.
+fn remove_plugin_folders(root: &Path) {
+    let device_plugins = root.join("device-plugins");
+    if registration::is_served(&device_plugins) {
+        return;
+    }
+    registration::remove_files(&device_plugins);
+    for folder in
+        [device_plugins, root.join("plugins"), root.join("plugins_registry"), root.join("pods"), root.to_owned()]
+    {
+        let _ = fs::remove_dir(folder);
+    }
 }
 
 /// Removes the kubelet's containers, pod network and firewall rules. The volumes of pods remain: a kubelet that starts again
@@ -83,11 +104,7 @@ pub async fn remove_containers(options: &Options, unreachable: UnreachableDocker
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        fs,
-        path::{Path, PathBuf},
-        process::Command,
-    };
+    use std::{path::PathBuf, process::Command};
 
     use super::*;
 
@@ -113,6 +130,22 @@ mod tests {
         assert!(error.contains("systemctl start docker") && error.contains("--force"), "{error}");
         assert!(files.exists(), "nothing is removed");
         assert!(find_docker(&options, UnreachableDocker::LeaveContainers).await.unwrap().is_none());
+    }
+
+    #[test]
+    fn folders_for_plugins_go_unless_a_plugin_has_files_there() {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().join("kubelet");
+        for folder in ["device-plugins", "plugins/driver", "plugins_registry", "pods"] {
+            fs::create_dir_all(root.join(folder)).unwrap();
+        }
+        fs::write(root.join("device-plugins/kubelet.lock"), "").unwrap();
+        remove_plugin_folders(&root);
+        let left: Vec<_> = fs::read_dir(&root).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+        assert_eq!(left, ["plugins"]);
+        fs::remove_dir(root.join("plugins/driver")).unwrap();
+        remove_plugin_folders(&root);
+        assert!(!root.exists());
     }
 
     /// Kills the process, then removes its cgroup.

@@ -52,7 +52,7 @@ pub async fn serve(folder: PathBuf, devices: Arc<DeviceManager>, shutdown: Shutd
 /// Makes the socket, and removes those of plugins: their plugins register again. None if another kubelet has the folder.
 fn listen(folder: &Path) -> io::Result<Option<(Flock<fs::File>, UnixListener)>> {
     fs::create_dir_all(folder)?;
-    let file = fs::File::options().create(true).truncate(false).write(true).open(folder.join("kubelet.lock"))?;
+    let file = fs::File::options().create(true).truncate(false).write(true).open(folder.join(LOCK))?;
     let Ok(lock) = Flock::lock(file, FlockArg::LockExclusiveNonblock) else { return Ok(None) };
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
@@ -61,6 +61,21 @@ fn listen(folder: &Path) -> io::Result<Option<(Flock<fs::File>, UnixListener)>> 
         }
     }
     Ok(Some((lock, UnixListener::bind(folder.join(SOCKET))?)))
+}
+
+/// The kubelet that serves the folder holds a lock on this file.
+const LOCK: &str = "kubelet.lock";
+
+/// Whether a kubelet that runs has the folder.
+pub fn is_served(folder: &Path) -> bool {
+    fs::File::open(folder.join(LOCK)).is_ok_and(|file| Flock::lock(file, FlockArg::LockExclusiveNonblock).is_err())
+}
+
+/// Removes what a stopped kubelet has left in the folder.
+pub fn remove_files(folder: &Path) {
+    for name in [SOCKET, LOCK] {
+        let _ = fs::remove_file(folder.join(name));
+    }
 }
 
 struct RegistrationService {

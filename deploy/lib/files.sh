@@ -37,6 +37,9 @@ remove_files() {
             "$prefix/share/bash-completion/completions/$name.bash" "$prefix/share/zsh/site-functions/_$name" \
             "$prefix/share/fish/vendor_completions.d/$name.fish"
     done
+    for name in bash-completion/completions bash-completion fish/vendor_completions.d fish man/man1 zsh/site-functions zsh; do
+        rmdir "$prefix/share/$name" 2>/dev/null || true
+    done
     for name in "${units[@]}"; do rm -f "$folder/$name.service"; done
     # Where earlier builds had the programs.
     rm -rf "$prefix/lib/forestay"

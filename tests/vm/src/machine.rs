@@ -228,7 +228,7 @@ impl Machine {
         let disk = |file: &str, options: &str| format!("if=virtio,format=raw,file={file},{options}");
         let boot = format!(
             "console=ttyS0 quiet panic=-1 no_timer_check mitigations=off random.trust_cpu=on \
-             rcupdate.rcu_cpu_stall_suppress=1 net.ifnames=0 apparmor=0 selinux=0 \
+             rcupdate.rcu_cpu_stall_suppress=1 net.ifnames=0 selinux=0 \
              systemd.show_status=0 systemd.journald.forward_to_console=1 systemd.journald.max_level_console=info \
              machine.name={} machine.address={} machine.router={}{}",
             self.spec().name,

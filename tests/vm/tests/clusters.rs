@@ -294,7 +294,7 @@ spec:
         shell(&cluster, "w1", prepare).await;
         let has_pages = cluster.until("the node has huge pages", async || {
             let node = cluster.admin.get("node w1").await.ok()?;
-            (node["status"]["allocatable"]["hugepages-2Mi"] == "8Mi").then_some(())
+            matches!(node["status"]["allocatable"]["hugepages-2Mi"].as_str()?, "8Mi" | "8388608").then_some(())
         });
         has_pages.await.unwrap();
         let more = "securityContext: {appArmorProfile: {type: Localhost, localhostProfile: no-notes}}, \

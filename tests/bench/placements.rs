@@ -23,7 +23,7 @@ use proto::{
 
 /// A pod that takes room on a node. One that terminates, such as a victim of preemption, does so until it is gone.
 #[derive(Clone, Copy)]
-struct Placed<'a> {
+struct BoundPod<'a> {
     pod: &'a Pod,
     node: &'a Node,
     /// Whether the scheduler answers for it. Other pods count as having been there before.
@@ -37,13 +37,13 @@ pub fn violations(pods: &[Pod], nodes: &[Node], scheduler_name: &str) -> Vec<Str
     for pod in pods.iter().filter(|pod| !is_terminal(pod)) {
         let (on, is_judged) = (spec(pod).node_name.as_str(), spec(pod).scheduler_name == scheduler_name);
         match by_name.get(on).copied() {
-            Some(node) => placed.push(Placed { pod, node, is_judged }),
+            Some(node) => placed.push(BoundPod { pod, node, is_judged }),
             None if on.is_empty() => waiting.push(pod),
             None if is_judged => found.push(format!("missing node: {} is on {on}", name(pod))),
             None => {}
         }
     }
-    let mut by_node: BTreeMap<&str, Vec<Placed>> = BTreeMap::new();
+    let mut by_node: BTreeMap<&str, Vec<BoundPod>> = BTreeMap::new();
     for it in &placed {
         by_node.entry(it.node.meta().name.as_str()).or_default().push(*it);
     }
@@ -70,7 +70,7 @@ fn domain<'a>(node: &'a Node, key: &str) -> Option<&'a str> {
 }
 
 /// The positions of the judged pods, by each of the rules that they have.
-fn by_rule<'a, R: PartialEq>(placed: &[Placed<'a>], rules: impl Fn(&'a Pod) -> Vec<R>) -> Vec<(R, BTreeSet<usize>)> {
+fn by_rule<'a, R: PartialEq>(placed: &[BoundPod<'a>], rules: impl Fn(&'a Pod) -> Vec<R>) -> Vec<(R, BTreeSet<usize>)> {
     let mut groups: Vec<(R, BTreeSet<usize>)> = Vec::new();
     for (at, it) in placed.iter().enumerate().filter(|(_, it)| it.is_judged) {
         for rule in rules(it.pod) {
@@ -93,7 +93,7 @@ fn request(pod: &Pod, resource: &str) -> i64 {
 }
 
 /// `together`: all pods of one node.
-fn check_capacity(together: &[Placed], found: &mut Vec<String>) {
+fn check_capacity(together: &[BoundPod], found: &mut Vec<String>) {
     let node = together[0].node;
     for resource in ["cpu", "memory", "pods"] {
         let has = node.status.as_ref().and_then(|status| status.allocatable.get(resource)).map_or(0, Quantity::milli);
@@ -106,7 +106,7 @@ fn check_capacity(together: &[Placed], found: &mut Vec<String>) {
 }
 
 /// `together`: all pods of one node. The API server has filled in protocols, and the ports of pods on the host's network.
-fn check_host_ports(together: &[Placed], found: &mut Vec<String>) {
+fn check_host_ports(together: &[BoundPod], found: &mut Vec<String>) {
     let is_everywhere = |port: &ContainerPort| ["", "0.0.0.0"].contains(&port.host_ip.as_str());
     let mut taken: HashMap<i32, Vec<(usize, &ContainerPort)>> = HashMap::new();
     for (at, it) in together.iter().enumerate() {
@@ -230,7 +230,7 @@ fn anti_affinity(pod: &Pod) -> Vec<Term<'_>> {
 
 /// Pods with the same terms need a matching pod without them in their domain. One domain may do without: that of the
 /// first pod, if it matches its own terms.
-fn check_affinity(placed: &[Placed], found: &mut Vec<String>) {
+fn check_affinity(placed: &[BoundPod], found: &mut Vec<String>) {
     for (required, owners) in by_rule(placed, affinity) {
         let is_match = |pod: &Pod| required.iter().all(|term| term.selects(pod));
         for term in &required {
@@ -253,7 +253,7 @@ fn check_affinity(placed: &[Placed], found: &mut Vec<String>) {
     }
 }
 
-fn check_anti_affinity(placed: &[Placed], found: &mut Vec<String>) {
+fn check_anti_affinity(placed: &[BoundPod], found: &mut Vec<String>) {
     for (term, owners) in by_rule(placed, anti_affinity) {
         let mut matching: HashMap<&str, usize> = HashMap::new();
         for value in placed.iter().filter(|it| term.selects(it.pod)).filter_map(|it| domain(it.node, term.key)) {
@@ -304,7 +304,7 @@ fn spreads(owner: &Pod) -> Vec<Spread<'_>> {
     required.map(|constraint| Spread { constraint, owner }).collect()
 }
 
-fn check_spread(placed: &[Placed], waiting: &[&Pod], nodes: &[Node], found: &mut Vec<String>) {
+fn check_spread(placed: &[BoundPod], waiting: &[&Pod], nodes: &[Node], found: &mut Vec<String>) {
     for (spread, owners) in by_rule(placed, spreads) {
         let key = spread.constraint.topology_key.as_str();
         for it in owners.iter().map(|&at| placed[at]).filter(|it| domain(it.node, key).is_none()) {

@@ -177,7 +177,9 @@ async fn the_scheduler_explains_and_simulates_over_grpc() {
     let explained = asked.explain(about("nowhere")).await.unwrap().into_inner();
     assert_eq!((explained.node.as_str(), explained.message.as_str()), ("", waits.as_str()));
     assert!(explained.verdicts.iter().all(|verdict| verdict.reasons == [reason]), "{explained:?}");
-    assert_eq!(explained.verdicts.len(), 3);
+    assert_eq!((explained.verdicts.len(), explained.last_attempt.len()), (3, 3));
+    let refusal = scheduler::Refusal { plugin: "NodeAffinity".into(), reason: reason.into() };
+    assert!(explained.last_attempt.iter().all(|node| node.refusals == [refusal.clone()]), "{explained:?}");
 
     eventually("the other is bound", || async {
         let explained = asked.clone().explain(about("placed")).await.ok()?.into_inner();

@@ -6,8 +6,8 @@ use api_client::Cache;
 use parking_lot::RwLock;
 use proto::{
     forestay::scheduler::v1::{
-        ExplainRequest, ExplainResponse, NodeVerdict, Placement, SimulateRequest, SimulateResponse,
-        scheduler_server::Scheduler,
+        ExplainRequest, ExplainResponse, NodeRefusals, NodeVerdict, Placement, Refusal, SimulateRequest,
+        SimulateResponse, scheduler_server::Scheduler,
     },
     k8s::{core::v1::Pod, policy::v1::PodDisruptionBudget},
 };
@@ -19,6 +19,7 @@ use crate::{
     preemption::{self, Budget, Preemption},
     requirements::PodRequirements,
     schedule::{Decision, NodeSample, Verdict, explain, schedule, simulate},
+    verdicts::FilterVerdict,
 };
 
 /// Copies in one simulation: more than a cluster holds, few enough to simulate in about a second.
@@ -89,7 +90,14 @@ fn explain_response(
         (None, true) => why_unschedulable(cache, requirements, budgets),
     };
     let node = if bound_to.is_empty() { best.unwrap_or_default() } else { bound_to };
-    ExplainResponse { node, message, verdicts: verdicts.into_iter().map(node_verdict).collect() }
+    let kept = cache.verdicts.get(&requirements.key);
+    let last_attempt = kept.iter().flat_map(|kept| kept.iter()).map(node_refusals).collect();
+    ExplainResponse { node, message, verdicts: verdicts.into_iter().map(node_verdict).collect(), last_attempt }
+}
+
+fn node_refusals((node, verdicts): (&str, &[FilterVerdict])) -> NodeRefusals {
+    let refusal = |said: &FilterVerdict| Refusal { plugin: said.plugin.to_owned(), reason: said.reason.clone() };
+    NodeRefusals { node: node.to_owned(), refusals: verdicts.iter().map(refusal).collect() }
 }
 
 /// The message of the pod's condition, and which pods would be evicted for it.

@@ -38,6 +38,7 @@ pub mod spread;
 mod testing;
 #[cfg(test)]
 mod tests;
+pub mod verdicts;
 
 pub use config::Configuration;
 pub use run::{Options, run};

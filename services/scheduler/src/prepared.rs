@@ -15,6 +15,7 @@ use crate::{
     requirements::{PodRequirements, PodTemplate},
     schedule::FitError,
     score::ScoreCounts,
+    verdicts::PreparedVerdicts,
 };
 
 /// Templates for which something is kept. Few are scheduled at a time.
@@ -39,6 +40,7 @@ pub struct Prepared {
     pub counts: Arc<FilterCounts>,
     pub score_counts: Arc<ScoreCounts>,
     pub refusals: Refusals,
+    pub verdicts: PreparedVerdicts,
     /// What evictions would do for them.
     pub candidates: Candidates,
     /// Why the last pod fitted no node, and why evictions would not have helped.
@@ -57,6 +59,7 @@ impl Prepared {
             counts: Arc::new(FilterCounts::of(cache, pod)),
             score_counts: Arc::new(ScoreCounts::of(cache, pod)),
             refusals: Refusals::default(),
+            verdicts: PreparedVerdicts::default(),
             candidates: Candidates::default(),
             failure: None,
             no_victims: None,
@@ -73,6 +76,7 @@ impl Prepared {
     ) {
         for Change { at, pod: other } in changes {
             self.refusals.forget(*at);
+            self.verdicts.forget(*at);
             self.candidates.forget(*at);
             let Some((other, by)) = other else { continue };
             if self.counts.depend_on(other) {

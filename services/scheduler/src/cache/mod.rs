@@ -15,7 +15,7 @@ mod volumes;
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use proto::{Kind, k8s::core::v1::Node};
@@ -34,6 +34,7 @@ use crate::{
     prepared::{ClusterState, Prepared, PreparedPods},
     requirements::{PodInfo, PodKey, PodRequirements},
     resources::CpuMemory,
+    verdicts::Verdicts,
 };
 use node::NodeChange;
 use node_counts::PodsByNamespace;
@@ -60,6 +61,7 @@ pub enum Observed {
 pub struct ClusterCache {
     nodes: Vec<NodeInfo>,
     index: HashMap<Arc<str>, usize>,
+    node_names: OnceLock<Arc<[Arc<str>]>>,
     pods: HashMap<PodKey, AssignedPod>,
     /// Allocations on nodes that the API does not show yet, or no longer. These pods are in no index.
     missing_nodes: HashMap<Arc<str>, Allocated>,
@@ -79,6 +81,8 @@ pub struct ClusterCache {
     /// Selectors of Services by namespace and name.
     services: HashMap<Arc<str>, BTreeMap<String, BTreeMap<String, String>>>,
     pub nominations: Nominations,
+    /// Of the last attempt of each pod that waits for a node.
+    pub verdicts: HashMap<PodKey, Arc<Verdicts>>,
     pub volumes: VolumeCache,
     pub devices: DeviceCache,
     /// uids of pods that are being evicted, before the API shows it.
@@ -95,6 +99,11 @@ impl ClusterCache {
     /// All nodes. The order is stable until a node is added or removed.
     pub fn nodes(&self) -> &[NodeInfo] {
         &self.nodes
+    }
+
+    /// Their names, in the same order.
+    pub fn node_names(&self) -> Arc<[Arc<str>]> {
+        self.node_names.get_or_init(|| self.nodes.iter().map(|node| node.name.clone()).collect()).clone()
     }
 
     pub fn node(&self, name: &str) -> Option<&NodeInfo> {
@@ -124,6 +133,7 @@ impl ClusterCache {
         let info = NodeInfo::of(node, at, allocated, self.measured_usage.get(name).copied());
         self.index.insert(info.name.clone(), at);
         self.nodes.push(info);
+        self.node_names.take();
         self.index_node(at, 1);
         self.start_epoch();
         true
@@ -138,6 +148,7 @@ impl ClusterCache {
             self.index_node(last, -1);
         }
         let removed = self.nodes.swap_remove(at);
+        self.node_names.take();
         if let Some(moved) = self.nodes.get_mut(at) {
             moved.at = at;
             self.index.insert(moved.name.clone(), at);
@@ -356,7 +367,10 @@ impl ClusterCache {
             && let Some(nominated) = self.nominations.changes().since(prepared.state.nominations)
         {
             prepared.follow(self, pod, changes);
-            nominated.filter_map(|name| self.node(name)).for_each(|node| prepared.candidates.forget(node.at));
+            for node in nominated.filter_map(|name| self.node(name)) {
+                prepared.candidates.forget(node.at);
+                prepared.verdicts.forget(node.at);
+            }
             prepared.state = state;
             return prepared;
         }

@@ -36,6 +36,7 @@ use crate::{
     recorders::Recorders,
     requirements::{PodInfo, PodKey, PodRequirements},
     schedule::{Decision, FEASIBLE_MAX_DEFAULT, FitError, NodeSample, schedule},
+    verdicts,
 };
 
 /// Bindings per call: enough to share one fsync of the store, few enough not to delay the first.
@@ -187,6 +188,8 @@ impl SchedulingLoop {
                     batch.bindings.push(Binding { pod, node, claims, devices });
                 }
                 Decision::Unschedulable(error) => {
+                    let verdicts = verdicts::of(cache, &pod);
+                    cache.verdicts.insert(pod.key.clone(), verdicts);
                     // Rather than pods, claims that nobody uses make place.
                     if let Some(claim) = devices::unused_claim(cache, &pod, &error) {
                         let message = format!("{error} deallocation of ResourceClaim completed");

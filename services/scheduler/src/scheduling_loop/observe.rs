@@ -149,8 +149,7 @@ impl SchedulingLoop {
         pod: Option<&Pod>,
     ) {
         let Some(pod) = pod.filter(|pod| !model::pod::is_terminal(pod)) else {
-            queue.remove(&key);
-            cache.nominations.remove(&key);
+            stop_scheduling(cache, queue, &key);
             remove_pod(cache, changed, &key);
             return;
         };
@@ -158,6 +157,7 @@ impl SchedulingLoop {
         let info = Arc::new(PodInfo::of(pod));
         if !spec.node_name.is_empty() {
             queue.remove(&key);
+            cache.verdicts.remove(&key);
             let observed = cache.observe_assigned_pod(&info, &spec.node_name);
             changed.pod_observed(&info, &spec.node_name, observed);
             return;
@@ -168,14 +168,12 @@ impl SchedulingLoop {
         // An earlier pod of the same name may have been on a node.
         remove_pod(cache, changed, &key);
         if queue.get(&key).is_some_and(|queued| queued.uid != info.uid) {
-            queue.remove(&key);
-            cache.nominations.remove(&key);
+            stop_scheduling(cache, queue, &key);
         }
         let profile = self.configuration.profile(&spec.scheduler_name);
         let is_ready = !info.is_terminating && spec.scheduling_gates.is_empty() && !info.waits_for_claims();
         let Some(profile) = profile.filter(|_| is_ready) else {
-            queue.remove(&key);
-            cache.nominations.remove(&key);
+            stop_scheduling(cache, queue, &key);
             return;
         };
         let pod_requirements = PodRequirements { info, profile: Arc::<Profile>::clone(profile) };
@@ -187,6 +185,13 @@ impl SchedulingLoop {
             queue.retry_now(&key);
         }
     }
+}
+
+/// Forgets what is known of a pod that has waited for a node.
+fn stop_scheduling(cache: &mut ClusterCache, queue: &mut Queue, key: &PodKey) {
+    queue.remove(key);
+    cache.nominations.remove(key);
+    cache.verdicts.remove(key);
 }
 
 /// A change for each object of a kind.

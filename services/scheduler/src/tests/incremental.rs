@@ -13,6 +13,7 @@ use crate::{
     requirements::{PodInfo, PodKey, PodRequirements},
     schedule::{Decision, NodeSample, explain, schedule},
     testing::{HOST, NodeBuilder, PodBuilder, ZONE, node, pod, selector, spread, term},
+    verdicts,
 };
 
 /// Few templates, so that what is kept for one of them is used again.
@@ -182,6 +183,12 @@ proptest! {
                     "template {}", at
                 );
                 prop_assert_eq!(explain(&cluster.cache, &new), explain(&rebuilt, &new), "template {}", at);
+                let (kept, anew) = (verdicts::of(&cluster.cache, &new), verdicts::of(&rebuilt, &new));
+                prop_assert!(kept.iter().eq(anew.iter()), "template {}: {:?}, not {:?}", at, kept, anew);
+            }
+            for (pod, _) in &cluster.nominated {
+                let (kept, anew) = (verdicts::of(&cluster.cache, pod), verdicts::of(&cluster.rebuilt(), pod));
+                prop_assert!(kept.iter().eq(anew.iter()), "{}: {:?}, not {:?}", pod.key, kept, anew);
             }
         }
     }

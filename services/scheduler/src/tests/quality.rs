@@ -10,7 +10,7 @@ use crate::{
     cache::ClusterCache,
     queue::Queue,
     requirements::PodRequirements,
-    schedule::{Decision, NodeSample, schedule},
+    schedule::{Decision, FEASIBLE_MAX_DEFAULT, NodeSample, schedule},
     testing::{HOST, PodBuilder, ZONE, node, pod, spread, term},
 };
 
@@ -123,13 +123,11 @@ fn quality(place: impl Fn(&[Pod]) -> Reference) -> ScheduleQuality {
 fn as_many_pods_are_placed_and_as_evenly_as_by_looking_at_all_nodes() {
     let plain = quality(by_the_reference);
     println!("{CLUSTERS} clusters, the reference: {plain:?}");
-    // The points of imbalance that a cluster may have more. A quarter of the nodes often lacks the emptiest one. Among all
-    // nodes, ties are broken in another order, and the scores also weigh affinity and the balance of CPU and memory.
-    for (feasible_max, points) in [(NODES as usize, 2), (NODES as usize / 4, 10)] {
+    // The points of imbalance that a cluster may have more. A quarter of the nodes often lacks the emptiest one.
+    for (feasible_max, points) in [(FEASIBLE_MAX_DEFAULT, 0), (NODES as usize / 4, 10)] {
         let ours = quality(|pods| by_the_scheduler(pods, feasible_max));
         println!("{CLUSTERS} clusters, the best of {feasible_max} nodes: {ours:?}");
-        // Neither side looks ahead: which gaps are left for the last pods is chance, in either direction.
-        assert!(ours.placed * 100 >= plain.placed * 99, "{ours:?}, the reference {plain:?}");
+        assert!(ours.placed >= plain.placed, "{ours:?}, the reference {plain:?}");
         assert!(ours.important >= plain.important, "{ours:?}, the reference {plain:?}");
         assert!(ours.imbalance <= plain.imbalance + points * CLUSTERS as i64, "{ours:?}, the reference {plain:?}");
     }

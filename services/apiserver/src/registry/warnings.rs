@@ -28,15 +28,18 @@ const FIELDS: &[(&str, &str, &str, &str)] = &[
         "spec.extendedResourceName",
         "is ignored: ask for the devices by a ResourceClaim",
     ),
-    ("storage.k8s.io", "csidrivers", "spec.seLinuxMount=true", "is ignored: volumes keep their SELinux labels"),
+    ("storage.k8s.io", "csidrivers", "spec.seLinuxMount=true", "is ignored: volumes are relabelled file by file"),
 ];
 
 /// Ignored fields of a pod's spec, or of a workload's pod template.
-pub(super) const POD_FIELDS: &[(&str, &str)] = &[
+const POD_FIELDS: &[(&str, &str)] = &[
     ("hostUsers=false", "is refused by nodes: Docker has no user namespaces for single pods"),
-    ("schedulingGroup", "is ignored"),
-    ("securityContext.seLinuxChangePolicy", "is ignored: volumes keep their SELinux labels"),
+    ("schedulingGroup", "is refused in pods: there are no PodGroups"),
+    ("securityContext.windowsOptions", WINDOWS_ONLY),
+    ("containers[].securityContext.windowsOptions", WINDOWS_ONLY),
+    ("initContainers[].securityContext.windowsOptions", WINDOWS_ONLY),
 ];
+const WINDOWS_ONLY: &str = "is for Windows, and all nodes are Linux";
 
 /// Warnings per response; a pod may have many containers.
 const WARNINGS_MAX: usize = 10;

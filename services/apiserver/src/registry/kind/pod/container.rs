@@ -255,6 +255,7 @@ fn validate_env(variable: &EnvVar, field: &str, causes: &mut Causes) {
     for (name, key) in [
         ("configMapKeyRef", from.config_map_key_ref.as_ref().map(|reference| &reference.key)),
         ("secretKeyRef", from.secret_key_ref.as_ref().map(|reference| &reference.key)),
+        ("fileKeyRef", from.file_key_ref.as_ref().map(|reference| &reference.key)),
     ] {
         if key.is_some_and(String::is_empty) {
             causes.required(format!("{field}.valueFrom.{name}.key"), "");
@@ -264,6 +265,9 @@ fn validate_env(variable: &EnvVar, field: &str, causes: &mut Causes) {
 
 /// Validates a pod field of the downward API.
 pub(super) fn validate_field(reference: &ObjectFieldSelector, known: &[&str], field: &str, causes: &mut Causes) {
+    if !reference.api_version.is_empty() {
+        causes.one_of(format!("{field}.apiVersion"), &reference.api_version, &["v1"]);
+    }
     let field = format!("{field}.fieldPath");
     let path = reference.field_path.as_str();
     if path.is_empty() {

@@ -6,7 +6,7 @@ use proto::k8s::core::v1::{Pod, PodSpec};
 
 use super::{
     container::{self, Mounts},
-    default_spec, keep_metadata,
+    default_spec, keep_metadata, volume,
 };
 use crate::registry::{Causes, Strategy};
 
@@ -56,6 +56,7 @@ fn validate(spec: &PodSpec, causes: &mut Causes) {
         let field = format!("spec.ephemeralContainers[{index}]");
         let one = model::pod::ephemeral_container(ephemeral);
         container::validate(&one, &field, &mounts, causes);
+        volume::validate_env_files(&one, &spec.volumes, &field, causes);
         if others.contains(&one.name) || !names.insert(one.name.clone()) {
             causes.duplicate(format!("{field}.name"), &one.name);
         }

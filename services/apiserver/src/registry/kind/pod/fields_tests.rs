@@ -1,5 +1,5 @@
-//! Every field of a pod's spec has an effect, is refused or brings a warning. `fields.tsv` says for each what becomes
-//! of it, and in which file below `services/`.
+//! Every field of a pod's spec has an effect or is refused. `fields.tsv` names for each the file below `services/` that
+//! reads it, or has a spec that is refused. The kubelet's tests with Docker try those that nodes refuse.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,16 +7,22 @@ use std::{
     path::Path,
 };
 
-use proto::codec::{FieldType, schema};
+use prost::Message;
+use proto::{
+    codec::{FieldType, schema, value_to_proto},
+    k8s::core::v1::Pod,
+};
+use serde_json::{Value, json};
 
-use crate::registry::warnings::POD_FIELDS;
+use super::{EphemeralContainers, Pods};
+use crate::registry::{Causes, Strategy};
 
 const FIELDS: &str = include_str!("fields.tsv");
 /// Types of other packages, such as label selectors, are not particular to pods.
 const PACKAGE: &str = "k8s.api.core.v1.";
 
 #[test]
-fn every_field_has_an_effect_or_a_warning() {
+fn every_field_has_an_effect_or_is_refused() {
     let rows = FIELDS.lines().skip(1).map(|line| {
         let mut columns = line.split('\t');
         let mut next = || columns.next().unwrap_or_default();
@@ -46,50 +52,34 @@ fn every_field_has_an_effect_or_a_warning() {
     assert_eq!(unknown, BTreeSet::new(), "no such fields");
 }
 
-/// Whether the source says the same as the list.
+/// Whether what the list says of a field is true.
 fn is_so(what: &str, place: &str, name: &str, json_name: &str) -> bool {
     let services = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let source = || fs::read_to_string(services.join(place)).unwrap_or_default();
     match what {
         // "object": its fields are those of an object that is created from it.
-        "honoured" | "object" => source().contains(name),
-        "refused" => is_refused(&services.join(place), name, json_name),
-        "warned" => POD_FIELDS.iter().any(|(path, _)| path.split(['.', '=']).any(|step| step == json_name)),
-        // The place is the reason.
-        "no effect" => !place.is_empty(),
+        "honoured" | "object" => fs::read_to_string(services.join(place)).is_ok_and(|source| source.contains(name)),
+        "refused by the API" => problems(place).contains(&format!(".{json_name}: ")),
+        "refused by nodes" => place.contains(&format!("\"{json_name}\":")),
         _ => false,
     }
 }
 
-/// Whether the file refuses the field by its name, or refuses all that it does not know and no code in its folder knows
-/// the field.
-fn is_refused(file: &Path, name: &str, json_name: &str) -> bool {
-    let source = code(file);
-    let mut errors = source.lines().filter_map(|line| line.split_once("Err(")?.1.split('"').nth(1));
-    let is_in_error = errors.any(|message| has_word(message, json_name));
-    let is_in_table = source.contains(&format!("(\"{json_name}\", ")) && source.contains("causes.forbidden(");
-    is_in_error || is_in_table || (source.contains("not supported") && !has_word(&code(file.parent().unwrap()), name))
-}
-
-/// The source of a file, or of all below a folder, without tests and comments.
-fn code(path: &Path) -> String {
-    if path.is_dir() {
-        return fs::read_dir(path).unwrap().map(|entry| code(&entry.unwrap().path())).collect();
+/// What the API says of a pod with these parts of a spec.
+fn problems(example: &str) -> String {
+    let mut spec: Value = serde_json::from_str(example).unwrap();
+    spec.as_object_mut().unwrap().entry("containers").or_insert(json!([{ "name": "c", "image": "i" }]));
+    let message = schema().message(&format!("{PACKAGE}Pod")).unwrap();
+    let mut pod = Pod::decode(value_to_proto(message, &json!({ "spec": spec })).unwrap().bytes.as_slice()).unwrap();
+    let (pods, mut causes) = (Pods { lost_node_seconds: 300 }, Causes::default());
+    pods.set_defaults(&mut pod);
+    match spec.get("ephemeralContainers") {
+        Some(_) => EphemeralContainers.validate_update(&pod, &pod, &mut causes),
+        None => pods.validate(&pod, &mut causes),
     }
-    if path.to_string_lossy().ends_with("tests.rs") {
-        return String::new();
-    }
-    let source = fs::read_to_string(path).unwrap_or_default();
-    let before_tests = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-    before_tests.split_inclusive('\n').filter(|line| !line.trim_start().starts_with("//")).collect()
-}
-
-fn has_word(text: &str, word: &str) -> bool {
-    text.split(|letter: char| !letter.is_alphanumeric() && letter != '_').any(|found| found == word)
+    causes.lines()
 }
 
 #[test]
-fn a_field_that_has_an_effect_does_not_pass_as_refused() {
-    assert!(!is_so("refused", "kubelet/src/volume/claims.rs", "csi", "csi"));
-    assert!(!is_so("refused", "kubelet/src/pod/runtime_config.rs", "volume_devices", "volumeDevices"));
+fn a_field_that_is_accepted_does_not_pass_as_refused() {
+    assert!(!is_so("refused by the API", r#"{"hostPID":true}"#, "host_pid", "hostPID"));
 }

@@ -99,6 +99,9 @@ impl Strategy for Pods {
         if !spec.ephemeral_containers.is_empty() {
             causes.forbidden("spec.ephemeralContainers", "cannot be set on create");
         }
+        if spec.scheduling_group.is_some() {
+            causes.forbidden("spec.schedulingGroup", "there are no PodGroups: remove it to schedule the pod alone");
+        }
     }
 
     fn validate_update(&self, new: &Pod, old: &Pod, causes: &mut Causes) {

@@ -8,6 +8,7 @@ use crate::registry::Causes;
 const LOCALHOST: &str = "Localhost";
 const PROFILES: &[&str] = &[LOCALHOST, "RuntimeDefault", "Unconfined"];
 const PROC_MOUNTS: &[&str] = &["Default", "Unmasked"];
+const NOT_FOR_LINUX: &str = "windows options cannot be set for a linux pod";
 /// The longest path of the kernel.
 const APP_ARMOR_PROFILE_BYTES_MAX: usize = 4095;
 const HOSTNAME_BYTES_MAX: usize = 64;
@@ -27,8 +28,15 @@ pub(super) fn validate(spec: &PodSpec, field: &str, causes: &mut Causes) {
             causes.one_of(format!("{of_pod}.{name}"), policy, supported);
         }
     }
+    let is_linux = spec.os.as_ref().is_some_and(|os| os.name == "linux");
+    if is_linux && context.windows_options.is_some() {
+        causes.forbidden(format!("{of_pod}.windowsOptions"), NOT_FOR_LINUX);
+    }
     for (container, context) in contexts(spec) {
         let field = format!("{field}.{container}.securityContext");
+        if is_linux && context.windows_options.is_some() {
+            causes.forbidden(format!("{field}.windowsOptions"), NOT_FOR_LINUX);
+        }
         if let Some(mount) = &context.proc_mount {
             causes.one_of(format!("{field}.procMount"), mount, PROC_MOUNTS);
             if mount == "Unmasked" && spec.host_users != Some(false) {

@@ -99,6 +99,26 @@ fn topology_spread_constraints_are_validated() {
 }
 
 #[test]
+fn variables_from_files_and_fields_are_validated() {
+    let file = |volume: &str, path: &str, key: &str| json!({ "name": "A", "valueFrom": { "fileKeyRef": { "volumeName": volume, "path": path, "key": key } } });
+    let field =
+        json!({ "name": "A", "valueFrom": { "fieldRef": { "apiVersion": "v2", "fieldPath": "metadata.name" } } });
+    let env = [file("empty", "a.env", "A"), file("host", "../a.env", "A"), file("other", "a.env", ""), field];
+    let mut spec = container(json!({ "env": env }));
+    spec["volumes"] = json!([{ "name": "empty", "emptyDir": {} }, { "name": "host", "hostPath": { "path": "/" } }]);
+    check(
+        spec,
+        expect![[r#"
+        spec.containers[0].env[2].valueFrom.fileKeyRef.key: Required value
+        spec.containers[0].env[3].valueFrom.fieldRef.apiVersion: Unsupported value: "v2": supported values: "v1"
+        spec.containers[0].env[1].valueFrom.fileKeyRef.path: Invalid value: "../a.env": must not contain '..'
+        spec.containers[0].env[1].valueFrom.fileKeyRef.volumeName: Invalid value: "host": referenced volume must be of type emptyDir
+        spec.containers[0].env[2].valueFrom.fileKeyRef.volumeName: Not found: "other"
+    "#]],
+    );
+}
+
+#[test]
 fn gates_host_aliases_and_policies_are_validated() {
     let spec = json!({
         "schedulingGates": [{ "name": "a/b" }, { "name": "a/b" }],

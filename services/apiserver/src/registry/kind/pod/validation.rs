@@ -40,6 +40,7 @@ pub(super) fn validate_spec(spec: &PodSpec, field: &str, causes: &mut Causes) {
     for (index, one) in spec.init_containers.iter().enumerate() {
         let field = format!("{field}.initContainers[{index}]");
         container::validate(one, &field, &mounts, causes);
+        volume::validate_env_files(one, &spec.volumes, &field, causes);
         container::validate_restarts(one, &field, &spec.restart_policy, causes);
         container::validate_init(one, &field, causes);
         if !one.name.is_empty() && !names.insert(one.name.as_str()) {
@@ -49,6 +50,7 @@ pub(super) fn validate_spec(spec: &PodSpec, field: &str, causes: &mut Causes) {
     for (index, one) in spec.containers.iter().enumerate() {
         let field = format!("{field}.containers[{index}]");
         container::validate(one, &field, &mounts, causes);
+        volume::validate_env_files(one, &spec.volumes, &field, causes);
         container::validate_restarts(one, &field, &spec.restart_policy, causes);
         if !one.name.is_empty() && !names.insert(one.name.as_str()) {
             causes.duplicate(format!("{field}.name"), &one.name);

@@ -9,7 +9,7 @@ use prost::{
 };
 use proto::{
     k8s::core::v1::{
-        DownwardApiVolumeFile, KeyToPath, LocalObjectReference, ServiceAccountTokenProjection, Volume,
+        Container, DownwardApiVolumeFile, KeyToPath, LocalObjectReference, ServiceAccountTokenProjection, Volume,
         VolumeProjection, VolumeSource,
     },
     quantity,
@@ -208,6 +208,21 @@ fn validate_files(files: &[DownwardApiVolumeFile], field: &str, causes: &mut Cau
 fn require_name(reference: Option<&LocalObjectReference>, field: &str, causes: &mut Causes) {
     if reference.is_none_or(|reference| reference.name.is_empty()) {
         causes.required(format!("{field}.name"), "");
+    }
+}
+
+/// Variables come only from files in emptyDirs.
+pub(super) fn validate_env_files(container: &Container, volumes: &[Volume], field: &str, causes: &mut Causes) {
+    for (index, variable) in container.env.iter().enumerate() {
+        let Some(file) = variable.value_from.as_ref().and_then(|from| from.file_key_ref.as_ref()) else { continue };
+        let field = format!("{field}.env[{index}].valueFrom.fileKeyRef");
+        validate_path(file.path.trim_start_matches('/'), &format!("{field}.path"), causes);
+        let (field, name) = (format!("{field}.volumeName"), &file.volume_name);
+        match volumes.iter().find(|volume| volume.name == *name).map(|volume| &volume.volume_source) {
+            None => causes.not_found(field, name),
+            Some(Some(VolumeSource { empty_dir: Some(_), .. })) => {}
+            Some(_) => causes.invalid(field, name, "referenced volume must be of type emptyDir"),
+        }
     }
 }
 

@@ -225,6 +225,7 @@ async fn start(options: &Options, client: Client, tasks: &Tasks, shutdown: Shutd
         cluster_domain: options.cluster_domain.clone(),
         seccomp_profiles: options.root_dir.join("seccomp"),
         has_app_armor: is_hollow || node::has_app_armor(),
+        has_se_linux: version.has_se_linux,
         has_recursive_read_only: version.has_recursive_read_only,
         allowed_unsafe_sysctls: options.allowed_unsafe_sysctls.clone(),
         pod_pids_max: options.pod_pids_max,

@@ -301,6 +301,7 @@ impl PodWorkers {
             .map_or(Ok(()), |node| admission::check_placement(&desired.pod, &node))
             .and_then(|()| admission::check_pressures(&desired.pod, &pressures))
             .and_then(|()| admission::check_app_armor(&desired.pod, self.executor.node_config.has_app_armor))
+            .and_then(|()| admission::check_se_linux(&desired.pod, self.executor.node_config.has_se_linux))
             .and_then(|()| admission::check_sysctls(&desired.pod, &self.executor.node_config.allowed_unsafe_sysctls))
             .and_then(|()| admission::check(&desired.pod, others, &self.executor.allocatable));
         let rejection = checked.err()?;

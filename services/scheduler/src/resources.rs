@@ -197,8 +197,20 @@ pub fn pod_requests(pod: &Pod) -> PodRequests {
     let init: Vec<(bool, Requests)> = spec.init_containers.iter().map(init).collect();
     let main: Vec<Requests> = spec.containers.iter().map(|container| of(container, true)).collect();
     let status = model::pod::status(pod);
-    let actual = status.resources.as_ref().map(|actual| (actual, &status.allocated_resources));
-    let whole = spec.resources.as_ref().map(|whole| Requests::of(pod, Some(whole), actual));
+    let whole = spec.resources.as_ref().map(|whole| {
+        // The status has the overhead, and the sums of the containers, too.
+        let own = |list: &BTreeMap<String, Quantity>| {
+            let mut amounts = model::resources::Resources::of(list);
+            amounts.subtract(&model::resources::Resources::of(&spec.overhead));
+            amounts.quantities().into_iter().filter(|(name, _)| whole.requests.contains_key(name)).collect()
+        };
+        let in_use = |actual: &ResourceRequirements| ResourceRequirements {
+            requests: own(&actual.requests),
+            ..Default::default()
+        };
+        let (in_use, allocated) = (status.resources.as_ref().map(in_use), own(&status.allocated_resources));
+        Requests::of(pod, Some(whole), in_use.as_ref().map(|in_use| (in_use, &allocated)))
+    });
 
     let total = |of: fn(&Requests) -> Resources| {
         let mut total = sum(&init, &main, of);

@@ -111,6 +111,19 @@ pub fn check_app_armor(pod: &Pod, has_app_armor: bool) -> Result<(), Rejection> 
     Err(Rejection { reason: "AppArmor".to_owned(), message, ..Rejection::default() })
 }
 
+/// Refuses pods whose volumes must get their SELinux label by an option of the mount.
+///
+/// # Errors
+/// The pod has to fail with this reason.
+pub fn check_se_linux(pod: &Pod, has_se_linux: bool) -> Result<(), Rejection> {
+    let policy = spec(pod).security_context.as_ref().and_then(|context| context.se_linux_change_policy.as_deref());
+    if !has_se_linux || policy != Some("MountOption") {
+        return Ok(());
+    }
+    let message = "Pod was rejected: seLinuxChangePolicy MountOption is not supported: use Recursive".to_owned();
+    Err(Rejection { reason: "SELinux".to_owned(), message, ..Rejection::default() })
+}
+
 /// Refuses pods that set sysctls which can affect other pods or the node, unless a pattern of `allowed` has them.
 ///
 /// # Errors
@@ -288,5 +301,16 @@ mod tests {
             rejection.message
         );
         assert_eq!(reason(&pod(0, "", "0"), &others, &[("cpu", "1"), ("pods", "1")]), "OutOfpods");
+    }
+
+    #[test]
+    fn only_nodes_with_se_linux_refuse_to_label_by_mount_options() {
+        let is_refused = |policy: &str, has_se_linux| {
+            let mut pod = Pod::default();
+            let context = pod.spec.get_or_insert_default().security_context.get_or_insert_default();
+            context.se_linux_change_policy = Some(policy.to_owned());
+            check_se_linux(&pod, has_se_linux).is_err()
+        };
+        assert!(is_refused("MountOption", true) && !is_refused("MountOption", false) && !is_refused("Recursive", true));
     }
 }

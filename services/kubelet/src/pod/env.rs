@@ -9,13 +9,18 @@ use std::{
 use proto::{
     Kind,
     k8s::{
-        core::v1::{ConfigMap, Container, EnvVar, EnvVarSource, Pod, ResourceFieldSelector, Secret, Service},
+        core::v1::{
+            ConfigMap, Container, EnvVar, EnvVarSource, FileKeySelector, Pod, ResourceFieldSelector, Secret, Service,
+        },
         resource::Quantity,
     },
 };
 
 use super::snapshot::{NodeIdentity, container as container_named, spec};
-use crate::volume::tokens::Tokens;
+use crate::volume::{
+    env_files::{self, EnvFiles},
+    tokens::Tokens,
+};
 
 /// The objects that values can refer to.
 pub struct ValueSources<'a> {
@@ -32,6 +37,8 @@ pub struct ValueSources<'a> {
     pub services: &'a [std::sync::Arc<Service>],
     /// The node's allocatable resources: the limits of containers that have none.
     pub allocatable: &'a BTreeMap<String, Quantity>,
+    /// The files that a container's variables name. None on hollow nodes, which leave these variables out.
+    pub env_files: Option<&'a EnvFiles>,
 }
 
 /// Why the environment cannot be built yet.
@@ -51,6 +58,10 @@ pub enum Error {
     ResourceName(String),
     #[error("container \"{0}\" of a resourceFieldRef is not in the pod")]
     NoContainer(String),
+    #[error("environment variable key \"{key}\" not found in file \"{path}\" of volume \"{volume}\"")]
+    NoKeyInFile { key: String, path: String, volume: String },
+    #[error("file \"{path}\" of volume \"{volume}\": {why}")]
+    File { path: String, volume: String, why: String },
     #[error("env \"{0}\": this source of values is not supported")]
     Source(String),
 }
@@ -153,7 +164,20 @@ fn variable_value(
             };
             resolve(sources, "secret", name, &key.key, key.optional(), value)
         }
+        EnvVarSource { file_key_ref: Some(key), .. } => {
+            sources.env_files.map_or(Ok(None), |files| file_value(files, key))
+        }
         _ => Err(Error::Source(variable.name.clone())),
+    }
+}
+
+fn file_value(files: &EnvFiles, selector: &FileKeySelector) -> Result<Option<String>, Error> {
+    let (key, path, volume) = (selector.key.clone(), selector.path.clone(), selector.volume_name.clone());
+    let text = files.get(&(volume.clone(), path.clone())).map_or("", String::as_str);
+    match env_files::value(text, &key) {
+        Ok(None) if !selector.optional() => Err(Error::NoKeyInFile { key, path, volume }),
+        Ok(value) => Ok(value.map(str::to_owned)),
+        Err(why) => Err(Error::File { path, volume, why }),
     }
 }
 
@@ -385,6 +409,7 @@ mod tests {
             tokens: &Tokens::new(),
             services: &fixture.services,
             allocatable: &BTreeMap::new(),
+            env_files: None,
         };
         environment(&sources, &Container { env, ..Default::default() })
     }

@@ -15,6 +15,7 @@ pub mod security;
 pub mod snapshot;
 pub mod status;
 pub mod status_change;
+mod status_resources;
 pub mod worker;
 
 #[cfg(test)]

@@ -102,6 +102,7 @@ fn a_rule_can_restart_the_whole_pod_in_a_new_sandbox() {
     check(&stopped, expect!["kill s0"]);
     let restarting = "AllContainersRestarting=True RestartAllContainersStarted";
     assert!(stopped.status().contains(restarting));
+    assert_eq!(stopped.status().matches("waiting RestartingAllContainers").count(), 3, "{}", stopped.status());
     let again = stopped.sandbox();
     check(&again, expect!["start i 1 after 1\nremove s0"]);
     assert!(again.status().contains("AllContainersRestarting=False"));

@@ -37,6 +37,7 @@ pub struct NodeConfig {
     /// Folder of seccomp profiles.
     pub seccomp_profiles: PathBuf,
     pub has_app_armor: bool,
+    pub has_se_linux: bool,
     pub has_recursive_read_only: bool,
     /// Names, or their beginnings with `*`.
     pub allowed_unsafe_sysctls: Vec<String>,
@@ -196,6 +197,7 @@ pub fn volume_mounts(
                 false => format!("/{}", mount.mount_path),
             },
             read_only: mount.read_only || volume.read_only,
+            relabel: volume.may_relabel,
             recursive_read_only: match mount.recursive_read_only.as_deref() {
                 Some("Enabled") => RecursiveReadOnly::Enabled,
                 Some("IfPossible") => RecursiveReadOnly::IfPossible,
@@ -272,7 +274,8 @@ mod tests {
             volume_mounts: vec![mount("config", false), mount("scratch", false), mount("scratch", true)],
             ..Default::default()
         };
-        let volume = |name: &str, read_only| (name.to_owned(), PodVolume { path: "/v".into(), read_only });
+        let volume =
+            |name: &str, read_only| (name.to_owned(), PodVolume { path: "/v".into(), read_only, may_relabel: false });
         let mounts =
             volume_mounts(&container, &[], &[volume("config", true), volume("scratch", false)].into()).unwrap();
         assert_eq!(mounts.iter().map(|(mount, _)| mount.read_only).collect::<Vec<_>>(), [true, false, true]);

@@ -8,8 +8,8 @@ use proto::{
     k8s::{
         core::v1::{
             Container as ContainerSpec, ContainerState, ContainerStateRunning, ContainerStateTerminated,
-            ContainerStateWaiting, ContainerStatus, HostIp, Pod, PodIp, PodStatus, ResourceRequirements, VolumeMount,
-            VolumeMountStatus,
+            ContainerStateWaiting, ContainerStatus, ContainerUser, HostIp, LinuxContainerUser, Pod, PodIp, PodStatus,
+            ResourceRequirements, VolumeMount, VolumeMountStatus,
         },
         meta::v1::Time,
     },
@@ -18,11 +18,13 @@ use proto::{
 use super::{
     backoff::BackoffPolicy,
     conditions::conditions,
+    plan::restarts_all,
     resize,
     snapshot::{
         Failure, FailureReason, ProbeResult, ProbeResults, Snapshot, Target, ephemeral_containers, is_sidecar,
         restarts_after, status as known_status,
     },
+    status_resources,
 };
 use crate::{
     duration::go_duration,
@@ -70,11 +72,12 @@ pub fn status(snapshot: &Snapshot) -> PodStatus {
         ephemeral_container_statuses: ephemeral_containers(spec)
             .map(|c| container_status(snapshot, &c, Role::Ephemeral))
             .collect(),
-        resources: spec.resources.clone(),
+        allocated_resources: model::resources::pod_requests(snapshot.pod).quantities(),
         qos_class: model::pod::qos(spec).as_str().to_owned(),
         nominated_node_name: known.nominated_node_name.clone(),
         ..known.clone()
     };
+    status.resources = Some(status_resources::of_pod(snapshot.pod, &status, phase == RUNNING));
     status.conditions = conditions(snapshot, &status);
     status
 }
@@ -295,8 +298,19 @@ fn container_status(snapshot: &Snapshot, spec: &ContainerSpec, role: Role) -> Co
             .iter()
             .map(|mount| mount_status(mount, snapshot.has_recursive_read_only))
             .collect(),
-        ..Default::default()
+        user: newest.and_then(|newest| user(snapshot, newest)),
+        stop_signal: newest.map(|newest| newest.stop_signal.clone()).filter(|signal| !signal.is_empty()),
     }
+}
+
+/// Some runtimes tell it only while the container runs.
+fn user(snapshot: &Snapshot, container: &Container) -> Option<ContainerUser> {
+    let Some(user) = &container.user else {
+        let reported = model::pod::container_status(snapshot.pod, &container.name)?;
+        return reported.user.clone().filter(|_| reported.container_id == container_id(container));
+    };
+    let linux = LinuxContainerUser { uid: user.uid, gid: user.gid, supplemental_groups: user.groups.clone() };
+    Some(ContainerUser { linux: Some(linux) })
 }
 
 fn mount_status(mount: &VolumeMount, has_recursive_read_only: bool) -> VolumeMountStatus {
@@ -384,6 +398,11 @@ fn states(
     let restarts = may_restart && snapshot.restarts(spec, newest);
     if let Some(failure) = snapshot.failures.get(&spec.name).filter(|_| restarts) {
         return (waiting(waiting_reason(failure, spec, snapshot)), Some(ended));
+    }
+    let restarts_all = || current_sandbox(snapshot).is_some_and(|sandbox| restarts_all(snapshot, sandbox).is_some());
+    if may_restart && restarts_all() {
+        let message = "The container is removed because RestartAllContainers in place".to_owned();
+        return (waiting(("RestartingAllContainers".to_owned(), message)), Some(ended));
     }
     // Back-off is reported until the next attempt runs, also while that is being created.
     let (_, delay) = snapshot.backoff.next_attempt(newest);

@@ -38,6 +38,29 @@ fn mounts_are_reported_with_what_became_of_recursive_read_only() {
 }
 
 #[test]
+fn a_pod_reports_the_sum_of_its_resources_and_while_it_runs_the_limits_that_hold_for_all() {
+    let reported = |mut fixture: PodFixture| {
+        let list = |pairs: &[(&str, &str)]| {
+            let quantity = |text: &str| proto::k8s::resource::Quantity { string: text.to_owned() };
+            pairs.iter().map(|(name, text)| ((*name).to_owned(), quantity(text))).collect()
+        };
+        let limits = [&[("cpu", "1"), ("memory", "1Gi")][..], &[("memory", "1Gi")]];
+        for (container, limits) in fixture.spec().containers.iter_mut().zip(limits) {
+            let (requests, limits) = (list(&[("cpu", "100m"), ("memory", "64Mi")]), list(limits));
+            container.resources = Some(super::ResourceRequirements { requests, limits, ..Default::default() });
+        }
+        let status = super::status(&fixture.snapshot());
+        let resources = status.resources.unwrap();
+        [status.allocated_resources, resources.requests, resources.limits].map(|list| {
+            list.iter().map(|(name, amount)| format!("{name}={}", amount.string)).collect::<Vec<_>>().join(" ")
+        })
+    };
+    let requests = "cpu=200m memory=128Mi";
+    assert_eq!(reported(pod(&["a", "b"])), [requests, requests, "cpu=1 memory=2Gi"]);
+    assert_eq!(reported(pod(&["a", "b"]).sandbox().running("a").running("b")), [requests, requests, "memory=2Gi"]);
+}
+
+#[test]
 fn a_new_pod_is_pending_and_its_containers_are_being_created() {
     check(
         &pod(&["a"]),

@@ -117,6 +117,19 @@ pub struct Container {
     pub failures: u32,
     /// What it may use; None if the runtime does not say it.
     pub resources: Option<Resources>,
+    /// None if it is not known.
+    pub user: Option<User>,
+    /// As "SIGQUIT"; empty: SIGTERM.
+    pub stop_signal: String,
+}
+
+/// Who a container's first process is started as.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct User {
+    pub uid: i64,
+    pub gid: i64,
+    /// All its groups.
+    pub groups: Vec<i64>,
 }
 
 impl Container {
@@ -165,6 +178,8 @@ pub struct Mount {
     pub recursive_read_only: RecursiveReadOnly,
     /// "rprivate", "rslave" or "rshared".
     pub propagation: &'static str,
+    /// Its files get the container's SELinux label.
+    pub relabel: bool,
 }
 
 /// A device of the node that a container has.
@@ -315,6 +330,8 @@ pub struct Version {
     pub has_registry_digests: bool,
     /// Mounts below a read-only mount can be made read-only, too.
     pub has_recursive_read_only: bool,
+    /// Containers have SELinux labels.
+    pub has_se_linux: bool,
 }
 
 /// Limits that containers do not get, because the kernel lacks what they need. The runtime forgets them.

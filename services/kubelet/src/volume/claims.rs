@@ -78,7 +78,7 @@ struct Driven {
 
 impl Prepared {
     fn files(path: PathBuf, read_only: bool) -> Self {
-        Self { volume: PodVolume { path, read_only }, is_block: false, driven: None }
+        Self { volume: PodVolume { path, read_only, may_relabel: false }, is_block: false, driven: None }
     }
 }
 
@@ -245,7 +245,11 @@ impl ClaimedVolumes {
                 ));
             };
             let path = device(Path::new(&local.path))?;
-            return Ok(Prepared { volume: PodVolume { path, read_only }, is_block: true, driven: None });
+            return Ok(Prepared {
+                volume: PodVolume { path, read_only, may_relabel: false },
+                is_block: true,
+                driven: None,
+            });
         }
         let path = if local::is_local(&volume) {
             local_folder::ensure(&self.client, volume, &self.folders).await?
@@ -268,7 +272,7 @@ impl ClaimedVolumes {
             let given = given.map_err(std::io::Error::other).and_then(|given| given);
             given.map_err(|error| format!("applyFSGroup failed for vol {}: {error}", used.volume))?;
         }
-        Ok(Prepared::files(path, read_only))
+        Ok(Prepared { volume: PodVolume { path, read_only, may_relabel: !read_only }, is_block: false, driven: None })
     }
 
     /// Where the volumes of a pod are mounted on the node, by their names in the pod. Devices are not.

@@ -6,13 +6,16 @@
 pub mod atomic_writer;
 pub mod claims;
 pub mod csi;
+pub mod env_files;
 pub mod local_folder;
 mod mount_points;
 mod nfs;
 mod ownership;
 pub mod payload;
+pub mod se_linux;
 pub mod subpath;
 pub mod tokens;
+mod tree;
 
 use std::{
     collections::BTreeMap,
@@ -65,6 +68,8 @@ pub struct PodVolume {
     pub path: PathBuf,
     /// Volumes with API objects are always mounted read-only.
     pub read_only: bool,
+    /// It may get the pod's SELinux label: nobody else on the node needs it.
+    pub may_relabel: bool,
 }
 
 /// Paths of a pod's files.
@@ -151,7 +156,7 @@ impl Volumes {
         let volume_dir = |kind: &str| dir.join("volumes").join(kind).join(&volume.name);
         let fs_group = spec(sources.pod).security_context.as_ref().and_then(|context| context.fs_group);
         if let Some(host_path) = &source.host_path {
-            return self::host_path(host_path).map(|path| PodVolume { path, read_only: false }).map_err(refuse);
+            return self::host_path(host_path).map(|path| PodVolume { path, ..Default::default() }).map_err(refuse);
         }
         if let Some(payload) = payload::of_volume(sources, &source).map_err(&refuse)? {
             let path = volume_dir(payload.kind);
@@ -164,17 +169,17 @@ impl Volumes {
                 let failed = |error| refuse(format!("create the mount point {}: {error}", point.display()));
                 mount_points::create(&path, &point).map_err(failed)?;
             }
-            return Ok(PodVolume { path, read_only: true });
+            return Ok(PodVolume { path, read_only: true, may_relabel: true });
         }
         if source.image.is_some() {
-            return Ok(PodVolume { path: volume_dir(IMAGE), read_only: true });
+            return Ok(PodVolume { path: volume_dir(IMAGE), read_only: true, may_relabel: false });
         }
         if let Some(empty_dir) = &source.empty_dir {
             let path = volume_dir(EMPTY_DIR);
             let page_size = huge_page_size(&empty_dir.medium, sources.pod).map_err(&refuse)?;
             self::empty_dir(&path, empty_dir, page_size.as_deref(), fs_group)
                 .map_err(|error| refuse(error.to_string()))?;
-            return Ok(PodVolume { path, read_only: false });
+            return Ok(PodVolume { path, read_only: false, may_relabel: true });
         }
         Err(refuse(claims::unsupported(&source, "k8s.api.core.v1.VolumeSource")))
     }

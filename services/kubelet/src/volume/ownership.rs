@@ -1,22 +1,12 @@
 //! `fsGroup`: gives the files of a volume to a group, so that containers of any user can write them.
-//!
-//! Containers of other pods may change the volume meanwhile. Each file is therefore opened within its folder, without
-//! following links, and changed through the open descriptor.
 
 use std::{
     fs, io,
-    os::{
-        fd::{AsRawFd, OwnedFd},
-        unix::fs::{MetadataExt, PermissionsExt, chown},
-    },
-    path::{Path, PathBuf},
+    os::unix::fs::{MetadataExt, PermissionsExt, chown},
+    path::Path,
 };
 
-use nix::{
-    errno::Errno,
-    fcntl::{OFlag, open, openat},
-    sys::stat::Mode,
-};
+use super::tree::visit;
 
 /// What the group may do with files, and with folders: new files in them belong to it, too.
 const FILE: u32 = 0o660;
@@ -48,34 +38,12 @@ fn give(root: &Path, group: u32, policy: &str) -> io::Result<()> {
     if policy == ON_ROOT_MISMATCH && is_given {
         return Ok(());
     }
-    give_tree(&open(root, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty())?, group)
-}
-
-fn give_tree(file: &OwnedFd, group: u32) -> io::Result<()> {
-    let opened = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
-    let found = fs::metadata(&opened)?;
-    if found.is_dir() {
-        for entry in fs::read_dir(&opened)? {
-            let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-            let inner = match openat(file, Path::new(&entry?.file_name()), flags, Mode::empty()) {
-                // It was deleted since.
-                Err(Errno::ENOENT) => continue,
-                inner => inner?,
-            };
-            if !is_link(&inner)? {
-                give_tree(&inner, group)?;
-            }
-        }
-    }
     // The root comes last: with its group, an interrupted change would look complete.
-    chown(&opened, None, Some(group))?;
-    let added = if found.is_dir() { FOLDER } else { FILE };
-    fs::set_permissions(&opened, fs::Permissions::from_mode(found.permissions().mode() & 0o7777 | added))
-}
-
-fn is_link(file: &OwnedFd) -> io::Result<bool> {
-    let mode = nix::sys::stat::fstat(file)?.st_mode;
-    Ok(mode & libc::S_IFMT == libc::S_IFLNK)
+    visit(root, &|file, found| {
+        chown(file, None, Some(group))?;
+        let added = if found.is_dir() { FOLDER } else { FILE };
+        fs::set_permissions(file, fs::Permissions::from_mode(found.permissions().mode() & 0o7777 | added))
+    })
 }
 
 #[cfg(test)]

@@ -261,6 +261,7 @@ pub(super) mod tests {
             tokens,
             services: &[],
             allocatable: &BTreeMap::new(),
+            env_files: None,
         })
     }
 

@@ -104,7 +104,8 @@ fn find(volume: &Path, sub_path: &str) -> Result<OwnedFd, String> {
     })
 }
 
-fn open_beneath(root: &OwnedFd, path: &Path) -> nix::Result<OwnedFd> {
+/// Opens a path, as a place only, without leaving the root.
+pub(super) fn open_beneath(root: &OwnedFd, path: &Path) -> nix::Result<OwnedFd> {
     const TRIES: usize = 100;
     let how = OpenHow::new()
         .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)

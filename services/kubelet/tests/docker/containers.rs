@@ -1,12 +1,13 @@
 //! Containers: starts, restarts, resources, images.
 
+use prost::Message;
 use proto::{
-    Kind,
+    Kind, codec,
     k8s::{
         core::v1::{
-            EmptyDirVolumeSource, EphemeralContainer, EphemeralContainerCommon, ImageVolumeSource,
-            LocalObjectReference, Pod, PodSecurityContext, Probe, ResourceRequirements, SeccompProfile, Secret,
-            SecretVolumeSource, VolumeSource,
+            EmptyDirVolumeSource, EnvVar, EnvVarSource, EphemeralContainer, EphemeralContainerCommon, Event,
+            FileKeySelector, ImageVolumeSource, LocalObjectReference, Pod, PodSecurityContext, Probe,
+            ResourceRequirements, SeccompProfile, Secret, SecretVolumeSource, VolumeSource,
         },
         node::v1::RuntimeClass,
     },
@@ -46,6 +47,79 @@ fn two_containers_share_an_empty_dir_and_localhost() {
         // The node can reach the pod, too.
         let ip = both.status.unwrap().pod_ip;
         assert!(testbed.get(&format!("{ip}:8080")).await.contains("hello from"));
+    });
+}
+
+#[test]
+fn the_status_has_the_user_and_the_stop_signal_that_a_container_was_started_with() {
+    in_testbed(async |testbed: &Testbed| {
+        let accounts = "echo web:x:101:102::/: > /etc/passwd; echo logs:x:7:web > /etc/group";
+        testbed.docker(&["run", "--name=accounts", "--network=none", IMAGE, "/bin/sh", "-c", accounts]);
+        testbed.docker(&["commit", "--change=USER web", "--change=STOPSIGNAL 9", "accounts", "accounts:1"]);
+        let mut web = pod("web", &[("a", "sleep 1000"), ("b", "sleep 1000")]);
+        let spec = web.spec.as_mut().unwrap();
+        spec.security_context = Some(PodSecurityContext { fs_group: Some(2000), ..Default::default() });
+        spec.containers[0].image = "accounts:1".into();
+        testbed.client.create(&web).await.unwrap();
+        let statuses = testbed.until_ready("web").await.status.unwrap().container_statuses;
+        let expected = [("101\n102 7 2000\n", Some("SIGKILL")), ("0\n0 2000\n", None)];
+        for (status, (ids, signal)) in statuses.into_iter().zip(expected) {
+            assert_eq!(testbed.shell("web", &status.name, "busybox id -u; busybox id -G").await, ids);
+            let user = status.user.unwrap().linux.unwrap();
+            let groups: Vec<String> = user.supplemental_groups.iter().map(ToString::to_string).collect();
+            assert_eq!(format!("{}\n{}\n", user.uid, groups.join(" ")), ids);
+            assert_eq!((user.gid, status.stop_signal.as_deref()), (user.supplemental_groups[0], signal));
+        }
+    });
+}
+
+/// The API server's tests see to it that the list has every field of a pod.
+#[test]
+fn pods_with_fields_that_nodes_refuse_do_not_start_and_are_told_which() {
+    const FIELDS: &str = include_str!("../../../apiserver/src/registry/kind/pod/fields.tsv");
+    in_testbed(async |testbed: &Testbed| {
+        let rows = FIELDS.lines().map(|line| line.split('\t').collect::<Vec<_>>());
+        let refused: Vec<_> = rows.filter(|row| row[2] == "refused by nodes").map(|row| (row[1], row[3])).collect();
+        assert!(!refused.is_empty());
+        let message = codec::schema().message("k8s.api.core.v1.PodSpec").unwrap();
+        for (field, example) in &refused {
+            let mut refused = pod(&field.to_lowercase(), &[("a", "sleep 1000")]);
+            let example = codec::value_to_proto(message, &serde_json::from_str(example).unwrap()).unwrap();
+            refused.spec.as_mut().unwrap().merge(example.bytes.as_slice()).unwrap();
+            testbed.client.create(&refused).await.unwrap();
+        }
+        for (field, _) in refused {
+            let name = field.to_lowercase();
+            let is_about = |event: &Event| event.involved_object.as_ref().is_some_and(|pod| pod.name == name);
+            let says = |event: &Event| is_about(event) && event.r#type == "Warning" && event.message.contains(field);
+            testbed.until_api(field, |api| api.list::<Event>().iter().any(says)).await;
+        }
+        assert_eq!(testbed.docker(&["ps", "--all", "--quiet", "--filter=name=k8s_a_"]).trim(), "");
+    });
+}
+
+#[test]
+fn variables_come_from_a_file_that_an_init_container_wrote() {
+    in_testbed(async |testbed: &Testbed| {
+        let mut web = pod("web", &[("init", "echo \"HOST='db 1'\" > /config/web.env"), ("a", "sleep 1000"), ("b", "")]);
+        let empty_dir = VolumeSource { empty_dir: Some(EmptyDirVolumeSource::default()), ..Default::default() };
+        share(&mut web, "config", empty_dir, "/config");
+        let from_file = |key: &str, optional| {
+            let (volume_name, path) = ("config".into(), "web.env".into());
+            let selector = FileKeySelector { volume_name, path, key: key.into(), optional: Some(optional) };
+            let source = EnvVarSource { file_key_ref: Some(selector), ..Default::default() };
+            EnvVar { name: key.into(), value_from: Some(source), ..Default::default() }
+        };
+        let spec = web.spec.as_mut().unwrap();
+        spec.init_containers = vec![spec.containers.remove(0)];
+        spec.containers[0].env = vec![from_file("HOST", false), from_file("PORT", true)];
+        spec.containers[1].env = vec![from_file("PORT", false)];
+        testbed.client.create(&web).await.unwrap();
+        testbed.until_event("Failed", "environment variable key \"PORT\" not found in file \"web.env\"").await;
+        let runs =
+            |pod: &Pod| pod.status.iter().flat_map(|status| &status.container_statuses).any(|status| status.ready);
+        testbed.until_pod("web", "the first container runs", runs).await;
+        assert_eq!(testbed.shell("web", "a", "echo \"$HOST/${PORT-none}\"").await, "db 1/none\n");
     });
 }
 

@@ -49,7 +49,7 @@ use crate::{
     volume::{
         self, PodFiles, PodVolume, Volumes,
         claims::ClaimedVolumes,
-        payload,
+        env_files, payload,
         tokens::{PodTokens, Tokens},
     },
 };
@@ -220,6 +220,7 @@ impl PodExecutor {
             tokens: &referenced.tokens,
             services: &referenced.services,
             allocatable: &self.allocatable,
+            env_files: None,
         }
     }
 
@@ -338,8 +339,10 @@ impl PodExecutor {
             self.events.container_warning(pod, container, "Failed", &format!("Error: {message}"));
             ActionError { reason, message }
         };
+        let env_files = self.volumes.as_ref().map(|_| env_files::read(pod, container, &files.volumes));
+        let env_files = env_files.transpose().map_err(|message| fail(FailureReason::Config, message))?;
         let mut config = container_config(
-            &self.sources(pod, ips, &referenced),
+            &ValueSources { env_files: env_files.as_ref(), ..self.sources(pod, ips, &referenced) },
             container,
             &image,
             &self.node_config,
@@ -355,6 +358,7 @@ impl PodExecutor {
             let sub_path_dir = volumes.sub_paths(&key(pod).uid, &container.name);
             (config.mounts, sub_paths) = mounts(container, &config.env, &files, &termination_log, &sub_path_dir)
                 .map_err(|message| fail(FailureReason::Config, message))?;
+            config.mounts.iter_mut().for_each(|mount| mount.relabel &= self.node_config.has_se_linux);
             let devices = volume_devices(container, &files.volumes);
             config.devices.extend(devices.map_err(|error| fail(FailureReason::Config, error.to_string()))?);
         }

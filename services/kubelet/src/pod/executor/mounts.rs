@@ -54,6 +54,7 @@ pub fn mounts(
                 host_path: host_path.to_owned(),
                 container_path: container_path.to_owned(),
                 propagation: "rprivate",
+                relabel: true,
                 ..Default::default()
             });
         }

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 
 use crate::runtime::{
     Container, ContainerState, ContainerSummary, DiskStats, Error, Image, MemoryStats, PodState, Resources, Sandbox,
-    Stats, Throttling,
+    Stats, Throttling, User,
     labels::{CONTAINER_HASH, FAILURES, SANDBOX_ID, number},
 };
 
@@ -75,7 +75,7 @@ pub fn loaded_image(message: &str) -> Option<String> {
 }
 
 /// Adds an inspected container to the state of its pod.
-pub fn add_to_pod(found: ContainerInspectResponse, into: &mut PodState) {
+pub fn add_to_pod(found: ContainerInspectResponse, user: Option<User>, into: &mut PodState) {
     let (Some(id), Some(state), Some(config)) = (found.id, found.state, found.config) else { return };
     let labels = config.labels.unwrap_or_default();
     let running = state.running.unwrap_or_default();
@@ -123,7 +123,18 @@ pub fn add_to_pod(found: ContainerInspectResponse, into: &mut PodState) {
         hash: labels.get(CONTAINER_HASH).cloned().unwrap_or_default(),
         failures: number(&labels, FAILURES),
         resources,
+        user,
+        stop_signal: config.stop_signal.as_deref().map(signal_name).unwrap_or_default(),
     });
+}
+
+/// Images name a signal as "SIGQUIT", "quit" or "3".
+fn signal_name(signal: &str) -> String {
+    match signal.parse::<i32>().map(nix::sys::signal::Signal::try_from) {
+        Ok(Ok(known)) => known.as_str().to_owned(),
+        Ok(Err(_)) => signal.to_owned(),
+        Err(_) => format!("SIG{}", signal.to_uppercase().trim_start_matches("SIG")),
+    }
 }
 
 /// Docker reports the year 1 for "never".
@@ -194,6 +205,14 @@ fn disks(found: &ContainerBlkioStats) -> Vec<DiskStats> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn signals_are_named_as_in_the_api() {
+        assert_eq!(
+            ["SIGQUIT", "quit", "3", "SIGRTMIN+3"].map(signal_name),
+            ["SIGQUIT", "SIGQUIT", "SIGQUIT", "SIGRTMIN+3"]
+        );
+    }
 
     #[test]
     fn names_split_into_repository_and_tag() {

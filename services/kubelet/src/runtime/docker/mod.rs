@@ -10,6 +10,7 @@ mod exec;
 mod image_mount;
 mod logs;
 mod progress;
+mod user;
 
 use std::{
     borrow::Cow,
@@ -38,7 +39,10 @@ use super::{
     Seccomp, Session, SessionId, Stats, Streams, Version,
     labels::{self, NODE, POD_UID},
 };
-use crate::disk_use::{FileUse, disk_use};
+use crate::{
+    disk_use::{FileUse, disk_use},
+    volume::se_linux,
+};
 use convert::{runtime_error, split_tag};
 
 /// Timeout of API calls. Calls that wait for a container have their own.
@@ -130,6 +134,24 @@ impl Docker {
         self.engine.inspect_container(id, None::<InspectContainerOptions>).await.map_err(runtime_error)
     }
 
+    /// Gives mounts the label that Docker has chosen for a container's files. Docker does that only for mounts of an older
+    /// form, which lacks other options.
+    async fn relabel(&self, id: &str, mounts: &[Mount]) -> Result<(), Error> {
+        let paths: Vec<PathBuf> =
+            mounts.iter().filter(|mount| mount.relabel).map(|mount| mount.host_path.clone()).collect();
+        if paths.is_empty() {
+            return Ok(());
+        }
+        let Some(label) = self.inspect(id).await?.mount_label.filter(|label| !label.is_empty()) else { return Ok(()) };
+        let relabel = move || {
+            let failed = |path: &Path, error| format!("give {} the SELinux label {label}: {error}", path.display());
+            paths.iter().try_for_each(|path| se_linux::relabel(path, &label).map_err(|error| failed(path, error)))
+        };
+        // There may be many files.
+        let labelled = tokio::task::spawn_blocking(relabel).await.unwrap_or_else(|error| Err(error.to_string()));
+        labelled.map_err(Error::Refused)
+    }
+
     /// Creates a container, or returns the existing one of this name.
     async fn create(&self, name: String, body: bollard::models::ContainerCreateBody) -> Result<String, Error> {
         let options = CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
@@ -186,6 +208,7 @@ impl Runtime for Docker {
         let api = self.engine.client_version();
         Ok(Version {
             has_recursive_read_only: (api.major_version, api.minor_version) >= RECURSIVE_READ_ONLY_SINCE,
+            has_se_linux: info.security_options.iter().flatten().any(|option| option == "name=selinux"),
             name: "docker".to_owned(),
             version: info.server_version.unwrap_or_default(),
             cgroup_driver: match info.cgroup_driver {
@@ -221,7 +244,10 @@ impl Runtime for Docker {
         let mut state = PodState::default();
         for one in inspected {
             match one {
-                Ok(container) => convert::add_to_pod(container, &mut state),
+                Ok(container) => {
+                    let user = user::of(&container);
+                    convert::add_to_pod(container, user, &mut state);
+                }
                 // Removed after it was listed.
                 Err(error) if error.is_not_found() => {}
                 Err(error) => return Err(error),
@@ -253,7 +279,7 @@ impl Runtime for Docker {
         let id = self.create(labels::sandbox_name(config), body).await?;
         self.start_container(&id).await?;
         let mut state = PodState::default();
-        convert::add_to_pod(self.inspect(&id).await?, &mut state);
+        convert::add_to_pod(self.inspect(&id).await?, None, &mut state);
         let sandbox = state.sandboxes.pop().filter(|sandbox| sandbox.running);
         sandbox.ok_or_else(|| {
             Error::Refused("the sandbox exited at once: is the pause program built for this architecture?".into())
@@ -287,7 +313,9 @@ impl Runtime for Docker {
             let options = &mut body.host_config.get_or_insert_default().security_opt;
             options.get_or_insert_default().push(format!("seccomp={}", profile.map_err(failed)?));
         }
-        self.create(labels::container_name(config), body).await
+        let id = self.create(labels::container_name(config), body).await?;
+        self.relabel(&id, &config.mounts).await?;
+        Ok(id)
     }
 
     async fn start_container(&self, id: &str) -> Result<(), Error> {

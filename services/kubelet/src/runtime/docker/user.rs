@@ -1,0 +1,145 @@
+//! The user and groups that a container's first process is started with.
+//!
+//! Docker does not report them. It finds them in `/etc/passwd` and `/etc/group` of the image, and so does this.
+
+use std::{
+    fs,
+    io::Read,
+    path::{Path, PathBuf},
+};
+
+use bollard::models::ContainerInspectResponse;
+
+use crate::runtime::User;
+
+/// What is read of a file of accounts.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// None if the files of the image are needed and cannot be read.
+pub fn of(found: &ContainerInspectResponse) -> Option<User> {
+    let name = found.config.as_ref()?.user.as_deref().unwrap_or_default();
+    let added = found.host_config.as_ref()?.group_add.as_deref().unwrap_or_default();
+    let is_numeric = name.split_once(':').is_some_and(|(user, group)| id(user).and(id(group)).is_some());
+    if is_numeric {
+        return resolve(name, added, "", "");
+    }
+    let layers = image_layers(found)?;
+    resolve(name, added, &read(&layers, "passwd")?, &read(&layers, "group")?)
+}
+
+/// The folders of the image's layers, the topmost first. With containerd's image store they are known only while the
+/// container runs.
+fn image_layers(found: &ContainerInspectResponse) -> Option<Vec<PathBuf>> {
+    let reported = found.graph_driver.as_ref().and_then(|driver| driver.data.get("LowerDir").cloned());
+    let layers = reported.or_else(|| {
+        let pid = found.state.as_ref()?.pid.filter(|pid| *pid > 0)?;
+        lower_dirs(&fs::read_to_string(format!("/proc/{pid}/mounts")).ok()?).map(str::to_owned)
+    })?;
+    let layers: Vec<PathBuf> = layers.split(':').map(PathBuf::from).collect();
+    // Docker may run in another mount namespace.
+    layers.iter().all(|layer| layer.is_absolute() && layer.is_dir()).then_some(layers)
+}
+
+/// The option `lowerdir` of the root file system in a table of mounts.
+fn lower_dirs(mounts: &str) -> Option<&str> {
+    let options = mounts.lines().find_map(|line| line.strip_prefix("overlay / overlay "))?;
+    options.split([',', ' ']).find_map(|option| option.strip_prefix("lowerdir="))
+}
+
+/// A file of the image's `/etc`; empty if it has none. None for a link: it would lead to files of the node.
+fn read(layers: &[PathBuf], name: &str) -> Option<String> {
+    let kind = |path: &Path| fs::symlink_metadata(path).ok().map(|found| found.file_type());
+    for layer in layers {
+        let (folder, mut text) = (layer.join("etc"), Vec::new());
+        let file = folder.join(name);
+        match kind(&folder).and_then(|found| if found.is_dir() { kind(&file) } else { Some(found) }) {
+            None => continue,
+            Some(found) if found.is_symlink() => return None,
+            Some(found) if found.is_file() => {
+                fs::File::open(file).ok()?.take(FILE_BYTES_MAX).read_to_end(&mut text).ok()?
+            }
+            // A device: this layer deletes it.
+            Some(_) => break,
+        };
+        return Some(String::from_utf8_lossy(&text).into_owned());
+    }
+    Some(String::new())
+}
+
+fn id(text: &str) -> Option<i64> {
+    text.parse::<u32>().ok().map(i64::from)
+}
+
+/// The entries of a file of accounts: name, id, and the column after it.
+fn entries(file: &str) -> impl Iterator<Item = (&str, i64, &str)> {
+    file.lines().filter_map(|line| {
+        let mut columns = line.trim().split(':');
+        Some((columns.next()?, id(columns.nth(1)?)?, columns.next().unwrap_or_default()))
+    })
+}
+
+/// `name` is "user" or "user:group", each a name or an id; `added` are ids of further groups. Pure.
+fn resolve(name: &str, added: &[String], passwd: &str, groups: &str) -> Option<User> {
+    let (user, group) = name.split_once(':').unwrap_or((name, ""));
+    let user = if user.is_empty() { "0" } else { user };
+    let account = entries(passwd).find(|(name, uid, _)| id(user).map_or(*name == user, |wanted| wanted == *uid));
+    let uid = id(user).or(account.map(|(_, uid, _)| uid))?;
+    let gid = match group {
+        "" => account.and_then(|(.., gid)| id(gid)).unwrap_or(0),
+        group => id(group).or_else(|| entries(groups).find(|(name, ..)| *name == group).map(|(_, gid, _)| gid))?,
+    };
+    // Only a user without an explicit group gets the groups that it is a member of.
+    let member = account.filter(|_| group.is_empty()).map(|(name, ..)| name);
+    let joined = entries(groups).filter(|(.., members)| members.split(',').any(|name| Some(name) == member));
+    let mut all = vec![gid];
+    for gid in joined.map(|(_, gid, _)| gid).chain(added.iter().filter_map(|gid| id(gid))) {
+        if !all.contains(&gid) {
+            all.push(gid);
+        }
+    }
+    Some(User { uid, gid, groups: all })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn names_and_ids_are_looked_up_as_the_runtime_does() {
+        let passwd = "root:x:0:0:root:/root:/bin/sh\nbroken\nweb:x:101:102::/:/bin/false\n";
+        let groups = "root:x:0:\ndisk:x:6:root\nweb:x:102:\nlogs:x:7:other,web\n";
+        let user =
+            |name| resolve(name, &["2000".to_owned()], passwd, groups).map(|user| (user.uid, user.gid, user.groups));
+        assert_eq!(user(""), Some((0, 0, vec![0, 6, 2000])));
+        assert_eq!(user("web"), Some((101, 102, vec![102, 7, 2000])));
+        assert_eq!(user("101"), user("web"));
+        assert_eq!(user("web:disk"), Some((101, 6, vec![6, 2000])));
+        assert_eq!(user("55"), Some((55, 0, vec![0, 2000])));
+        assert_eq!(user("55:2000"), Some((55, 2000, vec![2000])));
+        assert_eq!((user("nobody"), user("web:nobody")), (None, None));
+    }
+
+    #[test]
+    fn the_topmost_layer_with_the_file_counts_and_no_link_is_followed() {
+        let root = tempfile::tempdir().unwrap();
+        let layers = ["empty", "top", "base", "linked"].map(|name| root.path().join(name));
+        for (layer, text) in [(&layers[1], "top"), (&layers[2], "base")] {
+            fs::create_dir_all(layer.join("etc")).unwrap();
+            fs::write(layer.join("etc/passwd"), text).unwrap();
+        }
+        fs::create_dir(&layers[3]).unwrap();
+        symlink(layers[2].join("etc"), layers[3].join("etc")).unwrap();
+        assert_eq!(read(&layers, "passwd").as_deref(), Some("top"));
+        assert_eq!(read(&layers[..3], "group").as_deref(), Some(""));
+        assert_eq!(read(&layers[3..], "passwd"), None);
+    }
+
+    #[test]
+    fn layers_are_found_among_the_mounts_of_a_container() {
+        let mounts =
+            "overlay / overlay rw,relatime,lowerdir=/s/2/fs:/s/1/fs,upperdir=/s/3/fs 0 0\nproc /proc proc rw 0 0\n";
+        assert_eq!((lower_dirs(mounts), lower_dirs("/dev/sda / btrfs rw 0 0")), (Some("/s/2/fs:/s/1/fs"), None));
+    }
+}

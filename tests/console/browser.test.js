@@ -43,6 +43,12 @@ const press = (name, target = page) => target.getByRole("button", { name, exact:
 const fact = (name) => page.locator(".facts > div").filter({ has: page.locator("dt").getByText(name, { exact: true }) }).locator("dd");
 const row = (table, text) => page.getByRole("table", { name: table, exact: true }).getByRole("row").filter({ hasText: text });
 
+/** The lines that a difference removes and adds, once it is there. */
+async function changedLines() {
+  await page.locator(".diff").waitFor();
+  return (await page.locator(".diff .removed, .diff .added").allTextContents()).map((line) => line.trimEnd());
+}
+
 async function picture(name, target = page) {
   if (pictures) await target.screenshot({ path: `${pictures}/${name}.png` });
 }
@@ -177,7 +183,8 @@ test("YAML is changed with help, after a look at what changes, and rolled back",
   await go("workloads/deployments/shop/web");
   await see("Revision 2");
   await press("What changed");
-  await page.locator(".diff .added").getByText("web:2").waitFor();
+  assert.deepEqual(await changedLines(), ["removed: −     image: web:1", "added: +     image: web:2"]);
+  await picture("revisions");
   await see("onerror=alert(1)>");
   assert.equal(await page.locator("img").count(), 0, "text became markup");
   await press("Roll back");
@@ -197,6 +204,27 @@ test("logs of several pods stand together, and are searched", async () => {
   await page.locator("mark").first().waitFor();
   await page.getByLabel("Search").fill("nothing like this");
   await see("0 lines");
+});
+
+test("the revisions of a DaemonSet differ in YAML, too", async () => {
+  const daemonSet = (image) => `
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: agent, namespace: default}
+spec:
+  selector: {matchLabels: {app: agent}}
+  template:
+    metadata: {labels: {app: agent}}
+    spec: {containers: [{name: agent, image: "${image}"}]}
+`;
+  await go("workloads/daemonsets/default/agent");
+  for (const number of [1, 2]) {
+    await cluster.stayWith(daemonSet(`agent:${number}`), "apply", "-f", "-");
+    await page.locator(".revisions").getByText(`Revision ${number}`).waitFor();
+  }
+  await press("What changed");
+  assert.match((await changedLines()).join("\n"), /^removed: −[ -]+image: agent:1\nadded: \+[ -]+image: agent:2$/);
+  await cluster.stay("delete", "daemonset/agent", "-n", "default");
 });
 
 test("a shell runs in a container", async () => {

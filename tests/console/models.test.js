@@ -13,7 +13,7 @@ import { route, schemeOf } from "./js/model/route.js";
 import { span } from "./js/model/time.js";
 import { changesOf, histogram, ofEvent } from "./js/model/timeline.js";
 import { deploymentRevisions, health, labelsOf, podsByWorkload, progress, undo } from "./js/model/workload.js";
-import { documents, fieldAt, withoutManagedFields } from "./js/model/yaml.js";
+import { documents, fieldAt, podTemplateOf, withoutManagedFields } from "./js/model/yaml.js";
 
 const pod = (status, spec = {}, metadata = {}) => ({
   metadata: { name: "web", ...metadata },
@@ -218,6 +218,15 @@ test("logs of several containers are in the order of their times", () => {
   // Opened again, it repeats its last line.
   buffer.add(log("a", a.last), "2026-01-01T00:00:03Z three\n2026-01-01T00:00:04Z four\n");
   assert.deepEqual(buffer.matching("O").map(({ text }) => text), ["one", "two", "four"]);
+});
+
+test("the pod template of a revision is cut out of its YAML, without what controllers add", () => {
+  const template = "metadata:\n  labels:\n    app: web\nspec:\n  containers:\n  - args:\n    - |\n      a\n\n      $patch: b";
+  const indented = (text, columns) => text.replace(/^(?=.)/gm, " ".repeat(columns));
+  const hashed = template.replace("app: web", "app: web\n    pod-template-hash: c98");
+  assert.equal(podTemplateOf(`spec:\n  template:\n${indented(hashed, 4)}\nstatus:\n  replicas: 0\n`), template);
+  assert.equal(podTemplateOf(`data:\n  spec:\n    template:\n      $patch: replace\n${indented(template, 6)}\n`), template);
+  assert.equal(podTemplateOf("data: {}\n"), "");
 });
 
 test("the time line has events and what people changed", () => {

@@ -85,6 +85,22 @@ export function withoutManagedFields(text) {
 }
 
 /**
+ * The pod template of a ReplicaSet or ControllerRevision as the server has written it, without what controllers add to it.
+ *
+ * @param {string} text
+ */
+export function podTemplateOf(text) {
+  const known = entries(text);
+  const start = known.find(({ path }) => /^(data\.)?spec\.template$/.test(path.join(".")));
+  if (!start) return "";
+  const added = known.filter(({ path }) => /^(\$patch|metadata\.labels\.pod-template-hash)$/.test(path.slice(start.path.length).join(".")));
+  const lines = text.trimEnd().split("\n");
+  const end = lines.findIndex((content, line) => line > start.line && /\S/.test(content.slice(0, start.column + 1)));
+  const isKept = (/** @type {number} */ line) => line > start.line && (end < 0 || line < end) && !added.some((entry) => entry.line === line);
+  return lines.filter((_, line) => isKept(line)).map((content) => content.slice(start.column + 2)).join("\n");
+}
+
+/**
  * Without what the server writes itself, for comparisons.
  *
  * @param {string} text

@@ -5,11 +5,12 @@ import { diff } from "../model/diff.js";
 import {
   ACTIONS, controllerRevisions, deploymentRevisions, health, images, labelsOf, pause, podsByWorkload, restart, scale, suspend, undo,
 } from "../model/workload.js";
+import { podTemplateOf } from "../model/yaml.js";
 import { h } from "../view/dom.js";
 import { diffView } from "../view/diff.js";
 import { Filter } from "../view/filter.js";
 import {
-  action, badge, conditionsOf, count, deleteButton, eventsOf, facts, link, section, since, state, why, withQuery, yamlLink,
+  action, badge, conditionsOf, count, deleteButton, eventsOf, facts, link, problem, section, since, state, why, withQuery, yamlLink,
 } from "../view/parts.js";
 import { Table, remembered } from "../view/table.js";
 import { podColumns, podKey } from "./pods.js";
@@ -19,6 +20,8 @@ import { podColumns, podKey } from "./pods.js";
 
 /** @type {K8s.Workload[]} The same list each time, so that nothing is computed again. */
 const NONE = [];
+/** The template of a revision hardly ever changes. */
+const TEMPLATE_MS = 60_000;
 
 /** @param {App} app */
 export function workloadsPage(app) {
@@ -179,9 +182,10 @@ function actions(app, resource, workload) {
  */
 function revisionList(app, resource, namespace) {
   const isDeployment = resource === DEPLOYMENTS;
+  const storedAs = isDeployment ? REPLICA_SETS : CONTROLLER_REVISIONS;
   let opened = 0;
   return (/** @type {K8s.Workload} */ workload) => {
-    const stored = app.cluster.watch(isDeployment ? REPLICA_SETS : CONTROLLER_REVISIONS, namespace);
+    const stored = app.cluster.watch(storedAs, namespace);
     const revisions = isDeployment ? deploymentRevisions(workload, stored.items) : controllerRevisions(workload, stored.items);
     const mayPatch = app.cluster.may("patch", resource, namespace);
     const back = async (/** @type {import("../model/workload.js").Revision} */ revision) => {
@@ -206,15 +210,25 @@ function revisionList(app, resource, namespace) {
         h("span", null, annotations["kubernetes.io/change-cause"] || images.join(", "), pods !== undefined && `, ${count(pods, "pod")}`),
         previous && h("button", { "aria-expanded": String(isOpen), onclick: toggle }, "What changed"),
         action(mayPatch && !isCurrent && !workload.spec?.paused, "Roll back", () => back(revision)),
-        isOpen && previous && diffView(diff(text(previous.template), text(revision.template))),
+        isOpen && previous && difference(app, pathOf(storedAs, namespace, previous.name), pathOf(storedAs, namespace, revision.name)),
       );
     });
     return section("Revisions", state(stored), h("ul", { class: "revisions" }, rows));
   };
 }
 
-/** @param {K8s.PodTemplate | undefined} template */
-function text(template) {
-  const { "pod-template-hash": _, ...labels } = template?.metadata?.labels ?? {};
-  return JSON.stringify({ ...template, metadata: { ...template?.metadata, labels } }, null, 2);
+/**
+ * How the pod templates of two revisions differ. The server writes the YAML, as for the other pages.
+ *
+ * @param {App} app
+ * @param {string} older The path of the object that holds the revision.
+ * @param {string} newer
+ */
+function difference(app, older, newer) {
+  const template = async (/** @type {string} */ path) => podTemplateOf(await app.api.text(path, { accept: "application/yaml" }));
+  const { value, error } = app.cluster.document(`difference ${older} ${newer}`, TEMPLATE_MS, async () => {
+    return diff(...(await Promise.all([template(older), template(newer)])));
+  });
+  if (value) return diffView(value);
+  return error ? problem(error) : h("p", { class: "quiet", role: "status" }, "Loading…");
 }

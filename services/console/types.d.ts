@@ -47,6 +47,14 @@ declare namespace K8s {
     operation?: string;
     time?: string;
     subresource?: string;
+    fieldsV1?: FieldSet;
+    /** What api/collection.js keeps of `fieldsV1`: whether kubernetes.io/change-cause is among them. */
+    ownsCause?: boolean;
+  }
+
+  /** The fields that a manager owns: "f:NAME" leads to those within. */
+  interface FieldSet {
+    [field: string]: FieldSet | undefined;
   }
 
   interface Any {

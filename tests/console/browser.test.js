@@ -275,7 +275,23 @@ test("events stand beside what people changed, and are searched", async () => {
   await row("Events", "Pod broken").filter({ hasText: "settings" }).first().waitFor();
   await page.getByLabel("Show").selectOption("Change");
   await page.getByLabel("Find").fill("settings");
-  await row("Events", "ConfigMap settings").getByText("Created by console").waitFor();
+  await row("Events", "ConfigMap settings").getByText("Created with the program console").waitFor();
+});
+
+test("a change names its program and the cause that this noted, and says where the user is found", async () => {
+  await go("events?type=Change");
+  const service = ["service/lost", "-n", "shop"];
+  await cluster.stay("annotate", ...service, "kubernetes.io/change-cause=ticket 7", "--field-manager=release");
+  await cluster.stay("label", ...service, "team=red", "--field-manager=kubectl-label");
+  await page.getByLabel("Find").fill("lost");
+  const message = (program) => row("Events", `the program ${program}`).getByRole("cell").last().textContent();
+  assert.equal(await message("release"), "Changed with the program release. Its last change-cause: ticket 7");
+  assert.equal(await message("kubectl-label"), "Changed with the program kubectl-label");
+  await see("The user is in the audit log");
+  await picture("changes");
+  await page.setViewportSize({ width: 360, height: 740 });
+  await see("with kubectl-label");
+  await page.setViewportSize({ width: 1280, height: 900 });
 });
 
 test("who logs in with a token sees and may do what the roles allow", async () => {

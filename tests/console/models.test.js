@@ -236,7 +236,7 @@ test("the time line has events and what people changed", () => {
     { manager: "kube-controller-manager", operation: "Update", time: "2026-01-01T00:00:20Z" },
   ];
   const changes = changesOf("Deployment", { metadata: { name: "web", managedFields } });
-  assert.deepEqual(changes.map(({ text }) => text), ["Changed by kubectl"]);
+  assert.deepEqual(changes.map(({ text }) => text), ["Changed with the program kubectl"]);
   const bars = histogram([ofEvent(event), ...changes], Date.parse("2026-01-01T00:01:00Z"), 60_000, 2);
   assert.deepEqual(bars, [{ Normal: 0, Warning: 0, Change: 1 }, { Normal: 0, Warning: 1, Change: 0 }]);
 });

@@ -186,7 +186,8 @@ export class Collection {
 const key = ({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`;
 
 /**
- * Drops what is large and never shown: who owns which field. When and by whom an object was changed stays.
+ * Drops what is large and never shown: who owns which field. When and by whom an object was changed stays, and who wrote its
+ * change-cause.
  *
  * @template {K8s.Any} T
  * @param {T} object
@@ -194,8 +195,9 @@ const key = ({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`;
  */
 function slim(object) {
   const { metadata } = object;
-  metadata.managedFields = metadata.managedFields?.map(({ manager, operation, time, subresource }) => {
-    return { manager, operation, time, subresource };
+  metadata.managedFields = metadata.managedFields?.map(({ manager, operation, time, subresource, fieldsV1 }) => {
+    const ownsCause = fieldsV1?.["f:metadata"]?.["f:annotations"]?.["f:kubernetes.io/change-cause"] !== undefined;
+    return { manager, operation, time, subresource, ownsCause };
   });
   if (metadata.annotations) delete metadata.annotations["kubectl.kubernetes.io/last-applied-configuration"];
   return object;

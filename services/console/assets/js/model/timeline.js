@@ -1,4 +1,4 @@
-// What has happened, in order: events, and beside them who changed what.
+// What has happened, in order: events, and beside them which program changed what.
 
 /**
  * @typedef {object} Entry
@@ -11,10 +11,12 @@
  * @property {string} reason
  * @property {string} text
  * @property {number} count
+ * @property {string} [program] With which a change was made, as it calls itself.
  */
 
 /** The cluster's own components change objects all the time. */
 const COMPONENTS = /^(kube-|kubelet|forestay|raft-store|system:)/;
+const CAUSE = "kubernetes.io/change-cause";
 
 /** @param {K8s.Event} event */
 export const timeOf = ({ series, lastTimestamp, eventTime, firstTimestamp, metadata }) =>
@@ -40,7 +42,7 @@ export function ofEvent(event) {
 }
 
 /**
- * Who changed an object by hand or by a program of the user's own, as its managed fields tell.
+ * The last change that each program of the users made to an object, as its managed fields tell. They do not name the user.
  *
  * @param {string} kind
  * @param {K8s.Any} object
@@ -50,9 +52,11 @@ export function changesOf(kind, { metadata }) {
   const changes = (metadata.managedFields ?? []).filter(({ manager = "", subresource, time }) => {
     return time && subresource !== "status" && !COMPONENTS.test(manager);
   });
-  return changes.map(({ manager = "", operation, subresource = "", time = "" }) => {
+  return changes.map(({ manager = "", operation, subresource = "", time = "", ownsCause }) => {
     const isNew = time === metadata.creationTimestamp;
     const verb = isNew ? "Created" : subresource === "scale" ? "Scaled" : operation === "Apply" ? "Applied" : "Changed";
+    // The annotation outlasts changes. It is shown with the program that wrote it, which may have changed more since.
+    const cause = ownsCause && metadata.annotations?.[CAUSE];
     return {
       key: `${metadata.uid} ${manager} ${operation} ${subresource}`,
       time: Date.parse(time),
@@ -61,8 +65,9 @@ export function changesOf(kind, { metadata }) {
       namespace: metadata.namespace ?? "",
       name: metadata.name,
       reason: verb,
-      text: `${verb} by ${manager}`,
+      text: `${verb} with ${manager ? `the program ${manager}` : "a program that gave no name"}${cause ? `. Its last change-cause: ${cause}` : ""}`,
       count: 1,
+      program: manager,
     };
   });
 }

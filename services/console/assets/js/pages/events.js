@@ -41,7 +41,12 @@ export function eventsPage(app) {
   /** @type {import("../view/table.js").Column<Entry>[]} */
   const columns = [
     { title: "Time", style: "short", cell: ({ time }) => since(new Date(time).toISOString()) },
-    { title: "What", style: "what", cell: ({ type, reason }) => badge(MOODS[type], reason) },
+    {
+      title: "What",
+      style: "what",
+      // Narrow screens have no room for the message.
+      cell: ({ type, reason, program }) => [badge(MOODS[type], reason), program && h("small", { class: "narrow quiet", title: `with the program ${program}` }, `with ${program}`)],
+    },
     { title: "Object", style: "name", cell: ({ kind, namespace, name }) => h("span", { title: `${kind} ${name}` }, objectLink(kind, namespace, name, `${kind} ${name}`)) },
     {
       title: "Message",
@@ -96,6 +101,8 @@ export function eventsPage(app) {
           minute > 0 && h("button", { onclick: () => choose(minute) }, `Only ${minuteText(minute - HOUR / BARS)} to ${minuteText(minute)} ×`),
           h("span", { class: "quiet", role: "status" }, count(rows.length, "entry", "entries")),
         ),
+        rows.some(({ type }) => type === "Change") &&
+          h("p", { class: "quiet" }, "Who made a change? Objects record the program, not the user. The user is in the audit log, if the masters run with ", h("code", null, "--audit-log-path"), "."),
         table.view(rows),
       ];
     },

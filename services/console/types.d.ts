@@ -263,6 +263,19 @@ declare namespace K8s {
     usage: Quantities;
   }
 
+  interface FileSystem {
+    capacityBytes?: number;
+    availableBytes?: number;
+    inodes?: number;
+    inodesFree?: number;
+  }
+
+  /** Of a kubelet's `/stats/summary`. */
+  interface NodeStats {
+    fs?: FileSystem;
+    runtime?: { imageFs?: FileSystem };
+  }
+
   interface PodMetrics extends Any {
     containers: { name: string; usage: Quantities }[];
   }

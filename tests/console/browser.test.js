@@ -265,6 +265,38 @@ test("a node is shown with its state, its version and its pods", async () => {
   await row("Pods on n1", "broken").getByText("Running").waitFor();
 });
 
+test("the overview warns of a disk or a store that is nearly full, and says what helps", async () => {
+  const GIB = 2 ** 30;
+  // The fake runtime has no disks, and the test fills none: figures are put into the real answers.
+  const alter = (address, change) =>
+    page.route(address, async (route) => {
+      const response = await route.fetch();
+      if (!response.ok()) return route.fulfill({ response });
+      const json = await response.json();
+      change(json);
+      await route.fulfill({ json });
+    });
+  await alter("**/nodes/n1/proxy/stats/summary", ({ node }) => (node.fs = { capacityBytes: 100 * GIB, availableBytes: 7 * GIB }));
+  await alter("**/ui/api/masters", ({ masters }) => (masters[0].store.sizeBytes = 7.5 * GIB));
+  await go("overview");
+  await page.reload();
+  const warning = (machine) => page.getByRole("region", { name: "Running out of space" }).locator(".why").filter({ hasText: machine });
+  assert.match(await warning("Node n1").textContent(), /93\s% full: 7 GiB of 100 GiB are left.*Delete files.*stay image list --node=n1/);
+  assert.match(await warning("Master n1").textContent(), /takes 7.5 GiB, and has a quota of 8 GiB.*Delete objects/);
+  assert.deepEqual(await page.evaluate(faults), []);
+  await picture("disks");
+  await page.unrouteAll({ behavior: "wait" });
+
+  // The condition is enough, where no kubelet gives figures.
+  const status = { conditions: [{ type: "DiskPressure", status: "True" }] };
+  await cluster.stayWith(JSON.stringify({ apiVersion: "v1", kind: "Node", metadata: { name: "full" }, status }), "create", "-f", "-");
+  await warning("Node full").getByText("accepts no new pods").waitFor();
+  await cluster.stay("delete", "node", "full");
+  await warning("Node full").waitFor({ state: "detached" });
+  await page.reload();
+  await heading("Overview");
+});
+
 test("events stand beside what people changed, and are searched", async () => {
   await go("events");
   await heading("Events");

@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { DAEMON_SETS, DEPLOYMENTS, JOBS, pathOf, PODS, REPLICATION_CONTROLLERS } from "./js/api/resources.js";
 import { changes, diff, merge } from "./js/model/diff.js";
 import { LogBuffer } from "./js/model/log.js";
+import { fullDisks } from "./js/model/node.js";
 import { summary } from "./js/model/pod.js";
 import { amount, bytes, display } from "./js/model/quantity.js";
 import { pageFor } from "./js/model/remedy.js";
@@ -227,6 +228,20 @@ test("the pod template of a revision is cut out of its YAML, without what contro
   assert.equal(podTemplateOf(`spec:\n  template:\n${indented(hashed, 4)}\nstatus:\n  replicas: 0\n`), template);
   assert.equal(podTemplateOf(`data:\n  spec:\n    template:\n      $patch: replace\n${indented(template, 6)}\n`), template);
   assert.equal(podTemplateOf("data: {}\n"), "");
+});
+
+test("a disk is nearly full before its kubelet evicts pods, and not while much is left", () => {
+  const disk = (available, capacity, more) => ({ availableBytes: available * 2 ** 30, capacityBytes: capacity * 2 ** 30, ...more });
+  const told = (fs, imageFs = fs, node = {}) => fullDisks(node, { fs, runtime: { imageFs } }).join(" ").replaceAll("\u00a0", " ");
+  assert.equal(told(disk(4, 20)), "Its disk is 80 % full: 4 GiB of 20 GiB are left.");
+  assert.match(told(disk(100, 1000)), /90 % full/);
+  assert.match(told(disk(0, 20)), /100 % full/);
+  assert.deepEqual([disk(5, 20), disk(150, 1000), disk(15, 20, { inodes: 0, inodesFree: 0 }), {}].map((fs) => told(fs)), ["", "", "", ""]);
+  assert.equal(told(disk(15, 20), disk(1, 50)), "Its disk for images is 98 % full: 1 GiB of 50 GiB are left.");
+  assert.match(told(disk(15, 20, { inodes: 100, inodesFree: 8 })), /92 % of the inodes/);
+  const short = { status: { conditions: [{ type: "DiskPressure", status: "True" }] } };
+  assert.match(told(disk(10, 20), undefined, short), /50 % full/);
+  assert.deepEqual(fullDisks(short), []);
 });
 
 test("the time line has events and what people changed", () => {

@@ -3,12 +3,15 @@
 
 import { asApiError } from "./client.js";
 import { Collection } from "./collection.js";
-import { NODE_METRICS, POD_METRICS, pathOf } from "./resources.js";
+import { NODES, NODE_METRICS, POD_METRICS, pathOf } from "./resources.js";
 
 /** How long something is kept that no page shows. */
 const KEPT_MS = 60_000;
 /** How often usage is read: the nodes measure it every 15 seconds. */
 const METRICS_MS = 15_000;
+/** Each kubelet is asked for its disks, with a request of its own. */
+const DISKS_MS = 60_000;
+const KUBELET_TIMEOUT_MS = 5_000;
 const WHY_MS = 15_000;
 /** How soon an explanation is asked for again when its object has changed. */
 const SOON_MS = 1_000;
@@ -156,6 +159,36 @@ export class Cluster {
       return new Map((list.items ?? []).map(({ metadata, usage }) => [metadata.name, usage]));
     });
     return usage.value ?? new Map();
+  }
+
+  /**
+   * What kubelets say of their nodes' disks. Those that do not answer have no stats.
+   *
+   * @param {string[]} names
+   * @returns {Map<string, K8s.NodeStats | undefined>}
+   */
+  nodeStats(names) {
+    const read = async () => {
+      const found = new Map();
+      // One after the other: the page needs the browser's few connections, too.
+      for (const name of names) {
+        const request = { signal: AbortSignal.timeout(KUBELET_TIMEOUT_MS) };
+        const summary = await this.api.json(`${pathOf(NODES, "", name, "proxy")}/stats/summary`, request).catch(() => undefined);
+        found.set(name, summary?.node);
+      }
+      return found;
+    };
+    return this.document("node stats", DISKS_MS, read, names.join()).value ?? new Map();
+  }
+
+  /**
+   * The status of all masters.
+   *
+   * @param {number} lifetime
+   * @returns {Document<Masters.Master[]>}
+   */
+  masters(lifetime) {
+    return this.document("masters", lifetime, async () => (await this.api.json("ui/api/masters")).masters);
   }
 
   /**

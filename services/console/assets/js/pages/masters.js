@@ -16,11 +16,7 @@ export function mastersPage(app) {
   return {
     title: "Masters",
     view() {
-      const { value, error } = app.cluster.document("masters", LIFETIME_MS, async () => {
-        /** @type {{ masters: Masters.Master[] }} */
-        const { masters } = await app.api.json("ui/api/masters");
-        return masters;
-      });
+      const { value, error } = app.cluster.masters(LIFETIME_MS);
       if (!value) return error ? problem(error) : h("p", { class: "quiet", role: "status" }, "Loading…");
       const stores = value.flatMap(({ store }) => store ?? []);
       const newest = Math.max(0, ...stores.map(({ lastIndex }) => lastIndex));

@@ -1,14 +1,20 @@
 // What runs, and what is wrong.
 
 import { NODES, PODS } from "../api/resources.js";
-import { isReady } from "../model/node.js";
+import { fullDisks, hasDiskPressure, isReady } from "../model/node.js";
 import { summary } from "../model/pod.js";
-import { amount, display, requested } from "../model/quantity.js";
+import { amount, bytes, display, requested } from "../model/quantity.js";
 import { h } from "../view/dom.js";
-import { badge, diagnosis, link, meter, objectLink, problem, section, state, withQuery } from "../view/parts.js";
+import { badge, commandLine, count, diagnosis, link, meter, objectLink, problem, section, state, withQuery } from "../view/parts.js";
 import { remembered } from "../view/table.js";
 
 /** @typedef {import("../view/app.js").App} App */
+
+/** How many kubelets are asked for their disks. */
+const MEASURED_NODES = 50;
+const MASTERS_MS = 60_000;
+/** The share of its quota from which on a store is nearly full. */
+const STORE_NEARLY_FULL = 0.8;
 
 /** @param {App} app */
 export function overviewPage(app) {
@@ -39,8 +45,11 @@ export function overviewPage(app) {
         );
       });
       const isIdle = pods.state === "live" && !pods.items.some(({ metadata }) => metadata.namespace !== "kube-system");
+      const disks = nodeDisks(app, nodes.items);
+      const warnings = [...disks.warnings, ...storeWarnings(app)];
       return [
         state(nodes, pods),
+        warnings.length > 0 && section("Running out of space", warnings),
         isIdle && firstSteps(app),
         h(
           "div",
@@ -54,7 +63,8 @@ export function overviewPage(app) {
           ]),
           nodes.items.length > 0 && resources,
         ),
-        problems(app),
+        problems(app, warnings.length > 0),
+        disks.unmeasured > 0 && h("p", { class: "quiet" }, `The disks of ${count(disks.unmeasured, "node")} were not measured: a warning comes only once pods are evicted.`),
       ];
     },
   };
@@ -81,12 +91,69 @@ function firstSteps(app) {
   );
 }
 
-/** @param {App} app */
-function problems(app) {
+/**
+ * Warnings about nodes whose disks are nearly full, and the number of ready nodes that give no figures.
+ *
+ * @param {App} app
+ * @param {K8s.Node[]} nodes
+ */
+function nodeDisks(app, nodes) {
+  const ready = nodes.filter(isReady).sort((a, b) => Number(hasDiskPressure(b)) - Number(hasDiskPressure(a)));
+  const asked = app.cluster.may("get", NODES, "", "proxy") ? ready.slice(0, MEASURED_NODES) : [];
+  const stats = app.cluster.nodeStats(asked.map(({ metadata }) => metadata.name));
+  const warnings = nodes.flatMap((node) => {
+    const { name } = node.metadata;
+    const figures = fullDisks(node, stats.get(name));
+    const isShort = hasDiskPressure(node);
+    if (figures.length === 0 && !isShort) return [];
+    const effect = isShort ? "It is short of disk space: it accepts no new pods, and evicts some." : "When space runs short, the node evicts pods.";
+    return warning(`Node ${name}`, objectLink("Node", "", name, `Node ${name}`), isShort, [...figures, effect].join(" "), [
+      h("p", null, "Delete files on the machine, or enlarge its disk. Images that no container uses can go with ", h("code", null, "stay image remove"), ". To list its images:"),
+      commandLine(`stay image list --node=${name}`),
+    ]);
+  });
+  const silent = [...stats.values()].filter((one) => !one).length;
+  return { warnings, unmeasured: asked.length > 0 ? ready.length - asked.length + silent : 0 };
+}
+
+/**
+ * Warnings about masters whose store is near its quota, for those who may know.
+ *
+ * @param {App} app
+ */
+function storeWarnings(app) {
+  if (!app.groups.includes("system:masters")) return [];
+  return (app.cluster.masters(MASTERS_MS).value ?? []).flatMap(({ name, store }) => {
+    if (!store) return [];
+    const { sizeBytes, quotaBytes, errors } = store;
+    const isFull = errors.some((error) => error.includes("NOSPACE"));
+    if (!isFull && !(quotaBytes > 0 && sizeBytes >= quotaBytes * STORE_NEARLY_FULL)) return [];
+    const size = `Its store takes ${bytes(sizeBytes)}${quotaBytes > 0 ? `, and has a quota of ${bytes(quotaBytes)}` : ""}.`;
+    const effect = isFull ? "It is full: only reads and deletes succeed." : "Once its data exceed that, only reads and deletes succeed.";
+    const remedy = h("p", null, "Delete objects that are not needed, such as finished Jobs and large ConfigMaps. The next compaction frees their space.");
+    return warning(`Master ${name}`, h("a", { href: link("masters") }, `Master ${name}`), isFull, `${size} ${effect}`, remedy);
+  });
+}
+
+/**
+ * @param {string} key
+ * @param {Dom.View} machine
+ * @param {boolean} isBad Whether harm is being done already.
+ * @param {string} text
+ * @param {Dom.View} remedy
+ */
+const warning = (key, machine, isBad, text, remedy) =>
+  h("div", { key, class: isBad ? "why" : "why normal" }, h("h3", null, machine), h("p", { class: "cause" }, text), h("div", { class: "remedy" }, remedy));
+
+/**
+ * @param {App} app
+ * @param {boolean} hasWarnings
+ */
+function problems(app, hasWarnings) {
   const { value, error } = app.cluster.problems(app.namespace);
   if (error) return section("Problems", problem(error));
   if (!value) return section("Problems", h("p", { class: "quiet", role: "status" }, "Looking for them…"));
-  if (value.problems.length === 0) return section("Problems", h("p", { class: "quiet" }, "None were found."));
+  if (value.problems.length === 0) return section("Problems", h("p", { class: "quiet" }, hasWarnings ? "No others were found." : "None were found."));
   return section(
     "Problems",
     value.problems.map((found) => {

@@ -34,6 +34,8 @@ export class App {
     this.api = new Api("");
     this.cluster = new Cluster(this.api, () => this.changed());
     this.user = "";
+    /** @type {string[]} Those of the user. */
+    this.groups = [];
     /** "" for all namespaces. */
     this.namespace = sessionStorage.getItem(NAMESPACE) ?? "";
     this.loginError = "";
@@ -93,6 +95,7 @@ export class App {
       const path = "apis/authentication.k8s.io/v1/selfsubjectreviews";
       const answer = await api.json(path, { method: "POST", body: review });
       this.user = answer.status?.userInfo?.username ?? "";
+      this.groups = answer.status?.userInfo?.groups ?? [];
       this.loginError = "";
     } catch (error) {
       saveToken("");

@@ -194,7 +194,7 @@ async fn start(options: &Options, client: Client, tasks: &Tasks, shutdown: Shutd
     let devices = DeviceManager::open(checkpoint("devices.json"), config_sender.clone(), shutdown.clone());
     let devices = Arc::new(devices);
     let (name, prepared) = (options.node_name.clone(), checkpoint("claims.json"));
-    let claims = Arc::new(ClaimManager::open(client.clone(), name, prepared, shutdown.clone()));
+    let claims = Arc::new(ClaimManager::open(client.clone(), name, prepared, config_sender.clone(), shutdown.clone()));
     let tokens = Arc::new(PodTokens::new(client.clone(), clock::system()));
     let csi_volumes = if is_hollow { None } else { csi_volumes(options, &client, &reflector, &tokens, recorder) };
     if let Some(root) = &options.plugin_root {

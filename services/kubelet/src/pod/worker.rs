@@ -284,6 +284,9 @@ impl Worker {
     fn sync(&mut self, now: Timestamp) -> Option<Timestamp> {
         self.sync_probes();
         self.devices = self.executor.devices.health(&self.pod.meta().uid);
+        for (container, claims) in self.executor.claims.health(&self.pod) {
+            self.devices.entry(container).or_default().extend(claims);
+        }
         let (wanted, actions) = {
             let snapshot = self.snapshot(now);
             (status::status(&snapshot), plan::plan(&snapshot))

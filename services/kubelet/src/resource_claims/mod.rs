@@ -2,6 +2,8 @@
 //!
 //! A scheduler has allocated the devices before, and reserved the claims for the pod.
 
+pub mod health;
+mod health_stream;
 pub mod prepared;
 #[cfg(test)]
 mod tests;
@@ -24,11 +26,12 @@ use process_runtime::shutdown::Shutdown;
 use proto::{
     Kind,
     k8s::{
-        core::v1::{Container, Pod},
+        core::v1::{Container, Pod, ResourceStatus},
         meta::v1::DeleteOptions,
         resource::v1::{ResourceClaim, ResourceSlice},
     },
 };
+use tokio::sync::mpsc;
 use tonic::transport::Channel;
 use tracing::{info, warn};
 
@@ -38,6 +41,8 @@ use crate::{
     },
     plugin_registration::{Plugin, PluginHandler, connect},
 };
+use health::{DeviceKey, HealthTable};
+use health_stream::HealthStream;
 use prepared::{PreparedClaim, PreparedClaims, PreparedDevice};
 
 /// The service that drivers must have.
@@ -47,23 +52,46 @@ const ANSWER_MAX: Duration = Duration::from_secs(45);
 /// How long a driver may be gone until its devices are no longer offered. It may only be restarted.
 const LOST_AFTER: Duration = Duration::from_secs(30);
 
+/// A registered driver.
+struct Registration {
+    client: DraPluginClient<Channel>,
+    /// Its own: the stream of an earlier registration cannot write into it.
+    health: Arc<Mutex<HealthTable>>,
+    /// Ends its [`HealthStream`].
+    ended: Shutdown,
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        self.ended.trigger();
+    }
+}
+
 /// The drivers of dynamic resources on a node, and the claims that they have prepared.
 pub struct ClaimManager {
     client: Client,
     node: String,
     /// By name.
-    drivers: Mutex<BTreeMap<String, DraPluginClient<Channel>>>,
+    drivers: Mutex<BTreeMap<String, Registration>>,
     claims: Mutex<PreparedClaims>,
     /// One pod at a time: pods may share a claim.
     turn: tokio::sync::Mutex<()>,
     /// None: nothing outlives the process.
     checkpoint: Option<PathBuf>,
+    /// Gets the uids of pods with a device whose health has changed.
+    changes: mpsc::Sender<String>,
     shutdown: Shutdown,
 }
 
 impl ClaimManager {
     /// Reads the checkpoint of an earlier kubelet.
-    pub fn open(client: Client, node: String, checkpoint: Option<PathBuf>, shutdown: Shutdown) -> Self {
+    pub fn open(
+        client: Client,
+        node: String,
+        checkpoint: Option<PathBuf>,
+        changes: mpsc::Sender<String>,
+        shutdown: Shutdown,
+    ) -> Self {
         let claims = checkpoint.as_deref().map(PreparedClaims::read).unwrap_or_default();
         Self {
             client,
@@ -72,12 +100,13 @@ impl ClaimManager {
             claims: Mutex::new(claims),
             turn: tokio::sync::Mutex::default(),
             checkpoint,
+            changes,
             shutdown,
         }
     }
 
     fn driver(&self, name: &str) -> Result<DraPluginClient<Channel>, String> {
-        let driver = self.drivers.lock().get(name).cloned();
+        let driver = self.drivers.lock().get(name).map(|driver| driver.client.clone());
         driver.ok_or_else(|| format!("DRA driver {name} is not registered"))
     }
 
@@ -145,10 +174,12 @@ impl ClaimManager {
             if !answer.error.is_empty() {
                 return Err(format!("NodePrepareResources failed for ResourceClaim {}: {}", claim.name, answer.error));
             }
-            let devices = answer
-                .devices
-                .into_iter()
-                .map(|device| PreparedDevice { requests: device.request_names, cdi_devices: device.cdi_device_ids });
+            let devices = answer.devices.into_iter().map(|device| PreparedDevice {
+                pool: device.pool_name,
+                name: device.device_name,
+                requests: device.request_names,
+                cdi_devices: device.cdi_device_ids,
+            });
             if let Some(prepared) = self.claims.lock().0.get_mut(&claim.uid) {
                 prepared.devices.insert(driver.to_owned(), devices.collect());
             }
@@ -200,12 +231,29 @@ impl ClaimManager {
         if uses.is_empty() {
             return Vec::new();
         }
-        let name = |entry| match PodClaim::of(pod, entry) {
-            PodClaim::Shared(name) | PodClaim::Own(name) => Some((entry.name.clone(), name.to_owned())),
-            PodClaim::NotNeeded | PodClaim::Missing => None,
+        self.claims.lock().devices_of(&pod.meta().namespace, uses, &claim_names(pod))
+    }
+
+    /// The health of the devices of a pod's claims, by container. Init containers have none, as in Kubernetes.
+    pub fn health(&self, pod: &Pod) -> BTreeMap<String, Vec<ResourceStatus>> {
+        let mut found = BTreeMap::new();
+        if spec(pod).resource_claims.is_empty() {
+            return found;
+        }
+        let tables: BTreeMap<String, Arc<Mutex<HealthTable>>> =
+            self.drivers.lock().iter().map(|(name, driver)| (name.clone(), driver.health.clone())).collect();
+        let health = |driver: &str, device: &DeviceKey| {
+            tables.get(driver).map(|table| table.lock().health(device)).unwrap_or_default()
         };
-        let names = spec(pod).resource_claims.iter().filter_map(name).collect();
-        self.claims.lock().devices_of(&pod.meta().namespace, uses, &names)
+        let (names, claims) = (claim_names(pod), self.claims.lock());
+        for container in &spec(pod).containers {
+            let Some(resources) = &container.resources else { continue };
+            let statuses = claims.health_of(&pod.meta().uid, &resources.claims, &names, &health);
+            if !statuses.is_empty() {
+                found.insert(container.name.clone(), statuses);
+            }
+        }
+        found
     }
 
     /// Tells the drivers that the pod's containers have ended.
@@ -265,6 +313,15 @@ impl ClaimManager {
     }
 }
 
+/// The names of a pod's ResourceClaims, by what the pod calls them.
+fn claim_names(pod: &Pod) -> BTreeMap<String, String> {
+    let name = |entry| match PodClaim::of(pod, entry) {
+        PodClaim::Shared(name) | PodClaim::Own(name) => Some((entry.name.clone(), name.to_owned())),
+        PodClaim::NotNeeded | PodClaim::Missing => None,
+    };
+    spec(pod).resource_claims.iter().filter_map(name).collect()
+}
+
 /// The drivers of a claim's devices.
 fn drivers_of(claim: &ResourceClaim) -> BTreeSet<String> {
     let allocation = claim.status.as_ref().and_then(|status| status.allocation.as_ref());
@@ -294,7 +351,20 @@ impl PluginHandler for DraPluginHandler {
             let supported = plugin.versions.join(" ");
             return Err(format!("none of the services [{supported}] is supported: the driver needs {SERVICE}"));
         }
-        self.0.drivers.lock().insert(plugin.name.clone(), DraPluginClient::new(connect(&plugin.endpoint)));
+        let stream = HealthStream {
+            manager: self.0.clone(),
+            driver: plugin.name.clone(),
+            channel: connect(&plugin.endpoint),
+            table: Arc::default(),
+            ended: self.0.shutdown.child(),
+        };
+        let registration = Registration {
+            client: DraPluginClient::new(stream.channel.clone()),
+            health: stream.table.clone(),
+            ended: stream.ended.clone(),
+        };
+        self.0.drivers.lock().insert(plugin.name.clone(), registration);
+        tokio::spawn(stream.run());
         Ok(())
     }
 

@@ -11,14 +11,18 @@ use proto::k8s::{
     },
 };
 use tokio::{net::UnixListener, sync::mpsc};
-use tokio_stream::wrappers::UnixListenerStream;
+use tokio_stream::wrappers::{UnboundedReceiverStream, UnixListenerStream};
 use tonic::{Request, Response, Status, transport::Server};
 
-use super::*;
+use super::{health::tests::reported, health_stream::REOPEN_AFTER, *};
 use crate::plugin_api::k8s::io::kubelet::pkg::apis::dra::v1::{
     Device, NodePrepareResourceResponse, NodePrepareResourcesResponse, NodeUnprepareResourceResponse,
     NodeUnprepareResourcesResponse,
     dra_plugin_server::{DraPlugin, DraPluginServer},
+};
+use crate::plugin_api::v1alpha1::{
+    HealthStatus, NodeWatchResourcesRequest, NodeWatchResourcesResponse,
+    dra_resource_health_server::{DraResourceHealth, DraResourceHealthServer},
 };
 
 const DRIVER: &str = "gpu.example.com";
@@ -35,7 +39,13 @@ impl DraPlugin for Driver {
         let prepare = |claim: Claim| {
             self.0.send(format!("+{}", claim.name)).unwrap();
             let cdi_device_ids = vec![format!("example.com/gpu={}", claim.name)];
-            let device = Device { request_names: vec!["one".into()], cdi_device_ids, ..Default::default() };
+            let device = Device {
+                pool_name: "pool".into(),
+                device_name: claim.name,
+                request_names: vec!["one".into()],
+                cdi_device_ids,
+                ..Default::default()
+            };
             (claim.uid, NodePrepareResourceResponse { devices: vec![device], error: String::new() })
         };
         let claims = request.into_inner().claims.into_iter().map(prepare).collect();
@@ -82,7 +92,10 @@ async fn a_driver_prepares_a_claim_once_and_hears_of_its_last_pod() {
     let (client, api) = FakeApi::start().await;
     let folder = tempfile::tempdir().unwrap();
     let (socket, checkpoint) = (folder.path().join("dra.sock"), folder.path().join("claims.json"));
-    let open = || Arc::new(ClaimManager::open(client.clone(), "n1".into(), Some(checkpoint.clone()), Shutdown::new()));
+    let open = || {
+        let (checkpoint, changes) = (Some(checkpoint.clone()), mpsc::channel(1).0);
+        Arc::new(ClaimManager::open(client.clone(), "n1".into(), checkpoint, changes, Shutdown::new()))
+    };
     let plugin = Plugin {
         kind: "DRAPlugin".into(),
         name: DRIVER.into(),
@@ -121,6 +134,7 @@ async fn a_driver_prepares_a_claim_once_and_hears_of_its_last_pod() {
     assert_eq!(calls.recv().await.unwrap(), "+shared");
     let container = &spec(&first).containers[0];
     assert_eq!(manager.devices(&first, container), ["example.com/gpu=shared"]);
+    assert_eq!(shown(&manager, &first), "Unknown", "the driver has no health service");
     let refused = manager.prepare(&second).await.unwrap_err();
     assert!(refused.starts_with("pod q (q) is not allowed to use ResourceClaim shared"), "{refused}");
 
@@ -135,4 +149,127 @@ async fn a_driver_prepares_a_claim_once_and_hears_of_its_last_pod() {
     manager.unprepare("q").await.unwrap();
     assert_eq!(calls.recv().await.unwrap(), "-shared");
     assert!(open().devices(&first, container).is_empty() && calls.try_recv().is_err());
+}
+
+/// The driver's end of a stream of reports.
+type Reports = mpsc::UnboundedSender<Result<NodeWatchResourcesResponse, Status>>;
+
+/// Hands each stream that the kubelet opens to the test.
+struct HealthService(mpsc::UnboundedSender<Reports>);
+
+#[async_trait]
+impl DraResourceHealth for HealthService {
+    type NodeWatchResourcesStream = UnboundedReceiverStream<Result<NodeWatchResourcesResponse, Status>>;
+
+    async fn node_watch_resources(
+        &self,
+        _: Request<NodeWatchResourcesRequest>,
+    ) -> Result<Response<Self::NodeWatchResourcesStream>, Status> {
+        let (reports, stream) = mpsc::unbounded_channel();
+        self.0.send(reports).unwrap();
+        Ok(Response::new(UnboundedReceiverStream::new(stream)))
+    }
+}
+
+/// Health and message of the one device of a [`pod`].
+fn shown(manager: &ClaimManager, pod: &Pod) -> String {
+    let health = manager.health(pod);
+    let status = &health["c"][0];
+    let device = &status.resources[0];
+    assert_eq!((status.name.as_str(), device.resource_id.as_str()), ("claim:gpu/one", "example.com/gpu=shared"));
+    device.message.as_ref().map_or_else(|| device.health.clone(), |message| format!("{}: {message}", device.health))
+}
+
+/// Moves the clock. It does not stay paused: it would then jump while a socket is waited for.
+async fn pass(time: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
+}
+
+#[tokio::test]
+async fn a_pod_is_woken_when_the_health_of_its_device_changes_times_out_or_is_lost() {
+    let (client, api) = FakeApi::start().await;
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("dra.sock");
+    let ((calls, _calls), (opened, mut streams)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+    let server = Server::builder()
+        .add_service(DraPluginServer::new(Driver(calls)))
+        .add_service(DraResourceHealthServer::new(HealthService(opened)));
+    tokio::spawn(server.serve_with_incoming(UnixListenerStream::new(UnixListener::bind(&socket).unwrap())));
+
+    let result = DeviceRequestAllocationResult { driver: DRIVER.into(), request: "one".into(), ..Default::default() };
+    let devices = Some(DeviceAllocationResult { results: vec![result], ..Default::default() });
+    let consumer = ResourceClaimConsumerReference {
+        resource: "pods".into(),
+        name: "p".into(),
+        uid: "p".into(),
+        ..Default::default()
+    };
+    let status = Some(ResourceClaimStatus {
+        allocation: Some(AllocationResult { devices, ..Default::default() }),
+        reserved_for: vec![consumer],
+        ..Default::default()
+    });
+    let mut claim = ResourceClaim { status, ..Default::default() };
+    (claim.meta_mut().namespace, claim.meta_mut().name) = ("default".into(), "shared".into());
+    api.put(&claim);
+
+    let (changes, mut woken) = mpsc::channel(16);
+    let manager = Arc::new(ClaimManager::open(client.clone(), "n1".into(), None, changes, Shutdown::new()));
+    let plugin =
+        Plugin { kind: "DRAPlugin".into(), name: DRIVER.into(), endpoint: socket, versions: vec![SERVICE.into()] };
+    let (handler, pod) = (DraPluginHandler(manager.clone()), pod("p"));
+    handler.register(&plugin).await.unwrap();
+    manager.prepare(&pod).await.unwrap();
+    assert_eq!(shown(&manager, &pod), "Unknown");
+
+    let send = |reports: &Reports, device: &str, status: HealthStatus, message: &str| {
+        reports.send(Ok(NodeWatchResourcesResponse { devices: vec![reported(device, status, message, 600)] })).unwrap();
+    };
+    let mut after_waking = async || {
+        assert_eq!(woken.recv().await.unwrap(), "p");
+        assert!(woken.try_recv().is_err(), "woken once");
+        shown(&manager, &pod)
+    };
+    let reports = streams.recv().await.unwrap();
+    send(&reports, "shared", HealthStatus::Healthy, "");
+    assert_eq!(after_waking().await, "Healthy");
+    // Neither the same again nor another device concerns the pod.
+    send(&reports, "shared", HealthStatus::Healthy, "");
+    send(&reports, "other", HealthStatus::Unhealthy, "");
+    send(&reports, "shared", HealthStatus::Unhealthy, "too hot");
+    assert_eq!(after_waking().await, "Unhealthy: too hot");
+
+    pass(Duration::from_secs(600)).await;
+    assert_eq!(after_waking().await, "Unknown");
+    send(&reports, "shared", HealthStatus::Healthy, "");
+    assert_eq!(after_waking().await, "Healthy");
+
+    reports.send(Err(Status::internal("broken"))).unwrap();
+    assert_eq!(after_waking().await, "Unknown");
+    pass(REOPEN_AFTER).await;
+    let reports = streams.recv().await.unwrap();
+    send(&reports, "shared", HealthStatus::Healthy, "");
+    assert_eq!(after_waking().await, "Healthy");
+
+    handler.deregister(&plugin).await;
+    assert_eq!(after_waking().await, "Unknown");
+}
+
+#[tokio::test]
+async fn a_driver_without_a_health_service_is_asked_once() {
+    let (client, _api) = FakeApi::start().await;
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("dra.sock");
+    let _calls = serve(&socket);
+    let manager = Arc::new(ClaimManager::open(client.clone(), "n1".into(), None, mpsc::channel(1).0, Shutdown::new()));
+    let stream = HealthStream {
+        manager,
+        driver: DRIVER.into(),
+        channel: connect(&socket),
+        table: Arc::default(),
+        ended: Shutdown::new(),
+    };
+    assert!(tokio::time::timeout(Duration::from_secs(60), stream.run()).await.is_ok(), "its task ends");
 }

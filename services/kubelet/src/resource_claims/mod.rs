@@ -54,6 +54,7 @@ const LOST_AFTER: Duration = Duration::from_secs(30);
 
 /// A registered driver.
 struct Registration {
+    endpoint: PathBuf,
     client: DraPluginClient<Channel>,
     /// Its own: the stream of an earlier registration cannot write into it.
     health: Arc<Mutex<HealthTable>>,
@@ -359,6 +360,7 @@ impl PluginHandler for DraPluginHandler {
             ended: self.0.shutdown.child(),
         };
         let registration = Registration {
+            endpoint: plugin.endpoint.clone(),
             client: DraPluginClient::new(stream.channel.clone()),
             health: stream.table.clone(),
             ended: stream.ended.clone(),
@@ -369,7 +371,12 @@ impl PluginHandler for DraPluginHandler {
     }
 
     async fn deregister(&self, plugin: &Plugin) {
-        self.0.drivers.lock().remove(&plugin.name);
+        let mut drivers = self.0.drivers.lock();
+        // In a rolling update the new instance has registered before the old one goes.
+        if drivers.get(&plugin.name).is_some_and(|driver| driver.endpoint != plugin.endpoint) {
+            return;
+        }
+        drivers.remove(&plugin.name);
         let (manager, driver) = (self.0.clone(), plugin.name.clone());
         tokio::spawn(async move { manager.withdraw(&driver).await });
     }

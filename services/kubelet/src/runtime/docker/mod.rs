@@ -142,7 +142,10 @@ impl Docker {
         if paths.is_empty() {
             return Ok(());
         }
-        let Some(label) = self.inspect(id).await?.mount_label.filter(|label| !label.is_empty()) else { return Ok(()) };
+        let found = self.inspect(id).await?;
+        // A privileged container may use all files, and its label would keep the pod's other containers from them.
+        let is_confined = found.process_label.is_some_and(|label| !label.is_empty());
+        let Some(label) = found.mount_label.filter(|label| is_confined && !label.is_empty()) else { return Ok(()) };
         let relabel = move || {
             let failed = |path: &Path, error| format!("give {} the SELinux label {label}: {error}", path.display());
             paths.iter().try_for_each(|path| se_linux::relabel(path, &label).map_err(|error| failed(path, error)))

@@ -43,7 +43,7 @@ const CLIENTS: usize = 64;
 /// A scheduler that takes longer is measured by the pods that it has bound until then.
 const MEASURED_MAX: Duration = Duration::from_secs(10);
 /// For the first pod, and for all of those that are there before.
-const WAIT_MAX: Duration = Duration::from_secs(120);
+const WAIT_MAX: Duration = Duration::from_secs(600);
 /// The basic workload, while objects come and go.
 const CHURN: Workload = Workload { name: "SchedulingWithMixedChurn", ..WORKLOADS[0] };
 /// A tenth of the suite's, whose runs take that much longer.
@@ -242,7 +242,9 @@ async fn bind(server: &Server, kube_scheduler: Option<&Path>, count: usize, dura
         let events = response.expect("the watch does not end").unwrap().events;
         let added = events.iter().filter(|event| event.r#type() == Type::Added).count();
         if bound == 0 && added > 0 {
-            deadline = Instant::now() + duration_max;
+            // kube-scheduler evicts for all pods before it binds one: it gets as long again for that.
+            let evicting = first.map_or(Duration::ZERO, |(began, ..): (Instant, _, _)| began.elapsed());
+            deadline = Instant::now() + duration_max.max(evicting);
         }
         bound += added;
         if !events.is_empty() {

@@ -103,6 +103,9 @@ fn a_rule_can_restart_the_whole_pod_in_a_new_sandbox() {
     let restarting = "AllContainersRestarting=True RestartAllContainersStarted";
     assert!(stopped.status().contains(restarting));
     assert_eq!(stopped.status().matches("waiting RestartingAllContainers").count(), 3, "{}", stopped.status());
+    let mut crashing = fixture().exited("b", 143).exited("a", 42);
+    crashing.state.containers.iter_mut().for_each(|container| container.failures = 3);
+    assert!(crashing.status().contains("a: waiting CrashLoopBackOff"), "{}", crashing.status());
     let again = stopped.sandbox();
     check(&again, expect!["start i 1 after 1\nremove s0"]);
     assert!(again.status().contains("AllContainersRestarting=False"));

@@ -399,13 +399,13 @@ fn states(
     if let Some(failure) = snapshot.failures.get(&spec.name).filter(|_| restarts) {
         return (waiting(waiting_reason(failure, spec, snapshot)), Some(ended));
     }
-    let restarts_all = || current_sandbox(snapshot).is_some_and(|sandbox| restarts_all(snapshot, sandbox).is_some());
-    if may_restart && restarts_all() {
+    // Back-off is reported until the next attempt runs, also while that is being created.
+    let (_, delay) = snapshot.backoff.next_attempt(newest);
+    let cause = current_sandbox(snapshot).and_then(|sandbox| restarts_all(snapshot, sandbox)).filter(|_| may_restart);
+    if cause.is_some_and(|cause| cause.id != newest.id || delay.is_zero()) {
         let message = "The container is removed because RestartAllContainers in place".to_owned();
         return (waiting(("RestartingAllContainers".to_owned(), message)), Some(ended));
     }
-    // Back-off is reported until the next attempt runs, also while that is being created.
-    let (_, delay) = snapshot.backoff.next_attempt(newest);
     if restarts && !delay.is_zero() {
         let message = format!(
             "back-off {} restarting failed container={} pod={}_{}({})",

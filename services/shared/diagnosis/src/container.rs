@@ -27,12 +27,17 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Caus
             false => terminated.is_some_and(|terminated| terminated.exit_code == 0),
         }
     };
-    if let Some(init) = reported.init_container_statuses.iter().find(|one| !is_done(one)) {
+    if let Some(init) = reported.init_container_statuses.iter().find(|one| !is_done(one) && !restarts_for_another(one))
+    {
         return of_status(snapshot, pod, init, steps);
     }
     let sidecars = reported.init_container_statuses.iter().filter(|one| one.started == Some(true));
-    let mut unready: Vec<&ContainerStatus> =
-        reported.container_statuses.iter().chain(sidecars).filter(|one| !one.ready).collect();
+    let mut unready: Vec<&ContainerStatus> = reported
+        .container_statuses
+        .iter()
+        .chain(sidecars)
+        .filter(|one| !one.ready && !restarts_for_another(one))
+        .collect();
     unready.sort_by_key(|one| rank(one));
     unready.into_iter().find_map(|one| of_status(snapshot, pod, one, steps))
 }
@@ -45,6 +50,12 @@ fn rank(status: &ContainerStatus) -> usize {
         None if state.running.is_some() => 1,
         _ => 0,
     }
+}
+
+/// The container whose rule restarts all is in back-off, and is the cause.
+fn restarts_for_another(status: &ContainerStatus) -> bool {
+    let waiting = status.state.as_ref().and_then(|state| state.waiting.as_ref());
+    waiting.is_some_and(|waiting| waiting.reason == "RestartingAllContainers")
 }
 
 fn is_creating(reason: &str) -> bool {

@@ -27,6 +27,23 @@
           state: {waiting: {reason: CrashLoopBackOff, message: "back-off 40s restarting failed container=web"}}
           lastState: {terminated: {exitCode: 1, reason: Error, startedAt: "2026-01-05T11:59:00Z", finishedAt: "2026-01-05T11:59:02Z"}}
 
+- case: the end of one container restarts all
+  why: Pod/tool
+  with: [node]
+  logs: {tool/tool: "no input"}
+  objects:
+    Pod/tool:
+      spec: {nodeName: n1, initContainers: [{name: setup, image: "tool:1"}], containers: [{name: tool, image: "tool:1"}]}
+      status:
+        phase: Running
+        initContainerStatuses:
+        - {name: setup, state: {waiting: {reason: RestartingAllContainers}}}
+        containerStatuses:
+        - name: tool
+          restartCount: 3
+          state: {waiting: {reason: CrashLoopBackOff}}
+          lastState: {terminated: {exitCode: 42, reason: Error, startedAt: "2026-01-05T11:59:00Z", finishedAt: "2026-01-05T11:59:02Z"}}
+
 - case: a program ends by itself without an error
   why: Pod/web-6d4b75cb6d-x7k2p
   with: [node, deployment]

@@ -18,6 +18,7 @@ use super::{
     admission,
     resources::container_resources,
     snapshot::{Snapshot, spec, status},
+    status_resources,
 };
 use crate::runtime::{Container, Resources};
 
@@ -96,8 +97,8 @@ pub fn accepted(pod: &Pod) -> Pod {
     let mut accepted = pod.clone();
     let known = status(pod);
     let Some(spec) = accepted.spec.as_mut().filter(|_| known.start_time.is_some()) else { return accepted };
-    if spec.resources.is_some() && known.resources.is_some() {
-        spec.resources.clone_from(&known.resources);
+    if let Some(whole) = &mut spec.resources {
+        status_resources::restore_pod_level(whole, &spec.overhead, known);
     }
     for container in spec.init_containers.iter_mut().chain(&mut spec.containers) {
         let mut statuses = known.init_container_statuses.iter().chain(&known.container_statuses);
@@ -310,6 +311,22 @@ mod tests {
         let mut new = after.clone();
         new.status = None;
         assert!(has_same_resources(&accepted(&new), &after), "a new pod is checked as a whole");
+    }
+
+    #[test]
+    fn resources_of_the_whole_pod_are_found_in_its_status_without_overhead_and_sums() {
+        let mut fixture = running(&[]);
+        let whole = |cpu: &str| {
+            let mut whole = requirements(cpu, "1Gi").unwrap();
+            (_, _) = (whole.requests.remove("memory"), whole.limits.remove("memory"));
+            Some(whole)
+        };
+        (fixture.spec().resources, fixture.spec().overhead) =
+            (whole("1"), requirements("50m", "8Mi").unwrap().requests);
+        let mut fixture = fixture.status_reported();
+        assert!(has_same_resources(&fixture.pod, &accepted(&fixture.pod)));
+        fixture.spec().resources = whole("2");
+        assert_eq!(model::pod::spec(&accepted(&fixture.pod)).resources, whole("1"));
     }
 
     #[test]

@@ -1,9 +1,12 @@
 //! The resources in a pod's status: what its containers have, and what that comes to. Pure.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeMap};
 
-use model::resources::{Resources, pod_limits, pod_requests};
-use proto::k8s::core::v1::{Container, ContainerStatus, Pod, PodStatus, ResourceRequirements};
+use model::resources::{Amount, Resources, pod_limits, pod_requests};
+use proto::k8s::{
+    core::v1::{Container, ContainerStatus, Pod, PodStatus, ResourceRequirements},
+    resource::Quantity,
+};
 
 use super::{resources, snapshot::spec};
 
@@ -14,7 +17,11 @@ pub fn of_pod(pod: &Pod, status: &PodStatus, is_running: bool) -> ResourceRequir
     let (requests, limits) = (pod_requests(&pod), pod_limits(&pod));
     let mut total = spec(&pod).resources.clone().unwrap_or_default();
     if !is_running {
-        return ResourceRequirements { requests: requests.quantities(), limits: limits.quantities(), ..total };
+        // Overhead raises limits, and makes none.
+        let containers = || model::pod::containers(&pod).filter_map(|container| container.resources.as_ref());
+        let mut limits = limits.quantities();
+        limits.retain(|name, _| containers().chain([&total]).any(|own| own.limits.contains_key(name)));
+        return ResourceRequirements { requests: requests.quantities(), limits, ..total };
     }
     let cgroup = resources::pod_limits(&pod);
     for (name, is_limited) in [("cpu", cgroup.cpu_quota_us > 0), ("memory", cgroup.memory_bytes > 0)] {
@@ -23,6 +30,23 @@ pub fn of_pod(pod: &Pod, status: &PodStatus, is_running: bool) -> ResourceRequir
         total.limits.extend(entry(&limits).filter(|_| is_limited));
     }
     total
+}
+
+/// Sets the amounts of a pod's `resources` to those that its status was computed from.
+pub fn restore_pod_level(whole: &mut ResourceRequirements, overhead: &BTreeMap<String, Quantity>, status: &PodStatus) {
+    let Some(reported) = &status.resources else { return };
+    // Kubelets that did not report allocated resources did not add the overhead, either.
+    let overhead = if status.allocated_resources.is_empty() { Resources::default() } else { Resources::of(overhead) };
+    for (own, reported) in [(&mut whole.requests, &reported.requests), (&mut whole.limits, &reported.limits)] {
+        let mut amounts = Resources::of(reported);
+        amounts.subtract(&overhead);
+        own.retain(|name, _| reported.contains_key(name));
+        for (name, quantity) in own {
+            if Amount::of(quantity).map(|amount| amount.milli_value()) != Some(amounts.get(name).milli_value()) {
+                *quantity = amounts.get(name).quantity();
+            }
+        }
+    }
 }
 
 /// Until a resize is complete, containers have other resources than the spec says.

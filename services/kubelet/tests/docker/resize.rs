@@ -39,7 +39,8 @@ fn limits_of_a_whole_pod_bound_its_containers_and_are_resized_without_a_restart(
             let is_done = |pod: &Pod| {
                 let status = model::pod::status(pod);
                 let is_resizing = status.conditions.iter().any(|condition| condition.r#type.starts_with("PodResize"));
-                status.resources == resources(cpu, memory) && !is_resizing
+                let limits = |resources: Option<ResourceRequirements>| resources.map(|resources| resources.limits);
+                limits(status.resources.clone()) == limits(resources(cpu, memory)) && !is_resizing
             };
             let resized = testbed.until_pod("web", "the resize is done", is_done).await;
             assert_eq!([limits(&of_pod), limits(&of_container)], [expected; 2]);

@@ -72,8 +72,8 @@ impl Drop for Registration {
 pub struct ClaimManager {
     client: Client,
     node: String,
-    /// By name.
-    drivers: Mutex<BTreeMap<String, Registration>>,
+    /// By name. In a rolling update a driver has two instances; the last one is used.
+    drivers: Mutex<BTreeMap<String, Vec<Registration>>>,
     claims: Mutex<PreparedClaims>,
     /// One pod at a time: pods may share a claim.
     turn: tokio::sync::Mutex<()>,
@@ -107,7 +107,7 @@ impl ClaimManager {
     }
 
     fn driver(&self, name: &str) -> Result<DraPluginClient<Channel>, String> {
-        let driver = self.drivers.lock().get(name).map(|driver| driver.client.clone());
+        let driver = self.drivers.lock().get(name).and_then(|instances| Some(instances.last()?.client.clone()));
         driver.ok_or_else(|| format!("DRA driver {name} is not registered"))
     }
 
@@ -241,8 +241,12 @@ impl ClaimManager {
         if spec(pod).resource_claims.is_empty() {
             return found;
         }
-        let tables: BTreeMap<String, Arc<Mutex<HealthTable>>> =
-            self.drivers.lock().iter().map(|(name, driver)| (name.clone(), driver.health.clone())).collect();
+        let tables: BTreeMap<String, Arc<Mutex<HealthTable>>> = self
+            .drivers
+            .lock()
+            .iter()
+            .filter_map(|(name, all)| Some((name.clone(), all.last()?.health.clone())))
+            .collect();
         let health = |driver: &str, device: &DeviceKey| {
             tables.get(driver).map(|table| table.lock().health(device)).unwrap_or_default()
         };
@@ -365,15 +369,19 @@ impl PluginHandler for DraPluginHandler {
             health: stream.table.clone(),
             ended: stream.ended.clone(),
         };
-        self.0.drivers.lock().insert(plugin.name.clone(), registration);
+        let mut drivers = self.0.drivers.lock();
+        let instances = drivers.entry(plugin.name.clone()).or_default();
+        instances.retain(|instance| instance.endpoint != plugin.endpoint);
+        instances.push(registration);
         tokio::spawn(stream.run());
         Ok(())
     }
 
     async fn deregister(&self, plugin: &Plugin) {
         let mut drivers = self.0.drivers.lock();
-        // In a rolling update the new instance has registered before the old one goes.
-        if drivers.get(&plugin.name).is_some_and(|driver| driver.endpoint != plugin.endpoint) {
+        let instances = drivers.entry(plugin.name.clone()).or_default();
+        instances.retain(|instance| instance.endpoint != plugin.endpoint);
+        if !instances.is_empty() {
             return;
         }
         drivers.remove(&plugin.name);

@@ -130,8 +130,10 @@ async fn a_driver_prepares_a_claim_once_and_hears_of_its_last_pod() {
 
     let mut calls = serve(&socket);
     DraPluginHandler(manager.clone()).register(&plugin).await.unwrap();
-    // The end of the instance that it replaces changes nothing.
-    DraPluginHandler(manager.clone()).deregister(&Plugin { endpoint: "/earlier".into(), ..plugin.clone() }).await;
+    // Another instance comes and goes.
+    let other = Plugin { endpoint: socket.with_extension("other"), ..plugin.clone() };
+    DraPluginHandler(manager.clone()).register(&other).await.unwrap();
+    DraPluginHandler(manager.clone()).deregister(&other).await;
     manager.prepare(&first).await.unwrap();
     assert_eq!(calls.recv().await.unwrap(), "+shared");
     let container = &spec(&first).containers[0];

@@ -55,11 +55,12 @@ fn the_status_has_the_user_and_the_stop_signal_that_a_container_was_started_with
     in_testbed(async |testbed: &Testbed| {
         let accounts = "echo web:x:101:102::/: > /etc/passwd; echo logs:x:7:web > /etc/group";
         testbed.docker(&["run", "--name=accounts", "--network=none", IMAGE, "/bin/sh", "-c", accounts]);
-        testbed.docker(&["commit", "--change=USER web", "--change=STOPSIGNAL 9", "accounts", "accounts:1"]);
+        testbed.docker(&["commit", "--change=USER web", "accounts", "accounts:1"]);
         let mut web = pod("web", &[("a", "sleep 1000"), ("b", "sleep 1000")]);
         let spec = web.spec.as_mut().unwrap();
         spec.security_context = Some(PodSecurityContext { fs_group: Some(2000), ..Default::default() });
         spec.containers[0].image = "accounts:1".into();
+        spec.containers[0].lifecycle.get_or_insert_default().stop_signal = Some("SIGKILL".into());
         testbed.client.create(&web).await.unwrap();
         let statuses = testbed.until_ready("web").await.status.unwrap().container_statuses;
         let expected = [("101\n102 7 2000\n", Some("SIGKILL")), ("0\n0 2000\n", None)];

@@ -10,14 +10,21 @@ use std::{
 
 use bollard::models::ContainerInspectResponse;
 
-use crate::runtime::User;
+use crate::runtime::{
+    User,
+    labels::{TYPE, TYPE_CONTAINER},
+};
 
 /// What is read of a file of accounts.
 const FILE_BYTES_MAX: u64 = 1 << 20;
+/// A user with more groups is not reported: they would be in each status of the pod.
+const GROUPS_MAX: usize = 1024;
 
-/// None if the files of the image are needed and cannot be read.
+/// None for a sandbox, and if the files of the image are needed and cannot be read.
 pub fn of(found: &ContainerInspectResponse) -> Option<User> {
-    let name = found.config.as_ref()?.user.as_deref().unwrap_or_default();
+    let config = found.config.as_ref()?;
+    config.labels.as_ref()?.get(TYPE).filter(|kind| *kind == TYPE_CONTAINER)?;
+    let name = config.user.as_deref().unwrap_or_default();
     let added = found.host_config.as_ref()?.group_add.as_deref().unwrap_or_default();
     let is_numeric = name.split_once(':').is_some_and(|(user, group)| id(user).and(id(group)).is_some());
     if is_numeric {
@@ -96,6 +103,9 @@ fn resolve(name: &str, added: &[String], passwd: &str, groups: &str) -> Option<U
         if !all.contains(&gid) {
             all.push(gid);
         }
+        if all.len() > GROUPS_MAX {
+            return None;
+        }
     }
     Some(User { uid, gid, groups: all })
 }
@@ -118,6 +128,8 @@ mod tests {
         assert_eq!(user("web:disk"), Some((101, 6, vec![6, 2000])));
         assert_eq!(user("55"), Some((55, 0, vec![0, 2000])));
         assert_eq!(user("55:2000"), Some((55, 2000, vec![2000])));
+        let many: Vec<String> = (1..=GROUPS_MAX).map(|gid| gid.to_string()).collect();
+        assert_eq!(resolve("0", &many, "", ""), None);
         assert_eq!((user("nobody"), user("web:nobody")), (None, None));
     }
 

@@ -101,10 +101,16 @@ impl PreparedVerdicts {
         Arc::new(Verdicts { nodes: cache.node_names(), by_node, distinct: Vec::new(), named: Vec::new() })
     }
 
-    /// For a pod that names its nodes, as those of DaemonSets do. It costs nothing for the other nodes.
-    fn of_named(&mut self, cache: &ClusterCache, state: &CycleState, named: &[&NodeInfo]) -> Arc<Verdicts> {
+    /// For a pod that names its nodes, as those of DaemonSets do. All others refuse it for the same reason, at no cost.
+    fn of_named(
+        &mut self,
+        cache: &ClusterCache,
+        state: &CycleState,
+        named: &[&NodeInfo],
+        others: Reason,
+    ) -> Arc<Verdicts> {
         let mut verdicts = self.start(cache, Vec::new());
-        self.index(&mut verdicts, &[Reason::NotNamed]);
+        self.index(&mut verdicts, &[others]);
         for node in named {
             let index = self.index(&mut verdicts, &reasons(cache, state, node));
             Arc::make_mut(&mut verdicts).named.push((node.at, index));
@@ -135,12 +141,17 @@ impl PreparedVerdicts {
 pub fn of(cache: &ClusterCache, pod: &PodRequirements) -> Arc<Verdicts> {
     let mut prepared = cache.prepare(pod);
     let state = CycleState::with(cache, pod, prepared.counts.clone());
-    let verdicts = match pod.node_names.as_ref().filter(|_| pod.profile.filters.contains(Plugin::NodeAffinity)) {
-        Some(names) => {
+    let of_claim = state.volumes.refusal().map(|why| Reason::Claim(why.to_owned()));
+    let of_claim = of_claim.or_else(|| state.devices.refusal().map(|why| Reason::ResourceClaim(why.to_owned())));
+    let names = pod.node_names.as_ref().filter(|_| pod.profile.filters.contains(Plugin::NodeAffinity));
+    let verdicts = match (of_claim, names) {
+        // No node is asked about a pod whose claim cannot be used.
+        (Some(reason), _) => PreparedVerdicts::default().of_named(cache, &state, &[], reason),
+        (None, Some(names)) => {
             let named: Vec<&NodeInfo> = names.iter().filter_map(|name| cache.node(name)).collect();
-            PreparedVerdicts::default().of_named(cache, &state, &named)
+            PreparedVerdicts::default().of_named(cache, &state, &named, Reason::NotNamed)
         }
-        None => prepared.verdicts.of_all(cache, &state, prepared.state),
+        (None, None) => prepared.verdicts.of_all(cache, &state, prepared.state),
     };
     cache.keep(pod, prepared);
     verdicts

@@ -80,10 +80,14 @@ pub async fn run(runs: usize, flags: &Flags) {
                     all.push(measure(workload, nodes, program).await);
                 }
                 let of = |value: fn(&Measured) -> f64| median(&mut all.iter().map(value).collect::<Vec<_>>());
+                let name = if program.is_some() { "kube-scheduler" } else { "Forestay" };
+                if all.iter().all(|measured| measured.bound == 0) {
+                    println!("{}, {nodes} nodes, {name}: no pod bound within {WAIT_MAX:?}", workload.name);
+                    continue;
+                }
                 println!(
-                    "{}, {nodes} nodes, {}: {:.0} pods, {:.0} bound a second; CPU-ms for each: {:.2} of the scheduler, {:.2} of the cluster",
+                    "{}, {nodes} nodes, {name}: {:.0} pods, {:.0} bound a second; CPU-ms for each: {:.2} of the scheduler, {:.2} of the cluster",
                     workload.name,
-                    if program.is_some() { "kube-scheduler" } else { "Forestay" },
                     of(|measured| measured.bound as f64),
                     of(|measured| measured.bound as f64 / measured.seconds),
                     of(|measured| measured.scheduler_cpu_seconds * 1e3 / measured.bound as f64),

@@ -6,7 +6,6 @@ use crate::{
     cache::{ClusterCache, NodeInfo},
     cycle_state::CycleState,
     filter::{self, Outcome, Reason, Refusals},
-    plugin::Plugin,
     prepared::Prepared,
     requirements::PodRequirements,
     score::{self, NodeScore},
@@ -100,9 +99,8 @@ fn decide(cache: &ClusterCache, pod: &PodRequirements, sample: NodeSample, prepa
         Search { cache, state: &state, feasible: Vec::new(), reasons: Vec::new(), resolvable: Vec::new(), fault: None };
     let feasible_max = sample.feasible_max.max(1);
     let mut examined = 0;
-    let names = pod.node_names.as_ref().filter(|_| pod.profile.filters.contains(Plugin::NodeAffinity));
-    if let Some(names) = names {
-        let named: Vec<&NodeInfo> = names.iter().filter_map(|name| cache.node(name)).collect();
+    let named = cache.named_nodes(pod);
+    if let Some(named) = &named {
         examined = named.len();
         named.iter().for_each(|node| search.examine(node, None));
         search.reasons.extend(std::iter::repeat_n(Reason::NotNamed, nodes.len() - named.len()));
@@ -126,7 +124,7 @@ fn decide(cache: &ClusterCache, pod: &PodRequirements, sample: NodeSample, prepa
     let best = match feasible.as_slice() {
         [] => {
             let mut reasons = filter::count(&reasons);
-            if names.is_none() {
+            if named.is_none() {
                 prepared.refusals.add_to(&mut reasons, &mut resolvable);
             }
             resolvable.sort_unstable();

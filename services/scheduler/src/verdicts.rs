@@ -1,6 +1,7 @@
 //! [`Verdicts`]: what each filter said about each node when a pod fitted none.
 //!
-//! The cache keeps them for each pod that waits. Alike pods share them, and only nodes that have changed are asked again.
+//! The cache keeps them for each pod that waits. Alike pods share them. If their filters look at one node alone, only nodes
+//! that have changed are asked again.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -11,7 +12,6 @@ use crate::{
     cache::{ClusterCache, NodeInfo},
     cycle_state::CycleState,
     filter::{self, Reason},
-    plugin::Plugin,
     prepared::ClusterState,
     requirements::PodRequirements,
 };
@@ -143,14 +143,10 @@ pub fn of(cache: &ClusterCache, pod: &PodRequirements) -> Arc<Verdicts> {
     let state = CycleState::with(cache, pod, prepared.counts.clone());
     let of_claim = state.volumes.refusal().map(|why| Reason::Claim(why.to_owned()));
     let of_claim = of_claim.or_else(|| state.devices.refusal().map(|why| Reason::ResourceClaim(why.to_owned())));
-    let names = pod.node_names.as_ref().filter(|_| pod.profile.filters.contains(Plugin::NodeAffinity));
-    let verdicts = match (of_claim, names) {
+    let verdicts = match (of_claim, cache.named_nodes(pod)) {
         // No node is asked about a pod whose claim cannot be used.
         (Some(reason), _) => PreparedVerdicts::default().of_named(cache, &state, &[], reason),
-        (None, Some(names)) => {
-            let named: Vec<&NodeInfo> = names.iter().filter_map(|name| cache.node(name)).collect();
-            PreparedVerdicts::default().of_named(cache, &state, &named, Reason::NotNamed)
-        }
+        (None, Some(named)) => PreparedVerdicts::default().of_named(cache, &state, &named, Reason::NotNamed),
         (None, None) => prepared.verdicts.of_all(cache, &state, prepared.state),
     };
     cache.keep(pod, prepared);

@@ -31,6 +31,7 @@ pub use volumes::{ClaimBinding, ClaimVolume, VolumeCache, claim_key};
 
 use crate::{
     affinity::{NamespaceLabels, Namespaces},
+    plugin::Plugin,
     prepared::{ClusterState, Prepared, PreparedPods},
     requirements::{PodInfo, PodKey, PodRequirements},
     resources::CpuMemory,
@@ -104,6 +105,12 @@ impl ClusterCache {
     /// Their names, in the same order.
     pub fn node_names(&self) -> Arc<[Arc<str>]> {
         self.node_names.get_or_init(|| self.nodes.iter().map(|node| node.name.clone()).collect()).clone()
+    }
+
+    /// The only nodes that a pod can fit, if its node affinity names them.
+    pub fn named_nodes(&self, pod: &PodRequirements) -> Option<Vec<&NodeInfo>> {
+        let names = pod.node_names.as_ref().filter(|_| pod.profile.filters.contains(Plugin::NodeAffinity))?;
+        Some(names.iter().filter_map(|name| self.node(name)).collect())
     }
 
     pub fn node(&self, name: &str) -> Option<&NodeInfo> {

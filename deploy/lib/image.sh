@@ -94,15 +94,16 @@ add_program() {
 
 # add_file TREE PATH: copies a file of a Debian package, and records the package for scanners, as images of Debian do.
 add_file() {
-    local tree=$1 path=$2 package
+    local tree=$1 path=$2 instance package
     # /lib and others are links, in the image as here.
     [ ! -e "$tree$path" ] || return 0
     install -D "$path" "$tree$path"
     # Packages know it below /usr/lib, or below /lib.
-    package=$(dpkg -S "$path" 2>/dev/null || dpkg -S "${path#/usr}" 2>/dev/null || dpkg -S "/usr$path")
-    package=${package%%:*}
+    instance=$(dpkg -S "$path" 2>/dev/null || dpkg -S "${path#/usr}" 2>/dev/null || dpkg -S "/usr$path")
+    # With its architecture: a machine that cross-compiles has a library twice.
+    instance=${instance%%: *} package=${instance%%:*}
     [ ! -e "$tree/var/lib/dpkg/status.d/$package" ] || return 0
     mkdir -p "$tree/var/lib/dpkg/status.d"
-    dpkg-query --status "$package" | sed '/^Conffiles:/,/^[^ ]/{/^Conffiles:/d;/^ /d}' >"$tree/var/lib/dpkg/status.d/$package"
+    dpkg-query --status "$instance" | sed '/^Conffiles:/,/^[^ ]/{/^Conffiles:/d;/^ /d}' >"$tree/var/lib/dpkg/status.d/$package"
     install -D -m 644 -t "$tree/usr/share/doc/$package" "/usr/share/doc/$package/copyright"
 }

@@ -70,7 +70,9 @@ make_root() {
     echo "root:x:0:0:root:/root:/usr/sbin/nologin" >"$tree/etc/passwd"
     echo "root:x:0:" >"$tree/etc/group"
     echo "hosts: files dns" >"$tree/etc/nsswitch.conf"
-    install -D -m 644 -t "$tree/etc/ssl/certs" /etc/ssl/certs/ca-certificates.crt
+    # Not this machine's bundle, which also has the authorities that its administrator trusts.
+    mkdir -p "$tree/etc/ssl/certs"
+    awk 1 /usr/share/ca-certificates/mozilla/*.crt >"$tree/etc/ssl/certs/ca-certificates.crt"
 }
 
 # add_program TREE PROGRAM: with its libraries, and the modules that iptables loads.

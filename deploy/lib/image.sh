@@ -11,6 +11,7 @@ image() {
     say "Making $archive"
     mkdir -p "$layout/blobs/sha256"
     make_root "$tree"
+    install -D -m 644 -t "$tree/usr/share/doc/forestay" "$folder"/{LICENSE,THIRD-PARTY-NOTICES,forestay.cdx.json}
     for program in "$@"; do add_program "$tree" "$program"; done
 
     pack -C "$tree" . >"$work/layer"

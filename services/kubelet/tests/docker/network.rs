@@ -71,9 +71,10 @@ fn a_pod_finds_a_service_by_its_name() {
 /// Follows the Kubernetes DNS specification 1.1.0. Uses the resolv.conf of the pod.
 #[test]
 fn dns_answers_in_a_pod_follow_the_specification() {
-    // The pod has no dig, so the machine's is used with its libraries.
-    const DIG: &str = "for loader in /usr/lib/*/ld-linux*; do break; done; \
-                       $loader --library-path ${loader%/*} /usr/bin/dig +search +noall +answer +authority";
+    // The pod has no dig, so the machine's is used with its libraries. Those of other architectures may lie beside them.
+    let libraries = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
+    let dig =
+        format!("{libraries}/ld-linux* --library-path {libraries} /usr/bin/dig +search +noall +answer +authority");
     if !Path::new("/usr/bin/dig").exists() {
         return eprintln!("SKIPPED: no dig (Debian: apt-get install dnsutils)");
     }
@@ -96,7 +97,7 @@ fn dns_answers_in_a_pod_follow_the_specification() {
             .until_shell_prints(
                 "client",
                 "a",
-                &format!("{DIG} +short front"),
+                &format!("{dig} +short front"),
                 "web.default.svc.cluster.local.\n10.96.0.20",
             )
             .await;
@@ -114,7 +115,7 @@ fn dns_answers_in_a_pod_follow_the_specification() {
             "none.default.svc.cluster.local",
         ] {
             reported += &format!("{question}\n");
-            let answer = testbed.shell("client", "a", &format!("{DIG} {question}")).await;
+            let answer = testbed.shell("client", "a", &format!("{dig} {question}")).await;
             for line in answer.lines().filter(|line| !line.is_empty()) {
                 // The serial number is the API's revision, so it is left out.
                 let words = line.split_whitespace().enumerate().filter(|(at, _)| !(line.contains("SOA") && *at == 6));

@@ -321,8 +321,14 @@ impl Testbed {
     }
 
     pub async fn until_shell_prints(&self, pod: &str, container: &str, line: &str, expected: &str) {
-        let wait = async { while !self.shell(pod, container, line).await.contains(expected) {} };
-        tokio::time::timeout(WAIT_MAX, wait).await.unwrap_or_else(|_| panic!("{line} says {expected}"));
+        let mut printed = String::new();
+        let wait = async {
+            while !printed.contains(expected) {
+                printed = self.shell(pod, container, line).await;
+            }
+        };
+        let waited = tokio::time::timeout(WAIT_MAX, wait).await;
+        assert!(waited.is_ok(), "`{line}` prints {printed:?}, expected {expected:?}");
     }
 
     /// Sends a GET request; retries until something answers.

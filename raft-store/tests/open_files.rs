@@ -3,9 +3,9 @@
 
 mod test_cluster;
 
-use std::{fs, net::TcpStream};
+use std::{fs, io::Read, net::TcpStream};
 
-use test_cluster::{TestCluster, eventually};
+use test_cluster::{TIMEOUT, TestCluster, eventually};
 
 /// Segment files of the log that a process has open.
 fn open_segments(process_id: u32) -> usize {
@@ -24,7 +24,11 @@ async fn more_clients_than_a_member_may_have_open_files_do_not_end_it() {
     }
     let leader = cluster.leader().await;
     let mut clients: Vec<TcpStream> = (0..600).map(|_| TcpStream::connect(cluster.endpoint(leader)).unwrap()).collect();
-    eventually("clients are refused", async || cluster.log(leader).contains("refusing new client connections")).await;
+    // Until the last one is refused, connections wait in the listen backlog and would take the places freed below.
+    let mut last = clients.pop().unwrap();
+    last.set_read_timeout(Some(TIMEOUT)).unwrap();
+    assert_eq!(last.read(&mut [0]).unwrap(), 0, "the last client is refused");
+    assert!(cluster.log(leader).contains("refusing new client connections"));
     // The first connections are accepted. When they close, new ones are.
     clients.drain(..50);
     eventually("a client is served", async || cluster.put(leader, "k", "v").await.is_ok()).await;

@@ -114,6 +114,10 @@ pub enum ConfigError {
     NoVolume(String),
     #[error("volumeDevices \"{0}\": the pod has no volume of this name")]
     NoDevice(String),
+    #[error("volumeMounts \"{0}\": the volume has volumeMode Block; name it in volumeDevices")]
+    MountedDevice(String),
+    #[error("volumeDevices \"{0}\": the volume has volumeMode Filesystem; name it in volumeMounts")]
+    FilesAsDevice(String),
 }
 
 /// One attempt of a container.
@@ -172,7 +176,7 @@ pub fn container_config(
 /// The container's volume mounts, each with its `subPath`.
 ///
 /// # Errors
-/// A mount names no volume of the pod.
+/// A mount names no volume of the pod, or a block volume.
 pub fn volume_mounts(
     container: &Container,
     env: &[(String, String)],
@@ -181,6 +185,9 @@ pub fn volume_mounts(
     let known: HashMap<String, String> = env.iter().cloned().collect();
     let mount = |mount: &proto::k8s::core::v1::VolumeMount| {
         let volume = volumes.get(&mount.name).ok_or_else(|| ConfigError::NoVolume(mount.name.clone()))?;
+        if volume.is_block {
+            return Err(ConfigError::MountedDevice(mount.name.clone()));
+        }
         let sub_path = match mount.sub_path_expr.as_str() {
             "" => mount.sub_path.clone(),
             expression => env::expand(expression, &known),
@@ -213,13 +220,16 @@ pub fn volume_mounts(
 /// The container's block volumes. Their paths on the node are those of devices.
 ///
 /// # Errors
-/// A device names no volume of the pod.
+/// A device names no block volume of the pod.
 pub fn volume_devices(
     container: &Container,
     volumes: &BTreeMap<String, PodVolume>,
 ) -> Result<Vec<Device>, ConfigError> {
     let device = |device: &proto::k8s::core::v1::VolumeDevice| {
         let volume = volumes.get(&device.name).ok_or_else(|| ConfigError::NoDevice(device.name.clone()))?;
+        if !volume.is_block {
+            return Err(ConfigError::FilesAsDevice(device.name.clone()));
+        }
         Ok(Device {
             host_path: volume.path.clone(),
             container_path: device.device_path.clone(),
@@ -275,10 +285,28 @@ mod tests {
             ..Default::default()
         };
         let volume =
-            |name: &str, read_only| (name.to_owned(), PodVolume { path: "/v".into(), read_only, may_relabel: false });
+            |name: &str, read_only| (name.to_owned(), PodVolume { path: "/v".into(), read_only, ..Default::default() });
         let mounts =
             volume_mounts(&container, &[], &[volume("config", true), volume("scratch", false)].into()).unwrap();
         assert_eq!(mounts.iter().map(|(mount, _)| mount.read_only).collect::<Vec<_>>(), [true, false, true]);
+    }
+
+    /// An ephemeral container is added after the pod's volumes were checked.
+    #[test]
+    fn a_container_gets_a_volume_only_in_the_mode_that_it_has() {
+        let container = Container {
+            volume_mounts: vec![VolumeMount { name: "files".into(), ..Default::default() }],
+            volume_devices: vec![proto::k8s::core::v1::VolumeDevice { name: "raw".into(), ..Default::default() }],
+            ..Default::default()
+        };
+        let volumes = |block: &str| {
+            let volume = |name: &str| (name.to_owned(), PodVolume { is_block: name == block, ..Default::default() });
+            BTreeMap::from(["files", "raw"].map(volume))
+        };
+        assert_eq!(volume_mounts(&container, &[], &volumes("raw")).unwrap().len(), 1);
+        assert_eq!(volume_devices(&container, &volumes("raw")).unwrap().len(), 1);
+        assert!(matches!(volume_mounts(&container, &[], &volumes("files")), Err(ConfigError::MountedDevice(_))));
+        assert!(matches!(volume_devices(&container, &volumes("files")), Err(ConfigError::FilesAsDevice(_))));
     }
 
     #[test]

@@ -62,8 +62,6 @@ struct PreparedPod {
 #[derive(Clone)]
 struct Prepared {
     volume: PodVolume,
-    /// It is a device and has no files.
-    is_block: bool,
     driven: Option<Driven>,
 }
 
@@ -78,7 +76,7 @@ struct Driven {
 
 impl Prepared {
     fn files(path: PathBuf, read_only: bool) -> Self {
-        Self { volume: PodVolume { path, read_only, may_relabel: false }, is_block: false, driven: None }
+        Self { volume: PodVolume { path, read_only, may_relabel: false, is_block: false }, driven: None }
     }
 }
 
@@ -246,8 +244,7 @@ impl ClaimedVolumes {
             };
             let path = device(Path::new(&local.path))?;
             return Ok(Prepared {
-                volume: PodVolume { path, read_only, may_relabel: false },
-                is_block: true,
+                volume: PodVolume { path, read_only, may_relabel: false, is_block: true },
                 driven: None,
             });
         }
@@ -272,14 +269,14 @@ impl ClaimedVolumes {
             let given = given.map_err(std::io::Error::other).and_then(|given| given);
             given.map_err(|error| format!("applyFSGroup failed for vol {}: {error}", used.volume))?;
         }
-        Ok(Prepared { volume: PodVolume { path, read_only, may_relabel: !read_only }, is_block: false, driven: None })
+        Ok(Prepared { volume: PodVolume { path, read_only, may_relabel: !read_only, is_block: false }, driven: None })
     }
 
     /// Where the volumes of a pod are mounted on the node, by their names in the pod. Devices are not.
     pub fn folders(&self, uid: &str) -> BTreeMap<String, PathBuf> {
         let prepared = self.prepared.lock();
         let Some(pod) = prepared.get(uid) else { return BTreeMap::new() };
-        let mounted = pod.volumes.iter().filter(|(_, known)| !known.is_block);
+        let mounted = pod.volumes.iter().filter(|(_, known)| !known.volume.is_block);
         let mounted = mounted.filter(|(_, known)| !pod.is_released || known.driven.is_none());
         mounted.map(|(name, known)| (name.clone(), known.volume.path.clone())).collect()
     }
@@ -299,7 +296,8 @@ fn pod_group(pod: &Pod) -> Result<Option<u32>, String> {
     group(&spec(pod).security_context.clone().unwrap_or_default())
 }
 
-/// A volume without files can only be a device of containers, and one with files cannot.
+/// A volume without files can only be a device of containers, and one with files cannot. Ephemeral containers are checked
+/// when they start: they cannot be removed, so a wrong one must not stop the pod.
 fn check_mode(pod: &Pod, volume: &str, mode: &str) -> Result<(), String> {
     let has = |uses: fn(&Container, &str) -> bool| {
         let spec = spec(pod);

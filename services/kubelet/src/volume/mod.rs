@@ -70,6 +70,8 @@ pub struct PodVolume {
     pub read_only: bool,
     /// It may get the pod's SELinux label: nobody else on the node needs it.
     pub may_relabel: bool,
+    /// It is a device and has no files.
+    pub is_block: bool,
 }
 
 /// Paths of a pod's files.
@@ -169,17 +171,17 @@ impl Volumes {
                 let failed = |error| refuse(format!("create the mount point {}: {error}", point.display()));
                 mount_points::create(&path, &point).map_err(failed)?;
             }
-            return Ok(PodVolume { path, read_only: true, may_relabel: true });
+            return Ok(PodVolume { path, read_only: true, may_relabel: true, is_block: false });
         }
         if source.image.is_some() {
-            return Ok(PodVolume { path: volume_dir(IMAGE), read_only: true, may_relabel: false });
+            return Ok(PodVolume { path: volume_dir(IMAGE), read_only: true, may_relabel: false, is_block: false });
         }
         if let Some(empty_dir) = &source.empty_dir {
             let path = volume_dir(EMPTY_DIR);
             let page_size = huge_page_size(&empty_dir.medium, sources.pod).map_err(&refuse)?;
             self::empty_dir(&path, empty_dir, page_size.as_deref(), fs_group)
                 .map_err(|error| refuse(error.to_string()))?;
-            return Ok(PodVolume { path, read_only: false, may_relabel: true });
+            return Ok(PodVolume { path, read_only: false, may_relabel: true, is_block: false });
         }
         Err(refuse(claims::unsupported(&source, "k8s.api.core.v1.VolumeSource")))
     }

@@ -52,8 +52,12 @@ impl ClaimedVolumes {
         }
         let claim = claim.map(|claim| (claim.meta().namespace.clone(), claim.meta().name.clone()));
         Ok(Prepared {
-            volume: PodVolume { path, read_only: volume.read_only, may_relabel: !volume.read_only },
-            is_block: volume.record.is_block(),
+            volume: PodVolume {
+                path,
+                read_only: volume.read_only,
+                may_relabel: !volume.read_only,
+                is_block: volume.record.is_block(),
+            },
             driven: Some(Driven { volume, claim, size }),
         })
     }

@@ -11,7 +11,10 @@ use super::{
     guaranteed_update::{is_deletion_complete, written_object},
 };
 use crate::{
-    admission::request::{AdmissionRequest, Caller, RequestOptions},
+    admission::{
+        notes,
+        request::{AdmissionRequest, Caller, RequestOptions},
+    },
     api::{DeleteResult, GroupVersionKind, ListOptions, RequestContext, Selection, StoredObject, Target},
     auth::authorization::{Decision, Verb},
     registry::{AnyObject, Causes, RegisteredResource},
@@ -169,8 +172,14 @@ impl Api {
     }
 }
 
-/// Rejects unknown values: a misspelt propagation policy must not delete dependents.
+/// Rejects unknown values: a misspelt propagation policy must not delete dependents. Warns of options without effect.
 pub(super) fn check_options(options: &DeleteOptions) -> Result<()> {
+    if options.ignore_store_read_error_with_cluster_breaking_potential == Some(true) {
+        notes::warn(
+            "ignoreStoreReadErrorWithClusterBreakingPotential is not supported: only an object that can be read is \
+             deleted; if it is encrypted, its key must be in --encryption-provider-config",
+        );
+    }
     let mut causes = Causes::default();
     if let Some(policy) = &options.propagation_policy {
         causes.one_of("propagationPolicy", policy, POLICIES);

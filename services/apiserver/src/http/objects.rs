@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::{Method, StatusCode, header, request::Parts};
 use prost::Message;
 use proto::{
-    k8s::meta::v1::{DeleteOptions, Preconditions, Status, StatusDetails},
+    k8s::meta::v1::{DeleteOptions, Status, StatusDetails},
     schema::Resource,
 };
 
@@ -22,6 +22,7 @@ use super::{
     text, watch,
 };
 use crate::{
+    admission::notes,
     api::{
         DeleteResult, GroupVersionKind, ObjectList, Patch, PatchKind, RequestContext, Target, WatchSet, WriteOptions,
         WriteResult,
@@ -157,6 +158,11 @@ impl ObjectRequest<'_> {
     }
 
     async fn read_collection(mut self) -> Result<Response> {
+        if self.query.get("shardSelector").is_some() {
+            notes::warn(
+                "shardSelector is not supported: the objects of all shards are sent; filter them in the client",
+            );
+        }
         match query::list_or_watch(&self.query, self.path.is_watch)? {
             ListOrWatch::List(options) => {
                 list::answer(self.api, self.context, self.path.target(), options, self.gvk, self.format).await
@@ -246,6 +252,11 @@ impl ObjectRequest<'_> {
 
     async fn delete_collection(self, body: &mut Body) -> Result<Response> {
         let options = self.delete_options(body).await?;
+        // A warning would come too late: the objects of all other shards would be gone.
+        if let Some(shard) = self.query.get("shardSelector") {
+            let why = format!("shardSelector {shard:?} is not supported: use labelSelector or fieldSelector");
+            return Err(StatusError::bad_request(why));
+        }
         let selection = self.query.selection();
         let items = self.api.delete_collection(self.context, self.path.target(), &selection, &options).await?;
         let revision = items.iter().map(|item| item.revision).max().unwrap_or_default();
@@ -256,7 +267,7 @@ impl ObjectRequest<'_> {
     async fn delete_options(&self, body: &mut Body) -> Result<DeleteOptions> {
         let bytes = body::read(&self.parts.headers, body).await?;
         if bytes.is_empty() {
-            return self.query_delete_options();
+            return self.query.delete_options(self.path.name.is_empty());
         }
         let raw: Bytes = body::options(text(&self.parts.headers, header::CONTENT_TYPE), &bytes, "DeleteOptions")?;
         let mut options = DeleteOptions::decode(raw)
@@ -265,20 +276,6 @@ impl ObjectRequest<'_> {
             options.dry_run.push("All".to_owned());
         }
         Ok(options)
-    }
-
-    fn query_delete_options(&self) -> Result<DeleteOptions> {
-        let owned = |name: &str| self.query.get(name).map(str::to_owned);
-        let (uid, resource_version) = (owned("preconditions.uid"), owned("preconditions.resourceVersion"));
-        let has_preconditions = uid.is_some() || resource_version.is_some();
-        Ok(DeleteOptions {
-            grace_period_seconds: self.query.number("gracePeriodSeconds")?,
-            orphan_dependents: self.query.flag("orphanDependents")?,
-            propagation_policy: owned("propagationPolicy"),
-            dry_run: if self.query.dry_run()? { vec!["All".to_owned()] } else { Vec::new() },
-            preconditions: has_preconditions.then_some(Preconditions { uid, resource_version }),
-            ..DeleteOptions::default()
-        })
     }
 }
 

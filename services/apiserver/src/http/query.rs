@@ -2,7 +2,7 @@
 
 use axum::extract;
 use http::Uri;
-use proto::k8s::meta::v1::StatusCause;
+use proto::k8s::meta::v1::{DeleteOptions, Preconditions, StatusCause};
 
 use crate::{
     api::{FieldValidation, ListOptions, Selection, WriteOptions},
@@ -79,6 +79,28 @@ impl Query {
             field_manager: self.text("fieldManager"),
             user_agent: String::new(),
             field_validation,
+        })
+    }
+
+    /// The options of a delete request without a body.
+    ///
+    /// # Errors
+    /// 400 for an invalid value.
+    pub fn delete_options(&self, is_collection: bool) -> Result<DeleteOptions> {
+        let owned = |name: &str| self.get(name).map(str::to_owned);
+        // For a collection, `resourceVersion` is an option of its list.
+        let precondition =
+            |name: &str| owned(&format!("preconditions.{name}")).or_else(|| owned(name).filter(|_| !is_collection));
+        let (uid, resource_version) = (precondition("uid"), precondition("resourceVersion"));
+        let has_preconditions = uid.is_some() || resource_version.is_some();
+        Ok(DeleteOptions {
+            grace_period_seconds: self.number("gracePeriodSeconds")?,
+            orphan_dependents: self.flag("orphanDependents")?,
+            propagation_policy: owned("propagationPolicy"),
+            dry_run: if self.dry_run()? { vec!["All".to_owned()] } else { Vec::new() },
+            preconditions: has_preconditions.then_some(Preconditions { uid, resource_version }),
+            ignore_store_read_error_with_cluster_breaking_potential: self
+                .flag("ignoreStoreReadErrorWithClusterBreakingPotential")?,
         })
     }
 

@@ -13,7 +13,7 @@ use proto::{envelope, k8s::core::v1::Namespace};
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-use crate::{Options, Server, api::RequestContext, storage::testing::MemoryStore};
+use crate::{Options, Server, admission::notes, api::RequestContext, storage::testing::MemoryStore};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
@@ -466,6 +466,47 @@ async fn invalid_delete_options_delete_nothing() {
     assert_eq!(api.json("DELETE", MAPS, json!({ "propagationPolicy": "Orphans" })).await.0, 422);
     assert_eq!(api.json("DELETE", &one, json!({ "dryRun": ["All"] })).await.0, 200);
     assert_eq!(api.get(&one).await.0, 200);
+}
+
+#[tokio::test]
+async fn preconditions_in_the_query_guard_a_deletion() {
+    let api = TestApi::start().await;
+    let made = api.create_config_map("a").await;
+    let delete = async |query: &str| api.json("DELETE", &format!("{MAPS}/a?{query}"), Value::Null).await.0;
+    for query in ["uid=other", "resourceVersion=1", "preconditions.uid=other", "preconditions.resourceVersion=1"] {
+        assert_eq!(delete(query).await, 409, "{query}");
+    }
+    let uid = made["metadata"]["uid"].as_str().unwrap();
+    assert_eq!(delete(&format!("uid={uid}&resourceVersion={}", revision(&made))).await, 200);
+
+    api.create_config_map("b").await;
+    assert_eq!(api.json("DELETE", &format!("{MAPS}?resourceVersion=0"), Value::Null).await.0, 200);
+    assert_eq!(api.get(&format!("{MAPS}/b")).await.0, 404);
+}
+
+#[tokio::test]
+async fn options_without_effect_are_warned_about_or_refused() {
+    const UNREADABLE: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
+    let api = TestApi::start().await;
+    api.create_config_map("a").await;
+    for (method, rest, body, warned) in [
+        ("GET", String::new(), Value::Null, None),
+        ("GET", "?shardSelector=half".to_owned(), Value::Null, Some("shardSelector")),
+        ("GET", "?shardSelector=half&watch=true".to_owned(), Value::Null, Some("shardSelector")),
+        ("DELETE", format!("/a?dryRun=All&{UNREADABLE}=false"), Value::Null, None),
+        ("DELETE", format!("/a?dryRun=All&{UNREADABLE}=true"), Value::Null, Some(UNREADABLE)),
+        ("DELETE", "/a?dryRun=All".to_owned(), json!({ UNREADABLE: true }), Some(UNREADABLE)),
+    ] {
+        let (uri, body) = (format!("{MAPS}{rest}"), if body.is_null() { String::new() } else { body.to_string() });
+        let (response, notes) =
+            notes::collect(api.send(method, &uri, &[("content-type", "application/json")], body)).await;
+        assert_eq!(response.status(), 200, "{method} {uri}");
+        let fields: Vec<_> = notes.warnings.iter().filter_map(|text| text.split(' ').next()).collect();
+        assert_eq!(fields, warned.as_slice(), "{method} {uri}");
+    }
+    expect![[r#"400 BadRequest: shardSelector "half" is not supported: use labelSelector or fieldSelector"#]]
+        .assert_eq(&error_text(api.json("DELETE", &format!("{MAPS}?shardSelector=half"), Value::Null).await));
+    assert_eq!(api.get(&format!("{MAPS}/a")).await.0, 200);
 }
 
 #[tokio::test]

@@ -51,8 +51,10 @@ pub async fn follow_events(
                     return;
                 }
                 tokio::select! {
-                    error = wait_for_outage(&runtime, timeout) => Some(error),
+                    // Events that came before an outage are not dropped with the stream.
+                    biased;
                     () = forward_events(events, &sender) => None,
+                    error = wait_for_outage(&runtime, timeout) => Some(error),
                 }
             }
             Err(error) => Some(error),
@@ -92,4 +94,30 @@ async fn wait_for_outage(runtime: &Arc<dyn Runtime>, timeout: Duration) -> Error
 pub async fn with_timeout<T>(limit: Duration, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     let answer = tokio::time::timeout(limit, call).await;
     answer.unwrap_or(Err(Error::Timeout { what: "its answer", limit }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::fake::Fake;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_event_that_comes_together_with_an_outage_is_forwarded() {
+        let timeout = Duration::from_secs(1);
+        // Repeated, since `select!` chooses at random unless it is biased.
+        for _ in 0..32 {
+            let (fake, (sender, mut events)) = (Fake::new(), mpsc::channel(1));
+            let (runtime_error, mut outage) = watch::channel(None);
+            let task =
+                tokio::spawn(follow_events(Arc::new(fake.clone()), sender, timeout, runtime_error, Shutdown::new()));
+            assert!(matches!(events.recv().await, Some(Event::Resync)));
+            // On the paused clock this ends at the instant of the next ping.
+            tokio::time::sleep(timeout).await;
+            fake.set_down(true);
+            fake.exit("uid", "a", 0);
+            outage.wait_for(Option::is_some).await.unwrap();
+            assert!(matches!(events.try_recv(), Ok(Event::Pod { .. })));
+            task.abort();
+        }
+    }
 }

@@ -14,7 +14,7 @@ use rtnetlink::{
     packet_core::{NetlinkMessage, NetlinkPayload},
     packet_route::{
         AddressFamily, RouteNetlinkMessage,
-        address::{AddressAttribute, AddressMessage},
+        address::{AddressAttribute, AddressHeaderFlags, AddressMessage},
         link::{LinkAttribute, LinkFlags, LinkMessage},
         neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState},
         route::{RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteType},
@@ -251,7 +251,11 @@ impl KernelRoutes {
         self.handle.link().add(tunnel.build()).execute().await.map_err(netlink_error("create the VXLAN tunnel"))?;
         let created = link(&self.handle, name).await?;
         let index = created.ok_or_else(|| Error::Refused(format!("{name} disappeared")))?.header.index;
-        let address = self.handle.address().add(index, self.tunnel_address(), self.family().prefix_max()).replace();
+        let mut address = self.handle.address().add(index, self.tunnel_address(), self.family().prefix_max()).replace();
+        if self.family() == Family::IPv6 {
+            // During duplicate address detection the kernel refuses routes that have the address as their source.
+            address.message_mut().header.flags |= AddressHeaderFlags::Nodad;
+        }
         address.execute().await.map_err(netlink_error("assign the tunnel's address"))?;
         let up = LinkUnspec::new_with_index(index).up().build();
         self.handle.link().set(up).execute().await.map_err(netlink_error("bring the tunnel up"))?;

@@ -14,7 +14,7 @@ use rtnetlink::{
     packet_core::{NetlinkMessage, NetlinkPayload},
     packet_route::{
         AddressFamily, RouteNetlinkMessage,
-        address::{AddressAttribute, AddressHeaderFlags, AddressMessage},
+        address::{AddressAttribute, AddressMessage},
         link::{LinkAttribute, LinkFlags, LinkMessage},
         neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState},
         route::{RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteType},
@@ -27,7 +27,8 @@ use tracing::info;
 use super::{
     Error,
     netlink::{
-        alias, destination, every_route, io_error, ip, is_missing, link, name, netlink_error, route_to, with_address,
+        alias, assign_address, destination, every_route, io_error, ip, is_missing, link, name, netlink_error, route_to,
+        with_address,
     },
     routes::{Changes, LocalNode, NextHop, Routes, vxlan_overhead},
 };
@@ -251,12 +252,8 @@ impl KernelRoutes {
         self.handle.link().add(tunnel.build()).execute().await.map_err(netlink_error("create the VXLAN tunnel"))?;
         let created = link(&self.handle, name).await?;
         let index = created.ok_or_else(|| Error::Refused(format!("{name} disappeared")))?.header.index;
-        let mut address = self.handle.address().add(index, self.tunnel_address(), self.family().prefix_max()).replace();
-        if self.family() == Family::IPv6 {
-            // During duplicate address detection the kernel refuses routes that have the address as their source.
-            address.message_mut().header.flags |= AddressHeaderFlags::Nodad;
-        }
-        address.execute().await.map_err(netlink_error("assign the tunnel's address"))?;
+        let assigned = assign_address(&self.handle, index, self.tunnel_address()).await;
+        assigned.map_err(netlink_error("assign the tunnel's address"))?;
         let up = LinkUnspec::new_with_index(index).up().build();
         self.handle.link().set(up).execute().await.map_err(netlink_error("bring the tunnel up"))?;
         let finished = LinkUnspec::new_with_index(index).alias(self.tunnel_alias(local)).build();

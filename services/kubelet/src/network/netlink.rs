@@ -11,6 +11,7 @@ use model::ip_family::Family;
 use rtnetlink::{
     Handle, RouteMessageBuilder, new_connection,
     packet_route::{
+        address::AddressHeaderFlags,
         link::{LinkAttribute, LinkMessage},
         route::{RouteAddress, RouteAttribute, RouteMessage},
     },
@@ -107,4 +108,14 @@ pub fn every_route(family: Family) -> RouteMessage {
         Family::IPv4 => RouteMessageBuilder::<Ipv4Addr>::new().build(),
         Family::IPv6 => RouteMessageBuilder::<Ipv6Addr>::new().build(),
     }
+}
+
+/// Gives an interface an address that nobody else can have. It is usable at once: during duplicate address detection
+/// the kernel would refuse routes that have it as their source.
+pub async fn assign_address(handle: &Handle, index: u32, ip: IpAddr) -> Result<(), rtnetlink::Error> {
+    let mut address = handle.address().add(index, ip, Family::of(ip).prefix_max()).replace();
+    if ip.is_ipv6() {
+        address.message_mut().header.flags |= AddressHeaderFlags::Nodad;
+    }
+    address.execute().await
 }

@@ -22,7 +22,6 @@ use nix::sched::{CloneFlags, setns};
 use rtnetlink::{
     Handle, LinkMessageBuilder, LinkUnspec, LinkVeth, RouteMessageBuilder, new_connection,
     packet_route::{
-        address::AddressHeaderFlags,
         link::{InfoData, InfoVeth, LinkMessage},
         neighbour::NeighbourState,
         route::{RouteHeader, RouteMessage, RouteScope, RouteType},
@@ -34,7 +33,8 @@ use tracing::{debug, info, warn};
 use super::{
     Config, Error, kernel_routes,
     netlink::{
-        alias, connect, destination, every_route, io_error, is_missing, is_present, link, name, netlink_error, route_to,
+        alias, assign_address, connect, destination, every_route, io_error, is_missing, is_present, link, name,
+        netlink_error, route_to,
     },
 };
 
@@ -373,12 +373,7 @@ async fn configure_inside(inside: &Handle, ips: &[IpAddr]) -> Result<(), Error> 
         inside.link().set(up).execute().await.map_err(netlink_error("bring lo up"))?;
     }
     for ip in ips.iter().copied() {
-        let mut address = inside.address().add(index, ip, Family::of(ip).prefix_max()).replace();
-        if ip.is_ipv6() {
-            // Nobody else can have it, and it is usable at once.
-            address.message_mut().header.flags |= AddressHeaderFlags::Nodad;
-        }
-        address.execute().await.map_err(netlink_error(format!("assign {ip} to the pod")))?;
+        assign_address(inside, index, ip).await.map_err(netlink_error(format!("assign {ip} to the pod")))?;
     }
     let up = LinkUnspec::new_with_index(index).up().build();
     inside.link().set(up).execute().await.map_err(netlink_error(format!("bring {POD_INTERFACE} up")))?;

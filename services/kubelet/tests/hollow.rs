@@ -152,7 +152,7 @@ async fn a_node_registers_and_renews_its_lease() {
     assert_eq!(node.meta().labels["kubernetes.io/hostname"], "n1");
     assert_eq!(status.allocatable["pods"].string, "110");
     let info = status.node_info.unwrap();
-    assert_eq!(info.kubelet_version, "v1.36.0+forestay.0.1.0");
+    assert_eq!(info.kubelet_version, concat!("v1.36.0+forestay.", env!("CARGO_PKG_VERSION")));
     assert_eq!(info.container_runtime_version, "fake://1.0");
     let renewed = |api: &FakeApi| api.get::<Lease>("kube-node-lease", "n1").and_then(|lease| lease.spec?.renew_time);
     hollow.api.until("the lease is there", |api| renewed(api).is_some()).await;

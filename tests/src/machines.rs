@@ -59,7 +59,7 @@ pub struct Machine {
 /// Runs a test in a new testbed. Skips it, with a message, if this machine does not support that.
 pub fn in_testbed(test: impl AsyncFnOnce(&mut Testbed)) {
     if let Some(missing) = missing() {
-        eprintln!("SKIPPED: no machines in namespaces here: {missing}");
+        skips::skip("namespaces", format_args!("no machines in namespaces here: {missing}"));
         return;
     }
     unshare(CloneFlags::CLONE_NEWNET).unwrap();

@@ -83,9 +83,7 @@ impl StoreKind {
             }
             Self::Etcd if Path::new(ETCD).exists() => Some(RunningStore::etcd(folder).await),
             Self::Etcd => {
-                eprintln!(
-                    "\n*** SKIPPED: {ETCD} is missing, so there was no comparison with a real etcd. Install etcd-server. ***\n"
-                );
+                skips::skip("etcd", format_args!("{ETCD} is missing (Debian: apt-get install etcd-server)"));
                 None
             }
         }

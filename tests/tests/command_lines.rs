@@ -28,7 +28,7 @@ impl Fixture {
     /// `None` if kubectl is not installed.
     async fn set_up() -> Option<Self> {
         if Command::new("kubectl").args(["version", "--client"]).output().is_err() {
-            eprintln!("SKIPPED: kubectl is not installed");
+            skips::skip("kubectl", "kubectl is not installed");
             return None;
         }
         Some(Self { cluster: Cluster::start(&[]).await, folder: tempfile::tempdir().unwrap() })

@@ -16,6 +16,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("ipvs-rs", &[]),
     ("netfilter", &["model"]),
     ("fuzzing", &[]),
+    ("skips", &[]),
     ("manual", &[]),
     ("pause", &[]),
     ("history", &["proto"]),

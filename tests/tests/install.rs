@@ -309,7 +309,7 @@ fn systemd_accepts_the_installed_units() {
         find \"$1\" -not -type d";
     let has_it = Command::new("systemd-analyze").arg("--version").stdout(Stdio::null()).status().is_ok();
     if !has_it || !nix::unistd::geteuid().is_root() {
-        eprintln!("SKIPPED: the units are not checked: no systemd-analyze, or not root");
+        skips::skip("systemd", "the units are not checked: no systemd-analyze, or not root");
         return;
     }
     let folder = tempfile::tempdir().unwrap();
@@ -343,7 +343,7 @@ fn an_installed_node_keeps_its_flags_but_not_the_token() {
         PATH=$1/bin:$PATH deploy/install node --join m1 --token secret --pod-cidr=10.1.0.0/16
         cat /etc/forestay/node";
     if !nix::unistd::geteuid().is_root() {
-        return eprintln!("SKIPPED: the installation of a node is not checked: not root");
+        return skips::skip("root", "the installation of a node is not checked: not root");
     }
     let folder = tempfile::tempdir().unwrap();
     let (said, is_well) = run_isolated(CHECK, folder.path());

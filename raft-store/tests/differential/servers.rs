@@ -32,7 +32,10 @@ pub fn is_installed(program: &str) -> bool {
     let version = Command::new(program).arg("--version").stdout(Stdio::null()).status();
     if let Err(error) = &version {
         assert_ne!(program, ETCDS[0], "run etcd: {error}; install Debian's etcd-server");
-        eprintln!("SKIPPED: comparing with {program}, which cannot be run ({error}); tests/run fetches it");
+        skips::skip(
+            "etcd",
+            format_args!("comparing with {program}, which cannot be run ({error}); tests/run fetches it"),
+        );
     }
     version.is_ok()
 }

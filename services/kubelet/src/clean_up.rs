@@ -170,7 +170,7 @@ mod tests {
             (hierarchy.join("cgroup.procs").exists() && fs::create_dir(&cgroup).is_ok()).then_some(cgroup)
         };
         let Some(cgroup) = hierarchies.iter().find_map(make_cgroup) else {
-            return eprintln!("SKIPPED: no cgroup can be made here");
+            return skips::skip("cgroups", "no cgroup can be made here");
         };
         let running = Running(Command::new("sleep").arg("1000").spawn().unwrap(), cgroup.clone());
         fs::write(cgroup.join("cgroup.procs"), running.0.id().to_string()).unwrap();

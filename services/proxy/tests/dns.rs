@@ -149,7 +149,7 @@ async fn answer_to(socket: &UdpSocket) -> ResponseCode {
 fn has_dig() -> bool {
     let found = std::process::Command::new("dig").arg("-v").output().is_ok();
     if !found {
-        eprintln!("SKIPPED: no dig (Debian: apt-get install dnsutils)");
+        skips::skip("dig", "no dig (Debian: apt-get install dnsutils)");
     }
     found
 }

@@ -10,7 +10,7 @@
 //! # fn main() -> anyhow::Result<()> {
 //! let kernel = vm::Kernel::UserMode;
 //! if let Err(missing) = kernel.check_available() {
-//!     eprintln!("SKIPPED: {missing:#}");
+//!     eprintln!("{missing:#}");
 //!     return Ok(());
 //! }
 //! let mut guest = vm::Guest::boot(kernel, &[])?;

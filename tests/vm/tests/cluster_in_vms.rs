@@ -57,7 +57,7 @@ mod whole_clusters {
     #[test]
     fn a_cluster_is_controlled_and_removed_even_if_its_owner_is_killed() {
         if let Err(missing) = testbed::check_available() {
-            eprintln!("SKIPPED: {missing:#}");
+            skips::skip("virtual-machines", format_args!("{missing:#}"));
             return;
         }
         let home = tempfile::tempdir().unwrap();

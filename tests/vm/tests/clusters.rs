@@ -65,7 +65,7 @@ spec:
 
     async fn cluster(masters: usize, workers: usize, far: usize) -> Option<Cluster> {
         if let Err(missing) = testbed::check_available() {
-            eprintln!("SKIPPED: {missing:#}");
+            skips::skip("virtual-machines", format_args!("{missing:#}"));
             return None;
         }
         let flags = ["--node-grace-seconds=40", "--eviction-seconds=180"].map(str::to_owned).to_vec();

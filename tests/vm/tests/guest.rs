@@ -11,7 +11,7 @@ use std::{
 use vm::{File, Guest, GuestOutput, Kernel};
 
 fn is_available(kernel: Kernel) -> bool {
-    kernel.check_available().inspect_err(|missing| eprintln!("SKIPPED: {missing:#}")).is_ok()
+    kernel.check_available().inspect_err(|missing| skips::skip("guests", format_args!("{missing:#}"))).is_ok()
 }
 
 #[test]

@@ -33,7 +33,7 @@ mod whole_machines {
     #[tokio::test]
     async fn machines_run_commands_and_survive_network_faults_and_power_cuts() {
         if let Err(missing) = testbed::check_available() {
-            eprintln!("SKIPPED: {missing:#}");
+            skips::skip("virtual-machines", format_args!("{missing:#}"));
             return;
         }
         let mut testbed = Testbed::new(&[]).await.unwrap();
@@ -86,7 +86,7 @@ mod whole_machines {
     #[tokio::test]
     async fn faults_affect_machines_until_they_end() {
         if let Err(missing) = testbed::check_available() {
-            eprintln!("SKIPPED: {missing:#}");
+            skips::skip("virtual-machines", format_args!("{missing:#}"));
             return;
         }
         let mut testbed = Testbed::new(&[]).await.unwrap();

@@ -108,7 +108,7 @@ spec:
     #[tokio::test]
     async fn the_commands_of_the_page_work() {
         if let Err(missing) = testbed::check_available() {
-            eprintln!("SKIPPED: {missing:#}");
+            skips::skip("virtual-machines", format_args!("{missing:#}"));
             return;
         }
         let mut testbed = cluster::new_testbed().await.unwrap();

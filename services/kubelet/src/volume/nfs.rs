@@ -74,7 +74,7 @@ mod tests {
     #[test]
     fn a_mount_is_found_without_a_look_at_its_folder() {
         if !nix::unistd::geteuid().is_root() {
-            return eprintln!("SKIPPED: not root");
+            return skips::skip("root", "not root");
         }
         let dir = tempfile::tempdir().unwrap();
         std::os::unix::fs::symlink("pod", dir.path().join("link")).unwrap();

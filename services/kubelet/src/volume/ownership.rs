@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn files_and_folders_get_the_group_and_linked_ones_do_not() {
         if !nix::unistd::geteuid().is_root() {
-            return eprintln!("SKIPPED: not root");
+            return skips::skip("root", "not root");
         }
         let dir = tempfile::tempdir().unwrap();
         let (root, outside) = (dir.path().join("volume"), dir.path().join("outside"));

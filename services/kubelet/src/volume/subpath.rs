@@ -189,7 +189,7 @@ mod tests {
         fs::create_dir(volume.join("data")).unwrap();
         fs::write(volume.join("data/file"), "own").unwrap();
         if !nix::unistd::geteuid().is_root() {
-            return eprintln!("SKIPPED: not root");
+            return skips::skip("root", "not root");
         }
         let mounted = SubPathMount::new(&volume, "data", target.clone()).unwrap();
         fs::rename(volume.join("data"), volume.join("moved")).unwrap();

@@ -76,7 +76,7 @@ fn dns_answers_in_a_pod_follow_the_specification() {
     let dig =
         format!("{libraries}/ld-linux* --library-path {libraries} /usr/bin/dig +search +noall +answer +authority");
     if !Path::new("/usr/bin/dig").exists() {
-        return eprintln!("SKIPPED: no dig (Debian: apt-get install dnsutils)");
+        return skips::skip("dig", "no dig (Debian: apt-get install dnsutils)");
     }
     in_testbed(async |testbed: &Testbed| {
         let (stop_proxy, proxy) = testbed.start_proxy();

@@ -17,10 +17,10 @@ const IN_GUEST: &str = "FORESTAY_IN_GUEST";
 #[test]
 fn a_kernel_does_what_it_is_told() {
     if std::env::var_os(IN_GUEST).is_some() {
-        return;
+        return skips::skip("other-kernel", "this is the guest");
     }
     if let Err(missing) = Kernel::UserMode.check_available() {
-        return eprintln!("SKIPPED: {missing:#}");
+        return skips::skip("guests", format_args!("{missing:#}"));
     }
     let mut guest = Guest::boot(Kernel::UserMode, &[File::this_program("/opt/kernel").unwrap()]).unwrap();
     let tests = guest.run(&format!("{IN_GUEST}=1 /opt/kernel --test-threads=1 --show-output")).unwrap();
@@ -32,7 +32,7 @@ fn a_kernel_does_what_it_is_told() {
 /// Runs a test in its own network namespace, if this is the guest.
 fn in_guest(test: impl AsyncFnOnce(Ipvs)) {
     if std::env::var_os(IN_GUEST).is_none() {
-        return;
+        return skips::skip("other-kernel", "a_kernel_does_what_it_is_told runs it in a guest");
     }
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).unwrap();
     // Without any local address the kernel rejects destinations as no single hosts.

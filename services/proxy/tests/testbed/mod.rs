@@ -54,7 +54,7 @@ pub fn is_ipvs() -> bool {
 /// Runs a test in a new network namespace, or prints why it is skipped.
 pub fn in_namespace(test: impl AsyncFnOnce(&mut Testbed) + Send + 'static) {
     if let Some(missing) = missing() {
-        eprintln!("SKIPPED: {missing}");
+        skips::skip("namespaces", format_args!("{missing}"));
         return;
     }
     let body = thread::spawn(move || {
@@ -81,6 +81,18 @@ fn missing() -> Option<String> {
     }
     let may = thread::spawn(|| nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET)).join().unwrap();
     may.err().map(|error| format!("no network namespaces here: {error}"))
+}
+
+/// Whether a test can give the machine a firewall. Skips it if not.
+pub fn has_firewall() -> bool {
+    if std::env::var_os(AUTO).is_some() {
+        skips::skip("other-kernel", "guests have no iptables to close the machine with");
+    } else if !has("iptables") {
+        skips::skip("iptables", "nothing to close the machine with (Debian: apt-get install iptables)");
+    } else {
+        return true;
+    }
+    false
 }
 
 pub fn has(tool: &str) -> bool {

@@ -31,7 +31,7 @@ fn answering(lan: &Lan) -> String {
 #[test]
 fn an_address_moves_to_another_node_within_three_seconds_of_a_power_cut() {
     if std::env::var_os(testbed::AUTO).is_some() {
-        return eprintln!("SKIPPED: emulated machines are too slow for four of them");
+        return skips::skip("other-kernel", "emulated machines are too slow for four of them");
     }
     in_namespace(async |testbed: &mut Testbed| {
         let lan = Lan::start(testbed, 3);
@@ -63,7 +63,7 @@ fn an_address_moves_to_another_node_within_three_seconds_of_a_power_cut() {
 #[test]
 fn ports_that_no_service_has_are_refused_at_once() {
     if testbed::mode() != Mode::Nftables {
-        return eprintln!("SKIPPED: only with nftables");
+        return skips::skip("other-proxy-mode", "only with nftables");
     }
     in_namespace(async |testbed: &mut Testbed| {
         let lan = Lan::start(testbed, 1);
@@ -76,7 +76,7 @@ fn ports_that_no_service_has_are_refused_at_once() {
 #[test]
 fn neighbors_find_an_ipv6_address_and_follow_it_to_another_node() {
     if testbed::mode() != Mode::Nftables {
-        return eprintln!("SKIPPED: it is the same in all modes");
+        return skips::skip("other-proxy-mode", "it is the same in all modes");
     }
     in_namespace(async |testbed: &mut Testbed| {
         let lan = Lan::start(testbed, 2);
@@ -100,7 +100,7 @@ fn neighbors_find_an_ipv6_address_and_follow_it_to_another_node() {
 #[test]
 fn an_address_is_given_up_with_its_service() {
     if testbed::mode() != Mode::Nftables {
-        return eprintln!("SKIPPED: it is the same in all modes");
+        return skips::skip("other-proxy-mode", "it is the same in all modes");
     }
     in_namespace(async |testbed: &mut Testbed| {
         let lan = Lan::start(testbed, 2);

@@ -273,8 +273,8 @@ fn host_ports_lead_to_their_pod_and_pods_leave_as_their_node() {
 /// DNS queries go to the machine itself in every proxy mode; with IPVS, so do all Service connections.
 #[test]
 fn pods_find_names_on_a_machine_that_lets_nothing_in() {
-    if testbed::is_ipvs() || !testbed::has("iptables") {
-        return eprintln!("SKIPPED: no iptables to close the machine with");
+    if !testbed::has_firewall() {
+        return;
     }
     in_namespace(async |testbed: &mut Testbed| {
         testbed.pods(&["a"]);
@@ -304,7 +304,7 @@ fn pods_find_names_on_a_machine_that_lets_nothing_in() {
 #[test]
 fn the_packet_filter_takes_every_kind_of_change() {
     if testbed::is_ipvs() {
-        return;
+        return skips::skip("other-proxy-mode", "only with nftables and iptables");
     }
     in_namespace(async |_: &mut Testbed| {
         let ranges = Ranges { services: "10.96.0.0/16".parse().unwrap(), pods: None };

@@ -189,8 +189,8 @@ fn a_table_that_somebody_flushes_comes_back() {
 /// The kubelet opens such a firewall for all packets of pods. That must not override policies.
 #[test]
 fn a_policy_holds_beside_a_firewall_that_is_open_only_for_pods() {
-    if testbed::is_ipvs() || !testbed::has("iptables") {
-        return eprintln!("SKIPPED: no iptables to close the machine with");
+    if !testbed::has_firewall() {
+        return;
     }
     in_namespace(async |testbed: &mut Testbed| {
         shop(testbed);
@@ -399,7 +399,7 @@ fn a_proxy_without_policies_removes_those_of_an_earlier_one() {
 #[test]
 fn an_event_says_that_policies_have_no_effect() {
     if !std::env::var(testbed::AUTO).is_ok_and(|found| found == "iptables") {
-        return;
+        return skips::skip("other-kernel", "only in a guest without nftables");
     }
     in_namespace(async |testbed: &mut Testbed| {
         testbed.apply::<Node>("metadata: {name: n1}");

@@ -14,7 +14,7 @@ use crate::{
 fn a_kernel_without_ipvs_says_what_to_use_instead() {
     in_namespace(async |testbed: &mut Testbed| {
         if ipvs_rs::Ipvs::connect().await.is_ok() {
-            return eprintln!("SKIPPED: this kernel has IPVS");
+            return skips::skip("other-kernel", "this kernel has IPVS");
         }
         let options = Options { mode: Mode::Ipvs, ..testbed.options() };
         let refusal =
@@ -43,7 +43,7 @@ fn the_same_holds_on_ipvs() {
 fn a_kernel_without_ipvs_and_nftables_gets_iptables() {
     const AGE: &str = "rm $(find /lib/modules -name nf_tables.ko -o -name ip_vs.ko); depmod;";
     let Some(iptables) = testbed::legacy_iptables() else {
-        return eprintln!("SKIPPED: no iptables-legacy (Debian: apt-get install iptables)");
+        return skips::skip("iptables", "no iptables-legacy (Debian: apt-get install iptables)");
     };
     holds_in_a_guest("iptables", iptables, AGE, MAIN_TESTS);
 }
@@ -51,7 +51,7 @@ fn a_kernel_without_ipvs_and_nftables_gets_iptables() {
 /// In a guest, which is made for one of them.
 #[test]
 fn auto_takes_the_best_mode_that_the_kernel_has() {
-    let Ok(best) = std::env::var(testbed::AUTO) else { return };
+    let Ok(best) = std::env::var(testbed::AUTO) else { return skips::skip("other-kernel", "only in a guest") };
     in_namespace(async move |testbed: &mut Testbed| {
         testbed.pods(&["a"]);
         testbed.service("web", VIP, &["a"], |_| ());
@@ -66,28 +66,33 @@ fn auto_takes_the_best_mode_that_the_kernel_has() {
 /// Runs the tests whose names contain one of these words, or all, in a guest where `auto` must detect this mode.
 fn holds_in_a_guest(auto: &str, mut files: Vec<File>, prepare: &str, words: &str) {
     if std::env::var_os(testbed::MODE).is_some() {
-        return;
+        return skips::skip("other-proxy-mode", "this run is for one mode");
     }
     if let Err(missing) = Kernel::Emulated.check_available() {
-        return eprintln!("SKIPPED: {missing:#}");
+        return skips::skip("guests", format_args!("{missing:#}"));
     }
     files.push(File::this_program("/opt/traffic").unwrap());
     let mut guest = Guest::boot(Kernel::Emulated, &files).unwrap();
     let mode = format!("{}={auto} {}={auto}", testbed::MODE, testbed::AUTO);
-    let tests = guest.run(&format!("{prepare} {mode} /opt/traffic --test-threads=2 {words}")).unwrap();
+    let strict = format!("CI={}", skips::is_strict());
+    let tests = guest.run(&format!("{prepare} {mode} {strict} /opt/traffic --test-threads=2 {words}")).unwrap();
     println!("{}", tests.output);
     assert_eq!(tests.code, 0, "some behave differently there");
+    assert!(!tests.output.contains("ok. 0 passed"), "no test has one of these words in its name: {words}");
 }
 
 /// Tests both variants of iptables.
 #[test]
 fn the_same_holds_on_iptables() {
     if std::env::var_os(testbed::MODE).is_some() {
-        return;
+        return skips::skip("other-proxy-mode", "this run is for one mode");
     }
     for kind in ["nft", "legacy"] {
         if !testbed::has(&format!("iptables-{kind}-restore")) {
-            return eprintln!("SKIPPED: no iptables-{kind}-restore (Debian: apt-get install iptables)");
+            return skips::skip(
+                "iptables",
+                format_args!("no iptables-{kind}-restore (Debian: apt-get install iptables)"),
+            );
         }
         let chosen = tempfile::tempdir().unwrap();
         for tool in ["restore", "save"] {

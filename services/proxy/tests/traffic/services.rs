@@ -365,7 +365,10 @@ fn a_client_keeps_its_pod_until_the_pod_goes() {
 #[test]
 fn a_client_is_forgotten_after_its_affinity_has_timed_out() {
     if testbed::is_ipvs() {
-        return eprintln!("SKIPPED: IPVS counts from when it forgets a client's last connection, after two minutes");
+        return skips::skip(
+            "other-proxy-mode",
+            "IPVS counts from when it forgets a client's last connection, after two minutes",
+        );
     }
     in_namespace(async |testbed: &mut Testbed| {
         testbed.pods(&["a", "b"]);
@@ -390,7 +393,7 @@ fn a_client_is_forgotten_after_its_affinity_has_timed_out() {
 #[test]
 fn ipvs_is_told_for_how_long_clients_keep_their_pod() {
     if !testbed::is_ipvs() {
-        return;
+        return skips::skip("other-proxy-mode", "only with IPVS");
     }
     in_namespace(async |testbed: &mut Testbed| {
         testbed.pods(&["a"]);
@@ -408,7 +411,7 @@ fn ipvs_is_told_for_how_long_clients_keep_their_pod() {
 #[test]
 fn ipvs_lets_go_of_pods_without_connections() {
     if !testbed::is_ipvs() {
-        return;
+        return skips::skip("other-proxy-mode", "only with IPVS");
     }
     in_namespace(async |testbed: &mut Testbed| {
         testbed.pods(&["a", "b"]);

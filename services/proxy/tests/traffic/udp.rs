@@ -87,7 +87,7 @@ fn udp_flows_find_an_external_address_that_becomes_a_services() {
 /// Runs a test in a new network namespace, if the `conntrack` command exists.
 fn with_conntrack(test: impl AsyncFnOnce(&mut Testbed) + Send + 'static) {
     if !testbed::has("conntrack") {
-        return eprintln!("SKIPPED: no conntrack tool (Debian: apt-get install conntrack)");
+        return skips::skip("conntrack", "no conntrack tool (Debian: apt-get install conntrack)");
     }
     in_namespace(test);
 }

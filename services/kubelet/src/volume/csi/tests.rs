@@ -54,7 +54,7 @@ impl Drop for Testbed {
 /// None, with a message, where nobody may mount.
 async fn testbed() -> Option<Testbed> {
     if !nix::unistd::geteuid().is_root() {
-        eprintln!("SKIPPED: not root");
+        skips::skip("root", "not root");
         return None;
     }
     let (client, api) = FakeApi::start().await;

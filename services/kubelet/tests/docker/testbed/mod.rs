@@ -44,7 +44,7 @@ struct Engine {
 /// Runs a test in its own testbed.
 pub fn in_testbed(test: impl AsyncFnOnce(&Testbed)) {
     if let Err(why) = can_run() {
-        eprintln!("SKIPPED: no Docker here: {why}");
+        skips::skip("docker", format_args!("no Docker here: {why}"));
         return;
     }
     unshare(CloneFlags::CLONE_NEWNET).unwrap();

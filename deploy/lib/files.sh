@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # What an installation consists of, and how it ends. Shared by deploy/install and the Debian package. Sourced, not run.
 
 programs=(forestay stay raft-store)
@@ -49,7 +50,7 @@ remove_files() {
 # administrator's: keys of encrypted objects, without which no backup can be read.
 remove_settings() {
     rm -f "$1"/{up,master,node,raft-store}
-    [ ! -d "$1" ] || rmdir "$1" 2>/dev/null || echo "Files of yours stay: $(ls -d "$1"/* | tr '\n' ' ')"
+    [ ! -d "$1" ] || rmdir "$1" 2>/dev/null || echo "Files of yours stay: $(printf '%s ' "$1"/*)"
 }
 
 # reset_machine PROGRAM ETC FLAG...: `forestay reset`. Containers bear the name of their node, which flags can have set.

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Makes the demo's image from Debian's busybox: no image registry is needed. Sourced after machine.sh.
 
 # hello_image NAME: imports busybox with its applets as an image, unless it is there.

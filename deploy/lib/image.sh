@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2154 # deploy/package sets work, to, folder, version and architecture
 # Makes OCI images without Docker or a registry: programs, the libraries they load, and what those expect of a machine. Sourced
 # by deploy/package.
 

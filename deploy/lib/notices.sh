@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Collects the licenses of the libraries in the programs: most of them ask to be passed on with every copy. Sourced by
 # deploy/package.
 

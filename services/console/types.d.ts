@@ -3,6 +3,7 @@
 /** What is shown, as view/dom.js makes it. */
 declare namespace Dom {
   interface Props {
+    // eslint-disable-next-line @typescript-eslint/no-explicit-any -- attributes and handlers of every element
     [name: string]: any;
     key?: string;
   }

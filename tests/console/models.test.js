@@ -86,8 +86,8 @@ test("a remedy leads to the page that does the same", () => {
   assert.equal(address("stay logs pod/web -n shop -c app --previous"), "logs namespace=shop pod=web container=app previous=yes");
   assert.equal(address("stay edit deployment/web -n shop"), "yaml apps v1 deployments shop web");
   assert.equal(address("stay rollout undo deployment/web -n shop"), "workloads deployments shop web");
-  assert.match(address("stay create secret generic keys --from-literal=KEY=VALUE -n shop"), /^apply text=.*kind: Secret\n.*\n  name: keys\n  namespace: shop\nstringData:/s);
-  assert.match(address("stay create configmap look -n shop --from-literal=color=VALUE --from-literal=no=VALUE"), /\ndata:\n  "color": VALUE\n  "no": VALUE\n$/);
+  assert.match(address("stay create secret generic keys --from-literal=KEY=VALUE -n shop"), /^apply text=.*kind: Secret\n.*\n {2}name: keys\n {2}namespace: shop\nstringData:/s);
+  assert.match(address("stay create configmap look -n shop --from-literal=color=VALUE --from-literal=no=VALUE"), /\ndata:\n {2}"color": VALUE\n {2}"no": VALUE\n$/);
   assert.equal(address("stay get pods -n shop"), "");
   assert.equal(address("ssh n1 systemctl restart docker"), "");
 });

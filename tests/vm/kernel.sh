@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2034 # its variables are for the script that sources it
 # Downloads Debian's cloud kernel for emulated guests, without installing it. Source this file.
 
 fail() { echo "$*" >&2; exit 1; }

@@ -25,7 +25,7 @@ class Event(Generic[K]):
 
 
 def metadata(object: Message) -> ObjectMeta:
-    return cast(ObjectMeta, getattr(object, "metadata"))
+    return cast(ObjectMeta, getattr(object, "metadata"))  # noqa: B009 - not every Message has it
 
 
 def _key(object: Message) -> tuple[str, str]:

@@ -19,7 +19,10 @@ def message_class(full_name):
 def check(facts_file):
     facts = json.loads(facts_file.read_text())
     case = str(facts_file)[: -len(".json")]
-    read = lambda form: pathlib.Path(f"{case}.{form}.bin").read_bytes()
+
+    def read(form):
+        return pathlib.Path(f"{case}.{form}.bin").read_bytes()
+
     stored, spliced = message_class(facts["message"])(), message_class(facts["message"])()
     stored.ParseFromString(read("stored"))
     spliced.ParseFromString(read("spliced"))

@@ -65,7 +65,7 @@ def child_of(parent: int, word: str) -> int:
 
 def stay(kubeconfig: Path, *words: str, text: str = "") -> str:
     command = [programs / "stay", "--kubeconfig", kubeconfig, *words]
-    done = subprocess.run(command, input=text, capture_output=True, text=True)
+    done = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
     if done.returncode:
         raise OSError(f"stay {' '.join(words)}: {done.stderr}")
     return done.stdout
@@ -81,7 +81,7 @@ def answers(kubeconfig: Path, wanted: str, *words: str) -> bool:
 def have_joined(data: Path, port: int) -> bool:
     """Whether three masters vote in the store."""
     command = [programs / "forestay", "members", f"--data-dir={data}", f"--at=127.0.0.1:{port}"]
-    lines = subprocess.run(command, capture_output=True, text=True).stdout.splitlines()
+    lines = subprocess.run(command, capture_output=True, text=True, check=False).stdout.splitlines()
     return len(lines) == 3 and not any("learns" in line for line in lines)
 
 
@@ -156,7 +156,7 @@ def main() -> None:
     folder, ports = Path(tempfile.mkdtemp(prefix="forestay-clients.")), free_ports()
     flags = ["--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--runtime=fake", "--proxy-mode=recording"]
     flags += ["--masters=3", "--node-name=n1", "--compaction-seconds=2", f"--data-dir={folder}/data"]
-    flags += [f"--{name}-port={port}" for name, port in zip(PORTS, ports)]
+    flags += [f"--{name}-port={port}" for name, port in zip(PORTS, ports, strict=False)]
     with open(folder / "log", "w") as log:
         server = subprocess.Popen([programs / "forestay", "up", *flags], stdout=log, stderr=log)
     is_well = False

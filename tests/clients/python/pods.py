@@ -33,10 +33,15 @@ def from_kubeconfig(path):
     """server, CA, certificate and key of the current context."""
     with open(path) as file:
         config = yaml.safe_load(file)
-    named = lambda kind, name: next(entry[kind] for entry in config[kind + "s"] if entry["name"] == name)
+
+    def named(kind, name):
+        return next(entry[kind] for entry in config[kind + "s"] if entry["name"] == name)
+
+    def pem(entry, key):
+        return base64.b64decode(entry[key + "-data"])
+
     context = named("context", config["current-context"])
     cluster, user = named("cluster", context["cluster"]), named("user", context["user"])
-    pem = lambda entry, key: base64.b64decode(entry[key + "-data"])
     return (
         cluster["server"].removeprefix("https://"),
         pem(cluster, "certificate-authority"),
@@ -46,7 +51,10 @@ def from_kubeconfig(path):
 
 
 def from_files(server, ca, cert, key):
-    read = lambda path: open(path, "rb").read()
+    def read(path):
+        with open(path, "rb") as file:
+            return file.read()
+
     return server, read(ca), read(cert), read(key)
 
 
@@ -110,7 +118,8 @@ class Pods:
 
 def show(event):
     pod = event.object.pod
-    print(f"{EVENT_NAMES[event.type]:9} {pod.metadata.name:32} {pod.status.phase:10} rv={pod.metadata.resource_version}", flush=True)
+    name, version = pod.metadata.name, pod.metadata.resource_version
+    print(f"{EVENT_NAMES[event.type]:9} {name:32} {pod.status.phase:10} rv={version}", flush=True)
 
 
 def watch(pods, seconds):

@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # The first process of a machine: TESTBED NAME INIT. It runs in new namespaces, sets up cgroups and private folders, and
 # executes INIT, which reaps orphaned processes.
 set -eu
@@ -33,7 +34,7 @@ if [ -f $groups/cgroup.controllers ]; then
     joined=$groups/processes/cgroup.procs
 else
     joined=
-    for place in $groups/*; do
+    for place in "$groups"/*; do
         [ -f "$place/cgroup.procs" ] || continue
         mount --bind "$place/$testbed/$name" "$place"
         joined="$joined $place/cgroup.procs"

@@ -1,3 +1,4 @@
+# shellcheck shell=sh disable=SC2086 # $left is a list of folders without spaces
 # Waits for the end of the test, even after a crash, and removes what the testbed left: TESTBED FOLDER.
 testbed=$1 folder=$2
 cat >/dev/null

@@ -133,7 +133,7 @@ export class Screen {
    */
   put(letter) {
     const row = this.lines[this.y] ?? [];
-    if (/^[\p{Mn}\p{Me}\u200d\ufe0f]$/u.test(letter)) {
+    if (/^(?:[\p{Mn}\p{Me}]|\u200d|\ufe0f)$/u.test(letter)) {
       // It belongs to the letter before.
       const before = row[this.x - 1];
       if (before) row[this.x - 1] = { ...before, text: before.text + letter };

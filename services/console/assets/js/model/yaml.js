@@ -105,7 +105,7 @@ export function podTemplateOf(text) {
  *
  * @param {string} text
  */
-export const comparable = (text) => text.replace(/^  (creationTimestamp|generation|resourceVersion|uid): .*\n/gm, "");
+export const comparable = (text) => text.replace(/^ {2}(creationTimestamp|generation|resourceVersion|uid): .*\n/gm, "");
 
 /**
  * What the objects of a text are called.

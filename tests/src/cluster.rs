@@ -1,7 +1,6 @@
 //! One-node clusters for tests, in this process or as separate processes, on free ports and in a temporary folder.
 
 use std::{
-    net::TcpListener,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::mpsc,
@@ -33,31 +32,14 @@ const PORT_FLAGS: [&str; 9] = [
     "--scheduler-port",
 ];
 
-/// Like [`free_ports`], with the ports that `up --masters` uses above each (plus 100 and 200) free as well. They are
-/// below the kernel's range for outgoing connections, so that the ports of a stopped master stay free.
+/// The port flags with ports of this test alone, as are those that `up --masters` uses above each (plus 100 and 200).
 pub fn spaced_free_ports() -> Vec<String> {
-    let mut held: Vec<(u16, Vec<TcpListener>)> = Vec::new();
-    while held.len() < PORT_FLAGS.len() {
-        let port = rand::random_range(10_000..30_000);
-        let all: Result<Vec<_>, _> =
-            [0, 100, 200].iter().map(|above| TcpListener::bind(("127.0.0.1", port + above))).collect();
-        if let Ok(all) = all {
-            held.push((port, all));
-        }
-    }
-    PORT_FLAGS.iter().zip(&held).map(|(flag, (port, _))| format!("{flag}={port}")).collect()
+    PORT_FLAGS.iter().zip(test_ports::claim()).map(|(flag, port)| format!("{flag}={port}")).collect()
 }
 
-/// The port flags with free ports, so that several tests can run at the same time.
-pub fn free_ports() -> Vec<String> {
-    // All ports are bound at the same time, so that they differ.
-    let held: Vec<_> = PORT_FLAGS.iter().map(|flag| (flag, TcpListener::bind("127.0.0.1:0").unwrap())).collect();
-    held.iter().map(|(flag, listener)| format!("{flag}={}", listener.local_addr().unwrap().port())).collect()
-}
-
-/// A free port.
+/// A port of this test alone.
 pub fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    test_ports::claim()[0]
 }
 
 #[derive(Parser)]
@@ -76,7 +58,7 @@ pub fn fake_node_settings(folder: &Path, more: &[&str]) -> Settings {
 
 /// Settings of a cluster on loopback below `folder`, on free ports.
 pub fn settings(folder: &Path, more: &[&str]) -> Settings {
-    settings_on(folder, free_ports(), more)
+    settings_on(folder, spaced_free_ports(), more)
 }
 
 /// Settings of a cluster on loopback below `folder`, on these ports.

@@ -17,6 +17,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("netfilter", &["model"]),
     ("fuzzing", &[]),
     ("skips", &[]),
+    ("test-ports", &[]),
     ("manual", &[]),
     ("pause", &[]),
     ("history", &["proto"]),

@@ -7,7 +7,6 @@ mod namespace;
 use std::{
     collections::BTreeMap,
     fs,
-    net::TcpListener,
     path::PathBuf,
     process::{Child, Command, ExitStatus, Stdio},
     time::Duration,
@@ -361,16 +360,9 @@ impl Drop for TestCluster {
     }
 }
 
-/// Unused ports below the range that the kernel uses for outgoing connections, so that a stopped member keeps its port.
+/// Ports of this test alone, also while a member is stopped.
 pub fn free_ports(count: usize) -> Vec<u16> {
-    let mut ports = BTreeMap::new();
-    while ports.len() < count {
-        let port = rand::random_range(10_000..30_000);
-        if let Ok(listener) = TcpListener::bind(("127.0.0.1", port)) {
-            ports.insert(port, listener);
-        }
-    }
-    ports.into_keys().collect()
+    test_ports::claim()[..count].to_vec()
 }
 
 /// Waits for a condition.

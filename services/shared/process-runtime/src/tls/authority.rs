@@ -8,20 +8,24 @@ use std::{
     time::Duration,
 };
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
 };
 use time::OffsetDateTime;
 
 use super::{
-    Error, Identity,
-    signing::{distinguished_name, sign},
+    AlternativeName, CertificateRequest, Error, Identity, certificates, reload,
+    request::alternative_name,
+    signing::{distinguished_name, public_key, random_serial, sign},
 };
 
 /// Ten years.
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+/// 2025-01-01, which is in the past whatever the clock says. An authority cannot be renewed, so one that is created under a wrong
+/// clock must be valid under the right one: it begins at this time, and its lifetime counts from it at the earliest.
+const AUTHORITY_BEGINS: Timestamp = Timestamp::constant(1_735_689_600, 0);
 /// Certificates are valid from this long ago, since clocks of machines differ.
 pub(super) const BACKDATING: Duration = Duration::from_secs(300);
 
@@ -33,6 +37,16 @@ pub struct Validity {
 }
 
 impl Validity {
+    /// When it becomes valid: some minutes before it was issued.
+    pub fn begins(&self) -> Timestamp {
+        self.issued.saturating_sub(BACKDATING).unwrap_or(self.issued)
+    }
+
+    /// Whether to renew at `now`: the time has come, or it was issued under a clock that was ahead.
+    pub fn is_due(&self, now: Timestamp) -> bool {
+        now < self.begins() || self.renewal() <= now
+    }
+
     /// When to renew: with a third of the lifetime left, so that renewal can fail for long.
     pub fn renewal(&self) -> Timestamp {
         self.ends - self.ends.duration_since(self.issued) / 3
@@ -55,8 +69,8 @@ impl Validity {
             Timestamp::from_second(time.timestamp()).map_err(|error| bad(error.to_string()))
         };
         let validity = certificate.validity();
-        let backdating = SignedDuration::try_from(BACKDATING).unwrap_or_default();
-        Ok(Self { issued: at(validity.not_before)? + backdating, ends: at(validity.not_after)? })
+        let issued = at(validity.not_before)?.checked_add(BACKDATING).map_err(|error| bad(error.to_string()))?;
+        Ok(Self { issued, ends: at(validity.not_after)? })
     }
 }
 
@@ -154,11 +168,46 @@ impl Ca {
     /// # Errors
     /// A name is neither a DNS name nor an IP address.
     pub fn issue(&self, subject: &Subject, lifetime: Duration) -> Result<Identity, Error> {
+        self.issue_at(subject, lifetime, Timestamp::now())
+    }
+
+    /// Like [`Ca::issue`], at the time `now`.
+    ///
+    /// # Errors
+    /// As [`Ca::issue`].
+    pub fn issue_at(&self, subject: &Subject, lifetime: Duration, now: Timestamp) -> Result<Identity, Error> {
         let failed = |source| Error::Issue { subject: subject.common_name.clone(), source };
         let key = KeyPair::generate().map_err(failed)?;
-        let params = leaf(subject, lifetime).map_err(failed)?;
+        let params = leaf(subject, lifetime, now)?;
         let cert_pem = sign(&params, &distinguished_name(subject), &key, &self.issuer).map_err(failed)?;
         Ok(Identity::new(cert_pem, key.serialize_pem()))
+    }
+
+    /// Whether `identity` is what [`Ca::issue`] gives for this subject and lifetime, at whatever time, with its own key.
+    pub fn has_issued(&self, identity: &Identity, subject: &Subject, lifetime: Duration) -> bool {
+        let compared = || {
+            let (own, leaf) = (certificates(&self.cert_pem).ok()?, certificates(&identity.cert_pem).ok()?);
+            let validity = Validity::of(&leaf[0]).ok()?;
+            let (_, own) = x509_parser::parse_x509_certificate(&own[0]).ok()?;
+            let (_, leaf) = x509_parser::parse_x509_certificate(&leaf[0]).ok()?;
+            leaf.verify_signature(Some(own.public_key())).ok()?;
+            reload::certified(identity).ok()?;
+            let listed = leaf.subject_alternative_name().ok()?;
+            let listed = listed.iter().flat_map(|names| &names.value.general_names);
+            let listed: Vec<AlternativeName> = listed.filter_map(|name| alternative_name(name).ok()?).collect();
+            let name = |name: &String| name.parse().map_or(AlternativeName::Dns(name.clone()), AlternativeName::Ip);
+            let wanted: Vec<AlternativeName> = subject.names.iter().map(name).collect();
+            let usage = leaf.extended_key_usage().ok()??.value;
+            Some(
+                leaf.subject().as_raw() == distinguished_name(subject)
+                    && listed.iter().all(|name| wanted.contains(name))
+                    && wanted.iter().all(|name| listed.contains(name))
+                    && usage.server_auth == (subject.usage != Usage::Client)
+                    && usage.client_auth == (subject.usage != Usage::Server)
+                    && validity.ends.duration_since(validity.issued).unsigned_abs() == lifetime,
+            )
+        };
+        compared().unwrap_or(false)
     }
 
     /// Issues a certificate for the key of a [`Request`], in PEM format. Everything else in the request is ignored.
@@ -167,9 +216,10 @@ impl Ca {
     /// The request is invalid or not signed with its key, or a name is neither a DNS name nor an IP address.
     pub fn certify(&self, request_pem: &str, subject: &Subject, lifetime: Duration) -> Result<String, Error> {
         let failed = |source| Error::Issue { subject: subject.common_name.clone(), source };
-        let request = CertificateSigningRequestParams::from_pem(request_pem).map_err(failed)?;
-        let params = leaf(subject, lifetime).map_err(failed)?;
-        sign(&params, &distinguished_name(subject), &request.public_key, &self.issuer).map_err(failed)
+        let request = CertificateRequest::parse(request_pem.as_bytes())?;
+        let params = leaf(subject, lifetime, Timestamp::now())?;
+        sign(&params, &distinguished_name(subject), &public_key(&request).map_err(failed)?, &self.issuer)
+            .map_err(failed)
     }
 
     /// A CA from its certificate and private key.
@@ -194,7 +244,8 @@ impl Ca {
         params.distinguished_name.push(DnType::CommonName, common_name);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        set_lifetime(&mut params, AUTHORITY_LIFETIME);
+        params.not_before = date_time(AUTHORITY_BEGINS);
+        params.not_after = date_time(Timestamp::now().max(AUTHORITY_BEGINS)) + AUTHORITY_LIFETIME;
         let key = KeyPair::generate().map_err(failed)?;
         let certificate = params.self_signed(&key).map_err(failed)?;
         Ok(Identity::new(certificate.pem(), key.serialize_pem()))
@@ -202,15 +253,19 @@ impl Ca {
 }
 
 /// All of a certificate but its subject.
-fn leaf(subject: &Subject, lifetime: Duration) -> Result<CertificateParams, rcgen::Error> {
-    let mut params = CertificateParams::new(subject.names.clone())?;
+fn leaf(subject: &Subject, lifetime: Duration, now: Timestamp) -> Result<CertificateParams, Error> {
+    let failed = |source| Error::Issue { subject: subject.common_name.clone(), source };
+    let mut params = CertificateParams::new(subject.names.clone()).map_err(failed)?;
+    params.serial_number = Some(random_serial()?);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
     params.extended_key_usages = match subject.usage {
         Usage::Server => vec![ExtendedKeyUsagePurpose::ServerAuth],
         Usage::Client => vec![ExtendedKeyUsagePurpose::ClientAuth],
         Usage::Both => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
     };
-    set_lifetime(&mut params, lifetime);
+    // Verifiers read no time before 1970, where a machine without a clock starts.
+    params.not_before = (date_time(now) - BACKDATING).max(OffsetDateTime::UNIX_EPOCH);
+    params.not_after = date_time(now) + lifetime;
     Ok(params)
 }
 
@@ -231,10 +286,8 @@ pub fn write_private(path: &Path, text: &str) -> Result<(), Error> {
     written.map_err(|source| file("write", path, source))
 }
 
-fn set_lifetime(params: &mut CertificateParams, lifetime: Duration) {
-    let now = OffsetDateTime::now_utc();
-    params.not_before = now - BACKDATING;
-    params.not_after = now + lifetime;
+fn date_time(time: Timestamp) -> OffsetDateTime {
+    OffsetDateTime::from_unix_timestamp(time.as_second()).unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }
 
 fn file(action: &'static str, path: &Path, source: std::io::Error) -> Error {
@@ -286,6 +339,36 @@ mod tests {
         assert_eq!(ends.duration_since(identity.validity().unwrap().renewal()).as_secs(), 30);
         let broken = request.request_pem.replacen('A', "B", 3);
         assert!(ca.certify(&broken, &subject, Duration::from_secs(90)).is_err());
+    }
+
+    #[test]
+    fn a_certificate_of_the_future_is_due_and_an_authority_is_never_one() {
+        let (ca, now, hour) = (Ca::create("test").unwrap(), Timestamp::now(), Duration::from_secs(3600));
+        let is_due =
+            |issued| ca.issue_at(&Subject::client("a", &[]), 3 * hour, issued).unwrap().validity().unwrap().is_due(now);
+        assert_eq!([now - 2 * hour, now - hour, now, now + hour].map(is_due), [true, false, false, true]);
+        let own = PeerCertificate::from_pem(ca.cert_pem()).unwrap().validity().unwrap();
+        assert_eq!(own.begins().to_string(), "2025-01-01T00:00:00Z");
+    }
+
+    #[test]
+    fn an_authority_knows_what_it_would_issue_again() {
+        let (ca, lifetime) = (Ca::create("test").unwrap(), Duration::from_secs(60));
+        let subject = Subject::server("m1", ["m1", "10.0.0.1", "fd00::1"]);
+        let identity = ca.issue(&subject, lifetime).unwrap();
+        assert!(ca.has_issued(&identity, &subject, lifetime));
+        assert!(!ca.has_issued(&identity, &subject, 2 * lifetime));
+        assert!(!Ca::create("test").unwrap().has_issued(&identity, &subject, lifetime));
+        let other_key = Identity::new(identity.cert_pem.clone(), Request::create().unwrap().key_pem);
+        assert!(!ca.has_issued(&other_key, &subject, lifetime));
+        for other in [
+            Subject::server("m2", subject.names.clone()),
+            Subject::server("m1", ["m1", "10.0.0.1"]),
+            Subject::server("m1", ["m1", "10.0.0.1", "fd00::1", "10.0.0.2"]),
+            Subject { usage: Usage::Both, ..subject.clone() },
+        ] {
+            assert!(!ca.has_issued(&identity, &other, lifetime), "{other:?}");
+        }
     }
 
     #[test]

@@ -3,9 +3,11 @@
 mod authority;
 mod channel;
 mod credentials;
+mod early_clients;
 pub(crate) mod handshake;
 mod pinned;
 mod reload;
+mod request;
 mod signing;
 mod trust;
 mod unverified;
@@ -19,13 +21,14 @@ use rustls::{
     client::verify_server_name,
     crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
-    server::{ParsedCertificate, WebPkiClientVerifier},
+    server::{ParsedCertificate, WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 
 pub use authority::{Ca, Request, Subject, Usage, Validity, write_private};
 pub use channel::{ClientTls, Connector, Servers, authority, channel, channel_pinned, channel_to, endpoints};
 pub use credentials::{CredentialSource, RequestCredentials};
 pub use pinned::{Fingerprint, Pinned, fingerprint};
+pub use request::{AlternativeName, CertificateRequest, RequestError};
 pub use trust::Trust;
 pub use unverified::connect_unverified;
 
@@ -45,6 +48,10 @@ pub enum Error {
     #[error("the server address {address:?} is not of the form https://host:port")]
     Address { address: String },
 }
+
+/// The common name of the certificate that API servers show to kubelets. Kubelets know it by the group `system:masters`; every
+/// other server refuses it, so that a request which is forwarded with it has no rights elsewhere.
+pub const KUBELET_CLIENT: &str = "system:apiserver";
 
 const PRIVATE_KEY: &str = "-----BEGIN PRIVATE KEY-----";
 
@@ -126,6 +133,14 @@ impl Identity {
         Validity::of(&certificates(&self.cert_pem)?[0])
     }
 
+    /// The certificate, as the other side of a connection sees it.
+    ///
+    /// # Errors
+    /// There is no certificate.
+    pub fn certificate(&self) -> Result<PeerCertificate, Error> {
+        PeerCertificate::from_pem(&self.cert_pem)
+    }
+
     /// Whether the certificate is valid for `host`, a DNS name or an IP address.
     pub fn is_valid_for(&self, host: &str) -> bool {
         certificates(&self.cert_pem).is_ok_and(|chain| PeerCertificate::new(&chain[0]).is_valid_for(host))
@@ -157,13 +172,37 @@ pub fn server_config(
     client_auth: ClientAuth,
     alpn: &[&str],
 ) -> Result<Arc<ServerConfig>, Error> {
+    server_config_of(identity, client_verifier(client_ca_pem, client_auth)?, alpn)
+}
+
+/// Like [`server_config`] with [`ClientAuth::Optional`], but the handshake also accepts certificates whose validity has not
+/// begun. The server must check [`Validity::begins`] for each request, and allow those clients nothing but a renewal.
+///
+/// # Errors
+/// A certificate or key is invalid.
+pub fn server_config_for_renewals(
+    identity: &Identity,
+    client_ca_pem: &str,
+    alpn: &[&str],
+) -> Result<Arc<ServerConfig>, Error> {
+    let verifier = early_clients::EarlyClients(client_verifier(client_ca_pem, ClientAuth::Optional)?);
+    server_config_of(identity, Arc::new(verifier), alpn)
+}
+
+fn client_verifier(client_ca_pem: &str, client_auth: ClientAuth) -> Result<Arc<dyn ClientCertVerifier>, Error> {
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(client_ca_pem)?), provider());
     let verifier = match client_auth {
         ClientAuth::Optional => verifier.allow_unauthenticated(),
         ClientAuth::Required => verifier,
     };
-    let verifier =
-        verifier.build().map_err(|error| Error::Pem { what: "the client authority", reason: error.to_string() })?;
+    verifier.build().map_err(|error| Error::Pem { what: "the client authority", reason: error.to_string() })
+}
+
+fn server_config_of(
+    identity: &Identity,
+    verifier: Arc<dyn ClientCertVerifier>,
+    alpn: &[&str],
+) -> Result<Arc<ServerConfig>, Error> {
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(verifier)
@@ -211,6 +250,30 @@ pub struct PeerCertificate(Arc<CertificateDer<'static>>);
 impl PeerCertificate {
     pub fn new(certificate: &CertificateDer<'_>) -> Self {
         Self(Arc::new(certificate.clone().into_owned()))
+    }
+
+    /// The first certificate of a text. Nothing is verified.
+    ///
+    /// # Errors
+    /// The text holds none.
+    pub fn from_pem(pem: &str) -> Result<Self, Error> {
+        Ok(Self::new(&certificates(pem)?[0]))
+    }
+
+    /// `None` if it cannot be read, or has no common name.
+    pub fn subject(&self) -> Option<Peer> {
+        peer_subject(&self.0)
+    }
+
+    /// `None` if it cannot be read.
+    pub fn validity(&self) -> Option<Validity> {
+        Validity::of(&self.0).ok()
+    }
+
+    /// Its serial number in hexadecimal digits, upper case and without leading zeros; `None` if it cannot be read.
+    pub fn serial_number(&self) -> Option<String> {
+        let (_, certificate) = x509_parser::parse_x509_certificate(&self.0).ok()?;
+        Some(certificate.serial.to_str_radix(16).to_uppercase())
     }
 
     /// Whether it is valid for `host`, a DNS name or an IP address.

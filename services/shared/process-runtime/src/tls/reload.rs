@@ -59,7 +59,7 @@ impl ReloadingCertificate {
     }
 }
 
-fn certified(identity: &Identity) -> Result<CertifiedKey, Error> {
+pub(super) fn certified(identity: &Identity) -> Result<CertifiedKey, Error> {
     let (chain, key) = identity.parts()?;
     Ok(CertifiedKey::from_der(chain, key, &provider())?)
 }

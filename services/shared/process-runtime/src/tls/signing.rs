@@ -1,7 +1,7 @@
 //! What a certificate authority signs: subjects in which an attribute may occur several times, and requests that say
 //! themselves what they ask for.
 
-use std::{net::IpAddr, time::Duration};
+use std::time::Duration;
 
 use pem::{EncodeConfig, LineEnding, Pem};
 use rcgen::{
@@ -9,14 +9,12 @@ use rcgen::{
     SerialNumber, SigningKey, SubjectPublicKeyInfo,
 };
 use time::OffsetDateTime;
-use x509_parser::{
-    certification_request::X509CertificationRequest,
-    extensions::{GeneralName, ParsedExtension},
-    prelude::FromDer,
-};
 use yasna::models::ObjectIdentifier;
 
-use super::{Ca, Error, Subject, Validity, authority::BACKDATING, certificates, provider};
+use super::{
+    AlternativeName, Ca, CertificateRequest, Error, RequestError, Subject, Validity, authority::BACKDATING,
+    certificates, provider,
+};
 
 const COMMON_NAME: [u64; 4] = [2, 5, 4, 3];
 const ORGANIZATION: [u64; 4] = [2, 5, 4, 10];
@@ -26,27 +24,37 @@ const SUBJECT: usize = 5;
 /// A certificate that lives shorter than this keeps its whole lifetime, although it begins before now.
 const SHORT_LIFETIME: Duration = Duration::from_secs(8 * 3600);
 
+impl From<RequestError> for Error {
+    fn from(error: RequestError) -> Self {
+        Self::Pem { what: "a certificate request", reason: error.to_string() }
+    }
+}
+
 impl Ca {
+    /// Like [`Ca::sign`], for a request that is not read yet.
+    ///
+    /// # Errors
+    /// As [`CertificateRequest::parse`] and [`Ca::sign`].
+    pub fn sign_request(&self, request_pem: &[u8], usages: &[String], lifetime: Duration) -> Result<String, Error> {
+        self.sign(&CertificateRequest::parse(request_pem)?, usages, lifetime)
+    }
+
     /// Signs a request for what it asks: its subject, its names and its key. Who may have that is decided before.
     ///
     /// `usages` are those of Kubernetes' certificates API, such as "client auth". The certificate is never that of an authority,
     /// and ends with this one at the latest.
     ///
     /// # Errors
-    /// If the request cannot be read, was not signed with its own key, a usage is unknown, or this authority has ended.
-    pub fn sign_request(&self, request_pem: &[u8], usages: &[String], lifetime: Duration) -> Result<String, Error> {
+    /// If a name or a usage is invalid, or this authority has ended.
+    pub fn sign(&self, request: &CertificateRequest, usages: &[String], lifetime: Duration) -> Result<String, Error> {
         let unreadable = |reason: String| Error::Pem { what: "a certificate request", reason };
         let failed = |source| Error::Issue { subject: "a certificate request".to_owned(), source };
-        let block = pem::parse(request_pem).map_err(|error| unreadable(error.to_string()))?;
-        let (_, request) =
-            X509CertificationRequest::from_der(block.contents()).map_err(|error| unreadable(error.to_string()))?;
-        request.verify_signature().map_err(|error| unreadable(error.to_string()))?;
 
         let mut params = CertificateParams::default();
         params.serial_number = Some(random_serial()?);
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
-        params.subject_alt_names = alternative_names(&request).map_err(failed)?;
+        params.subject_alt_names = request.names().iter().map(san).collect::<Result<_, _>>().map_err(failed)?;
         for usage in usages {
             add_usage(&mut params, usage).map_err(unreadable)?;
         }
@@ -60,9 +68,7 @@ impl Ca {
         let start = if lifetime < SHORT_LIFETIME { now } else { params.not_before };
         params.not_after = (start + lifetime).min(ends);
 
-        let info = &request.certification_request_info;
-        let key = SubjectPublicKeyInfo::from_der(info.subject_pki.raw).map_err(failed)?;
-        sign(&params, info.subject.as_raw(), &key, &self.issuer).map_err(failed)
+        sign(&params, &request.subject, &public_key(request).map_err(failed)?, &self.issuer).map_err(failed)
     }
 }
 
@@ -123,7 +129,7 @@ fn sequence(parts: &[Vec<u8>]) -> Vec<u8> {
 }
 
 /// Two certificates of one key must differ in their numbers.
-fn random_serial() -> Result<SerialNumber, Error> {
+pub(super) fn random_serial() -> Result<SerialNumber, Error> {
     let mut number = [0; 16];
     let filled = provider().secure_random.fill(&mut number);
     filled.map_err(|_| Error::Rustls(rustls::Error::FailedToGetRandomBytes))?;
@@ -132,30 +138,17 @@ fn random_serial() -> Result<SerialNumber, Error> {
     Ok(SerialNumber::from_slice(&number))
 }
 
-/// The DNS names, addresses, URIs and mail addresses that a request wants to be valid for.
-fn alternative_names(request: &X509CertificationRequest<'_>) -> Result<Vec<SanType>, rcgen::Error> {
-    let mut names = Vec::new();
-    for extension in request.requested_extensions().into_iter().flatten() {
-        let ParsedExtension::SubjectAlternativeName(wanted) = extension else { continue };
-        for name in &wanted.general_names {
-            names.extend(match name {
-                GeneralName::DNSName(name) => Some(SanType::DnsName((*name).try_into()?)),
-                GeneralName::URI(name) => Some(SanType::URI((*name).try_into()?)),
-                GeneralName::RFC822Name(name) => Some(SanType::Rfc822Name((*name).try_into()?)),
-                GeneralName::IPAddress(bytes) => Some(SanType::IpAddress(address(bytes)?)),
-                _ => None,
-            });
-        }
-    }
-    Ok(names)
+pub(super) fn public_key(request: &CertificateRequest) -> Result<SubjectPublicKeyInfo, rcgen::Error> {
+    SubjectPublicKeyInfo::from_der(&request.public_key)
 }
 
-fn address(bytes: &[u8]) -> Result<IpAddr, rcgen::Error> {
-    if let Ok(bytes) = <[u8; 4]>::try_from(bytes) {
-        return Ok(bytes.into());
-    }
-    let bytes = <[u8; 16]>::try_from(bytes).map_err(|_| rcgen::Error::InvalidIpAddressOctetLength(bytes.len()))?;
-    Ok(bytes.into())
+fn san(name: &AlternativeName) -> Result<SanType, rcgen::Error> {
+    Ok(match name {
+        AlternativeName::Dns(name) => SanType::DnsName(name.as_str().try_into()?),
+        AlternativeName::Uri(name) => SanType::URI(name.as_str().try_into()?),
+        AlternativeName::Email(name) => SanType::Rfc822Name(name.as_str().try_into()?),
+        AlternativeName::Ip(address) => SanType::IpAddress(*address),
+    })
 }
 
 /// # Errors
@@ -202,7 +195,7 @@ fn add_usage(params: &mut CertificateParams, usage: &str) -> Result<(), String> 
 #[cfg(test)]
 mod tests {
     use rustls::pki_types::{CertificateDer, pem::PemObject};
-    use x509_parser::parse_x509_certificate;
+    use x509_parser::{extensions::GeneralName, parse_x509_certificate};
 
     use super::*;
     use crate::tls::{Peer, peer_subject};
@@ -279,6 +272,8 @@ mod tests {
         let hour = Duration::from_secs(3600);
         assert!(ca.sign_request(request.as_bytes(), &["fun".to_owned()], hour).is_err());
         assert!(ca.sign_request(b"no PEM", &["client auth".to_owned()], hour).is_err());
+        let twice = format!(" {request}{request}");
+        assert!(ca.sign_request(twice.as_bytes(), &["client auth".to_owned()], hour).is_err());
         // The signature of another request.
         let block = pem::parse(&request).unwrap();
         let mut contents = block.into_contents();

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use proto::{Resource, codec::schema, k8s::core::v1::Secret};
 use sha2::{Digest, Sha256};
 
-pub(crate) use self::secret::forget_token;
+pub(crate) use self::secret::{SentToken, forget_token};
 use self::{
     bootstrap::BootstrapToken,
     verified::{ObjectKey, TokenHash, VerifiedToken},

@@ -1,5 +1,6 @@
 //! Secrets of the type `kubernetes.io/service-account-token`: the API server fills in a token that does not expire.
 
+use prost::Message;
 use proto::{
     Kind,
     k8s::core::v1::{Secret, ServiceAccount},
@@ -10,6 +11,7 @@ use super::{
     signing_keys::SigningKey,
 };
 use crate::{
+    api::StoredObject,
     handlers::Api,
     registry,
     status_error::{Result, StatusError},
@@ -39,6 +41,30 @@ impl Api {
 pub(crate) fn forget_token(object: &mut dyn registry::AnyObject) {
     if let Some(secret) = object.as_kind_mut::<Secret>().filter(|secret| secret.r#type == TYPE) {
         secret.data.remove(TOKEN);
+    }
+}
+
+/// The token that the creator of an object has sent in it.
+pub(crate) struct SentToken(Option<Vec<u8>>);
+
+impl SentToken {
+    pub fn of(object: &dyn registry::AnyObject) -> Self {
+        Self(object.as_kind::<Secret>().and_then(|secret| secret.data.get(TOKEN).cloned()))
+    }
+
+    /// The answer to create, without a token that the server has filled in: reading that needs the right to read Secrets.
+    ///
+    /// # Errors
+    /// If the created object cannot be decoded.
+    pub fn hide_other(&self, created: StoredObject) -> Result<StoredObject> {
+        if created.gvk.arm != Secret::ARM {
+            return Ok(created);
+        }
+        let mut secret = Secret::decode(created.raw.clone()).map_err(StatusError::internal)?;
+        if secret.r#type != TYPE || secret.data.remove(TOKEN) == self.0 {
+            return Ok(created);
+        }
+        Ok(StoredObject::new(created.resource, created.revision, secret.encode_to_vec().into()))
     }
 }
 

@@ -41,6 +41,7 @@ pub(crate) struct Metrics {
     watchers: IntGauge,
     wake_ups: IntCounter,
     flow: FlowFamilies,
+    pub request_panics: IntCounter,
     pub audit_events: IntCounter,
     /// Lost events, by what has lost them.
     pub audit_errors: IntCounterVec,
@@ -196,6 +197,10 @@ impl Default for Metrics {
                 "aggregator_unavailable_apiservice_total",
                 "Times that an APIService of another server became unavailable.",
                 &["name", "reason"],
+            ),
+            request_panics: registered(
+                &registry,
+                IntCounter::new("forestay_request_panics_total", "Requests that a panic has failed."),
             ),
             audit_events: registered(
                 &registry,

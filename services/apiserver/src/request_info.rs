@@ -1,17 +1,18 @@
-//! What a request asks for, in the words of Kubernetes' audit log, flow schemas and metrics: verb, resource, namespace, name.
+//! What a request asks for: verb, resource, namespace, name. Audit, fairness, metrics and the REST routes all read this one.
 //!
-//! Paths are read by their form alone, whether the resource exists or not.
+//! Paths are read by their form alone, whether the resource exists or not. `grpc::request` reads the same from messages.
 
 use http::{Method, Uri};
-use prost::Message;
-use proto::{codec::schema, forestay::api::v1 as wire};
 
-use crate::{http::percent_decoded, storage::protobuf_field};
+use crate::{
+    api::verbs::CONNECTIONS,
+    http::{percent_decoded, query::Query},
+};
 
 /// What follows a namespace in a path and is no resource in it.
 const NAMESPACE_SUBRESOURCES: [&str; 2] = ["status", "finalize"];
-/// Subresources whose requests last as long as their clients want.
-const LONG_RUNNING: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
+/// `/apis/GROUP/VERSION/watch/namespaces/NAMESPACE/RESOURCE/NAME/SUBRESOURCE`
+const SEGMENTS_MAX: usize = 9;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestInfo {
@@ -31,76 +32,82 @@ pub struct RequestInfo {
     pub name: String,
     /// Most objects that a list without selectors returns; 0 for all.
     pub limit: u64,
+    /// What follows the subresource in the path, as it was sent.
+    pub remainder: String,
 }
 
 impl RequestInfo {
     /// Reads a REST request.
     pub fn of_rest(method: &Method, uri: &Uri) -> Self {
-        let other = || Self { verb: method.as_str().to_lowercase(), path: uri.path().to_owned(), ..Self::default() };
-        let segments: Vec<&str> = uri.path().split('/').filter(|segment| !segment.is_empty()).collect();
-        let (group, version, mut parts) = match segments.as_slice() {
-            ["api", version, parts @ ..] if !parts.is_empty() => ("", *version, parts),
-            ["apis", group, version, parts @ ..] if !parts.is_empty() => (*group, *version, parts),
-            _ => return other(),
+        Self::of_resource(method, uri).unwrap_or_else(|| Self::of_path(&method.as_str().to_lowercase(), uri.path()))
+    }
+
+    /// A request that is about no resource.
+    pub fn of_path(verb: &str, path: &str) -> Self {
+        Self { verb: verb.to_owned(), path: path.to_owned(), ..Self::default() }
+    }
+
+    fn of_resource(method: &Method, uri: &Uri) -> Option<Self> {
+        let path = uri.path();
+        let sent = || path.split('/').skip(1).take(SEGMENTS_MAX);
+        let decoded: Vec<String> = sent().take_while(|part| !part.is_empty()).map_while(percent_decoded).collect();
+        let segments: Vec<&str> = decoded.iter().map(String::as_str).collect();
+        let (group, version, parts) = match segments.as_slice() {
+            ["api", version, parts @ ..] => ("", *version, parts),
+            ["apis", group, version, parts @ ..] => (*group, *version, parts),
+            _ => return None,
         };
-        let mut verb = match *method {
+        let (has_watch_prefix, parts) = match parts {
+            ["watch", rest @ ..] if !rest.is_empty() => (true, rest),
+            _ => (false, parts),
+        };
+        let (mut namespace, parts) = match parts {
+            ["namespaces", _, part] if group.is_empty() && NAMESPACE_SUBRESOURCES.contains(part) => ("", parts),
+            ["namespaces", namespace, rest @ ..] if !rest.is_empty() => (*namespace, rest),
+            _ => ("", parts),
+        };
+        let part = |index: usize| parts.get(index).copied().unwrap_or_default();
+        let (resource, name, subresource) = (*parts.first()?, part(1), part(2));
+        let used = segments.len() - parts.len().saturating_sub(3);
+        let remainder = path.get(sent().take(used).map(|part| part.len() + 1).sum::<usize>()..)?;
+        if subresource.is_empty() && !matches!(remainder, "" | "/") {
+            return None;
+        }
+        if group.is_empty() && resource == "namespaces" {
+            // A Namespace is in no other one.
+            namespace = Some(name).filter(|_| namespace.is_empty())?;
+        }
+        let query = uri.query().and_then(|_| Query::of(uri).ok()).unwrap_or_default();
+        let verb = match *method {
+            Method::GET | Method::HEAD if has_watch_prefix => "watch",
+            _ if has_watch_prefix => return None,
+            Method::GET | Method::HEAD if subresource.is_empty() && is_watch(&query) => "watch",
+            Method::GET | Method::HEAD if name.is_empty() => "list",
             Method::GET | Method::HEAD => "get",
             Method::POST => "create",
             Method::PUT => "update",
             Method::PATCH => "patch",
+            Method::DELETE if name.is_empty() => "deletecollection",
             Method::DELETE => "delete",
             _ => "",
         };
-        if let ["watch", rest @ ..] = parts
-            && !rest.is_empty()
-        {
-            (verb, parts) = ("watch", rest);
-        }
-        let mut namespace = "";
-        if let ["namespaces", name, rest @ ..] = parts {
-            namespace = *name;
-            if !rest.is_empty() && !NAMESPACE_SUBRESOURCES.contains(&rest[0]) {
-                parts = rest;
-            }
-        }
-        let part = |index: usize| parts.get(index).map(|part| decoded(part)).unwrap_or_default();
-        let mut info = Self {
+        Some(Self {
+            is_resource: true,
             group: group.to_owned(),
             version: version.to_owned(),
-            resource: part(0),
-            name: part(1),
-            subresource: part(2),
-            namespace: decoded(namespace),
-            limit: limit(uri.query().unwrap_or_default()),
-            is_resource: true,
-            ..other()
-        };
-        if info.name.is_empty() {
-            verb = match verb {
-                "get" if is_watch(uri.query().unwrap_or_default()) => "watch",
-                "get" => "list",
-                "delete" => "deletecollection",
-                verb => verb,
-            };
-        }
-        verb.clone_into(&mut info.verb);
-        info
-    }
-
-    /// Reads a gRPC request by its method and first message.
-    pub fn of_grpc(path: &str, message: &[u8]) -> Self {
-        let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
-        let found = match service {
-            "forestay.api.v1.Objects" => of_objects(method, message),
-            "forestay.node.v1.Node" => of_node(method, message),
-            _ => None,
-        };
-        found.unwrap_or_else(|| Self { verb: "post".to_owned(), path: path.to_owned(), ..Self::default() })
+            resource: resource.to_owned(),
+            subresource: subresource.to_owned(),
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+            limit: limit(&query),
+            remainder: remainder.to_owned(),
+            ..Self::of_path(verb, path)
+        })
     }
 
     /// Whether the request may last: it has no place among those that are limited in number.
     pub fn is_long_running(&self) -> bool {
-        self.is_watch() || (self.is_resource && LONG_RUNNING.contains(&self.subresource.as_str()))
+        self.is_watch() || (self.is_resource && CONNECTIONS.contains(&self.subresource.as_str()))
     }
 
     pub fn is_watch(&self) -> bool {
@@ -112,167 +119,22 @@ impl RequestInfo {
     }
 }
 
-fn decoded(segment: &str) -> String {
-    let decoded = if segment.contains('%') { percent_decoded(segment) } else { None };
-    decoded.unwrap_or_else(|| segment.to_owned())
-}
-
-fn is_watch(query: &str) -> bool {
-    let values = query.split('&').filter_map(|pair| match pair.split_once('=') {
-        Some(("watch", value)) => Some(value),
-        None if pair == "watch" => Some(""),
-        _ => None,
-    });
-    values.take(1).any(|value| !matches!(value, "false" | "0"))
+/// An invalid value is refused later, or means true to an aggregated server.
+fn is_watch(query: &Query) -> bool {
+    query.flag("watch").map_or(true, |flag| flag == Some(true))
 }
 
 /// Selectors read all objects, whatever the limit.
-fn limit(query: &str) -> u64 {
-    let values = query.split('&').filter_map(|pair| pair.split_once('='));
-    if values.clone().any(|(name, _)| matches!(name, "labelSelector" | "fieldSelector")) {
+fn limit(query: &Query) -> u64 {
+    if query.get("labelSelector").or(query.get("fieldSelector")).is_some() {
         return 0;
     }
-    values.clone().find(|(name, _)| *name == "limit").and_then(|(_, limit)| limit.parse().ok()).unwrap_or(0)
-}
-
-fn of_objects(method: &str, message: &[u8]) -> Option<RequestInfo> {
-    let verb = match method {
-        "Get" => "get",
-        "List" => "list",
-        "Watch" => "watch",
-        "Create" => "create",
-        "Update" | "UpdateStatus" => "update",
-        "Patch" => "patch",
-        "Delete" => "delete",
-        "DeleteCollection" => "deletecollection",
-        "Bind" => return Some(of_binding(message)),
-        "Resources" => return Some(of_path("/apis")),
-        "Version" => return Some(of_path("/version")),
-        _ => return None,
-    };
-    let place: &[u32] = if verb == "watch" { &[1, 1] } else { &[1] };
-    let target = match protobuf_field::field(message, place) {
-        Some(protobuf_field::FieldValue::Bytes(target)) => wire::Target::decode(target).unwrap_or_default(),
-        _ => wire::Target::default(),
-    };
-    let sent = matches!(verb, "create" | "update").then(|| sent_object(message)).flatten();
-    let mut info = of_target(verb, target, sent);
-    if verb == "list"
-        && let Some(protobuf_field::FieldValue::Number(limit)) = protobuf_field::field(message, &[3])
-        && protobuf_field::field(message, &[2]).is_none()
-    {
-        info.limit = limit;
-    }
-    if method == "UpdateStatus" {
-        "status".clone_into(&mut info.subresource);
-    }
-    Some(info)
-}
-
-/// The object of a Create or Update.
-fn sent_object(message: &[u8]) -> Option<proto::Object> {
-    match protobuf_field::field(message, &[2]) {
-        Some(protobuf_field::FieldValue::Bytes(object)) => proto::Object::decode(object).ok(),
-        _ => None,
-    }
-}
-
-/// Fills in from the object what the target leaves out.
-fn of_target(verb: &str, target: wire::Target, sent: Option<proto::Object>) -> RequestInfo {
-    let wire::Target { mut group, mut version, mut resource, mut namespace, mut name, subresource } = target;
-    if let Some(object) = sent {
-        let own = schema().resources().iter().find(|info| info.arm == object.arm).filter(|_| resource.is_empty());
-        if let Some(own) = own {
-            let own = &own.resource;
-            (group, version, resource) = (own.group.clone(), own.version.clone(), own.plural.clone());
-        }
-        if (namespace.is_empty() || name.is_empty())
-            && let Ok(meta) = proto::envelope::metadata(&object.raw)
-        {
-            namespace = if namespace.is_empty() { meta.namespace } else { namespace };
-            // As in REST, whose requests for new objects name none.
-            name = if name.is_empty() && verb != "create" { meta.name } else { name };
-        }
-    }
-    if version.is_empty() {
-        version = schema().resource(&group, &resource).map(|info| info.resource.version.clone()).unwrap_or_default();
-    }
-    if group.is_empty() && resource == "namespaces" {
-        namespace.clone_from(&name);
-    }
-    let mut info = RequestInfo {
-        verb: verb.to_owned(),
-        is_resource: true,
-        group,
-        version,
-        resource,
-        subresource,
-        namespace,
-        name,
-        limit: 0,
-        path: String::new(),
-    };
-    info.path = path_of(&info);
-    info
-}
-
-/// The path of the same request in REST.
-fn path_of(info: &RequestInfo) -> String {
-    let RequestInfo { group, version, resource, subresource, namespace, name, .. } = info;
-    let mut path = if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") };
-    let namespace = Some(("namespaces", namespace.as_str())).filter(|_| resource != "namespaces");
-    let parts = namespace.into_iter().filter(|(_, name)| !name.is_empty()).flat_map(|(plural, name)| [plural, name]);
-    for part in parts.chain([resource.as_str(), name, subresource]).filter(|part| !part.is_empty()) {
-        path.push('/');
-        path.push_str(part);
-    }
-    path
-}
-
-fn of_path(path: &str) -> RequestInfo {
-    RequestInfo { verb: "get".to_owned(), path: path.to_owned(), ..RequestInfo::default() }
-}
-
-/// The scheduler binds many pods at once; the last one stands for all.
-fn of_binding(message: &[u8]) -> RequestInfo {
-    let target = wire::Target {
-        resource: "pods".to_owned(),
-        namespace: protobuf_field::text(message, &[1, 1]).to_owned(),
-        name: protobuf_field::text(message, &[1, 2]).to_owned(),
-        subresource: "binding".to_owned(),
-        ..wire::Target::default()
-    };
-    of_target("create", target, None)
-}
-
-fn of_node(method: &str, message: &[u8]) -> Option<RequestInfo> {
-    let (verb, subresource, container): (_, _, &[u32]) = match method {
-        "Logs" => ("get", "log", &[1]),
-        "Exec" => ("create", "exec", &[1, 1]),
-        "Attach" => ("create", "attach", &[1, 1]),
-        "PortForward" => ("create", "portforward", &[1]),
-        "Stats" => {
-            let node = protobuf_field::text(message, &[1]).to_owned();
-            let target = wire::Target { resource: "nodes".to_owned(), name: node, ..wire::Target::default() };
-            return Some(of_target("get", wire::Target { subresource: "stats".to_owned(), ..target }, None));
-        }
-        _ => return None,
-    };
-    let text = |field: u32| protobuf_field::text(message, &[container, &[field]].concat()).to_owned();
-    let target = wire::Target {
-        resource: "pods".to_owned(),
-        namespace: text(1),
-        name: text(2),
-        subresource: subresource.to_owned(),
-        ..wire::Target::default()
-    };
-    Some(of_target(verb, target, None))
+    query.get("limit").and_then(|limit| limit.parse().ok()).unwrap_or(0)
 }
 
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use proto::{Object, k8s::core::v1::Pod};
 
     use super::*;
 
@@ -298,6 +160,12 @@ mod tests {
             ("POST", "/api/v1/nodes/n%31/proxy/metrics"),
             ("GET", "/apis/apps/v1"),
             ("GET", "/metrics"),
+            ("GET", "/%61pi/v1/n%61mespaces/a/secrets"),
+            ("GET", "/api/v1/secrets?w%61tch=1"),
+            ("GET", "/api/v1/secrets?watch=False"),
+            ("GET", "/api/v1/namespaces/a/secrets/s?watch"),
+            ("GET", "/apis/example.com/v1/namespaces/a/status"),
+            ("DELETE", "/api/v1/watch/namespaces/a/pods/web"),
         ];
         let shown =
             requests.map(|(method, uri)| shown(&RequestInfo::of_rest(&method.parse().unwrap(), &uri.parse().unwrap())));
@@ -314,35 +182,12 @@ mod tests {
             create nodes.v1. /n1 proxy lasts
             get /apis/apps/v1
             get /metrics
-        "#]]
-        .assert_eq(&shown.concat());
-    }
-
-    #[test]
-    fn grpc_requests_are_named_as_in_rest() {
-        let target = |resource: &str, name: &str| {
-            let (resource, name, namespace) = (resource.to_owned(), name.to_owned(), "a".to_owned());
-            Some(wire::Target { resource, name, namespace, ..wire::Target::default() })
-        };
-        let mut pod = Pod::default();
-        proto::Kind::meta_mut(&mut pod).namespace = "a".to_owned();
-        let set = wire::WatchSet { target: target("pods", ""), ..Default::default() };
-        let info = |method: &str, message: Vec<u8>| {
-            let info = RequestInfo::of_grpc(&format!("/forestay.api.v1.Objects/{method}"), &message);
-            format!("{} {}\n", info.verb, info.path)
-        };
-        let created = wire::CreateRequest { object: Some(Object::of(&pod)), ..Default::default() };
-        let shown = [
-            info("Get", wire::GetRequest { target: target("pods", "web"), ..Default::default() }.encode_to_vec()),
-            info("Create", created.encode_to_vec()),
-            info("Watch", wire::WatchRequest { sets: vec![set] }.encode_to_vec()),
-            info("Version", Vec::new()),
-        ];
-        expect![[r#"
-            get /api/v1/namespaces/a/pods/web
-            create /api/v1/namespaces/a/pods
-            watch /api/v1/namespaces/a/pods
-            get /version
+            list secrets.v1. a/
+            watch secrets.v1. / lasts
+            list secrets.v1. /
+            watch secrets.v1. a/s lasts
+            list status.v1.example.com a/
+            delete /api/v1/watch/namespaces/a/pods/web
         "#]]
         .assert_eq(&shown.concat());
     }

@@ -41,7 +41,7 @@ use tracing::{debug, info, warn};
 use crate::{
     Options, aggregation,
     api::RequestContext,
-    auth::authentication::{self, Impersonator, Requester},
+    auth::authentication,
     bootstrap, caches, flow_control, grpc,
     handlers::Api,
     http as rest, metrics, middleware, service_addresses,
@@ -173,7 +173,7 @@ impl Server {
                 Some(Ok(connection)) => {
                     let info = connection.info().clone();
                     let context = authentication::of_certificate(info.peer.as_ref());
-                    self.serve_connection(connection, context, Some((info, &open)));
+                    self.serve_connection(connection, context, Origin::Socket(info, &open));
                 }
                 Some(Err(error)) => warn!(%error, "cannot accept a connection"),
                 None => break,
@@ -207,19 +207,34 @@ impl Server {
 
     /// An in-process gRPC channel to the API, as the user `context`.
     pub fn channel_as(&self, context: RequestContext) -> Channel {
+        self.channel(context, false)
+    }
+
+    /// As [`Server::channel_as`], for a route of [`Server::with_routes`] while it serves a request of that user. The calls
+    /// take no seats: the request holds one, and would wait for itself.
+    pub fn channel_within_request(&self, context: RequestContext) -> Channel {
+        self.channel(context, true)
+    }
+
+    fn channel(&self, context: RequestContext, is_seated: bool) -> Channel {
         let server = self.clone();
         let connector = tower::service_fn(move |_: http::Uri| {
             let (server, context) = (server.clone(), context.clone());
-            async move { Ok::<_, Infallible>(TokioIo::new(server.connect_as(context).await)) }
+            async move { Ok::<_, Infallible>(TokioIo::new(server.connect(context, is_seated).await)) }
         });
         Endpoint::from_static("http://apiserver.in-process").connect_with_connector_lazy(connector)
     }
 
     /// An in-process connection, as the user `context`.
+    #[cfg(test)]
     pub(crate) async fn connect_as(&self, context: RequestContext) -> DuplexStream {
+        self.connect(context, false).await
+    }
+
+    async fn connect(&self, context: RequestContext, is_seated: bool) -> DuplexStream {
         self.start().await;
         let (near, far) = tokio::io::duplex(DUPLEX_BYTES);
-        self.serve_connection(far, context, None);
+        self.serve_connection(far, context, Origin::InProcess { is_seated });
         near
     }
 
@@ -227,12 +242,23 @@ impl Server {
         &self,
         connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         context: RequestContext,
-        socket: Option<(ConnectInfo, &OpenConnections)>,
+        origin: Origin<'_>,
     ) {
         let Some((rest, grpc)) = self.routers.get().cloned() else { return };
-        let (info, open) = socket.map_or_else(Default::default, |(info, open)| (Some(info), open.clone()));
+        let (info, open, is_seated) = match origin {
+            Origin::Socket(info, open) => (Some(info), open.clone(), false),
+            Origin::InProcess { is_seated } => (None, OpenConnections::default(), is_seated),
+        };
         let expiry = info.as_ref().and_then(|info| info.certificate.as_ref()?.ends());
-        let service = ConnectionService { api: self.api.clone(), rest, grpc, context: Arc::new(context), info, expiry };
+        let service = ConnectionService {
+            api: self.api.clone(),
+            rest,
+            grpc,
+            context: Arc::new(context),
+            info,
+            expiry,
+            is_seated,
+        };
         // Hyper detects the HTTP version without a timeout: it waits for the HTTP/2 preface or something else.
         let (waiting, detected) = oneshot::channel::<()>();
         let (mut waiting, mut preface) = (Some(waiting), PREFACE);
@@ -275,6 +301,12 @@ impl Server {
             }
         });
     }
+}
+
+/// Where a connection comes from.
+enum Origin<'a> {
+    Socket(ConnectInfo, &'a OpenConnections),
+    InProcess { is_seated: bool },
 }
 
 /// See [`Server::downgrade`].
@@ -347,6 +379,8 @@ struct ConnectionService {
     info: Option<ConnectInfo>,
     /// When the client's certificate expires.
     expiry: Option<Timestamp>,
+    /// Its requests are part of another one, which holds the seat.
+    is_seated: bool,
 }
 
 impl hyper::service::Service<Request<hyper::body::Incoming>> for ConnectionService {
@@ -365,24 +399,15 @@ impl hyper::service::Service<Request<hyper::body::Incoming>> for ConnectionServi
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
         let router = if is_grpc { self.grpc.clone() } else { self.rest.clone() };
         let (api, connected) = (self.api.clone(), self.context.clone());
+        let arrival = middleware::Arrival { is_grpc, is_seated: self.is_seated };
         let has_expired = self.expiry.is_some_and(|expiry| later(expiry, EXPIRY_GRACE) < api.clock.now());
         Box::pin(async move {
             let authenticated = match has_expired {
                 true => Err(StatusError::unauthorized()),
                 false => api.authenticate(&connected, request.headers_mut()).await,
             };
-            match authenticated {
-                Ok(Requester { user, impersonator }) => {
-                    request.extensions_mut().insert(user);
-                    if let Some(user) = impersonator {
-                        request.extensions_mut().insert(Impersonator(user));
-                    }
-                }
-                Err(error) if is_grpc => return Ok(grpc::refused(error)),
-                Err(error) => return Ok(rest::refused(&error, request).await),
-            }
             let next = |request: Request<Body>| router.oneshot(request);
-            let response = middleware::serve(&api, request, is_grpc, next).await?;
+            let response = middleware::serve(&api, request, authenticated, arrival, next).await;
             Ok(if is_grpc {
                 response.map(|body| Body::new(grpc_until_shutdown(body, api.shutdown.clone())))
             } else {
@@ -412,7 +437,7 @@ mod tests {
         server.start().await;
         let connect = || {
             let (near, far) = tokio::io::duplex(DUPLEX_BYTES);
-            server.serve_connection(far, RequestContext::apiserver(), None);
+            server.serve_connection(far, RequestContext::apiserver(), Origin::InProcess { is_seated: false });
             near
         };
         for sent in ["", "PRI *"] {
@@ -444,7 +469,7 @@ mod tests {
         let certificate = Some(PeerCertificate::new(&certificate));
         let info = ConnectInfo { address: ([127, 0, 0, 1], 1).into(), peer: None, certificate };
         let (near, far) = tokio::io::duplex(DUPLEX_BYTES);
-        server.serve_connection(far, RequestContext::apiserver(), Some((info, &OpenConnections::default())));
+        server.serve_connection(far, RequestContext::apiserver(), Origin::Socket(info, &OpenConnections::default()));
         let client = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(near));
         let (mut requests, connection) = client.await.unwrap();
         let mut connection = tokio::spawn(connection);

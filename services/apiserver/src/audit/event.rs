@@ -10,13 +10,18 @@ use proto::{
     Object,
     codec::{proto_to_value, schema},
     envelope,
+    forestay::api::v1::CreateRequest,
+    k8s::meta::v1::Status,
 };
 use serde_json::{Map, Value, json};
 
-use crate::{api::RequestContext, registry::custom, request_info::RequestInfo, storage::protobuf_field};
+use super::policy::Level;
+use crate::{api::RequestContext, grpc::PREFIX_BYTES, registry::custom, request_info::RequestInfo};
 
 /// Largest body that is recorded: objects are smaller.
 pub(super) const BODY_BYTES_MAX: usize = 4 << 20;
+/// Longest header that is recorded.
+const HEADER_BYTES_MAX: usize = 1024;
 
 /// What is known when a request arrives.
 pub(super) struct Received<'a> {
@@ -36,7 +41,7 @@ pub(super) struct Received<'a> {
 /// The fields of an event that all stages have.
 pub(super) fn received(request: &Received<'_>) -> Map<String, Value> {
     let Received { id, level, uri, info, user, impersonated, headers, at, .. } = request;
-    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
+    let text = |name| headers.get(name).and_then(|value| value.to_str().ok()).map(shortened);
     let forwarded = text("x-forwarded-for").unwrap_or_default().split(',').map(str::trim);
     let sources = forwarded.chain(text("x-real-ip")).filter(|source| !source.is_empty()).map(str::to_owned);
     let mut event = Map::new();
@@ -61,7 +66,23 @@ pub(super) fn received(request: &Received<'_>) -> Map<String, Value> {
     event
 }
 
+/// Makes an event one about another part of the same gRPC request.
+pub(super) fn about(event: &mut Map<String, Value>, id: &str, level: Level, info: &RequestInfo) {
+    let fields = [("auditID", id), ("level", level.as_str()), ("requestURI", &info.path)];
+    event.extend(fields.map(|(name, value)| (name.to_owned(), json!(value))));
+    event.insert("objectRef".to_owned(), object_reference(info));
+}
+
+/// Each event of a request repeats its headers.
+pub(super) fn shortened(header: &str) -> &str {
+    header.get(..HEADER_BYTES_MAX).unwrap_or(header)
+}
+
 fn user_info(user: &RequestContext) -> Value {
+    // A failed login has no user.
+    if user.user.is_empty() {
+        return json!({});
+    }
     let mut info = json!({ "username": user.user });
     if !user.uid.is_empty() {
         info["uid"] = json!(user.uid);
@@ -129,12 +150,10 @@ fn decompressed(body: &Bytes) -> Option<Bytes> {
 
 /// The object that a gRPC message carries: the sent one of a request in its second field, or a returned one.
 pub(super) fn object_of_grpc(frame: &[u8], is_request: bool) -> Option<Value> {
-    let message = frame.get(5..)?;
-    let object = match (is_request, protobuf_field::field(message, &[2])) {
-        (true, Some(protobuf_field::FieldValue::Bytes(object))) => Object::decode(object).ok()?,
-        (true, _) => return None,
-        (false, _) => Object::decode(message).ok()?,
-    };
+    let message = frame.get(PREFIX_BYTES..)?;
+    // An UpdateRequest has the same fields.
+    let object =
+        if is_request { CreateRequest::decode(message).ok()?.object? } else { Object::decode(message).ok()? };
     if object.arm == custom::ARM {
         let type_meta = Some((object.api_version.as_str(), object.kind.as_str()));
         return proto_to_value(schema().custom_object(), &object.raw, type_meta).ok();
@@ -143,11 +162,11 @@ pub(super) fn object_of_grpc(frame: &[u8], is_request: bool) -> Option<Value> {
     proto_to_value(schema().message(arm.1)?, &object.raw, Some((arm.2, arm.3))).ok()
 }
 
-/// The HTTP code of a gRPC answer, and its Status if it is an error.
-pub(super) fn grpc_status(headers: &HeaderMap) -> (u16, Option<Value>) {
-    let Some(status) = crate::grpc::status_of(headers) else { return (200, None) };
-    let body = json!({ "kind": "Status", "status": "Failure", "message": status.message, "reason": status.reason });
-    (u16::try_from(status.code).unwrap_or(500), Some(body))
+/// The HTTP code of a Status that gRPC has sent, and its JSON if it is a failure.
+pub(super) fn of_status(status: &Status) -> (u16, Option<Value>) {
+    let Status { message, reason, code, .. } = status;
+    let body = || json!({ "kind": "Status", "status": "Failure", "message": message, "reason": reason });
+    (u16::try_from(*code).unwrap_or(500), (status.status != "Success").then(body))
 }
 
 /// Removes managedFields from an object, or from those of a list.

@@ -3,10 +3,12 @@
 //!
 //! Methods decode the request, call [`Api`], and encode the result. All rules are behind [`Api`], where REST uses them too.
 
+mod framing;
 mod images;
 mod network;
 mod node;
 mod objects;
+mod request;
 mod response;
 mod target;
 
@@ -18,7 +20,7 @@ use proto::forestay::{
 };
 use tonic::service::Routes;
 
-pub(crate) use self::response::status_of;
+pub(crate) use self::{framing::PREFIX_BYTES, request::read, response::status_of};
 use crate::{handlers::Api, http::body::SIZE_BYTES_MAX};
 
 /// Largest request of the services that need no authorization.

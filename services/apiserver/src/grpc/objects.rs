@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 
 use super::{
     response::{object, status, written},
-    target::{OwnedTarget, find, selection},
+    target::{OwnedTarget, selection, with_subresource},
     user,
 };
 use crate::{
@@ -20,7 +20,8 @@ use crate::{
         self, Batch, ChangeKind, FieldValidation, ListOptions, ObjectList, Patch, PatchKind, StoredObject, WatchSet,
         WriteOptions,
     },
-    audit::Streamed,
+    audit::{Outcomes, Streamed},
+    auth::authorization::Verb,
     flow_control::Seat,
     handlers::{Api, read::ListRest, watch::random_lifetime},
     middleware::take_seat,
@@ -72,7 +73,7 @@ impl Objects for ObjectsService {
             exact: request.exact,
         };
         let first = self.api.list(&context, target.target(), options.clone()).await.map_err(status)?;
-        let rest = ListRest::of(&self.api, &target.target(), options, &first).map_err(status)?;
+        let rest = ListRest::of(&self.api, &context, &target.target(), options, &first).map_err(status)?;
         let is_long = rest.is_some();
         let messages =
             ListMessages { revision: first.revision, part: PartLeft::of(first), rest, view, _seat: take_seat() };
@@ -161,7 +162,12 @@ impl Objects for ObjectsService {
         let results = self.api.bind(&context, bindings.collect()).await;
         let success = || Outcome { status: "Success".to_owned(), code: 200, ..Outcome::default() };
         let results = results.into_iter().map(|result| result.map_or_else(StatusError::into_status, |()| success()));
-        Ok(Response::new(wire::BindResponse { results: results.collect() }))
+        let mut response = Response::new(wire::BindResponse { results: results.collect() });
+        if self.api.options.audit.is_some() {
+            let outcomes = Outcomes(response.get_ref().results.clone());
+            response.extensions_mut().insert(outcomes);
+        }
+        Ok(response)
     }
 
     async fn resources(&self, request: Request<wire::ResourcesRequest>) -> RpcResult<wire::ResourcesResponse> {
@@ -170,7 +176,8 @@ impl Objects for ObjectsService {
         Ok(Response::new(wire::ResourcesResponse { resources }))
     }
 
-    async fn version(&self, _request: Request<wire::VersionRequest>) -> RpcResult<wire::VersionResponse> {
+    async fn version(&self, request: Request<wire::VersionRequest>) -> RpcResult<wire::VersionResponse> {
+        self.api.authorize_path(&user(&request), "get", "/version").await.map_err(status)?;
         Ok(Response::new(wire::VersionResponse {
             major: crate::VERSION_MAJOR.to_owned(),
             minor: crate::VERSION_MINOR.to_owned(),
@@ -185,10 +192,7 @@ impl ObjectsService {
         let user_agent = user_agent(&request);
         let request = request.into_inner();
         let sent = sent(request.object).map_err(status)?;
-        let target = match subresource {
-            Some(name) => Some(wire::Target { subresource: name.to_owned(), ..request.target.unwrap_or_default() }),
-            None => request.target,
-        };
+        let target = with_subresource(request.target, subresource);
         let target = OwnedTarget::of_update(&self.api, target, &sent).map_err(status)?;
         let options = write_options(request.options, user_agent);
         written(&self.api.update(&context, target.target(), sent.raw, &options).await.map_err(status)?)
@@ -239,11 +243,13 @@ fn patch_kind(kind: patch_request::Type) -> Result<PatchKind> {
 }
 
 fn watch_set(api: &Api, set: wire::WatchSet) -> Result<WatchSet> {
-    let target = set.target.unwrap_or_default();
+    let owned = OwnedTarget::read(api, set.target)?;
+    let target = owned.target();
+    target.check_object_verb(Verb::Watch)?;
     Ok(WatchSet {
-        resource: find(api, &target)?,
-        namespace: target.namespace,
-        name: target.name,
+        resource: target.resource,
+        namespace: target.namespace.to_owned(),
+        name: target.name.to_owned(),
         selection: selection(set.selection),
         from: set.from_revision,
     })

@@ -30,8 +30,18 @@ pub(crate) fn status_of(headers: &http::HeaderMap) -> Option<proto::k8s::meta::v
     let failed = Status::from_header_map(headers).filter(|status| status.code() != Code::Ok)?;
     let details = rpc::Status::decode(failed.details()).ok().and_then(|status| status.details.into_iter().next());
     let sent = details.and_then(|detail| proto::k8s::meta::v1::Status::decode(detail.value.as_slice()).ok());
-    // Errors of gRPC itself have no Status: a method is unknown, for example.
-    let own = || StatusError::internal(failed.message()).into_status();
+    // Errors of gRPC itself and of other services have no Status: a method is unknown, for example.
+    let (code, reason) = match failed.code() {
+        Code::InvalidArgument => (400, "BadRequest"),
+        Code::Unauthenticated => (401, "Unauthorized"),
+        Code::PermissionDenied => (403, "Forbidden"),
+        Code::NotFound => (404, "NotFound"),
+        Code::Unimplemented => (405, "MethodNotAllowed"),
+        Code::AlreadyExists => (409, "AlreadyExists"),
+        Code::Unavailable => (503, "ServiceUnavailable"),
+        _ => (500, "InternalError"),
+    };
+    let own = || StatusError::new(code, reason, failed.message()).into_status();
     Some(sent.filter(|status| status.code > 0).unwrap_or_else(own))
 }
 

@@ -1,6 +1,7 @@
 //! Decodes the target of gRPC requests.
 
-use proto::{codec::ResourceInfo, forestay::api::v1 as wire, k8s::meta::v1::ObjectMeta};
+use prost::Message;
+use proto::{codec::ResourceInfo, forestay::api::v1 as wire};
 
 use crate::{
     api::{Selection, Target},
@@ -20,6 +21,13 @@ pub struct OwnedTarget {
 impl OwnedTarget {
     pub fn target(&self) -> Target<'_> {
         Target { resource: self.resource, namespace: &self.namespace, name: &self.name, subresource: &self.subresource }
+    }
+
+    /// With all that was left out filled in.
+    pub fn into_wire(self) -> wire::Target {
+        let Self { resource: ResourceInfo { resource, .. }, namespace, name, subresource } = self;
+        let (group, version) = (resource.group.clone(), resource.version.clone());
+        wire::Target { group, version, resource: resource.plural.clone(), namespace, name, subresource }
     }
 
     /// Decodes a target.
@@ -85,13 +93,37 @@ impl OwnedTarget {
     }
 }
 
-fn metadata(object: &proto::Object) -> Result<ObjectMeta> {
-    proto::envelope::metadata(&object.raw)
-        .map_err(|error| StatusError::bad_request(format!("the object cannot be read: {error}")))
+/// The target of an update, for a method that implies a subresource.
+pub fn with_subresource(target: Option<wire::Target>, subresource: Option<&str>) -> Option<wire::Target> {
+    match subresource {
+        Some(name) => Some(wire::Target { subresource: name.to_owned(), ..target.unwrap_or_default() }),
+        None => target,
+    }
+}
+
+/// Any object, of which only the names are decoded: its request is not authorized yet.
+#[derive(Message)]
+struct NamedObject {
+    #[prost(message, optional, tag = "1")]
+    metadata: Option<Names>,
+}
+
+#[derive(Message)]
+struct Names {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, tag = "3")]
+    namespace: String,
+}
+
+fn metadata(object: &proto::Object) -> Result<Names> {
+    let named = NamedObject::decode(object.raw.as_ref());
+    let named = named.map_err(|error| StatusError::bad_request(format!("the object cannot be read: {error}")))?;
+    Ok(named.metadata.unwrap_or_default())
 }
 
 /// Finds the resource of a target.
-pub fn find(api: &Api, target: &wire::Target) -> Result<&'static ResourceInfo> {
+fn find(api: &Api, target: &wire::Target) -> Result<&'static ResourceInfo> {
     let wire::Target { group, version, resource: plural, .. } = target;
     api.resource(group, version, plural).ok_or_else(|| {
         let parts = [plural.as_str(), version, group];

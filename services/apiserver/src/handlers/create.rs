@@ -23,7 +23,7 @@ use crate::{
     api::{RequestContext, StoredObject, Target, WriteOptions, WriteResult},
     auth::{
         authorization::{Authorizer, Verb},
-        tokens::forget_token,
+        tokens::{SentToken, forget_token},
     },
     registry::{AnyObject, Catalog, Causes, RegisteredResource, conversion, meta, replacement, warnings},
     status_error::{Result, StatusError},
@@ -49,15 +49,18 @@ impl Api {
         raw: Bytes,
         options: &WriteOptions,
     ) -> Result<WriteResult> {
+        target.check_object_verb(Verb::Create)?;
         if review::is_review(target.resource) {
             return self.review(context, target, &raw, options).await;
         }
-        match (target.resource.resource.plural.as_str(), target.subresource) {
-            ("bindings", "") => return self.create_binding(context, target, &raw, options).await,
-            (_, "") => {}
-            ("pods", "binding") => return self.create_binding(context, target, &raw, options).await,
-            ("pods", "eviction") => return self.create_eviction(context, target, &raw, options).await,
-            ("serviceaccounts", "token") => return self.create_token(context, target, &raw, options).await,
+        let named = &target.resource.resource;
+        match (named.group.as_str(), named.plural.as_str(), target.subresource) {
+            ("", "bindings", "") | ("", "pods", "binding") => {
+                return self.create_binding(context, target, &raw, options).await;
+            }
+            ("", "pods", "eviction") => return self.create_eviction(context, target, &raw, options).await,
+            ("", "serviceaccounts", "token") => return self.create_token(context, target, &raw, options).await,
+            (_, _, "") => {}
             _ => return Err(StatusError::method_not_supported(target.resource, "create")),
         }
         let registered = &*self.registered(&target)?;
@@ -96,8 +99,9 @@ impl Api {
         let name = object.meta().name.clone();
         let named = Target { name: &name, ..target };
         let caller = Caller { user: context, target: named, options: RequestOptions::Write(options) };
+        let sent_token = SentToken::of(&*object);
         let stored = self.create_object_by(Some(caller), ownership, registered, object, options.dry_run).await?;
-        let object = stored.converted_to(target.resource)?;
+        let object = sent_token.hide_other(stored)?.converted_to(target.resource)?;
         let warnings = warnings::of_write(context, &target, &object);
         Ok(WriteResult { object, created: true, warnings })
     }

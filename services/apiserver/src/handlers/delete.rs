@@ -15,7 +15,10 @@ use crate::{
         notes,
         request::{AdmissionRequest, Caller, RequestOptions},
     },
-    api::{DeleteResult, GroupVersionKind, ListOptions, RequestContext, Selection, StoredObject, Target},
+    api::{
+        DeleteResult, GroupVersionKind, ListOptions, RequestContext, Selection, StoredObject, Target,
+        verbs::is_resource,
+    },
     auth::authorization::{Decision, Verb},
     registry::{AnyObject, Causes, RegisteredResource},
     status_error::{Result, StatusError},
@@ -48,11 +51,9 @@ impl Api {
         target: Target<'_>,
         options: &DeleteOptions,
     ) -> Result<DeleteResult> {
+        target.check_object_verb(Verb::Delete)?;
         let registered = &*self.registered(&target)?;
         let decision = self.authorize(context, Verb::Delete, &target).await?;
-        if !target.subresource.is_empty() {
-            return Err(StatusError::method_not_supported(target.resource, "delete"));
-        }
         check_options(options)?;
         let caller = Caller { user: context, target, options: RequestOptions::Delete(options) };
         let deleted = self.delete_one(caller, registered, target.namespace, target.name, options, &decision).await?;
@@ -69,7 +70,7 @@ impl Api {
         decision: &Decision,
     ) -> Result<DeleteResult> {
         let info = registered.info;
-        if info.resource.plural == "namespaces" && PROTECTED_NAMESPACES.contains(&name) {
+        if is_resource(info, "", "namespaces") && PROTECTED_NAMESPACES.contains(&name) {
             return Err(StatusError::forbidden(info, name, "this namespace may not be deleted"));
         }
         let is_dry_run = options.dry_run.iter().any(|stage| stage == "All");
@@ -141,10 +142,8 @@ impl Api {
         selection: &Selection,
         options: &DeleteOptions,
     ) -> Result<Vec<StoredObject>> {
+        target.check_object_verb(Verb::DeleteCollection)?;
         let registered = &*self.registered(&target)?;
-        if !registered.info.resource.verbs.iter().any(|verb| verb == "deletecollection") {
-            return Err(StatusError::method_not_supported(target.resource, "deletecollection"));
-        }
         self.authorize_selection(context, Verb::DeleteCollection, &target, selection).await?;
         check_options(options)?;
         // As in Kubernetes, webhooks learn the names from the objects.

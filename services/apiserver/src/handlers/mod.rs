@@ -16,6 +16,7 @@ pub(crate) mod guaranteed_update;
 mod node_pods;
 mod ownership;
 mod patch;
+mod pod_view;
 pub(crate) mod proxy;
 pub(crate) mod read;
 mod resource_metrics;

@@ -40,6 +40,7 @@ impl Api {
         patch: Patch<'_>,
         options: &WriteOptions,
     ) -> Result<WriteResult> {
+        target.check_object_verb(Verb::Patch)?;
         let registered = &*self.registered(&target)?;
         let decision = self.authorize(context, Verb::Patch, &target).await?;
         check_options(&patch, options)?;

@@ -10,7 +10,7 @@ use proto::codec::ResourceInfo;
 use crate::{
     api::{ListOptions, ObjectList, RequestContext, StoredObject, Target},
     auth::authorization::Verb,
-    handlers::Api,
+    handlers::{Api, pod_view::PodView},
     registry::{Filter, RegisteredResource},
     status_error::{Result, StatusError},
     storage::{ContinueToken, Entry, keys},
@@ -29,6 +29,7 @@ impl Api {
     /// # Errors
     /// 403, 404.
     pub async fn get(&self, context: &RequestContext, target: Target<'_>) -> Result<StoredObject> {
+        target.check_object_verb(Verb::Get)?;
         if super::component::is_component_status(target.resource) {
             return self.get_component_status(context, target).await;
         }
@@ -37,9 +38,6 @@ impl Api {
         }
         let registered = &*self.registered(&target)?;
         let decision = self.authorize(context, Verb::Get, &target).await?;
-        if !target.subresource.is_empty() && self.kind_of(target.resource, target.subresource).is_none() {
-            return Err(StatusError::unknown_resource());
-        }
         let entry = self.entry(registered, target.namespace, target.name).await?;
         decision.check(target.resource, target.name, &entry.raw)?;
         if target.subresource == "scale" {
@@ -59,6 +57,7 @@ impl Api {
     /// # Errors
     /// 400 for an invalid selector or continue token, 403, 410 if the requested revision is compacted.
     pub async fn list(&self, context: &RequestContext, target: Target<'_>, options: ListOptions) -> Result<ObjectList> {
+        target.check_object_verb(Verb::List)?;
         if super::component::is_component_status(target.resource) {
             return self.list_component_statuses(context, target, &options).await;
         }
@@ -68,7 +67,8 @@ impl Api {
         let registered = &*self.registered(&target)?;
         let filter = Filter::compile(target.resource, registered, &options.selection)?;
         self.authorize_selection(context, Verb::List, &target, &options.selection).await?;
-        self.list_stored(registered, &target, &filter, &options).await?.converted_to(target.resource)
+        let view = PodView::of(context, target.resource, &options.selection)?;
+        self.list_stored(registered, &target, &filter, &options).await?.shown_as(target.resource, view)
     }
 
     /// As [`Api::list`], after the caller has authorized the request.
@@ -187,8 +187,9 @@ impl Api {
 }
 
 impl ObjectList {
-    fn converted_to(self, requested: &'static ResourceInfo) -> Result<Self> {
-        let items = self.items.into_iter().map(|item| item.converted_to(requested));
+    /// In the requested version, with what the user may see.
+    fn shown_as(self, requested: &'static ResourceInfo, view: PodView) -> Result<Self> {
+        let items = self.items.into_iter().map(|item| view.reduce(&item).unwrap_or(item).converted_to(requested));
         Ok(Self { items: items.collect::<Result<_>>()?, ..self })
     }
 }
@@ -201,6 +202,7 @@ pub struct ListRest {
     requested: &'static ResourceInfo,
     namespace: String,
     filter: Filter,
+    view: PodView,
     /// With the token of the next part; without one, nothing is left.
     options: ListOptions,
 }
@@ -210,14 +212,21 @@ impl ListRest {
     ///
     /// # Errors
     /// 404 if the resource was removed meanwhile.
-    pub fn of(api: &Arc<Api>, target: &Target<'_>, options: ListOptions, first: &ObjectList) -> Result<Option<Self>> {
+    pub fn of(
+        api: &Arc<Api>,
+        user: &RequestContext,
+        target: &Target<'_>,
+        options: ListOptions,
+        first: &ObjectList,
+    ) -> Result<Option<Self>> {
         if first.rest.is_empty() {
             return Ok(None);
         }
         let registered = api.registered(target)?;
         let filter = Filter::compile(target.resource, &registered, &options.selection)?;
         let (api, requested, namespace) = (api.clone(), target.resource, target.namespace.to_owned());
-        let mut rest = Self { api, registered, requested, namespace, filter, options };
+        let view = PodView::of(user, requested, &options.selection)?;
+        let mut rest = Self { api, registered, requested, namespace, filter, view, options };
         rest.go_on_after(first);
         Ok(Some(rest))
     }
@@ -249,7 +258,7 @@ impl ListRest {
         let target = Target { resource: self.requested, namespace: &self.namespace, name: "", subresource: "" };
         let part = self.api.list_stored(&self.registered, &target, &self.filter, &self.options).await?;
         self.go_on_after(&part);
-        part.converted_to(self.requested).map(Some)
+        part.shown_as(self.requested, self.view).map(Some)
     }
 }
 

@@ -29,6 +29,7 @@ impl Api {
         raw: Bytes,
         options: &WriteOptions,
     ) -> Result<WriteResult> {
+        target.check_object_verb(Verb::Update)?;
         let registered = &*self.registered(&target)?;
         let decision = self.authorize(context, Verb::Update, &target).await?;
         options.check_field_manager("UpdateOptions")?;
@@ -89,10 +90,9 @@ impl Api {
             "status" if self.catalog.of(target.resource).is_some_and(|registered| registered.strategy.has_status()) => {
                 Ok(UpdateScope::Status)
             }
-            "finalize" if target.resource.resource.plural == "namespaces" => Ok(UpdateScope::Internal),
-            "approval" if target.resource.resource.plural == "certificatesigningrequests" => Ok(UpdateScope::Internal),
+            // The table of verbs has these for Namespaces and CertificateSigningRequests alone.
+            "finalize" | "approval" => Ok(UpdateScope::Internal),
             part if self.catalog.part(target.resource, part).is_some() => Ok(UpdateScope::Spec),
-            "approval" | "proxy" => Err(StatusError::method_not_supported(target.resource, target.subresource)),
             _ => Err(StatusError::unknown_resource()),
         }
     }

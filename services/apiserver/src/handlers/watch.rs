@@ -12,7 +12,7 @@ use proto::codec::ResourceInfo;
 use tokio::{sync::mpsc, time::Instant};
 use tonic::Status;
 
-use super::{Api, node_pods::PodsOnNode, read::effective_namespace, versions::VersionConverter};
+use super::{Api, node_pods::PodsOnNode, pod_view::PodView, read::effective_namespace, versions::VersionConverter};
 use crate::{
     api::{Batch, Change, ChangeKind, RequestContext, StoredObject, Target, WatchSet, WatchStream},
     auth::authorization::Verb,
@@ -40,7 +40,7 @@ const BOOKMARKS_PER_SECOND: u32 = 500;
 /// How long a watch goes on after the definition of its resource was replaced or removed, to deliver what happened before.
 const LAST_CHANGES: Duration = Duration::from_secs(1);
 /// Selections per watch; each is compared with every event.
-const SETS_MAX: usize = 4096;
+pub(crate) const SETS_MAX: usize = 4096;
 
 /// Shortest lifetime of a watch whose client requests none. Rights are checked at its start only.
 const LIFETIME_MIN: Duration = Duration::from_secs(30 * 60);
@@ -59,6 +59,7 @@ struct Selector {
     namespace: String,
     name: String,
     filter: Filter,
+    view: PodView,
     from: u64,
     /// Counts the events that the client gets.
     events: IntCounter,
@@ -159,6 +160,7 @@ impl Api {
     /// Authorizes a selection and parses its selectors.
     async fn selector(&self, context: &RequestContext, set: WatchSet) -> Result<Selector> {
         let target = Target { resource: set.resource, namespace: &set.namespace, name: &set.name, subresource: "" };
+        target.check_object_verb(Verb::Watch)?;
         let named = &set.resource.resource;
         let (registered, replaced) = if set.resource.arm == custom::ARM {
             // Both of the same definition.
@@ -171,10 +173,11 @@ impl Api {
         let registered = registered.ok_or_else(|| StatusError::method_not_supported(set.resource, "watch"))?;
         let filter = Filter::compile(set.resource, &registered, &set.selection)?;
         self.authorize_selection(context, Verb::Watch, &target, &set.selection).await?;
+        let view = PodView::of(context, set.resource, &set.selection)?;
         let namespace = effective_namespace(&target, &filter).to_owned();
         let name = if set.name.is_empty() { filter.required_name().unwrap_or_default().to_owned() } else { set.name };
         let events = self.metrics.watch_events(set.resource);
-        Ok(Selector { registered, replaced, namespace, name, filter, from: set.from, events })
+        Ok(Selector { registered, replaced, namespace, name, filter, view, from: set.from, events })
     }
 }
 
@@ -463,8 +466,14 @@ impl Watcher {
         self.send(Batch { revision, ..Batch::default() }).await
     }
 
-    async fn send(&self, batch: Batch) -> Result<(), Disconnected> {
-        batch.changes.iter().for_each(|change| self.selectors[change.set].events.inc());
+    async fn send(&self, mut batch: Batch) -> Result<(), Disconnected> {
+        for change in &mut batch.changes {
+            let set = &self.selectors[change.set];
+            set.events.inc();
+            if let Some(reduced) = set.view.reduce(&change.object) {
+                change.object = Arc::new(reduced);
+            }
+        }
         self.sender.send(Ok(batch)).await.map_err(|_| Disconnected)
     }
 }

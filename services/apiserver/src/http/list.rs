@@ -45,7 +45,7 @@ pub async fn answer(
     format: ResponseFormat,
 ) -> Result<Response> {
     let first = api.list(context, target, options.clone()).await?;
-    let Some(rest) = ListRest::of(api, &target, options, &first)? else { return whole(gvk, &first, format) };
+    let Some(rest) = ListRest::of(api, context, &target, options, &first)? else { return whole(gvk, &first, format) };
     let encoder = ListEncoder::new(gvk, format);
     let head = encoder.head_of(&first, &rest).await?;
     let (sender, receiver) = mpsc::channel(1);

@@ -21,7 +21,7 @@ mod openapi;
 mod path;
 mod port_forward;
 mod proxy;
-mod query;
+pub(crate) mod query;
 pub(crate) mod response;
 mod streams;
 mod table;
@@ -29,7 +29,7 @@ mod table;
 mod tests;
 mod watch;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     Router,
@@ -46,10 +46,14 @@ use self::{accept::DiscoveryFormat, discovery::Discovery, path::Path, query::Que
 use crate::{
     aggregation::discovery::Form,
     api::RequestContext,
+    auth::authorization::is_anonymous,
     handlers::Api,
-    middleware::take_seat,
+    request_info::RequestInfo,
     status_error::{Result, StatusError},
 };
+
+/// How long a request for one of the other routes may hold its seat.
+const OTHER_ROUTE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// State shared by all requests.
 #[derive(Clone)]
@@ -62,13 +66,20 @@ struct HttpState {
 /// user is anonymous.
 pub fn router(api: Arc<Api>, other_routes: Router) -> Router {
     let state = HttpState { api, openapi: Arc::default() };
-    Router::new().fallback(serve).with_state(state).merge(other_routes.layer(from_fn(without_seat)))
+    Router::new().fallback(serve).with_state(state).merge(other_routes.layer(from_fn(bounded)))
 }
 
-/// Other routes may call the API themselves. Each of those requests waits for a seat of its own, which this one must not hold.
-async fn without_seat(request: Request, next: Next) -> Response {
-    drop(take_seat());
-    next.run(request).await
+/// Other routes read a body before they authorize: none waits for that of an anonymous user, and none waits long.
+async fn bounded(mut request: Request, next: Next) -> Response {
+    let encoding = ResponseFormat::error_encoding(request.headers());
+    if request.extensions().get::<Arc<RequestContext>>().is_none_or(|user| is_anonymous(user)) {
+        body::discard(request.body_mut()).await;
+        *request.body_mut() = Body::empty();
+    }
+    tokio::time::timeout(OTHER_ROUTE_TIMEOUT, next.run(request)).await.unwrap_or_else(|_| {
+        let error = StatusError::timeout(format!("the request did not finish within {OTHER_ROUTE_TIMEOUT:?}"));
+        response::error(&error, encoding)
+    })
 }
 
 /// The answer to a request whose user is unknown, or may not act as another one.
@@ -93,12 +104,14 @@ async fn serve(State(state): State<HttpState>, request: Request) -> Response {
 async fn dispatch(state: &HttpState, parts: Parts, body: &mut Body) -> Result<Response> {
     let context = parts.extensions.get::<Arc<RequestContext>>().cloned();
     let context = context.unwrap_or_else(|| Arc::new(RequestContext::anonymous()));
+    let info = parts.extensions.get::<Arc<RequestInfo>>().cloned();
+    let info = info.unwrap_or_else(|| Arc::new(RequestInfo::of_rest(&parts.method, &parts.uri)));
     if let Some(aggregated) = state.api.aggregation.find_by_path(parts.uri.path()) {
-        return proxy::aggregated::serve(&state.api, &context, &aggregated, parts, body).await;
+        return proxy::aggregated::serve(&state.api, &context, &aggregated, &info, parts, body).await;
     }
     let resource = |group: &str, version: &str, plural: &str| state.api.resource(group, version, plural);
-    match path::parse(parts.uri.path(), &resource) {
-        Some(Path::Object(object)) => objects::serve(&state.api, &context, &object, parts, body).await,
+    match path::find(&info, &resource) {
+        Some(Path::Object(object)) => objects::serve(&state.api, &context, &object, &info, parts, body).await,
         Some(path) => {
             read_only(&parts)?;
             state.api.authorize_path(&context, "get", parts.uri.path()).await?;

@@ -30,6 +30,7 @@ use crate::{
     auth::authorization::Verb,
     handlers::Api,
     registry::custom,
+    request_info::RequestInfo,
     status_error::{Result, StatusError},
 };
 
@@ -49,13 +50,14 @@ pub async fn serve(
     api: &Arc<Api>,
     context: &RequestContext,
     path: &ObjectPath,
+    info: &RequestInfo,
     mut parts: Parts,
     body: &mut Body,
 ) -> Result<Response> {
-    if path.subresource == "proxy" {
+    if path.subresource == "proxy" && !path.is_watch {
         return proxy::serve(api, context, path, parts, body).await;
     }
-    let verb = verb(&parts.method, path)?;
+    let verb = verb(&parts.method, info, path)?;
     let query = Query::of(&parts.uri)?;
     match path.subresource.as_str() {
         "log" => {
@@ -104,38 +106,21 @@ pub async fn serve(
     Ok(response)
 }
 
-/// Maps an HTTP method to a verb. A watch is a list with `watch=true` in the query.
-///
 /// # Errors
-/// 405 if the resource does not support the verb.
-fn verb(method: &Method, path: &ObjectPath) -> Result<Verb> {
+/// 405 if the resource does not support the verb, or not at this path.
+fn verb(method: &Method, info: &RequestInfo, path: &ObjectPath) -> Result<Verb> {
     let is_object = !path.name.is_empty();
-    let verb = match (method.as_str(), is_object) {
-        ("GET", true) => Verb::Get,
-        ("GET", false) => Verb::List,
-        ("POST", false) => Verb::Create,
-        ("POST", true) if !path.subresource.is_empty() => Verb::Create,
-        ("PUT", true) => Verb::Update,
-        ("PATCH", true) => Verb::Patch,
-        ("DELETE", true) => Verb::Delete,
-        ("DELETE", false) => Verb::DeleteCollection,
-        _ => return Err(StatusError::method_not_supported(path.resource, &method.as_str().to_lowercase())),
+    let fits = |verb: &Verb| match verb {
+        _ if method == Method::HEAD => false,
+        Verb::Create => !is_object || !path.subresource.is_empty(),
+        Verb::Update | Verb::Patch => is_object,
+        _ => true,
     };
-    let resource = &path.resource.resource;
-    let verbs = match path.subresource.as_str() {
-        "" => &resource.verbs,
-        name => {
-            &resource
-                .subresources
-                .iter()
-                .find(|part| part.name == name)
-                .ok_or_else(StatusError::unknown_resource)?
-                .verbs
-        }
-    };
-    // Of the verbs for collections, only list works across all namespaces.
-    let lacks_namespace = resource.namespaced && path.namespace.is_empty() && verb != Verb::List;
-    if lacks_namespace || !verbs.iter().any(|served| served == verb.as_str()) {
+    let verb = Verb::ALL.into_iter().find(|verb| verb.as_str() == info.verb).filter(fits);
+    let verb = verb.ok_or_else(|| StatusError::method_not_supported(path.resource, &method.as_str().to_lowercase()))?;
+    path.target().check_verb(verb)?;
+    // Of the verbs for collections, only list and watch work across all namespaces.
+    if path.resource.resource.namespaced && path.namespace.is_empty() && !matches!(verb, Verb::List | Verb::Watch) {
         return Err(StatusError::method_not_supported(path.resource, verb.as_str()));
     }
     Ok(verb)
@@ -149,10 +134,6 @@ impl ObjectPath {
 
 impl ObjectRequest<'_> {
     async fn get(self) -> Result<Response> {
-        let is_watch = self.path.is_watch || self.query.flag("watch")? == Some(true);
-        if self.path.subresource.is_empty() && is_watch {
-            return self.read_collection().await;
-        }
         let stored = self.api.get(self.context, self.path.target()).await?;
         response::object(StatusCode::OK, &stored, self.format)
     }
@@ -163,6 +144,8 @@ impl ObjectRequest<'_> {
                 "shardSelector is not supported: the objects of all shards are sent; filter them in the client",
             );
         }
+        // `?watch=maybe` is taken for a watch, and refused here.
+        self.query.flag("watch")?;
         match query::list_or_watch(&self.query, self.path.is_watch)? {
             ListOrWatch::List(options) => {
                 list::answer(self.api, self.context, self.path.target(), options, self.gvk, self.format).await

@@ -4,6 +4,8 @@ use proto::codec::ResourceInfo;
 #[cfg(test)]
 use proto::codec::schema;
 
+use crate::{api::verbs::is_resource, request_info::RequestInfo};
+
 /// A parsed path.
 #[derive(Debug)]
 pub enum Path {
@@ -46,7 +48,7 @@ pub struct ObjectPath {
     pub name: String,
     /// Empty for the object itself.
     pub subresource: String,
-    /// The deprecated path of a watch: `/api/v1/watch/pods`.
+    /// By the query, or by the deprecated path `/api/v1/watch/pods`.
     pub is_watch: bool,
     /// What follows the subresource `proxy`, as it was sent: "/metrics". Empty for all other paths.
     pub proxied: String,
@@ -64,16 +66,15 @@ impl std::fmt::Debug for ObjectPath {
     }
 }
 
-/// Subresources of a namespace, which would otherwise be parsed as resources in it.
-const NAMESPACE_SUBRESOURCES: [&str; 2] = ["status", "finalize"];
-
 /// Finds a served resource by group, version and plural.
 pub type Lookup<'a> = &'a dyn Fn(&str, &str, &str) -> Option<&'static ResourceInfo>;
 
-/// Parses a path; `None` if it does not exist.
-pub fn parse(path: &str, resource: Lookup<'_>) -> Option<Path> {
-    let (path, proxied) = split_proxied(path).unwrap_or((path, ""));
-    let segments = segments(path)?;
+/// Finds what a request names; `None` if it does not exist.
+pub fn find(request: &RequestInfo, resource: Lookup<'_>) -> Option<Path> {
+    if request.is_resource {
+        return object(request, resource).map(Path::Object);
+    }
+    let segments = segments(&request.path)?;
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
     Some(match segments.as_slice() {
         ["api"] => Path::CoreVersions,
@@ -81,10 +82,6 @@ pub fn parse(path: &str, resource: Lookup<'_>) -> Option<Path> {
         ["apis", group] => Path::Group((*group).to_owned()),
         ["api", version] => Path::Resources { group: String::new(), version: (*version).to_owned() },
         ["apis", group, version] => Path::Resources { group: (*group).to_owned(), version: (*version).to_owned() },
-        ["api", version, rest @ ..] => {
-            Path::Object(ObjectPath { proxied: proxied.to_owned(), ..object("", version, rest, resource)? })
-        }
-        ["apis", group, version, rest @ ..] => Path::Object(object(group, version, rest, resource)?),
         ["openapi", "v2"] => Path::OpenApiV2,
         ["openapi", "v3"] => Path::OpenApiIndex,
         ["openapi", "v3", rest @ ..] => Path::OpenApi(rest.join("/")),
@@ -98,13 +95,10 @@ pub fn parse(path: &str, resource: Lookup<'_>) -> Option<Path> {
     })
 }
 
-/// Splits a path after the subresource `proxy`. The rest belongs to the pod, service or node, and need not be valid here.
-fn split_proxied(path: &str) -> Option<(&str, &str)> {
-    let object = path.strip_prefix("/api/v1/")?;
-    let slashes_before = if object.starts_with("namespaces/") { 3 } else { 1 };
-    let (slash, _) = object.match_indices('/').nth(slashes_before)?;
-    let rest = object[slash..].strip_prefix("/proxy")?;
-    (rest.is_empty() || rest.starts_with('/')).then(|| path.split_at(path.len() - rest.len()))
+/// As [`find`], for a GET of this path.
+#[cfg(test)]
+pub fn parse(path: &str, resource: Lookup<'_>) -> Option<Path> {
+    find(&RequestInfo::of_rest(&http::Method::GET, &path.parse().ok()?), resource)
 }
 
 /// Ignores one trailing slash. Empty segments are invalid.
@@ -136,42 +130,32 @@ pub(super) fn percent_decoded_bytes(text: &str) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-fn object(group: &str, version: &str, rest: &[&str], resource: Lookup<'_>) -> Option<ObjectPath> {
-    let (is_watch, rest) = match rest {
-        ["watch", rest @ ..] => (true, rest),
-        rest => (false, rest),
-    };
-    let (namespace, rest) = match rest {
-        ["namespaces", name, part] if NAMESPACE_SUBRESOURCES.contains(part) && group.is_empty() => {
-            ("", &["namespaces", name, part][..])
-        }
-        ["namespaces", namespace, rest @ ..] if !rest.is_empty() => (*namespace, rest),
-        rest => ("", rest),
-    };
-    let (plural, name, subresource) = match rest {
-        [plural] => (plural, "", ""),
-        [plural, name] => (plural, *name, ""),
-        [plural, name, subresource] => (plural, *name, *subresource),
-        _ => return None,
-    };
-    let resource = resource(group, version, plural)?;
+fn object(request: &RequestInfo, resource: Lookup<'_>) -> Option<ObjectPath> {
+    let RequestInfo { group, version, name, subresource, remainder, .. } = request;
+    let resource = resource(group, version, &request.resource)?;
+    let namespace = if is_resource(resource, "", "namespaces") { "" } else { &request.namespace };
     let namespaced = resource.resource.namespaced;
     // Only objects of namespaced resources have a namespace in their path.
     if (!namespaced && !namespace.is_empty()) || (namespaced && namespace.is_empty() && !name.is_empty()) {
         return None;
     }
     let subresources = &resource.resource.subresources;
-    if !subresource.is_empty() && !subresources.iter().any(|part| part.name == subresource && is_served(&part.name)) {
+    if !subresource.is_empty() && !subresources.iter().any(|part| part.name == *subresource && is_served(&part.name)) {
         return None;
     }
-    let owned = str::to_owned;
+    // What follows `proxy` belongs to the pod, service or node, and need not be valid here.
+    let proxied = match remainder.as_str() {
+        proxied if subresource == "proxy" => proxied,
+        "" | "/" => "",
+        _ => return None,
+    };
     Some(ObjectPath {
         resource,
-        namespace: owned(namespace),
-        name: owned(name),
-        subresource: owned(subresource),
-        is_watch,
-        proxied: String::new(),
+        namespace: namespace.to_owned(),
+        name: name.clone(),
+        subresource: subresource.clone(),
+        is_watch: request.is_watch(),
+        proxied: proxied.to_owned(),
     })
 }
 

@@ -1,6 +1,6 @@
 //! Reads single fields of an encoded protobuf message, without decoding the rest.
 
-use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use prost::encoding::{DecodeContext, WireType, bytes, decode_key, decode_varint, skip_field};
 
 /// The encoded value of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +69,57 @@ pub fn text<'a>(raw: &'a [u8], path: &[u32]) -> &'a str {
         Some(FieldValue::Bytes(bytes)) => std::str::from_utf8(bytes).unwrap_or_default(),
         _ => "",
     }
+}
+
+/// The number of fields in all messages at `path`. A malformed message counts up to its fault.
+pub fn count(raw: &[u8], path: &[u32]) -> usize {
+    let Some((first, inner)) = path.split_first() else { return fields(raw).count() };
+    let messages = fields(raw).filter(|field| field.number == *first).filter_map(|field| field.content);
+    messages.map(|message| count(message, inner)).sum()
+}
+
+/// Which fields of a message to keep.
+#[derive(Clone, Copy)]
+pub enum Mask {
+    Whole,
+    /// By field number.
+    Part(&'static [(u32, Mask)]),
+}
+
+/// The message with only the fields of the mask. What follows a fault is left out.
+pub fn select(raw: &[u8], mask: Mask) -> Vec<u8> {
+    let Mask::Part(kept) = mask else { return raw.to_vec() };
+    let mut selected = Vec::new();
+    for field in fields(raw) {
+        match (kept.iter().find(|(number, _)| *number == field.number), field.content) {
+            (Some((_, Mask::Whole)), _) => selected.extend_from_slice(field.encoded),
+            (Some((_, inner)), Some(message)) => bytes::encode(field.number, &select(message, *inner), &mut selected),
+            _ => {}
+        }
+    }
+    selected
+}
+
+struct Field<'a> {
+    number: u32,
+    /// With its key.
+    encoded: &'a [u8],
+    /// Of a length-delimited field.
+    content: Option<&'a [u8]>,
+}
+
+/// The fields of a message, up to its end or a fault.
+fn fields(mut rest: &[u8]) -> impl Iterator<Item = Field<'_>> {
+    std::iter::from_fn(move || {
+        rest.first()?;
+        let start = rest;
+        let (number, wire_type) = decode_key(&mut rest).ok()?;
+        let mut value = rest;
+        skip_field(wire_type, number, &mut rest, DecodeContext::default()).ok()?;
+        let is_delimited = wire_type == WireType::LengthDelimited && decode_varint(&mut value).is_ok();
+        let content = is_delimited.then(|| &value[..value.len() - rest.len()]);
+        Some(Field { number, encoded: &start[..start.len() - rest.len()], content })
+    })
 }
 
 #[cfg(test)]

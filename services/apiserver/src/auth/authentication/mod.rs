@@ -113,16 +113,23 @@ impl Api {
     /// they are checked.
     ///
     /// # Errors
-    /// 401 for an invalid token, 403 if the user may not act as the one that the headers name, 400 if they name nobody.
+    /// 401 for an invalid token.
     pub(crate) async fn authenticate(
         &self,
         connected: &Arc<RequestContext>,
         headers: &mut HeaderMap,
-    ) -> Result<Requester> {
-        let user = match is_anonymous(connected) {
-            true => self.bearer(headers).await?.unwrap_or_else(|| connected.clone()),
-            false => connected.clone(),
-        };
+    ) -> Result<Arc<RequestContext>> {
+        match is_anonymous(connected) {
+            true => Ok(self.bearer(headers).await?.unwrap_or_else(|| connected.clone())),
+            false => Ok(connected.clone()),
+        }
+    }
+
+    /// Finds as whom an authenticated user acts, and removes the headers that say so.
+    ///
+    /// # Errors
+    /// 403 if the user may not act as the one that the headers name, 400 if they name nobody.
+    pub(crate) async fn impersonate(&self, user: Arc<RequestContext>, headers: &mut HeaderMap) -> Result<Requester> {
         let Some(impersonation) = Impersonation::take(headers)? else {
             return Ok(Requester { user, impersonator: None });
         };

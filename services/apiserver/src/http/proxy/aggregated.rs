@@ -33,14 +33,14 @@ pub async fn serve(
     api: &Api,
     context: &RequestContext,
     aggregated: &AggregatedApi,
+    info: &RequestInfo,
     mut parts: Parts,
     body: &mut Body,
 ) -> Result<Response> {
     if !is_unambiguous(parts.uri.path()) {
         return Err(StatusError::unknown_resource());
     }
-    let info = RequestInfo::of_rest(&parts.method, &parts.uri);
-    authorize(api, context, &info, &parts).await?;
+    authorize(api, context, info, &parts).await?;
     if !aggregated.is_available() {
         let message = format!("the server behind APIService {} is unavailable: see its conditions", aggregated.name);
         return Err(StatusError::unavailable(message));

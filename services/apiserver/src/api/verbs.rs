@@ -1,0 +1,50 @@
+//! Which verbs each resource and subresource has. Pure.
+//!
+//! The table is the option `k8s.message` of each kind in `proto/`, or the definition of a custom resource; discovery shows it.
+//! Every verb of [`crate::Api`] asks it first, so that a right to a subresource never reaches the object, whatever the protocol.
+
+use proto::codec::ResourceInfo;
+
+use super::Target;
+use crate::{
+    auth::authorization::Verb,
+    status_error::{Result, StatusError},
+};
+
+/// Subresources that are connections to a pod, service or node. They last as long as their clients want, and have no object.
+pub(crate) const CONNECTIONS: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
+
+/// Whether this is the resource of that group ("" for core) and plural. A plural alone may be that of a custom resource.
+pub(crate) fn is_resource(info: &ResourceInfo, group: &str, plural: &str) -> bool {
+    info.resource.group == group && info.resource.plural == plural
+}
+
+impl Target<'_> {
+    /// # Errors
+    /// 404 for an unknown subresource, 405 if the resource or subresource lacks the verb.
+    pub(crate) fn check_verb(&self, verb: Verb) -> Result<()> {
+        let resource = &self.resource.resource;
+        let verbs = if self.subresource.is_empty() {
+            &resource.verbs
+        } else {
+            let found = resource.subresources.iter().find(|found| found.name == self.subresource);
+            &found.ok_or_else(StatusError::unknown_resource)?.verbs
+        };
+        match verbs.iter().any(|served| served == verb.as_str()) {
+            true => Ok(()),
+            false => Err(StatusError::method_not_supported(self.resource, verb.as_str())),
+        }
+    }
+
+    /// As [`Self::check_verb`], for a verb that reads or writes objects.
+    ///
+    /// # Errors
+    /// Also 405 for a connection.
+    pub(crate) fn check_object_verb(&self, verb: Verb) -> Result<()> {
+        self.check_verb(verb)?;
+        match CONNECTIONS.contains(&self.subresource) {
+            true => Err(StatusError::method_not_supported(self.resource, verb.as_str())),
+            false => Ok(()),
+        }
+    }
+}

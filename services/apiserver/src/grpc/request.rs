@@ -1,0 +1,299 @@
+//! What a gRPC request asks for, for audit, fairness and metrics.
+//!
+//! The first message is decoded as the type that its method takes, and its target is found by the functions that the method
+//! calls. So these see the request that is authorized and served, however it is encoded.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use http::Request;
+use prost::Message;
+use proto::forestay::{api::v1 as wire, node::v1 as node};
+
+use super::{
+    framing::{Messages, first_message},
+    target::{OwnedTarget, with_subresource},
+};
+use crate::{
+    api::RequestContext,
+    auth::authorization::{Verb, is_anonymous},
+    handlers::{Api, watch::SETS_MAX},
+    http::body::SIZE_BYTES_MAX,
+    request_info::RequestInfo,
+    status_error::{Result, StatusError},
+    storage::protobuf_field,
+};
+
+/// Largest first message of an anonymous request. It is held in memory before the request is authorized.
+const ANONYMOUS_BYTES_MAX: usize = 64 << 10;
+/// How long a client may take to send the first message.
+const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Fields of a message. An empty entry has two bytes on the wire, and a hundred in memory.
+const ENTRIES_MAX: usize = SETS_MAX;
+/// Where entries are counted: in the request, and in `object.metadata` of a write, which is not the object's own.
+const COUNTED: [&[u32]; 2] = [&[], &[2, 3]];
+
+/// Says what the first message of a method asks for.
+type Describe = fn(&Api, Bytes) -> Result<Vec<RequestInfo>>;
+
+/// The methods whose requests stand for others in REST. The rest are known by their path alone.
+fn method(path: &str) -> Option<(Messages, Describe)> {
+    let one = |describe: Describe| Some((Messages::One, describe));
+    let stream = |describe: Describe| Some((Messages::Stream, describe));
+    match path.strip_prefix("/forestay.")? {
+        "api.v1.Objects/Get" => {
+            one(|api, sent| Ok(of_target(api, Verb::Get, decode::<wire::GetRequest>(sent)?.target)))
+        }
+        "api.v1.Objects/List" => one(list),
+        "api.v1.Objects/Watch" => one(watch),
+        "api.v1.Objects/Create" => one(create),
+        "api.v1.Objects/Update" => one(|api, sent| update(api, sent, None)),
+        "api.v1.Objects/UpdateStatus" => one(|api, sent| update(api, sent, Some("status"))),
+        "api.v1.Objects/Patch" => {
+            one(|api, sent| Ok(of_target(api, Verb::Patch, decode::<wire::PatchRequest>(sent)?.target)))
+        }
+        "api.v1.Objects/Delete" => {
+            one(|api, sent| Ok(of_target(api, Verb::Delete, decode::<wire::DeleteRequest>(sent)?.target)))
+        }
+        "api.v1.Objects/DeleteCollection" => one(|api, sent| {
+            Ok(of_target(api, Verb::DeleteCollection, decode::<wire::DeleteCollectionRequest>(sent)?.target))
+        }),
+        "api.v1.Objects/Bind" => one(bind),
+        "api.v1.Objects/Resources" => one(|_, _| Ok(vec![RequestInfo::of_path("get", "/apis")])),
+        "api.v1.Objects/Version" => one(|_, _| Ok(vec![RequestInfo::of_path("get", "/version")])),
+        "node.v1.Node/Logs" => one(|_, sent| Ok(of_pod(Verb::Get, "log", decode::<node::LogsRequest>(sent)?.target))),
+        "node.v1.Node/Exec" => stream(|_, sent| session("exec", sent)),
+        "node.v1.Node/Attach" => stream(|_, sent| session("attach", sent)),
+        "node.v1.Node/PortForward" => {
+            stream(|_, sent| Ok(of_pod(Verb::Create, "portforward", decode::<node::PortForwardRequest>(sent)?.target)))
+        }
+        "node.v1.Node/Stats" => {
+            one(|_, sent| Ok(of_node(Verb::Get, "stats", decode::<node::StatsRequest>(sent)?.node)))
+        }
+        "node.v1.Images/List" => {
+            one(|_, sent| Ok(of_node(Verb::Get, "proxy", decode::<node::ListImagesRequest>(sent)?.node)))
+        }
+        "node.v1.Images/Load" => {
+            stream(|_, sent| Ok(of_node(Verb::Create, "proxy", decode::<node::LoadImagesRequest>(sent)?.node)))
+        }
+        "node.v1.Images/Remove" => {
+            one(|_, sent| Ok(of_node(Verb::Delete, "proxy", decode::<node::RemoveImageRequest>(sent)?.node)))
+        }
+        "node.v1.Network/Probe" => one(probe),
+        _ => None,
+    }
+}
+
+/// What a request asks for: one thing, or one for each set of a watch and each binding. The body stays as it was.
+///
+/// # Errors
+/// 400, 413, 415 or 504 if the first message cannot be read. The body is gone then.
+pub(crate) async fn read(api: &Api, request: &mut Request<Body>, user: &RequestContext) -> Result<Vec<RequestInfo>> {
+    let Some((messages, describe)) = method(request.uri().path()) else { return Ok(Vec::new()) };
+    let limit = if is_anonymous(user) { ANONYMOUS_BYTES_MAX } else { SIZE_BYTES_MAX };
+    let first = first_message(std::mem::take(request.body_mut()), limit, messages);
+    let (message, body) = tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, first).await.map_err(|_| {
+        StatusError::timeout(format!("the first message was not complete within {FIRST_MESSAGE_TIMEOUT:?}"))
+    })??;
+    *request.body_mut() = body;
+    describe(api, message)
+}
+
+fn decode<M: Message + Default>(sent: Bytes) -> Result<M> {
+    if let Some(count) =
+        COUNTED.iter().map(|path| protobuf_field::count(&sent, path)).find(|count| *count > ENTRIES_MAX)
+    {
+        return Err(StatusError::bad_request(format!(
+            "a call takes at most {ENTRIES_MAX} bindings, sets or other entries, not {count}: send them in several calls"
+        )));
+    }
+    M::decode(sent).map_err(|error| StatusError::bad_request(format!("the request cannot be read: {error}")))
+}
+
+fn list(api: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
+    let request: wire::ListRequest = decode(sent)?;
+    // Selectors read all objects, whatever the limit.
+    let selects = request.selection.is_some_and(|selection| selection != wire::Selection::default());
+    let limit = if selects { 0 } else { u64::try_from(request.limit).unwrap_or(0) };
+    Ok(of_target(api, Verb::List, request.target).into_iter().map(|info| RequestInfo { limit, ..info }).collect())
+}
+
+fn watch(api: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
+    let sets = decode::<wire::WatchRequest>(sent)?.sets;
+    Ok(sets.into_iter().flat_map(|set| of_target(api, Verb::Watch, set.target)).collect())
+}
+
+fn create(api: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
+    let wire::CreateRequest { target, object, .. } = decode(sent)?;
+    let found = OwnedTarget::of_write(api, target.clone(), &object.unwrap_or_default());
+    Ok(vec![info(Verb::Create, found.map_or_else(|_| target.unwrap_or_default(), OwnedTarget::into_wire))])
+}
+
+fn update(api: &Api, sent: Bytes, subresource: Option<&str>) -> Result<Vec<RequestInfo>> {
+    let wire::UpdateRequest { target, object, .. } = decode(sent)?;
+    let target = with_subresource(target, subresource);
+    let found = OwnedTarget::of_update(api, target.clone(), &object.unwrap_or_default());
+    Ok(vec![info(Verb::Update, found.map_or_else(|_| target.unwrap_or_default(), OwnedTarget::into_wire))])
+}
+
+fn bind(_: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
+    let bindings = decode::<wire::BindRequest>(sent)?.bindings.into_iter();
+    Ok(bindings.map(|pod| info(Verb::Create, core("pods", pod.namespace, pod.name, "binding"))).collect())
+}
+
+fn session(subresource: &str, sent: Bytes) -> Result<Vec<RequestInfo>> {
+    let container = match decode::<node::StreamRequest>(sent)?.input {
+        Some(node::stream_request::Input::Start(start)) => start.target,
+        _ => None,
+    };
+    Ok(of_pod(Verb::Create, subresource, container))
+}
+
+fn probe(_: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
+    let node::ProbeRequest { node, pod, .. } = decode(sent)?;
+    Ok(if pod.is_some() { of_pod(Verb::Create, "exec", pod) } else { of_node(Verb::Create, "proxy", node) })
+}
+
+/// A target that does not exist is named as it was sent. Its request is refused.
+fn of_target(api: &Api, verb: Verb, target: Option<wire::Target>) -> Vec<RequestInfo> {
+    let found = OwnedTarget::read(api, target.clone());
+    vec![info(verb, found.map_or_else(|_| target.unwrap_or_default(), OwnedTarget::into_wire))]
+}
+
+fn of_pod(verb: Verb, subresource: &str, container: Option<node::Container>) -> Vec<RequestInfo> {
+    let node::Container { namespace, pod, .. } = container.unwrap_or_default();
+    vec![info(verb, core("pods", namespace, pod, subresource))]
+}
+
+fn of_node(verb: Verb, subresource: &str, name: String) -> Vec<RequestInfo> {
+    vec![info(verb, core("nodes", String::new(), name, subresource))]
+}
+
+fn core(resource: &str, namespace: String, name: String, subresource: &str) -> wire::Target {
+    let (resource, subresource) = (resource.to_owned(), subresource.to_owned());
+    wire::Target { group: String::new(), version: "v1".to_owned(), resource, namespace, name, subresource }
+}
+
+/// With the path of the same request in REST.
+fn info(verb: Verb, target: wire::Target) -> RequestInfo {
+    let wire::Target { group, version, resource, mut namespace, name, subresource } = target;
+    let mut path = if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") };
+    let scope = if namespace.is_empty() { "" } else { "namespaces" };
+    for part in [scope, &namespace, &resource, &name, &subresource].into_iter().filter(|part| !part.is_empty()) {
+        path.push('/');
+        path.push_str(part);
+    }
+    if group.is_empty() && resource == "namespaces" {
+        namespace.clone_from(&name);
+    }
+    let verb = verb.as_str().to_owned();
+    RequestInfo {
+        verb,
+        path,
+        is_resource: true,
+        group,
+        version,
+        resource,
+        subresource,
+        namespace,
+        name,
+        ..Default::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{convert::Infallible, sync::Arc};
+
+    use expect_test::expect;
+    use futures::{StreamExt, stream};
+    use proto::{Object, k8s::core::v1::Pod};
+
+    use super::*;
+    use crate::{Options, storage::testing::MemoryStore, tests::named};
+
+    fn api() -> Api {
+        Api::new(Options::default(), Arc::new(MemoryStore::new()))
+    }
+
+    fn target(resource: &str, name: &str) -> Option<wire::Target> {
+        Some(wire::Target { version: String::new(), ..core(resource, "a".to_owned(), name.to_owned(), "") })
+    }
+
+    fn described(api: &Api, name: &str, message: &[u8]) -> Result<String> {
+        let (_, describe) = method(&format!("/forestay.api.v1.Objects/{name}")).unwrap();
+        let infos = describe(api, Bytes::copy_from_slice(message))?;
+        Ok(infos.iter().map(|info| format!("{} {}\n", info.verb, info.path)).collect())
+    }
+
+    fn samples() -> [(&'static str, Vec<u8>); 6] {
+        let set = |resource| wire::WatchSet { target: target(resource, ""), ..Default::default() };
+        let list = |target| wire::ListRequest { target, ..Default::default() }.encode_to_vec();
+        let object = Some(Object::of(&named("a", "web", Pod::default())));
+        [
+            ("Get", wire::GetRequest { target: target("pods", "web"), ..Default::default() }.encode_to_vec()),
+            ("Create", wire::CreateRequest { object: object.clone(), ..Default::default() }.encode_to_vec()),
+            ("UpdateStatus", wire::UpdateRequest { object, ..Default::default() }.encode_to_vec()),
+            ("Watch", wire::WatchRequest { sets: vec![set("secrets"), set("nodes")] }.encode_to_vec()),
+            // Protobuf merges the two targets.
+            ("List", [list(target("secrets", "")), list(Some(wire::Target::default()))].concat()),
+            ("Version", Vec::new()),
+        ]
+    }
+
+    #[tokio::test]
+    async fn requests_are_named_as_in_rest_however_they_are_encoded() {
+        let api = api();
+        expect![[r#"
+            get /api/v1/namespaces/a/pods/web
+            create /api/v1/namespaces/a/pods
+            update /api/v1/namespaces/a/pods/web/status
+            watch /api/v1/namespaces/a/secrets
+            watch /api/v1/nodes
+            list /api/v1/namespaces/a/secrets
+            get /version
+        "#]]
+        .assert_eq(&samples().map(|(name, message)| described(&api, name, &message).unwrap()).concat());
+    }
+
+    #[tokio::test]
+    async fn damaged_messages_are_described_or_refused() {
+        let api = api();
+        for (name, message) in &samples()[..5] {
+            fuzzing::fuzz(&[message], &["\n\0", "\x12\x02\x1a\0"], |bytes| described(&api, name, bytes).is_ok());
+        }
+    }
+
+    #[tokio::test]
+    async fn too_many_entries_are_refused_before_they_are_decoded() {
+        let api = api();
+        for name in ["Bind", "Watch"] {
+            assert_eq!(described(&api, name, &b"\n\0".repeat(4096)).unwrap().lines().count(), 4096);
+            let refusal = described(&api, name, &b"\n\0".repeat(4097)).unwrap_err();
+            assert!(refusal.message().starts_with("a call takes at most 4096 bindings"), "{refusal}");
+        }
+        let owner_references = vec![Default::default(); 4097];
+        let metadata = Some(proto::k8s::meta::v1::ObjectMeta { owner_references, ..Default::default() });
+        let create =
+            wire::CreateRequest { object: Some(Object { metadata, ..Object::default() }), ..Default::default() };
+        assert_eq!(described(&api, "Create", &create.encode_to_vec()).unwrap_err().code(), 400);
+    }
+
+    /// Anybody could fill the memory.
+    #[tokio::test(start_paused = true)]
+    async fn large_and_slow_first_messages_are_refused() {
+        let api = api();
+        let refusal = async |first: &'static [u8], user: RequestContext| {
+            let body = stream::iter([Ok::<_, Infallible>(first)]).chain(stream::pending());
+            let mut request = Request::post("/forestay.api.v1.Objects/Create").body(Body::from_stream(body)).unwrap();
+            let read = tokio::time::timeout(2 * FIRST_MESSAGE_TIMEOUT, read(&api, &mut request, &user)).await;
+            read.expect("it does not wait for more").unwrap_err().code()
+        };
+        // The lengths are 64 KiB and 3 MiB, and a byte more.
+        assert_eq!(refusal(b"\0\0\x01\0\0", RequestContext::anonymous()).await, 504);
+        assert_eq!(refusal(b"\0\0\x01\0\x01", RequestContext::anonymous()).await, 413);
+        assert_eq!(refusal(b"\0\0\x30\0\0", RequestContext::apiserver()).await, 504);
+        assert_eq!(refusal(b"\0\0\x30\0\x01", RequestContext::apiserver()).await, 413);
+    }
+}

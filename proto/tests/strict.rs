@@ -318,3 +318,11 @@ fn bytes_of_clients_become_canonical_or_are_refused_by_path() {
     let refused = codec::canonical(id, &pod("lots").encode_to_vec()).unwrap_err();
     assert_eq!(refused.path(), "spec.containers[0].resources.limits.memory");
 }
+
+/// Each repetition once searched all fields before it: this took minutes.
+#[test]
+fn a_field_that_repeats_costs_no_more_than_its_text() {
+    let (uids, names) = (r#""uid":"","#.repeat(150_000), r#""name":"a","#.repeat(150_000));
+    let decoded = pod(&format!(r#"{{"metadata":{{{uids}{names}"name":"last"}}}}"#)).unwrap();
+    assert_eq!(decoded.bytes, pod(r#"{"metadata":{"name":"last"}}"#).unwrap().bytes);
+}

@@ -9,7 +9,7 @@ use base64::{
 };
 
 use super::{
-    DEPTH_MAX, Decoded, Error, ISSUES_MAX, Issue, IssueKind, custom_object,
+    DEPTH_MAX, Decoded, Error, ISSUES_MAX, Issue, IssueKind, abridged, custom_object,
     json::{Reader, quoted},
     schema::{Cardinality, Field, FieldType, Message, MessageId, Scalar, Schema, schema},
     text,
@@ -194,7 +194,9 @@ impl<'a> Decoder<'a> {
                 self.other_field(message, key)?;
                 continue;
             };
-            if self.parts[base..].iter().any(|part| part.key == found.key) {
+            if let Some(earlier) = self.parts[base..].iter().position(|part| part.key == found.key) {
+                // The last one counts. So an object never has more parts than its message has fields.
+                self.parts.remove(base + earlier);
                 self.issue(IssueKind::DuplicateField, message, &key);
             }
             let from = out.len();
@@ -229,19 +231,11 @@ impl<'a> Decoder<'a> {
     /// Puts the fields that were read since `base` into number order, the inlined ones into their messages.
     fn arrange(&mut self, base: usize, start: usize, out: &mut Vec<u8>) {
         let parts = &mut self.parts[base..];
-        // Stable: of a duplicate, the last one stays last.
-        parts.sort_by_key(|part| part.key);
-        let mut kept = 0;
-        for index in 0..parts.len() {
-            if parts.get(index + 1).is_none_or(|next| next.key != parts[index].key) {
-                parts[kept] = parts[index];
-                kept += 1;
-            }
-        }
+        parts.sort_unstable_by_key(|part| part.key);
         self.scratch.clear();
         self.scratch.extend_from_slice(&out[start..]);
         out.truncate(start);
-        assemble(&parts[..kept], 0, start, &self.scratch, out);
+        assemble(parts, 0, start, &self.scratch, out);
     }
 
     fn field(&mut self, field: &Field, out: &mut Vec<u8>) -> Result<(), Error> {
@@ -511,7 +505,7 @@ impl<'a> Decoder<'a> {
             let dot = if place.is_empty() { "" } else { "." };
             let written = match segment {
                 Segment::Field(name) => write!(place, "{dot}{name}"),
-                Segment::Key(key) => write!(place, "{dot}{key}"),
+                Segment::Key(key) => write!(place, "{dot}{}", abridged(key)),
                 Segment::Index(index) => write!(place, "[{index}]"),
             };
             written.expect("a String takes every text");

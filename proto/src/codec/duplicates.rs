@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fmt::Write};
 
-use super::{Error, ISSUES_MAX, Issue, IssueKind, json::Reader};
+use super::{Error, ISSUES_MAX, Issue, IssueKind, abridged, json::Reader};
 
 /// The keys of a JSON document that repeat in their object, in the document's order.
 ///
@@ -32,7 +32,7 @@ impl Search<'_> {
                 let mut seen = BTreeSet::new();
                 while let Some(key) = self.reader.next_key(&mut first)? {
                     let dot = if outer == 0 { "" } else { "." };
-                    let _ = write!(self.path, "{dot}{key}");
+                    let _ = write!(self.path, "{dot}{}", abridged(&key));
                     if !seen.insert(key.clone()) && self.found.len() < ISSUES_MAX {
                         self.found.push(Issue {
                             path: self.path.clone(),
@@ -73,5 +73,12 @@ mod tests {
         assert_eq!(duplicate_keys(br#"{"a":{"b":1},"c":{"b":1}}"#).unwrap(), []);
         assert!(duplicate_keys(b"{").is_err());
         assert!(duplicate_keys("[".repeat(100_000).as_bytes()).is_err());
+    }
+
+    #[test]
+    fn a_long_key_is_not_repeated_for_each_finding_below_it() {
+        let json = format!(r#"{{"{}":{{{}"a":1}}}}"#, "k".repeat(100_000), r#""a":1,"#.repeat(200));
+        let found = duplicate_keys(json.as_bytes()).unwrap();
+        assert!(found.len() == ISSUES_MAX && found.iter().all(|issue| issue.path.len() < 1000));
     }
 }

@@ -13,7 +13,7 @@ mod json;
 mod schema;
 mod text;
 
-use std::fmt;
+use std::{borrow::Cow, fmt};
 
 pub use decode::{json_to_proto, type_meta, value_to_proto};
 pub use duplicates::duplicate_keys;
@@ -94,6 +94,17 @@ pub fn canonical(message: MessageId, bytes: &[u8]) -> Result<Vec<u8>, Error> {
     let mut json = Vec::with_capacity(bytes.len() * 3);
     proto_to_json(message, bytes, None, &mut json)?;
     Ok(json_to_proto(message, &json)?.bytes)
+}
+
+/// A key as the path in a message has it: a longer one than any valid name is cut. Each finding below a key repeats the key, so
+/// that a request would otherwise cause messages of many times its size.
+pub fn abridged(key: &str) -> Cow<'_, str> {
+    const BYTES_MAX: usize = 512;
+    if key.len() <= BYTES_MAX {
+        key.into()
+    } else {
+        format!("{}...", &key[..key.floor_char_boundary(BYTES_MAX)]).into()
+    }
 }
 
 fn into_field(path: &str) -> String {

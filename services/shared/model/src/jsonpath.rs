@@ -2,6 +2,8 @@
 //! `{.metadata.name}`, `{.items[*].status.podIP}`, `{.metadata.annotations.a\.b}`, `{.items[?(@.kind=="Pod")]}`,
 //! `{range .items[*]}{.metadata.name}{"\n"}{end}`.
 
+use std::cell::Cell;
+
 use serde_json::Value;
 
 use crate::json::{compact, sorted};
@@ -10,6 +12,8 @@ use crate::json::{compact, sorted};
 const DEPTH_MAX: usize = 16;
 /// Values that a step may select: `..` finds a value once for each of its ancestors.
 const VALUES_MAX: usize = 100_000;
+/// Values that a single path may visit in one object. Filters within filters multiply.
+const VISITS_MAX: usize = 1_000_000;
 
 /// What is wrong with a template.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -75,9 +79,8 @@ impl JsonPath {
     /// # Errors
     /// Names the invalid part.
     pub fn parse(template: &str) -> Result<Self, Error> {
-        check_depth(template)?;
         let mut rest = template;
-        let parts = parts(&mut rest, false)?;
+        let parts = parts(&mut rest, 0)?;
         Ok(Self { parts })
     }
 
@@ -87,15 +90,14 @@ impl JsonPath {
     /// Names the invalid part.
     pub fn parse_path(text: &str) -> Result<Self, Error> {
         let inner = text.trim().trim_start_matches('{').trim_end_matches('}');
-        check_depth(inner)?;
         let path = if inner.starts_with(['.', '[', '$']) { inner.to_owned() } else { format!(".{inner}") };
-        Ok(Self { parts: vec![Part::Values(steps(&path)?)] })
+        Ok(Self { parts: vec![Part::Values(steps(&path, 0)?)] })
     }
 
     /// The values that a single path selects.
     pub fn values<'a>(&self, value: &'a Value) -> Vec<&'a Value> {
         match &self.parts[..] {
-            [Part::Values(steps)] => found(steps, value),
+            [Part::Values(steps)] => found(steps, value, &Cell::new(VISITS_MAX)),
             _ => Vec::new(),
         }
     }
@@ -108,26 +110,12 @@ impl JsonPath {
     }
 }
 
-/// Refuses templates that nest too deep to be parsed by recursion.
-fn check_depth(template: &str) -> Result<(), Error> {
-    let mut depth = 0_usize;
-    for c in template.chars() {
-        match c {
-            '[' => depth += 1,
-            ']' => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-        if depth > DEPTH_MAX {
-            return Err(error!("filters may nest at most {DEPTH_MAX} deep"));
-        }
+/// `ranges`: those around the parts.
+fn parts(rest: &mut &str, ranges: usize) -> Result<Vec<Part>, Error> {
+    if ranges > DEPTH_MAX {
+        return Err(error!("ranges may nest at most {DEPTH_MAX} deep"));
     }
-    if template.matches("{range").count() > DEPTH_MAX {
-        return Err(error!("a template may have at most {DEPTH_MAX} ranges"));
-    }
-    Ok(())
-}
-
-fn parts(rest: &mut &str, is_in_range: bool) -> Result<Vec<Part>, Error> {
+    let is_in_range = ranges > 0;
     let mut parts = Vec::new();
     while !rest.is_empty() {
         let Some(open) = rest.find('{') else {
@@ -144,12 +132,12 @@ fn parts(rest: &mut &str, is_in_range: bool) -> Result<Vec<Part>, Error> {
             return if is_in_range { Ok(parts) } else { Err(error!("{{end}} without {{range}} in the template")) };
         }
         if let Some(path) = action.strip_prefix("range ") {
-            let steps = steps(path.trim())?;
-            parts.push(Part::Range(steps, self::parts(rest, true)?));
+            let steps = steps(path.trim(), 0)?;
+            parts.push(Part::Range(steps, self::parts(rest, ranges + 1)?));
         } else if action.starts_with(['"', '\'']) {
             parts.push(Part::Text(quoted(action)?));
         } else {
-            parts.push(Part::Values(steps(action)?));
+            parts.push(Part::Values(steps(action, 0)?));
         }
     }
     if is_in_range { Err(error!("{{range}} without {{end}} in the template")) } else { Ok(parts) }
@@ -177,7 +165,11 @@ fn quoted(text: &str) -> Result<String, Error> {
     serde_json::from_str(&json).map_err(|_| error!("the template's text {text} is not understood"))
 }
 
-fn steps(path: &str) -> Result<Vec<Step>, Error> {
+/// `filters`: those around the path.
+fn steps(path: &str, filters: usize) -> Result<Vec<Step>, Error> {
+    if filters > DEPTH_MAX {
+        return Err(error!("filters may nest at most {DEPTH_MAX} deep"));
+    }
     let mut steps = Vec::new();
     let mut rest = path.strip_prefix('$').unwrap_or(path);
     if rest.starts_with(|c: char| c.is_alphanumeric()) {
@@ -186,7 +178,7 @@ fn steps(path: &str) -> Result<Vec<Step>, Error> {
     while !rest.is_empty() {
         if let Some(inside) = rest.strip_prefix('[') {
             let end = bracket_end(inside).ok_or_else(|| error!("unterminated array in {path:?}"))?;
-            steps.push(subscript(inside[..end].trim(), path)?);
+            steps.push(subscript(inside[..end].trim(), path, filters)?);
             rest = &inside[end + 1..];
         } else if let Some(inside) = rest.strip_prefix("..") {
             steps.push(Step::Descendants);
@@ -241,19 +233,19 @@ fn bracket_end(text: &str) -> Option<usize> {
 }
 
 /// Parses what is in brackets: `*`, `0`, `-1`, `1:3`, `'name'`, `0,2` or `?(@.field=="value")`.
-fn subscript(text: &str, path: &str) -> Result<Step, Error> {
+fn subscript(text: &str, path: &str, filters: usize) -> Result<Step, Error> {
     let is_quoted = text.starts_with(['\'', '"']) && text.len() > 1 && text.ends_with(&text[..1]);
     if text == "*" {
         return Ok(Step::Every);
     }
     if let Some(condition) = text.strip_prefix("?(").and_then(|text| text.strip_suffix(')')) {
-        return filter(condition.trim());
+        return filter(condition.trim(), filters);
     }
     if is_quoted && !text[1..text.len() - 1].contains(&text[..1]) {
         return Ok(Step::Field(text[1..text.len() - 1].to_owned()));
     }
     if text.contains(',') {
-        let parts = text.split(',').map(|part| subscript(part.trim(), path));
+        let parts = text.split(',').map(|part| subscript(part.trim(), path, filters));
         return Ok(Step::Union(parts.collect::<Result<_, Error>>()?));
     }
     let number = |number: &str| match number.trim() {
@@ -270,7 +262,7 @@ fn subscript(text: &str, path: &str) -> Result<Step, Error> {
 }
 
 /// Parses `@.field=="value"`, `@.number>3` or `@.field`.
-fn filter(condition: &str) -> Result<Step, Error> {
+fn filter(condition: &str, filters: usize) -> Result<Step, Error> {
     let comparison = COMPARISONS.iter().find_map(|(operator, comparison)| {
         condition.split_once(operator).map(|(field, value)| (field, *comparison, value.trim()))
     });
@@ -282,7 +274,7 @@ fn filter(condition: &str) -> Result<Step, Error> {
             serde_json::from_str(value).map_err(|_| error!("the value of the filter {condition:?} needs quotes"))?
         }
     };
-    Ok(Step::Filter(steps(field)?, comparison, value))
+    Ok(Step::Filter(steps(field, filters + 1)?, comparison, value))
 }
 
 impl Comparison {
@@ -305,29 +297,48 @@ impl Comparison {
     }
 }
 
+/// Templates run in the process of the user who wrote them, on whole lists: they visit what they ask for.
 fn write_parts(parts: &[Part], value: &Value, text: &mut String) {
+    let found = |steps| found(steps, value, &Cell::new(usize::MAX));
     for part in parts {
         match part {
             Part::Text(plain) => text.push_str(plain),
             Part::Values(steps) => {
-                let shown: Vec<String> = found(steps, value).into_iter().map(shown).collect();
+                let shown: Vec<String> = found(steps.as_slice()).into_iter().map(shown).collect();
                 text.push_str(&shown.join(" "));
             }
-            Part::Range(steps, inner) => found(steps, value).into_iter().for_each(|one| write_parts(inner, one, text)),
+            Part::Range(steps, inner) => {
+                found(steps.as_slice()).into_iter().for_each(|one| write_parts(inner, one, text))
+            }
         }
     }
 }
 
-fn found<'a>(steps: &[Step], value: &'a Value) -> Vec<&'a Value> {
+/// What a path selects. Nothing more is found once no `visits` are left.
+fn found<'a>(steps: &[Step], value: &'a Value, visits: &Cell<usize>) -> Vec<&'a Value> {
     let mut values = vec![value];
     for step in steps {
-        values = values.into_iter().flat_map(|value| selected(step, value)).take(VALUES_MAX).collect();
+        values = values.into_iter().flat_map(|value| selected(step, value, visits)).take(VALUES_MAX).collect();
+        if values.is_empty() {
+            break;
+        }
     }
     values
 }
 
 /// What one step selects in a value.
-fn selected<'a>(step: &Step, value: &'a Value) -> Vec<&'a Value> {
+fn selected<'a>(step: &Step, value: &'a Value, visits: &Cell<usize>) -> Vec<&'a Value> {
+    let visited = match (step, value) {
+        (Step::Union(steps), _) => steps.len(),
+        (Step::Every | Step::Slice(..) | Step::Filter(..), Value::Array(list)) => list.len(),
+        (Step::Every, Value::Object(fields)) => fields.len(),
+        _ => 0,
+    };
+    let left = visits.get().checked_sub(1 + visited);
+    visits.set(left.unwrap_or_default());
+    if left.is_none() {
+        return Vec::new();
+    }
     // Negative indexes count from the end.
     let position = |index: i64, list: &[Value]| {
         let at = if index < 0 { list.len() as i64 + index } else { index };
@@ -345,13 +356,14 @@ fn selected<'a>(step: &Step, value: &'a Value) -> Vec<&'a Value> {
             let (start, end) = (position(start.unwrap_or(0), list), end.map_or(list.len(), |end| position(end, list)));
             list.get(start..end).into_iter().flatten().collect()
         }
-        (Step::Filter(field, comparison, wanted), Value::Array(list)) => {
-            list.iter().filter(|element| comparison.holds(found(field, element).first().copied(), wanted)).collect()
-        }
-        (Step::Union(steps), _) => steps.iter().flat_map(|step| selected(step, value)).collect(),
+        (Step::Filter(field, comparison, wanted), Value::Array(list)) => list
+            .iter()
+            .filter(|element| comparison.holds(found(field, element, visits).first().copied(), wanted))
+            .collect(),
+        (Step::Union(steps), _) => steps.iter().flat_map(|step| selected(step, value, visits)).collect(),
         (Step::Descendants, _) => {
-            let inner = selected(&Step::Every, value);
-            std::iter::once(value).chain(inner.into_iter().flat_map(|inner| selected(step, inner))).collect()
+            let inner = selected(&Step::Every, value, visits);
+            std::iter::once(value).chain(inner.into_iter().flat_map(|inner| selected(step, inner, visits))).collect()
         }
         _ => Vec::new(),
     }

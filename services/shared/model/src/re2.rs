@@ -8,7 +8,9 @@ use regex::bytes::{Regex, RegexBuilder};
 /// Go's own limit for `x{n}`.
 const REPEAT_MAX: u32 = 1000;
 /// Memory that one compiled expression may take.
-const BYTES_MAX: usize = 10 << 20;
+pub const BYTES_MAX: usize = 10 << 20;
+/// The longest text of an expression.
+const TEXT_BYTES_MAX: usize = 32 << 10;
 /// Groups and repetitions within each other: compiling them takes stack.
 const DEPTH_MAX: u32 = 64;
 /// Unicode classes such as `\pL`. Each is expanded to hundreds of ranges before [`BYTES_MAX`] is checked.
@@ -25,6 +27,20 @@ const CLASSES: &[&str] = &[
 /// # Errors
 /// Why Go refuses it, or that it takes too much memory.
 pub fn compile(pattern: &str) -> Result<Regex, String> {
+    compile_within(pattern, BYTES_MAX)?.ok_or_else(|| TOO_LARGE.to_owned())
+}
+
+/// Why an expression that takes more than [`BYTES_MAX`] is refused.
+pub const TOO_LARGE: &str = "error parsing regexp: expression too large";
+
+/// As [`compile`]; `None` if it takes more than `bytes_max`. The time to compile and to match grows with that memory.
+///
+/// # Errors
+/// Why Go refuses it, or that its text is too long.
+pub fn compile_within(pattern: &str, bytes_max: usize) -> Result<Option<Regex>, String> {
+    if pattern.len() > TEXT_BYTES_MAX {
+        return Err(format!("{TOO_LARGE}: {} bytes, at most {TEXT_BYTES_MAX} are allowed", pattern.len()));
+    }
     let translated = translate(pattern).map_err(|why| format!("error parsing regexp: {why}"))?;
     let categories = translated.matches(r"\p{").count() + translated.matches(r"\P{").count();
     if categories > CATEGORIES_MAX {
@@ -32,15 +48,16 @@ pub fn compile(pattern: &str) -> Result<Regex, String> {
             "error parsing regexp: {categories} Unicode classes, at most {CATEGORIES_MAX} are allowed"
         ));
     }
-    RegexBuilder::new(&translated).size_limit(BYTES_MAX).nest_limit(DEPTH_MAX).build().map_err(|error| match error {
-        regex::Error::CompiledTooBig(_) => "error parsing regexp: expression too large".to_owned(),
+    match RegexBuilder::new(&translated).size_limit(bytes_max).nest_limit(DEPTH_MAX).build() {
+        Ok(regex) => Ok(Some(regex)),
+        Err(regex::Error::CompiledTooBig(_)) => Ok(None),
         // The text shows the translated expression in several lines; the last one has the reason.
-        error => {
+        Err(error) => {
             let text = error.to_string();
             let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
-            format!("error parsing regexp: {reason}: `{pattern}`")
+            Err(format!("error parsing regexp: {reason}: `{pattern}`"))
         }
-    })
+    }
 }
 
 /// The expression in the syntax of `regex`.

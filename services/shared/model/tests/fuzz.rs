@@ -21,7 +21,7 @@ use proto::{
     codec::{MessageId, proto_to_value, schema, value_to_proto},
     k8s::{apiextensions::v1::JsonSchemaProps, intstr::IntOrString, meta::v1::Time},
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Values in a document, as in the API server.
 const VALUES_MAX: usize = 100_000;
@@ -212,4 +212,82 @@ fn names_numbers_and_indexes_are_valid_or_not() {
         let _ = (validate::ip(text(bytes)), validate::cidr(text(bytes)), validate::wildcard_subdomain(text(bytes)));
         checks.iter().chain(&others).all(|check| check(text(bytes)).is_empty())
     });
+}
+
+fn patched(object: &Value, operations: &[Value]) -> Result<Value, patch::Error> {
+    patch::json(object, &serde_json::to_vec(operations).unwrap())
+}
+
+/// The result was once so deep that to write or free it overflowed the stack.
+#[test]
+fn operations_cannot_nest_a_value_deeper_and_deeper() {
+    let nested = (0..100).fold(json!({}), |inner, _| json!({ "a": inner }));
+    let deepest = format!("/b{}", "/a".repeat(100));
+    let add = json!({"op": "add", "path": "/b", "value": nested});
+    assert!(patched(&json!({}), std::slice::from_ref(&add)).is_ok());
+    for operation in ["add", "replace", "move", "copy"] {
+        let deeper = json!({"op": operation, "from": "/a", "path": deepest, "value": nested});
+        let refused = patched(&json!({ "a": nested }), &[add.clone(), deeper]).unwrap_err();
+        assert_eq!(refused.to_string(), "the JSON patch nests values deeper than 120 levels", "{operation}");
+    }
+}
+
+#[test]
+fn operations_cannot_shift_a_long_list_again_and_again() {
+    let object = json!({ "l": vec![0; 10_000] });
+    let inserted = |path: &str| patched(&object, &vec![json!({"op": "add", "path": path, "value": 1}); 3000]);
+    assert!(inserted("/l/0").unwrap_err().to_string().contains("moves more than"));
+    assert!(inserted("/l/-").is_ok());
+}
+
+/// Each of these once took the square of its size: minutes.
+#[test]
+fn many_keys_cost_no_more_than_their_text() {
+    let keys: Vec<String> = (0..50_000).map(|index| format!("k{index:05}")).collect();
+    let map = |value: Value| -> Value { keys.iter().map(|key| (key.clone(), value.clone())).collect() };
+    let others: Vec<String> = keys.iter().map(|key| format!("{key}x")).collect();
+    let object = json!({"metadata": {"labels": map(json!("")), "annotations": map(json!("")), "finalizers": keys}});
+    let changes = json!({"metadata": {
+        "labels": map(Value::Null), "annotations": {"$retainKeys": others}, "$deleteFromPrimitiveList/finalizers": others,
+    }});
+    let result = patch::strategic(pod().0, &object, changes.to_string().as_bytes()).unwrap();
+    assert!(result == json!({"metadata": {"labels": {}, "annotations": {}, "finalizers": keys}}));
+
+    let repeated: Vec<String> = keys.iter().rev().map(|key| format!(r#""f:data":{{"f:{key}":{{}}}}"#)).collect();
+    let fields = format!("{{{}}}", repeated.join(","));
+    assert_eq!(FieldSet::from_json(fields.as_bytes()).unwrap().paths().len(), keys.len());
+}
+
+#[test]
+fn mistakes_below_a_long_key_make_a_short_message() {
+    let (message, live) = pod();
+    let mut container: Value = (0..2000).map(|index| (format!("unknown{index}"), json!(1))).collect();
+    container["name"] = "n".repeat(100_000).into();
+    let refused = apply(&Application {
+        schema: Protobuf::Message(message),
+        live: &live,
+        config: &json!({"spec": {"containers": [container]}}),
+        entries: &[],
+        writer: Writer { manager: "a", api_version: "v1", subresource: "", now: Time::default() },
+        unwritten: &[],
+        is_forced: false,
+        stored: &|object| Ok(object.clone()),
+    });
+    assert!(refused.unwrap_err().to_string().len() < 100_000);
+}
+
+#[test]
+fn paths_are_bounded_in_depth_and_in_what_they_visit() {
+    // Brackets in quotes close nothing.
+    let filters = format!("{}{}", "[?(@[']']".repeat(5000), ")]".repeat(5000));
+    assert!(JsonPath::parse_path(&filters).unwrap_err().to_string().contains("at most 16 deep"));
+    assert!(JsonPath::parse(&"{ range .a}".repeat(100_000)).unwrap_err().to_string().contains("at most 16 deep"));
+    let nested = (0..100).fold(json!([]), |inner, _| json!([inner]));
+    let multiplying = format!("{}.a{}", "..[?(@".repeat(16), ")]".repeat(16));
+    assert!(JsonPath::parse_path(&multiplying).unwrap().values(&nested).is_empty());
+}
+
+#[test]
+fn a_pattern_has_a_longest_text() {
+    assert!(re2::compile(&"{".repeat(40_000)).unwrap_err().ends_with("40000 bytes, at most 32768 are allowed"));
 }

@@ -1,11 +1,10 @@
 //! Server-side apply: merges a configuration into an object, and finds conflicts with the owners of its fields.
 
-use proto::k8s::meta::v1::ManagedFieldsEntry;
+use proto::{codec::abridged, k8s::meta::v1::ManagedFieldsEntry};
 use serde_json::Value;
 
 use super::{
     changes::without_system_fields,
-    element::PathElement,
     entries::{self, Manager, Writer},
     last_applied,
     merge::{merged, without},
@@ -16,6 +15,8 @@ use crate::schema::Schema;
 
 /// kubectl's field manager. It takes over from client-side apply.
 const KUBECTL: &str = "kubectl";
+/// Conflicts that are reported for one configuration.
+const CONFLICTS_MAX: usize = 1000;
 
 /// A configuration to apply to an object.
 #[derive(Clone, Copy)]
@@ -88,76 +89,47 @@ pub fn conflict_message(conflicts: &[Conflict]) -> String {
 /// If the configuration breaks the schema, or others own some of its fields with other values.
 pub fn apply<'s: 'a, 'a, S: Schema<'s>>(application: &Application<'a, S>) -> Result<Applied, Error> {
     let Application { schema, live, config, writer, .. } = *application;
-    let mut mistakes = Vec::new();
-    values::mistakes(schema, config, "", &mut mistakes);
+    let mistakes = values::mistakes(schema, config);
     if !mistakes.is_empty() {
         return Err(Error::Invalid(mistakes));
     }
     let is_kubectl = writer.manager == KUBECTL;
-    let mut applied = match merge(application, application.is_forced) {
-        Err(Refusal::Conflicts(conflicts)) if is_kubectl => {
+    let mut applied = match merge(application, &FieldSet::default()) {
+        Err(Error::Conflicts(_)) if is_kubectl => {
             // Fields that client-side apply has set, and nobody since, are kubectl's own.
-            let own = last_applied::unchanged_fields(schema, live, writer.api_version).unwrap_or_default();
-            let others = conflicts.into_iter().filter(|conflict| !own.contains(&conflict.path)).collect::<Vec<_>>();
-            if others.is_empty() { merge(application, true) } else { Err(Refusal::Conflicts(others)) }
+            merge(application, &last_applied::unchanged_fields(schema, live, writer.api_version).unwrap_or_default())
         }
         result => result,
-    }
-    .map_err(Refusal::into_error)?;
+    }?;
     if is_kubectl {
         last_applied::renew(&mut applied.object, config);
     }
     Ok(applied)
 }
 
-enum Refusal {
-    Invalid(String),
-    Conflicts(Vec<FieldConflict>),
-}
-
-struct FieldConflict {
-    owner: String,
-    path: Vec<PathElement<'static>>,
-}
-
-impl Refusal {
-    fn into_error(self) -> Error {
-        let conflicts = match self {
-            Self::Invalid(why) => return Error::Invalid(vec![why]),
-            Self::Conflicts(conflicts) => conflicts,
-        };
-        let text =
-            |FieldConflict { owner, path }| Conflict { owner, field: path.iter().map(ToString::to_string).collect() };
-        let mut conflicts: Vec<Conflict> = conflicts.into_iter().map(text).collect();
-        // Fields of one owner stay in order.
-        conflicts.sort_by(|a, b| a.owner.cmp(&b.owner));
-        Error::Conflicts(conflicts)
-    }
-}
-
-fn merge<'s: 'a, 'a, S: Schema<'s>>(application: &Application<'a, S>, is_forced: bool) -> Result<Applied, Refusal> {
-    let Application { schema, live, config, entries, writer, unwritten, .. } = *application;
+/// `own`: fields that are taken over without a conflict.
+fn merge<'s: 'a, 'a, S: Schema<'s>>(application: &Application<'a, S>, own: &FieldSet<'_>) -> Result<Applied, Error> {
+    let Application { schema, live, config, entries, writer, unwritten, is_forced, .. } = *application;
     let mut managers = entries::decode(entries).unwrap_or_default();
     let last = managers.iter().position(|manager| manager.is(&writer, true)).map(|at| managers.remove(at));
     let declared = field_set(schema, config);
 
     let mut object = merged(schema, live, config);
     if let Some(last) = last.as_ref().filter(|last| !last.fields.is_empty()) {
-        let owned = managers.iter().fold(declared.clone(), |owned, manager| owned.union(&manager.fields));
+        let owned = FieldSet::union_of(managers.iter().map(|manager| &manager.fields)).union(&declared);
         object = pruned(schema, &object, &last.fields, &owned);
     }
 
-    let stored = (application.stored)(&object).map_err(Refusal::Invalid)?;
+    let stored = (application.stored)(&object).map_err(|why| Error::Invalid(vec![why]))?;
     let (declared_changes, _) = values::compare(schema, Some(live), Some(&object));
     let (changes, _) = values::compare(schema, Some(live), Some(&stored));
     let changes = changes.without_system_fields(unwritten);
     // An explicit `false` may be stored as nothing, and still change a `true`.
     let written = declared_changes.written().intersection(&changes.written().union(&changes.removed));
     if !is_forced {
-        let conflicts: Vec<FieldConflict> =
-            managers.iter().flat_map(|manager| conflicts_with(manager, &written)).collect();
+        let conflicts = conflicts(&managers, &written.difference(own));
         if !conflicts.is_empty() {
-            return Err(Refusal::Conflicts(conflicts));
+            return Err(Error::Conflicts(conflicts));
         }
     }
     for manager in &mut managers {
@@ -172,9 +144,16 @@ fn merge<'s: 'a, 'a, S: Schema<'s>>(application: &Application<'a, S>, is_forced:
     Ok(Applied { object: stored, entries })
 }
 
-fn conflicts_with(manager: &Manager<'_>, written: &FieldSet<'_>) -> Vec<FieldConflict> {
-    let paths = manager.fields.intersection(written).into_owned().paths();
-    paths.into_iter().map(|path| FieldConflict { owner: manager.to_string(), path }).collect()
+fn conflicts(managers: &[Manager<'_>], written: &FieldSet<'_>) -> Vec<Conflict> {
+    let mut conflicts = Vec::new();
+    for manager in managers {
+        let fields = manager.fields.intersection(written).shown_paths(CONFLICTS_MAX - conflicts.len());
+        let owner = abridged(&manager.to_string()).into_owned();
+        conflicts.extend(fields.into_iter().map(|field| Conflict { owner: owner.clone(), field }));
+    }
+    // Fields of one owner stay in order.
+    conflicts.sort_by(|a, b| a.owner.cmp(&b.owner));
+    conflicts
 }
 
 /// Removes what the applier declared last time, and nobody owns now: `owned` has the new configuration, too.

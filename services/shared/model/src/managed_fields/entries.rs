@@ -171,6 +171,7 @@ pub(super) fn unite_old_updates(managers: &mut Vec<Manager<'_>>) {
     let mut shared: HashMap<&str, usize> =
         updates.iter().filter(is_shared).map(|at| (managers[*at].api_version, *at)).collect();
     let mut is_united = vec![false; managers.len()];
+    let mut united: HashMap<usize, Vec<usize>> = HashMap::new();
     for at in updates {
         if surplus == 0 {
             break;
@@ -179,12 +180,16 @@ pub(super) fn unite_old_updates(managers: &mut Vec<Manager<'_>>) {
         if into == at {
             continue;
         }
-        let (fields, time) = (managers[into].fields.union(&managers[at].fields), managers[at].time);
+        let time = managers[at].time;
         let target = &mut managers[into];
         (target.name, target.subresource, target.time) = (OLD_UPDATES_MANAGER, "", time);
-        target.set_fields(fields);
+        united.entry(into).or_insert_with(|| vec![into]).push(at);
         is_united[at] = true;
         surplus -= 1;
+    }
+    for (into, parts) in united {
+        let fields = FieldSet::union_of(parts.iter().map(|at| &managers[*at].fields));
+        managers[into].set_fields(fields);
     }
     let mut is_united = is_united.into_iter();
     managers.retain(|_| !is_united.next().unwrap_or_default());

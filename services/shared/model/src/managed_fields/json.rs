@@ -6,7 +6,7 @@ use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error as _, IgnoredA
 
 use super::{
     element::{PathElement, push_escaped},
-    set::FieldSet,
+    set::{FieldSet, Node},
 };
 
 /// The name of an object's own path in its own object.
@@ -52,7 +52,6 @@ fn write(set: &FieldSet<'_>, is_member: bool, text: &mut String, out: &mut Strin
 }
 
 /// The JSON object of one path.
-#[derive(Default)]
 struct Object<'a> {
     /// Has the field `.`.
     is_member: bool,
@@ -75,21 +74,21 @@ impl<'de> Visitor<'de> for ObjectVisitor {
     }
 
     fn visit_map<M: MapAccess<'de>>(self, mut map: M) -> Result<Self::Value, M::Error> {
-        let mut object = Object::default();
+        let (mut is_member, mut nodes) = (false, Vec::new());
         while let Some(name) = map.next_key_seed(Name)? {
             if name == SELF {
                 map.next_value::<IgnoredAny>()?;
-                object.is_member = true;
+                is_member = true;
                 continue;
             }
             let element = PathElement::parse(name).map_err(M::Error::custom)?;
             let inner: Object<'de> = map.next_value()?;
             if let Some(element) = element {
                 let is_member = inner.is_member || inner.fields.is_empty();
-                object.fields.add(element, is_member, inner.fields);
+                nodes.push(Node { element, is_member, children: inner.fields });
             }
         }
-        Ok(object)
+        Ok(Object { is_member, fields: FieldSet::of_nodes(nodes) })
     }
 }
 

@@ -35,9 +35,7 @@ pub(super) fn unchanged_fields<'s, S: Schema<'s>>(
     api_version: &str,
 ) -> Option<FieldSet<'static>> {
     let config: Value = serde_json::from_str(text(live)?).ok()?;
-    let mut found = Vec::new();
-    mistakes(schema, &config, "", &mut found);
-    if config["apiVersion"] != api_version || !found.is_empty() {
+    if config["apiVersion"] != api_version || !mistakes(schema, &config).is_empty() {
         return None;
     }
     let (changes, _) = compare(schema, Some(&config), Some(live));

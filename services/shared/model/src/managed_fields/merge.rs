@@ -15,13 +15,16 @@ use crate::schema::{ListKind, Schema};
 pub(super) fn merged<'s, S: Schema<'s>>(schema: S, live: &Value, config: &Value) -> Value {
     match (parts(schema, live), parts(schema, config)) {
         (Parts::Object { fields: live, others }, Parts::Object { fields: config, .. }) => {
-            let mut result = live.clone();
-            for (name, declared) in config {
-                let value = match (live.get(name), field_type(schema, others, name)) {
-                    (Some(found), Some(inner)) => merged(inner, found, declared),
-                    _ => declared.clone(),
+            let mut result = Map::with_capacity(live.len().max(config.len()));
+            for (name, found) in live {
+                let value = match (config.get(name), field_type(schema, others, name)) {
+                    (Some(declared), Some(inner)) => merged(inner, found, declared),
+                    (declared, _) => declared.unwrap_or(found).clone(),
                 };
                 result.insert(name.clone(), value);
+            }
+            for (name, declared) in config {
+                result.entry(name).or_insert_with(|| declared.clone());
             }
             Value::Object(result)
         }

@@ -2,6 +2,8 @@
 
 use std::cmp::Ordering;
 
+use proto::codec::abridged;
+
 use super::element::PathElement;
 
 /// A set of paths. A path may be in the set while paths below it are not, and the other way round.
@@ -59,7 +61,35 @@ impl<'a> FieldSet<'a> {
         set
     }
 
-    /// Adds an element with what is below it.
+    /// The set of nodes in any order. Those of one element are united.
+    pub(super) fn of_nodes(mut nodes: Vec<Node<'a>>) -> Self {
+        nodes.retain(|node| !node.is_empty());
+        if nodes.is_sorted_by(|a, b| a.element < b.element) {
+            return Self { nodes };
+        }
+        nodes.sort_by(|a, b| a.element.cmp(&b.element));
+        let (mut united, mut nodes) = (Vec::new(), nodes.into_iter().peekable());
+        while let Some(mut node) = nodes.next() {
+            let mut children = node.children.nodes;
+            while let Some(same) = nodes.next_if(|next| next.element == node.element) {
+                node.is_member |= same.is_member;
+                children.extend(same.children.nodes);
+            }
+            node.children = Self::of_nodes(children);
+            united.push(node);
+        }
+        Self { nodes: united }
+    }
+
+    /// The union of many sets, at the cost of their sizes together.
+    pub(super) fn union_of<'s>(sets: impl IntoIterator<Item = &'s Self>) -> Self
+    where
+        'a: 's,
+    {
+        Self::of_nodes(sets.into_iter().flat_map(|set| &set.nodes).cloned().collect())
+    }
+
+    /// Adds an element with what is below it. For elements in their order: any other one shifts those behind it.
     pub(super) fn add(&mut self, element: PathElement<'a>, is_member: bool, children: FieldSet<'a>) {
         let node = Node { element, is_member, children };
         if node.is_empty() {
@@ -184,6 +214,24 @@ impl<'a> FieldSet<'a> {
             prefix.push(node.element.clone());
             node.children.collect_paths(prefix, paths);
             prefix.pop();
+        }
+    }
+
+    /// The first paths as messages have them, in the order of [`FieldSet::paths`].
+    pub(super) fn shown_paths(&self, count_max: usize) -> Vec<String> {
+        let mut shown = Vec::new();
+        self.show_paths("", count_max, &mut shown);
+        shown
+    }
+
+    fn show_paths(&self, prefix: &str, count_max: usize, shown: &mut Vec<String>) {
+        let path = |node: &Node<'a>| format!("{prefix}{}", abridged(&node.element.to_string()));
+        let room = count_max.saturating_sub(shown.len());
+        shown.extend(self.nodes.iter().filter(|node| node.is_member).take(room).map(path));
+        for node in &self.nodes {
+            if !node.children.is_empty() && shown.len() < count_max {
+                node.children.show_paths(&path(node), count_max, shown);
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, convert::Infallible};
 
+use proto::codec::abridged;
 use serde_json::{Map, Value};
 
 use super::{
@@ -10,6 +11,9 @@ use super::{
     set::FieldSet,
 };
 use crate::schema::{ListKind, ScalarType, Schema, Shape};
+
+/// Mistakes that are reported for one configuration.
+const MISTAKES_MAX: usize = 100;
 
 /// A value as its schema sees it.
 pub(super) enum Parts<'s, 'a, S> {
@@ -95,6 +99,8 @@ pub(super) fn field_set<'s: 'a, 'a, S: Schema<'s>>(schema: S, value: &'a Value) 
     match parts(schema, value) {
         Parts::Leaf => {}
         Parts::Object { fields, others } => {
+            let mut fields: Vec<(&String, &Value)> = fields.iter().collect();
+            fields.sort_unstable_by_key(|(name, _)| *name);
             for (name, value) in fields {
                 let declared = schema.field(name);
                 let Some(inner) = declared.or(others) else { continue };
@@ -178,18 +184,13 @@ fn compare_fields<'s: 'a, 'a, S: Schema<'s>>(
     new: Option<&'a Map<String, Value>>,
 ) -> Changes<'a> {
     let mut changes = Changes::default();
-    let mut compare_field = |name: &'a String, old: Option<&'a Value>, new: Option<&'a Value>| {
+    let mut names: Vec<&'a String> = old.into_iter().chain(new).flat_map(Map::keys).collect();
+    names.sort();
+    names.dedup();
+    for name in names {
         if let Some(inner) = field_type(schema, others, name) {
-            let (within, own) = compare(inner, old, new);
+            let (within, own) = compare(inner, old.and_then(|old| old.get(name)), new.and_then(|new| new.get(name)));
             changes.add(PathElement::field(name), own, within);
-        }
-    };
-    for (name, value) in old.into_iter().flatten() {
-        compare_field(name, Some(value), new.and_then(|new| new.get(name)));
-    }
-    for (name, value) in new.into_iter().flatten() {
-        if old.is_none_or(|old| !old.contains_key(name)) {
-            compare_field(name, None, Some(value));
         }
     }
     changes
@@ -214,22 +215,38 @@ fn compare_elements<'s: 'a, 'a, S: Schema<'s>>(
 }
 
 /// What the schema refuses in an applied configuration, as `.spec.foo: field not declared in schema`.
-pub(super) fn mistakes<'s, S: Schema<'s>>(schema: S, value: &Value, path: &str, found: &mut Vec<String>) {
+pub(super) fn mistakes<'s, S: Schema<'s>>(schema: S, value: &Value) -> Vec<String> {
+    let mut found = Vec::new();
+    find_mistakes(schema, value, &mut String::new(), &mut found);
+    found.truncate(MISTAKES_MAX);
+    found
+}
+
+fn find_mistakes<'s, S: Schema<'s>>(schema: S, value: &Value, path: &mut String, found: &mut Vec<String>) {
+    let outer = path.len();
     let expected = match (schema.shape(), value) {
         (_, Value::Null) | (Shape::Any, _) => return,
         (Shape::Object { others, .. }, Value::Object(fields)) => {
             for (name, value) in fields {
-                let path = format!("{path}.{name}");
+                if found.len() >= MISTAKES_MAX {
+                    break;
+                }
+                path.push('.');
+                path.push_str(&abridged(name));
                 match field_type(schema, others, name) {
-                    Some(inner) => mistakes(inner, value, &path, found),
+                    Some(inner) => find_mistakes(inner, value, path, found),
                     None => found.push(format!("{path}: field not declared in schema")),
                 }
+                path.truncate(outer);
             }
             return;
         }
         (Shape::List { element, kind }, Value::Array(elements)) => {
             let mut seen = BTreeSet::new();
             for (index, value) in elements.iter().enumerate() {
+                if found.len() >= MISTAKES_MAX {
+                    break;
+                }
                 let element_path = match list_element(element, kind, value) {
                     _ if kind == ListKind::Atomic => PathElement::Index(i64::try_from(index).unwrap_or(i64::MAX)),
                     Ok(element_path) => element_path,
@@ -238,7 +255,9 @@ pub(super) fn mistakes<'s, S: Schema<'s>>(schema: S, value: &Value, path: &str, 
                         continue;
                     }
                 };
-                mistakes(element, value, &format!("{path}{element_path}"), found);
+                path.push_str(&abridged(&element_path.to_string()));
+                find_mistakes(element, value, path, found);
+                path.truncate(outer);
                 if seen.contains(&element_path) {
                     found.push(format!("{path}: duplicate entries for key {element_path}"));
                 }

@@ -13,22 +13,78 @@ use super::Error;
 const OPERATIONS_MAX: usize = 10_000;
 /// Bytes that the copy operations of one JSON patch may add. Without a limit each could double the object.
 const COPIED_BYTES_MAX: usize = 3 * 1024 * 1024;
+/// Levels of the result. Without a limit each operation could put a value below the deepest one.
+const DEPTH_MAX: usize = 120;
+/// Values that the operations of one JSON patch may move: those that go deeper, and the elements behind a changed place of a
+/// list.
+const MOVED_MAX: usize = 20_000_000;
 
 pub(super) fn apply(object: &Value, patch: &[u8]) -> Result<Value, Error> {
-    let (mut result, mut copied) = (object.clone(), 0);
+    let (mut result, mut work) = (object.clone(), Work::default());
     for (at, operation) in parse(patch)?.into_iter().enumerate() {
         let Some(operation) = strict(operation, &result) else { continue };
-        if let PatchOperation::Copy(copy) = &operation {
-            copied += result.pointer(copy.from.as_str()).map_or(0, |value| value.to_string().len());
-            if copied > COPIED_BYTES_MAX {
-                return Err(Error::Malformed(format!("the JSON patch copies more than {COPIED_BYTES_MAX} bytes")));
-            }
-        }
+        work.count(&operation, &result)?;
         json_patch::patch(&mut result, &[operation]).map_err(|problem| {
             Error::Inapplicable(format!("the JSON patch's operation {at}: {}: {}", problem.kind, problem.path))
         })?;
     }
     Ok(result)
+}
+
+/// What the operations of a patch have cost so far.
+#[derive(Default)]
+struct Work {
+    copied_bytes: usize,
+    moved: usize,
+}
+
+impl Work {
+    /// Counts an operation before it runs.
+    fn count(&mut self, operation: &PatchOperation, object: &Value) -> Result<(), Error> {
+        let at = |path: &PointerBuf| object.pointer(path.as_str());
+        let (inserted, removed, placed) = match operation {
+            PatchOperation::Test(_) => return Ok(()),
+            PatchOperation::Add(add) => (Some(&add.path), None, Some(&add.value)),
+            PatchOperation::Remove(remove) => (None, Some(&remove.path), None),
+            PatchOperation::Replace(replace) => (None, None, Some(&replace.value)),
+            PatchOperation::Move(moved) => {
+                let goes_deeper = moved.path.count() > moved.from.count();
+                (Some(&moved.path), Some(&moved.from), at(&moved.from).filter(|_| goes_deeper))
+            }
+            PatchOperation::Copy(copy) => {
+                self.copied_bytes += at(&copy.from).map_or(0, |value| value.to_string().len());
+                (Some(&copy.path), None, at(&copy.from))
+            }
+        };
+        if self.copied_bytes > COPIED_BYTES_MAX {
+            return Err(Error::Malformed(format!("the JSON patch copies more than {COPIED_BYTES_MAX} bytes")));
+        }
+        if placed.is_some_and(|value| operation.path().count() + self.levels(value) > DEPTH_MAX) {
+            return Err(Error::Malformed(format!("the JSON patch nests values deeper than {DEPTH_MAX} levels")));
+        }
+        self.moved += inserted.into_iter().chain(removed).filter_map(|path| behind(object, path)).sum::<usize>();
+        if self.moved > MOVED_MAX {
+            let remedy = "replace the list in one operation";
+            return Err(Error::Malformed(format!("the JSON patch moves more than {MOVED_MAX} values: {remedy}")));
+        }
+        Ok(())
+    }
+
+    /// Levels of lists and objects in a value, which the parser or [`DEPTH_MAX`] has bounded.
+    fn levels(&mut self, value: &Value) -> usize {
+        self.moved += 1;
+        match value {
+            Value::Array(elements) => 1 + elements.iter().map(|inner| self.levels(inner)).max().unwrap_or_default(),
+            Value::Object(fields) => 1 + fields.values().map(|inner| self.levels(inner)).max().unwrap_or_default(),
+            _ => 0,
+        }
+    }
+}
+
+/// The elements from a place of a list to its end; `None` if the path names no such place.
+fn behind(object: &Value, path: &PointerBuf) -> Option<usize> {
+    let (parent, index) = path.as_str().rsplit_once('/')?;
+    object.pointer(parent)?.as_array()?.len().checked_sub(index.parse().ok()?)
 }
 
 fn parse(patch: &[u8]) -> Result<Vec<PatchOperation>, Error> {

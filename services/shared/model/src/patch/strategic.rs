@@ -19,43 +19,54 @@ pub const DELETE_FROM_LIST: &str = "$deleteFromPrimitiveList/";
 pub const ELEMENT_ORDER: &str = "$setElementOrder/";
 
 pub fn apply(shape: Shape, object: &Value, patch: &Value) -> Result<Value, Error> {
-    let empty = Map::new();
-    let original = object.as_object().unwrap_or(&empty);
+    let original = object.as_object().cloned().unwrap_or_default();
     let patch = patch.as_object().ok_or_else(|| malformed("the patch must be a JSON object"))?;
     Ok(Value::Object(merge_fields(shape, original, patch)?))
 }
 
+/// Takes the original, so that no level copies the levels below it.
 fn merge_fields(
     shape: Shape,
-    original: &Map<String, Value>,
+    mut result: Map<String, Value>,
     patch: &Map<String, Value>,
 ) -> Result<Map<String, Value>, Error> {
-    let mut result = match directive(patch)? {
+    let ordered = patch.keys().filter_map(|name| name.strip_prefix(ELEMENT_ORDER));
+    let before: HashMap<&str, Vec<Value>> =
+        ordered.filter_map(|field| Some((field, result.get(field)?.as_array()?.clone()))).collect();
+    match directive(patch)? {
         Some("delete") => return Ok(Map::new()),
-        Some("replace") => Map::new(),
-        _ => original.clone(),
-    };
+        Some("replace") => result.clear(),
+        _ => {}
+    }
     if let Some(keep) = patch.get(RETAIN_KEYS) {
         let keep = keep.as_array().ok_or_else(|| malformed("$retainKeys must be a list of field names"))?;
-        result.retain(|name, _| keep.iter().any(|kept| kept == name));
+        let keep: HashSet<&str> = keep.iter().filter_map(Value::as_str).collect();
+        result.retain(|name, _| keep.contains(name.as_str()));
     }
+    let mut removed = HashSet::new();
     for (name, wanted) in patch {
-        if name == PATCH || name == RETAIN_KEYS {
+        if name == PATCH || name == RETAIN_KEYS || name.starts_with(ELEMENT_ORDER) {
             continue;
         }
         if let Some(field) = name.strip_prefix(DELETE_FROM_LIST) {
             let gone = wanted.as_array().ok_or_else(|| malformed(format!("{name} must be a list")))?;
+            let gone: HashSet<String> = gone.iter().map(Value::to_string).collect();
             if let Some(Value::Array(list)) = result.get_mut(field) {
-                list.retain(|element| !gone.contains(element));
+                list.retain(|element| !gone.contains(&element.to_string()));
             }
-        } else if !name.starts_with(ELEMENT_ORDER) {
-            set_field(shape.field(name), &mut result, name, wanted)?;
+        } else if wanted.is_null() {
+            removed.insert(name);
+        } else {
+            let stored = result.entry(name).or_insert(Value::Null);
+            *stored = merge_value(shape.field(name), stored.take(), wanted)?;
         }
     }
+    // All at once: each removal by itself would shift the fields behind it.
+    result.retain(|name, _| !removed.contains(name));
     for (name, order) in patch {
         let Some(field) = name.strip_prefix(ELEMENT_ORDER) else { continue };
         let order = order.as_array().ok_or_else(|| malformed(format!("{name} must be a list")))?;
-        let before = original.get(field).and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+        let before = before.get(field).map_or(&[][..], Vec::as_slice);
         if let Some(Value::Array(list)) = result.get_mut(field) {
             *list = in_order(shape.field(field).list, std::mem::take(list), order, before);
         }
@@ -63,23 +74,16 @@ fn merge_fields(
     Ok(result)
 }
 
-fn set_field(strategy: Strategy, result: &mut Map<String, Value>, name: &str, wanted: &Value) -> Result<(), Error> {
-    let merged = match (result.get(name), wanted) {
-        (_, Value::Null) => {
-            // shift_remove keeps the order of the fields that stay.
-            result.shift_remove(name);
-            return Ok(());
-        }
-        (Some(Value::Object(original)), Value::Object(patch)) if !strategy.is_replacing => {
+fn merge_value(strategy: Strategy, stored: Value, wanted: &Value) -> Result<Value, Error> {
+    Ok(match (stored, wanted) {
+        (Value::Object(original), Value::Object(patch)) if !strategy.is_replacing => {
             Value::Object(merge_fields(strategy.shape, original, patch)?)
         }
-        (_, Value::Object(patch)) => Value::Object(merge_fields(strategy.shape, &Map::new(), patch)?),
-        (Some(Value::Array(original)), Value::Array(patch)) => Value::Array(merge_list(strategy, original, patch)?),
+        (_, Value::Object(patch)) => Value::Object(merge_fields(strategy.shape, Map::new(), patch)?),
+        (Value::Array(original), Value::Array(patch)) => Value::Array(merge_list(strategy, &original, patch)?),
         (_, Value::Array(patch)) => Value::Array(merge_list(strategy, &[], patch)?),
         (_, scalar) => scalar.clone(),
-    };
-    result.insert(name.to_owned(), merged);
-    Ok(())
+    })
 }
 
 fn merge_list(strategy: Strategy, original: &[Value], patch: &[Value]) -> Result<Vec<Value>, Error> {
@@ -131,7 +135,7 @@ fn merge_by_key(
 /// A value of the patch that is not merged with a stored one: without directives and nulls.
 fn stripped(shape: Shape, value: &Value) -> Result<Value, Error> {
     match value {
-        Value::Object(fields) => Ok(Value::Object(merge_fields(shape, &Map::new(), fields)?)),
+        Value::Object(fields) => Ok(Value::Object(merge_fields(shape, Map::new(), fields)?)),
         other => Ok(other.clone()),
     }
 }

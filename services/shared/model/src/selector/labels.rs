@@ -162,8 +162,10 @@ impl Requirement {
         match self.operator {
             Operator::Exists => value.is_some(),
             Operator::DoesNotExist => value.is_none(),
-            Operator::Equals | Operator::In => value.is_some_and(|value| self.values.contains(value)),
-            Operator::NotEquals | Operator::NotIn => value.is_none_or(|value| !self.values.contains(value)),
+            Operator::Equals | Operator::In => value.is_some_and(|value| self.values.binary_search(value).is_ok()),
+            Operator::NotEquals | Operator::NotIn => {
+                value.is_none_or(|value| self.values.binary_search(value).is_err())
+            }
             Operator::GreaterThan => self.compare(value).is_some_and(|(label, bound)| label > bound),
             Operator::LessThan => self.compare(value).is_some_and(|(label, bound)| label < bound),
         }

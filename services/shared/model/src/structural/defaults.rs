@@ -4,8 +4,10 @@ use serde_json::{Map, Value};
 
 use super::Structural;
 
-/// Defaults of one object, counted in values and in bytes of text. An object with more is larger than the store accepts.
-const SIZE_MAX: usize = 8 << 20;
+/// Defaults of one object, counted in no more bytes than their JSON has. An object with more is larger than the store accepts.
+const SIZE_MAX: usize = 3 << 20;
+/// The quotes around a field's name, and the colon.
+const NAME_SIZE: usize = 3;
 
 impl Structural {
     /// Sets the defaults of fields that are absent, or null without being nullable; without a default such nulls go.
@@ -39,7 +41,7 @@ fn set_in_fields(schema: &Structural, fields: &mut Map<String, Value>, added: &m
     }
     for (name, property) in &schema.properties {
         let Some(default) = property.default.as_deref() else { continue };
-        if !fields.contains_key(name) && is_within_size(default, added) {
+        if !fields.contains_key(name) && is_within_size(name.len() + NAME_SIZE, default, added) {
             fields.insert(name.clone(), default.clone());
         }
     }
@@ -53,16 +55,16 @@ fn set_in_fields(schema: &Structural, fields: &mut Map<String, Value>, added: &m
 
 fn replace_null(schema: &Structural, value: &mut Value, added: &mut usize) {
     if let Some(default) = schema.default.as_deref().filter(|_| value.is_null() && !schema.is_nullable)
-        && is_within_size(default, added)
+        && is_within_size(0, default, added)
     {
         *value = default.clone();
     }
 }
 
 /// Counts a default. Without a bound, a short list with long defaults would fill the memory.
-fn is_within_size(default: &Value, added: &mut usize) -> bool {
+fn is_within_size(name_size: usize, default: &Value, added: &mut usize) -> bool {
     if *added <= SIZE_MAX {
-        *added += size(default);
+        *added += name_size + size(default);
     }
     *added <= SIZE_MAX
 }
@@ -71,7 +73,7 @@ fn size(value: &Value) -> usize {
     1 + match value {
         Value::String(text) => text.len(),
         Value::Array(elements) => elements.iter().map(size).sum(),
-        Value::Object(fields) => fields.iter().map(|(name, value)| name.len() + size(value)).sum(),
+        Value::Object(fields) => fields.iter().map(|(name, value)| name.len() + NAME_SIZE + size(value)).sum(),
         _ => 0,
     }
 }

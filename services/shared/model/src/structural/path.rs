@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use proto::codec::abridged;
+
 /// A path, linked to the one it extends.
 #[derive(Clone, Copy)]
 pub(super) enum Path<'a> {
@@ -37,12 +39,12 @@ impl<'a> Path<'a> {
             Self::Root => Ok(()),
             Self::Key(parent, name) if !is_dotted => {
                 parent.write(out, is_dotted)?;
-                write!(out, "[{name}]")
+                write!(out, "[{}]", abridged(name))
             }
             Self::Field(parent, name) | Self::Key(parent, name) => {
                 parent.write(out, is_dotted)?;
                 let dot = if matches!(parent, Self::Root) { "" } else { "." };
-                write!(out, "{dot}{name}")
+                write!(out, "{dot}{}", abridged(name))
             }
             Self::Index(parent, index) => {
                 parent.write(out, is_dotted)?;

@@ -7,13 +7,16 @@ use proto::{
 };
 use serde_json::{Map, Value};
 
-use super::super::{Structural, Violation, path::Path, violation};
+use super::{
+    super::{Structural, Violation, path::Path, violation},
+    REPORTED_MAX,
+};
 use crate::validate as rules;
 
 const STANDARD_FINALIZERS: &[&str] = &["kubernetes", "orphan", "foregroundDeletion"];
 
 pub(super) fn validate(schema: &Structural, value: &Value, path: &Path<'_>, found: &mut Vec<Violation>) {
-    if !schema.contents.has_embedded_resources {
+    if !schema.contents.has_embedded_resources || found.len() >= REPORTED_MAX {
         return;
     }
     match value {
@@ -77,7 +80,7 @@ fn validate_object(fields: &Map<String, Value>, path: &Path<'_>, found: &mut Vec
 /// The rules of names, labels, annotations, owners and finalizers. A name may be missing.
 fn validate_metadata(metadata: &ObjectMeta, path: &Path<'_>, found: &mut Vec<Violation>) {
     let mut check = |field: &str, value: &str, problems: Vec<String>| {
-        for problem in problems {
+        for problem in problems.into_iter().take(REPORTED_MAX.saturating_sub(found.len())) {
             found.push(violation::invalid(path.field(field).to_string(), &value.into(), &problem));
         }
     };
@@ -110,7 +113,7 @@ fn validate_metadata(metadata: &ObjectMeta, path: &Path<'_>, found: &mut Vec<Vio
         for (name, value) in
             [("apiVersion", &owner.api_version), ("kind", &owner.kind), ("name", &owner.name), ("uid", &owner.uid)]
         {
-            if value.is_empty() {
+            if value.is_empty() && found.len() < REPORTED_MAX {
                 found.push(violation::invalid(at.field(name).to_string(), &Value::from(""), "must not be empty"));
             }
         }

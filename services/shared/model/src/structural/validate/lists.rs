@@ -4,11 +4,14 @@ use std::{borrow::Cow, collections::HashMap};
 
 use serde_json::{Map, Value, json};
 
-use super::super::{ListType, Structural, Violation, path::Path, violation};
+use super::{
+    super::{ListType, Structural, Violation, path::Path, violation},
+    REPORTED_MAX,
+};
 
 /// Finds duplicates in all lists of a value.
 pub(super) fn validate(schema: &Structural, value: &Value, path: &Path<'_>, found: &mut Vec<Violation>) {
-    if !schema.contents.has_unique_lists {
+    if !schema.contents.has_unique_lists || found.len() >= REPORTED_MAX {
         return;
     }
     match value {
@@ -53,7 +56,7 @@ fn duplicates<'a>(values: impl Iterator<Item = Cow<'a, Value>>, path: &Path<'_>,
     for (index, value) in values.enumerate() {
         let times = seen.entry(identity(&value)).or_default();
         *times += 1;
-        if *times == 2 {
+        if *times == 2 && found.len() < REPORTED_MAX {
             found.push(violation::duplicate(path.index(index).to_string(), &value));
         }
     }

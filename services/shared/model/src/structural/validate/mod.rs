@@ -15,6 +15,9 @@ use super::{
     violation::{self, NOWHERE},
 };
 
+/// Violations of one sort that are reported for one object.
+const REPORTED_MAX: usize = 1000;
+
 impl Structural {
     /// How a whole object breaks its schema. With its old version, unchanged parts are valid whatever the schema says by now.
     ///

@@ -10,12 +10,10 @@ use super::{
         path::Path,
         violation::{self, NOWHERE, float},
     },
-    formats,
+    REPORTED_MAX, formats,
     lists::element_key,
 };
 
-/// Violations that are reported for one object.
-const REPORTED_MAX: usize = 1000;
 /// Pairs of a value and a schema that are compared for one object. Alternatives within alternatives multiply.
 const STEPS_MAX: usize = if cfg!(test) { 100_000 } else { 5_000_000 };
 
@@ -149,6 +147,7 @@ impl<'a> Validator<'a> {
         }
         self.check_type(rules, new, path, out);
         let validation = rules.validation();
+        self.steps += validation.map_or(0, |validation| validation.allowed.len() + validation.required.len()) / 16;
         if new.is_null() {
             validation.into_iter().for_each(|validation| self.check_allowed(validation, new, path, out));
             return;

@@ -14,7 +14,7 @@ use crate::{
     plan::{ElementStep, EntryStep, FieldStep, Step, Task},
     shape::{ObjectShape, Shape, ShapeKind},
     syntax::{Element, Entry, Expr, FieldValue, Issue, Literal, Mode, Node, qualified_name},
-    types::{Parameters, Type},
+    types::{PARTS_MAX, Parameters, Type},
     value::{Key, Map, Text, Value},
 };
 
@@ -94,7 +94,7 @@ fn step(task: Task, found: Type) -> Step {
 
 impl Checker<'_> {
     fn check(&mut self, expr: &Expr) -> Step {
-        match &expr.node {
+        let checked = match &expr.node {
             Node::Literal(literal) => constant(literal),
             Node::Ident(name) => self.ident(expr.at, name),
             Node::Select { operand, field, mode } => self.select(expr, operand, field, *mode),
@@ -107,7 +107,12 @@ impl Checker<'_> {
             Node::Map(entries) => self.map(entries),
             Node::Object { name, fields } => self.object(expr.at, name, fields),
             Node::Fold(fold) => self.fold(expr.at, fold),
-        }
+        };
+        if self.parameters.is_small(&checked.found) { checked } else { self.too_complex(expr.at) }
+    }
+
+    fn too_complex(&mut self, at: usize) -> Step {
+        self.fail(Issue::new(at, format!("the type of the value has more than {PARTS_MAX} parts")))
     }
 
     fn fail(&mut self, issue: Issue) -> Step {

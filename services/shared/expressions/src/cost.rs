@@ -1,6 +1,9 @@
 //! What functions cost when they run, as Kubernetes counts it.
 
-use crate::value::{List, Value};
+use crate::{
+    meter::{Fault, Meter},
+    value::{List, Value},
+};
 
 /// The cost of a new list, map or object.
 pub(crate) const LIST: u64 = 10;
@@ -116,6 +119,19 @@ pub(crate) fn sorts(list: &List<'_>) -> u64 {
     let has_texts = matches!(list.get(0), Some(Value::String(_) | Value::Bytes(_)));
     let elements = list.len() as f64;
     allocates(elements * elements * if has_texts { 2.1 } else { 2.0 })
+}
+
+/// Counts all values within one as work, before its cost is looked for: a list can have one list many times, at every level.
+///
+/// # Errors
+/// If there are too many.
+pub(crate) fn count_visits(value: &Value<'_>, meter: &Meter) -> Result<(), Fault> {
+    meter.work(1)?;
+    match value {
+        Value::List(list) => list.iter().try_for_each(|item| count_visits(&item, meter)),
+        Value::Map(map) => map.entries().try_for_each(|(_, value)| count_visits(&value, meter)),
+        _ => Ok(()),
+    }
 }
 
 fn visits(value: &Value<'_>) -> u64 {

@@ -98,6 +98,9 @@ impl<'a> Evaluation<'a, '_> {
     fn call(&mut self, functions: &[&'static Function], arguments: &'a [Step]) -> Result<'a> {
         let arguments = self.arguments(arguments)?;
         for function in functions {
+            if let (cost::Cost::Visits, Some(visited)) = (function.cost, arguments.first()) {
+                cost::count_visits(visited, &self.meter)?;
+            }
             let cost = function.cost.of(&arguments, None);
             self.meter.charge(cost.unwrap_or_default())?;
             match (function.run)(&arguments, &self.meter) {

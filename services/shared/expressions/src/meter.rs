@@ -14,6 +14,8 @@ pub const CONDITIONS_COST_MAX: u64 = 2_500_000;
 
 /// Elements visited and bytes written that count as one unit of cost.
 const WORK_PER_COST: u64 = 16;
+/// So one evaluation makes lists of two million elements at most.
+const WORK_PER_ELEMENT: u64 = 8;
 
 /// Why an expression has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -69,6 +71,11 @@ impl Meter {
     pub fn work(&self, steps: u64) -> Result<(), Fault> {
         self.work.set(self.work.get().saturating_add(steps));
         if self.work.get() / WORK_PER_COST > CALL_COST_MAX { Err(Fault::CostExceeded) } else { Ok(()) }
+    }
+
+    /// Counts the elements of a new list, which take more memory than bytes do. Called before it is made.
+    pub(crate) fn allocate(&self, elements: u64) -> Result<(), Fault> {
+        self.work(elements.saturating_mul(WORK_PER_ELEMENT))
     }
 
     /// The cost until now.

@@ -15,6 +15,9 @@ use crate::{
     value::Value,
 };
 
+/// Mistakes that are shown of one expression. Each repeats its line.
+const ISSUES_MAX: usize = 20;
+
 /// An expression that is ready to run. Compiled once, it serves all requests.
 #[derive(Debug)]
 pub struct Program {
@@ -42,7 +45,7 @@ impl Program {
     /// If it is no expression, reads something that is not there, or puts a value where its type does not fit.
     pub fn compile(text: &str, environment: &Environment) -> Result<Self, CompileError> {
         let show = |issues: Vec<Issue>| {
-            let shown: Vec<String> = issues.iter().map(|issue| issue.show(text)).collect();
+            let shown: Vec<String> = issues.iter().take(ISSUES_MAX).map(|issue| issue.show(text)).collect();
             CompileError(shown.join("\n"))
         };
         let expr = parse(text).map_err(|issue| show(vec![issue]))?;

@@ -7,6 +7,11 @@ use crate::{
     shape::{ObjectShape, Shape, ShapeKind},
 };
 
+/// The parts of one type: `map(string, list(int))` has four. A macro can double them.
+pub(crate) const PARTS_MAX: usize = 256;
+/// Parts that are visited to see whether types fit. Parameters that stand for each other can multiply them.
+const FITTING_STEPS_MAX: usize = 600;
+
 #[derive(Clone, Debug)]
 pub enum Type {
     /// Known when the expression runs.
@@ -146,6 +151,8 @@ pub(crate) struct Parameters {
     known: Vec<Option<Type>>,
     /// What the current attempt has changed.
     changed: Vec<(usize, Option<Type>)>,
+    /// Parts that the current attempt has visited.
+    steps: usize,
 }
 
 impl Parameters {
@@ -158,6 +165,7 @@ impl Parameters {
     /// Whether values of the types `found` may stand where `wanted` are. What that says about parameters holds from now on.
     pub fn fit_all(&mut self, wanted: &[Type], found: &[Type]) -> bool {
         self.changed.clear();
+        self.steps = 0;
         let fits = wanted.len() == found.len()
             && found.iter().zip(wanted).all(|(found, wanted)| self.is_assignable(found, wanted));
         while let Some((parameter, before)) = self.changed.pop().filter(|_| !fits) {
@@ -175,32 +183,52 @@ impl Parameters {
         if a.is_as_general(&b) { a } else { b }
     }
 
+    /// Whether a type has at most [`PARTS_MAX`] parts.
+    pub fn is_small(&self, found: &Type) -> bool {
+        let mut parts = 0;
+        self.substitute(found, false, &mut parts);
+        parts <= PARTS_MAX
+    }
+
     /// The type without the parameters that are known.
     pub fn resolve(&self, found: &Type) -> Type {
-        match found {
-            Type::Parameter(index) => match self.known.get(*index) {
-                Some(Some(known)) => self.resolve(known),
-                _ => found.clone(),
-            },
-            Type::List(elements) => Type::list(self.resolve(elements)),
-            Type::Optional(value) => Type::optional(self.resolve(value)),
-            Type::Map(keys, values) => Type::map(self.resolve(keys), self.resolve(values)),
-            other => other.clone(),
-        }
+        self.substitute(found, false, &mut 0)
     }
 
     /// As [`Self::resolve`], at the end: what is still unknown may be anything.
     pub fn settle(&self, found: &Type) -> Type {
-        match self.resolve(found) {
-            Type::Parameter(_) => Type::Dyn,
-            Type::List(elements) => Type::list(self.settle(&elements)),
-            Type::Optional(value) => Type::optional(self.settle(&value)),
-            Type::Map(keys, values) => Type::map(self.settle(&keys), self.settle(&values)),
-            other => other,
+        self.substitute(found, true, &mut 0)
+    }
+
+    /// A type may grow after it was checked, when its parameters become known. What lies beyond [`PARTS_MAX`] may be anything.
+    fn substitute(&self, found: &Type, is_final: bool, parts: &mut usize) -> Type {
+        *parts += 1;
+        match found {
+            _ if *parts > PARTS_MAX => Type::Dyn,
+            Type::Parameter(index) => match self.known.get(*index) {
+                Some(Some(known)) => self.substitute(known, is_final, parts),
+                _ if is_final => Type::Dyn,
+                _ => found.clone(),
+            },
+            Type::List(elements) => Type::list(self.substitute(elements, is_final, parts)),
+            Type::Optional(value) => Type::optional(self.substitute(value, is_final, parts)),
+            Type::Map(keys, values) => {
+                Type::map(self.substitute(keys, is_final, parts), self.substitute(values, is_final, parts))
+            }
+            other => other.clone(),
         }
     }
 
+    /// Counts a step of the current attempt; false if it has taken too many.
+    fn step(&mut self) -> bool {
+        self.steps += 1;
+        self.steps <= FITTING_STEPS_MAX
+    }
+
     fn is_assignable(&mut self, a: &Type, b: &Type) -> bool {
+        if !self.step() {
+            return false;
+        }
         if let Type::Parameter(index) = b {
             match self.bind(a, *index) {
                 Binding::Done => return true,
@@ -252,10 +280,13 @@ impl Parameters {
         self.changed.push((parameter, before));
     }
 
-    fn is_within(&self, parameter: usize, found: &Type) -> bool {
+    fn is_within(&mut self, parameter: usize, found: &Type) -> bool {
+        if !self.step() {
+            return true;
+        }
         match found {
             Type::Parameter(index) if *index == parameter => true,
-            Type::Parameter(index) => self.known[*index].as_ref().is_some_and(|known| self.is_within(parameter, known)),
+            Type::Parameter(index) => self.known[*index].clone().is_some_and(|known| self.is_within(parameter, &known)),
             Type::List(inner) | Type::Optional(inner) => self.is_within(parameter, inner),
             Type::Map(keys, values) => self.is_within(parameter, keys) || self.is_within(parameter, values),
             _ => false,

@@ -79,7 +79,7 @@ pub(super) const TABLE: &[Row] = &[
     ("distinct", &["list<A>.() list<A>"], Cost::Sorts, distinct),
     ("lists.range", &["(int) list<int>"], Cost::Lists, |args, meter| {
         let end = int(&args[0])?.max(0);
-        meter.work(end.unsigned_abs())?;
+        meter.allocate(end.unsigned_abs())?;
         Ok(Value::list((0..end).map(Value::Int).collect()))
     }),
     ("sets.contains", &["(list<A>, list<A>) bool"], Cost::Pairs(1), |args, meter| {
@@ -165,7 +165,7 @@ fn slice<'a>(args: &[Value<'a>], meter: &Meter) -> Result<'a> {
 
 /// Adds the elements to a list, and those of the lists among them. A depth beyond that of the value changes nothing.
 fn flatten<'a>(own: &List<'a>, depth: i64, flat: &mut Vec<Value<'a>>, meter: &Meter) -> std::result::Result<(), Fault> {
-    meter.work(own.len() as u64)?;
+    meter.allocate(own.len() as u64)?;
     for item in own.iter() {
         match &item {
             Value::List(inner) if depth > 0 => flatten(inner, depth - 1, flat, meter)?,

@@ -186,7 +186,7 @@ pub(crate) fn is_type_name(name: &str) -> bool {
 
 /// Why a regular expression is none.
 pub(crate) fn pattern_problem(text: &str) -> Option<String> {
-    pattern::compiled(text).err()
+    pattern::problem(text)
 }
 
 fn text<'a, 'v>(value: &'v Value<'a>) -> std::result::Result<&'v Text<'a>, Fault> {

@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, LazyLock, Mutex, PoisonError},
 };
 
+use model::re2;
 use regex::bytes::Regex;
 
 use super::{Result, Row, int, text};
@@ -15,46 +16,84 @@ use crate::{
 };
 
 pub(super) const TABLE: &[Row] = &[
-    ("matches", &["(string, string) bool", "string.(string) bool"], Cost::Matches, |args, _| {
-        let pattern = compiled(text(&args[1])?).map_err(Fault::from)?;
-        Ok(Value::Bool(pattern.is_match(text(&args[0])?.as_bytes())))
+    ("matches", &["(string, string) bool", "string.(string) bool"], Cost::Matches, |args, meter| {
+        let text = text(&args[0])?;
+        let pattern = compiled(super::text(&args[1])?, text, meter)?;
+        Ok(Value::Bool(pattern.is_match(text.as_bytes())))
     }),
-    ("find", &["string.(string) string"], Cost::Matches, |args, _| {
-        let (text, pattern) = (text(&args[0])?, regex(text(&args[1])?)?);
+    ("find", &["string.(string) string"], Cost::Matches, |args, meter| {
+        let (text, pattern) = (text(&args[0])?, regex(args, meter)?);
         let found = pattern.find(text.as_bytes()).and_then(|found| text.get(found.range()));
         Ok(found.map_or(Value::String(Text::Borrowed("")), Value::text))
     }),
     ("findAll", &["string.(string) list<string>", "string.(string, int) list<string>"], Cost::Matches, find_all),
 ];
 
+/// The memory that a pattern is compiled within, tried in turn: a short pattern can be large, and slow to compile and to match.
+const SIZES: [usize; 5] = [64 << 10, 256 << 10, 1 << 20, 4 << 20, re2::BYTES_MAX];
+/// Bytes of a pattern whose compilation counts as one step of work.
+const COMPILED_BYTES_PER_WORK: usize = 8;
 /// Expressions are used for many objects, and their patterns seldom change.
-const PATTERNS_MAX: usize = 1000;
-static PATTERNS: LazyLock<Mutex<HashMap<String, Arc<Regex>>>> = LazyLock::new(Mutex::default);
+const CACHED_BYTES_MAX: usize = 256 << 20;
+static CACHE: LazyLock<Mutex<Cache>> = LazyLock::new(Mutex::default);
 
-/// The compiled pattern.
-///
-/// # Errors
-/// Why it is none.
-pub(crate) fn compiled(pattern: &str) -> std::result::Result<Arc<Regex>, String> {
-    let known = PATTERNS.lock().unwrap_or_else(PoisonError::into_inner).get(pattern).cloned();
-    if let Some(known) = known {
-        return Ok(known);
-    }
-    let regex = Arc::new(model::re2::compile(pattern)?);
-    let mut patterns = PATTERNS.lock().unwrap_or_else(PoisonError::into_inner);
-    if patterns.len() >= PATTERNS_MAX {
-        patterns.clear();
-    }
-    patterns.insert(pattern.to_owned(), regex.clone());
+/// A pattern, and the size that it was compiled within.
+type Compiled = (Arc<Regex>, usize);
+
+#[derive(Default)]
+struct Cache {
+    patterns: HashMap<String, Compiled>,
+    bytes: usize,
+}
+
+/// Why a pattern is none. Quick: a large one is compiled only when it is used, where that has a cost.
+pub(super) fn problem(pattern: &str) -> Option<String> {
+    if cached(pattern).is_some() { None } else { compile_within(pattern, SIZES[0]).err() }
+}
+
+fn cached(pattern: &str) -> Option<Compiled> {
+    CACHE.lock().unwrap_or_else(PoisonError::into_inner).patterns.get(pattern).cloned()
+}
+
+/// The compiled pattern, for one search in a text.
+fn compiled(pattern: &str, text: &str, meter: &Meter) -> std::result::Result<Arc<Regex>, Fault> {
+    let (regex, size) = cached(pattern).map_or_else(|| compile(pattern, meter), Ok)?;
+    meter.work(text.len() as u64 * (size / SIZES[0] - 1) as u64)?;
     Ok(regex)
 }
 
-fn regex(pattern: &str) -> std::result::Result<Arc<Regex>, Fault> {
-    compiled(pattern).map_err(|why| Fault::from(format!("Illegal regex: {why}")))
+fn compile(pattern: &str, meter: &Meter) -> std::result::Result<Compiled, Fault> {
+    for size in SIZES {
+        meter.work((size / COMPILED_BYTES_PER_WORK) as u64)?;
+        if let Some(compiled) = compile_within(pattern, size).map_err(Fault::from)? {
+            return Ok(compiled);
+        }
+    }
+    Err(Fault::new(re2::TOO_LARGE))
+}
+
+fn compile_within(pattern: &str, size: usize) -> std::result::Result<Option<Compiled>, String> {
+    let Some(regex) = re2::compile_within(pattern, size)? else { return Ok(None) };
+    let compiled = (Arc::new(regex), size);
+    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    if cache.bytes + size > CACHED_BYTES_MAX {
+        *cache = Cache::default();
+    }
+    cache.bytes += size;
+    cache.patterns.insert(pattern.to_owned(), compiled.clone());
+    Ok(Some(compiled))
+}
+
+/// The pattern of `find` and `findAll`.
+fn regex(args: &[Value<'_>], meter: &Meter) -> std::result::Result<Arc<Regex>, Fault> {
+    compiled(text(&args[1])?, text(&args[0])?, meter).map_err(|fault| match fault {
+        Fault::Failed(why) => Fault::from(format!("Illegal regex: {why}")),
+        fault => fault,
+    })
 }
 
 fn find_all<'a>(args: &[Value<'a>], meter: &Meter) -> Result<'a> {
-    let (text, pattern) = (text(&args[0])?, regex(text(&args[1])?)?);
+    let (text, pattern) = (text(&args[0])?, regex(args, meter)?);
     let limit = usize::try_from(args.get(2).map_or(Ok(-1), int)?).unwrap_or(usize::MAX);
     let mut found = Vec::new();
     // An empty part may lie within a character, where Go has none.

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use model::structural::{Additional, ListType, Structural, Violation};
+use proto::codec::abridged;
 use serde_json::{Map, Value as Json};
 
 use super::{
@@ -13,6 +14,8 @@ use crate::{ANY, Fault, Program, REQUEST_COST_MAX, Value, Variables};
 
 /// The longest message that an expression may make.
 const MESSAGE_BYTES_MAX: usize = 5 << 10;
+/// Violations, and warnings, that are reported for one object.
+const REPORTED_MAX: usize = 1000;
 
 pub(super) fn validate(root: &Node, schema: &Structural, new: &Json, old: Option<&Json>) -> Findings {
     let mut validation = Validation { path: Vec::new(), cost_left: REQUEST_COST_MAX, findings: Findings::default() };
@@ -88,6 +91,9 @@ impl<'a> Validation<'a> {
         // Whether a value may be null is a question for the rules of the value around it.
         if part.new.is_null() {
             return Ok(());
+        }
+        if self.findings.violations.len() >= REPORTED_MAX {
+            return Err(Stopped);
         }
         self.run_rules(node, part)?;
         for node in &node.all_of {
@@ -240,7 +246,9 @@ impl<'a> Validation<'a> {
         };
         let field = self.field(rule.field.as_deref());
         if !rule.reads_old && part.is_unchanged() {
-            self.findings.warnings.push(format!("{field}: {message}"));
+            if self.findings.warnings.len() < REPORTED_MAX {
+                self.findings.warnings.push(format!("{field}: {message}"));
+            }
         } else {
             self.findings.violations.push(Violation { field, reason, message });
         }
@@ -278,7 +286,7 @@ impl<'a> Validation<'a> {
             match segment {
                 Segment::Field(name) if field.is_empty() => field.push_str(name),
                 Segment::Field(name) => field.extend([".", name]),
-                Segment::Key(key) => field.extend(["[", key, "]"]),
+                Segment::Key(key) => field.extend(["[", &*abridged(key), "]"]),
                 Segment::Index(index) => field.push_str(&format!("[{index}]")),
             }
         }

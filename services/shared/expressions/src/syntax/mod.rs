@@ -21,6 +21,8 @@ pub(crate) struct Expr {
     /// Where messages about it point, in bytes.
     pub at: usize,
     pub depth: usize,
+    /// The most levels of lists, maps and optional values that it can put around the values of its variables.
+    pub wrapping: usize,
     pub node: Node,
 }
 

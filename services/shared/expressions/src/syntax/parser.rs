@@ -118,8 +118,9 @@ impl<'a> Parser<'a> {
             let right = self.binary(closeness + 1)?;
             left = match (closeness, left) {
                 // Long chains stay flat.
-                (1, Expr { at, node: Node::Or(terms), .. }) => node(at, Node::Or(pushed(terms, right)))?,
-                (2, Expr { at, node: Node::And(terms), .. }) => node(at, Node::And(pushed(terms, right)))?,
+                (1, chain @ Expr { node: Node::Or(_), .. }) | (2, chain @ Expr { node: Node::And(_), .. }) => {
+                    extended(chain, right)?
+                }
                 (1, left) => node(at, Node::Or(vec![left, right]))?,
                 (2, left) => node(at, Node::And(vec![left, right]))?,
                 (_, left) => call(at, function, None, vec![left, right])?,
@@ -307,9 +308,14 @@ pub(crate) fn qualified_name(expr: &Expr) -> Option<String> {
     }
 }
 
-fn pushed(mut terms: Vec<Expr>, term: Expr) -> Vec<Expr> {
-    terms.push(term);
-    terms
+/// A chain of `&&` or `||` with one more term.
+fn extended(mut chain: Expr, term: Expr) -> Result {
+    chain.depth = chain.depth.max(term.depth + 1);
+    chain.wrapping = chain.wrapping.max(term.wrapping);
+    if let Node::And(terms) | Node::Or(terms) = &mut chain.node {
+        terms.push(term);
+    }
+    if chain.depth > DEPTH_MAX { Err(too_deep(chain.at)) } else { Ok(chain) }
 }
 
 fn too_deep(at: usize) -> Issue {
@@ -322,20 +328,31 @@ fn call(at: usize, function: &str, target: Option<Expr>, arguments: Vec<Expr>) -
 
 /// A part of the tree, whose depth is known from its parts.
 fn node(at: usize, node: Node) -> Result {
-    let deepest = |exprs: &mut dyn Iterator<Item = &Expr>| exprs.map(|expr| expr.depth).max().unwrap_or_default();
-    let inner = match &node {
-        Node::Literal(_) | Node::Ident(_) => 0,
-        Node::Select { operand, .. } => operand.depth,
-        Node::Index { operand, index, .. } => operand.depth.max(index.depth),
-        Node::Call { target, arguments, .. } => deepest(&mut arguments.iter().chain(target.as_deref())),
-        Node::And(terms) | Node::Or(terms) => deepest(&mut terms.iter()),
-        Node::Conditional(parts) => deepest(&mut parts.iter()),
-        Node::List(elements) => deepest(&mut elements.iter().map(|element| &element.value)),
-        Node::Map(entries) => deepest(&mut entries.iter().flat_map(|entry| [&entry.key, &entry.value])),
-        Node::Object { fields, .. } => deepest(&mut fields.iter().map(|field| &field.value)),
-        Node::Fold(fold) => deepest(&mut [&fold.range, &fold.step].into_iter().chain(fold.filter.as_ref())),
+    let parts: Vec<&Expr> = match &node {
+        Node::Literal(_) | Node::Ident(_) => Vec::new(),
+        Node::Select { operand, .. } => vec![&**operand],
+        Node::Index { operand, index, .. } => vec![&**operand, &**index],
+        Node::Call { target, arguments, .. } => arguments.iter().chain(target.as_deref()).collect(),
+        Node::And(terms) | Node::Or(terms) => terms.iter().collect(),
+        Node::Conditional(parts) => parts.iter().collect(),
+        Node::List(elements) => elements.iter().map(|element| &element.value).collect(),
+        Node::Map(entries) => entries.iter().flat_map(|entry| [&entry.key, &entry.value]).collect(),
+        Node::Object { fields, .. } => fields.iter().map(|field| &field.value).collect(),
+        Node::Fold(fold) => [&fold.range, &fold.step].into_iter().chain(fold.filter.as_ref()).collect(),
     };
-    if inner >= DEPTH_MAX { Err(too_deep(at)) } else { Ok(Expr { at, depth: inner + 1, node }) }
+    let depth = 1 + parts.iter().map(|part| part.depth).max().unwrap_or_default();
+    let inner = parts.iter().map(|part| part.wrapping).max().unwrap_or_default();
+    let wrapping = match &node {
+        // The variable has what the range has built, and the step builds around that.
+        Node::Fold(fold) => {
+            let step = fold.step.wrapping.max(fold.filter.as_ref().map_or(0, |filter| filter.wrapping));
+            fold.range.wrapping + step + 1
+        }
+        Node::List(_) | Node::Map(_) | Node::Object { .. } => inner + 1,
+        Node::Call { function, .. } if matches!(function.as_str(), "of" | "ofNonZeroValue") => inner + 1,
+        _ => inner,
+    };
+    if depth.max(wrapping) > DEPTH_MAX { Err(too_deep(at)) } else { Ok(Expr { at, depth, wrapping, node }) }
 }
 
 /// Macros have the names of functions, but their arguments are not values.
@@ -343,8 +360,8 @@ fn macro_or_call(at: usize, name: &str, target: Option<Expr>, mut arguments: Vec
     if name == "has" && target.is_none() && arguments.len() == 1 {
         let place = arguments[0].at;
         return match arguments.remove(0) {
-            Expr { at, depth, node: Node::Select { operand, field, mode: Mode::Value } } => {
-                Ok(Expr { at, depth, node: Node::Select { operand, field, mode: Mode::Presence } })
+            Expr { at, depth, wrapping, node: Node::Select { operand, field, mode: Mode::Value } } => {
+                Ok(Expr { at, depth, wrapping, node: Node::Select { operand, field, mode: Mode::Presence } })
             }
             _ => Err(Issue::new(place, "invalid argument to has() macro")),
         };

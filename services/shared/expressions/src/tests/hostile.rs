@@ -46,6 +46,38 @@ fn deep_nesting_is_refused() {
     assert_eq!(evaluate(&format!("true{}", " && true".repeat(3000))), "true");
 }
 
+#[test]
+fn chains_of_macros_build_no_deep_value_and_no_large_type() {
+    let wrapped = format!(".map(a, dyn({}a{}))", "[".repeat(90), "]".repeat(90));
+    assert!(evaluate(&format!("[1]{}", wrapped.repeat(100))).contains("max recursion depth exceeded"));
+    assert!(evaluate(&format!("[1]{}", ".map(a, {a: a})".repeat(60))).contains("more than 256 parts"));
+    let doubled = format!("[1]{}.indexOf(dyn(1))", ".map(a, dyn([a, a, a, a]))".repeat(60));
+    assert_eq!(evaluate(&doubled), "! operation cancelled: actual cost limit exceeded");
+}
+
+#[test]
+fn the_deepest_chains_fit_the_stack_of_any_thread() {
+    let chains = [
+        format!("1{}", " + 1".repeat(248)),
+        format!("numbers{}.size()", ".map(a, a)".repeat(245)),
+        format!("[{}].size()", "[], ".repeat(5000)),
+    ];
+    let thread = std::thread::Builder::new().stack_size(2 << 20).spawn(move || chains.map(|chain| evaluate(&chain)));
+    assert_eq!(thread.unwrap().join().unwrap(), ["249", "3", "5000"]);
+}
+
+#[test]
+fn many_mistakes_make_a_message_of_few() {
+    assert_eq!(evaluate(&format!("[{}]", "x, ".repeat(1000))).matches("ERROR").count(), 20);
+}
+
+#[test]
+fn compiling_patterns_counts_as_cost() {
+    let refused = "! operation cancelled: actual cost limit exceeded";
+    assert_eq!(evaluate("lists.range(3000).all(a, ''.matches('(' + string(a)))"), refused);
+    assert_eq!(evaluate(r"text.matches('^\\pL{1,20}$')"), "true");
+}
+
 /// Pieces of expressions: together they are often almost right.
 const PIECES: &[&str] = &[
     "self",

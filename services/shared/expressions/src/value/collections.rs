@@ -102,7 +102,7 @@ impl<'a> List<'a> {
     /// # Errors
     /// If the list becomes too large.
     pub(crate) fn concat(&self, other: &Self, meter: &Meter) -> Result<Self, Fault> {
-        meter.work((self.len() + other.len()) as u64)?;
+        meter.allocate((self.len() + other.len()) as u64)?;
         let mut values: Vec<_> = self.iter().collect();
         let mut positions = if *self.unique == Unique::No { BTreeMap::new() } else { self.positions() };
         for item in other.iter() {

@@ -40,6 +40,8 @@ const AUTHENTICATED: Grantee = Group("system:authenticated");
 const OWN_CLUSTER_ROLES: &[DefaultRole] = &[
     // A kubelet routes to all nodes' pods, and follows the masters' addresses.
     role("forestay:node", &[on(READ, "core", "endpoints nodes")]),
+    // A node that has joined asks a master for its next certificates.
+    role("forestay:node-renewal", &[on("create", "core", "nodes/renewal")]),
     // The proxy answers DNS queries, and enforces NetworkPolicies.
     role(
         "forestay:kube-proxy",
@@ -86,6 +88,11 @@ const CLUSTER_ROLE_BINDINGS: &[(&str, &str, &[Grantee])] = &[
     (CONTROLLER_MANAGER_ROLE, CONTROLLER_MANAGER_ROLE, &[User(CONTROLLER_MANAGER)]),
     ("forestay:kube-proxy", "forestay:kube-proxy", &[User("system:kube-proxy")]),
     ("forestay:node", "forestay:node", &[Group("system:nodes")]),
+    (
+        "forestay:node-renewal",
+        "forestay:node-renewal",
+        &[Group("system:nodes"), Group("forestay:nodes-without-kubelet")],
+    ),
     ("system:basic-user", "system:basic-user", &[AUTHENTICATED]),
     ("system:discovery", "system:discovery", &[AUTHENTICATED]),
     (CONTROLLER_MANAGER, CONTROLLER_MANAGER, &[User(CONTROLLER_MANAGER)]),

@@ -183,7 +183,8 @@ impl Ca {
         Ok(Identity::new(cert_pem, key.serialize_pem()))
     }
 
-    /// Whether `identity` is what [`Ca::issue`] gives for this subject and lifetime, at whatever time, with its own key.
+    /// Whether `identity` is what [`Ca::issue`] gives for this subject and lifetime, at whatever time, with its own key. It may
+    /// have more names.
     pub fn has_issued(&self, identity: &Identity, subject: &Subject, lifetime: Duration) -> bool {
         let compared = || {
             let (own, leaf) = (certificates(&self.cert_pem).ok()?, certificates(&identity.cert_pem).ok()?);
@@ -200,7 +201,6 @@ impl Ca {
             let usage = leaf.extended_key_usage().ok()??.value;
             Some(
                 leaf.subject().as_raw() == distinguished_name(subject)
-                    && listed.iter().all(|name| wanted.contains(name))
                     && wanted.iter().all(|name| listed.contains(name))
                     && usage.server_auth == (subject.usage != Usage::Client)
                     && usage.client_auth == (subject.usage != Usage::Server)
@@ -357,13 +357,13 @@ mod tests {
         let subject = Subject::server("m1", ["m1", "10.0.0.1", "fd00::1"]);
         let identity = ca.issue(&subject, lifetime).unwrap();
         assert!(ca.has_issued(&identity, &subject, lifetime));
+        assert!(ca.has_issued(&identity, &Subject::server("m1", ["10.0.0.1"]), lifetime));
         assert!(!ca.has_issued(&identity, &subject, 2 * lifetime));
         assert!(!Ca::create("test").unwrap().has_issued(&identity, &subject, lifetime));
         let other_key = Identity::new(identity.cert_pem.clone(), Request::create().unwrap().key_pem);
         assert!(!ca.has_issued(&other_key, &subject, lifetime));
         for other in [
             Subject::server("m2", subject.names.clone()),
-            Subject::server("m1", ["m1", "10.0.0.1"]),
             Subject::server("m1", ["m1", "10.0.0.1", "fd00::1", "10.0.0.2"]),
             Subject { usage: Usage::Both, ..subject.clone() },
         ] {

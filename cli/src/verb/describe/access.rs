@@ -3,19 +3,12 @@
 use std::collections::BTreeMap;
 
 use model::table::span;
+use process_runtime::tls::{AlternativeName, CertificateRequest};
 use proto::k8s::{
     certificates::v1::CertificateSigningRequest,
     core::v1::ServiceAccount,
     meta::v1::ObjectMeta,
     rbac::v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject},
-};
-use x509_parser::{
-    certification_request::X509CertificationRequest,
-    extensions::{GeneralName, ParsedExtension},
-    oid_registry::OID_X509_SERIALNUMBER,
-    pem::Pem,
-    prelude::FromDer,
-    x509::{AttributeTypeAndValue, X509Name},
 };
 
 use super::{head, joined, labels, timestamp};
@@ -142,53 +135,47 @@ pub fn certificate_request(description: &mut Description, request: &CertificateS
         description.field(0, "Requested Duration", span(i64::from(seconds)));
     }
     description.field(0, "Status", model::table::certificate_state(request));
-    let Some(block) = Pem::iter_from_buffer(&spec.request).next().and_then(Result::ok) else { return };
-    if let Ok((_, parsed)) = X509CertificationRequest::from_der(&block.contents) {
-        subject(description, &parsed.certification_request_info.subject);
-        alternative_names(description, &parsed);
+    match CertificateRequest::parse(&spec.request) {
+        Ok(parsed) => {
+            subject(description, &parsed);
+            alternative_names(description, &parsed);
+        }
+        Err(error) => description.field(0, "Invalid Request", error.to_string()),
     }
 }
 
-fn subject(description: &mut Description, name: &X509Name<'_>) {
-    let text = |value: &AttributeTypeAndValue<'_>| value.as_str().unwrap_or_default().to_owned();
+fn subject(description: &mut Description, request: &CertificateRequest) {
     description.heading(0, "Subject");
-    description.field(1, "Common Name", name.iter_common_name().map(text).collect::<Vec<_>>().join(", "));
-    let serial_numbers: Vec<String> = name.iter_by_oid(&OID_X509_SERIALNUMBER).map(text).collect();
-    description.field(1, "Serial Number", serial_numbers.join(", "));
-    for (title, values) in [
-        ("Organization", name.iter_organization().map(text).collect::<Vec<_>>()),
-        ("Organizational Unit", name.iter_organizational_unit().map(text).collect()),
-    ] {
+    description.field(1, "Common Name", request.common_names().join(", "));
+    description.field(1, "Serial Number", request.serial_numbers().join(", "));
+    for (title, values) in
+        [("Organization", request.organizations()), ("Organizational Unit", request.organizational_units())]
+    {
         if !values.is_empty() {
-            description.values(1, title, values);
+            description.values(1, title, values.to_vec());
         }
     }
 }
 
-fn alternative_names(description: &mut Description, request: &X509CertificationRequest<'_>) {
-    let (mut domains, mut addresses) = (Vec::new(), Vec::new());
-    for extension in request.requested_extensions().into_iter().flatten() {
-        let ParsedExtension::SubjectAlternativeName(names) = extension else { continue };
-        for name in &names.general_names {
-            match name {
-                GeneralName::DNSName(domain) => domains.push((*domain).to_owned()),
-                GeneralName::IPAddress(bytes) => addresses.extend(address(bytes)),
-                _ => {}
-            }
+fn alternative_names(description: &mut Description, request: &CertificateRequest) {
+    let (mut domains, mut mails, mut uris, mut addresses) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    for name in request.names() {
+        match name {
+            AlternativeName::Dns(domain) => domains.push(domain.clone()),
+            AlternativeName::Email(mail) => mails.push(mail.clone()),
+            AlternativeName::Uri(uri) => uris.push(uri.clone()),
+            AlternativeName::Ip(address) => addresses.push(address.to_string()),
         }
     }
-    if domains.is_empty() && addresses.is_empty() {
+    if request.names().is_empty() {
         return;
     }
     description.heading(0, "Subject Alternative Names");
-    for (title, values) in [("DNS Names", domains), ("IP Addresses", addresses)] {
+    for (title, values) in
+        [("DNS Names", domains), ("Email Addresses", mails), ("URIs", uris), ("IP Addresses", addresses)]
+    {
         if !values.is_empty() {
             description.values(1, title, values);
         }
     }
-}
-
-fn address(bytes: &[u8]) -> Option<String> {
-    let v4 = <[u8; 4]>::try_from(bytes).map(|bytes| std::net::Ipv4Addr::from(bytes).to_string());
-    v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(|bytes| std::net::Ipv6Addr::from(bytes).to_string())).ok()
 }

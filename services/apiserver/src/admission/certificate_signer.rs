@@ -2,13 +2,14 @@
 //!
 //! Kubernetes has a plugin for each: CertificateApproval, CertificateSigning and CertificateSubjectRestriction.
 
+use process_runtime::tls::CertificateRequest;
 use proto::{codec::ResourceInfo, k8s::certificates::v1::CertificateSigningRequest};
 
 use crate::{
     api::{RequestContext, Target},
     auth::authorization::Attributes,
     handlers::Api,
-    registry::{AnyObject, organizations},
+    registry::AnyObject,
     status_error::{Result, StatusError},
 };
 
@@ -20,7 +21,9 @@ const MASTERS: &str = "system:masters";
 pub(crate) fn validate_create(object: &dyn AnyObject, resource: &ResourceInfo) -> Result<()> {
     let Some(request) = object.as_kind::<CertificateSigningRequest>() else { return Ok(()) };
     let spec = request.spec.clone().unwrap_or_default();
-    if spec.signer_name != API_CLIENT || !organizations(&spec.request).iter().any(|name| name == MASTERS) {
+    // Validation refuses a request that cannot be read.
+    let is_for_masters = |request: CertificateRequest| request.organizations().iter().any(|name| name == MASTERS);
+    if spec.signer_name != API_CLIENT || !CertificateRequest::parse(&spec.request).is_ok_and(is_for_masters) {
         return Ok(());
     }
     let why = format!("use of {API_CLIENT} signer with {MASTERS} group is not allowed");

@@ -4,6 +4,7 @@
 //! Which objects it may write at all is up to the node authorizer, `auth/node`, and which tokens it gets to
 //! `handlers/token_request.rs`.
 
+use process_runtime::tls::CertificateRequest;
 use proto::{
     Resource,
     codec::{ResourceInfo, schema},
@@ -19,7 +20,7 @@ use super::{MIRROR_POD, storage};
 use crate::{
     api::{RequestContext, Target},
     auth::{authorization::node_of, node},
-    registry::{AnyObject, common_name, replacement},
+    registry::{AnyObject, replacement},
     status_error::{Result, StatusError},
     storage::{Objects, keys},
 };
@@ -89,7 +90,7 @@ fn check_create(node: &str, object: &dyn AnyObject, resource: &ResourceInfo) -> 
         let spec = request.spec.clone().unwrap_or_default();
         let own = format!("system:node:{node}");
         if NODE_SIGNERS.contains(&spec.signer_name.as_str())
-            && common_name(&spec.request).as_deref() != Some(own.as_str())
+            && !CertificateRequest::parse(&spec.request).is_ok_and(|request| request.user() == Some(own.as_str()))
         {
             return Err(format!("can only create a node CSR with CN={own}"));
         }

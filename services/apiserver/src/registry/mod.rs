@@ -19,7 +19,7 @@ pub use causes::Causes;
 pub use filter::Filter;
 pub use kind::Settings;
 pub(crate) use kind::{
-    certificate_request::{approve, common_name, complete_status, organizations},
+    certificate_request::{approve, complete_status},
     custom_resource,
     priorityclass::SYSTEM_CLASSES,
     service::cluster_addresses,

@@ -10,7 +10,7 @@ use api_client::{Client, Error, Reflector};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use process_runtime::tls::{self, Ca};
+use process_runtime::tls::{self, Ca, CertificateRequest};
 use proto::{
     Kind,
     k8s::{
@@ -55,10 +55,10 @@ impl CertificateRequests {
         Ok(None)
     }
 
-    fn sign(&self, name: &str, spec: &CertificateSigningRequestSpec) -> Option<Answer> {
+    fn sign(&self, name: &str, checked: &CertificateRequest, spec: &CertificateSigningRequestSpec) -> Option<Answer> {
         let wanted = spec.expiration_seconds.map(|seconds| Duration::from_secs(seconds.unsigned_abs().into()));
         let lifetime = wanted.map_or(self.lifetime, |wanted| wanted.min(self.lifetime));
-        match self.authority.as_ref()?.sign_request(&spec.request, &spec.usages, lifetime) {
+        match self.authority.as_ref()?.sign(checked, &spec.usages, lifetime) {
             Ok(certificate) => Some(Answer::Signed(certificate)),
             Err(error @ (tls::Error::Issue { .. } | tls::Error::Pem { .. })) => {
                 Some(Answer::Unsignable(error.to_string()))
@@ -109,7 +109,7 @@ impl Controller for CertificateRequests {
                 warn!(request = key.name, %error, "cannot ask whether a certificate request may be approved");
                 None
             }),
-            Step::Sign => self.sign(&key.name, &spec),
+            Step::Sign(checked) => self.sign(&key.name, &checked, &spec),
             Step::Fail(_) | Step::None => None,
         };
         if let Some(answer) = answer {

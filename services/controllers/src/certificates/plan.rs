@@ -5,7 +5,10 @@ use std::sync::Arc;
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
 use model::meta::is_deleting;
-use process_runtime::{clock::later, tls::Identity};
+use process_runtime::{
+    clock::later,
+    tls::{CertificateRequest, Identity},
+};
 use proto::{
     Kind,
     k8s::{
@@ -68,7 +71,8 @@ pub struct Snapshot {
 pub enum Step {
     /// The first permission that its user has approves it.
     Approve(Vec<AutoApproval>),
-    Sign,
+    /// This request, which its signer has checked.
+    Sign(Box<CertificateRequest>),
     /// It can never be signed: why.
     Fail(String),
     /// Somebody else, or it is done.
@@ -82,15 +86,15 @@ pub fn next_step(request: &CertificateSigningRequest) -> Step {
         return Step::None;
     }
     let Some(signer) = Signer::of(&spec.signer_name) else { return Step::None };
-    let checked =
-        Subject::of_request(&spec.request).and_then(|subject| signer.check(&subject, &spec.usages).map(|()| subject));
+    let checked = CertificateRequest::parse(&spec.request).map_err(|error| error.to_string());
+    let checked = checked.and_then(|read| signer.check(&Subject::of(&read), &spec.usages).map(|()| read));
     let has = |kind: &str| find(&status.conditions, kind).is_some();
     match (has(APPROVED), has(DENIED) || has(FAILED), checked) {
         (_, true, _) => Step::None,
-        (true, _, Ok(_)) => Step::Sign,
+        (true, _, Ok(read)) => Step::Sign(Box::new(read)),
         (true, _, Err(why)) => Step::Fail(why),
-        (false, _, Ok(subject)) if signer == Signer::KubeletClient => {
-            let is_own = subject.user() == Some(spec.username.as_str());
+        (false, _, Ok(read)) if signer == Signer::KubeletClient => {
+            let is_own = read.user() == Some(spec.username.as_str());
             Step::Approve(is_own.then_some(SELF_NODE_CLIENT).into_iter().chain([NODE_CLIENT]).collect())
         }
         (false, ..) => Step::None,
@@ -116,15 +120,15 @@ pub fn plan(Snapshot { request, answer, now }: &Snapshot) -> Vec<Action> {
         }
         // Its user may get the permission later. The older the request, the rarer the question.
         (Step::Approve(_), _) => actions.push(Action::WakeAt(later(*now, retry_after(request, *now)))),
-        (Step::Sign, Some(Answer::Signed(certificate))) => {
+        (Step::Sign(_), Some(Answer::Signed(certificate))) => {
             status.certificate = certificate.clone().into_bytes();
             actions.push(Action::update_status(&updated).remark("signed"));
         }
-        (Step::Fail(why), _) | (Step::Sign, Some(Answer::Unsignable(why))) => {
+        (Step::Fail(why), _) | (Step::Sign(_), Some(Answer::Unsignable(why))) => {
             status.conditions.push(condition(FAILED, "SignerValidationFailure", why, api_time(*now)));
             actions.push(Action::update_status(&updated).remark(format!("Failed: {why}")));
         }
-        (Step::Sign | Step::None, _) => {}
+        (Step::Sign(_) | Step::None, _) => {}
     }
     actions
 }

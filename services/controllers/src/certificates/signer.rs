@@ -2,11 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use x509_parser::{
-    certification_request::X509CertificationRequest,
-    extensions::{GeneralName, ParsedExtension},
-    pem::Pem,
-    prelude::FromDer,
+use process_runtime::{
+    grpc::SYSTEM_MASTERS,
+    tls::{AlternativeName, CertificateRequest},
 };
 
 const NODES: &str = "system:nodes";
@@ -47,24 +45,12 @@ pub struct Subject {
 }
 
 impl Subject {
-    /// # Errors
-    /// If the text is no certificate request.
-    pub fn of_request(pem: &[u8]) -> Result<Self, String> {
-        let block = Pem::iter_from_buffer(pem).next().and_then(Result::ok);
-        let block = block.ok_or("PEM block type must be CERTIFICATE REQUEST")?;
-        let (_, request) = X509CertificationRequest::from_der(&block.contents).map_err(|error| error.to_string())?;
-        let subject = &request.certification_request_info.subject;
-        // What cannot be read must not go unnoticed.
-        let text = |value: &x509_parser::x509::AttributeTypeAndValue<'_>| value.as_str().unwrap_or_default().to_owned();
-        let names = request.requested_extensions().into_iter().flatten().flat_map(|extension| match extension {
-            ParsedExtension::SubjectAlternativeName(wanted) => wanted.general_names.as_slice(),
-            _ => &[],
-        });
-        Ok(Self {
-            common_names: subject.iter_common_name().map(text).collect(),
-            organizations: subject.iter_organization().map(text).collect(),
-            names: names.filter_map(kind_of).collect(),
-        })
+    pub fn of(request: &CertificateRequest) -> Self {
+        Self {
+            common_names: request.common_names().to_vec(),
+            organizations: request.organizations().to_vec(),
+            names: request.names().iter().map(kind_of).collect(),
+        }
     }
 
     /// The user that a client certificate with this subject would be.
@@ -76,13 +62,12 @@ impl Subject {
     }
 }
 
-fn kind_of(name: &GeneralName<'_>) -> Option<NameKind> {
+fn kind_of(name: &AlternativeName) -> NameKind {
     match name {
-        GeneralName::DNSName(_) => Some(NameKind::Dns),
-        GeneralName::RFC822Name(_) => Some(NameKind::Email),
-        GeneralName::IPAddress(_) => Some(NameKind::Ip),
-        GeneralName::URI(_) => Some(NameKind::Uri),
-        _ => None,
+        AlternativeName::Dns(_) => NameKind::Dns,
+        AlternativeName::Email(_) => NameKind::Email,
+        AlternativeName::Ip(_) => NameKind::Ip,
+        AlternativeName::Uri(_) => NameKind::Uri,
     }
 }
 
@@ -103,6 +88,13 @@ impl Signer {
     pub fn check(self, subject: &Subject, usages: &[String]) -> Result<(), String> {
         match self {
             Self::LegacyUnknown => Ok(()),
+            // kubectl shows the approver the last common name, and the API would take the first.
+            Self::ApiServerClient if subject.common_names.len() > 1 => {
+                Err("subject has several common names: name one user".to_owned())
+            }
+            Self::ApiServerClient if subject.organizations.iter().any(|group| group == SYSTEM_MASTERS) => {
+                Err(format!("subject organization {SYSTEM_MASTERS} is not allowed"))
+            }
             Self::ApiServerClient => check_client_usages(usages),
             Self::KubeletClient => {
                 check_organization(subject)?;
@@ -167,6 +159,7 @@ fn check_client_usages(usages: &[String]) -> Result<(), String> {
 mod tests {
     use base64::{Engine, engine::general_purpose::STANDARD};
     use expect_test::expect;
+    use process_runtime::tls::{Ca, PeerCertificate};
 
     use super::*;
 
@@ -184,32 +177,39 @@ mod tests {
 
     #[test]
     fn a_request_is_read_with_all_its_groups_and_names() {
-        let read = |pem: &[u8]| Subject::of_request(pem).unwrap();
+        let read = |pem: &[u8]| Subject::of(&CertificateRequest::parse(pem).unwrap());
         assert_eq!(read(include_bytes!("../../testdata/kubelet-client.csr")), node());
         let names = BTreeSet::from([NameKind::Dns, NameKind::Ip]);
         assert_eq!(read(include_bytes!("../../testdata/kubelet-serving.csr")), Subject { names, ..node() });
         let user = read(include_bytes!("../../testdata/user.csr"));
         assert_eq!(user.user(), Some("jane"));
         assert_eq!(user.organizations, texts(&["developers", "testers"]));
-        assert!(Subject::of_request(b"no PEM").is_err());
+    }
+
+    /// Whether a text is a request. If so, its certificate has the subject that was read.
+    fn is_signed_as_read(authority: &Ca, pem: &[u8]) -> bool {
+        let Ok(request) = CertificateRequest::parse(pem) else { return false };
+        let signed = authority.sign(&request, &texts(&[CLIENT_AUTH]), std::time::Duration::from_secs(600)).unwrap();
+        let user = PeerCertificate::from_pem(&signed).unwrap().subject().unwrap();
+        assert_eq!(Some(user.common_name.as_str()), request.user());
+        assert_eq!(user.organizations, request.organizations());
+        true
     }
 
     #[test]
-    fn damaged_requests_are_read_or_refused() {
-        let samples = [
-            include_bytes!("../../testdata/kubelet-serving.csr").as_slice(),
-            include_bytes!("../../testdata/user.csr").as_slice(),
-        ];
-        fuzzing::fuzz(&samples, &["-----", "-----BEGIN ", "-----END ", "\n", "="], |pem| {
-            Subject::of_request(pem).is_ok()
-        });
+    fn damaged_requests_are_signed_as_they_are_read_or_refused() {
+        let authority = Ca::create("test").unwrap();
+        let samples = [include_str!("../../testdata/kubelet-serving.csr"), include_str!("../../testdata/user.csr")];
+        let words = ["-----", "-----BEGIN ", "-----END ", "\n", "\r\n", " ", "=", "a: b\n\n", samples[0]];
+        fuzzing::fuzz(&samples.map(str::as_bytes), &words, |pem| is_signed_as_read(&authority, pem));
 
         // Damaged base64 is mostly refused as such: here the DER is damaged before it is encoded.
-        let contents = samples.map(|pem| Pem::iter_from_buffer(pem).next().unwrap().unwrap().contents);
+        let content = |pem: &str| pem.lines().filter(|line| !line.starts_with('-')).collect::<String>();
+        let contents = samples.map(|pem| STANDARD.decode(content(pem)).unwrap());
         fuzzing::fuzz(&contents, &["0\0", "1\0", "\u{5}\0", "\u{6}\u{3}U\u{4}\u{3}"], |der| {
             let text = STANDARD.encode(der);
             let pem = format!("-----BEGIN CERTIFICATE REQUEST-----\n{text}\n-----END CERTIFICATE REQUEST-----\n");
-            Subject::of_request(pem.as_bytes()).is_ok()
+            is_signed_as_read(&authority, pem.as_bytes())
         });
     }
 
@@ -224,6 +224,8 @@ mod tests {
             ("kube-apiserver-client", other("jane"), &["client auth", "key encipherment"]),
             ("kube-apiserver-client", other("jane"), &["client auth", "server auth"]),
             ("kube-apiserver-client", other("jane"), &["digital signature"]),
+            ("kube-apiserver-client", twice.clone(), &client),
+            ("kube-apiserver-client", grouped.clone(), &client),
             ("kube-apiserver-client-kubelet", node(), &client),
             ("kube-apiserver-client-kubelet", node(), &["client auth"]),
             ("kube-apiserver-client-kubelet", grouped, &client),
@@ -248,6 +250,8 @@ mod tests {
             kube-apiserver-client: signs
             kube-apiserver-client: invalid usage for client certificate: server auth
             kube-apiserver-client: missing required usage for client certificate: client auth
+            kube-apiserver-client: subject has several common names: name one user
+            kube-apiserver-client: subject organization system:masters is not allowed
             kube-apiserver-client-kubelet: signs
             kube-apiserver-client-kubelet: usages did not match [client auth digital signature key encipherment]
             kube-apiserver-client-kubelet: subject organization is not system:nodes

@@ -109,6 +109,16 @@ fn an_approved_request_is_signed_or_fails_for_good() {
     );
 }
 
+/// Earlier builds stored such requests.
+#[test]
+fn an_approved_request_of_two_blocks_is_not_signed() {
+    let mut approved = request(USER, "jane", &[("Approved", 5)]);
+    let field = &mut approved.spec.as_mut().unwrap().request;
+    *field = [b" ".as_slice(), include_bytes!("../../testdata/kubelet-client.csr"), field.as_slice()].concat();
+    let why = "must be one PEM block, not 2: send the certificate request alone";
+    assert_eq!(next_step(&approved), Step::Fail(why.to_owned()));
+}
+
 #[test]
 fn old_requests_are_deleted() {
     let is_deleted =
@@ -158,7 +168,7 @@ proptest! {
             let Some(request) = fake_objects.get::<CertificateSigningRequest>("r") else { return Vec::new() };
             let answer = match next_step(&request) {
                 Step::Approve(approvals) if may_be_approved => Some(Answer::Allowed(approvals[0])),
-                Step::Sign if can_sign => Some(Answer::Signed("PEM".into())),
+                Step::Sign(_) if can_sign => Some(Answer::Signed("PEM".into())),
                 _ => None,
             };
             plan(&Snapshot { request, answer, now: now() })

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use model::validate;
+use process_runtime::tls::CertificateRequest;
 use proto::k8s::{
     certificates::v1::{
         CertificateSigningRequest, CertificateSigningRequestCondition, CertificateSigningRequestSpec,
@@ -12,9 +13,7 @@ use proto::k8s::{
     },
     meta::v1::Time,
 };
-use x509_parser::{
-    certification_request::X509CertificationRequest, parse_x509_certificate, pem::Pem, prelude::FromDer,
-};
+use x509_parser::{parse_x509_certificate, pem::Pem};
 
 use crate::registry::{Causes, Strategy};
 
@@ -90,9 +89,8 @@ impl Strategy for CertificateRequests {
         }
     }
 
-    /// Any name.
-    fn validate_name(&self, _name: &str) -> Vec<String> {
-        Vec::new()
+    fn validate_name(&self, name: &str) -> Vec<String> {
+        validate::path_segment(name)
     }
 }
 
@@ -149,8 +147,8 @@ fn set_times(
 }
 
 fn validate_spec(spec: &CertificateSigningRequestSpec, causes: &mut Causes) {
-    if let Err(problem) = check_request(&spec.request) {
-        causes.invalid("spec.request", &STANDARD.encode(&spec.request), problem);
+    if let Err(problem) = CertificateRequest::parse(&spec.request) {
+        causes.invalid("spec.request", &STANDARD.encode(&spec.request), problem.to_string());
     }
     if spec.usages.is_empty() {
         causes.required("spec.usages", "");
@@ -169,33 +167,6 @@ fn validate_spec(spec: &CertificateSigningRequestSpec, causes: &mut Causes) {
         let detail = "may not specify a duration less than 600 seconds (10 minutes)";
         causes.invalid_number("spec.expirationSeconds", i64::from(seconds), detail);
     }
-}
-
-/// # Errors
-/// If it is no PEM block of a request that its own key has signed.
-fn check_request(pem: &[u8]) -> Result<(), String> {
-    let block = Pem::iter_from_buffer(pem).next().and_then(Result::ok);
-    let block = block.filter(|block| block.label == "CERTIFICATE REQUEST");
-    let block = block.ok_or("PEM block type must be CERTIFICATE REQUEST")?;
-    let (_, request) = X509CertificationRequest::from_der(&block.contents)
-        .map_err(|error| format!("x509: malformed certificate request: {error}"))?;
-    request.verify_signature().map_err(|error| format!("x509: invalid signature: {error}"))
-}
-
-/// The organizations that a request names: the groups of a user. None if it cannot be read.
-pub(crate) fn organizations(pem: &[u8]) -> Vec<String> {
-    let Some(block) = Pem::iter_from_buffer(pem).next().and_then(Result::ok) else { return Vec::new() };
-    let Ok((_, request)) = X509CertificationRequest::from_der(&block.contents) else { return Vec::new() };
-    let names = request.certification_request_info.subject.iter_organization();
-    names.filter_map(|name| name.as_str().ok()).map(str::to_owned).collect()
-}
-
-/// The common name that a request asks for: the name of a user.
-pub(crate) fn common_name(pem: &[u8]) -> Option<String> {
-    let block = Pem::iter_from_buffer(pem).next().and_then(Result::ok)?;
-    let (_, request) = X509CertificationRequest::from_der(&block.contents).ok()?;
-    let name = request.certification_request_info.subject.iter_common_name().next()?;
-    name.as_str().ok().map(str::to_owned)
 }
 
 fn check_certificate(pem: &[u8]) -> Result<(), String> {
@@ -315,6 +286,28 @@ mod tests {
                 spec.signerName: Invalid value: "A": should be a domain with at least two segments separated by dots
             "#]],
         );
+    }
+
+    #[test]
+    fn a_second_request_in_the_field_is_refused() {
+        let one = STANDARD.decode(REQUEST).unwrap();
+        let spec = CertificateSigningRequestSpec {
+            request: [b" ".as_slice(), &one, &one].concat(),
+            signer_name: "kubernetes.io/kube-apiserver-client".into(),
+            usages: vec!["client auth".into()],
+            ..Default::default()
+        };
+        let mut causes = Causes::default();
+        validate_spec(&spec, &mut causes);
+        assert!(causes.lines().contains("must be one PEM block, not 2"), "{}", causes.lines());
+    }
+
+    #[test]
+    fn a_name_is_one_segment_of_a_path() {
+        assert!(CertificateRequests.validate_name("system:node:W1_csr").is_empty());
+        for name in ["a/b", "..", "a%2Fb"] {
+            assert!(!CertificateRequests.validate_name(name).is_empty(), "{name}");
+        }
     }
 
     #[test]

@@ -20,6 +20,7 @@ use tower::util::MapResponseLayer;
 use tracing::debug;
 
 use crate::{
+    connection_limit::{ClientLimiter, Permit},
     file_descriptors::{self, Share},
     long_running::grpc_until_shutdown,
     shutdown::Shutdown,
@@ -30,7 +31,9 @@ use crate::{
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Concurrent handshakes; other clients wait in the listener's queue. High, because a silent client counts until
 /// [`HANDSHAKE_TIMEOUT`].
-const HANDSHAKES_MAX: usize = 1024;
+const HANDSHAKES_MAX: usize = 4096;
+/// Concurrent handshakes of one address. Its further connections are closed, so that it cannot make all others wait.
+const CLIENT_HANDSHAKES_MAX: usize = 1024;
 
 /// Connections are closed gracefully at this age, since certificates are verified only when a connection begins: an expired
 /// one counts for so long at most. Clients connect again.
@@ -87,6 +90,16 @@ pub fn accept_for(
     tls: Arc<ServerConfig>,
     shutdown: Shutdown,
 ) -> impl Stream<Item = std::io::Result<Connection>> + Send {
+    accept_within(ClientLimiter::new(HANDSHAKES_MAX, CLIENT_HANDSHAKES_MAX), share, listener, tls, shutdown)
+}
+
+fn accept_within(
+    limiter: Arc<ClientLimiter>,
+    share: Share,
+    listener: TcpListener,
+    tls: Arc<ServerConfig>,
+    shutdown: Shutdown,
+) -> impl Stream<Item = std::io::Result<Connection>> + Send {
     let (acceptor, problems) = (TlsAcceptor::from(tls), Problems::default());
     let (sender, receiver) = tokio::sync::mpsc::channel(HANDSHAKES_MAX);
     tokio::spawn(async move {
@@ -97,7 +110,15 @@ pub fn accept_for(
                 accepted = listener.accept(), if handshakes.len() < HANDSHAKES_MAX => match accepted {
                     Ok((stream, _)) if !file_descriptors::admits(share, &stream) => {}
                     Ok((stream, address)) => {
-                        handshakes.push(handshake(acceptor.clone(), stream, address, problems.clone()));
+                        let Some(permit) = limiter.acquire(address.ip()) else {
+                            debug!(%address, "closed a connection: its address has too many unfinished TLS handshakes");
+                            continue;
+                        };
+                        let handshake = handshake(acceptor.clone(), stream, address, problems.clone());
+                        handshakes.push(async move {
+                            let _permit = permit;
+                            handshake.await
+                        });
                     }
                     // No free file descriptor, or the client has gone: the server continues.
                     Err(error) => {
@@ -117,6 +138,25 @@ pub fn accept_for(
     tokio_stream::wrappers::ReceiverStream::new(receiver)
 }
 
+/// Closes the connections without a client certificate that `limiter` has no room for.
+pub fn limit_anonymous(
+    connections: impl Stream<Item = std::io::Result<Connection>> + Send,
+    limiter: Arc<ClientLimiter>,
+) -> impl Stream<Item = std::io::Result<Connection>> + Send {
+    connections.filter_map(move |mut accepted| {
+        if let Ok(connection) = &mut accepted
+            && connection.info.certificate.is_none()
+        {
+            connection.permit = limiter.acquire(connection.info.address.ip());
+            if connection.permit.is_none() {
+                debug!(address = %connection.info.address, "closed a connection: too many have no client certificate");
+                return std::future::ready(None);
+            }
+        }
+        std::future::ready(Some(accepted))
+    })
+}
+
 async fn handshake(
     acceptor: TlsAcceptor,
     stream: TcpStream,
@@ -131,7 +171,7 @@ async fn handshake(
                 (certificate.and_then(|own| peer_subject(own)), certificate.map(PeerCertificate::new));
             // A listener for both IP families has clients of IPv4 in the form of IPv6.
             let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-            Some(Connection { stream, info: ConnectInfo { address, peer, certificate } })
+            Some(Connection { stream, permit: None, info: ConnectInfo { address, peer, certificate } })
         }
         Ok(Err(error)) => {
             problems.report(address.ip(), &error);
@@ -156,6 +196,9 @@ pub fn require_system_masters(request: Request<()>) -> Result<Request<()>, Statu
     let Some(peer) = info.and_then(|info| info.peer.as_ref()) else {
         return Err(Status::unauthenticated("this service needs a client certificate"));
     };
+    if peer.common_name == crate::tls::KUBELET_CLIENT {
+        return Err(Status::permission_denied("this certificate is for kubelets only"));
+    }
     if !peer.organizations.iter().any(|group| group == SYSTEM_MASTERS) {
         let user = &peer.common_name;
         return Err(Status::permission_denied(format!("{user} is not in the group {SYSTEM_MASTERS}")));
@@ -167,6 +210,8 @@ pub fn require_system_masters(request: Request<()>) -> Result<Request<()>, Statu
 pub struct Connection {
     stream: TlsStream<TcpStream>,
     info: ConnectInfo,
+    /// See [`limit_anonymous`].
+    permit: Option<Permit>,
 }
 
 /// The client of a connection; an extension of each of its requests.
@@ -289,6 +334,46 @@ mod tests {
         let mut received = [0; 12];
         client.read_exact(&mut received).await.unwrap();
         assert_eq!(&received, b"header, body");
+    }
+
+    #[tokio::test]
+    async fn silent_connections_of_one_address_do_not_hold_up_others() {
+        let (listener, config, connector, port) = listener().await;
+        let limiter = ClientLimiter::new(2, 1);
+        let mut accepted = Box::pin(accept_within(limiter, Share::Clients, listener, config, Shutdown::new()));
+        let silent = async || {
+            let socket = tokio::net::TcpSocket::new_v4().unwrap();
+            socket.bind(([127, 0, 0, 2], 0).into()).unwrap();
+            socket.connect(([127, 0, 0, 1], port).into()).await.unwrap()
+        };
+        let (first, mut second) = (silent().await, silent().await);
+        assert_eq!(second.read(&mut [0]).await.unwrap(), 0, "it is closed");
+        let (client, server) = tokio::join!(connector.connect_to("127.0.0.1", port), accepted.next());
+        assert!(client.is_ok() && server.is_some());
+        assert!(first.try_read(&mut [0]).is_err(), "the first one has not timed out yet");
+    }
+
+    #[tokio::test]
+    async fn only_connections_without_a_certificate_are_limited() {
+        let (ca, lifetime) = (Ca::create("test").unwrap(), Duration::from_secs(3600));
+        let server = ca.issue(&Subject::server("server", ["127.0.0.1"]), lifetime).unwrap();
+        let config = tls::server_config(&server, ca.cert_pem(), ClientAuth::Optional, &["h2"]).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let connections = limit_anonymous(accept(listener, config, Shutdown::new()), ClientLimiter::new(1, 1));
+        let mut connections = Box::pin(connections);
+        let connect = async |identity| {
+            let tls = ClientTls { ca_pem: ca.cert_pem().to_owned(), identity };
+            let connector = Connector::new(&[format!("https://127.0.0.1:{port}")], &tls).unwrap();
+            connector.connect_to("127.0.0.1", port).await.unwrap()
+        };
+        let (_client, first) = tokio::join!(connect(None), connections.next());
+        let others = async {
+            assert!(!matches!(connect(None).await.read(&mut [0]).await, Ok(1..)), "it is closed");
+            connect(Some(ca.issue(&Subject::client("admin", &[]), lifetime).unwrap())).await
+        };
+        let (_client, next) = tokio::join!(others, connections.next());
+        assert!(first.is_some() && next.unwrap().unwrap().info().peer.is_some());
     }
 
     #[tokio::test]

@@ -1,13 +1,14 @@
 //! The console in the browser: its files, which are part of the binary, and the headers they are served with.
 //!
 //! The page calls the ordinary API of the same server with the user's token. Below `/ui/api/` it asks for explanations and
-//! plans, which are made with the user's rights. So this crate has no state, and serves everybody the same files.
+//! plans, which are made with the user's rights. So this crate stores nothing, and serves everybody the same files.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod assets;
 mod plan;
 mod why;
+mod workers;
 
 use axum::{
     Router,
@@ -18,8 +19,13 @@ use axum::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 
-use crate::assets::Asset;
 pub use crate::why::{Clients, json, refusal};
+use crate::{assets::Asset, workers::Workers};
+
+/// Explanations that are made at a time. They mostly wait for the API and for nodes.
+const EXPLANATIONS_MAX: usize = 8;
+/// Plans that are made at a time. Each keeps a core busy.
+const PLANS_MAX: usize = 2;
 
 /// Scripts, styles and connections are those of this server alone, and markup is never made from text.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; \
@@ -39,9 +45,11 @@ const HEADERS: [(HeaderName, &str); 6] = [
 /// The routes below `/ui`. The files are for everybody: none says anything of the cluster.
 pub fn router(clients: Clients) -> Router {
     Router::new()
-        .route("/ui/api/why", get(why::serve))
-        .route("/ui/api/plan", post(plan::serve))
-        .with_state(clients)
+        .route(
+            "/ui/api/why",
+            get(why::serve).with_state((clients.clone(), Workers::new("explanations", EXPLANATIONS_MAX))),
+        )
+        .route("/ui/api/plan", post(plan::serve).with_state((clients, Workers::new("plans", PLANS_MAX))))
         .route("/ui", get(|| async { (StatusCode::PERMANENT_REDIRECT, [(header::LOCATION, "ui/")]) }))
         .route("/ui/", get(|headers: HeaderMap| async move { serve("index.html", &headers) }))
         .route("/ui/{*path}", get(|Path(path): Path<String>, headers: HeaderMap| async move { serve(&path, &headers) }))
@@ -190,6 +198,41 @@ mod tests {
         assert_eq!((code, found["objects"].as_array().map(Vec::len)), (200, Some(1)), "{found}");
         assert_eq!(found["objects"][0]["object"]["name"], "web");
         assert_eq!(ask(json!([{"change": "created", "yaml": "{"}])).await.0, 400);
+    }
+
+    #[tokio::test]
+    async fn plans_that_would_fill_the_memory_are_refused_before_they_are_made() {
+        let (client, _fake) = FakeApi::start().await;
+        let router = router(Arc::new(move |_: &Extensions| Ok(client.clone())));
+        let ask = async |objects: Vec<Value>| {
+            let written = |object: &Value| json!({"change": "created", "yaml": object.to_string()});
+            let body = Body::from(objects.iter().map(written).collect::<Value>().to_string());
+            let response = router.clone().oneshot(Request::post("/ui/api/plan").body(body).unwrap()).await.unwrap();
+            let code = response.status().as_u16();
+            format!("{code} {}", serde_json::from_slice::<Value>(&body_of(response).await).unwrap()["message"])
+        };
+        let object = |api_version: &str, kind: &str, mut spec: Value| {
+            spec["template"]["spec"]["containers"] = json!([{"name": "c", "image": "x"}]);
+            json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": "s", "namespace": "default"}, "spec": spec})
+        };
+        let set = |spec| object("apps/v1", "StatefulSet", spec);
+        let mut long_name = set(json!({}));
+        long_name["metadata"]["name"] = "n".repeat(300).into();
+        let large = json!({"metadata": {"annotations": {"a": "x".repeat(200_000)}}});
+        let claims = vec![json!({"metadata": {"name": "c"}}); 200];
+        for (objects, expected) in [
+            (vec![set(json!({"replicas": 10_000_000}))], "413 \"the plan would have 10000000 new pods and claims"),
+            (vec![object("batch/v1", "Job", json!({"parallelism": i32::MAX}))], "413 \"the plan would have 2147483647"),
+            (vec![object("apps/v1", "Deployment", json!({"replicas": 101})); 100], "413 \"the plan would have 10100"),
+            (vec![set(json!({"replicas": 100, "volumeClaimTemplates": claims}))], "413 \"the plan would have 20100"),
+            (vec![set(json!({"replicas": 5000, "template": large}))], "413 \"the plan would take"),
+            (vec![set(json!({"replicas": 0})); 1001], "413 \"the plan has 1001 objects"),
+            (vec![long_name], "400 \"a name or namespace has 300 bytes"),
+        ] {
+            let answer = ask(objects).await;
+            assert!(answer.starts_with(expected), "{answer}");
+        }
+        assert_eq!(ask(vec![set(json!({"replicas": 100}))]).await, "200 null");
     }
 
     #[tokio::test]

@@ -1,16 +1,34 @@
 //! `/ui/api/plan`: where the pods of changed objects would run, with the user's rights. Changes nothing.
 
+use std::{fmt::Display, time::Duration};
+
 use api_client::{Error, error::failure};
-use axum::{body::Bytes, extract::State, response::Response};
-use diagnosis::plan::{Change, Declared, plan};
+use axum::{
+    body::{Body, Bytes, to_bytes},
+    extract::State,
+    response::Response,
+};
+use diagnosis::plan::{Change, Declared, Limits, plan_within};
 use http::Extensions;
 use proto::{Object, codec};
 use serde::Deserialize;
 
-use crate::why::{Clients, answer, refusal};
+use crate::{
+    why::{Clients, answer, refusal},
+    workers::Workers,
+};
 
+const BODY_BYTES_MAX: usize = 2 << 20;
+/// How long a client may take to send the body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+const OBJECTS_MAX: usize = 1000;
 /// Values in an object. The parser needs much more memory than the text has bytes.
 const VALUES_MAX: usize = 100_000;
+/// All objects in protobuf. Aliases of YAML make them larger than their text.
+const ENCODED_BYTES_MAX: usize = 4 << 20;
+/// Enough for two DaemonSets in the largest clusters.
+const PODS_AND_CLAIMS_MAX: usize = 10_000;
+const DECODED_BYTES_MAX: usize = 128 << 20;
 
 /// An object as the server would store it, by the dry run of its write.
 #[derive(Debug, Deserialize)]
@@ -19,25 +37,66 @@ pub struct Written {
     yaml: String,
 }
 
-pub async fn serve(State(clients): State<Clients>, user: Extensions, body: Bytes) -> Response {
+pub async fn serve(State((clients, workers)): State<(Clients, Workers)>, user: Extensions, body: Body) -> Response {
     let client = match clients(&user) {
         Ok(client) => client,
         Err(error) => return refusal(&error),
     };
-    let read = serde_json::from_slice::<Vec<Written>>(&body).map_err(|error| error.to_string());
-    let read = read.and_then(|written| written.iter().map(declared).collect::<Result<Vec<_>, _>>());
-    let declared: Vec<Declared> = match read {
-        Ok(declared) => declared.into_iter().flatten().collect(),
-        Err(error) => {
-            return refusal(&Error::from_status(failure(400, "BadRequest", format!("read the objects: {error}"))));
-        }
+    let body = match read(body).await {
+        Ok(body) => body,
+        Err(error) => return refusal(&error),
     };
-    answer(plan(&client, &declared).await)
+    let planned = workers.run(|is_cancelled| async move {
+        let limits = Limits {
+            pods_and_claims_max: PODS_AND_CLAIMS_MAX,
+            bytes_max: DECODED_BYTES_MAX,
+            is_cancelled: &*is_cancelled,
+        };
+        plan_within(&client, &all_declared(&body, limits)?, limits).await
+    });
+    answer(planned.await)
+}
+
+async fn read(body: Body) -> Result<Bytes, Error> {
+    match tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, BODY_BYTES_MAX)).await {
+        Ok(Ok(body)) => Ok(body),
+        // A client that has aborted reads no answer.
+        Ok(Err(_)) => Err(too_large(format!("the request has more than {BODY_BYTES_MAX} bytes"))),
+        Err(_) => {
+            let message = format!("the request's body was not complete within {} s", BODY_TIMEOUT.as_secs());
+            Err(Error::from_status(failure(504, "Timeout", message)))
+        }
+    }
+}
+
+fn all_declared(body: &[u8], limits: Limits<'_>) -> Result<Vec<Declared>, Error> {
+    let written: Vec<Written> = serde_json::from_slice(body).map_err(unreadable)?;
+    if written.len() > OBJECTS_MAX {
+        return Err(too_large(format!("the plan has {} objects, at most {OBJECTS_MAX} are allowed", written.len())));
+    }
+    let (mut all, mut bytes) = (Vec::new(), 0);
+    for one in written.iter().take_while(|_| !(limits.is_cancelled)()) {
+        let Some(one) = declared(one)? else { continue };
+        bytes += one.object.raw.len();
+        if bytes > ENCODED_BYTES_MAX {
+            return Err(too_large(format!("the objects of the plan have more than {ENCODED_BYTES_MAX} bytes")));
+        }
+        all.push(one);
+    }
+    Ok(all)
+}
+
+fn unreadable(error: impl Display) -> Error {
+    Error::from_status(failure(400, "BadRequest", format!("read the objects: {error}")))
+}
+
+fn too_large(why: impl Display) -> Error {
+    Error::from_status(failure(413, "RequestEntityTooLarge", format!("{why}: plan fewer objects, or use `stay plan`")))
 }
 
 /// `None` for custom resources, which have no pods.
-fn declared(Written { change, yaml }: &Written) -> Result<Option<Declared>, String> {
-    let documents = model::yaml::parse_within(yaml, "", VALUES_MAX).map_err(|error| error.to_string())?;
+fn declared(Written { change, yaml }: &Written) -> Result<Option<Declared>, Error> {
+    let documents = model::yaml::parse_within(yaml, "", VALUES_MAX).map_err(unreadable)?;
     let Some(value) = documents.first().map(|document| &document.value) else { return Ok(None) };
     let (api_version, kind) = (value["apiVersion"].as_str(), value["kind"].as_str());
     let resources = codec::schema().resources().iter();
@@ -45,7 +104,7 @@ fn declared(Written { change, yaml }: &Written) -> Result<Option<Declared>, Stri
         .filter(|info| Some(&*info.api_version()) == api_version)
         .find(|info| Some(&*info.resource.kind) == kind);
     let Some(info) = info else { return Ok(None) };
-    let decoded = codec::value_to_proto(info.message, value).map_err(|error| error.to_string())?;
+    let decoded = codec::value_to_proto(info.message, value).map_err(unreadable)?;
     let object = Object::from_raw(&info.api_version(), &info.resource.kind, info.arm, decoded.bytes.into());
     Ok(Some(Declared { change: *change, object, refusal: String::new() }))
 }

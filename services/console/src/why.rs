@@ -12,6 +12,8 @@ use http::{Extensions, HeaderValue, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::workers::Workers;
+
 /// Makes a client with the rights of a request's user. Fails for users who have not logged in.
 pub type Clients = Arc<dyn Fn(&Extensions) -> Result<Client, Error> + Send + Sync>;
 
@@ -26,21 +28,25 @@ pub struct Subject {
     name: String,
 }
 
-pub async fn serve(State(clients): State<Clients>, Query(subject): Query<Subject>, user: Extensions) -> Response {
+pub async fn serve(
+    State((clients, workers)): State<(Clients, Workers)>,
+    Query(subject): Query<Subject>,
+    user: Extensions,
+) -> Response {
     let client = match clients(&user) {
         Ok(client) => client,
         Err(error) => return refusal(&error),
     };
     let Subject { group, version, resource, namespace, name } = subject;
     if name.is_empty() {
-        return answer(diagnosis::diagnose_namespace(&client, &namespace).await);
+        return answer(workers.run(|_| async move { diagnosis::diagnose_namespace(&client, &namespace).await }).await);
     }
     if resource.is_empty() {
         let message = "the parameter \"resource\" is missing: it is the plural of the kind, such as pods";
         return refusal(&Error::from_status(failure(400, "BadRequest", message)));
     }
     let target = Target { group, version, resource, namespace, name, subresource: String::new() };
-    answer(diagnosis::diagnose(&client, &target).await)
+    answer(workers.run(|_| async move { diagnosis::diagnose(&client, &target).await }).await)
 }
 
 /// Answers with JSON.

@@ -30,6 +30,8 @@ const REQUESTS_MAX: usize = 16;
 const ROUNDS_MAX: usize = 30;
 /// Lines of a log that may tell why a container has ended.
 const LOG_LINES: i64 = 50;
+/// What is kept of their end: a line may have any length.
+const LOG_BYTES_MAX: usize = 64 << 10;
 /// A node may not answer.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Part of the kubelet's message where nobody accepts a connection.
@@ -183,6 +185,7 @@ async fn log(mut nodes: NodeClient<Channel>, request: LogsRequest) -> Result<Str
     let mut text = Vec::new();
     while let Some(part) = chunks.message().await? {
         text.extend_from_slice(&part.chunk);
+        text.drain(..text.len().saturating_sub(LOG_BYTES_MAX));
     }
     Ok(String::from_utf8_lossy(&text).into_owned())
 }

@@ -10,6 +10,7 @@ pub mod condition;
 pub mod cron;
 pub mod custom_resource;
 pub mod disruption;
+pub mod footprint;
 pub mod int_or_percent;
 pub mod ip_family;
 pub mod job;

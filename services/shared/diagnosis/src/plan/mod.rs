@@ -5,6 +5,7 @@
 
 mod admission;
 mod claims;
+mod limits;
 mod placement;
 mod pods;
 mod quota;
@@ -20,6 +21,7 @@ use proto::{
     },
 };
 
+pub use limits::Limits;
 pub use report::{Change, ObjectPlan, Plan, PodPlan};
 
 use crate::{
@@ -45,17 +47,29 @@ pub struct Declared {
 /// Says what applying these objects would do.
 ///
 /// # Errors
-/// The server does not answer.
+/// The server does not answer, or the plan is beyond [`Limits::LOCAL`].
 pub async fn plan(source: impl Into<Source>, declared: &[Declared]) -> Result<Plan, Error> {
+    plan_within(source, declared, Limits::LOCAL).await
+}
+
+/// As [`plan`], with other limits.
+///
+/// # Errors
+/// The server does not answer, or the plan is beyond the limits.
+pub async fn plan_within(source: impl Into<Source>, declared: &[Declared], limits: Limits<'_>) -> Result<Plan, Error> {
+    limits.check_objects(declared)?;
     let source = source.into();
     let mut snapshot = Snapshot::unread(read::now());
     let admission = Admission::of(declared);
     let workloads = read::complete(&source, &mut snapshot, |snapshot| {
         // Asks for all that placing will need.
         let _ = snapshot.cluster();
-        declared.iter().map(|one| pods::workload(snapshot, one)).collect::<Vec<_>>()
+        let wanted = declared.iter().take_while(|_| !(limits.is_cancelled)());
+        wanted.map(|one| pods::workload(snapshot, one)).collect::<Vec<_>>()
     })
     .await?;
+    limits.check_cancelled()?;
+    limits.check_workloads(&workloads)?;
     let mut admitted = Vec::new();
     for workload in workloads {
         admitted.push(match workload {
@@ -63,28 +77,32 @@ pub async fn plan(source: impl Into<Source>, declared: &[Declared]) -> Result<Pl
             workload => workload,
         });
     }
-    let found = read::complete(&source, &mut snapshot, |snapshot| place(snapshot, declared, &admitted)).await?;
+    // Admission may have added to the pods.
+    limits.check_workloads(&admitted)?;
+    let found = read::complete(&source, &mut snapshot, |snapshot| place(snapshot, declared, &admitted, limits)).await?;
+    limits.check_cancelled()?;
     Ok(Plan { unreadable: snapshot.unreadable(), ..found })
 }
 
-/// As [`plan`], without an API server that judges the objects. Pure.
+/// As [`plan`], without limits and without an API server that judges the objects. Pure.
 pub fn of_snapshot(snapshot: &Snapshot, declared: &[Declared]) -> Plan {
     let workloads: Vec<_> = declared.iter().map(|one| pods::workload(snapshot, one)).collect();
-    place(snapshot, declared, &workloads)
+    place(snapshot, declared, &workloads, Limits::LOCAL)
 }
 
-/// Places the pods of all workloads, in the order of their objects. Pure.
-fn place(snapshot: &Snapshot, declared: &[Declared], workloads: &[Option<Workload>]) -> Plan {
+/// Places the pods of all workloads, in the order of their objects. Pure. A cancelled plan is incomplete.
+fn place(snapshot: &Snapshot, declared: &[Declared], workloads: &[Option<Workload>], limits: Limits<'_>) -> Plan {
+    let is_cancelled = limits.is_cancelled;
     let mut after = snapshot.copy();
     observe(&mut after, declared);
-    claims::observe(&mut after, declared, workloads);
+    claims::observe(&mut after, declared, workloads, is_cancelled);
     let mut quotas = Quotas::of(snapshot, declared);
     let mut cluster = cluster::of(&after);
-    let objects = declared.iter().zip(workloads).map(|(one, workload)| {
+    let objects = declared.iter().zip(workloads).take_while(|_| !is_cancelled()).map(|(one, workload)| {
         let mut planned = ObjectPlan::of(one);
         if let (Some(workload), Some(cluster)) = (workload, &mut cluster) {
             planned.is_periodic = workload.is_periodic;
-            let mut trial = Trial { after: &mut after, cluster, quotas: &mut quotas };
+            let mut trial = Trial { after: &mut after, cluster, quotas: &mut quotas, is_cancelled };
             (planned.pods, planned.replaced) = trial.run(workload);
         }
         planned

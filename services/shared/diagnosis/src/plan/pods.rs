@@ -1,6 +1,6 @@
 //! The pods that a workload would get.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use model::{
     int_or_percent::{Rounding, scaled_value},
@@ -58,10 +58,18 @@ pub struct Workload {
 #[derive(Clone, Debug)]
 enum Copies {
     Alike(usize),
-    /// Pods of a StatefulSet: their names, and the templates of their claims.
-    Numbered(Vec<String>, Vec<PersistentVolumeClaim>),
+    /// Pods of a StatefulSet, and the templates of their claims.
+    Numbered(Ordinals, Vec<PersistentVolumeClaim>),
     /// One on each of these nodes.
-    PerNode(Vec<String>),
+    PerNode(Vec<Arc<Node>>),
+}
+
+#[derive(Clone, Debug)]
+enum Ordinals {
+    /// Those of the range that have no pod yet, beside those that have one.
+    Missing(Range<i32>, BTreeSet<i32>),
+    /// All of the range. An update begins with the last pod.
+    Updated(Range<i32>),
 }
 
 /// How new pods replace old ones.
@@ -87,7 +95,8 @@ impl Workload {
     pub fn count(&self) -> usize {
         match &self.copies {
             Copies::Alike(count) => *count,
-            Copies::Numbered(names, _) => names.len(),
+            Copies::Numbered(Ordinals::Missing(all, present), _) => all.len() - present.len(),
+            Copies::Numbered(Ordinals::Updated(all), _) => all.len(),
             Copies::PerNode(nodes) => nodes.len(),
         }
     }
@@ -97,31 +106,38 @@ impl Workload {
         self.count() > 0 && !self.is_admitted
     }
 
-    /// The pods, each with claims that are created for it.
-    pub fn pods(&self) -> Vec<(Pod, Vec<PersistentVolumeClaim>)> {
+    /// The pods, each with claims that are created for it. Each is made when it is asked for.
+    pub fn pods(&self) -> Box<dyn Iterator<Item = (Pod, Vec<PersistentVolumeClaim>)> + '_> {
         let base = &self.template.meta().name;
-        let copy = |name: String, claims: &[PersistentVolumeClaim]| {
-            let mut pod = self.template.clone();
-            pod.meta_mut().uid = format!("planned {name}");
-            pod.meta_mut().name = name;
-            let mut made = with_claims(&mut pod, claims);
-            made.extend(ephemeral_claims(&pod));
-            (pod, made)
-        };
         match &self.copies {
-            Copies::Alike(1) if self.has_names => vec![copy(base.clone(), &[])],
+            Copies::Alike(1) if self.has_names => Box::new(std::iter::once(self.copy(base.clone(), &[]))),
             // No object can have such a name, so no pod of the cluster is meant.
-            Copies::Alike(count) => (0..*count).map(|at| copy(format!("{base} {at}"), &[])).collect(),
-            Copies::Numbered(names, claims) => names.iter().map(|name| copy(name.clone(), claims)).collect(),
-            Copies::PerNode(nodes) => {
-                let pinned = |node: &String| {
-                    let (mut pod, claims) = copy(format!("{base} {node}"), &[]);
-                    pin(pod.spec.get_or_insert_default(), node);
-                    (pod, claims)
-                };
-                nodes.iter().map(pinned).collect()
+            Copies::Alike(count) => Box::new((0..*count).map(move |at| self.copy(format!("{base} {at}"), &[]))),
+            Copies::Numbered(ordinals, claims) => {
+                let numbered = move |ordinal: i32| self.copy(format!("{base}-{ordinal}"), claims);
+                match ordinals {
+                    Ordinals::Missing(all, present) => {
+                        Box::new(all.clone().filter(move |ordinal| !present.contains(ordinal)).map(numbered))
+                    }
+                    Ordinals::Updated(all) => Box::new(all.clone().rev().map(numbered)),
+                }
             }
+            Copies::PerNode(nodes) => Box::new(nodes.iter().map(move |node| {
+                let node = &node.meta().name;
+                let (mut pod, claims) = self.copy(format!("{base} {node}"), &[]);
+                pin(pod.spec.get_or_insert_default(), node);
+                (pod, claims)
+            })),
         }
+    }
+
+    fn copy(&self, name: String, claims: &[PersistentVolumeClaim]) -> (Pod, Vec<PersistentVolumeClaim>) {
+        let mut pod = self.template.clone();
+        pod.meta_mut().uid = format!("planned {name}");
+        pod.meta_mut().name = name;
+        let mut made = with_claims(&mut pod, claims);
+        made.extend(ephemeral_claims(&pod));
+        (pod, made)
     }
 }
 
@@ -262,18 +278,20 @@ fn stateful_set(snapshot: &Snapshot, object: &Object) -> Option<Workload> {
     let is_changed =
         old.is_some_and(|old| old.spec.as_ref().and_then(|spec| spec.template.as_ref()) != spec.template.as_ref());
     let start = spec.ordinals.as_ref().map_or(0, |ordinals| ordinals.start);
-    let ordinals = start..start.saturating_add(spec.replicas.unwrap_or(1));
-    let names = ordinals.map(|ordinal| format!("{}-{ordinal}", new.meta().name));
-    let mut names: Vec<String> =
-        names.filter(|name| is_changed || !present.iter().any(|pod| pod.meta().name == *name)).collect();
-    if is_changed {
-        // An update begins with the last pod.
-        names.reverse();
-    }
+    let all = start..start.saturating_add(spec.replicas.unwrap_or(1));
+    let ordinals = if is_changed {
+        Ordinals::Updated(all)
+    } else {
+        let ordinal_of = |pod: &Arc<Pod>| -> Option<i32> {
+            let digits = pod.meta().name.strip_prefix(&new.meta().name)?.strip_prefix('-')?;
+            digits.parse().ok().filter(|ordinal: &i32| all.contains(ordinal) && ordinal.to_string() == digits)
+        };
+        Ordinals::Missing(all.clone(), present.iter().filter_map(ordinal_of).collect())
+    };
     let mut template = pod(&new, spec.template?);
     // So that the containers find their volumes in the dry run.
     with_claims(&mut template, &spec.volume_claim_templates);
-    let mut workload = Workload::new(template, Copies::Numbered(names, spec.volume_claim_templates));
+    let mut workload = Workload::new(template, Copies::Numbered(ordinals, spec.volume_claim_templates));
     if is_changed {
         workload.replaced = present;
     }
@@ -284,6 +302,8 @@ fn stateful_set(snapshot: &Snapshot, object: &Object) -> Option<Workload> {
 fn with_claims(pod: &mut Pod, templates: &[PersistentVolumeClaim]) -> Vec<PersistentVolumeClaim> {
     let (namespace, name) = (pod.meta().namespace.clone(), pod.meta().name.clone());
     let spec = pod.spec.get_or_insert_default();
+    let claimed: BTreeSet<&String> = templates.iter().map(|template| &template.meta().name).collect();
+    spec.volumes.retain(|present| !claimed.contains(&present.name));
     let mut claims = Vec::new();
     for template in templates {
         let volume = template.meta().name.clone();
@@ -292,7 +312,6 @@ fn with_claims(pod: &mut Pod, templates: &[PersistentVolumeClaim]) -> Vec<Persis
         claim.meta_mut().namespace.clone_from(&namespace);
         let source = PersistentVolumeClaimVolumeSource { claim_name: claim.meta().name.clone(), read_only: false };
         let source = VolumeSource { persistent_volume_claim: Some(source), ..VolumeSource::default() };
-        spec.volumes.retain(|present| present.name != volume);
         spec.volumes.push(Volume { name: volume, volume_source: Some(source) });
         claims.push(claim);
     }
@@ -334,8 +353,8 @@ fn daemon_set(snapshot: &Snapshot, object: &Object) -> Option<Workload> {
             && untolerated(taints, &pod_spec.tolerations, &[effect::NO_SCHEDULE, effect::NO_EXECUTE]).is_none()
     };
     let nodes = snapshot.list::<Node>("").unwrap_or_default().into_iter().filter(is_meant);
-    let has_pod = |node: &str| present.iter().any(|pod| model::pod::spec(pod).node_name == node);
-    let nodes = nodes.map(|node| node.meta().name.clone()).filter(|node| is_changed || !has_pod(node)).collect();
+    let with_pod: BTreeSet<&String> = present.iter().map(|pod| &model::pod::spec(pod).node_name).collect();
+    let nodes = nodes.filter(|node| is_changed || !with_pod.contains(&node.meta().name)).cloned().collect();
     let mut workload = Workload::new(template, Copies::PerNode(nodes));
     if is_changed {
         workload.replaced = present;

@@ -6,7 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use api_client::{Cache, Client, Error, events::reference};
+use api_client::{Cache, Client, Error, events::reference, panics};
 use model::{
     meta::is_deleting,
     volume::{BOUND_BY_CONTROLLER, SELECTED_NODE, is_bound, is_claimed, is_reachable, is_reserved_for},
@@ -23,6 +23,7 @@ use crate::{
     bind::{BindResult, Binding, bind},
     bind_devices::DeviceReserver,
     cache::{ClaimBinding, ClaimVolume, version},
+    scheduling_loop::PANICS,
 };
 
 /// How often to check that the pod still exists.
@@ -45,11 +46,12 @@ impl ClaimBinder {
     /// Binds the claims, then the pod. If that takes longer than the pod's profile allows, another node is tried. Returns
     /// nothing if `shutdown` is triggered first.
     pub async fn bind(&self, mut binding: Binding, shutdown: &Shutdown) -> Vec<BindResult> {
+        let pod = binding.pod.key.clone();
         let prepared = tokio::select! {
             () = shutdown.triggered() => return Vec::new(),
-            prepared = self.prepare(&mut binding) => prepared,
+            prepared = panics::contain_async(PANICS, &pod, self.prepare(&mut binding)) => prepared,
         };
-        let mut results = match prepared {
+        let mut results = match prepared.unwrap_or_else(|panic| Err(panic.to_string())) {
             Ok(()) => bind(&self.client, vec![binding]).await,
             Err(why) => {
                 info!(pod = %binding.pod.key, node = %binding.node, why, "cannot bind the pod's claims");
@@ -57,7 +59,7 @@ impl ClaimBinder {
             }
         };
         for BindResult { binding, .. } in results.iter_mut().filter(|result| result.failure.is_some()) {
-            self.devices.release(&binding.pod, &mut binding.devices).await;
+            let _ = panics::contain_async(PANICS, &pod, self.devices.release(&binding.pod, &mut binding.devices)).await;
         }
         results
     }

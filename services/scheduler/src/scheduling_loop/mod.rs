@@ -4,13 +4,14 @@
 //! next one is scheduled while the binding is in flight.
 
 mod observe;
+mod recovery;
 
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use api_client::{Cache, Changes};
+use api_client::{Cache, Changes, panics};
 use parking_lot::{Mutex, RwLock};
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::k8s::{
@@ -39,6 +40,8 @@ use crate::{
     verdicts,
 };
 
+/// What the scheduler's panics are counted as.
+pub const PANICS: &str = "scheduler";
 /// Bindings per call: enough to share one fsync of the store, few enough not to delay the first.
 const BATCH_MAX: usize = 128;
 /// Pods are scheduled for this long at most before changes are applied again.
@@ -148,15 +151,17 @@ impl SchedulingLoop {
                     for (pod, claim) in released {
                         let binder = self.claim_binder.clone();
                         self.tasks.spawn("release devices", async move {
-                            binder.devices.deallocate(&pod, &claim).await;
+                            let released = binder.devices.deallocate(&pod, &claim);
+                            let _ = panics::contain_async(PANICS, &pod.key, released).await;
                         });
                     }
                     evicting += evictions.len();
                     for eviction in evictions {
                         let (evictor, sender) = (self.evictor.clone(), sender.clone());
                         self.tasks.spawn("preempt", async move {
-                            let failed = evict(&evictor, &eviction).await;
                             let preemptor = eviction.preemptor.key.clone();
+                            let failed = panics::contain_async(PANICS, &preemptor, evict(&evictor, &eviction)).await;
+                            let failed = failed.unwrap_or_else(|_| eviction.victims.clone());
                             let _ = sender.send(Finished::Eviction { preemptor, failed }).await;
                         });
                     }
@@ -177,34 +182,48 @@ impl SchedulingLoop {
         while batch.bindings.len() < BATCH_MAX && batch.evictions.len() < EVICTIONS_MAX && began.elapsed() < BATCH_TIME
         {
             let Some(pod) = queue.pop() else { break };
-            let feasible_max = pod.profile.feasible_max(cache.nodes().len()).unwrap_or(FEASIBLE_MAX_DEFAULT);
-            match schedule(cache, &pod, NodeSample { start: *start, feasible_max }) {
-                Decision::Bind { node, examined } => {
-                    *start = (*start + examined + 1) % cache.nodes().len().max(1);
-                    let claims = assume_volumes(cache, &pod, &node);
-                    let devices = devices::assume(cache, &pod, &node);
-                    cache.assume(&pod, &node);
-                    changed.pod_added(&pod);
-                    batch.bindings.push(Binding { pod, node, claims, devices });
-                }
-                Decision::Unschedulable(error) => {
-                    let verdicts = verdicts::of(cache, &pod);
-                    cache.verdicts.insert(pod.key.clone(), verdicts);
-                    // Rather than pods, claims that nobody uses make place.
-                    if let Some(claim) = devices::unused_claim(cache, &pod, &error) {
-                        let message = format!("{error} deallocation of ResourceClaim completed");
-                        cache.nominations.clear(&pod.key);
-                        self.status_updates.unschedulable(&pod.key, &pod.uid, message, String::new());
-                        batch.released.push((pod.clone(), claim));
-                    } else {
-                        batch.evictions.extend(self.preempt(cache, queue, &pod, &error, *start));
-                    }
-                    queue.add_unschedulable(&pod.key, Instant::now());
-                }
-            }
+            recovery::attempt(cache, queue, &self.status_updates, &pod, |cache, queue| {
+                self.schedule_pod(cache, queue, &pod, start, &mut batch, &mut changed);
+            });
         }
         requeue_helped_pods(queue, cache, changed);
         batch
+    }
+
+    fn schedule_pod(
+        &self,
+        cache: &mut ClusterCache,
+        queue: &mut Queue,
+        pod: &PodRequirements,
+        start: &mut usize,
+        batch: &mut Batch,
+        changed: &mut ClusterChanges,
+    ) {
+        let feasible_max = pod.profile.feasible_max(cache.nodes().len()).unwrap_or(FEASIBLE_MAX_DEFAULT);
+        match schedule(cache, pod, NodeSample { start: *start, feasible_max }) {
+            Decision::Bind { node, examined } => {
+                *start = (*start + examined + 1) % cache.nodes().len().max(1);
+                let claims = assume_volumes(cache, pod, &node);
+                let devices = devices::assume(cache, pod, &node);
+                cache.assume(pod, &node);
+                changed.pod_added(pod);
+                batch.bindings.push(Binding { pod: pod.clone(), node, claims, devices });
+            }
+            Decision::Unschedulable(error) => {
+                let verdicts = verdicts::of(cache, pod);
+                cache.verdicts.insert(pod.key.clone(), verdicts);
+                // Rather than pods, claims that nobody uses make place.
+                if let Some(claim) = devices::unused_claim(cache, pod, &error) {
+                    let message = format!("{error} deallocation of ResourceClaim completed");
+                    cache.nominations.clear(&pod.key);
+                    self.status_updates.unschedulable(&pod.key, &pod.uid, message, String::new());
+                    batch.released.push((pod.clone(), claim));
+                } else {
+                    batch.evictions.extend(self.preempt(cache, queue, pod, &error, *start));
+                }
+                queue.add_unschedulable(&pod.key, Instant::now());
+            }
+        }
     }
 
     /// Looks for pods to evict for one that fits no node, keeps their place for it, and reports why it has to wait.
@@ -318,7 +337,8 @@ fn remove_pod(cache: &mut ClusterCache, changed: &mut ClusterChanges, key: &PodK
 fn requeue_helped_pods(queue: &mut Queue, cache: &mut ClusterCache, mut changed: ClusterChanges) {
     changed.released(cache.nominations.take_released());
     if !changed.is_empty() && queue.has_unschedulable() {
-        changed.requeue(cache, queue, Instant::now());
+        // Pods that miss this change are retried after the longest wait.
+        let _ = panics::contain(PANICS, "unschedulable pods", || changed.requeue(cache, queue, Instant::now()));
     }
 }
 

@@ -1,8 +1,8 @@
 //! Follows the API: what changes there goes to the cache and the queue.
 
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
-use api_client::{Cache, Change};
+use api_client::{Cache, Change, panics};
 use proto::{
     Kind,
     k8s::{
@@ -14,7 +14,7 @@ use proto::{
     },
 };
 
-use super::{SchedulingLoop, remove_pod, requeue_helped_pods};
+use super::{PANICS, SchedulingLoop, remove_pod, requeue_helped_pods};
 use crate::{
     cache::{ClusterCache, claim_key},
     measured_usage,
@@ -61,7 +61,16 @@ impl SchedulingLoop {
         requeue_helped_pods(queue, cache, changed);
     }
 
+    /// An object on which this panics is looked at again when it changes.
     fn observe(&self, cache: &mut ClusterCache, queue: &mut Queue, changed: &mut ClusterChanges, change: &Change) {
+        let object = fmt::from_fn(|f| {
+            let kind = proto::ARMS.iter().find(|arm| arm.0 == change.arm).map_or("", |arm| arm.3);
+            write!(f, "{kind} {}/{}", change.namespace, change.name)
+        });
+        let _ = panics::contain(PANICS, object, || self.observe_kind(cache, queue, changed, change));
+    }
+
+    fn observe_kind(&self, cache: &mut ClusterCache, queue: &mut Queue, changed: &mut ClusterChanges, change: &Change) {
         let Change { namespace, name, .. } = change;
         if change.is::<Pod>() {
             let pod = self.pods.get(namespace, name);

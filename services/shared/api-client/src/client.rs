@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
+use http::HeaderMap;
 use proto::{
     Object, Resource,
     forestay::{
@@ -16,9 +17,12 @@ use proto::{
         meta::v1::{DeleteOptions, Status},
     },
 };
-use tonic::transport::Channel;
+use tonic::{metadata::MetadataMap, transport::Channel};
 
-use crate::{Config, Error, Partial};
+use crate::{
+    Config, Error, Partial,
+    acting::{self, ActingAs},
+};
 
 pub use proto::forestay::api::v1::{
     DeleteResponse, PodBinding, Selection, Target, WatchRequest, WatchResponse, WatchSet,
@@ -38,6 +42,7 @@ pub struct Client {
     channel: Channel,
     field_manager: Arc<str>,
     observer: Option<Observer>,
+    pub(crate) acting_as: Option<Arc<ActingAs>>,
 }
 
 /// Gets the HTTP method, the code and the duration of each request.
@@ -66,7 +71,7 @@ impl Client {
         let server = ObjectsClient::new(channel.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        Self { server, channel, field_manager: Arc::from(""), observer: None }
+        Self { server, channel, field_manager: Arc::from(""), observer: None, acting_as: None }
     }
 
     /// Names the writer in managed fields and in the server's audit.
@@ -80,6 +85,16 @@ impl Client {
     #[must_use]
     pub fn with_observer(self, observer: Observer) -> Self {
         Self { observer: Some(observer), ..self }
+    }
+
+    /// Impersonates `user` in each request, on the same connection, to give a part of a program fewer rights and a name in the
+    /// audit log. Where the server refuses the impersonation, the request goes out with the client's own identity: this is no
+    /// way to act for somebody else. The clients of [`Client::raw`], [`Client::nodes`] and [`Client::network`] never impersonate.
+    ///
+    /// # Errors
+    /// The name cannot be sent in a header.
+    pub fn acting_as(self, user: &str) -> Result<Self, Error> {
+        Ok(Self { acting_as: Some(Arc::new(ActingAs::new(user)?)), ..self })
     }
 
     /// The connection, which also carries requests of the REST API.
@@ -316,11 +331,13 @@ impl Client {
     ) -> Result<Answer, Error>
     where
         Request: Clone,
-        Call: Fn(ObjectsClient<Channel>, Request) -> Pending,
+        Call: Fn(ObjectsClient<Channel>, tonic::Request<Request>) -> Pending,
         Pending: Future<Output = Result<tonic::Response<Answer>, tonic::Status>>,
     {
         let began = tokio::time::Instant::now();
-        let answer = self.call_until(began + Duration::from_secs(CALL_SECONDS_MAX), retry, request, call).await;
+        let deadline = began + Duration::from_secs(CALL_SECONDS_MAX);
+        let send = |headers| self.call_until(deadline, retry, headers, &request, &call);
+        let answer = acting::send(self.acting_as.as_deref(), send).await;
         if let Some(observe) = self.observer {
             let code = match &answer {
                 Ok(_) if method == "POST" => 201,
@@ -336,17 +353,20 @@ impl Client {
         &self,
         deadline: tokio::time::Instant,
         retry: Retry,
-        request: Request,
-        call: Call,
+        headers: HeaderMap,
+        request: &Request,
+        call: &Call,
     ) -> Result<Answer, Error>
     where
         Request: Clone,
-        Call: Fn(ObjectsClient<Channel>, Request) -> Pending,
+        Call: Fn(ObjectsClient<Channel>, tonic::Request<Request>) -> Pending,
         Pending: Future<Output = Result<tonic::Response<Answer>, tonic::Status>>,
     {
         let mut retry = retry;
         loop {
-            let answer = tokio::time::timeout_at(deadline, call(self.server.clone(), request.clone())).await;
+            let mut sent = tonic::Request::new(request.clone());
+            *sent.metadata_mut() = MetadataMap::from_headers(headers.clone());
+            let answer = tokio::time::timeout_at(deadline, call(self.server.clone(), sent)).await;
             match answer {
                 Ok(Ok(answer)) => return Ok(answer.into_inner()),
                 Ok(Err(status)) if retry == Retry::Once && is_broken(&status) => retry = Retry::Never,

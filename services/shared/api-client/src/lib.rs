@@ -5,6 +5,7 @@
 //! API server of `client-testing`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod acting;
 mod backoff;
 mod client;
 mod config;
@@ -15,6 +16,7 @@ pub mod error;
 pub mod events;
 mod exec_plugin;
 pub mod kubeconfig;
+pub mod panics;
 mod partial;
 mod reflector;
 mod rest;

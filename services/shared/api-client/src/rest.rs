@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use http::{Request, header};
+use http::{HeaderMap, Request, header};
 use http_body_util::{BodyExt, Limited};
 use serde_json::Value;
 use tower::ServiceExt;
 
-use crate::{Client, Error, error::failure};
+use crate::{Client, Error, acting, error::failure};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const DOCUMENT_BYTES_MAX: usize = 64 << 20;
@@ -18,8 +18,13 @@ impl Client {
     /// # Errors
     /// [`Error::NotFound`], or another error of the server or the connection.
     pub async fn get_json(&self, path: &str) -> Result<Value, Error> {
+        acting::send(self.acting_as.as_deref(), |headers| self.get_json_with(path, headers)).await
+    }
+
+    async fn get_json_with(&self, path: &str, headers: HeaderMap) -> Result<Value, Error> {
         let request = Request::get(path).header(header::ACCEPT, "application/json").body(tonic::body::Body::empty());
-        let request = request.map_err(|error| Error::internal(format!("the path {path:?}: {error}")))?;
+        let mut request = request.map_err(|error| Error::internal(format!("the path {path:?}: {error}")))?;
+        request.headers_mut().extend(headers);
         let answer = async {
             let answer = self.channel().oneshot(request).await.map_err(unreachable)?;
             let code = answer.status().as_u16();

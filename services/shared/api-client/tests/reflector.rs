@@ -302,3 +302,28 @@ async fn a_resource_that_the_server_lacks_is_left_out() {
     shutdown.trigger();
     tasks.join(Duration::from_secs(5)).await;
 }
+
+#[tokio::test]
+async fn a_panic_of_an_index_or_a_listener_spares_the_watch_and_other_listeners() {
+    let (client, _fake) = FakeApi::start().await;
+    let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
+    let heard = Arc::new(Mutex::new(Vec::new()));
+    let hearing = heard.clone();
+    let reflector = Reflector::builder(client.clone())
+        .watch::<Pod>(Selection::default())
+        .index::<Pod>("all", |pod| {
+            assert_ne!(pod.meta().name, "bad");
+            vec![String::new()]
+        })
+        .on::<Pod>(|_, _, pod| assert_ne!(pod.unwrap().meta().name, "bad"))
+        .on::<Pod>(move |_, _, pod| hearing.lock().push(pod.unwrap().meta().name.clone()))
+        .start(&tasks, shutdown.clone());
+    client.create(&pod("bad")).await.unwrap();
+    let good = client.create(&pod("good")).await.unwrap();
+    bounded(reflector.reached(model::meta::revision(good.meta()))).await;
+    assert_eq!(*heard.lock(), ["bad", "good"]);
+    assert_eq!((reflector.cache::<Pod>().len(), reflector.cache::<Pod>().by_index("all", "").len()), (2, 1));
+    assert_eq!(api_client::panics::counts()["informer"], 2);
+    assert_eq!(tasks.check(), Ok(()));
+    shutdown.trigger();
+}

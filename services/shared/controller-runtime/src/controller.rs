@@ -38,6 +38,7 @@ impl fmt::Display for Key {
 /// Reconciles one kind of object with its specification.
 ///
 /// Level-triggered: it gets a key, not an event, so that a new list, a restart and a new leader take the same path.
+/// A panic in the work on one key fails that key, which is retried with backoff.
 pub trait Controller: Send + Sync + 'static {
     type Snapshot: fmt::Debug + Send;
 

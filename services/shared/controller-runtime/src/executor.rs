@@ -59,6 +59,11 @@ impl Executor {
         Self { client, recorder, requests: Arc::new(Semaphore::new(REQUESTS_MAX)), shutdown }
     }
 
+    /// The same limit of requests, for writes and events of another identity.
+    pub(crate) fn with_client(&self, client: Client, recorder: Recorder) -> Self {
+        Self { client, recorder, ..self.clone() }
+    }
+
     /// Executes all actions concurrently. Creations use a slow start: if the first one is refused, for example because
     /// of a quota, the others are not attempted.
     pub async fn execute(&self, actions: Vec<Action>) -> Outcome {

@@ -14,6 +14,10 @@ use tracing::{debug, info, warn};
 
 use crate::metrics;
 
+/// On the lease: the leader's version, and the second of its last renewal. Leaders before version 0.3 leave it as it is, by which
+/// API servers know them.
+const RENEWED_BY: &str = "forestay.dev/renewed-by";
+
 /// The lease, the candidate's identity, and the timing.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -209,6 +213,8 @@ impl Elector {
         spec.holder_identity = Some(self.options.identity.clone());
         spec.lease_duration_seconds = i32::try_from(self.options.lease_duration.as_secs()).ok();
         spec.renew_time = Some(now);
+        let renewal = format!("{}@{}", env!("CARGO_PKG_VERSION"), now.seconds);
+        lease.meta_mut().annotations.insert(RENEWED_BY.to_owned(), renewal);
         lease
     }
 

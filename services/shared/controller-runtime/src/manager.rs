@@ -28,7 +28,8 @@ pub struct Manager {
     client: Client,
     clock: Arc<dyn Clock>,
     builder: Builder,
-    starts: Vec<Start>,
+    /// Each with the client of its controller, if that has its own.
+    starts: Vec<(Start, Option<Client>)>,
     watches_of: Vec<WatchesOf>,
     resources: Resources,
 }
@@ -63,7 +64,18 @@ impl Manager {
     }
 
     #[must_use]
-    pub fn with<C: Controller>(mut self, controller: C) -> Self {
+    pub fn with<C: Controller>(self, controller: C) -> Self {
+        self.register(controller, None)
+    }
+
+    /// As [`Manager::with`], for a controller whose writes and events go through `client`; see [`Client::acting_as`]. The caches
+    /// are still filled by the manager's client.
+    #[must_use]
+    pub fn with_client<C: Controller>(self, client: Client, controller: C) -> Self {
+        self.register(controller, Some(metrics::measured(client)))
+    }
+
+    fn register<C: Controller>(mut self, controller: C, client: Option<Client>) -> Self {
         let (queue, controller) = (Queue::named(C::NAME), Arc::new(controller));
         self.builder = controller.watches(Watches { builder: self.builder, queue: queue.clone() }).builder;
         let (clock, of_each) = (self.clock.clone(), (controller.clone(), queue.clone()));
@@ -71,7 +83,7 @@ impl Manager {
             let (controller, queue) = &of_each;
             controller.watches_of(Watches { builder, queue: queue.clone() }, resource).builder
         }));
-        self.starts.push(Box::new(move |caches, executor, tasks, shutdown| {
+        let start: Start = Box::new(move |caches, executor, tasks, shutdown| {
             let stop = shutdown.clone();
             let reconciler = Arc::new(Reconciler::new(controller, queue.clone(), caches, executor, clock, stop));
             for _ in 0..WORKERS {
@@ -82,17 +94,21 @@ impl Manager {
                 queue.close();
             });
             (C::NAME, reconciler as Arc<dyn Explain>)
-        }));
+        });
+        self.starts.push((start, client));
         self
     }
 
     /// Starts the reflector and the controllers.
     pub fn start(self, component: &str, tasks: &Tasks, shutdown: Shutdown) -> Running {
         let Self { client, builder, starts, watches_of, resources, .. } = self;
-        let recorder = Recorder::start(client.clone(), component, "", tasks, shutdown.clone());
-        let executor = Executor::new(client.clone(), recorder, shutdown.clone());
+        let recorder = |client: &Client| Recorder::start(client.clone(), component, "", tasks, shutdown.clone());
+        let shared = Executor::new(client.clone(), recorder(&client), shutdown.clone());
         let caches = all_watches(builder, &watches_of, resources.values()).start(tasks, shutdown.clone());
-        let start = |start: Start| start(caches.clone(), executor.clone(), tasks, shutdown.clone());
+        let start = |(start, own): (Start, Option<Client>)| {
+            let executor = own.map_or_else(|| shared.clone(), |own| shared.with_client(own.clone(), recorder(&own)));
+            start(caches.clone(), executor, tasks, shutdown.clone())
+        };
         let controllers = starts.into_iter().map(start).collect();
         Running { client, caches, controllers, watches_of, followed: Mutex::new(resources) }
     }

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use api_client::Client;
+use api_client::{Client, panics};
 use parking_lot::Mutex;
 use prometheus::{
     Encoder, GaugeVec, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
@@ -32,6 +32,8 @@ struct Metrics {
     requests: IntCounterVec,
     request_durations: HistogramVec,
     leaders: IntGaugeVec,
+    /// Locked while it catches up with [`panics::counts`].
+    panics: Mutex<IntCounterVec>,
 }
 
 /// What a queue's workers have begun.
@@ -94,7 +96,25 @@ impl Metrics {
                 &registry,
                 IntGaugeVec::new(Opts::new("leader_election_master_status", "Whether this process leads."), &["name"]),
             ),
+            panics: Mutex::new(registered(
+                &registry,
+                IntCounterVec::new(
+                    Opts::new(
+                        "controller_runtime_reconcile_panics_total",
+                        "Panics that failed the work on one object.",
+                    ),
+                    &["controller"],
+                ),
+            )),
             registry,
+        }
+    }
+
+    fn count_panics(&self) {
+        let counters = self.panics.lock();
+        for (controller, count) in panics::counts() {
+            let counter = counters.with_label_values(&[controller]);
+            counter.inc_by(count.saturating_sub(counter.get()));
         }
     }
 
@@ -123,6 +143,7 @@ fn registered<C: Collector + Clone + 'static>(registry: &Registry, made: prometh
 /// All metrics in Prometheus' text format.
 pub fn text() -> String {
     METRICS.measure_unfinished();
+    METRICS.count_panics();
     let mut text = Vec::new();
     // Encoding fails only for metric families without metrics.
     let _ = TextEncoder::new().encode(&METRICS.registry.gather(), &mut text);
@@ -155,6 +176,8 @@ pub(crate) struct QueueMetrics {
 
 impl QueueMetrics {
     pub fn of(name: &'static str) -> Self {
+        // At zero from the start, so that the first panic shows as an increase.
+        METRICS.panics.lock().with_label_values(&[name]);
         Self {
             name,
             depth: METRICS.depth.with_label_values(&[name]),

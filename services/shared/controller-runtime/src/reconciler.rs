@@ -7,7 +7,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use api_client::{Error, Reflector};
+use api_client::{
+    Error, Reflector,
+    panics::{self, Panic},
+};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use process_runtime::{clock::Clock, shutdown::Shutdown};
@@ -60,7 +63,9 @@ impl<C: Controller> Reconciler<C> {
                 // An object missing from an incomplete cache may exist.
                 self.caches.synced().await;
             }
-            self.reconcile(&key).await;
+            if let Err(panic) = panics::contain_async(C::NAME, &key, self.reconcile(&key)).await {
+                self.panicked(&key, &panic);
+            }
             self.queue.done(&key);
         }
     }
@@ -84,20 +89,26 @@ impl<C: Controller> Reconciler<C> {
         }
         let outcome = self.executor.execute(actions).await;
         let result = outcome.error.as_ref().map_or(Ok(()), Err);
-        self.controller.executed(key, result);
-        if let Some(snapshot) = snapshot {
-            self.controller.remember(key, &snapshot, result);
-        }
+        // By itself, since the retry has to wait for the writes too.
+        let reported = panics::contain(C::NAME, key, || {
+            self.controller.executed(key, result);
+            if let Some(snapshot) = snapshot {
+                self.controller.remember(key, &snapshot, result);
+            }
+        });
         if let Some(time) = outcome.wake_at {
             // Counted from when the plan was made: the clock may have been set since.
             let wait = Duration::try_from(time.duration_since(now)).unwrap_or_default();
             let wait = wait.saturating_sub(looked_at.elapsed());
             // A failed key is retried after its backoff, not at once.
-            if outcome.error.is_none() || !wait.is_zero() {
+            if (outcome.error.is_none() && reported.is_ok()) || !wait.is_zero() {
                 self.queue.add_after(key.clone(), wait);
             }
         }
         let is_visible = self.wait_until_visible(key, &outcome.written).await;
+        if let Err(panic) = reported {
+            return self.panicked(key, &panic);
+        }
         match outcome.error {
             None if is_visible => self.succeeded(key),
             // Reconcile again regardless: actions that a stale plan must not repeat are held back.
@@ -143,6 +154,11 @@ impl<C: Controller> Reconciler<C> {
         self.failures.lock().remove(key);
     }
 
+    fn panicked(&self, key: &Key, panic: &Panic) {
+        self.failures.lock().insert(key.clone(), panic.to_string());
+        self.queue.retry(key.clone());
+    }
+
     fn failed(&self, key: &Key, error: &Error) {
         if error.is_conflict() || error.is_transient() || error.is_namespace_terminating() {
             debug!(controller = C::NAME, %key, %error, "reconcile failed; retrying");
@@ -157,13 +173,18 @@ impl<C: Controller> Reconciler<C> {
 impl<C: Controller> Explain for Reconciler<C> {
     /// A dry run: plans are pure.
     fn explain(&self, key: &Key) -> Explanation {
-        let snapshot = self.observe(key, self.clock.now());
+        let planned = panics::contain(C::NAME, key, || {
+            let snapshot = self.observe(key, self.clock.now());
+            let plan: Vec<String> = snapshot.iter().flat_map(C::plan).map(|action| action.to_string()).collect();
+            (snapshot.map(|snapshot| format!("{snapshot:#?}")).unwrap_or_default(), plan)
+        });
         let next_wake = self.queue.due_in(key).and_then(|wait| self.clock.now().checked_add(wait).ok());
-        Explanation {
-            plan: snapshot.iter().flat_map(C::plan).map(|action| action.to_string()).collect(),
-            snapshot: snapshot.map(|snapshot| format!("{snapshot:#?}")).unwrap_or_default(),
-            next_wake,
-            error: self.failures.lock().get(key).cloned().unwrap_or_default(),
+        match planned {
+            Ok((snapshot, plan)) => {
+                let error = self.failures.lock().get(key).cloned().unwrap_or_default();
+                Explanation { snapshot, plan, next_wake, error }
+            }
+            Err(panic) => Explanation { next_wake, error: panic.to_string(), ..Explanation::default() },
         }
     }
 }

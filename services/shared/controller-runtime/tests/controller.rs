@@ -224,42 +224,6 @@ async fn a_plan_has_what_was_fetched_before_it_and_what_earlier_plans_left() {
     shutdown.trigger();
 }
 
-/// Its plan panics.
-struct Broken;
-
-impl Controller for Broken {
-    type Snapshot = ();
-    const NAME: &'static str = "broken";
-
-    fn watches(&self, watches: Watches) -> Watches {
-        watches.each::<ConfigMap>()
-    }
-
-    fn observe(&self, _: &Reflector, _: &Key, _: Timestamp) -> Option<()> {
-        Some(())
-    }
-
-    fn plan((): &()) -> Vec<Action> {
-        panic!("this plan panics")
-    }
-}
-
-#[tokio::test]
-async fn a_controller_that_panics_stops_all_instead_of_going_on_without_it() {
-    let (client, _fake) = FakeApi::start().await;
-    let shutdown = Shutdown::new();
-    let tasks = Tasks::of(&shutdown);
-    let _running = Manager::new(client.clone(), process_runtime::clock::system()).with(Broken).start(
-        "test",
-        &tasks,
-        shutdown.clone(),
-    );
-    client.create(&copies(1)).await.unwrap();
-    tokio::time::timeout(Duration::from_secs(20), shutdown.triggered()).await.unwrap();
-    tasks.join(Duration::from_secs(5)).await;
-    assert_eq!(tasks.check().unwrap_err().to_string(), "the task \"broken\" panicked");
-}
-
 #[tokio::test]
 async fn nothing_is_created_twice_while_the_watch_is_held_up() {
     let (client, fake) = FakeApi::start().await;
@@ -373,4 +337,41 @@ async fn nothing_is_allocated_while_the_cache_lags_behind_own_writes() {
     fake.until("both have one", |fake| numbers(fake) == ["1", "0"]).await;
     shutdown.trigger();
     tasks.join(Duration::from_secs(5)).await;
+}
+
+/// [`Copies`] panics on a count that is no number.
+#[tokio::test]
+async fn a_panic_fails_one_key_which_is_counted_and_retried() {
+    let (client, fake) = FakeApi::start().await;
+    let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
+    let mut bad = copies(0);
+    bad.meta_mut().name = "bad".into();
+    bad.data.insert("copies".into(), "many".into());
+    let mut bad = client.create(&bad).await.unwrap();
+    let running = start(client.clone(), &tasks, &shutdown);
+    // Nothing changes meanwhile, and there are more attempts than workers.
+    let panics = || api_client::panics::counts().get("copies").copied().unwrap_or_default();
+    let retried = async {
+        let mut ticks = tokio::time::interval(Duration::from_millis(10));
+        while panics() < 9 {
+            ticks.tick().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), retried).await.unwrap();
+    let explanation = running.explain("copies", &Key::of(&bad)).unwrap();
+    assert!(explanation.error.starts_with("internal error (panic): "), "{explanation:?}");
+    let metrics = controller_runtime::metrics::text();
+    let count = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix(r#"controller_runtime_reconcile_panics_total{controller="copies"} "#));
+    assert!(count.unwrap().parse::<u64>().unwrap() >= 9, "{metrics}");
+
+    client.create(&copies(1)).await.unwrap();
+    fake.until("another key is reconciled", |fake| fake.list::<Secret>().len() == 1).await;
+    client.delete::<ConfigMap>("default", "m", Default::default()).await.unwrap();
+    bad.data.insert("copies".into(), "2".into());
+    client.update(&bad).await.unwrap();
+    fake.until("the mended object is reconciled", |fake| fake.list::<Secret>().len() == 2).await;
+    assert_eq!(tasks.check(), Ok(()));
+    shutdown.trigger();
 }

@@ -3,6 +3,7 @@
 use std::{
     any::{Any, TypeId},
     collections::{BTreeMap, BTreeSet, HashMap},
+    fmt,
     marker::PhantomData,
     sync::Arc,
 };
@@ -11,7 +12,7 @@ use parking_lot::RwLock;
 use proto::{Kind, Object, forestay::api::v1::View, k8s::meta::v1::ObjectMeta};
 
 use super::{shared, shrink::shrink};
-use crate::{DynamicObject, Error, Partial};
+use crate::{DynamicObject, Error, Partial, panics};
 
 /// An object that a cache can contain.
 pub trait Entry: Send + Sync + Sized + 'static {
@@ -88,6 +89,31 @@ struct Index<E> {
     names: HashMap<String, BTreeSet<(String, String)>>,
 }
 
+impl<E: Entry> Index<E> {
+    /// An object on which the function panics is not in this index.
+    fn values(&self, object: &E) -> Vec<String> {
+        contain(object, || (self.by)(object)).unwrap_or_default()
+    }
+}
+
+/// What panics of decoders, indices and listeners are counted as.
+pub(super) const INFORMER: &str = "informer";
+
+/// Runs an index function or a listener on an object, so that its panic does not end the watch.
+pub(super) fn contain<E: Entry, T>(object: &E, work: impl FnOnce() -> T) -> Option<T> {
+    panics::contain(INFORMER, Named(object), work).ok()
+}
+
+/// Shows an entry by type, namespace and name.
+struct Named<'entry, E>(&'entry E);
+
+impl<E: Entry> fmt::Display for Named<'_, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (path, meta) = (std::any::type_name::<E>(), self.0.meta());
+        write!(f, "{} {}/{}", path.rsplit("::").next().unwrap_or(path), meta.namespace, meta.name)
+    }
+}
+
 impl<E: Entry> Indexer<E> {
     pub(super) fn new(indices: Vec<(&'static str, IndexBy<E>)>) -> Self {
         let indices = indices.into_iter().map(|(name, by)| (name, Index { by, names: HashMap::new() })).collect();
@@ -113,7 +139,7 @@ impl<E: Entry> Indexer<E> {
         let (namespace, name) = (object.meta().namespace.clone(), object.meta().name.clone());
         let before = self.remove(&namespace, &name);
         for index in self.indices.values_mut() {
-            for value in (index.by)(&object) {
+            for value in index.values(&object) {
                 index.names.entry(value).or_default().insert((namespace.clone(), name.clone()));
             }
         }
@@ -130,7 +156,7 @@ impl<E: Entry> Indexer<E> {
         }
         self.len -= 1;
         for index in self.indices.values_mut() {
-            for value in (index.by)(&object) {
+            for value in index.values(&object) {
                 if let Some(names) = index.names.get_mut(&value) {
                     names.remove(&(namespace.to_owned(), name.to_owned()));
                     if names.is_empty() {

@@ -3,6 +3,7 @@
 use std::{
     any::{Any, TypeId},
     collections::HashSet,
+    fmt,
     sync::Arc,
 };
 
@@ -10,11 +11,12 @@ use proto::{Object, k8s::meta::v1::ObjectMeta};
 
 use super::{
     Change, Entry, Reflector,
-    cache::{Count, IndexBy, Indexer, Indexers, ResourceId, Slot, indexer, indexer_mut},
+    cache::{Count, INFORMER, IndexBy, Indexer, Indexers, ResourceId, Slot, contain, indexer, indexer_mut},
 };
 use crate::{
-    Error,
+    Error, Partial,
     client::{Selection, Target, WatchSet},
+    panics,
 };
 
 /// Called for a change, with the state before and the state after.
@@ -132,7 +134,7 @@ impl<E: Entry> EventDecoder for Decoder<E> {
     }
 
     fn list_item(&mut self, object: &Object) -> Result<(), Error> {
-        self.listed.push(E::read_shared(object)?);
+        self.listed.push(read::<E>(object)?);
         Ok(())
     }
 
@@ -159,7 +161,7 @@ impl<E: Entry> EventDecoder for Decoder<E> {
     }
 
     fn event(&self, is_deletion: bool, object: &Object) -> Result<CacheUpdate, Error> {
-        let (object, writer) = (E::read_shared(object)?, self.writer.clone());
+        let (object, writer) = (read::<E>(object)?, self.writer.clone());
         Ok(Box::new(move |indexers, notifications| {
             if is_deletion {
                 writer.remove(indexers, &object.meta().namespace, &object.meta().name, notifications);
@@ -178,6 +180,14 @@ impl<E: Entry> EventDecoder for Decoder<E> {
     }
 }
 
+fn read<E: Entry>(object: &Object) -> Result<Arc<E>, Error> {
+    let name = fmt::from_fn(|f| {
+        let meta = Partial::of(object).unwrap_or_default().metadata;
+        write!(f, "{} {}/{}", object.kind, meta.namespace, meta.name)
+    });
+    panics::contain(INFORMER, name, || E::read_shared(object)).map_err(|panic| Error::internal(panic.to_string()))?
+}
+
 /// Writes one kind's indexer, and says what changed.
 struct CacheWriter<E> {
     slot: usize,
@@ -192,8 +202,11 @@ impl<E: Entry> CacheWriter<E> {
             return;
         }
         let writer = self.clone();
-        let call_listeners =
-            move |reflector: &Reflector| writer.coverage_listeners.iter().for_each(|listener| listener(reflector));
+        let call_listeners = move |reflector: &Reflector| {
+            for listener in &writer.coverage_listeners {
+                let _ = panics::contain(INFORMER, "the list of a resource", || listener(reflector));
+            }
+        };
         notifications.push(Notification { change: None, call_listeners: Some(Box::new(call_listeners)) });
     }
 
@@ -236,7 +249,10 @@ impl<E: Entry> CacheWriter<E> {
         }
         let writer = self.clone();
         let call_listeners = move |reflector: &Reflector| {
-            writer.listeners.iter().for_each(|listener| listener(reflector, before.as_ref(), after.as_ref()));
+            let Some(object) = after.as_deref().or(before.as_deref()) else { return };
+            for listener in &writer.listeners {
+                contain(object, || listener(reflector, before.as_ref(), after.as_ref()));
+            }
         };
         Notification { change, call_listeners: Some(Box::new(call_listeners)) }
     }

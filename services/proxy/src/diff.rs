@@ -79,8 +79,9 @@ pub fn diff(old: &RuleSet, new: &RuleSet) -> Changes {
 
 /// The merged rules of all Services.
 ///
-/// Two Services may claim the same frontend, as with an external address that both have. The first by namespace and
-/// name wins, regardless of order; the other gets it when the first gives it up.
+/// Two Services may claim the same frontend, as with an external address that both have. The first by
+/// [`Origin`](crate::rules::Origin), then by namespace and name wins, regardless of order; the other gets it when the first
+/// gives it up.
 #[derive(Debug, Default)]
 pub struct MergedRules {
     by_key: HashMap<Frontend, BTreeMap<ServiceKey, Rule>>,
@@ -113,7 +114,7 @@ impl MergedRules {
                 Some(rule) => claims.insert(service.clone(), rule),
                 None => claims.remove(service),
             };
-            let after = claims.values().next().cloned();
+            let after = claims.values().min_by_key(|rule| rule.origin).cloned();
             if after.is_none() {
                 self.by_key.remove(&key);
             }

@@ -150,10 +150,22 @@ impl FromIterator<Backend> for Backends {
     }
 }
 
+/// How a Service has come by a frontend. Where several claim the same, the first of these wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Origin {
+    /// A cluster IP or node port, which the API server gives to one Service only.
+    Allocated,
+    /// From the Service's status, which a load balancer's controller writes.
+    LoadBalancer,
+    /// From `externalIPs`, where the Service's author may write any address.
+    ExternalIp,
+}
+
 /// How connections to a [`Frontend`] are balanced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
     pub service: ServiceKey,
+    pub origin: Origin,
     pub port_name: String,
     pub backends: Backends,
     /// Session affinity: how long a client keeps its backend after its last connection.
@@ -196,6 +208,7 @@ pub fn rules(Snapshot { node, families, service, slices }: &Snapshot) -> RuleSet
         let of_family = |family: Family, local_only: bool| select_backends(&endpoints, family, local_only);
         let rule = |backends: Vec<Backend>, masquerade: bool| Rule {
             service: name.clone(),
+            origin: Origin::Allocated,
             port_name: service_port.name.clone(),
             backends: backends.into_iter().collect(),
             affinity_seconds: affinity(spec),
@@ -206,12 +219,12 @@ pub fn rules(Snapshot { node, families, service, slices }: &Snapshot) -> RuleSet
                 let backends = of_family(Family::of(address), internal_is_local);
                 rules.insert(Frontend { address: Some(address), protocol, port }, rule(backends, false));
             }
-            for (address, source_ranges) in external_addresses(service, spec) {
-                if !is_served(&address) {
+            for (address, (origin, source_ranges)) in external_addresses(service, spec) {
+                if !is_served(&address) || cluster_ips.contains(&address) {
                     continue;
                 }
                 let family = Family::of(address);
-                let mut rule = rule(of_family(family, external_is_local), !external_is_local);
+                let mut rule = Rule { origin, ..rule(of_family(family, external_is_local), !external_is_local) };
                 // Clients inside the cluster connect to all endpoints directly, not through the external load
                 // balancer.
                 let all = external_is_local.then(|| of_family(family, false));
@@ -252,14 +265,26 @@ fn affinity(spec: &ServiceSpec) -> Option<u32> {
 }
 
 /// External and load balancer addresses, each with its source ranges if it has any.
-fn external_addresses(service: &Service, spec: &ServiceSpec) -> BTreeMap<IpAddr, Option<Vec<IpNet>>> {
+fn external_addresses(service: &Service, spec: &ServiceSpec) -> BTreeMap<IpAddr, (Origin, Option<Vec<IpNet>>)> {
     let balancer = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
     let ingress = balancer.map(|balancer| balancer.ingress.as_slice()).unwrap_or_default();
     // With "Proxy" packets arrive with the node's address.
     let ingress = ingress.iter().filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"));
-    let external = spec.external_ips.iter().filter_map(|address| Some((address.parse().ok()?, None)));
+    let external =
+        spec.external_ips.iter().filter_map(|address| Some((address.parse().ok()?, (Origin::ExternalIp, None))));
     let ingress = ingress.filter_map(|ingress| ingress.ip.parse().ok());
-    external.chain(ingress.map(|address: IpAddr| (address, source_ranges(spec, Family::of(address))))).collect()
+    let ingress = ingress.map(|address| (address, (Origin::LoadBalancer, source_ranges(spec, Family::of(address)))));
+    external.chain(ingress).filter(|(address, _)| !is_of_each_node(*address)).collect()
+}
+
+/// Whether each node has its own service at this address, as the DNS server: no Service takes that over. Statuses can name such
+/// addresses, and so can Services that were stored before version 0.3.
+fn is_of_each_node(address: IpAddr) -> bool {
+    let is_link_local = match address.to_canonical() {
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => address.is_unicast_link_local(),
+    };
+    is_link_local || address.to_canonical().is_loopback() || address.is_unspecified()
 }
 
 /// The `loadBalancerSourceRanges` of an IP family, unless they allow everybody. With IPv6 ranges only, no IPv4 client is

@@ -382,3 +382,36 @@ fn each_address_leads_to_endpoints_of_its_family() {
     "#]]
     .assert_eq(&text);
 }
+
+/// Which Service has each frontend, of those that are given in the order of their names.
+fn winners(services: &[Service]) -> Vec<String> {
+    let mut merged = crate::diff::MergedRules::default();
+    for (name, service) in ["a", "b", "c"].into_iter().zip(services) {
+        let mut service = service.clone();
+        service.meta_mut().name = name.to_owned();
+        let rules = rules(&Snapshot { node: "here", families: &Family::ALL, service: &service, slices: &[] });
+        merged.replace(&crate::testing::service(name), rules, &mut crate::diff::Changes::default());
+    }
+    let shown = |(key, rule): (&Frontend, &Rule)| format!("{key} {} {:?}", rule.service.name, rule.origin);
+    merged.rules().iter().map(shown).collect()
+}
+
+#[test]
+fn an_external_ip_takes_no_cluster_ip_no_load_balancers_address_and_none_of_the_node() {
+    let wanted = ["10.96.0.10", "10.96.0.11", "192.0.2.1", "192.0.2.2", "169.254.1.53", "::ffff:127.0.0.1", "fe80::1"];
+    let taking = service(|spec| spec.external_ips = wanted.map(str::to_owned).into());
+    let mut balanced = service(|spec| spec.cluster_ip = "10.96.0.11".to_owned());
+    let ingress = ["192.0.2.1", "10.96.0.12"].map(|ip| LoadBalancerIngress { ip: ip.to_owned(), ..Default::default() });
+    let load_balancer = Some(LoadBalancerStatus { ingress: ingress.into() });
+    balanced.status = Some(ServiceStatus { load_balancer, ..Default::default() });
+    assert_eq!(
+        winners(&[taking, balanced, service(|spec| spec.cluster_ip = "10.96.0.12".to_owned())]),
+        [
+            "10.96.0.10:80 TCP a Allocated",
+            "10.96.0.11:80 TCP b Allocated",
+            "10.96.0.12:80 TCP c Allocated",
+            "192.0.2.1:80 TCP b LoadBalancer",
+            "192.0.2.2:80 TCP a ExternalIp",
+        ]
+    );
+}

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use proptest::prelude::*;
 
-use crate::rules::{Backend, Frontend, Protocol, Rule, RuleSet, ServiceKey};
+use crate::rules::{Backend, Frontend, Origin, Protocol, Rule, RuleSet, ServiceKey};
 
 pub fn service(name: &str) -> ServiceKey {
     ServiceKey { namespace: "default".to_owned(), name: name.to_owned() }
@@ -27,6 +27,7 @@ pub fn backend(address: &str, port: u16) -> Backend {
 pub fn rule(service_name: &str, backends: &[(&str, u16)]) -> Rule {
     Rule {
         service: service(service_name),
+        origin: Origin::Allocated,
         port_name: String::new(),
         backends: backends.iter().map(|(address, port)| backend(address, *port)).collect(),
         affinity_seconds: None,

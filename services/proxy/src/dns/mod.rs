@@ -30,7 +30,7 @@ use process_runtime::{
 };
 use tracing::info;
 
-use crate::rules::{Backend, Backends, Frontend, Protocol, Rule, RuleSet, ServiceKey};
+use crate::rules::{Backend, Backends, Frontend, Origin, Protocol, Rule, RuleSet, ServiceKey};
 pub use caches::watch;
 pub use server::bind_tcp;
 
@@ -142,6 +142,7 @@ impl DnsServer {
             let rule =
                 rules.entry(Frontend { address: Some(self.address), protocol, port: PORT }).or_insert_with(|| Rule {
                     service: service.clone(),
+                    origin: Origin::Allocated,
                     port_name: port_name.to_owned(),
                     backends: Backends::default(),
                     affinity_seconds: None,

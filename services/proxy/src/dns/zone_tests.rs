@@ -396,3 +396,49 @@ fn a_cluster_of_both_families_answers_for_both() {
     "#]]
     .assert_eq(&text);
 }
+
+/// The whole way of a packet: read, answered from the cluster's objects, and written.
+#[test]
+fn damaged_queries_are_answered_or_refused_within_limits() {
+    use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query};
+
+    use crate::dns::message::{self, Packet};
+
+    let questions = [
+        ("web.shop.svc.cluster.local.", "A"),
+        ("_http._tcp.db.shop.svc.cluster.local.", "SRV"),
+        ("db-0.db.shop.svc.cluster.local.", "AAAA"),
+        ("10-244-0-3.shop.pod.cluster.local.", "A"),
+        ("here.shop.svc.cluster.local.", "A"),
+        ("20.0.96.10.in-addr.arpa.", "PTR"),
+        ("6.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.d.f.ip6.arpa.", "PTR"),
+        ("example.com.", "TXT"),
+    ];
+    let (zone, objects) = (zone(), shop());
+    let mut samples = Vec::new();
+    for (name, kind) in questions {
+        let (name, kind) = (Name::from_ascii(name).unwrap(), kind.parse().unwrap());
+        let mut query = Message::new(7, MessageType::Query, OpCode::Query);
+        query.add_query(Query::query(name.clone(), kind));
+        samples.push(query.to_vec().unwrap());
+        // A query may carry records, whose names are compressed.
+        (query.edns, query.additionals) = (Some(Edns::new()), answer(&zone, &objects, &name, kind).records);
+        samples.push(query.to_vec().unwrap());
+    }
+    fuzzing::fuzz(&samples, &["\x03svc", "\x03pod", "\x04_udp", "\x01*", "\x3f"], |packet| {
+        match message::read(packet) {
+            Packet::Ignored => false,
+            Packet::Rejected(refusal) => {
+                let _ = message::write(*refusal, message::UDP_BYTES_DEFAULT);
+                false
+            }
+            Packet::Query(request) => {
+                let (question, bytes_max) = (&request.queries[0], message::datagram_max(&request));
+                let reply = message::reply(&request, answer(&zone, &objects, &question.name, question.query_type));
+                let written = message::write(reply, bytes_max).unwrap();
+                assert!(written.len() <= usize::from(bytes_max));
+                true
+            }
+        }
+    });
+}

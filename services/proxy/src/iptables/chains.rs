@@ -16,7 +16,7 @@ use netfilter::{Chains, iptables::ChainPrefixes, loopback};
 use crate::{
     dataplane::ConnectionCounts,
     nftables::{MASQUERADE_MARK, Ranges},
-    rules::{Backend, Frontend, Protocol, Rule, RuleSet, ServiceKey},
+    rules::{Backend, Frontend, Origin, Protocol, Rule, RuleSet, ServiceKey},
 };
 
 pub const NAMES: ChainPrefixes = &["FORESTAY-", "FSVC-", "FSVT", "FSVU", "FSVS", "FSVt", "FSVu", "FSVs"];
@@ -233,6 +233,7 @@ pub fn probe_rules(family: Family) -> RuleSet {
     let backends = [1, 2].map(|number| Backend { address: SocketAddr::new(host(number), 80), is_local: true });
     let rule = Rule {
         service: ServiceKey { namespace: String::new(), name: String::new() },
+        origin: Origin::Allocated,
         port_name: String::new(),
         backends: backends.into_iter().collect(),
         affinity_seconds: Some(1),

@@ -23,7 +23,7 @@ use proxy::{
     diff::diff,
     iptables::Iptables,
     nftables::{Nftables, Ranges},
-    rules::{Backend, Frontend, Protocol, Rule, RuleSet, ServiceKey},
+    rules::{Backend, Frontend, Origin, Protocol, Rule, RuleSet, ServiceKey},
 };
 
 use crate::{
@@ -317,6 +317,7 @@ fn the_packet_filter_takes_every_kind_of_change() {
         let rule = |key: &Frontend, endpoints: u8, affinity_seconds, masquerade| {
             let mut rule = Rule {
                 service: ServiceKey { namespace: "default".to_owned(), name: "web".to_owned() },
+                origin: Origin::Allocated,
                 port_name: String::new(),
                 backends: backends(endpoints).collect(),
                 affinity_seconds,

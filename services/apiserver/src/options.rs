@@ -40,6 +40,8 @@ pub struct Options {
     pub authentication: AuthenticationOptions,
     /// Who decides what users may do, in this order.
     pub authorization_modes: Vec<Mode>,
+    /// The admission rule DenyServiceExternalIPs: Services get no new `externalIPs`.
+    pub denies_external_ips: bool,
     /// Requests that may run at once. Priority levels share them and [`Options::mutating_requests_max`].
     pub requests_max: u32,
     pub mutating_requests_max: u32,
@@ -62,6 +64,7 @@ impl Default for Options {
             client_ca_pem: None,
             authentication: AuthenticationOptions::default(),
             authorization_modes: DEFAULT_MODES.to_vec(),
+            denies_external_ips: false,
             requests_max: 400,
             mutating_requests_max: 200,
             audit: None,

@@ -1,4 +1,4 @@
-//! Flags of what every request passes: limits, audit log, encryption of what is stored. Names and meanings are those of
+//! Flags of what every request passes: limits, admission, audit log, encryption of what is stored. Names and meanings are those of
 //! kube-apiserver. The files are read on each master.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
@@ -15,6 +15,11 @@ use crate::{
     webhook_file,
 };
 
+const DENY_EXTERNAL_IPS: &str = "DenyServiceExternalIPs";
+/// The one that can be turned on, then those that are always on and that hardening guides name for kube-apiserver.
+const ADMISSION_PLUGINS: [&str; 5] =
+    [DENY_EXTERNAL_IPS, "NamespaceLifecycle", "NodeRestriction", "PodSecurity", "ServiceAccount"];
+
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Requests")]
 pub struct RequestFlags {
@@ -26,6 +31,11 @@ pub struct RequestFlags {
     /// Adds to --max-requests-inflight
     #[arg(long, value_name = "N", default_value_t = 200)]
     pub max_mutating_requests_inflight: u32,
+
+    /// Admission plugins to turn on. DenyServiceExternalIPs refuses new externalIPs of Services; the others are always on. The
+    /// same on all masters
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = ADMISSION_PLUGINS)]
+    pub enable_admission_plugins: Vec<String>,
 
     /// File for the audit log, one event a line; - for the standard output [default: no audit log]
     #[arg(long, value_name = "PATH")]
@@ -92,6 +102,10 @@ impl RequestFlags {
         Ok(())
     }
 
+    pub fn denies_external_ips(&self) -> bool {
+        self.enable_admission_plugins.iter().any(|name| name == DENY_EXTERNAL_IPS)
+    }
+
     /// The same flags for another process on this machine, whose audit log has a name of its own.
     pub fn to_flags(&self, node: &str) -> Vec<String> {
         let mut flags = vec![
@@ -101,6 +115,7 @@ impl RequestFlags {
             format!("--audit-log-maxbackup={}", self.audit_log_maxbackup),
             format!("--audit-log-maxsize={}", self.audit_log_maxsize),
         ];
+        flags.extend(self.enable_admission_plugins.iter().map(|name| format!("--enable-admission-plugins={name}")));
         if self.audit_webhook_config_file.is_some() {
             flags.extend([
                 format!("--audit-webhook-initial-backoff={}ms", self.audit_webhook_initial_backoff.as_millis()),
@@ -180,5 +195,13 @@ mod tests {
         assert_eq!(again.requests.audit_webhook_batch_max_wait, std::time::Duration::from_secs(1));
         let standard_output = settings(&["--audit-log-path=-"]).requests.to_flags("m1");
         assert!(standard_output.contains(&"--audit-log-path=-".to_owned()));
+    }
+
+    #[test]
+    fn external_ips_are_denied_on_request_by_all_masters_of_a_machine() {
+        assert!(!settings(&["--enable-admission-plugins=NodeRestriction"]).requests.denies_external_ips());
+        let flags =
+            settings(&["--enable-admission-plugins=NodeRestriction,DenyServiceExternalIPs"]).requests.to_flags("m1");
+        assert!(settings(&flags.iter().map(String::as_str).collect::<Vec<_>>()).requests.denies_external_ips());
     }
 }

@@ -229,6 +229,7 @@ impl ProcessContext {
             authorization_modes: settings.authentication.authorization_modes()?,
             requests_max: settings.requests.max_requests_inflight,
             mutating_requests_max: settings.requests.max_mutating_requests_inflight,
+            denies_external_ips: settings.requests.denies_external_ips(),
             audit: settings.requests.audit_log()?,
             other_metrics: controllers::metrics_text,
             ..apiserver::Options::default()

@@ -1,6 +1,6 @@
 //! Built-in rules about who writes: nodes, and users who give rights or certificates to others.
 
-use super::{certificate_requester, certificate_signer, node_restriction, role_escalation};
+use super::{certificate_requester, certificate_signer, deny_external_ips, node_restriction, role_escalation};
 use crate::{
     api::{RequestContext, Target},
     handlers::Api,
@@ -21,6 +21,9 @@ impl Api {
     ) -> Result<()> {
         node_restriction::validate_create(&self.objects, context, object, target.resource).await?;
         role_escalation::validate_create(self, context, target, object)?;
+        if self.options.denies_external_ips {
+            deny_external_ips::validate(target, object, None)?;
+        }
         certificate_requester::set(context, object);
         certificate_signer::validate_create(object, target.resource)
     }
@@ -38,6 +41,9 @@ impl Api {
     ) -> Result<()> {
         node_restriction::validate_update(context, target, new, old)?;
         role_escalation::validate_update(self, context, target, new, old)?;
+        if self.options.denies_external_ips {
+            deny_external_ips::validate(target, new, Some(old))?;
+        }
         certificate_signer::validate_update(self, context, target, new, old)
     }
 }

@@ -6,7 +6,7 @@ use tonic::{Code, transport::Endpoint};
 use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient};
 
 /// # Errors
-/// The server does not answer in time, or does not serve. The messages are those of Kubernetes.
+/// The server does not answer in time, or does not serve. The messages are those of Kubernetes, without the server's own text.
 pub async fn check(host: &str, port: u16, service: &str, timeout: Duration) -> Result<(), String> {
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
     let address = format!("{host}:{port}");
@@ -19,11 +19,10 @@ pub async fn check(host: &str, port: u16, service: &str, timeout: Duration) -> R
         let channel = endpoint.connect().await.map_err(failed)?;
         let request = HealthCheckRequest { service: service.to_owned() };
         let answer = HealthClient::new(channel).check(request).await.map_err(|status| match status.code() {
-            Code::Unimplemented => format!(
-                "error: this server does not implement the grpc health protocol (grpc.health.v1.Health): {}",
-                status.message()
-            ),
-            _ => format!("error: health rpc probe failed: {}", status.message()),
+            Code::Unimplemented => {
+                "error: this server does not implement the grpc health protocol (grpc.health.v1.Health)".to_owned()
+            }
+            code => format!("error: health rpc probe failed: rpc error: code = {code:?}"),
         })?;
         match answer.into_inner().status() {
             ServingStatus::Serving => Ok(()),
@@ -55,7 +54,7 @@ mod tests {
         let check = async |service| super::check("127.0.0.1", port, service, Duration::from_secs(5)).await;
         assert_eq!(check("good").await, Ok(()));
         assert_eq!(check("bad").await.unwrap_err(), "service unhealthy (responded with \"NOT_SERVING\")");
-        assert!(check("none").await.unwrap_err().starts_with("error: health rpc probe failed: "));
+        assert_eq!(check("none").await.unwrap_err(), "error: health rpc probe failed: rpc error: code = NotFound");
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = silent.local_addr().unwrap().port();
         let error = super::check("127.0.0.1", port, "", Duration::from_millis(50)).await.unwrap_err();

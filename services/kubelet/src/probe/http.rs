@@ -1,18 +1,17 @@
 //! HTTP probe: a GET that succeeds with a status from 200 to 399.
 //!
 //! Redirects are followed if they stay on the same host. Certificates are not verified, as in Kubernetes: pods make their own.
+//!
+//! Messages have nothing of an answer but its status code. They become Events, and a probe can name any host that the node reaches.
 
 use bytes::Bytes;
 use http::{StatusCode, Uri, header::LOCATION};
-use http_body_util::{BodyExt, Empty};
-use hyper::body::Incoming;
+use http_body_util::Empty;
 use hyper_util::rt::TokioIo;
 use process_runtime::tls::{authority, connect_unverified};
 use proto::k8s::core::v1::{HttpGetAction, HttpHeader};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// Bytes of the response body that are read and shown to the user.
-const SHOWN_BYTES_MAX: usize = 256;
 const REDIRECTS_MAX: usize = 10;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,7 +58,7 @@ impl Url {
 
 enum Response {
     Good,
-    Redirect { location: String, body: String },
+    Redirect { location: String },
 }
 
 /// Returns a warning; empty if there is none.
@@ -68,17 +67,18 @@ enum Response {
 /// The connection failed, the status is not 200-399, or there were too many redirects.
 pub async fn get(action: &HttpGetAction, host: &str, port: u16) -> Result<String, String> {
     let path = if action.path.starts_with('/') { action.path.clone() } else { format!("/{}", action.path) };
-    let mut url = Url { is_https: action.scheme == "HTTPS", host: host.to_owned(), port, path };
+    let first = Url { is_https: action.scheme == "HTTPS", host: host.to_owned(), port, path };
+    let mut url = first.clone();
     for _ in 0..=REDIRECTS_MAX {
-        match send_request(&url, &action.http_headers).await.map_err(|error| format!("Get \"{url}\": {error}"))?? {
+        match send_request(&url, &action.http_headers).await.map_err(|error| format!("Get \"{first}\": {error}"))?? {
             Response::Good => return Ok(String::new()),
-            Response::Redirect { location, body } => match url.redirected(&location) {
+            Response::Redirect { location } => match url.redirected(&location) {
                 Some(next) => url = next,
-                None => return Ok(format!("Probe terminated redirects at {location}, Response body: {body}")),
+                None => return Ok("Probe terminated redirects: the next one leads to another host".to_owned()),
             },
         }
     }
-    Err(format!("Get \"{url}\": stopped after {REDIRECTS_MAX} redirects"))
+    Err(format!("Get \"{first}\": stopped after {REDIRECTS_MAX} redirects"))
 }
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -116,14 +116,12 @@ async fn send_request(url: &Url, headers: &[HttpHeader]) -> Result<Result<Respon
         ]
         .contains(&status);
         if let Some(location) = location.filter(|_| is_redirect) {
-            return Ok(Ok(Response::Redirect { location, body: read_beginning(response.into_body()).await }));
+            return Ok(Ok(Response::Redirect { location }));
         }
         if (200..400).contains(&status.as_u16()) {
             return Ok(Ok(Response::Good));
         }
-        let beginning = read_beginning(response.into_body()).await;
-        let detail = if beginning.is_empty() { String::new() } else { format!(": {beginning}") };
-        Ok(Err(format!("HTTP probe failed with statuscode: {}{detail}", status.as_u16())))
+        Ok(Err(format!("HTTP probe failed with statuscode: {}", status.as_u16())))
     };
     tokio::pin!(answer);
     tokio::pin!(connection);
@@ -132,17 +130,6 @@ async fn send_request(url: &Url, headers: &[HttpHeader]) -> Result<Result<Respon
         // The rest of the response may arrive with the end of the connection.
         _ = &mut connection => answer.await,
     }
-}
-
-/// The first bytes of a body. A container may send any amount.
-async fn read_beginning(mut body: Incoming) -> String {
-    let mut beginning = Vec::new();
-    while beginning.len() < SHOWN_BYTES_MAX {
-        let Some(Ok(frame)) = body.frame().await else { break };
-        let data = frame.into_data().unwrap_or_default();
-        beginning.extend_from_slice(&data[..data.len().min(SHOWN_BYTES_MAX - beginning.len())]);
-    }
-    String::from_utf8_lossy(&beginning).trim().to_owned()
 }
 
 #[cfg(test)]
@@ -199,10 +186,25 @@ mod tests {
         };
         assert_eq!(get("/moved").await, Ok(String::new()));
         assert!(get("/round").await.unwrap_err().contains("stopped after 10 redirects"));
-        assert!(get("away").await.unwrap().contains("terminated redirects at http://elsewhere.example/login"));
-        // Only the beginning of an endless body is read.
-        let error = get("/sick").await.unwrap_err();
-        assert_eq!(error, format!("HTTP probe failed with statuscode: 500: {}", "x".repeat(SHOWN_BYTES_MAX)));
+        assert!(get("away").await.unwrap().starts_with("Probe terminated redirects"));
+        assert_eq!(get("/sick").await.unwrap_err(), "HTTP probe failed with statuscode: 500");
+    }
+
+    /// With `httpGet.host`, a user read in Events what only the node could reach.
+    #[tokio::test]
+    async fn messages_have_neither_body_nor_location() {
+        let port = serve(&[
+            ("/missing", "404 secret\r\nContent-Length: 6\r\n\r\nsecret"),
+            ("/away", "302 Found\r\nLocation: http://elsewhere.example/secret\r\n\r\nsecret"),
+            ("/round", "302 Found\r\nLocation: /secret"),
+            ("/secret", "302 Found\r\nLocation: /secret"),
+        ])
+        .await;
+        for path in ["/missing", "/away", "/round"] {
+            let action = HttpGetAction { path: path.into(), ..Default::default() };
+            let (Ok(message) | Err(message)) = get(&action, "127.0.0.1", port).await;
+            assert!(!message.is_empty() && !message.contains("secret"), "{message}");
+        }
     }
 
     #[tokio::test]

@@ -23,13 +23,13 @@ pub fn folder(pod_dir: &Path) -> PathBuf {
 /// Mounts a share at `target`, unless it is mounted there.
 ///
 /// # Errors
-/// What `mount` says.
+/// The server is no host, or what `mount` says.
 pub async fn mount(share: &NfsVolumeSource, options: &[String], target: &Path) -> Result<PathBuf, String> {
     if is_ready(target).map_err(|error| format!("make {}: {error}", target.display()))? {
         return Ok(target.to_owned());
     }
     let mut command = Command::new("mount");
-    command.args(arguments(share, options)).arg(target).stdin(Stdio::null()).kill_on_drop(true);
+    command.args(arguments(share, options)?).arg(target).stdin(Stdio::null()).kill_on_drop(true);
     let output = match tokio::time::timeout(TIMEOUT, command.output()).await {
         Ok(output) => output.map_err(|error| format!("run mount: {error}"))?,
         Err(_) => return Err(format!("{} did not answer within {} s", share.server, TIMEOUT.as_secs())),
@@ -50,7 +50,13 @@ fn is_ready(target: &Path) -> io::Result<bool> {
     Ok(is_ready)
 }
 
-fn arguments(share: &NfsVolumeSource, options: &[String]) -> Vec<String> {
+fn arguments(share: &NfsVolumeSource, options: &[String]) -> Result<Vec<String>, String> {
+    // `mount` hands the server on to `mount.nfs`, without the `--`.
+    let host = share.server.trim_start_matches('[').trim_end_matches(']');
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || ".-_:%".contains(letter);
+    if host.is_empty() || host.starts_with('-') || !host.chars().all(is_allowed) {
+        return Err(format!("nfs.server {:?} must be a host name or an IP address", share.server));
+    }
     let mut all: Vec<&str> = options.iter().map(String::as_str).collect();
     if share.read_only {
         all.push("ro");
@@ -60,9 +66,9 @@ fn arguments(share: &NfsVolumeSource, options: &[String]) -> Vec<String> {
         arguments.extend(["-o".to_owned(), all.join(",")]);
     }
     // An IPv6 address needs brackets before the colon.
-    let server = if share.server.contains(':') { format!("[{}]", share.server) } else { share.server.clone() };
-    arguments.push(format!("{server}:{}", share.path));
-    arguments
+    let server = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+    arguments.extend(["--".to_owned(), format!("{server}:{}", share.path)]);
+    Ok(arguments)
 }
 
 #[cfg(test)]
@@ -90,11 +96,19 @@ mod tests {
     #[test]
     fn a_share_is_mounted_with_its_options() {
         let mut share = NfsVolumeSource { server: "10.0.0.9".into(), path: "/srv".into(), read_only: false };
-        assert_eq!(arguments(&share, &[]).join(" "), "-t nfs 10.0.0.9:/srv");
+        assert_eq!(arguments(&share, &[]).unwrap().join(" "), "-t nfs -- 10.0.0.9:/srv");
         share.read_only = true;
         let options = ["vers=4.2".to_owned(), "hard".to_owned()];
-        assert_eq!(arguments(&share, &options).join(" "), "-t nfs -o vers=4.2,hard,ro 10.0.0.9:/srv");
+        assert_eq!(arguments(&share, &options).unwrap().join(" "), "-t nfs -o vers=4.2,hard,ro -- 10.0.0.9:/srv");
         share.server = "fd00::9".into();
-        assert!(arguments(&share, &[]).ends_with(&["[fd00::9]:/srv".to_owned()]));
+        assert!(arguments(&share, &[]).unwrap().ends_with(&["[fd00::9]:/srv".to_owned()]));
+    }
+
+    #[test]
+    fn a_server_cannot_be_an_option_of_mount() {
+        for server in ["-obind", "--source=/", "[-o]", "a,b", "a b", "/etc", ""] {
+            let share = NfsVolumeSource { server: server.into(), path: "/srv".into(), read_only: false };
+            assert!(arguments(&share, &[]).unwrap_err().contains("must be a host name"), "{server}");
+        }
     }
 }

@@ -169,6 +169,11 @@ impl CsiVolumes {
         let uid = &pod.meta().uid;
         let _busy = self.lock(&volume.record).await;
         let known = self.record(uid, &volume.record.name)?;
+        if known.as_ref().is_some_and(|known| !known.is_same_volume(&volume.record)) {
+            // Both would have the same folder.
+            let name = &volume.record.name;
+            return Err(format!("the pod also has a PersistentVolume named {name:?}: give this volume another name"));
+        }
         let target = self.folders.target(uid, &volume.record);
         let is_published = known.as_ref().is_some_and(|known| known.published == Progress::Done);
         if !is_published || !is_mounted(&target).map_err(|error| format!("look for {}: {error}", target.display()))? {

@@ -53,6 +53,7 @@ impl PluginHandler for Registration {
     }
 
     async fn register(&self, plugin: &Plugin) -> Result<(), String> {
+        check_name(&plugin.name)?;
         check_versions(plugin)?;
         let socket = socket(plugin);
         let driver = Arc::new(Driver::new(&socket));
@@ -73,6 +74,18 @@ impl PluginHandler for Registration {
 
 fn socket(plugin: &Plugin) -> PathBuf {
     plugin.endpoint.strip_prefix("unix:").map_or_else(|_| plugin.endpoint.clone(), |path| Path::new("/").join(path))
+}
+
+/// # Errors
+/// CSI allows no such name. It becomes that of a folder.
+fn check_name(name: &str) -> Result<(), String> {
+    const LENGTH_MAX: usize = 63;
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
+    let has_beginning = name.starts_with(|letter: char| letter.is_ascii_alphanumeric());
+    if has_beginning && name.len() <= LENGTH_MAX && name.chars().all(is_allowed) {
+        return Ok(());
+    }
+    Err(format!("CSI driver {name:?} must have a domain name of at most {LENGTH_MAX} characters as its name"))
 }
 
 /// # Errors
@@ -326,5 +339,11 @@ mod tests {
         assert!(check_versions(&plugin("/a", &["0.3.0", "v1.11.0"])).is_ok());
         assert!(check_versions(&plugin("/a", &["0.3.0", "10.0"])).is_err());
         assert!(check_versions(&plugin("/a", &[])).is_err());
+    }
+
+    #[test]
+    fn the_name_of_a_driver_leads_to_no_other_folder() {
+        assert_eq!(check_name("ebs.csi.AWS.com"), Ok(()));
+        assert!(["", "..", "../../etc", "/etc", "a/b", &"a".repeat(64)].iter().all(|name| check_name(name).is_err()));
     }
 }

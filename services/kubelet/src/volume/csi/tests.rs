@@ -296,3 +296,19 @@ async fn a_pods_own_volume_is_made_for_it_with_its_group_and_tokens() {
     assert!(testbed.driver.take_calls().starts_with("unpublish csi-"));
     testbed.stop().await;
 }
+
+/// The pod got the files of the claim's volume through it, with the group and the mode that it chose.
+#[tokio::test]
+async fn a_pods_own_volume_cannot_have_the_name_of_a_persistent_one() {
+    let Some(testbed) = testbed().await else { return };
+    testbed.put_driver(CsiDriverSpec { attach_required: Some(false), ..Default::default() });
+    testbed.put_claim();
+    let kubelet = testbed.kubelet(&[]).await;
+    let (mut pod, own) = (user("one"), CsiVolumeSource { driver: DRIVER.into(), ..Default::default() });
+    let volume_source = Some(VolumeSource { csi: Some(own), ..Default::default() });
+    pod.spec.as_mut().unwrap().volumes.push(Volume { name: "disk".into(), volume_source });
+    let prepared = kubelet.prepare(&pod, &testbed.files("one")).await;
+    kubelet.release("one").await.unwrap();
+    assert!(prepared.unwrap_err().to_string().ends_with("give this volume another name"));
+    testbed.stop().await;
+}

@@ -164,8 +164,19 @@ pub fn has_processes(cgroup: &str) -> bool {
 }
 
 fn has_processes_below(cgroup: &Path) -> bool {
-    let has_processes = fs::read_to_string(cgroup.join("cgroup.procs")).is_ok_and(|processes| !processes.is_empty());
-    has_processes || children(cgroup).any(|cgroup| has_processes_below(&cgroup))
+    let has_processes =
+        |cgroup: &PathBuf| fs::read_to_string(cgroup.join("cgroup.procs")).is_ok_and(|processes| !processes.is_empty());
+    with_descendants(cgroup).iter().any(has_processes)
+}
+
+/// A cgroup and all below it, each after its parent. Privileged containers make their own.
+fn with_descendants(cgroup: &Path) -> Vec<PathBuf> {
+    let (mut all, mut next) = (vec![cgroup.to_owned()], 0);
+    while let Some(parent) = all.get(next).cloned() {
+        all.extend(children(&parent));
+        next += 1;
+    }
+    all
 }
 
 fn children(cgroup: &Path) -> impl Iterator<Item = PathBuf> {
@@ -223,8 +234,7 @@ fn weight(shares: i64) -> i64 {
 
 /// Removes directories only: the kernel removes a cgroup's files with it.
 fn remove_tree(path: &Path) -> io::Result<()> {
-    children(path).try_for_each(|path| remove_tree(&path))?;
-    fs::remove_dir(path)
+    with_descendants(path).iter().rev().try_for_each(fs::remove_dir)
 }
 
 #[cfg(test)]

@@ -63,7 +63,7 @@ pub async fn clean_up(options: &Options, unreachable: UnreachableDocker) -> anyh
         csi::clean_up(root, &volumes.uids()).context("unmount the volumes of CSI drivers")?;
     }
     for uid in volumes.uids() {
-        volumes.remove(&uid).with_context(|| format!("remove the files of pod {uid}"))?;
+        volumes.remove(&uid).await.with_context(|| format!("remove the files of pod {uid}"))?;
     }
     if let Some(root) = &options.plugin_root {
         remove_plugin_folders(root);
@@ -92,7 +92,12 @@ fn remove_plugin_folders(root: &Path) {
 /// Names what could not be removed. Nothing is removed if [`find_docker`] fails.
 pub async fn remove_containers(options: &Options, unreachable: UnreachableDocker) -> anyhow::Result<()> {
     if let Some(docker) = find_docker(options, unreachable).await? {
-        for summary in docker.pods().await.context("list containers")? {
+        let mut containers = docker.pods().await.context("list containers")?;
+        // The machine may have had another node name when these were started.
+        for uid in volumes(options).uids() {
+            containers.extend(docker.containers_of_any_node(&uid).await.context("list containers")?);
+        }
+        for summary in containers {
             docker.remove_container(&summary.id).await.with_context(|| format!("remove {}", summary.id))?;
         }
     }

@@ -4,9 +4,17 @@ use std::{
     collections::HashSet,
     fs, io, iter,
     ops::Add,
-    os::unix::fs::MetadataExt,
-    path::{Path, PathBuf},
+    os::{fd::AsFd, unix::fs::MetadataExt},
+    path::Path,
 };
+
+use nix::{fcntl::AtFlags, sys::stat::fstatat};
+
+use crate::file_tree::{Found, MEMORY_BYTES_MAX, open_root, walk};
+
+const BLOCK_BYTES: u64 = 512;
+/// Stands for folders that are nested too deeply to be measured. Files there must not escape their limit.
+const ABOVE_ALL_LIMITS: FileUse = FileUse { bytes: 1 << 60, inodes: 1 << 60 };
 
 /// What files take of a disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,31 +38,38 @@ impl iter::Sum for FileUse {
     }
 }
 
-/// The use of a folder with all that is in it, or of a file. Other file systems below it do not count, and neither does
-/// what disappears meanwhile. Blocks the thread.
+/// The use of a folder with all that is in it, or of a file. Mounts below it do not count, and neither does what disappears
+/// meanwhile. Blocks the thread.
 ///
 /// # Errors
 /// The folder itself cannot be read.
 pub fn disk_use(path: &Path) -> io::Result<FileUse> {
-    const BLOCK_BYTES: u64 = 512;
+    disk_use_within(path, MEMORY_BYTES_MAX)
+}
+
+fn disk_use_within(path: &Path, memory_bytes_max: usize) -> io::Result<FileUse> {
     let root = fs::symlink_metadata(path)?;
-    let (mut used, mut linked): (_, HashSet<u64>) = (FileUse::default(), HashSet::new());
-    let mut folders: Vec<PathBuf> = Vec::new();
-    let mut add = |path: PathBuf, found: &fs::Metadata| {
-        if found.dev() != root.dev() || (found.nlink() > 1 && !found.is_dir() && !linked.insert(found.ino())) {
-            return None;
-        }
-        used = used + FileUse { bytes: found.blocks() * BLOCK_BYTES, inodes: 1 };
-        found.is_dir().then_some(path)
-    };
-    folders.extend(add(path.to_owned(), &root));
-    while let Some(folder) = folders.pop() {
-        // A container may remove it while it is read.
-        for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
-            if let Ok(found) = entry.metadata() {
-                folders.extend(add(entry.path(), &found));
+    let mut used = FileUse { bytes: root.blocks() * BLOCK_BYTES, inodes: 1 };
+    if !root.is_dir() {
+        return Ok(used);
+    }
+    let mut linked = HashSet::new();
+    let walked = walk(open_root(path)?.as_fd(), memory_bytes_max, |found, folder, name| {
+        match found {
+            Found::Mount => {}
+            Found::TooDeep => used = used + ABOVE_ALL_LIMITS,
+            Found::File | Found::Folder => {
+                let Ok(file) = fstatat(folder, name, AtFlags::AT_SYMLINK_NOFOLLOW) else { return Ok(()) };
+                if found == Found::Folder || file.st_nlink <= 1 || linked.insert((file.st_dev, file.st_ino)) {
+                    used = used + FileUse { bytes: file.st_blocks.unsigned_abs() * BLOCK_BYTES, inodes: 1 };
+                }
             }
         }
+        Ok(())
+    });
+    // What was counted until then is nearer to the truth than nothing.
+    if let Err(error) = walked {
+        tracing::debug!(path = %path.display(), %error, "cannot measure all of a folder");
     }
     Ok(used)
 }
@@ -77,5 +92,12 @@ mod tests {
         assert_eq!(used.inodes - empty.inodes, 4, "folder, file, link to the root, hole");
         assert!((1 << 20..2 << 20).contains(&used.bytes), "{used:?}");
         assert!(disk_use(&path("none")).is_err());
+    }
+
+    #[test]
+    fn folders_that_are_too_deep_to_measure_exceed_every_limit() {
+        let folder = tempfile::tempdir().unwrap();
+        crate::file_tree::tests::nest(folder.path(), 100);
+        assert!(disk_use_within(folder.path(), 1000).unwrap().bytes >= ABOVE_ALL_LIMITS.bytes);
     }
 }

@@ -7,23 +7,28 @@ use std::{
     time::Duration,
 };
 
-use api_client::Reflector;
+use api_client::{Reflector, panics::contain};
 use model::{meta::is_deleting, pod::is_terminal};
 use process_runtime::shutdown::Shutdown;
 use proto::{
     Kind,
     k8s::core::v1::{Pod, PodSpec},
 };
-use tokio::sync::{mpsc, watch};
+use tokio::{
+    sync::{mpsc, watch},
+    time::Instant,
+};
 use tracing::{info, warn};
 
 use crate::{
     eviction::Eviction,
+    panics,
     pod::{
         admission::{self, Rejection},
         backoff::BackoffPolicy,
         executor::PodExecutor,
         resize::{self, PendingResize},
+        snapshot,
         worker::{self, Desired, Handle, Trigger, WorkerExit},
     },
     retry::Retry,
@@ -59,6 +64,13 @@ pub struct RuntimeTimings {
 /// A pod as the runtime lists it: container ids, and whether they run. Reveals lost events.
 type SeenPod = (PodKey, BTreeSet<(String, bool)>);
 
+/// A pod whose admission has panicked. Its worker, if it has one, goes on with an earlier version of it.
+struct Postponed {
+    pod: Arc<Pod>,
+    panics: u32,
+    retry_at: Instant,
+}
+
 pub struct PodWorkers {
     executor: Arc<PodExecutor>,
     backoff: BackoffPolicy,
@@ -66,6 +78,8 @@ pub struct PodWorkers {
     workers: HashMap<String, Handle>,
     /// Static pods, by namespace and name, that wait for the end of an earlier one of their name.
     waiting: BTreeMap<(String, String), Arc<Pod>>,
+    /// By uid.
+    postponed: HashMap<String, Postponed>,
     /// The pods with containers, by uid, from the last list.
     last_seen: HashMap<String, SeenPod>,
     list_retry: Retry,
@@ -90,6 +104,7 @@ impl PodWorkers {
             timings,
             workers: HashMap::new(),
             waiting: BTreeMap::new(),
+            postponed: HashMap::new(),
             last_seen: HashMap::new(),
             list_retry: Retry::new(timings.relist_interval, timings.relist_interval),
             cleanup_errors: BTreeMap::new(),
@@ -143,6 +158,7 @@ impl PodWorkers {
                 _ = relist.tick() => {
                     self.relist(is_synced).await;
                     self.retry_resizes();
+                    self.retry_postponed();
                 }
             }
         }
@@ -160,11 +176,36 @@ impl PodWorkers {
         if let Some(before) = before
             && after.as_ref().map(uid) != Some(uid(&before))
         {
+            self.postponed.remove(&uid(&before));
             self.update_worker(Desired::orphan(before));
         }
         if let Some(pod) = after {
-            let desired = self.with_given_resources(pod);
-            self.update_worker(desired);
+            self.admit(pod);
+        }
+    }
+
+    /// Hands a new or changed pod to its worker.
+    fn admit(&mut self, pod: Arc<Pod>) {
+        self.contained(pod.clone(), |workers| {
+            let desired = workers.with_given_resources(pod);
+            workers.update_worker(desired);
+        });
+    }
+
+    /// Makes decisions about one pod. After a panic it is admitted again later.
+    fn contained(&mut self, pod: Arc<Pod>, decide: impl FnOnce(&mut Self)) {
+        let key = snapshot::key(&pod);
+        let earlier = self.postponed.remove(&key.uid).map_or(0, |postponed| postponed.panics);
+        if contain(panics::ADMISSION, &key, || decide(self)).is_err() {
+            let panics = earlier.saturating_add(1);
+            self.postponed.insert(key.uid, Postponed { pod, panics, retry_at: Instant::now() + panics::delay(panics) });
+        }
+    }
+
+    fn retry_postponed(&mut self) {
+        let due = self.postponed.values().filter(|postponed| postponed.retry_at <= Instant::now());
+        for pod in due.map(|postponed| postponed.pod.clone()).collect::<Vec<_>>() {
+            self.admit(pod);
         }
     }
 
@@ -173,6 +214,7 @@ impl PodWorkers {
             let uid = &before.meta().uid;
             // It may have waited in vain.
             self.waiting.retain(|_, waiting| waiting.meta().uid != *uid);
+            self.postponed.remove(uid);
             if self.workers.contains_key(uid) {
                 self.update_worker(Desired::orphan(before));
             } else {
@@ -197,8 +239,7 @@ impl PodWorkers {
             if is_taken {
                 self.waiting.insert(name, pod);
             } else {
-                let desired = self.with_given_resources(pod);
-                self.update_worker(desired);
+                self.admit(pod);
             }
         }
     }
@@ -243,20 +284,22 @@ impl PodWorkers {
         let pending: Vec<Desired> = known.filter(|known| known.pending_resize.is_some()).collect();
         for waiting in pending {
             let meta = waiting.pod.meta();
-            if let Some(pod) =
-                self.executor.pods.get(&meta.namespace, &meta.name).filter(|pod| pod.meta().uid == meta.uid)
-            {
-                let desired = self.with_given_resources(pod);
-                if desired.pending_resize != waiting.pending_resize {
-                    self.update_worker(desired);
-                }
+            let pod = self.executor.pods.get(&meta.namespace, &meta.name);
+            if let Some(pod) = pod.filter(|pod| pod.meta().uid == meta.uid && !self.postponed.contains_key(&meta.uid)) {
+                self.contained(pod.clone(), |workers| {
+                    let desired = workers.with_given_resources(pod);
+                    if desired.pending_resize != waiting.pending_resize {
+                        workers.update_worker(desired);
+                    }
+                });
             }
         }
     }
 
     /// The other pods that this node has accepted, with the resources that they were given.
     fn other_pods(&self, uid: &str) -> Vec<Arc<Pod>> {
-        let known = self.workers.values().filter(|worker| !worker.is_rejected).map(|worker| worker.desired.borrow());
+        let known =
+            self.workers.values().filter(|worker| worker.rejection.is_none()).map(|worker| worker.desired.borrow());
         let others = known.filter(|other| !other.orphaned && other.pod.meta().uid != uid);
         others.map(|other| other.pod.clone()).collect()
     }
@@ -311,11 +354,16 @@ impl PodWorkers {
 
     fn start_worker(&mut self, uid: String, desired: Desired) {
         let rejection = self.rejection(&desired);
+        self.spawn_worker(uid, desired, rejection, 0);
+    }
+
+    fn spawn_worker(&mut self, uid: String, desired: Desired, rejection: Option<Rejection>, panics: u32) {
         let worker = worker::spawn(
             self.executor.clone(),
             self.backoff,
             desired,
             rejection,
+            panics,
             self.exit_sender.clone(),
             self.shutdown.clone(),
         );
@@ -323,7 +371,7 @@ impl PodWorkers {
     }
 
     /// Removes the handle of a worker that has ended. Replaces the worker if it panicked.
-    fn handle_worker_exit(&mut self, WorkerExit { uid, has_panicked }: WorkerExit) {
+    fn handle_worker_exit(&mut self, WorkerExit { uid, panics }: WorkerExit) {
         let Entry::Occupied(worker) = self.workers.entry(uid) else { return };
         // A change of the pod may already have started another worker.
         if !worker.get().desired.is_closed() {
@@ -331,9 +379,10 @@ impl PodWorkers {
         }
         let (uid, worker) = worker.remove_entry();
         self.last_seen.remove(&uid);
-        if has_panicked {
+        if panics > 0 {
+            // The node has decided about the pod before.
             let desired = worker.desired.borrow().clone();
-            self.start_worker(uid, desired);
+            self.spawn_worker(uid, desired, worker.rejection, panics);
         } else {
             self.executor.config_watcher.forget_pod(&uid);
             self.executor.pods.static_pods().forget_removed(&uid);

@@ -338,6 +338,21 @@ async fn a_worker_that_panics_is_replaced() {
     hollow.fake.panic_once();
     assert!(hollow.api.remove::<Pod>("default", "web"));
     until("nothing of it is left", || hollow.fake.state(&uid).is_empty()).await;
+    assert!(api_client::panics::counts()["pod-worker"] >= 1);
+    hollow.stop().await;
+}
+
+#[tokio::test]
+async fn an_action_that_panics_is_counted_and_retried_while_other_pods_start() {
+    let hollow = start().await;
+    hollow.fake.panic_at_creation("unlucky", true);
+    hollow.client.create(&pod("first", &["unlucky"])).await.unwrap();
+    let panics = || api_client::panics::counts().get("pod-action").copied().unwrap_or(0);
+    until("it has panicked twice", || panics() >= 2).await;
+    hollow.client.create(&pod("second", &["a"])).await.unwrap();
+    hollow.until_ready("second").await;
+    hollow.fake.panic_at_creation("unlucky", false);
+    hollow.until_ready("first").await;
     hollow.stop().await;
 }
 

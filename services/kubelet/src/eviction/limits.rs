@@ -19,11 +19,13 @@ pub struct PodDiskUse {
     pub empty_dirs: BTreeMap<String, FileUse>,
     /// Files and logs of running containers, by name.
     pub containers: BTreeMap<String, FileUse>,
+    /// /etc/hosts, /etc/resolv.conf and termination logs.
+    pub files: FileUse,
 }
 
 impl PodDiskUse {
     pub fn total(&self) -> FileUse {
-        self.empty_dirs.values().chain(self.containers.values()).copied().sum()
+        self.empty_dirs.values().chain(self.containers.values()).chain([&self.files]).copied().sum()
     }
 }
 
@@ -94,6 +96,7 @@ mod tests {
         let used = PodDiskUse {
             empty_dirs: [("v".to_owned(), use_of(3 << 20))].into(),
             containers: [("a".to_owned(), use_of(2 << 20)), ("b".to_owned(), use_of(0))].into(),
+            files: use_of(0),
         };
         for (pod, has_limit, expected) in [
             (pod("", Some("2Mi"), vec![]), true, Some("Usage of EmptyDir volume \"v\" exceeds the limit \"2Mi\". ")),
@@ -113,5 +116,11 @@ mod tests {
         ] {
             assert_eq!((has_limits(&pod), exceeded(&pod, &used).as_deref()), (has_limit, expected));
         }
+    }
+
+    #[test]
+    fn etc_hosts_counts_towards_the_limit_of_the_pod() {
+        let used = PodDiskUse { files: FileUse { bytes: 20_000_000, inodes: 1 }, ..Default::default() };
+        assert!(exceeded(&pod("", None, vec![container("a", "5Mi")]), &used).is_some());
     }
 }

@@ -11,6 +11,7 @@ pub mod threshold;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use api_client::panics::{contain, contain_async};
 use jiff::Timestamp;
 use process_runtime::shutdown::Shutdown;
 use proto::{
@@ -28,8 +29,10 @@ use crate::{
     disk_use::{FileUse, disk_use},
     events::Events,
     image::collector::ImageCollector,
+    panics::EVICTION,
     pod::{
         admission::Rejection,
+        in_use::check_unused,
         runtime_config::{NodeConfig, cgroup_parent},
         snapshot::{key, spec},
     },
@@ -126,7 +129,9 @@ impl EvictionManager {
                 () = shutdown.triggered() => return,
                 () = tokio::time::sleep(self.options.interval) => {}
             }
-            let evicted = self.evict(&mut history, &mut pace).await;
+            // Pods are ranked together, so a panic there has none to name. The next round tries again.
+            let evicted = contain_async(EVICTION, &self.node.meta().name, self.evict(&mut history, &mut pace));
+            let evicted = evicted.await.unwrap_or_default();
             if !evicted.is_empty() {
                 tokio::select! {
                     () = shutdown.triggered() => return,
@@ -180,9 +185,10 @@ impl EvictionManager {
     async fn evict_above_limits(&self) -> Vec<String> {
         let mut evicted = Vec::new();
         let mut pods = self.active_pods();
-        pods.retain(|pod| limits::has_limits(pod));
+        pods.retain(|pod| contain(EVICTION, key(pod), || limits::has_limits(pod)).unwrap_or(false));
         for pod in pods {
-            if let Some(message) = limits::exceeded(&pod, &self.disk_use(&pod).await) {
+            let exceeded = async { limits::exceeded(&pod, &self.disk_use(&pod).await) };
+            if let Ok(Some(message)) = contain_async(EVICTION, key(&pod), exceeded).await {
                 self.send(&pod, Rejection::evicted(message, GRACE_SECONDS)).await;
                 evicted.push(pod.meta().uid.clone());
             }
@@ -207,20 +213,20 @@ impl EvictionManager {
         !disks.any(|threshold| is_crossed(threshold, &observed, Reclaim::Needed))
     }
 
-    /// Removes the dead containers and volumes of type emptyDir of a pod that has ended.
+    /// Removes the dead containers of a pod that has ended, and what they have written.
     async fn reclaim_disk_of(&self, pod: &Pod, containers: &[ContainerSummary]) {
         let uid = &pod.meta().uid;
-        let own = || containers.iter().filter(|summary| summary.container.is_some() && summary.pod.uid == *uid);
-        if own().any(|container| container.running) {
+        let own = containers.iter().filter(|summary| summary.container.is_some() && summary.pod.uid == *uid);
+        if check_unused(self.runtime.as_ref(), uid, |summary| summary.container.is_none()).await.is_err() {
             return;
         }
-        for container in own() {
+        for container in own {
             if let Err(error) = self.runtime.remove_container(&container.id).await {
                 warn!(pod = %key(pod), %error, "cannot remove a dead container to free its disk space");
             }
         }
-        if let Err(error) = self.volumes.remove_empty_dirs(uid).await {
-            warn!(pod = %key(pod), %error, "cannot remove volumes of type emptyDir to free their disk space");
+        if let Err(error) = self.volumes.remove_written_files(uid).await {
+            warn!(pod = %key(pod), %error, "cannot remove what containers have written to free its disk space");
         }
     }
 
@@ -273,10 +279,10 @@ impl EvictionManager {
         }
     }
 
-    /// What the pod's running containers and volumes take of the disk. What cannot be measured counts as nothing.
+    /// What the pod's running containers, volumes and files take of the disk. What cannot be measured counts as nothing.
     async fn disk_use(&self, pod: &Pod) -> PodDiskUse {
         let uid = &pod.meta().uid;
-        let mut used = PodDiskUse::default();
+        let mut used = PodDiskUse { files: self.volumes.disk_use_of_files(uid).await, ..PodDiskUse::default() };
         let state = self.runtime.pod(uid).await.unwrap_or_default();
         for container in state.containers.iter().filter(|container| container.is_running()) {
             let files = self.runtime.disk_use(&container.id).await.unwrap_or_default();

@@ -88,15 +88,20 @@ type SocketId = (u64, i64, i64);
 
 /// All sockets in a folder and those below it. Names that begin with a dot are not meant for the kubelet.
 fn find_sockets(folder: &Path, found: &mut BTreeMap<PathBuf, SocketId>) {
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-        let Ok(meta) = entry.metadata() else { continue };
-        if entry.file_name().to_string_lossy().starts_with('.') {
-            continue;
-        }
-        if meta.is_dir() {
-            find_sockets(&entry.path(), found);
-        } else if meta.file_type().is_socket() {
-            found.insert(entry.path(), (meta.ino(), meta.ctime(), meta.ctime_nsec()));
+    /// No socket with a longer path can be connected to.
+    const PATH_BYTES_MAX: usize = 107;
+    let mut folders = vec![folder.to_owned()];
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+            let Ok(meta) = entry.metadata() else { continue };
+            if entry.file_name().to_string_lossy().starts_with('.') {
+                continue;
+            }
+            if meta.is_dir() && entry.path().as_os_str().len() < PATH_BYTES_MAX {
+                folders.push(entry.path());
+            } else if meta.file_type().is_socket() {
+                found.insert(entry.path(), (meta.ino(), meta.ctime(), meta.ctime_nsec()));
+            }
         }
     }
 }

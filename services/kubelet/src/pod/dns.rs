@@ -47,6 +47,31 @@ pub fn hostname(pod: &Pod, cluster_domain: &str) -> Result<String, String> {
     Ok(full)
 }
 
+/// Text of a pod that would end its line in `/etc/hosts` or `/etc/resolv.conf`.
+#[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
+#[error("{field}: {text:?} has a line break or another control character: create the pod again without it")]
+pub struct LineBreak {
+    field: &'static str,
+    text: String,
+}
+
+/// Earlier versions of the API server stored such pods.
+///
+/// # Errors
+/// Names the first such text.
+pub fn check_lines(pod: &Pod) -> Result<(), LineBreak> {
+    fn check<'a>(field: &'static str, mut texts: impl Iterator<Item = &'a String>) -> Result<(), LineBreak> {
+        let broken = texts.find(|text| text.contains(|letter: char| letter.is_control() && letter != '\t'));
+        broken.map_or(Ok(()), |text| Err(LineBreak { field, text: text.clone() }))
+    }
+    let spec = spec(pod);
+    check("hostAliases", spec.host_aliases.iter().flat_map(|alias| alias.hostnames.iter().chain([&alias.ip])))?;
+    let Some(config) = &spec.dns_config else { return Ok(()) };
+    check("dnsConfig.nameservers", config.nameservers.iter())?;
+    check("dnsConfig.searches", config.searches.iter())?;
+    check("dnsConfig.options", config.options.iter().flat_map(|option| option.value.iter().chain([&option.name])))
+}
+
 /// The pod's `/etc/hosts`.
 pub fn hosts(pod: &Pod, ips: &[IpAddr], cluster_domain: &str) -> String {
     let mut text = String::from(
@@ -103,14 +128,15 @@ pub fn resolv_conf(pod: &Pod, dns: &ClusterDns, node_conf: &str) -> String {
     if let Some(config) = &spec.dns_config {
         resolver.servers.extend(config.nameservers.iter().cloned());
         resolver.searches.extend(config.searches.iter().cloned());
-        for option in &config.options {
-            let name = option.name.as_str();
-            resolver.options.retain(|known| known.split(':').next() != Some(name));
-            resolver.options.push(match &option.value {
-                Some(value) => format!("{name}:{value}"),
-                None => name.to_owned(),
-            });
-        }
+        resolver.options.extend(config.options.iter().map(|option| match &option.value {
+            Some(value) => format!("{}:{value}", option.name),
+            None => option.name.clone(),
+        }));
+        // The last one of a name counts.
+        let mut seen = std::collections::BTreeSet::new();
+        resolver.options.reverse();
+        resolver.options.retain(|option| seen.insert(option.split(':').next().unwrap_or_default().to_owned()));
+        resolver.options.reverse();
     }
     resolver.text()
 }
@@ -263,5 +289,19 @@ mod tests {
     #[test]
     fn hosts_name_the_pod_by_its_addresses() {
         assert!(hosts(&pod(""), &[[10, 244, 0, 3].into()], "cluster.local").ends_with("10.244.0.3\tweb-1\n"));
+    }
+
+    #[test]
+    fn no_text_of_a_pod_adds_a_line() {
+        let checked = |search: &str, value: &str| {
+            let options = vec![PodDnsConfigOption { name: "ndots".into(), value: Some(value.into()) }];
+            let mut pod = pod("");
+            pod.spec.as_mut().unwrap().dns_config =
+                Some(PodDnsConfig { searches: vec![search.into()], options, ..Default::default() });
+            check_lines(&pod).map_err(|error| error.field)
+        };
+        assert_eq!(checked("a.b", "2"), Ok(()));
+        assert_eq!(checked("a.b\nnameserver 192.0.2.9", "2"), Err("dnsConfig.searches"));
+        assert_eq!(checked("a.b", "2\r"), Err("dnsConfig.options"));
     }
 }

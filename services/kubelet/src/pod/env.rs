@@ -16,7 +16,10 @@ use proto::{
     },
 };
 
-use super::snapshot::{NodeIdentity, container as container_named, spec};
+use super::{
+    expansion::{Allowance, PROGRAM_BYTES_MAX, TooLarge, expand},
+    snapshot::{NodeIdentity, container as container_named, spec},
+};
 use crate::volume::{
     env_files::{self, EnvFiles},
     tokens::Tokens,
@@ -64,16 +67,28 @@ pub enum Error {
     File { path: String, volume: String, why: String },
     #[error("env \"{0}\": this source of values is not supported")]
     Source(String),
+    #[error("env \"{name}\": the container's variables have {source}: mount large values as a volume")]
+    TooLarge { name: String, source: TooLarge },
 }
 
 /// Variables in order. Setting one again replaces its value.
-#[derive(Default)]
 struct Variables {
     order: Vec<String>,
     values: HashMap<String, String>,
+    /// For those that the pod names, the replaced ones too.
+    allowance: Allowance,
 }
 
 impl Variables {
+    /// Sets a variable within the allowance.
+    fn add(&mut self, name: &str, value: String) -> Result<(), Error> {
+        // As the kernel counts: "=", a zero and a pointer.
+        const OVERHEAD_BYTES: usize = 10;
+        self.allowance.take(name.len() + value.len() + OVERHEAD_BYTES).map_err(too_large(name))?;
+        self.set(name, value);
+        Ok(())
+    }
+
     fn set(&mut self, name: &str, value: String) {
         if self.values.insert(name.to_owned(), value).is_none() {
             self.order.push(name.to_owned());
@@ -85,19 +100,24 @@ impl Variables {
     }
 }
 
+fn too_large(name: &str) -> impl Fn(TooLarge) -> Error {
+    move |source| Error::TooLarge { name: name.to_owned(), source }
+}
+
 /// The environment of a container: service variables, then `envFrom`, then `env`.
 ///
 /// # Errors
-/// Names a missing object or key that is not optional.
+/// Names a missing object or key that is not optional, or the variable with which they become too large.
 pub fn environment(sources: &ValueSources, container: &Container) -> Result<Vec<(String, String)>, Error> {
-    let mut variables = Variables::default();
+    let mut variables =
+        Variables { order: Vec::new(), values: HashMap::new(), allowance: Allowance::new(PROGRAM_BYTES_MAX) };
     for (name, value) in service_variables(sources) {
         variables.set(&name, value);
     }
     add_env_from(sources, container, &mut variables)?;
     for variable in &container.env {
         if let Some(value) = variable_value(sources, container, variable, &variables)? {
-            variables.set(&variable.name, value);
+            variables.add(&variable.name, value)?;
         }
     }
     Ok(variables.into_pairs())
@@ -109,7 +129,9 @@ fn add_env_from(sources: &ValueSources, container: &Container, variables: &mut V
             let name = local_name(reference.local_object_reference.as_ref());
             match (sources.config_maps.get(name), reference.optional()) {
                 (Some(map), _) => {
-                    map.data.iter().for_each(|(key, value)| variables.set(&(from.prefix.clone() + key), value.clone()));
+                    for (key, value) in &map.data {
+                        variables.add(&(from.prefix.clone() + key), value.clone())?;
+                    }
                 }
                 (None, true) => {}
                 (None, false) => return Err(Error::NoObject { kind: "configmap", name: name.to_owned() }),
@@ -120,7 +142,7 @@ fn add_env_from(sources: &ValueSources, container: &Container, variables: &mut V
             match (sources.secrets.get(name), reference.optional()) {
                 (Some(secret), _) => {
                     for (key, value) in &secret.data {
-                        variables.set(&(from.prefix.clone() + key), text("secret", name, key, value)?);
+                        variables.add(&(from.prefix.clone() + key), text("secret", name, key, value)?)?;
                     }
                 }
                 (None, true) => {}
@@ -146,7 +168,10 @@ fn variable_value(
     variable: &EnvVar,
     known: &Variables,
 ) -> Result<Option<String>, Error> {
-    let Some(from) = &variable.value_from else { return Ok(Some(expand(&variable.value, &known.values))) };
+    let Some(from) = &variable.value_from else {
+        let value = expand(&variable.value, &known.values, &mut Allowance::new(PROGRAM_BYTES_MAX));
+        return value.map(Some).map_err(too_large(&variable.name));
+    };
     match from {
         EnvVarSource { field_ref: Some(field), .. } => field_value(sources, &field.field_path).map(Some),
         EnvVarSource { resource_field_ref: Some(field), .. } => resource_value(sources, container, field).map(Some),
@@ -277,29 +302,6 @@ pub fn resource_value(sources: &ValueSources, own: &Container, field: &ResourceF
     Ok(((total + divisor - 1) / divisor).to_string())
 }
 
-/// Expands `$(NAME)`. Unknown variables stay as they are, and `$$` is an escaped dollar sign.
-pub fn expand(text: &str, variables: &HashMap<String, String>) -> String {
-    let mut out = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some(at) = rest.find('$') {
-        out.push_str(&rest[..at]);
-        rest = &rest[at + 1..];
-        if let Some(after) = rest.strip_prefix('$') {
-            out.push('$');
-            rest = after;
-        } else if let Some((name, after)) = rest.strip_prefix('(').and_then(|open| open.split_once(')')) {
-            match variables.get(name) {
-                Some(value) => out.push_str(value),
-                None => out.push_str(&format!("$({name})")),
-            }
-            rest = after;
-        } else {
-            out.push('$');
-        }
-    }
-    out + rest
-}
-
 /// `WEB_SERVICE_HOST` and the like, for services that existed before the pod.
 fn service_variables(sources: &ValueSources) -> Vec<(String, String)> {
     let namespace = &sources.pod.meta().namespace;
@@ -356,18 +358,6 @@ mod tests {
     };
 
     use super::*;
-
-    fn variables(pairs: &[(&str, &str)]) -> HashMap<String, String> {
-        pairs.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect()
-    }
-
-    #[test]
-    fn references_expand_and_double_dollars_escape() {
-        let known = variables(&[("A", "1"), ("B", "two")]);
-        assert_eq!(expand("$(A)-$(B)", &known), "1-two");
-        assert_eq!(expand("$(NONE) $$(A) $A cost$", &known), "$(NONE) $(A) $A cost$");
-        assert_eq!(expand("$(open", &known), "$(open");
-    }
 
     struct Fixture {
         pod: Pod,
@@ -454,5 +444,20 @@ mod tests {
         assert_eq!(refused("look", "size"), "couldn't find key size in ConfigMap shop/look");
         let env = environment_of(&fixture(), vec![from_key("none", "color", true)]).unwrap();
         assert!(env.iter().all(|(name, _)| name != "COLOR"));
+    }
+
+    /// Forty such variables asked for a terabyte.
+    #[test]
+    fn variables_that_double_each_other_are_refused_at_the_limit() {
+        let variable = |index: usize| {
+            let value = index.checked_sub(1).map_or("x".to_owned(), |last| format!("$(V{last})$(V{last})"));
+            EnvVar { name: format!("V{index}"), value, ..Default::default() }
+        };
+        assert!(environment_of(&fixture(), (0..22).map(variable).collect()).is_ok());
+        assert_eq!(
+            environment_of(&fixture(), (0..25).map(variable).collect()).map(drop).unwrap_err().to_string(),
+            "env \"V22\": the container's variables have more than 8388608 bytes with all $(NAME) replaced: mount large values \
+             as a volume"
+        );
     }
 }

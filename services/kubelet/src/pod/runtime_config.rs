@@ -11,7 +11,10 @@ use proto::k8s::core::v1::{Container, Pod, PodSpec};
 use sha2::{Digest, Sha256};
 
 use super::{
-    dns, env, resources,
+    dns, env,
+    expansion::{Allowance, PATH_BYTES_MAX, PROGRAM_BYTES_MAX, TooLarge, expand},
+    image_user::ID_MAX,
+    resources,
     security::security,
     snapshot::{key, spec},
 };
@@ -107,6 +110,24 @@ pub enum ConfigError {
     )]
     NamedUser { user: String, pod: String, container: String },
     #[error(
+        "container has runAsNonRoot and an invalid user id ({id}). (Must be 1-{ID_MAX}): set runAsUser (pod: \"{pod}\", container: {container})"
+    )]
+    InvalidUser { id: i64, pod: String, container: String },
+    #[error(
+        "appArmorProfile.localhostProfile {0:?} must name a profile of the node. For none, use the type Unconfined"
+    )]
+    AppArmorProfile(String),
+    #[error("seccompProfile.localhostProfile {0:?} must be a relative path without \"..\"")]
+    SeccompProfile(String),
+    #[error("command and args have {0}: mount large values as a volume")]
+    Command(#[source] TooLarge),
+    #[error("volumeMounts \"{0}\": subPathExpr has {1}: use a shorter path")]
+    SubPath(String, TooLarge),
+    #[error(
+        "volumeMounts \"{0}\": mountPropagation Bidirectional is only for privileged containers: use HostToContainer"
+    )]
+    Bidirectional(String),
+    #[error(
         "supplementalGroupsPolicy is Strict, but the group of the container's user is unknown: set runAsGroup (pod: \"{pod}\", container: {container})"
     )]
     UnknownGroup { pod: String, container: String },
@@ -143,7 +164,12 @@ pub fn container_config(
     let (spec, key) = (spec(sources.pod), key(sources.pod));
     let env = env::environment(sources, container)?;
     let known: HashMap<String, String> = env.iter().cloned().collect();
-    let expand = |words: &[String]| words.iter().map(|word| env::expand(word, &known)).collect();
+    let mut allowance = Allowance::new(PROGRAM_BYTES_MAX);
+    let mut expand_all = |words: &[String]| {
+        let words: Result<Vec<String>, TooLarge> =
+            words.iter().map(|word| expand(word, &known, &mut allowance)).collect();
+        words.map_err(ConfigError::Command)
+    };
     let security = security(sources.pod, container, image, &node.seccomp_profiles)?;
     let lifecycle = container.lifecycle.as_ref();
     Ok(ContainerConfig {
@@ -154,8 +180,8 @@ pub fn container_config(
         sandbox_id: attempt.sandbox_id,
         target_id: attempt.target_id,
         image: container.image.clone(),
-        command: expand(&container.command),
-        args: expand(&container.args),
+        command: expand_all(&container.command)?,
+        args: expand_all(&container.args)?,
         env,
         working_dir: container.working_dir.clone(),
         mounts,
@@ -176,13 +202,14 @@ pub fn container_config(
 /// The container's volume mounts, each with its `subPath`.
 ///
 /// # Errors
-/// A mount names no volume of the pod, or a block volume.
+/// A mount names no volume of the pod, or a block volume, or asks for what the container may not have.
 pub fn volume_mounts(
     container: &Container,
     env: &[(String, String)],
     volumes: &BTreeMap<String, PodVolume>,
 ) -> Result<Vec<(Mount, String)>, ConfigError> {
     let known: HashMap<String, String> = env.iter().cloned().collect();
+    let is_privileged = container.security_context.as_ref().is_some_and(|context| context.privileged());
     let mount = |mount: &proto::k8s::core::v1::VolumeMount| {
         let volume = volumes.get(&mount.name).ok_or_else(|| ConfigError::NoVolume(mount.name.clone()))?;
         if volume.is_block {
@@ -190,11 +217,14 @@ pub fn volume_mounts(
         }
         let sub_path = match mount.sub_path_expr.as_str() {
             "" => mount.sub_path.clone(),
-            expression => env::expand(expression, &known),
+            expression => expand(expression, &known, &mut Allowance::new(PATH_BYTES_MAX))
+                .map_err(|error| ConfigError::SubPath(mount.name.clone(), error))?,
         };
         let propagation = match mount.mount_propagation.as_deref() {
             Some("HostToContainer") => "rslave",
-            Some("Bidirectional") => "rshared",
+            Some("Bidirectional") if is_privileged => "rshared",
+            // Earlier versions of the API server stored such pods.
+            Some("Bidirectional") => return Err(ConfigError::Bidirectional(mount.name.clone())),
             _ => "rprivate",
         };
         let made = Mount {
@@ -307,6 +337,60 @@ mod tests {
         assert_eq!(volume_devices(&container, &volumes("raw")).unwrap().len(), 1);
         assert!(matches!(volume_mounts(&container, &[], &volumes("files")), Err(ConfigError::MountedDevice(_))));
         assert!(matches!(volume_devices(&container, &volumes("files")), Err(ConfigError::FilesAsDevice(_))));
+    }
+
+    fn propagation(mount: VolumeMount, privileged: bool) -> Result<&'static str, ConfigError> {
+        let context = proto::k8s::core::v1::SecurityContext { privileged: Some(privileged), ..Default::default() };
+        let container = Container { volume_mounts: vec![mount], security_context: Some(context), ..Default::default() };
+        let env = [("A".to_owned(), "a".repeat(3000))];
+        Ok(volume_mounts(&container, &env, &[(String::new(), PodVolume::default())].into())?[0].0.propagation)
+    }
+
+    #[test]
+    fn only_privileged_containers_share_mounts_with_the_node() {
+        let mount = VolumeMount { mount_propagation: Some("Bidirectional".into()), ..Default::default() };
+        assert_eq!(propagation(mount.clone(), true), Ok("rshared"));
+        assert_eq!(propagation(mount, false), Err(ConfigError::Bidirectional(String::new())));
+    }
+
+    #[test]
+    fn a_sub_path_expands_to_no_more_than_a_path() {
+        let mount = |expression: &str| VolumeMount { sub_path_expr: expression.into(), ..Default::default() };
+        assert!(propagation(mount("$(A)"), false).is_ok());
+        assert!(matches!(propagation(mount("$(A)$(A)"), false), Err(ConfigError::SubPath(..))));
+    }
+
+    #[test]
+    fn command_and_arguments_share_one_limit() {
+        let config = |command: usize, args: usize| {
+            let large =
+                proto::k8s::core::v1::EnvVar { name: "A".into(), value: "a".repeat(1 << 20), ..Default::default() };
+            let words = |count| vec!["$(A)".to_owned(); count];
+            let container =
+                Container { env: vec![large], command: words(command), args: words(args), ..Default::default() };
+            let sources = env::ValueSources {
+                pod: &Pod::default(),
+                node: &Default::default(),
+                pod_ips: &[],
+                config_maps: &BTreeMap::new(),
+                secrets: &BTreeMap::new(),
+                tokens: &Default::default(),
+                services: &[],
+                allocatable: &BTreeMap::new(),
+                env_files: None,
+            };
+            container_config(
+                &sources,
+                &container,
+                &Image::default(),
+                &NodeConfig::default(),
+                Attempt::default(),
+                vec![],
+            )
+            .map(drop)
+        };
+        assert_eq!(config(4, 4), Ok(()));
+        assert_eq!(config(4, 5), Err(ConfigError::Command(TooLarge { bytes_max: PROGRAM_BYTES_MAX })));
     }
 
     #[test]

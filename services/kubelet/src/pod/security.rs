@@ -1,10 +1,11 @@
 //! What a container may do: its user and groups, capabilities and profiles. Pure.
 
-use std::path::Path;
+use std::path::{Component, Path};
 
 use proto::k8s::core::v1::{Container, Pod, PodSecurityContext, SeLinuxOptions, SecurityContext};
 
 use super::{
+    image_user::{Account, ID_MAX, ImageUser},
     runtime_config::ConfigError,
     snapshot::{key, spec},
 };
@@ -12,23 +13,26 @@ use crate::runtime::{Image, Seccomp, Security};
 
 /// Type of profiles that are files of the node.
 const LOCALHOST: &str = "Localhost";
+/// The AppArmor profile that allows all.
+const UNCONFINED: &str = "unconfined";
 
 /// The contexts of the pod and of the container.
 type Contexts<'a> = (&'a PodSecurityContext, &'a SecurityContext);
 
 /// # Errors
-/// The image does not fit what the pod asks for.
+/// The image does not fit what the pod asks for, or a profile has a name that is not allowed.
 pub fn security(pod: &Pod, container: &Container, image: &Image, profiles: &Path) -> Result<Security, ConfigError> {
     let (of_pod, own) = (PodSecurityContext::default(), SecurityContext::default());
     let of_pod = spec(pod).security_context.as_ref().unwrap_or(&of_pod);
     let own = container.security_context.as_ref().unwrap_or(&own);
-    if own.run_as_non_root.or(of_pod.run_as_non_root).unwrap_or(false) {
-        check_non_root(pod, container, own.run_as_user.or(of_pod.run_as_user), &image.user)?;
+    let of_image = ImageUser::parse(&image.user);
+    if is_non_root((of_pod, own)) {
+        check_non_root(pod, container, own.run_as_user.or(of_pod.run_as_user), of_image)?;
     }
     let capabilities = own.capabilities.clone().unwrap_or_default();
     let groups = of_pod.supplemental_groups.iter().chain(&of_pod.fs_group);
     Ok(Security {
-        user: user((of_pod, own), image).ok_or_else(|| {
+        user: user((of_pod, own), of_image).ok_or_else(|| {
             let (pod, container) = place(pod, container);
             ConfigError::UnknownGroup { pod, container }
         })?,
@@ -38,51 +42,68 @@ pub fn security(pod: &Pod, container: &Container, image: &Image, profiles: &Path
         capabilities_drop: capabilities.drop,
         read_only_root: own.read_only_root_filesystem(),
         no_new_privileges: own.allow_privilege_escalation == Some(false),
-        seccomp: seccomp((of_pod, own), profiles),
-        app_armor: app_armor((of_pod, own)),
+        seccomp: seccomp((of_pod, own), profiles)?,
+        app_armor: app_armor((of_pod, own))?,
         se_linux: own.se_linux_options.as_ref().or(of_pod.se_linux_options.as_ref()).map(label).unwrap_or_default(),
     })
 }
 
+fn is_non_root((of_pod, own): Contexts<'_>) -> bool {
+    own.run_as_non_root.or(of_pod.run_as_non_root).unwrap_or(false)
+}
+
 /// "user:group", "user", or nothing for the image's user. None: the user's group is known only to the image, which
 /// would give it more groups than the pod allows.
-fn user((of_pod, own): Contexts<'_>, image: &Image) -> Option<String> {
-    let of_image = if image.user.is_empty() { "0" } else { image.user.as_str() };
-    let name = of_image.split(':').next().unwrap_or_default();
+fn user((of_pod, own): Contexts<'_>, of_image: ImageUser) -> Option<String> {
+    // The one that was checked: the image's name may stand for another image by the time the container is created.
+    let unchanged = if is_non_root((of_pod, own)) { of_image.to_string() } else { String::new() };
     let (user, group) = (own.run_as_user.or(of_pod.run_as_user), own.run_as_group.or(of_pod.run_as_group));
     let is_strict = of_pod.supplemental_groups_policy.as_deref() == Some("Strict");
     match (user, group) {
         (Some(user), Some(group)) => Some(format!("{user}:{group}")),
-        (None, Some(group)) => Some(format!("{name}:{group}")),
+        (None, Some(group)) => Some(format!("{}:{group}", of_image.account)),
         // The runtime adds an image's groups only to a user without an explicit group.
         (Some(0), None) if is_strict => Some("0:0".to_owned()),
-        (None, None) if is_strict && matches!(of_image, "0" | "root") => Some("0:0".to_owned()),
-        (None, None) if is_strict && of_image.contains(':') => Some(String::new()),
+        (None, None) if is_strict && of_image.is_root() && of_image.group.is_none() => Some("0:0".to_owned()),
+        (None, None) if is_strict && of_image.group.is_some() => Some(unchanged),
         _ if is_strict => None,
         (Some(user), None) => Some(user.to_string()),
-        (None, None) => Some(String::new()),
+        (None, None) => Some(unchanged),
     }
 }
 
-fn seccomp((of_pod, own): Contexts<'_>, profiles: &Path) -> Seccomp {
+fn seccomp((of_pod, own): Contexts<'_>, profiles: &Path) -> Result<Seccomp, ConfigError> {
+    let is_below = |path: &str| {
+        !path.is_empty()
+            && Path::new(path).components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir))
+    };
     let profile = own.seccomp_profile.as_ref().or(of_pod.seccomp_profile.as_ref());
-    match profile.map(|profile| (profile.r#type.as_str(), profile.localhost_profile())) {
+    Ok(match profile.map(|profile| (profile.r#type.as_str(), profile.localhost_profile())) {
         // Nothing restricts the system calls of a privileged container.
         _ if own.privileged() => Seccomp::Unconfined,
-        Some((LOCALHOST, path)) => Seccomp::Profile(profiles.join(path)),
+        Some((LOCALHOST, path)) if is_below(path) => Seccomp::Profile(profiles.join(path)),
+        Some((LOCALHOST, path)) => return Err(ConfigError::SeccompProfile(path.to_owned())),
         Some(("RuntimeDefault", _)) => Seccomp::RuntimeDefault,
         // The Kubernetes default. The runtime's own profile must be requested explicitly.
         _ => Seccomp::Unconfined,
+    })
+}
+
+fn app_armor((of_pod, own): Contexts<'_>) -> Result<Option<String>, ConfigError> {
+    let profile = own.app_armor_profile.as_ref().or(of_pod.app_armor_profile.as_ref());
+    match profile.map(|profile| (profile.r#type.as_str(), profile.localhost_profile())) {
+        Some((LOCALHOST, name)) if is_confining(name) => Ok(Some(name.to_owned())),
+        Some((LOCALHOST, name)) => Err(ConfigError::AppArmorProfile(name.to_owned())),
+        Some(("Unconfined", _)) => Ok(Some(UNCONFINED.to_owned())),
+        _ => Ok(None),
     }
 }
 
-fn app_armor((of_pod, own): Contexts<'_>) -> Option<String> {
-    let profile = own.app_armor_profile.as_ref().or(of_pod.app_armor_profile.as_ref())?;
-    match profile.r#type.as_str() {
-        LOCALHOST => profile.localhost_profile.clone(),
-        "Unconfined" => Some("unconfined".to_owned()),
-        _ => None,
-    }
+/// Pod Security trusts every `Localhost` profile. But the kernel has one that allows all, in each of its namespaces
+/// (`:name:unconfined`, `:name:`), and stacks profiles onto the runtime's own (`&name`).
+fn is_confining(name: &str) -> bool {
+    let is_plain = !name.contains(|letter: char| letter.is_control() || letter == '&') && !name.starts_with(':');
+    is_plain && !name.is_empty() && name == name.trim() && name != UNCONFINED
 }
 
 /// Whether a container of the pod has to have an AppArmor profile.
@@ -106,16 +127,14 @@ fn place(pod: &Pod, container: &Container) -> (String, String) {
     (format!("{}_{}({})", key.name, key.namespace, key.uid), container.name.clone())
 }
 
-fn check_non_root(pod: &Pod, container: &Container, user: Option<i64>, image_user: &str) -> Result<(), ConfigError> {
+fn check_non_root(pod: &Pod, container: &Container, user: Option<i64>, of_image: ImageUser) -> Result<(), ConfigError> {
     let (pod, container) = place(pod, container);
-    match (user, image_user.split(':').next().unwrap_or("")) {
-        (Some(0), _) => Err(ConfigError::RootUser { pod, container }),
-        (Some(_), _) => Ok(()),
-        (None, "" | "0" | "root") => Err(ConfigError::RootImage { pod, container }),
-        (None, user) if user.parse::<i64>().is_err() => {
-            Err(ConfigError::NamedUser { user: user.to_owned(), pod, container })
-        }
-        (None, _) => Ok(()),
+    match user.map_or(of_image.account, Account::Id) {
+        Account::Id(1..=ID_MAX) => Ok(()),
+        Account::Id(0) if user.is_some() => Err(ConfigError::RootUser { pod, container }),
+        Account::Id(0) | Account::Name("root") => Err(ConfigError::RootImage { pod, container }),
+        Account::Id(id) => Err(ConfigError::InvalidUser { id, pod, container }),
+        Account::Name(user) => Err(ConfigError::NamedUser { user: user.to_owned(), pod, container }),
     }
 }
 
@@ -148,7 +167,37 @@ mod tests {
             made(&Pod::default(), &with(context), of_image).is_err()
         };
         assert!(refused(None, "") && refused(None, "root") && refused(None, "nobody") && refused(Some(0), "1000"));
-        assert!(!refused(None, "1000:1000") && !refused(Some(7), ""));
+        for of_image in ["00", "+0", "-0", "00:7", ":7", "-1", "2147483648", "4294967296", "18446744073709551616", " 7"]
+        {
+            assert!(refused(None, of_image), "{of_image}");
+        }
+        assert!(refused(Some(1 << 32), "1000"));
+        assert!(!refused(None, "1000:1000") && !refused(None, "2147483647") && !refused(Some(7), ""));
+    }
+
+    /// Another pod can pull a new image of the same name in between.
+    #[test]
+    fn the_user_that_was_checked_is_the_one_that_runs() {
+        let context = SecurityContext { run_as_non_root: Some(true), ..Default::default() };
+        let user = |of_image| made(&Pod::default(), &with(context.clone()), of_image).unwrap().user;
+        assert_eq!(["007", "1000:web"].map(user), ["7", "1000:web"]);
+    }
+
+    #[test]
+    fn a_localhost_profile_is_one_of_the_node() {
+        let app_armor = |name: &str| {
+            let profile = AppArmorProfile { r#type: LOCALHOST.into(), localhost_profile: Some(name.into()) };
+            made(&Pod::default(), &with(SecurityContext { app_armor_profile: Some(profile), ..Default::default() }), "")
+        };
+        for name in ["unconfined", " unconfined", "unconfined\n", "unconfined\0", ":ns:unconfined", "&unconfined", ""] {
+            assert_eq!(app_armor(name), Err(ConfigError::AppArmorProfile(name.to_owned())));
+        }
+        assert!(app_armor("/usr/sbin/nginx").is_ok());
+        for path in ["/dev/zero", "../config.json", "a/../../b", ""] {
+            let profile = SeccompProfile { r#type: LOCALHOST.into(), localhost_profile: Some(path.into()) };
+            let container = with(SecurityContext { seccomp_profile: Some(profile), ..Default::default() });
+            assert_eq!(made(&Pod::default(), &container, ""), Err(ConfigError::SeccompProfile(path.to_owned())));
+        }
     }
 
     /// Root of many images is a member of `disk` and `wheel`.

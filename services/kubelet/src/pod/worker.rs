@@ -5,13 +5,14 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    panic::AssertUnwindSafe,
     sync::Arc,
     time::Duration,
 };
 
-use api_client::Backoff;
-use futures::FutureExt;
+use api_client::{
+    Backoff,
+    panics::{Panic, contain_async},
+};
 use jiff::{SignedDuration, Timestamp};
 use model::meta::is_deleting;
 use process_runtime::{clock::later, shutdown::Shutdown};
@@ -25,7 +26,7 @@ use tokio::{
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, error, warn};
+use tracing::{debug, warn};
 
 use super::{
     admission::Rejection,
@@ -39,6 +40,7 @@ use super::{
     status_change::{StatusChange, is_current, status_change},
 };
 use crate::{
+    panics,
     probe::{ProbeKind, ProbeTarget, ProbeUpdate},
     retry::Retry,
     runtime::{self, Container, PodState},
@@ -52,8 +54,8 @@ const RETRY: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(10);
 /// Timeout for reading one pod's state from the runtime.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Delay before a worker that panicked is replaced: the next one may panic, too.
-const REPLACE_DELAY: Duration = Duration::from_secs(1);
+/// A worker that panics after this time is replaced as quickly as the first one.
+const PANICS_FORGOTTEN: Duration = Duration::from_secs(600);
 
 /// The pod as the API has it.
 #[derive(Clone)]
@@ -90,7 +92,8 @@ pub enum Trigger {
 /// Connects a worker to [`PodWorkers`](crate::pod_workers::PodWorkers).
 pub struct Handle {
     pub desired: watch::Sender<Desired>,
-    pub is_rejected: bool,
+    /// Why the node has refused the pod, if it has.
+    pub rejection: Option<Rejection>,
     triggers: mpsc::Sender<Trigger>,
 }
 
@@ -104,16 +107,18 @@ impl Handle {
 /// Reports that a worker has ended.
 pub struct WorkerExit {
     pub uid: String,
-    /// True: the pod needs a new worker. False: nothing of the pod is left.
-    pub has_panicked: bool,
+    /// Workers of the pod that have panicked in a row: it needs a new one. 0: nothing of the pod is left.
+    pub panics: u32,
 }
 
-/// Starts the worker of a pod. Its end is sent to `exits`, except at `shutdown`.
+/// Starts the worker of a pod. Its end is sent to `exits`, except at `shutdown`. After the `panics` of earlier ones it
+/// begins with a pause: it may panic, too.
 pub fn spawn(
     executor: Arc<PodExecutor>,
     backoff: BackoffPolicy,
     desired: Desired,
     rejection: Option<Rejection>,
+    panics: u32,
     exits: mpsc::UnboundedSender<WorkerExit>,
     shutdown: Shutdown,
 ) -> Handle {
@@ -121,14 +126,12 @@ pub fn spawn(
     let (trigger_sender, triggers) = mpsc::channel(8);
     let (probe_sender, probe_updates) = mpsc::channel(32);
     let first = receiver.borrow().clone();
-    let is_rejected = rejection.is_some();
-    let rejection = rejection.or_else(|| first.eviction.clone());
     let mut worker = Worker {
         executor,
         backoff,
         pod: first.pod,
         orphaned: first.orphaned,
-        rejection,
+        rejection: rejection.clone().or(first.eviction),
         desired: receiver,
         triggers,
         probe_sender,
@@ -166,23 +169,27 @@ pub fn spawn(
     };
     tokio::spawn(async move {
         let key = snapshot::key(&worker.pod);
-        let has_panicked = tokio::select! {
+        let (delay, began) = (panics::delay(panics), Instant::now());
+        let outcome = tokio::select! {
             () = shutdown.triggered() => return,
-            outcome = AssertUnwindSafe(worker.run()).catch_unwind() => outcome.is_err(),
+            outcome = contain_async(panics::WORKER, &key, worker.run(delay)) => outcome,
         };
         drop(worker);
-        if has_panicked {
-            error!(pod = %key, "pod worker panicked, restarting it");
-            tokio::time::sleep(REPLACE_DELAY).await;
-        }
-        let _ = exits.send(WorkerExit { uid: key.uid, has_panicked });
+        let panics = match outcome {
+            Ok(()) => 0,
+            Err(_) if began.elapsed() > PANICS_FORGOTTEN => 1,
+            Err(_) => panics.saturating_add(1),
+        };
+        let _ = exits.send(WorkerExit { uid: key.uid, panics });
     });
-    Handle { desired: sender, is_rejected, triggers: trigger_sender }
+    Handle { desired: sender, rejection, triggers: trigger_sender }
 }
 
 enum Finished {
     Action(Target, Action, Result<(), ActionError>),
     Published(Box<Result<Pod, api_client::Error>>),
+    /// The action with this target panicked; None: writing the status did.
+    Panicked(Option<Target>),
 }
 
 struct Worker {
@@ -240,7 +247,11 @@ struct Worker {
 }
 
 impl Worker {
-    async fn run(&mut self) {
+    async fn run(&mut self, delay: Duration) {
+        if !delay.is_zero() {
+            Box::pin(tokio::time::sleep(delay)).await;
+            self.update_desired();
+        }
         self.start_grace_period();
         // Boxed: a worker waits most of the time, and its task would keep the memory of these calls.
         Box::pin(self.allocate_devices()).await;
@@ -419,8 +430,12 @@ impl Worker {
             (self.executor.clone(), self.pod.clone(), self.state.clone(), self.orphaned);
         let deleted = self.deleted.clone();
         self.tasks.spawn(async move {
-            let outcome = executor.perform(&pod, &state, orphaned, &action, &deleted).await;
-            Finished::Action(target, action, outcome)
+            let performed = Box::pin(executor.perform(&pod, &state, orphaned, &action, &deleted));
+            let outcome = contain_async(panics::ACTION, snapshot::key(&pod), performed).await;
+            match outcome {
+                Ok(outcome) => Finished::Action(target, action, outcome),
+                Err(Panic { .. }) => Finished::Panicked(Some(target)),
+            }
         });
     }
 
@@ -443,7 +458,10 @@ impl Worker {
         pod.status = Some(wanted.clone());
         self.sent = Some((wanted, String::new()));
         let executor = self.executor.clone();
-        self.tasks.spawn(async move { Finished::Published(Box::new(executor.write_status(&pod).await)) });
+        self.tasks.spawn(async move {
+            let written = contain_async(panics::ACTION, snapshot::key(&pod), executor.write_status(&pod)).await;
+            written.map_or(Finished::Panicked(None), |answer| Finished::Published(Box::new(answer)))
+        });
     }
 
     /// Waits for the next reason to plan. True if the worker is done.
@@ -463,20 +481,10 @@ impl Worker {
                 Trigger::ConfigChanged => self.refresh_files(),
             },
             Some(update) = self.probe_updates.recv() => self.handle_probe_update(*update),
-            Some(finished) = self.tasks.join_next(), if !self.tasks.is_empty() => match finished {
-                Ok(finished) => return self.handle_finished(finished),
-                Err(error) => {
-                    // The target of the action is still marked as busy. Start over from the runtime's state after a
-                    // pause.
-                    if self.panic_retry.should_log(&"panicked") {
-                        tracing::error!(pod = %snapshot::key(&self.pod), %error, "pod action panicked, retrying");
-                    }
-                    self.is_stale = true;
-                    self.busy.clear();
-                    self.starting.clear();
-                    self.retry_at = Some(Instant::now() + self.panic_retry.wait());
-                }
-            },
+            // The tasks catch their panics. An error means that the process is ending.
+            Some(finished) = self.tasks.join_next(), if !self.tasks.is_empty() => {
+                return finished.is_ok_and(|finished| self.handle_finished(finished));
+            }
             () = sleep_until(alarm) => {
                 if self.publish_at.is_some_and(|at| at <= Instant::now()) {
                     self.publish_at = None;
@@ -505,7 +513,9 @@ impl Worker {
             }
             if is_resized {
                 let (executor, pod) = (self.executor.clone(), self.pod.clone());
-                tokio::spawn(async move { executor.set_cgroup_limits(&pod).await });
+                tokio::spawn(async move {
+                    contain_async(panics::ACTION, snapshot::key(&pod), executor.set_cgroup_limits(&pod)).await
+                });
             }
         }
         self.orphaned |= orphaned;
@@ -551,7 +561,9 @@ impl Worker {
     fn refresh_files(&self) {
         let Some(sandbox) = self.state.live_sandbox() else { return };
         let (executor, pod, ips) = (self.executor.clone(), self.pod.clone(), sandbox.ips.clone());
-        tokio::spawn(async move { executor.refresh_files(&pod, &ips).await });
+        tokio::spawn(async move {
+            contain_async(panics::ACTION, snapshot::key(&pod), Box::pin(executor.refresh_files(&pod, &ips))).await
+        });
     }
 
     fn handle_finished(&mut self, finished: Finished) -> bool {
@@ -588,6 +600,19 @@ impl Worker {
                     }
                     Err(failed) => self.record_failure(name, failed),
                 }
+            }
+            Finished::Panicked(Some(target)) => {
+                if let Target::Container(name) = &target {
+                    self.starting.remove(name);
+                }
+                self.busy.remove(&target);
+                // It may have done half of its work. Start over from the runtime's state after a pause.
+                self.is_stale = true;
+                self.retry_at = Some(Instant::now() + self.panic_retry.wait());
+            }
+            Finished::Panicked(None) => {
+                (self.is_publishing, self.sent) = (false, None);
+                self.publish_at = Some(Instant::now() + self.publish_retry.wait());
             }
             Finished::Published(answer) => {
                 self.is_publishing = false;
@@ -666,7 +691,7 @@ impl Worker {
                 self.probe_tasks.entry((id.to_owned(), kind)).or_insert_with(|| {
                     let subject = ProbeTarget { container: spec.clone(), id: id.to_owned(), ip };
                     let (pod, prober) = (snapshot::key(&self.pod), self.executor.prober.clone());
-                    tokio::spawn(prober.run(pod, kind, subject, self.probe_sender.clone())).abort_handle()
+                    tokio::spawn(prober.keep_running(pod, kind, subject, self.probe_sender.clone())).abort_handle()
                 });
             }
         }

@@ -7,6 +7,7 @@ mod threshold;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
+use api_client::panics::contain_async;
 use process_runtime::tls::authority;
 use proto::k8s::{
     core::v1::{Container, ExecAction, GrpcAction, HttpGetAction, LifecycleHandler, Probe, TcpSocketAction},
@@ -19,6 +20,7 @@ pub use counts::{ProbeCounts, ProbeOutcome};
 pub use threshold::Counter;
 
 use crate::{
+    panics,
     pod::snapshot::ProbeResult,
     runtime::{Error, PodKey, Runtime},
 };
@@ -99,9 +101,26 @@ pub struct ProbeTarget {
 }
 
 impl Prober {
+    /// As [`Self::run`], and again after a panic: nothing else would probe the container.
+    pub async fn keep_running(
+        self,
+        pod: PodKey,
+        kind: ProbeKind,
+        target: ProbeTarget,
+        updates: mpsc::Sender<Box<ProbeUpdate>>,
+    ) {
+        for count in 1..u32::MAX {
+            let probes = Box::pin(self.clone().run(pod.clone(), kind, target.clone(), updates.clone()));
+            if contain_async(panics::PROBE, &pod, probes).await.is_ok() {
+                return;
+            }
+            tokio::time::sleep(panics::delay(count)).await;
+        }
+    }
+
     /// Probes a container periodically and sends each new result. Ends when the receiver is gone, after the result of a
     /// startup probe, and after a failed liveness probe, which stops the container.
-    pub async fn run(self, pod: PodKey, kind: ProbeKind, target: ProbeTarget, updates: mpsc::Sender<Box<ProbeUpdate>>) {
+    async fn run(self, pod: PodKey, kind: ProbeKind, target: ProbeTarget, updates: mpsc::Sender<Box<ProbeUpdate>>) {
         let Some(probe) = kind.of(&target.container).cloned() else { return };
         let mut counter = Counter::new(&probe);
         let seconds = |value: i32, least: u64| Duration::from_secs(u64::try_from(value).unwrap_or(0).max(least));

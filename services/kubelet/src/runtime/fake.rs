@@ -63,6 +63,8 @@ struct FakeState {
     inspect_count: u64,
     stop_count: u64,
     panics: bool,
+    /// Names of containers whose creation panics.
+    panicking: HashSet<String>,
     last_id: u64,
 }
 
@@ -186,6 +188,15 @@ impl Fake {
     /// The next call that reads a pod's state panics.
     pub fn panic_once(&self) {
         self.0.fake.lock().panics = true;
+    }
+
+    /// Makes the creation of containers of this name panic, or ends that.
+    pub fn panic_at_creation(&self, container: &str, panics: bool) {
+        let names = &mut self.0.fake.lock().panicking;
+        match panics {
+            true => names.insert(container.to_owned()),
+            false => names.remove(container),
+        };
     }
 
     /// Stops a pod's sandbox, as a reboot would.
@@ -332,6 +343,7 @@ impl Runtime for Fake {
     async fn create_container(&self, config: &ContainerConfig) -> Result<String, Error> {
         self.check_available()?;
         let mut fake = self.0.fake.lock();
+        assert!(!fake.panicking.contains(&config.name), "panic_at_creation was called");
         let (id, is_new) = fake.id(container_name(config), &config.pod.uid);
         if is_new {
             if let Some(code) = exit_code(config) {

@@ -483,6 +483,12 @@ pub trait Runtime: Send + Sync + 'static {
     /// Lists the containers and sandboxes of all pods, in one cheap call.
     async fn pods(&self) -> Result<Vec<ContainerSummary>, Error>;
 
+    /// Lists the containers and sandboxes of one pod, whatever node name they carry: the machine may have had another when they
+    /// were started. Paused ones count as running.
+    async fn containers_of_any_node(&self, uid: &str) -> Result<Vec<ContainerSummary>, Error> {
+        Ok(self.pods().await?.into_iter().filter(|summary| summary.pod.uid == uid).collect())
+    }
+
     /// Reads the state of one pod.
     async fn pod(&self, uid: &str) -> Result<PodState, Error>;
 

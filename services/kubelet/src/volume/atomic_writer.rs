@@ -4,11 +4,14 @@
 //! replaced by a rename. The visible names are links through `..data`.
 
 use std::{
+    cell::Cell,
     collections::{BTreeMap, BTreeSet},
     fs, io,
     os::unix::fs::{PermissionsExt, chown, symlink},
     path::Path,
 };
+
+use crate::file_tree;
 
 const DATA: &str = "..data";
 const DATA_NEXT: &str = "..data_tmp";
@@ -40,7 +43,20 @@ pub fn write(dir: &Path, files: &BTreeMap<String, File>, group: Option<i64>) -> 
     let next = format!("..{stamp}");
     let new_dir = dir.join(&next);
     fs::create_dir(&new_dir)?;
-    fs::set_permissions(&new_dir, fs::Permissions::from_mode(0o755))?;
+    if let Err(error) = fill(&new_dir, files, group).and_then(|()| swap(dir, &next)) {
+        // Each further attempt would leave another copy.
+        file_tree::remove(&new_dir)?;
+        return Err(error);
+    }
+    link_names(dir, files)?;
+    if let Some(old) = now {
+        file_tree::remove(&dir.join(old))?;
+    }
+    Ok(true)
+}
+
+fn fill(new_dir: &Path, files: &BTreeMap<String, File>, group: Option<u32>) -> io::Result<()> {
+    fs::set_permissions(new_dir, fs::Permissions::from_mode(0o755))?;
     for (name, file) in files {
         let path = new_dir.join(name);
         if let Some(parent) = path.parent() {
@@ -53,29 +69,18 @@ pub fn write(dir: &Path, files: &BTreeMap<String, File>, group: Option<i64>) -> 
         let shared = if group.is_some() { 0o040 } else { 0 };
         fs::set_permissions(&path, fs::Permissions::from_mode(file.mode | shared))?;
     }
-    swap(dir, &next)?;
-    link_names(dir, files)?;
-    if let Some(old) = now {
-        fs::remove_dir_all(dir.join(old))?;
-    }
-    Ok(true)
+    Ok(())
 }
 
 fn has_files(new_dir: &Path, files: &BTreeMap<String, File>) -> bool {
-    let mut present = BTreeSet::new();
-    list(new_dir, new_dir, &mut present);
-    present.iter().eq(files.keys()) && files.iter().all(|(name, file)| super::holds(&new_dir.join(name), &file.content))
-}
-
-fn list(root: &Path, dir: &Path, into: &mut BTreeSet<String>) {
-    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
-        let path = entry.path();
-        if path.is_dir() {
-            list(root, &path, into);
-        } else if let Ok(name) = path.strip_prefix(root) {
-            into.insert(name.display().to_string());
-        }
-    }
+    let present = Cell::new(0);
+    let counted = file_tree::visit(new_dir, |_, found| {
+        present.set(present.get() + usize::from(!found.is_dir()));
+        Ok(())
+    });
+    counted.is_ok()
+        && present.get() == files.len()
+        && files.iter().all(|(name, file)| super::holds(&new_dir.join(name), &file.content))
 }
 
 fn swap(dir: &Path, next: &str) -> io::Result<()> {
@@ -141,5 +146,13 @@ mod tests {
         names.sort();
         assert_eq!(names.len(), 3, "{names:?}");
         assert!(names.contains(&"..data".to_owned()) && names.contains(&"a".to_owned()));
+    }
+
+    /// A pod could fill the disk with a volume that cannot be written.
+    #[test]
+    fn a_failed_attempt_leaves_no_files() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(write(dir.path(), &files(&[("a", "1"), ("a/b", "2")]), None).is_err());
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

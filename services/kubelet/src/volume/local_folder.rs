@@ -27,6 +27,7 @@ use proto::{Kind, k8s::core::v1::PersistentVolume};
 use tracing::{info, warn};
 
 use super::mounts_below;
+use crate::file_tree;
 
 /// Attempts to report a folder while others change the volume.
 const ATTEMPTS: usize = 10;
@@ -176,7 +177,7 @@ fn delete(folder: &Path) -> io::Result<()> {
     if let Some(mounted) = mounts_below(folder)?.first() {
         return Err(io::Error::other(format!("{} is mounted there: unmount it", mounted.display())));
     }
-    fs::remove_dir_all(folder)
+    file_tree::remove(folder)
 }
 
 #[cfg(test)]

@@ -15,7 +15,6 @@ pub mod payload;
 pub mod se_linux;
 pub mod subpath;
 pub mod tokens;
-mod tree;
 
 use std::{
     collections::BTreeMap,
@@ -32,11 +31,16 @@ use proto::{
     k8s::core::v1::{EmptyDirVolumeSource, HostPathVolumeSource, Pod, Volume},
 };
 
-use crate::pod::{
-    dns::{self, ClusterDns},
-    env::ValueSources,
-    resources::huge_pages,
-    snapshot::spec,
+use crate::{
+    disk_use::{FileUse, disk_use},
+    file_tree,
+    pod::{
+        dns::{self, ClusterDns},
+        env::ValueSources,
+        expansion::Allowance,
+        resources::huge_pages,
+        snapshot::spec,
+    },
 };
 
 /// Why a pod's files cannot be prepared.
@@ -46,12 +50,21 @@ pub enum Error {
     Volume { volume: String, why: String },
     #[error("{what} {path}: {source}")]
     File { what: &'static str, path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Dns(#[from] dns::LineBreak),
 }
 
 /// Folder of volumes of type emptyDir.
 const EMPTY_DIR: &str = "empty-dir";
 /// Folder of volumes of type image.
 const IMAGE: &str = "image";
+/// Folder of termination logs.
+const CONTAINERS: &str = "containers";
+const HOSTS: &str = "hosts";
+const RESOLV_CONF: &str = "resolv.conf";
+
+/// So much of the end of a termination log is its message.
+pub const TERMINATION_MESSAGE_BYTES_MAX: u64 = 4096;
 
 /// The files of all pods of a node.
 #[derive(Clone, Debug)]
@@ -103,7 +116,7 @@ impl Volumes {
 
     /// The termination log of one attempt of a container.
     pub fn termination_log(&self, uid: &str, container: &str, attempt: u32) -> PathBuf {
-        self.pod_dir(uid).join("containers").join(container).join(attempt.to_string())
+        self.pod_dir(uid).join(CONTAINERS).join(container).join(attempt.to_string())
     }
 
     /// Creates or updates all volumes of a pod. `volumes` are those that are not made of API objects.
@@ -117,9 +130,11 @@ impl Volumes {
     ) -> Result<BTreeMap<String, PodVolume>, Error> {
         let dir = self.pod_dir(&sources.pod.meta().uid);
         create_dir(&dir, 0o750)?;
+        let (mut allowance, mut points) = (Allowance::new(payload::POD_BYTES_MAX), mount_points::nested(sources.pod));
         for volume in &spec(sources.pod).volumes {
             if !volumes.contains_key(&volume.name) {
-                let made = self.volume(&dir, sources, volume)?;
+                let points = points.remove(volume.name.as_str()).unwrap_or_default();
+                let made = self.volume(&dir, sources, volume, &points, &mut allowance)?;
                 volumes.insert(volume.name.clone(), made);
             }
         }
@@ -130,15 +145,16 @@ impl Volumes {
     /// them again.
     ///
     /// # Errors
-    /// The file system refuses.
+    /// The file system refuses, or the pod's text would break a line of these files.
     pub fn files(&self, pod: &Pod, ips: &[IpAddr], volumes: BTreeMap<String, PodVolume>) -> Result<PodFiles, Error> {
         let dir = self.pod_dir(&pod.meta().uid);
-        let files = PodFiles { volumes, hosts: dir.join("hosts"), resolv_conf: dir.join("resolv.conf") };
+        let files = PodFiles { volumes, hosts: dir.join(HOSTS), resolv_conf: dir.join(RESOLV_CONF) };
         self.write_network_files(pod, ips, &files)?;
         Ok(files)
     }
 
     fn write_network_files(&self, pod: &Pod, ips: &[IpAddr], pod_files: &PodFiles) -> Result<(), Error> {
+        dns::check_lines(pod)?;
         let spec = spec(pod);
         let hosts = match spec.host_network {
             true => {
@@ -152,7 +168,14 @@ impl Volumes {
         write_if_changed(&pod_files.resolv_conf, &dns::resolv_conf(pod, &self.dns, &node_conf))
     }
 
-    fn volume(&self, dir: &Path, sources: &ValueSources, volume: &Volume) -> Result<PodVolume, Error> {
+    fn volume(
+        &self,
+        dir: &Path,
+        sources: &ValueSources,
+        volume: &Volume,
+        points: &[PathBuf],
+        allowance: &mut Allowance,
+    ) -> Result<PodVolume, Error> {
         let refuse = |why: String| Error::Volume { volume: volume.name.clone(), why };
         let source = volume.volume_source.clone().unwrap_or_default();
         let volume_dir = |kind: &str| dir.join("volumes").join(kind).join(&volume.name);
@@ -160,16 +183,16 @@ impl Volumes {
         if let Some(host_path) = &source.host_path {
             return self::host_path(host_path).map(|path| PodVolume { path, ..Default::default() }).map_err(refuse);
         }
-        if let Some(payload) = payload::of_volume(sources, &source).map_err(&refuse)? {
+        if let Some(payload) = payload::of_volume(sources, &source, allowance).map_err(&refuse)? {
             let path = volume_dir(payload.kind);
             create_dir(&path, 0o755)?;
             if payload.is_secret {
                 mount_tmpfs(&path, None, 0o755).map_err(|error| refuse(error.to_string()))?;
             }
             atomic_writer::write(&path, &payload.files, fs_group).map_err(|error| refuse(error.to_string()))?;
-            for point in mount_points::nested(sources.pod, &volume.name) {
+            for point in points {
                 let failed = |error| refuse(format!("create the mount point {}: {error}", point.display()));
-                mount_points::create(&path, &point).map_err(failed)?;
+                mount_points::create(&path, point).map_err(failed)?;
             }
             return Ok(PodVolume { path, read_only: true, may_relabel: true, is_block: false });
         }
@@ -186,36 +209,52 @@ impl Volumes {
         Err(refuse(claims::unsupported(&source, "k8s.api.core.v1.VolumeSource")))
     }
 
-    /// Unmounts and removes all files of a pod. Missing files are no error.
+    /// Unmounts and removes all files of a pod. Missing files are no error. No container of the pod may run.
     ///
     /// # Errors
     /// A mount is in use, or a file cannot be removed.
-    pub fn remove(&self, uid: &str) -> io::Result<()> {
+    pub async fn remove(&self, uid: &str) -> io::Result<()> {
         let dir = self.pod_dir(uid);
-        if !dir.exists() {
-            return Ok(());
-        }
-        unmount_below(&dir)?;
-        // A `mount` that was given up can still succeed now, but not on a folder that is gone.
-        remove_mount_points(&nfs::folder(&dir))?;
-        fs::remove_dir_all(&dir)
-    }
-
-    /// Unmounts and removes the volumes of type emptyDir of a pod whose containers have ended. Everything else stays.
-    ///
-    /// # Errors
-    /// A mount is in use, or a file cannot be removed.
-    pub async fn remove_empty_dirs(&self, uid: &str) -> io::Result<()> {
-        let dir = self.pod_dir(uid).join("volumes").join(EMPTY_DIR);
-        let remove = move || {
+        blocking(move || {
             if !dir.exists() {
                 return Ok(());
             }
             unmount_below(&dir)?;
-            fs::remove_dir_all(&dir)
+            // A `mount` that was given up can still succeed now, but not on a folder that is gone.
+            remove_mount_points(&nfs::folder(&dir))?;
+            file_tree::remove(&dir)
+        })
+        .await
+    }
+
+    /// Frees the disk of what the containers of a pod have written, once they have ended for good: removes volumes of type
+    /// emptyDir, /etc/hosts and /etc/resolv.conf, and cuts termination logs to their messages.
+    ///
+    /// # Errors
+    /// A mount is in use, or a file cannot be removed.
+    pub async fn remove_written_files(&self, uid: &str) -> io::Result<()> {
+        let dir = self.pod_dir(uid);
+        blocking(move || {
+            let empty_dirs = dir.join("volumes").join(EMPTY_DIR);
+            if empty_dirs.exists() {
+                unmount_below(&empty_dirs)?;
+                file_tree::remove(&empty_dirs)?;
+            }
+            [HOSTS, RESOLV_CONF].iter().try_for_each(|name| file_tree::remove(&dir.join(name)))?;
+            let logs = dir.join(CONTAINERS);
+            if logs.exists() { file_tree::visit(&logs, cut_to_message) } else { Ok(()) }
+        })
+        .await
+    }
+
+    /// What a pod's /etc/hosts, /etc/resolv.conf and termination logs take of the disk: its containers can write to them.
+    pub async fn disk_use_of_files(&self, uid: &str) -> FileUse {
+        let dir = self.pod_dir(uid);
+        let measure = move || {
+            let uses = [HOSTS, RESOLV_CONF, CONTAINERS].map(|name| disk_use(&dir.join(name)).unwrap_or_default());
+            Ok(uses.into_iter().sum::<FileUse>())
         };
-        // There may be many files.
-        tokio::task::spawn_blocking(remove).await.unwrap_or_else(|error| Err(io::Error::other(error)))
+        blocking(measure).await.unwrap_or_default()
     }
 
     /// Directory of a container's `subPath` mounts while it starts.
@@ -228,6 +267,18 @@ impl Volumes {
         let entries = fs::read_dir(self.root.join("pods")).into_iter().flatten().flatten();
         entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
     }
+}
+
+/// For work on files, of which there may be many.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
+}
+
+fn cut_to_message(log: &Path, found: &fs::Metadata) -> io::Result<()> {
+    if !found.is_file() || found.len() <= TERMINATION_MESSAGE_BYTES_MAX {
+        return Ok(());
+    }
+    fs::write(log, read_end(log, TERMINATION_MESSAGE_BYTES_MAX)?)
 }
 
 /// Removes the folders in which shares are mounted. The kernel refuses it while one is: its files stay.
@@ -426,17 +477,17 @@ mod tests {
     }
 
     /// A share that is mounted while its pod is removed would lose its files.
-    #[test]
-    fn files_in_the_folder_of_a_share_are_not_removed() {
+    #[tokio::test]
+    async fn files_in_the_folder_of_a_share_are_not_removed() {
         let dir = tempfile::tempdir().unwrap();
         let volumes = Volumes::new(dir.path().into(), ClusterDns::default(), dir.path().join("none"));
         let share = volumes.pod_dir("1").join("volumes/nfs/share");
         fs::create_dir_all(&share).unwrap();
         fs::write(share.join("file"), "").unwrap();
-        let refused = volumes.remove("1").unwrap_err().to_string();
+        let refused = volumes.remove("1").await.unwrap_err().to_string();
         assert!(refused.contains("volumes/nfs/share"), "{refused}");
         fs::remove_file(share.join("file")).unwrap();
-        volumes.remove("1").unwrap();
+        volumes.remove("1").await.unwrap();
         assert!(!volumes.pod_dir("1").exists());
     }
 
@@ -451,9 +502,37 @@ mod tests {
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, "x").unwrap();
         }
-        volumes.remove_empty_dirs("1").await.unwrap();
+        volumes.remove_written_files("1").await.unwrap();
         assert!(!volumes.empty_dir("1", "cache").exists() && log.exists() && claimed.exists());
-        volumes.remove_empty_dirs("1").await.unwrap();
+        volumes.remove_written_files("1").await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_pod_with_deeply_nested_folders_is_removed() {
+        let dir = file_tree::tests::scratch();
+        let volumes = Volumes::new(dir.path().into(), ClusterDns::default(), dir.path().join("none"));
+        for uid in ["ended", "deleted"] {
+            file_tree::tests::nest(&volumes.empty_dir(uid, "deep"), 20_000);
+        }
+        volumes.remove_written_files("ended").await.unwrap();
+        volumes.remove("deleted").await.unwrap();
+        assert!(!volumes.empty_dir("ended", "deep").exists() && !volumes.pod_dir("deleted").exists());
+    }
+
+    /// A container could fill the disk through them, whatever its limit was.
+    #[tokio::test]
+    async fn hosts_resolv_conf_and_termination_logs_count_until_the_pod_has_ended() {
+        let dir = tempfile::tempdir().unwrap();
+        let volumes = Volumes::new(dir.path().into(), ClusterDns::default(), dir.path().join("none"));
+        let log = volumes.termination_log("1", "web", 0);
+        fs::create_dir_all(log.parent().unwrap()).unwrap();
+        for file in [&volumes.pod_dir("1").join(HOSTS), &volumes.pod_dir("1").join(RESOLV_CONF), &log] {
+            fs::write(file, "x".repeat(1 << 20) + "the end").unwrap();
+        }
+        assert!(volumes.disk_use_of_files("1").await.bytes >= 3 << 20);
+        volumes.remove_written_files("1").await.unwrap();
+        assert!(volumes.disk_use_of_files("1").await.bytes < 1 << 20);
+        assert!(read_end(&log, 7).unwrap() == b"the end");
     }
 
     /// A container could fill its termination log or /etc/hosts, and the kubelet read all of it into memory.

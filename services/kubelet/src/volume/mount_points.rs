@@ -1,24 +1,38 @@
 //! Mount points inside the volumes that containers get read-only: the runtime cannot create them there.
 
 use std::{
+    collections::BTreeMap,
     fs, io,
     path::{Component, Path, PathBuf},
 };
 
 use proto::k8s::core::v1::{Pod, VolumeMount};
 
-/// Where the pod's containers mount something inside this volume, relative to it. Pure.
-pub fn nested(pod: &Pod, volume: &str) -> Vec<PathBuf> {
+/// Where the pod's containers mount something directly inside a volume, relative to it, by volume. Pure.
+pub fn nested(pod: &Pod) -> BTreeMap<&str, Vec<PathBuf>> {
     let ephemeral = model::pod::spec(pod).ephemeral_containers.iter();
     let ephemeral = ephemeral.flat_map(|container| &container.ephemeral_container_common);
     let mounts = model::pod::containers(pod).map(|container| &container.volume_mounts);
-    let target = |mount: &VolumeMount| Path::new("/").join(&mount.mount_path);
-    let mut points = Vec::new();
+    let mut points: BTreeMap<&str, Vec<PathBuf>> = BTreeMap::new();
     for mounts in mounts.chain(ephemeral.map(|container| &container.volume_mounts)) {
-        let is_whole = |mount: &&VolumeMount| mount.sub_path.is_empty() && mount.sub_path_expr.is_empty();
-        for outer in mounts.iter().filter(|mount| mount.name == volume).filter(is_whole).map(target) {
-            let inside = |inner: &VolumeMount| Some(target(inner).strip_prefix(&outer).ok()?.to_owned());
-            points.extend(mounts.iter().filter_map(inside).filter(|point| is_plain(point)));
+        let mut targets: Vec<(PathBuf, &VolumeMount)> =
+            mounts.iter().map(|mount| (Path::new("/").join(&mount.mount_path), mount)).collect();
+        // Each comes right before those inside it.
+        targets.sort_by(|(one, _), (other, _)| one.cmp(other));
+        let mut around: Vec<(PathBuf, &VolumeMount)> = Vec::new();
+        for (target, mount) in targets {
+            while around.last().is_some_and(|(outer, _)| !target.starts_with(outer)) {
+                around.pop();
+            }
+            if let Some(&(ref outer, volume)) = around.last()
+                && volume.sub_path.is_empty()
+                && volume.sub_path_expr.is_empty()
+                && let Ok(point) = target.strip_prefix(outer)
+                && is_plain(point)
+            {
+                points.entry(volume.name.as_str()).or_default().push(point.to_owned());
+            }
+            around.push((target, mount));
         }
     }
     points
@@ -64,8 +78,7 @@ mod tests {
             [("a", "/etc/a/"), ("b", "etc/a/b/c"), ("c", "/etc/ab"), ("d", "/etc/a/../x"), ("e", "/etc/a/..data")];
         let containers = vec![Container { volume_mounts: mounts.map(mount).to_vec(), ..Default::default() }];
         let pod = Pod { spec: Some(PodSpec { containers, ..Default::default() }), ..Default::default() };
-        assert_eq!(nested(&pod, "a"), [Path::new("b/c")]);
-        assert!(nested(&pod, "b").is_empty());
+        assert_eq!(nested(&pod), BTreeMap::from([("a", vec![PathBuf::from("b/c")])]));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use super::tree::visit;
+use crate::file_tree::visit;
 
 /// What the group may do with files, and with folders: new files in them belong to it, too.
 const FILE: u32 = 0o660;
@@ -39,7 +39,7 @@ fn give(root: &Path, group: u32, policy: &str) -> io::Result<()> {
         return Ok(());
     }
     // The root comes last: with its group, an interrupted change would look complete.
-    visit(root, &|file, found| {
+    visit(root, |file, found| {
         chown(file, None, Some(group))?;
         let added = if found.is_dir() { FOLDER } else { FILE };
         fs::set_permissions(file, fs::Permissions::from_mode(found.permissions().mode() & 0o7777 | added))

@@ -16,10 +16,34 @@ use proto::{
 use super::{atomic_writer::File, tokens::TokenUse};
 use crate::pod::{
     env::{self, ValueSources},
+    expansion::Allowance,
     snapshot::{ephemeral_containers, spec},
 };
 
 const DEFAULT_MODE: i32 = 0o644;
+/// For all these volumes of a pod: it can name one large key any number of times.
+pub const POD_BYTES_MAX: usize = 256 << 20;
+/// What each file, and each folder in its path, counts as besides its content: a block of the disk.
+const ENTRY_BYTES: usize = 4096;
+
+/// The files of a volume so far, and what the pod's volumes may still take.
+struct Files<'a> {
+    by_path: &'a mut BTreeMap<String, File>,
+    allowance: &'a mut Allowance,
+}
+
+impl Files<'_> {
+    fn insert(&mut self, path: String, file: File) -> Result<(), String> {
+        if self.allowance.take(file.content.len() + path.split('/').count() * ENTRY_BYTES).is_err() {
+            return Err(format!(
+                "the pod's configMap, secret, downwardAPI and projected volumes take more than {} MiB: mount fewer keys",
+                POD_BYTES_MAX >> 20
+            ));
+        }
+        self.by_path.insert(path, file);
+        Ok(())
+    }
+}
 
 /// The files of a volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,10 +58,14 @@ pub struct Payload {
 /// The files of a configMap, secret, downwardAPI or projected volume; None for other types.
 ///
 /// # Errors
-/// Names a missing object or key that is not optional.
-pub fn of_volume(sources: &ValueSources, source: &VolumeSource) -> Result<Option<Payload>, String> {
+/// Names a missing object or key that is not optional. The files do not fit the allowance.
+pub fn of_volume(
+    sources: &ValueSources,
+    source: &VolumeSource,
+    allowance: &mut Allowance,
+) -> Result<Option<Payload>, String> {
     let mut payload = Payload::default();
-    let files = &mut payload.files;
+    let files = &mut Files { by_path: &mut payload.files, allowance };
     if let Some(volume) = &source.config_map {
         payload.kind = "configmap";
         let mode = volume.default_mode.unwrap_or(DEFAULT_MODE);
@@ -68,7 +96,7 @@ pub fn of_volume(sources: &ValueSources, source: &VolumeSource) -> Result<Option
             }
             if let Some(part) = &part.service_account_token {
                 payload.is_secret = true;
-                files.insert(checked(&part.path)?, token(sources, part, mode)?);
+                files.insert(checked(&part.path)?, token(sources, part, mode)?)?;
             }
             if part.cluster_trust_bundle.is_some() || part.pod_certificate.is_some() {
                 return Err("projected clusterTrustBundle and podCertificate are not supported: mount a configMap or \
@@ -88,14 +116,15 @@ fn config_map(
     items: &[KeyToPath],
     optional: bool,
     mode: i32,
-    files: &mut BTreeMap<String, File>,
+    files: &mut Files,
 ) -> Result<(), String> {
     let name = reference.map_or("", |reference| reference.name.as_str());
     let Some(map) = sources.config_maps.get(name) else { return missing("configmap", name, optional) };
     let ConfigMap { data, binary_data, .. } = map;
-    let text = data.iter().map(|(key, value)| (key.clone(), value.clone().into_bytes()));
-    let content = text.chain(binary_data.iter().map(|(key, value)| (key.clone(), value.to_vec()))).collect();
-    select(&format!("configmap \"{name}\""), content, items, optional, mode, files)
+    let content =
+        |key: &str| binary_data.get(key).map(|value| &value[..]).or_else(|| data.get(key).map(String::as_bytes));
+    let keys = data.keys().chain(binary_data.keys());
+    select(&format!("configmap \"{name}\""), keys, content, items, optional, mode, files)
 }
 
 fn secret(
@@ -104,11 +133,11 @@ fn secret(
     items: &[KeyToPath],
     optional: bool,
     mode: i32,
-    files: &mut BTreeMap<String, File>,
+    files: &mut Files,
 ) -> Result<(), String> {
     let Some(Secret { data, .. }) = sources.secrets.get(name) else { return missing("secret", name, optional) };
-    let content = data.iter().map(|(key, value)| (key.clone(), value.to_vec())).collect();
-    select(&format!("secret \"{name}\""), content, items, optional, mode, files)
+    let content = |key: &str| data.get(key).map(|value| &value[..]);
+    select(&format!("secret \"{name}\""), data.keys(), content, items, optional, mode, files)
 }
 
 fn missing(kind: &str, name: &str, optional: bool) -> Result<(), String> {
@@ -116,25 +145,27 @@ fn missing(kind: &str, name: &str, optional: bool) -> Result<(), String> {
 }
 
 /// All keys, or those in `items` at their paths.
-fn select(
+fn select<'a>(
     from: &str,
-    content: BTreeMap<String, Vec<u8>>,
+    keys: impl Iterator<Item = &'a String>,
+    content: impl Fn(&str) -> Option<&'a [u8]>,
     items: &[KeyToPath],
     optional: bool,
     mode: i32,
-    files: &mut BTreeMap<String, File>,
+    files: &mut Files,
 ) -> Result<(), String> {
     if items.is_empty() {
-        let all =
-            content.into_iter().map(|(key, content)| (key, File { content, mode: permissions(mode), owner: None }));
-        files.extend(all);
+        for key in keys {
+            let content = content(key).unwrap_or_default().to_vec();
+            files.insert(key.clone(), File { content, mode: permissions(mode), owner: None })?;
+        }
         return Ok(());
     }
     for item in items {
-        match content.get(&item.key) {
+        match content(&item.key) {
             Some(content) => {
                 let mode = permissions(item.mode.unwrap_or(mode));
-                files.insert(checked(&item.path)?, File { content: content.clone(), mode, owner: None });
+                files.insert(checked(&item.path)?, File { content: content.to_vec(), mode, owner: None })?;
             }
             None if optional => {}
             None => return Err(format!("{from} has no key \"{}\"", item.key)),
@@ -147,7 +178,7 @@ fn downward_api(
     sources: &ValueSources,
     items: &[DownwardApiVolumeFile],
     mode: i32,
-    files: &mut BTreeMap<String, File>,
+    files: &mut Files,
 ) -> Result<(), String> {
     for item in items {
         let value = match (&item.field_ref, &item.resource_field_ref) {
@@ -157,7 +188,7 @@ fn downward_api(
         };
         let content = value.map_err(|error| error.to_string())?.into_bytes();
         let mode = permissions(item.mode.unwrap_or(mode));
-        files.insert(checked(&item.path)?, File { content, mode, owner: None });
+        files.insert(checked(&item.path)?, File { content, mode, owner: None })?;
     }
     Ok(())
 }
@@ -268,7 +299,10 @@ pub(super) mod tests {
     /// The files of a pod's first volume, with these tokens.
     pub(in crate::volume) fn files(pod: &Pod, tokens: &Tokens) -> BTreeMap<String, File> {
         let source = spec(pod).volumes[0].volume_source.as_ref().unwrap();
-        with_sources(pod, tokens, |sources| of_volume(sources, source)).unwrap().unwrap().files
+        with_sources(pod, tokens, |sources| of_volume(sources, source, &mut Allowance::new(POD_BYTES_MAX)))
+            .unwrap()
+            .unwrap()
+            .files
     }
 
     #[test]
@@ -292,5 +326,26 @@ pub(super) mod tests {
         assert_eq!(access(Some(1000), None, &[None, Some(1000)]), (Some(1000), 0o600));
         assert_eq!(access(Some(1000), None, &[None, Some(1001)]), (None, 0o644));
         assert_eq!(access(None, None, &[Some(1000), None]), (None, 0o644));
+    }
+
+    /// A pod of some kilobytes could make its kubelet hold gigabytes.
+    #[test]
+    fn the_volumes_of_a_pod_share_one_allowance() {
+        use proto::k8s::core::v1::{DownwardApiVolumeSource, ObjectFieldSelector};
+        let mut pod = Pod::default();
+        pod.meta_mut().annotations.insert("large".into(), "x".repeat(100_000));
+        let field_ref = Some(ObjectFieldSelector { field_path: "metadata.annotations".into(), ..Default::default() });
+        let item = |index| DownwardApiVolumeFile {
+            path: format!("{index}"),
+            field_ref: field_ref.clone(),
+            ..Default::default()
+        };
+        let volume = DownwardApiVolumeSource { items: (0..6).map(item).collect(), ..Default::default() };
+        let source = VolumeSource { downward_api: Some(volume), ..Default::default() };
+        let mut allowance = Allowance::new(1 << 20);
+        let mut made =
+            || with_sources(&pod, &Tokens::new(), |sources| of_volume(sources, &source, &mut allowance)).map(drop);
+        assert_eq!(made(), Ok(()));
+        assert!(made().unwrap_err().ends_with("mount fewer keys"));
     }
 }

@@ -4,7 +4,7 @@ use std::{ffi::CString, io, path::Path};
 
 use rustix::fs::{XattrFlags, setxattr};
 
-use super::tree::visit;
+use crate::file_tree::visit;
 
 const ATTRIBUTE: &str = "security.selinux";
 
@@ -15,7 +15,7 @@ const ATTRIBUTE: &str = "security.selinux";
 pub fn relabel(root: &Path, label: &str) -> io::Result<()> {
     let label = CString::new(label)?;
     let set = |file: &Path| setxattr(file, ATTRIBUTE, label.as_bytes_with_nul(), XattrFlags::empty());
-    match visit(root, &|file, _| Ok(set(file)?)) {
+    match visit(root, |file, _| Ok(set(file)?)) {
         Err(error) if matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::EROFS)) => Ok(()),
         labelled => labelled,
     }

@@ -1,10 +1,10 @@
 //! Eviction by node pressure.
 
 use nix::mount::{MsFlags, mount};
-use proto::k8s::core::v1::{EmptyDirVolumeSource, Node, Pod, VolumeSource};
+use proto::k8s::core::v1::{EmptyDirVolumeSource, Node, Pod, ResourceRequirements, VolumeSource};
 
 use crate::{
-    builders::{phase, share},
+    builders::{first, phase, quantities, share},
     testbed::{Testbed, in_testbed, pod},
 };
 
@@ -53,5 +53,17 @@ fn a_node_short_of_disk_evicts_the_pod_that_uses_most_and_refuses_new_ones() {
         let refused = testbed.until_pod("late", "it is refused", |pod| phase(pod) == "Failed").await.status.unwrap();
         let message = "Pod was rejected: The node had condition: [DiskPressure]. ";
         assert_eq!((refused.reason.as_str(), refused.message.as_str()), ("Evicted", message));
+    });
+}
+
+#[test]
+fn a_pod_that_fills_etc_hosts_beyond_its_limit_is_evicted() {
+    in_testbed(async |testbed: &Testbed| {
+        let mut filler = pod("filler", &[("a", "head -c 6000000 /dev/zero >> /etc/hosts; sleep 1000")]);
+        let limits = quantities(&[("ephemeral-storage", "5Mi")]);
+        first(&mut filler).resources = Some(ResourceRequirements { limits, ..Default::default() });
+        testbed.client.create(&filler).await.unwrap();
+        let evicted = testbed.until_pod("filler", "it is evicted", |pod| phase(pod) == "Failed").await.status.unwrap();
+        assert_eq!(evicted.message, "Pod ephemeral local storage usage exceeds the total limit of containers 5Mi. ");
     });
 }

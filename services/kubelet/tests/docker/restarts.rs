@@ -7,7 +7,7 @@ use proto::{
 
 use crate::{
     builders::{exec, first, probe, quantities, share},
-    testbed::{Testbed, in_testbed, pod, sh},
+    testbed::{IMAGE, Testbed, in_testbed, pod, sh},
 };
 
 #[test]
@@ -136,5 +136,46 @@ fn a_docker_that_hangs_makes_the_node_not_ready_and_touches_no_container() {
         testbed.until_ready("later").await;
         let after = testbed.api.get::<Pod>("default", "web").unwrap();
         assert_eq!(before.meta().resource_version, after.meta().resource_version);
+    });
+}
+
+/// After a change of the host name, the kubelet removed the volumes of pods whose containers ran on.
+#[test]
+fn files_stay_while_a_container_runs_under_another_node_name() {
+    in_testbed(async |testbed: &Testbed| {
+        let uid = "of-the-earlier-name";
+        let labels = [
+            "forestay.dev/node=earlier".to_owned(),
+            format!("io.kubernetes.pod.uid={uid}"),
+            "io.kubernetes.pod.name=web".to_owned(),
+            "io.kubernetes.pod.namespace=default".to_owned(),
+            "io.kubernetes.container.name=a".to_owned(),
+            "io.kubernetes.docker.type=container".to_owned(),
+        ];
+        let mut words = vec!["run", "--detach", "--network=none"];
+        words.extend(labels.iter().flat_map(|label| ["--label", label.as_str()]));
+        let id = testbed.docker(&[&words[..], &[IMAGE, "/bin/sleep", "1000"]].concat());
+        let pods = testbed.options().root_dir.join("pods");
+        std::fs::create_dir_all(pods.join(uid)).unwrap();
+        testbed.stop_kubelet().await;
+        let options = kubelet::Options { relist_interval: std::time::Duration::from_millis(100), ..testbed.options() };
+        let shutdown = process_runtime::shutdown::Shutdown::new();
+        let running = tokio::spawn(kubelet::run(options, testbed.client.clone(), shutdown.clone()));
+        // The second is removed by a later round than the first, which has looked at all folders by then.
+        for unused in ["first", "second"] {
+            std::fs::create_dir(pods.join(unused)).unwrap();
+            let wait = async {
+                while pods.join(unused).exists() {
+                    tokio::task::yield_now().await
+                }
+            };
+            tokio::time::timeout(std::time::Duration::from_secs(60), wait).await.unwrap();
+        }
+        shutdown.trigger();
+        running.await.unwrap().unwrap();
+        assert!(pods.join(uid).exists());
+
+        kubelet::clean_up(&testbed.options(), kubelet::UnreachableDocker::Fail).await.unwrap();
+        assert!(!pods.join(uid).exists() && !testbed.docker(&["ps", "-aq", "--no-trunc"]).contains(id.trim()));
     });
 }

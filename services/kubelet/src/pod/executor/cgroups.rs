@@ -10,11 +10,13 @@ use super::{ActionError, PodExecutor, action_error};
 use crate::{
     cgroup::{self, Limits},
     pod::{
+        in_use::check_unused,
         resources,
         runtime_config::{NodeConfig, cgroup_parent},
         snapshot::{FailureReason, key, spec},
     },
     runtime::Resources,
+    volume::Volumes,
 };
 
 impl PodExecutor {
@@ -77,7 +79,8 @@ impl PodExecutor {
         self.update_qos_cgroups().await;
     }
 
-    /// Removes files and cgroups of pods that neither the API nor the runtime has.
+    /// Removes files and cgroups of pods that this node has neither in the API nor in the runtime, unless a container of theirs
+    /// runs under another node name.
     ///
     /// `errors` holds the last error for each uid, so that each is logged once.
     pub async fn clean_up_orphaned_pods(&self, is_known: impl Fn(&str) -> bool, errors: &mut BTreeMap<String, String>) {
@@ -89,22 +92,25 @@ impl PodExecutor {
         let left: Vec<String> = volumes.uids().into_iter().filter(|uid| !is_known(uid)).collect();
         errors.retain(|uid, _| left.contains(uid));
         for uid in left {
-            // Drivers may take long.
-            if !self.claimed_volumes.is_released(&uid) {
-                continue;
-            }
-            if !errors.contains_key(&uid) {
-                info!(uid, "removing files of a deleted pod");
-            }
-            self.remove_cgroups(&uid).await;
-            if let Err(error) = volumes.remove(&uid) {
-                let error = error.to_string();
+            if let Err(error) = self.remove_orphaned_pod(volumes, &uid).await {
                 if errors.get(&uid) != Some(&error) {
-                    warn!(uid, error, "cannot remove the files of a deleted pod, retrying");
+                    warn!(uid, error, "cannot remove the files of a pod that this node does not have, retrying");
                 }
                 errors.insert(uid, error);
             }
         }
+    }
+
+    async fn remove_orphaned_pod(&self, volumes: &Volumes, uid: &str) -> Result<(), String> {
+        check_unused(self.runtime.as_ref(), uid, |_| false).await.map_err(|error| error.to_string())?;
+        // Drivers may take long.
+        if !self.claimed_volumes.is_released(uid) {
+            return Ok(());
+        }
+        self.remove_cgroups(uid).await;
+        volumes.remove(uid).await.map_err(|error| error.to_string())?;
+        info!(uid, "removed files of a deleted pod");
+        Ok(())
     }
 
     async fn update_qos_cgroups(&self) {

@@ -162,9 +162,7 @@ impl PodExecutor {
             Action::KillContainer { id } => {
                 self.runtime.stop_container(id, Duration::ZERO).await.map_err(stop_error("kill container"))
             }
-            Action::RemoveContainer { id } => {
-                self.runtime.remove_container(id).await.map_err(stop_error("remove container"))
-            }
+            Action::RemoveContainer { id } => self.remove_container(pod, state, id).await,
             Action::StopSandbox => self.stop_sandbox(pod, state).await,
             Action::RemovePod => self.remove_pod(pod, state, orphaned).await,
             Action::WakeAt(_) => Ok(()),

@@ -14,12 +14,14 @@ use tracing::info;
 
 use super::{ActionError, PodExecutor, action_error, stop_error};
 use crate::{
+    file_tree,
     pod::{
+        in_use::check_unused,
         plan::{self, StopReason},
         snapshot::{FailureReason, container, key, spec},
     },
-    runtime::{self, PodState},
-    volume,
+    runtime::{self, ContainerSummary, PodState},
+    volume::{self, TERMINATION_MESSAGE_BYTES_MAX},
 };
 
 /// Grace period that is left to a container after a preStop hook used up all of it.
@@ -69,11 +71,28 @@ impl PodExecutor {
         self.runtime.stop_container(id, grace).await.map_err(stop_error("stop container"))
     }
 
-    /// Stops the sandbox of a finished pod, releases its IP address and removes its volumes of type emptyDir. Dead
+    /// Removes a dead container with its termination log, or a sandbox.
+    pub(super) async fn remove_container(&self, pod: &Pod, state: &PodState, id: &str) -> Result<(), ActionError> {
+        self.runtime.remove_container(id).await.map_err(stop_error("remove container"))?;
+        let dead = state.containers.iter().find(|container| container.id == id);
+        let (Some(volumes), Some(dead)) = (&self.volumes, dead) else { return Ok(()) };
+        let removed = file_tree::remove(&volumes.termination_log(&key(pod).uid, &dead.name, dead.attempt));
+        removed.map_err(|error| action_error(FailureReason::Stop)(format!("remove the termination log: {error}")))
+    }
+
+    /// Stops the sandbox of a finished pod, releases its IP address and removes what its containers have written. Dead
     /// containers stay for their logs.
     pub(super) async fn stop_sandbox(&self, pod: &Pod, state: &PodState) -> Result<(), ActionError> {
         let removed = match &self.volumes {
-            Some(volumes) => volumes.remove_empty_dirs(&key(pod).uid).await,
+            Some(volumes) => {
+                // Those of this node have ended, though the runtime's list may say so a moment later.
+                let is_ignored = |summary: &ContainerSummary| {
+                    summary.container.is_none() || state.containers.iter().any(|own| own.id == summary.id)
+                };
+                let unused = check_unused(self.runtime.as_ref(), &key(pod).uid, is_ignored).await;
+                unused.map_err(|error| action_error(FailureReason::Sandbox)(error.to_string()))?;
+                volumes.remove_written_files(&key(pod).uid).await
+            }
             None => Ok(()),
         };
         // Before the sandbox: as long as that runs, this is tried again.
@@ -89,7 +108,7 @@ impl PodExecutor {
         // Files that stay must not hold up the rest. They are tried again when the disk is full.
         let failed = |error| ActionError {
             reason: FailureReason::Sandbox,
-            message: format!("remove volumes of type emptyDir: {error}"),
+            message: format!("remove what the containers have written: {error}"),
         };
         removed.map_err(failed)
     }
@@ -113,9 +132,12 @@ impl PodExecutor {
         self.claims.unprepare(&key.uid).await.map_err(failed)?;
         self.prober.forget(&key.uid);
         if let Some(volumes) = &self.volumes {
+            check_unused(self.runtime.as_ref(), &key.uid, |_| false)
+                .await
+                .map_err(|error| failed(error.to_string()))?;
             self.remove_cgroups(&key.uid).await;
             self.release_volumes(pod).await?;
-            volumes.remove(&key.uid).map_err(|error| failed(format!("remove the pod's files: {error}")))?;
+            volumes.remove(&key.uid).await.map_err(|error| failed(format!("remove the pod's files: {error}")))?;
             self.claimed_volumes.forget(&key.uid);
             self.tokens.forget(&key.uid);
         }
@@ -139,12 +161,11 @@ impl PodExecutor {
     /// The termination message of a dead container: the content of its termination log file, or the end of its log if
     /// `terminationMessagePolicy` says so.
     pub async fn termination_message(&self, pod: &Pod, dead: &runtime::Container) -> String {
-        const BYTES_MAX: u64 = 4096;
         const LOG_BYTES_MAX: usize = 2048;
         const LOG_LINES_MAX: i64 = 80;
         let Some(volumes) = &self.volumes else { return String::new() };
         let path = volumes.termination_log(&key(pod).uid, &dead.name, dead.attempt);
-        let message = volume::read_end(&path, BYTES_MAX).unwrap_or_default();
+        let message = volume::read_end(&path, TERMINATION_MESSAGE_BYTES_MAX).unwrap_or_default();
         if !message.is_empty() {
             return String::from_utf8_lossy(&message).into_owned();
         }

@@ -241,6 +241,19 @@ impl Runtime for Docker {
             .collect())
     }
 
+    async fn containers_of_any_node(&self, uid: &str) -> Result<Vec<ContainerSummary>, Error> {
+        // Any node's, but none of Kubernetes' own kubelet.
+        let filters = Some([("label".to_owned(), vec![NODE.to_owned(), format!("{POD_UID}={uid}")])].into());
+        let options = ListContainersOptions { all: true, filters, ..Default::default() };
+        let found = self.engine.list_containers(Some(options)).await.map_err(runtime_error)?;
+        let read = |summary: bollard::models::ContainerSummary| {
+            let has_ended =
+                summary.state.is_some_and(|state| matches!(&*state.to_string(), "created" | "exited" | "dead"));
+            ContainerSummary::from_labels(&summary.id?, !has_ended, &summary.labels?)
+        };
+        Ok(found.into_iter().filter_map(read).collect())
+    }
+
     async fn pod(&self, uid: &str) -> Result<PodState, Error> {
         let found = self.list(&[format!("{POD_UID}={uid}")]).await?;
         let inspected = join_all(found.iter().map(|(id, ..)| self.inspect(id))).await;

@@ -35,6 +35,8 @@ pub fn kubelet(node: &str, containers: RunningContainers, claims: &[ClaimUsage])
     metrics.gauge("kubelet_running_containers", "Containers by state.", by_state);
     let pods = [Sample::now(Vec::new(), containers.pods as f64)];
     metrics.gauge("kubelet_running_pods", "Pods with a running sandbox.", pods);
+    let panics = crate::panics::counts().map(|(work, count)| Sample::now(vec![("work", work)], count as f64));
+    metrics.counter("kubelet_pod_panics_total", "Panics in the work for one pod, which is then tried again.", panics);
     // Several pods may use a claim.
     let claims: BTreeMap<(&str, &str), &DiskSpace> =
         claims.iter().map(|usage| ((usage.namespace.as_str(), usage.claim.as_str()), &usage.space)).collect();
@@ -87,7 +89,8 @@ mod tests {
             space,
         };
         let text = kubelet("n1", RunningContainers { pods: 1, running: 2, exited: 3 }, &[usage.clone(), usage]);
-        let samples: Vec<&str> = text.lines().filter(|line| line.starts_with("kubelet_")).collect();
+        let is_shown = |line: &&str| line.starts_with("kubelet_") && !line.starts_with("kubelet_pod_panics");
+        let samples: Vec<&str> = text.lines().filter(is_shown).collect();
         expect![[r#"
             kubelet_node_name{node="n1"} 1
             kubelet_running_containers{container_state="exited"} 3
@@ -101,6 +104,7 @@ mod tests {
             kubelet_volume_stats_used_bytes{namespace="shop",persistentvolumeclaim="data"} 30
         "#]]
         .assert_eq(&(samples.join("\n") + "\n"));
+        assert!(text.contains("\nkubelet_pod_panics_total{work=\"pod-worker\"} "), "{text}");
         assert!(text.contains("\nprocess_resident_memory_bytes "), "{text}");
     }
 

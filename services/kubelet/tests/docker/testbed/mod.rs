@@ -145,7 +145,7 @@ impl Drop for Engine {
                 let _ = nix::mount::umount2(path, nix::mount::MntFlags::MNT_DETACH);
             }
         }
-        let _ = fs::remove_dir_all(&self.dir);
+        let _ = kubelet::file_tree::remove(&self.dir);
     }
 }
 
@@ -377,7 +377,7 @@ pub fn busybox(dir: &Path) -> Vec<u8> {
     }
     let archive = Command::new("tar").arg("-C").arg(&root).args(["-c", "."]).output().unwrap();
     assert!(archive.status.success(), "{}", String::from_utf8_lossy(&archive.stderr));
-    fs::remove_dir_all(root).unwrap();
+    kubelet::file_tree::remove(&root).unwrap();
     archive.stdout
 }
 

@@ -1,0 +1,36 @@
+//! The check before a folder of a pod is removed: no container of the pod may run.
+
+use std::time::Duration;
+
+use crate::{
+    runtime::{self, ContainerSummary, PodKey, Runtime},
+    runtime_events::with_timeout,
+};
+
+const ANSWER_MAX: Duration = Duration::from_secs(10);
+
+/// Why the files of a pod stay.
+#[derive(Debug, thiserror::Error)]
+pub enum InUse {
+    #[error(
+        "container {id} of pod {pod} still runs. If this machine had another node name when it started, go back to that with \
+         --node-name, or remove it: docker rm -f {id}"
+    )]
+    Running { pod: PodKey, id: String },
+    #[error("cannot tell whether a container of the pod runs: {0}")]
+    Unknown(#[from] runtime::Error),
+}
+
+/// Asks the runtime, whatever node name its containers carry. `is_ignored` tells those that do not need the files.
+///
+/// # Errors
+/// The files have to stay.
+pub async fn check_unused(
+    runtime: &dyn Runtime,
+    uid: &str,
+    is_ignored: impl Fn(&ContainerSummary) -> bool,
+) -> Result<(), InUse> {
+    let containers = with_timeout(ANSWER_MAX, runtime.containers_of_any_node(uid)).await?;
+    let running = containers.into_iter().find(|summary| summary.running && !is_ignored(summary));
+    running.map_or(Ok(()), |ContainerSummary { pod, id, .. }| Err(InUse::Running { pod, id }))
+}

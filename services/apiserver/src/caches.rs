@@ -1,4 +1,4 @@
-//! What requests depend on: signing keys, and the caches of admission, authorization, and priority and fairness. They are
+//! What requests depend on: signing keys, revocations, and the caches of admission, authorization, and priority and fairness. They are
 //! read from the store at the start, and follow it from there.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -38,6 +38,7 @@ pub(crate) async fn fill(api: &Api) {
 /// Reads everything once. The watch cache continues at that revision.
 async fn read(api: &Api) -> Result<()> {
     api.authentication.keys.load(api.clock.now()).await?;
+    api.revocations().load().await?;
     let revision = api.admission_cache.load(&api.objects).await?;
     api.catalog.load(&api.objects, revision).await?;
     api.webhooks.configure(&api.admission_cache);

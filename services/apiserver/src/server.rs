@@ -41,7 +41,7 @@ use tracing::{debug, info, warn};
 use crate::{
     Options, aggregation,
     api::RequestContext,
-    auth::authentication,
+    auth::{authentication, revocation::CertificateCheck},
     bootstrap, caches, flow_control, grpc,
     handlers::Api,
     http as rest, metrics, middleware, service_addresses,
@@ -123,6 +123,7 @@ impl Server {
                 // Tokens of a removed key end at once.
                 let changed = move || api.authentication.verified.clear();
                 self.tasks.spawn("signing keys", keys.follow(changed, self.api.shutdown.clone()));
+                self.tasks.spawn("revocations", self.api.revocations().clone().follow(self.api.shutdown.clone()));
                 self.tasks.spawn("bootstrap", bootstrap::run(self.api.clone()));
                 let api = self.api.clone();
                 self.tasks.spawn("stored defaults", async move { stored_defaults::run(&api).await });
@@ -249,6 +250,8 @@ impl Server {
             Origin::Socket(info, open) => (Some(info), open.clone(), false),
             Origin::InProcess { is_seated } => (None, OpenConnections::default(), is_seated),
         };
+        let certificate = CertificateCheck::new(&self.api, info.as_ref());
+        let connection = certificate.guard(connection);
         let expiry = info.as_ref().and_then(|info| info.certificate.as_ref()?.ends());
         let service = ConnectionService {
             api: self.api.clone(),
@@ -256,6 +259,7 @@ impl Server {
             grpc,
             context: Arc::new(context),
             info,
+            certificate,
             expiry,
             is_seated,
         };
@@ -377,6 +381,7 @@ struct ConnectionService {
     /// The owner of the connection's certificate, or the anonymous user.
     context: Arc<RequestContext>,
     info: Option<ConnectInfo>,
+    certificate: CertificateCheck,
     /// When the client's certificate expires.
     expiry: Option<Timestamp>,
     /// Its requests are part of another one, which holds the seat.
@@ -401,10 +406,12 @@ impl hyper::service::Service<Request<hyper::body::Incoming>> for ConnectionServi
         let (api, connected) = (self.api.clone(), self.context.clone());
         let arrival = middleware::Arrival { is_grpc, is_seated: self.is_seated };
         let has_expired = self.expiry.is_some_and(|expiry| later(expiry, EXPIRY_GRACE) < api.clock.now());
+        let checked =
+            if has_expired { Err(StatusError::unauthorized()) } else { self.certificate.check(request.uri().path()) };
         Box::pin(async move {
-            let authenticated = match has_expired {
-                true => Err(StatusError::unauthorized()),
-                false => api.authenticate(&connected, request.headers_mut()).await,
+            let authenticated = match checked {
+                Err(refusal) => Err(refusal),
+                Ok(()) => api.authenticate(&connected, request.headers_mut()).await,
             };
             let next = |request: Request<Body>| router.oneshot(request);
             let response = middleware::serve(&api, request, authenticated, arrival, next).await;

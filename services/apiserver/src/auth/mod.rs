@@ -4,5 +4,6 @@ pub mod authentication;
 pub mod authorization;
 pub(crate) mod node;
 pub(crate) mod rbac;
+pub mod revocation;
 pub mod tokens;
 pub mod webhook;

@@ -9,7 +9,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::Request;
 use prost::Message;
-use proto::forestay::{api::v1 as wire, node::v1 as node};
+use proto::forestay::{api::v1 as wire, cluster::v1 as cluster, node::v1 as node};
 
 use super::{
     framing::{Messages, first_message},
@@ -17,7 +17,10 @@ use super::{
 };
 use crate::{
     api::RequestContext,
-    auth::authorization::{Verb, is_anonymous},
+    auth::{
+        authorization::{Verb, is_anonymous},
+        revocation,
+    },
     handlers::{Api, watch::SETS_MAX},
     http::body::SIZE_BYTES_MAX,
     request_info::RequestInfo,
@@ -81,6 +84,13 @@ fn method(path: &str) -> Option<(Messages, Describe)> {
             one(|_, sent| Ok(of_node(Verb::Delete, "proxy", decode::<node::RemoveImageRequest>(sent)?.node)))
         }
         "node.v1.Network/Probe" => one(probe),
+        "cluster.v1.Revocations/List" => one(|_, _| Ok(of_revocation(Verb::List, String::new()))),
+        "cluster.v1.Revocations/Create" => {
+            one(|_, sent| Ok(of_revocation(Verb::Create, decode::<cluster::CreateRevocationRequest>(sent)?.name)))
+        }
+        "cluster.v1.Revocations/Delete" => {
+            one(|_, sent| Ok(of_revocation(Verb::Delete, decode::<cluster::DeleteRevocationRequest>(sent)?.name)))
+        }
         _ => None,
     }
 }
@@ -168,6 +178,12 @@ fn of_pod(verb: Verb, subresource: &str, container: Option<node::Container>) -> 
 
 fn of_node(verb: Verb, subresource: &str, name: String) -> Vec<RequestInfo> {
     vec![info(verb, core("nodes", String::new(), name, subresource))]
+}
+
+fn of_revocation(verb: Verb, name: String) -> Vec<RequestInfo> {
+    let name = name.parse::<revocation::Name>().map_or(name, |name| name.to_string());
+    let target = core(revocation::RESOURCE, String::new(), name, "");
+    vec![info(verb, wire::Target { group: revocation::GROUP.to_owned(), ..target })]
 }
 
 fn core(resource: &str, namespace: String, name: String, subresource: &str) -> wire::Target {

@@ -224,6 +224,7 @@ impl Api {
                     namespace_key: (!namespace.is_empty()).then(|| format!("{}namespaces/{namespace}", keys::ROOT)),
                     allocations,
                     related: charge.writes(),
+                    record: None,
                     lease,
                 };
                 self.objects.commit(&write).await?

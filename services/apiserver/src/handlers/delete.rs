@@ -20,6 +20,7 @@ use crate::{
         verbs::is_resource,
     },
     auth::authorization::{Decision, Verb},
+    auth::revocation,
     registry::{AnyObject, Causes, RegisteredResource},
     status_error::{Result, StatusError},
     storage::{Entry, Outcome, Write},
@@ -106,6 +107,7 @@ impl Api {
                 } else {
                     Default::default()
                 },
+                record: is_gone.then(|| revocation::on_removal(&*old, self.now_seconds())).flatten(),
                 ..Write::default()
             };
             match self.objects.commit(&write).await? {

@@ -19,6 +19,7 @@ use super::{
 use crate::{
     admission::{QuotaCharge, dynamic::Subject, request::Caller},
     api::{GroupVersionKind, StoredObject},
+    auth::revocation,
     registry::{AnyObject, Causes, RegisteredResource, conversion, meta, replacement},
     status_error::{Result, StatusError},
     storage::{Entry, Outcome, Write},
@@ -176,6 +177,7 @@ impl Api {
                 value,
                 allocations,
                 related: charge.writes(),
+                record: is_deleted.then(|| revocation::on_removal(&*old, self.now_seconds())).flatten(),
                 lease: self.ttl_leases.lease(self.objects.store(), registered.strategy.ttl_seconds()).await?,
                 ..Write::default()
             };

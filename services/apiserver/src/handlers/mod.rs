@@ -94,7 +94,7 @@ impl Api {
         let catalog = Arc::new(Catalog::new(Settings::from(&options)));
         let admission_cache = Arc::<AdmissionCache>::default();
         let metrics = Arc::<Metrics>::default();
-        let kubelets = Arc::new(KubeletClients::new(options.kubelets.clone()));
+        let kubelets = Arc::new(KubeletClients::new(options.kubelets.clone(), options.advertise));
         let backends = Backends { objects: objects.clone(), kubelets: kubelets.clone() };
         let requests_max = options.requests_max.saturating_add(options.mutating_requests_max);
         Self {

@@ -9,10 +9,13 @@ use super::Api;
 use crate::{
     api::{RequestContext, Target},
     auth::authorization::{Attributes, Verb},
-    backends::{Endpoint, not_allowed, port_name, reachable},
+    backends::{Endpoint, port_name, reachable},
     kubelet_client,
     status_error::{Result, StatusError},
 };
+
+/// What a kubelet measures. The right to `nodes/stats` suffices for it, as at the kubelet itself.
+const SUMMARY: &str = "/stats/summary";
 
 /// Who answers a proxied request.
 pub struct Backend {
@@ -66,20 +69,34 @@ impl<'a> ProxyTarget<'a> {
 }
 
 impl Api {
-    /// Finds the backend of a request; `target.name` may also name a scheme and a port.
+    /// Finds the backend of a request; `target.name` may also name a scheme and a port. `location` is the clean path there.
     ///
     /// # Errors
     /// 400 for an invalid name or address, 403, 404, 503 if no pod is ready or its kubelet cannot be reached.
-    pub async fn proxy_backend(&self, context: &RequestContext, verb: &str, target: Target<'_>) -> Result<Backend> {
-        self.authorize_attributes(context, &Attributes { verb, ..Attributes::of(Verb::Get, &target) }).await?;
+    pub async fn proxy_backend(
+        &self,
+        context: &RequestContext,
+        verb: &str,
+        target: Target<'_>,
+        location: &str,
+    ) -> Result<Backend> {
         let resource = &target.resource.resource;
+        let attributes = Attributes { verb, ..Attributes::of(Verb::Get, &target) };
+        if let Err(refusal) = self.authorize_attributes(context, &attributes).await {
+            // A name with a port may lead to another server than the kubelet.
+            if (resource.plural.as_str(), verb, location) != ("nodes", "get", SUMMARY) || target.name.contains(':') {
+                return Err(refusal);
+            }
+            let stats = Attributes { subresource: "stats", ..Attributes::of(Verb::Get, &target) };
+            self.authorize_attributes(context, &stats).await.map_err(|_| refusal)?;
+        }
         let requested = ProxyTarget::parse(target.name).ok_or_else(|| {
             StatusError::bad_request(format!("invalid {} request {:?}", resource.singular, target.name))
         })?;
         match resource.plural.as_str() {
             "pods" => self.pod_backend(target.namespace, &requested).await,
             "services" => self.service_backend(target, &requested).await,
-            _ => self.node_backend(&requested).await,
+            _ => self.node_backend(&requested, location).await,
         }
     }
 
@@ -107,17 +124,27 @@ impl Api {
         Ok(Backend::at(is_https, self.backends.pod_of_service(target.namespace, name, &port_name).await?))
     }
 
-    async fn node_backend(&self, requested: &ProxyTarget<'_>) -> Result<Backend> {
+    async fn node_backend(&self, requested: &ProxyTarget<'_>, location: &str) -> Result<Backend> {
         let node: Node = self.backends.read("", requested.name).await?;
         let (host, kubelet_port) = kubelet_client::endpoint(requested.name, &node)?;
         if requested.port.is_empty() || requested.port_number()? == kubelet_port {
-            let address = host.parse().map_err(|_| not_allowed())?;
+            let address = self.kubelets.address(requested.name, &node)?;
+            if is_grpc_method(location) {
+                let why = format!("{location} is not proxied: call a kubelet's gRPC methods at the API server itself");
+                return Err(StatusError::new(403, "Forbidden", why));
+            }
             let route = Route::Kubelet(self.kubelets.channel(requested.name, &node)?);
-            return Ok(Backend { is_https: true, address: SocketAddr::new(address, kubelet_port), route });
+            return Ok(Backend { is_https: true, address, route });
         }
         let address = SocketAddr::new(reachable(host)?, requested.port_number()?);
         Ok(Backend::at(requested.is_https, Endpoint { address, pod: None }))
     }
+}
+
+/// Whether a path begins with a service's name, which has a package. Kubelets trust this server to have authorized each method
+/// by its own verb, and do not look at the HTTP method or the content type.
+fn is_grpc_method(location: &str) -> bool {
+    location.split('/').find(|segment| !segment.is_empty()).is_some_and(|first| first.contains('.'))
 }
 
 impl Backend {

@@ -15,6 +15,8 @@ pub const NODE_LEASES: &str = "/registry/coordination.k8s.io/leases/kube-node-le
 pub const SIGNING_KEYS: &str = "/registry/forestay/signing-keys";
 /// The authority for the certificates that API servers show to aggregated ones, as JSON.
 pub const FRONT_PROXY: &str = "/registry/forestay/front-proxy";
+/// Prefix of revoked client certificates, one key each, as JSON.
+pub const REVOCATIONS: &str = "/registry/forestay/revocations/";
 /// Coordinates compaction; kube-apiserver uses the same key.
 pub const COMPACTION: &str = "compact_rev_key";
 

@@ -91,6 +91,8 @@ pub struct Write {
     pub namespace_key: Option<String>,
     pub allocations: AllocationChanges,
     pub related: Vec<RelatedUpdate>,
+    /// A key that is no object, and its value, which replaces any earlier one.
+    pub record: Option<(String, Bytes)>,
     /// The lease that expires the object; 0 for none.
     pub lease: i64,
 }
@@ -282,6 +284,7 @@ fn transaction(write: &Write) -> TxnRequest {
         success.push(put(key, value.clone(), 0));
     }
     success.extend(write.allocations.release.iter().map(|key| delete(key)));
+    success.extend(write.record.iter().map(|(key, value)| put(key, value.clone(), 0)));
     for RelatedUpdate { key, expected_revision, value } in &write.related {
         compare.push(has_revision(key, *expected_revision));
         success.push(put(key, value.clone(), 0));

@@ -141,12 +141,12 @@ async fn proxying_cluster() -> Cluster {
 pub async fn cluster_with_pod(ca: &Ca, [plain, secure]: [u16; 2]) -> Cluster {
     let hour = std::time::Duration::from_secs(3600);
     let kubelet = Kubelet(Arc::new([(8080, plain), (8443, secure)].into()));
-    let server = ca.issue(&Subject::server("n1", ["127.0.0.1"]), hour).unwrap();
+    let server = ca.issue(&Subject::server("system:node:n1", ["127.0.0.1"]), hour).unwrap();
     let config = server_config(&server, ca.cert_pem(), ClientAuth::Required, &["h2"]).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port().into();
     let healthz = Router::new().route("/healthz", axum::routing::get(async || "ok"));
-    let mut routes = RoutesBuilder::from(healthz);
+    let mut routes = RoutesBuilder::from(healthz.route("/stats/summary", axum::routing::get(async || "measured")));
     routes.add_service(NodeServer::new(kubelet));
     tokio::spawn(process_runtime::grpc::serve(listener, config, routes, Shutdown::new()));
 
@@ -291,6 +291,49 @@ async fn what_cannot_be_reached_is_a_status() {
         403 Forbidden: pods "web" is forbidden: User "system:kube-scheduler" cannot create resource "pods/proxy" in API group "" in the namespace "default"
     "#]]
     .assert_eq(&texts);
+}
+
+#[tokio::test]
+async fn a_node_is_reached_only_at_its_own_kubelet_and_not_at_grpc_methods() {
+    let cluster = proxying_cluster().await;
+    let status = cluster.get::<Node>("", "n1").await.unwrap().status;
+    cluster.create(&named("", "fake", Node { status, ..Node::default() })).await.unwrap();
+    let answer = send(&cluster, "GET", "/nodes/fake/proxy/healthz", "").await;
+    assert!(answer.starts_with("503") && answer.contains(r#"is "system:node:n1", not "system:node:fake""#), "{answer}");
+    for path in
+        ["forestay.node.v1.Images/Remove", "stats/../forestay%2Enode%2Ev1%2ENode/Exec", "/grpc.health.v1.Health/Check"]
+    {
+        let answer = send(&cluster, "GET", &format!("/nodes/n1/proxy/{path}"), "").await;
+        assert!(answer.starts_with("403") && answer.contains("is not proxied"), "{path}: {answer}");
+    }
+}
+
+#[tokio::test]
+async fn the_right_to_stats_reaches_a_kubelets_summary_and_nothing_else() {
+    use proto::k8s::rbac::v1::{ClusterRole, ClusterRoleBinding};
+    let cluster = proxying_cluster().await;
+    let role = "{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: stats}, \
+                rules: [{apiGroups: [''], resources: [nodes/stats], verbs: [get]}]}";
+    let binding = "{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: stats}, \
+                   roleRef: {kind: ClusterRole, name: stats}, subjects: [{kind: User, name: ann}]}";
+    cluster.create(&from_yaml::<ClusterRole>(role)).await.unwrap();
+    cluster.create(&from_yaml::<ClusterRoleBinding>(binding)).await.unwrap();
+    let ask = async |method, path: &str| {
+        let ann = RequestContext { user: "ann".into(), ..Default::default() };
+        send_as(&cluster, ann, method, &format!("/nodes/{path}"), "").await
+    };
+    let mut heads = cluster.api().watch_cache.subscribe();
+    while ask("GET", "n1/proxy/stats/summary").await != "200 measured\n" {
+        tokio::time::timeout(std::time::Duration::from_secs(60), heads.changed()).await.unwrap().unwrap();
+    }
+    for (method, path) in [
+        ("POST", "n1/proxy/stats/summary"),
+        ("GET", "n1/proxy/healthz"),
+        ("GET", "n1/proxy/stats/summary/../../healthz"),
+        ("GET", "n1:9100/proxy/stats/summary"),
+    ] {
+        assert!(ask(method, path).await.starts_with("403"), "{method} {path}");
+    }
 }
 
 #[tokio::test]

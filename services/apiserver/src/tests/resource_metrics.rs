@@ -92,7 +92,7 @@ impl wire::node_server::Node for Kubelet {
 /// A cluster with the node n1, whose kubelet answers, and n2, whose port nobody serves.
 async fn measured_cluster() -> (Cluster, Kubelet) {
     let (ca, hour) = (Ca::create("test").unwrap(), std::time::Duration::from_secs(3600));
-    let server = ca.issue(&Subject::server("n1", ["127.0.0.1"]), hour).unwrap();
+    let server = ca.issue(&Subject::server("system:node:n1", ["127.0.0.1"]), hour).unwrap();
     let client = ca.issue(&Subject::client("apiserver", &["system:masters"]), hour).unwrap();
     let tls = ClientTls { ca_pem: ca.cert_pem().to_owned(), identity: Some(client) };
     let cluster = cluster_with(Options { kubelets: Some(tls), ..Options::default() }).await;

@@ -13,6 +13,7 @@ use process_runtime::tls::Peer;
 use self::impersonation::Impersonation;
 use super::{
     authorization::is_anonymous,
+    revocation::Revocations,
     tokens::{
         oidc::{OidcIssuer, OidcOptions},
         signing_keys::SigningKeys,
@@ -69,6 +70,7 @@ impl Default for AuthenticationOptions {
 pub(crate) struct Authentication {
     pub options: AuthenticationOptions,
     pub keys: SigningKeys,
+    pub revocations: Revocations,
     pub verified: VerifiedTokens,
     pub oidc: Option<OidcIssuer>,
 }
@@ -76,7 +78,8 @@ pub(crate) struct Authentication {
 impl Authentication {
     pub fn new(options: AuthenticationOptions, store: Arc<dyn Store>) -> Self {
         Self {
-            keys: SigningKeys::new(store),
+            keys: SigningKeys::new(store.clone()),
+            revocations: Revocations::new(store),
             verified: VerifiedTokens::default(),
             oidc: options.oidc.clone().map(OidcIssuer::new),
             options,

@@ -96,7 +96,8 @@ impl Claims {
         if now.saturating_sub(LEEWAY_SECONDS) > self.exp {
             return Err(unauthorized("the token has expired: request a new one"));
         }
-        if now.saturating_add(LEEWAY_SECONDS) < self.nbf.max(self.iat) {
+        // A pod cannot ask for another token when the clock is set back, and this one ends with the pod anyway.
+        if self.kubernetes.pod.is_none() && now.saturating_add(LEEWAY_SECONDS) < self.nbf.max(self.iat) {
             let why = "the token is not valid yet: the clocks of the masters differ, or this one's is wrong";
             return Err(unauthorized(why));
         }
@@ -172,7 +173,9 @@ mod tests {
 
     #[test]
     fn a_token_is_valid_from_its_issue_to_its_end_with_a_minute_for_clocks() {
-        let claims = claims();
+        assert!(claims().check_times(0).is_ok(), "a pod's token from a clock that was ahead");
+        let mut claims = claims();
+        claims.kubernetes.pod = None;
         let is_valid = |now| claims.check_times(now).is_ok();
         assert_eq!([939, 940, 4660, 4661].map(is_valid), [false, true, true, false]);
         assert!(!is_valid(i64::MIN) && !is_valid(i64::MAX));

@@ -37,8 +37,8 @@ pub async fn serve(
     mut parts: Parts,
     body: &mut Body,
 ) -> Result<Response> {
-    let backend = api.proxy_backend(context, verb(&parts.method, path)?, path.target()).await?;
     let location = location(&path.proxied)?;
+    let backend = api.proxy_backend(context, verb(&parts.method, path)?, path.target(), &location).await?;
     api.admit_proxy(context, path.target(), &location).await?;
     let client = if headers::is_upgrade(&parts.headers) { parts.extensions.remove::<OnUpgrade>() } else { None };
     if client.is_none() && location.is_empty() && matches!(parts.method, Method::GET | Method::HEAD) {

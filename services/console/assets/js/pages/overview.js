@@ -99,7 +99,8 @@ function firstSteps(app) {
  */
 function nodeDisks(app, nodes) {
   const ready = nodes.filter(isReady).sort((a, b) => Number(hasDiskPressure(b)) - Number(hasDiskPressure(a)));
-  const asked = app.cluster.may("get", NODES, "", "proxy") ? ready.slice(0, MEASURED_NODES) : [];
+  const mayAsk = app.cluster.may("get", NODES, "", "stats") || app.cluster.may("get", NODES, "", "proxy");
+  const asked = mayAsk ? ready.slice(0, MEASURED_NODES) : [];
   const stats = app.cluster.nodeStats(asked.map(({ metadata }) => metadata.name));
   const warnings = nodes.flatMap((node) => {
     const { name } = node.metadata;

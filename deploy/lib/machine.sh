@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # What the scripts of this repository share: packages, a Rust toolchain, the build's folder, Docker.
 # Sourced, not run. Every step says what it does and how long it took.
 
@@ -59,6 +60,12 @@ need_rust() {
     need_packages rustc-web cargo-web
     hash -r
     rust_is_new_enough || fail "Rust $(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$root/Cargo.toml") or newer is needed; found: $(rustc --version 2>&1). Debian's security suite has it as rustc-web and cargo-web; rustup has it too"
+}
+
+# need_node: a distribution's npm is large and may be another than the one in use: only what is missing is installed.
+need_node() {
+    command -v node >/dev/null || need_packages nodejs
+    command -v npm >/dev/null || need_packages npm
 }
 
 # The beginning of the names of GCC and binutils, where they are those for another architecture than this machine's.

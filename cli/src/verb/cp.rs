@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File},
     io::{self, Read, Write},
+    ops::ControlFlow,
     path::{Component, Path, PathBuf},
 };
 
@@ -17,6 +18,7 @@ use tokio::sync::mpsc;
 use super::{
     exec::open,
     logs::{container_of, pod_of},
+    tar_entries,
 };
 use crate::{output::Streams, session::Session};
 
@@ -221,13 +223,10 @@ fn relative(path: &Path) -> PathBuf {
 /// name. Returns links and paths that would lead elsewhere: they are skipped.
 fn unpack(archive: impl Read, prefix: &Path, destination: &Path) -> anyhow::Result<Vec<String>> {
     let mut skipped = Vec::new();
-    for entry in tar::Archive::new(archive).entries()? {
-        let mut entry = entry?;
-        let stored = entry.path()?.into_owned();
+    tar_entries::for_each(archive, |stored, kind, content| {
         let is_safe = !stored.components().any(|part| part == Component::ParentDir);
-        let inner = relative(&stored);
+        let inner = relative(stored);
         let inner = inner.strip_prefix(prefix).map_err(|_| anyhow!("tar contents corrupted: {}", stored.display()))?;
-        let kind = entry.header().entry_type();
         let path = match prefix.file_name() {
             _ if !inner.as_os_str().is_empty() => destination.join(inner),
             Some(name) if !kind.is_dir() && destination.is_dir() => destination.join(name),
@@ -235,17 +234,16 @@ fn unpack(archive: impl Read, prefix: &Path, destination: &Path) -> anyhow::Resu
         };
         if !is_safe || !(kind.is_file() || kind.is_dir()) {
             skipped.push(format!("{:?}: it is no file or folder below the destination", stored.display().to_string()));
-            continue;
-        }
-        if kind.is_dir() {
+        } else if kind.is_dir() {
             fs::create_dir_all(&path)?;
-            continue;
+        } else {
+            if let Some(folder) = path.parent() {
+                fs::create_dir_all(folder)?;
+            }
+            io::copy(content, &mut File::create(&path).with_context(|| format!("create {}", path.display()))?)?;
         }
-        if let Some(folder) = path.parent() {
-            fs::create_dir_all(folder)?;
-        }
-        io::copy(&mut entry, &mut File::create(&path).with_context(|| format!("create {}", path.display()))?)?;
-    }
+        Ok(ControlFlow::Continue(()))
+    })?;
     Ok(skipped)
 }
 
@@ -337,5 +335,18 @@ mod tests {
         assert_eq!(fs::read_to_string(destination.join("css/a.css")).unwrap(), "a");
         assert_eq!(skipped, [r#""srv/link": it is no file or folder below the destination"#]);
         assert!(unpack(archive.as_slice(), Path::new("other"), &destination).is_err());
+    }
+
+    #[test]
+    fn damaged_archives_write_nothing_outside_the_destination() {
+        let samples = [tar_entries::tests::archive(&[("srv/a/b", "text"), ("srv/c", "")])];
+        let folder = tempfile::tempdir().unwrap();
+        let destination = folder.path().join("copy");
+        fs::create_dir(&destination).unwrap();
+        fuzzing::fuzz(&samples, &["../", "/", "srv/../", "1", "2", "5"], |bytes| {
+            let unpacked = unpack(tar_entries::tests::with_checksums(bytes).as_slice(), Path::new("srv"), &destination);
+            assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+            unpacked.is_ok()
+        });
     }
 }

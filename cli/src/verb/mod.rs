@@ -48,3 +48,4 @@ pub mod why;
 mod custom_resources;
 #[cfg(test)]
 pub mod fixture;
+mod tar_entries;

@@ -4,6 +4,7 @@ use std::{
     collections::BTreeSet,
     fs::{self, File},
     io::{self, Read, Write},
+    ops::ControlFlow,
     path::{Path, PathBuf},
 };
 
@@ -12,12 +13,17 @@ use flate2::read::MultiGzDecoder;
 use serde_json::{Value, json};
 use tempfile::{NamedTempFile, TempDir};
 
+use crate::verb::tar_entries;
+
 /// The first bytes of a gzip file.
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 /// An index may refer to indexes.
 const INDEX_DEPTH_MAX: usize = 4;
 /// Manifests and configurations are small.
 const MANIFEST_BYTES_MAX: u64 = 16 << 20;
+/// Each image of a layout may name the same large manifest.
+const IMAGES_MAX: usize = 1000;
+const LAYERS_MAX: usize = 1000;
 
 /// One file or folder with images.
 #[derive(Debug)]
@@ -61,22 +67,19 @@ impl Archive {
             ensure!(path.join("index.json").is_file(), "the folder is no OCI layout: it has no index.json");
             return Ok(Self::Layout { folder: path.to_owned(), name, _temporary: None });
         }
-        let mut has_index = false;
-        for entry in tar::Archive::new(reader(path)?).entries()? {
-            let entry = entry.context("it is no tar archive")?;
-            let entry = entry.path()?;
-            match entry.strip_prefix("./").unwrap_or(&entry).to_str() {
-                Some("manifest.json") => {
-                    ensure!(name.is_none(), "--name is for images in the OCI layout; these have names");
-                    return Ok(Self::Saved { path: path.to_owned(), _temporary: temporary });
-                }
-                Some("index.json") => has_index = true,
-                _ => {}
-            }
+        let (mut has_index, mut has_manifest) = (false, false);
+        tar_entries::for_each(reader(path)?, |entry, _, _| {
+            has_index |= inner_name(entry) == "index.json";
+            has_manifest = inner_name(entry) == "manifest.json";
+            Ok(if has_manifest { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        if has_manifest {
+            ensure!(name.is_none(), "--name is for images in the OCI layout; these have names");
+            return Ok(Self::Saved { path: path.to_owned(), _temporary: temporary });
         }
         ensure!(has_index, "it holds no image: there is neither a manifest.json nor an index.json in it");
         let folder = tempfile::tempdir()?;
-        tar::Archive::new(reader(path)?).unpack(folder.path())?;
+        unpack_layout(reader(path)?, folder.path())?;
         Ok(Self::Layout { folder: folder.path().to_owned(), name, _temporary: Some(folder) })
     }
 
@@ -93,6 +96,26 @@ impl Archive {
             }
         }
     }
+}
+
+fn inner_name(entry: &Path) -> &str {
+    entry.strip_prefix("./").unwrap_or(entry).to_str().unwrap_or_default()
+}
+
+/// Unpacks the index and the blobs. Links are left out: they would have files of this machine sent to nodes.
+fn unpack_layout(archive: impl Read, folder: &Path) -> anyhow::Result<()> {
+    tar_entries::for_each(archive, |entry, kind, content| {
+        let name = inner_name(entry);
+        let digest = name.strip_prefix("blobs/").and_then(|digest| digest.split_once('/'));
+        let is_needed =
+            name == "index.json" || digest.is_some_and(|(algorithm, hex)| is_word(algorithm) && is_word(hex));
+        if is_needed && kind.is_file() {
+            let path = folder.join(name);
+            fs::create_dir_all(path.parent().unwrap_or(folder))?;
+            io::copy(content, &mut File::create(path)?)?;
+        }
+        Ok(ControlFlow::Continue(()))
+    })
 }
 
 /// Reads a file, which may be compressed.
@@ -137,6 +160,7 @@ fn images(folder: &Path, architecture: &str, given: Option<&str>) -> anyhow::Res
     let index = read_json(&folder.join("index.json"))?;
     let entries = index["manifests"].as_array().map(Vec::as_slice).unwrap_or_default();
     ensure!(!entries.is_empty(), "the layout holds no image");
+    ensure!(entries.len() <= IMAGES_MAX, "the layout has more than {IMAGES_MAX} images: split it");
     ensure!(
         given.is_none() || entries.len() == 1,
         "--name needs a layout with one image; this one has {}",
@@ -150,6 +174,7 @@ fn images(folder: &Path, architecture: &str, given: Option<&str>) -> anyhow::Res
         let manifest = manifest(folder, entry, architecture, INDEX_DEPTH_MAX)?;
         let manifest = manifest.with_context(|| format!("{name} is not there for linux/{architecture}"))?;
         let layers = manifest["layers"].as_array().map(Vec::as_slice).unwrap_or_default();
+        ensure!(layers.len() <= LAYERS_MAX, "{name} has more than {LAYERS_MAX} layers, which no node can run");
         let layers = layers.iter().map(blob).collect::<anyhow::Result<_>>()?;
         images.push(OciImage { name, config: blob(&manifest["config"])?, layers });
     }
@@ -181,17 +206,24 @@ fn manifest(folder: &Path, descriptor: &Value, architecture: &str, depth: usize)
 /// The path of a blob below the layout's folder.
 fn blob(descriptor: &Value) -> anyhow::Result<String> {
     let digest = descriptor["digest"].as_str().unwrap_or_default();
-    let is_word = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric());
     match digest.split_once(':') {
         Some((algorithm, hex)) if is_word(algorithm) && is_word(hex) => Ok(format!("blobs/{algorithm}/{hex}")),
         _ => bail!("the layout has an invalid digest: {digest:?}"),
     }
 }
 
+/// Whether it can be the algorithm or the value of a digest.
+fn is_word(text: &str) -> bool {
+    const LENGTH_MAX: usize = 128;
+    (1..=LENGTH_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
+}
+
 fn read_json(path: &Path) -> anyhow::Result<Value> {
     let context = || format!("read {}", path.display());
-    let size = fs::metadata(path).with_context(context)?.len();
-    ensure!(size <= MANIFEST_BYTES_MAX, "{} is too large for a manifest: {size} bytes", path.display());
+    let found = fs::metadata(path).with_context(context)?;
+    // Devices and pipes have no size, and may have no end.
+    ensure!(found.is_file(), "{} is no regular file", path.display());
+    ensure!(found.len() <= MANIFEST_BYTES_MAX, "{} is too large for a manifest: {} bytes", path.display(), found.len());
     serde_json::from_slice(&fs::read(path).with_context(context)?).with_context(context)
 }
 
@@ -274,5 +306,54 @@ pub mod tests {
         fs::write(&file, "no archive, but long enough to be read as one".repeat(20)).unwrap();
         assert!(open(&file).is_err());
         assert!(blob(&json!({ "digest": "sha256:../../etc/passwd" })).is_err());
+    }
+
+    const INDEX: &str = r#"{"manifests":[{"digest":"sha256:b","annotations":{"io.containerd.image.name":"web:1"}}]}"#;
+    const MANIFEST: &str = r#"{"config":{"digest":"sha256:c"},"layers":[{"digest":"sha256:c"}]}"#;
+
+    /// What is sent to a node for an archive.
+    fn sent(archive: &[u8]) -> anyhow::Result<Vec<u8>> {
+        let mut file = NamedTempFile::new()?;
+        file.write_all(archive)?;
+        let mut written = Vec::new();
+        Archive::open_temporary(file, None)?.source("amd64")?.write_to(&mut written)?;
+        Ok(written)
+    }
+
+    #[test]
+    fn a_link_in_an_archive_sends_no_file_of_this_machine() {
+        let secret = NamedTempFile::new().unwrap();
+        let mut builder = tar::Builder::new(Vec::new());
+        let mut header = tar::Header::new_gnu();
+        header.set_entry_type(tar::EntryType::Symlink);
+        header.set_size(0);
+        builder.append_link(&mut header, "blobs/sha256/c", secret.path()).unwrap();
+        let rest = tar_entries::tests::archive(&[("index.json", INDEX), ("blobs/sha256/b", MANIFEST)]);
+        let refused = sent(&[builder.get_ref().as_slice(), &rest].concat()).unwrap_err();
+        assert_eq!(refused.to_string(), "blobs/sha256/c is missing in the layout");
+    }
+
+    #[test]
+    fn damaged_archives_of_images_are_sent_or_refused() {
+        let layout = [("index.json", INDEX), ("blobs/sha256/b", MANIFEST), ("blobs/sha256/c", "{}")];
+        let samples = [&layout[..], &[("manifest.json", "[]")]].map(tar_entries::tests::archive);
+        fuzzing::fuzz(&samples, &["../", "blobs/", "sha256:b", "\"manifests\":", "2", "L"], |bytes| {
+            sent(&tar_entries::tests::with_checksums(bytes)).is_ok()
+        });
+    }
+
+    #[test]
+    fn damaged_indexes_and_manifests_are_read_or_refused() {
+        let nested = r#"{"manifests":[{"digest":"sha256:d","platform":{"os":"linux","architecture":"amd64"}}]}"#;
+        let folder = tempfile::tempdir().unwrap();
+        put(folder.path(), "d", MANIFEST);
+        let samples = [MANIFEST, nested].map(|blob| format!("{INDEX}\n{blob}"));
+        fuzzing::fuzz(&samples, &["sha256:b", "../", "null", "\"manifests\":[],"], |bytes| {
+            let text = String::from_utf8_lossy(bytes);
+            let (index, blob) = text.split_once('\n').unwrap_or((INDEX, &text));
+            fs::write(folder.path().join("index.json"), index).unwrap();
+            put(folder.path(), "b", blob);
+            images(folder.path(), "amd64", None).is_ok()
+        });
     }
 }

@@ -36,7 +36,7 @@ use proto::{
             Container, Event, Node, Pod, PodSpec, PodTemplateSpec, ReplicationController, ReplicationControllerSpec,
             ResourceQuota, ResourceQuotaSpec, Service, ServicePort, ServiceSpec, Toleration,
         },
-        meta::v1::ObjectMeta,
+        meta::v1::{DeleteOptions, ObjectMeta},
         resource::Quantity,
     },
 };
@@ -241,6 +241,54 @@ async fn the_controllers_explain_their_plans_over_grpc() {
     let mut by_node = controllers_of(&cluster.settings, &Holder::Node("n1".into()));
     let refused = by_node.explain(request("node", "", "n1")).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_controller_writes_as_its_own_account() {
+    let folder = tempfile::tempdir().unwrap();
+    let log = folder.path().join("audit.log");
+    let cluster = Cluster::start(&[&format!("--audit-log-path={}", log.display())]).await;
+    let client = &cluster.client;
+    client.create(&controller(1)).await.unwrap();
+    let ports = vec![ServicePort { port: 80, ..ServicePort::default() }];
+    let spec = ServiceSpec { selector: labels("web"), ports, ..ServiceSpec::default() };
+    client.create(&Service { metadata: pod("web").metadata, spec: Some(spec), status: None }).await.unwrap();
+    eventually("there is a pod", || async { pods_of(client, "app=web").await.pop() }).await;
+    let background = DeleteOptions { propagation_policy: Some("Background".into()), ..DeleteOptions::default() };
+    client.delete::<ReplicationController>("default", "web", background).await.unwrap();
+
+    let writes = || {
+        let lines = fs::read_to_string(&log).unwrap_or_default();
+        let events = lines.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
+        let events = events.filter(|event| event["user"]["username"] == "system:kube-controller-manager");
+        let write = |event: serde_json::Value| {
+            assert_ne!(event["responseStatus"]["code"], 403, "{event}");
+            let account = event["impersonatedUser"]["username"].as_str().unwrap_or("itself");
+            let (verb, resource) = (event["verb"].as_str()?, event["objectRef"]["resource"].as_str()?);
+            let account = account.trim_start_matches("system:serviceaccount:kube-system:");
+            (!matches!(verb, "get" | "list" | "watch")).then(|| format!("{account} {verb} {resource}"))
+        };
+        events.filter_map(write).collect::<HashSet<String>>()
+    };
+    let expected = [
+        "endpointslice-controller create endpoints",
+        "generic-garbage-collector delete pods",
+        "node-controller update nodes",
+        "replication-controller create events",
+        "replication-controller create pods",
+        "service-account-controller create configmaps",
+    ];
+    let written = eventually("the audit log has the controllers' writes", || async {
+        Some(writes()).filter(|written| expected.iter().all(|write| written.contains(*write)))
+    })
+    .await;
+    assert!(written.iter().all(|write| !write.starts_with("itself") || write.ends_with(" leases")), "{written:?}");
+
+    // Without this note API servers would take the leader for an older one, and give it the rights of all controllers.
+    let lease = client.get::<Lease>("kube-system", "kube-controller-manager").await.unwrap();
+    let renewed = lease.spec.as_ref().unwrap().renew_time.unwrap().seconds;
+    assert!(lease.meta().annotations["forestay.dev/renewed-by"].ends_with(&format!("@{renewed}")), "{lease:?}");
     cluster.stop().await.unwrap();
 }
 

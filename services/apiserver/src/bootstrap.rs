@@ -29,6 +29,7 @@ use crate::{
         Api,
         guaranteed_update::{UpdateRequest, UpdateScope},
     },
+    older_masters,
     registry::SYSTEM_CLASSES,
     service_addresses,
     status_error::{Result, StatusError},
@@ -49,11 +50,12 @@ const DNS_PORT: i32 = 53;
 /// Creates and repairs these objects until the server stops.
 pub async fn run(api: Arc<Api>) {
     let (mut lease, mut retry, mut has_default_roles) = (0, RETRY, false);
+    let mut has_older_masters = None;
     if api.options.advertise.is_some_and(|(address, _)| address.is_loopback()) {
         warn!("the advertised address is a loopback address: this apiserver is no endpoint of the kubernetes Service");
     }
     loop {
-        let pause = match reconcile(&api, &mut lease, &mut has_default_roles).await {
+        let pause = match reconcile(&api, &mut lease, &mut has_default_roles, &mut has_older_masters).await {
             Ok(()) => RENEWAL,
             Err(error) => {
                 debug!(%error, "cannot create the system objects yet, trying again");
@@ -72,7 +74,12 @@ pub async fn run(api: Arc<Api>) {
     }
 }
 
-async fn reconcile(api: &Api, lease: &mut i64, has_default_roles: &mut bool) -> Result<()> {
+async fn reconcile(
+    api: &Api,
+    lease: &mut i64,
+    has_default_roles: &mut bool,
+    has_older_masters: &mut Option<bool>,
+) -> Result<()> {
     for name in NAMESPACES {
         let mut namespace = Namespace::default();
         namespace.meta_mut().name = (*name).to_owned();
@@ -99,6 +106,10 @@ async fn reconcile(api: &Api, lease: &mut i64, has_default_roles: &mut bool) -> 
     let advertised = api.options.advertise.filter(|(address, _)| !address.is_loopback());
     if let Some((address, port)) = advertised {
         renew_endpoint(api, SocketAddr::new(address, port), lease).await?;
+    }
+    if let Err(error) = older_masters::follow(api, has_older_masters).await {
+        // The rest does not depend on it.
+        warn!(%error, "cannot set the rights of the controller manager, trying again");
     }
     let apiservers = running_apiservers(api).await?;
     ensure(api, service(api, apiservers.first().copied()), |desired, found| {
@@ -209,7 +220,7 @@ async fn renew_endpoint(api: &Api, own: SocketAddr, lease: &mut i64) -> Result<(
     let granted = store.lease_grant(LEASE_SECONDS).await.map_err(store_error)?;
     let put = PutRequest {
         key: format!("{}{own}", keys::MASTER_LEASES).into(),
-        value: own.to_string().into(),
+        value: older_masters::registration(own).into(),
         lease: granted,
         ..PutRequest::default()
     };

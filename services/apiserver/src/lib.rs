@@ -30,6 +30,7 @@ mod kubelet_client;
 mod kubelet_stats;
 mod metrics;
 mod middleware;
+mod older_masters;
 mod options;
 pub mod registry;
 mod request_info;

@@ -114,7 +114,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
         let controllers = Tasks::of(&shutdown);
         if let Some(catalog) = catalog(&client, term.over()).await {
             let changes = ResourceChanges::default();
-            let managers = Arc::new(start(&options, &catalog, &changes, &client, &controllers, &term));
+            let managers = Arc::new(start(&options, &catalog, &changes, &client, &controllers, &term)?);
             explain_service.show(managers.clone());
             let following = discovery::follow(client.clone(), catalog, managers, changes, term.over().clone());
             controllers.spawn("discovery", following);
@@ -131,6 +131,9 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
 /// The list of controllers.
 ///
 /// Two streams: one of whole objects, and one of all resources' metadata for what follows ownership and namespaces.
+///
+/// The process's own identity fills the caches. Each controller writes as a service account in `kube-system`, which the API server's
+/// default roles must let it impersonate, and give its rights.
 fn start(
     options: &Options,
     catalog: &Arc<Catalog>,
@@ -138,47 +141,64 @@ fn start(
     client: &Client,
     tasks: &Tasks,
     term: &Term,
-) -> Vec<Running> {
+) -> Result<Vec<Running>, api_client::Error> {
+    let account = |name: &str| client.clone().acting_as(&format!("system:serviceaccount:kube-system:{name}"));
+    // These also read with theirs.
+    let (autoscaler, certificates) = (account("horizontal-pod-autoscaler")?, account("certificate-controller")?);
+    let (disruption, namespaces) = (account("disruption-controller")?, account("namespace-controller")?);
+    let (tokens, signer) = (account("tokens-controller")?, account("bootstrap-signer")?);
     let resources = catalog.all();
     let manager = || {
         let manager = Manager::new(client.clone(), options.clock.clone()).not_older_than(term.revision());
         manager.with_resources(&resources)
     };
     let objects = manager()
-        .with(Replicas::<ReplicationController>::default())
-        .with(Replicas::<ReplicaSet>::default())
-        .with(Deployments::default())
-        .with(StatefulSets)
-        .with(DaemonSets::default())
-        .with(Jobs::default())
-        .with(OrphanedJobPods)
-        .with(CronJobs)
-        .with(Autoscalers::new(client.clone(), catalog.clone()))
-        .with(CertificateRequests::new(client.clone(), options.authority.clone(), options.certificate_lifetime))
-        .with(Nodes::new(options.node_monitor_grace, options.eviction_after))
-        .with(PodCidrs { network: options.pod_cidr, prefix: options.node_prefix })
-        .with(EndpointsOfServices)
-        .with(ServiceCidrs)
-        .with(LoadBalancers { pool: options.load_balancer_addresses.as_slice().into() })
-        .with(Claims)
-        .with(Volumes)
-        .with(EphemeralClaims)
-        .with(PodResourceClaims)
-        .with(ResourceClaims)
-        .with(Attachments::default())
-        .with(AttributesClasses)
-        .with(ResourceQuotas { catalog: catalog.clone() })
-        .with(DisruptionBudgets::new(client.clone(), catalog.clone()))
-        .with(CustomResources::new(changes.clone()))
-        .with(AggregatedClusterRoles)
-        .with(PodGarbage { ended_pods_max: podgc::ENDED_PODS_MAX })
-        .with(TokenSecrets::new(client.clone()))
-        .with(BootstrapSigner::new(client.clone()))
-        .with(ServiceAccounts { root_ca_pem: options.root_ca_pem.as_str().into() });
+        .with_client(account("replication-controller")?, Replicas::<ReplicationController>::default())
+        .with_client(account("replicaset-controller")?, Replicas::<ReplicaSet>::default())
+        .with_client(account("deployment-controller")?, Deployments::default())
+        .with_client(account("statefulset-controller")?, StatefulSets)
+        .with_client(account("daemon-set-controller")?, DaemonSets::default())
+        .with_client(account("job-controller")?, Jobs::default())
+        .with_client(account("job-controller")?, OrphanedJobPods)
+        .with_client(account("cronjob-controller")?, CronJobs)
+        .with_client(autoscaler.clone(), Autoscalers::new(autoscaler, catalog.clone()))
+        .with_client(
+            certificates.clone(),
+            CertificateRequests::new(certificates, options.authority.clone(), options.certificate_lifetime),
+        )
+        .with_client(account("node-controller")?, Nodes::new(options.node_monitor_grace, options.eviction_after))
+        .with_client(account("node-controller")?, PodCidrs { network: options.pod_cidr, prefix: options.node_prefix })
+        .with_client(account("endpointslice-controller")?, EndpointsOfServices)
+        .with_client(account("service-cidrs-controller")?, ServiceCidrs)
+        .with_client(
+            account("service-controller")?,
+            LoadBalancers { pool: options.load_balancer_addresses.as_slice().into() },
+        )
+        .with_client(account("persistent-volume-binder")?, Claims)
+        .with_client(account("persistent-volume-binder")?, Volumes)
+        .with_client(account("ephemeral-volume-controller")?, EphemeralClaims)
+        .with_client(account("resource-claim-controller")?, PodResourceClaims)
+        .with_client(account("resource-claim-controller")?, ResourceClaims)
+        .with_client(account("attachdetach-controller")?, Attachments::default())
+        .with_client(account("volumeattributesclass-protection-controller")?, AttributesClasses)
+        .with_client(account("resourcequota-controller")?, ResourceQuotas { catalog: catalog.clone() })
+        .with_client(disruption.clone(), DisruptionBudgets::new(disruption, catalog.clone()))
+        .with_client(account("customresourcedefinition-controller")?, CustomResources::new(changes.clone()))
+        .with_client(account("clusterrole-aggregation-controller")?, AggregatedClusterRoles)
+        .with_client(account("pod-garbage-collector")?, PodGarbage { ended_pods_max: podgc::ENDED_PODS_MAX })
+        .with_client(tokens.clone(), TokenSecrets::new(tokens))
+        .with_client(signer.clone(), BootstrapSigner::new(signer))
+        .with_client(
+            account("service-account-controller")?,
+            ServiceAccounts { root_ca_pem: options.root_ca_pem.as_str().into() },
+        );
     let metadata = manager()
-        .with(Namespaces::new(client.clone(), catalog.clone(), changes.clone(), options.namespace_deletion_grace))
-        .with(Garbage::new(catalog.clone()));
-    vec![objects.start(COMPONENT, tasks, term.over().clone()), metadata.start(COMPONENT, tasks, term.over().clone())]
+        .with_client(
+            namespaces.clone(),
+            Namespaces::new(namespaces, catalog.clone(), changes.clone(), options.namespace_deletion_grace),
+        )
+        .with_client(account("generic-garbage-collector")?, Garbage::new(catalog.clone()));
+    Ok([objects, metadata].map(|manager| manager.start(COMPONENT, tasks, term.over().clone())).into())
 }
 
 /// Asks the server for its resources until it answers; none once shut down.

@@ -2,8 +2,11 @@
 
 use std::{
     any::Any,
-    collections::{BTreeMap, BTreeSet, HashMap},
-    sync::Arc,
+    collections::{BTreeMap, HashMap},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use parking_lot::RwLock;
@@ -110,8 +113,10 @@ pub struct AdmissionCache {
     quotas: RwLock<HashMap<String, BTreeMap<String, Quota>>>,
     /// By the field number of the kind in `Object`.
     objects: RwLock<HashMap<u32, ObjectsByName>>,
-    /// Nodes that refuse pods with a token.
-    nodes_without_tokens: RwLock<BTreeSet<String>>,
+    /// Nodes that refuse pods with a token, and whether each is ready.
+    nodes_without_tokens: RwLock<BTreeMap<String, bool>>,
+    /// See [`crate::older_masters`].
+    pub has_older_masters: AtomicBool,
     /// Node -> the labels that its pods get. Only nodes that have such labels.
     topology: RwLock<HashMap<String, Arc<topology::Labels>>>,
 }
@@ -141,8 +146,9 @@ impl AdmissionCache {
         let nodes_prefix = format!("{}nodes/", keys::ROOT);
         let (nodes, _) = list_all(objects, &nodes_prefix, revision).await?;
         let without_tokens = nodes.iter().filter(|entry| service_account::lacks_tokens(&entry.raw));
-        *self.nodes_without_tokens.write() =
-            without_tokens.map(|entry| entry.key[nodes_prefix.len()..].to_owned()).collect();
+        let without_tokens = without_tokens
+            .map(|entry| (entry.key[nodes_prefix.len()..].to_owned(), service_account::is_ready(&entry.raw)));
+        *self.nodes_without_tokens.write() = without_tokens.collect();
         let topology = nodes
             .iter()
             .map(|entry| (entry.key[nodes_prefix.len()..].to_owned(), Arc::new(topology::labels(&entry.raw))));
@@ -268,21 +274,26 @@ impl AdmissionCache {
         }
         let topology = event.object().map(|node| topology::labels(&node.raw));
         self.set_topology(&event.name, topology.unwrap_or_default());
-        let lacks_tokens = event.object().is_some_and(|node| service_account::lacks_tokens(&node.raw));
+        let without_tokens = event.object().filter(|node| service_account::lacks_tokens(&node.raw));
+        let is_ready = without_tokens.map(|node| service_account::is_ready(&node.raw));
         // Nodes change often, and hardly ever this.
-        if lacks_tokens != self.nodes_without_tokens.read().contains(&event.name) {
+        if is_ready != self.nodes_without_tokens.read().get(&event.name).copied() {
             let mut nodes = self.nodes_without_tokens.write();
-            if lacks_tokens {
-                nodes.insert(event.name.clone())
-            } else {
-                nodes.remove(&event.name)
+            match is_ready {
+                Some(is_ready) => nodes.insert(event.name.clone(), is_ready),
+                None => nodes.remove(&event.name),
             };
         }
     }
 
-    /// Whether pods can mount tokens on all nodes.
-    pub fn all_nodes_have_tokens(&self) -> bool {
-        self.nodes_without_tokens.read().is_empty()
+    /// Whether a pod on this node can mount a token. A pod without a node can, and loses it if it is bound to a node that refuses
+    /// it; so a node's report of its version counts for its own pods alone. Only older masters would bind the pod as it is.
+    pub fn allows_token(&self, node: &str) -> bool {
+        let nodes = self.nodes_without_tokens.read();
+        if !node.is_empty() {
+            return !nodes.contains_key(node);
+        }
+        !(self.has_older_masters.load(Ordering::Relaxed) && nodes.values().any(|is_ready| *is_ready))
     }
 
     fn observe_quota(&self, event: &Event) {

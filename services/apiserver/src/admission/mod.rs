@@ -7,8 +7,10 @@ mod cache;
 mod caller;
 pub(crate) mod certificate_requester;
 pub(crate) mod certificate_signer;
+mod claim_status;
 pub(crate) mod deadline;
 mod default_ingress_class;
+mod deny_external_ips;
 mod device_access;
 pub(crate) mod disruption_budget;
 pub(crate) mod dynamic;
@@ -103,7 +105,9 @@ impl Admission<'_> {
         for range in self.cache.list::<LimitRange>(namespace) {
             limit_ranger::set_defaults(&range, pod);
         }
-        if !pod.metadata.as_ref().is_some_and(|meta| meta.annotations.contains_key(MIRROR_POD)) {
+        if pod.metadata.as_ref().is_some_and(|meta| meta.annotations.contains_key(MIRROR_POD)) {
+            service_account::check_mirror(pod).map_err(forbid)?;
+        } else {
             let account = service_account::set_default(pod);
             let found = if account == service_account::DEFAULT {
                 // It may be missing for good: no reason to read the store for each pod.
@@ -112,7 +116,7 @@ impl Admission<'_> {
                 self.cache.find::<ServiceAccount>(self.objects, namespace, &account).await?
             };
             service_account::mutate(pod, namespace, found.as_deref()).map_err(forbid)?;
-            if self.cache.all_nodes_have_tokens() {
+            if self.cache.allows_token(&model::pod::spec(pod).node_name) {
                 service_account::mount_token(pod, found.as_deref(), &meta::generate_name(""));
             }
         }
@@ -191,6 +195,13 @@ impl Admission<'_> {
 }
 
 impl Admission<'_> {
+    /// ServiceAccount: takes the token from a pod that was just bound, if its kubelet would refuse it.
+    pub fn adapt_to_node(&self, pod: &mut Pod) {
+        if !self.cache.allows_token(&model::pod::spec(pod).node_name) {
+            service_account::unmount_token(pod);
+        }
+    }
+
     /// The labels that pods of a node get.
     pub fn topology(&self, node: &str) -> Option<Arc<topology::Labels>> {
         if node.is_empty() { None } else { self.cache.topology(node) }

@@ -95,11 +95,11 @@ fn check_create(node: &str, object: &dyn AnyObject, resource: &ResourceInfo) -> 
             return Err(format!("can only create a node CSR with CN={own}"));
         }
     }
-    match resource.resource.plural.as_str() {
-        "leases" if name != node => {
+    match (resource.resource.group.as_str(), resource.resource.plural.as_str()) {
+        ("coordination.k8s.io", "leases") if name != node => {
             Err("can only access node lease with the same name as the requesting node".to_owned())
         }
-        "csinodes" if name != node => {
+        ("storage.k8s.io", "csinodes") if name != node => {
             Err("can only access CSINode with the same name as the requesting node".to_owned())
         }
         _ => Ok(()),

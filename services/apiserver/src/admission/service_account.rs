@@ -10,7 +10,10 @@ use proto::k8s::core::v1::{
     ServiceAccountTokenProjection, Volume, VolumeMount, VolumeProjection, VolumeSource,
 };
 
-use crate::storage::protobuf_field;
+use crate::{
+    auth::node::{self, UsedKind},
+    storage::protobuf_field,
+};
 
 pub(super) const DEFAULT: &str = "default";
 /// Begins the name of the volume with the token, the cluster's CA and the namespace.
@@ -39,14 +42,52 @@ pub(super) fn set_default(pod: &mut Pod) -> String {
     spec.service_account_name.clone()
 }
 
-/// Whether an encoded Node may get pods, and its kubelet refuses those that mount a token: while a cluster is upgraded, nodes of
-/// version 0.1 must be able to run new pods.
+/// Whether the kubelet of an encoded Node refuses pods that mount a token, by its own report.
 pub(super) fn lacks_tokens(node: &[u8]) -> bool {
-    if protobuf_field::text(node, KUBELET_VERSION) != KUBELET_WITHOUT_TOKENS {
-        return false;
-    }
+    protobuf_field::text(node, KUBELET_VERSION) == KUBELET_WITHOUT_TOKENS
+}
+
+/// Whether an encoded Node may get pods.
+pub(super) fn is_ready(node: &[u8]) -> bool {
     let conditions = Node::decode(node).ok().and_then(|node| node.status).unwrap_or_default().conditions;
     conditions.iter().any(|condition| condition.r#type == "Ready" && condition.status == "True")
+}
+
+/// Undoes [`mount_token`], for a pod that has not started.
+pub(super) fn unmount_token(pod: &mut Pod) {
+    let spec = pod.spec.get_or_insert_default();
+    let is_token = |volume: &Volume| {
+        let projected = volume.volume_source.as_ref().and_then(|source| source.projected.as_ref());
+        volume.name.starts_with(VOLUME) && projected == Some(&credentials())
+    };
+    let Some(index) = spec.volumes.iter().position(is_token) else { return };
+    let name = spec.volumes.remove(index).name;
+    for container in spec.init_containers.iter_mut().chain(&mut spec.containers) {
+        container.volume_mounts.retain(|mount| mount.name != name);
+    }
+    for container in spec.ephemeral_containers.iter_mut().filter_map(|it| it.ephemeral_container_common.as_mut()) {
+        container.volume_mounts.retain(|mount| mount.name != name);
+    }
+}
+
+/// A mirror pod has no account that could limit its Secrets.
+///
+/// # Errors
+/// If it names an account, a Secret or a token.
+pub(super) fn check_mirror(pod: &Pod) -> Result<(), String> {
+    let spec = model::pod::spec(pod);
+    let projected = spec.volumes.iter().filter_map(|volume| volume.volume_source.as_ref()?.projected.as_ref());
+    let mut projections = projected.flat_map(|projected| &projected.sources);
+    let why = if !spec.service_account_name.is_empty() || !spec.service_account.is_empty() {
+        "reference service accounts"
+    } else if node::of_pod(pod).iter().any(|used| used.kind == UsedKind::Secret) {
+        "reference secrets"
+    } else if projections.any(|projection| projection.service_account_token.is_some()) {
+        "use ServiceAccountToken volume projections"
+    } else {
+        return Ok(());
+    };
+    Err(format!("a mirror pod may not {why}"))
 }
 
 /// Mounts the account's token for the API into all containers, unless the pod or else its account opts out. A container that
@@ -303,15 +344,16 @@ mod tests {
     }
 
     #[test]
-    fn only_ready_nodes_of_version_0_1_lack_tokens() {
+    fn only_nodes_of_version_0_1_lack_tokens() {
         let node = |version: &str, ready: &str| {
             let ready = NodeCondition { r#type: "Ready".into(), status: ready.into(), ..Default::default() };
             let info = NodeSystemInfo { kubelet_version: version.into(), ..Default::default() };
             let status = NodeStatus { conditions: vec![ready], node_info: Some(info), ..Default::default() };
-            lacks_tokens(&Node { status: Some(status), ..Default::default() }.encode_to_vec())
+            let node = Node { status: Some(status), ..Default::default() }.encode_to_vec();
+            (lacks_tokens(&node), is_ready(&node))
         };
-        assert!(node("v1.36.0+forestay", "True"));
-        assert!(!node("v1.36.0+forestay", "Unknown"), "it gets no pods");
-        assert!(!node("v1.36.0+forestay.0.1.0", "True"));
+        assert_eq!(node("v1.36.0+forestay", "True"), (true, true));
+        assert_eq!(node("v1.36.0+forestay", "Unknown"), (true, false));
+        assert_eq!(node("v1.36.0+forestay.0.1.0", "True"), (false, true));
     }
 }

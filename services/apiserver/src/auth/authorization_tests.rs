@@ -96,24 +96,132 @@ fn components_hold_what_they_need() {
         assert!(may(&proxy, "", request), "{request}");
     }
     assert!(!may(&proxy, "", "watch secrets") && !may(&proxy, "", "update services") && !may(&proxy, "", "get pods"));
+}
 
-    let controllers = context("system:kube-controller-manager", &[]);
-    for request in [
-        "create pods",
-        "watch secrets",
-        "patch deployments.apps/status",
-        "update namespaces/finalize",
-        "create controllerrevisions.apps",
-        "create endpointslices.discovery.k8s.io",
-        "create persistentvolumes",
-        "create serviceaccounts",
-        "escalate clusterroles.rbac.authorization.k8s.io",
-        "deletecollection widgets.example.com",
-    ] {
-        assert!(may(&controllers, "shop", request), "{request}");
+#[test]
+fn the_controller_manager_only_watches_leads_and_becomes_its_controllers() {
+    let (authorizer, manager) = (Authorizer::default(), context("system:kube-controller-manager", &[]));
+    let may = |verb, resource, namespace, name| {
+        authorizer.authorize_now(&manager, &attributes(verb, resource, namespace, name)).is_ok()
+    };
+    assert!(may("watch", "widgets.example.com", "", ""));
+    assert!(may("update", "leases.coordination.k8s.io", "kube-system", "kube-controller-manager"));
+    assert!(may("impersonate", "serviceaccounts", "kube-system", "deployment-controller"));
+    assert!(!may("impersonate", "serviceaccounts", "shop", "deployment-controller"));
+    assert!(!may("impersonate", "serviceaccounts", "kube-system", "default"));
+    assert!(!may("impersonate", "users", "", "admin") && !may("impersonate", "groups", "", "system:masters"));
+    for resource in ["serviceaccounts/token", "secrets", "pods", "clusterroles.rbac.authorization.k8s.io"] {
+        for verb in ["create", "update", "patch", "delete", "escalate"] {
+            assert!(!may(verb, resource, "kube-system", "x"), "{verb} {resource}");
+        }
     }
-    for request in ["create pods/exec", "create clusterrolebindings.rbac.authorization.k8s.io", "impersonate users"] {
-        assert!(!may(&controllers, "shop", request), "{request}");
+}
+
+/// By account: verbs and resources of all that the plans of its controllers write, and of what they fetch.
+const CONTROLLERS: &[(&str, &[(&str, &str)])] = &[
+    ("attachdetach-controller", &[("create delete", "volumeattachments.storage.k8s.io"), ("update", "nodes/status")]),
+    ("bootstrap-signer", &[("get", "secrets")]),
+    (
+        "certificate-controller",
+        &[
+            ("delete", "certificatesigningrequests.certificates.k8s.io"),
+            (
+                "update",
+                "certificatesigningrequests.certificates.k8s.io/approval certificatesigningrequests.certificates.k8s.io/status",
+            ),
+            ("create", "subjectaccessreviews.authorization.k8s.io"),
+        ],
+    ),
+    ("clusterrole-aggregation-controller", &[("update escalate", "clusterroles.rbac.authorization.k8s.io")]),
+    ("cronjob-controller", &[("create delete", "jobs.batch"), ("update", "cronjobs.batch/status")]),
+    (
+        "customresourcedefinition-controller",
+        &[
+            (
+                "patch",
+                "customresourcedefinitions.apiextensions.k8s.io customresourcedefinitions.apiextensions.k8s.io/status",
+            ),
+            ("deletecollection", "widgets.example.com"),
+        ],
+    ),
+    (
+        "daemon-set-controller",
+        &[("create update delete", "pods controllerrevisions.apps"), ("update", "daemonsets.apps/status")],
+    ),
+    (
+        "deployment-controller",
+        &[("create update delete", "replicasets.apps"), ("update", "deployments.apps deployments.apps/status")],
+    ),
+    (
+        "disruption-controller",
+        &[("update", "poddisruptionbudgets.policy/status"), ("get", "widgets.example.com/scale")],
+    ),
+    ("endpointslice-controller", &[("create update delete", "endpoints endpointslices.discovery.k8s.io")]),
+    ("ephemeral-volume-controller", &[("create", "persistentvolumeclaims")]),
+    ("generic-garbage-collector", &[("patch delete", "widgets.example.com")]),
+    (
+        "horizontal-pod-autoscaler",
+        &[
+            ("get update", "widgets.example.com/scale"),
+            ("update", "horizontalpodautoscalers.autoscaling/status"),
+            ("list", "pods.metrics.k8s.io queue.external.metrics.k8s.io"),
+            ("get", "pods.custom.metrics.k8s.io/requests"),
+        ],
+    ),
+    ("job-controller", &[("create update delete", "pods"), ("update", "jobs.batch/status"), ("delete", "jobs.batch")]),
+    (
+        "namespace-controller",
+        &[("delete deletecollection", "widgets.example.com"), ("update", "namespaces/status namespaces/finalize")],
+    ),
+    ("node-controller", &[("update", "nodes nodes/status pods/status"), ("delete", "pods")]),
+    (
+        "persistent-volume-binder",
+        &[
+            ("create update delete", "persistentvolumes"),
+            ("update", "persistentvolumes/status persistentvolumeclaims persistentvolumeclaims/status"),
+        ],
+    ),
+    ("pod-garbage-collector", &[("delete", "pods"), ("update", "pods/status")]),
+    ("replicaset-controller", &[("create update delete", "pods"), ("update", "replicasets.apps/status")]),
+    ("replication-controller", &[("create update delete", "pods"), ("update", "replicationcontrollers/status")]),
+    (
+        "resource-claim-controller",
+        &[
+            ("create update delete", "resourceclaims.resource.k8s.io"),
+            ("update", "pods/status resourceclaims.resource.k8s.io/status resourceclaims.resource.k8s.io/binding"),
+        ],
+    ),
+    ("resourcequota-controller", &[("update", "resourcequotas/status")]),
+    ("service-account-controller", &[("create", "serviceaccounts configmaps"), ("update", "configmaps")]),
+    ("service-cidrs-controller", &[("update", "servicecidrs.networking.k8s.io servicecidrs.networking.k8s.io/status")]),
+    ("service-controller", &[("update", "services/status")]),
+    (
+        "statefulset-controller",
+        &[
+            ("create update delete", "pods controllerrevisions.apps"),
+            ("create update", "persistentvolumeclaims"),
+            ("update", "statefulsets.apps/status"),
+        ],
+    ),
+    ("tokens-controller", &[("get update delete", "secrets")]),
+    ("volumeattributesclass-protection-controller", &[("update", "volumeattributesclasses.storage.k8s.io")]),
+];
+
+#[test]
+fn each_controller_can_be_impersonated_and_holds_what_it_needs() {
+    let (authorizer, manager) = (Authorizer::default(), context("system:kube-controller-manager", &[]));
+    for (account, needs) in CONTROLLERS {
+        let impersonation = attributes("impersonate", "serviceaccounts", "kube-system", account);
+        authorizer.authorize_now(&manager, &impersonation).unwrap();
+        let user = context(&format!("system:serviceaccount:kube-system:{account}"), &[]);
+        for (verbs, resources) in *needs {
+            for (verb, resource) in verbs.split(' ').flat_map(|verb| resources.split(' ').map(move |it| (verb, it))) {
+                authorizer
+                    .authorize_now(&user, &attributes(verb, resource, "kube-system", "kube-root-ca.crt"))
+                    .unwrap();
+            }
+        }
+        assert!(authorizer.authorize_now(&user, &attributes("create", "secrets", "kube-system", "x")).is_err());
     }
 }
 

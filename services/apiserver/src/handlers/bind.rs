@@ -23,7 +23,7 @@ use crate::{
     },
     api::{GroupVersionKind, PodBinding, RequestContext, StoredObject, Target, WriteOptions, WriteResult},
     auth::authorization::Verb,
-    registry::{Causes, meta},
+    registry::{Causes, meta, validate_pod_annotations},
     status_error::{Result, StatusError},
 };
 
@@ -105,6 +105,12 @@ impl Api {
             if let Some(pod) = new.as_kind_mut::<Pod>() {
                 assign_node(pod, &node, meta, now)
                     .map_err(|why| StatusError::conflict(target.resource, target.name, &why))?;
+                self.admission().adapt_to_node(pod);
+            }
+            let mut causes = Causes::default();
+            validate_pod_annotations(&new.meta().annotations, &old.meta().annotations, &mut causes);
+            if !causes.is_empty() {
+                return Err(StatusError::invalid(target.resource, target.name, causes.into_causes()));
             }
             new.meta_mut().uid.clone_from(&meta.uid);
             Ok(new)

@@ -112,6 +112,7 @@ impl Api {
                         .map_err(|causes| StatusError::invalid(target.resource, target.name, causes.into_causes()))?;
                 }
                 self.check_updater(context, target, &*new, old)?;
+                self.check_claim_status(context, Verb::Patch, target, &*new, old)?;
                 let mut new = self.with_subresource_of(target, &*new, old)?;
                 if is_apply {
                     new.meta_mut().managed_fields = entries;

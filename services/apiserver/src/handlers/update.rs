@@ -62,6 +62,7 @@ impl Api {
                     replacement::check_version(registered.info, sent.meta())?;
                 }
                 self.check_updater(context, &target, &*sent, old)?;
+                self.check_claim_status(context, Verb::Update, &target, &*sent, old)?;
                 match conversion::of(target.resource) {
                     Some(conversion) => conversion
                         .to_storage(&*sent, Some(old))

@@ -23,6 +23,7 @@ pub(crate) use kind::{
     custom_resource,
     priorityclass::SYSTEM_CLASSES,
     service::cluster_addresses,
+    validate_pod_annotations,
 };
 pub use object::{AnyObject, DecodeError, Shape};
 pub use strategy::{Allocation, DynStrategy, Pool, Strategy, Typed};

@@ -1,3 +1,5 @@
+mod privileges;
+
 use proto::{
     Kind,
     k8s::{

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use model::rbac::{Binding, Difference, Extras, Operation, Rules, reconcile_binding, reconcile_role};
 use proto::{Resource, k8s::meta::v1::DeleteOptions};
 
-use super::defaults::Defaults;
+use super::defaults::{Defaults, controller_manager};
 use crate::{
     api::{RequestContext, Target},
     bootstrap::ensure,
@@ -29,6 +29,19 @@ pub(crate) async fn create_default_roles(api: &Api) -> Result<()> {
     let cluster_role_bindings = reconcile(api, cluster_role_bindings, binding).await;
     let role_bindings = reconcile(api, role_bindings, binding).await;
     cluster_roles.and(roles).and(cluster_role_bindings).and(role_bindings)
+}
+
+/// Gives the identity of the controller manager the rights of all controllers, which those before version 0.3 need, or takes them
+/// away. What an operator has added stays.
+///
+/// # Errors
+/// The store's, and refused writes.
+pub(crate) async fn set_controller_manager_rights(api: &Api, has_older_masters: bool) -> Result<()> {
+    if has_older_masters {
+        return carry_out(api, Operation::Update, controller_manager::role_of_older(), role).await;
+    }
+    ensure(api, controller_manager::own_role(), |_, found| controller_manager::narrow_role(found)).await?;
+    ensure(api, controller_manager::unused_binding(), |_, found| controller_manager::unbind(found)).await
 }
 
 fn role<K: Rules>(present: Option<&K>, default: &K) -> Difference<K> {
@@ -81,11 +94,12 @@ async fn carry_out<K: Resource>(api: &Api, operation: Operation, default: K, com
         }
     }
     ensure(api, default, |default, found| {
-        let Difference { operation, object, .. } = compare(Some(&*found), default);
-        if operation == Operation::Update {
+        let Difference { operation, object, is_protected, .. } = compare(Some(&*found), default);
+        let is_updated = operation == Operation::Update && !is_protected;
+        if is_updated {
             *found = object;
         }
-        operation == Operation::Update
+        is_updated
     })
     .await
 }

@@ -16,7 +16,10 @@ use proto::{
 };
 
 pub(super) use self::defaults::node_rules;
-pub(crate) use self::{bootstrap::create_default_roles, index::missing_role};
+pub(crate) use self::{
+    bootstrap::{create_default_roles, set_controller_manager_rights},
+    index::missing_role,
+};
 use self::{defaults::Defaults, index::Index};
 use crate::{
     api::RequestContext,

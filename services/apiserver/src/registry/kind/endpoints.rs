@@ -99,7 +99,7 @@ fn validate_app_protocol(protocol: Option<&str>, field: &str, causes: &mut Cause
 }
 
 /// Rejects addresses that each node has itself, and unspecified ones.
-fn validate_reachable(address: &str, field: &str, causes: &mut Causes) {
+pub(super) fn validate_reachable(address: &str, field: &str, causes: &mut Causes) {
     let Ok(parsed) = address.parse::<IpAddr>() else { return };
     let (is_link_local, is_multicast) = match parsed {
         IpAddr::V4(v4) => (v4.is_link_local(), v4.octets()[..3] == [224, 0, 0]),

@@ -58,6 +58,7 @@ use proto::k8s::{
     rbac::v1 as rbac, resource::v1 as resource, scheduling::v1 as scheduling, storage::v1 as storage,
 };
 
+pub(crate) use self::pod::validate_pod_annotations;
 use super::{
     object::shape,
     strategy::{DynStrategy, Strategy, Typed},

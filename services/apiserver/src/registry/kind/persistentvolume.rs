@@ -12,7 +12,7 @@ use proto::k8s::{
 
 use super::{
     persistentvolumeclaim::{VOLUME_MODES, validate_access_modes, validate_positive},
-    pod::{fields_set, has_parent_reference, validate_node_selector},
+    pod::{fields_set, has_parent_reference, validate_nfs, validate_node_selector},
 };
 use crate::registry::{Causes, Strategy};
 
@@ -136,14 +136,7 @@ fn validate_source(source: &PersistentVolumeSource, causes: &mut Causes) {
         validate_path(&source.path, "spec.local.path", causes);
     }
     if let Some(source) = &source.nfs {
-        if source.server.is_empty() {
-            causes.required("spec.nfs.server", "");
-        }
-        if source.path.is_empty() {
-            causes.required("spec.nfs.path", "");
-        } else if !source.path.starts_with('/') {
-            causes.invalid("spec.nfs.path", &source.path, "must be an absolute path");
-        }
+        validate_nfs(source, "spec.nfs", causes);
     }
     if let Some(source) = &source.csi {
         validate_driver_name(&source.driver, "spec.csi.driver", causes);

@@ -289,13 +289,15 @@ fn validate_addresses(spec: &ServiceSpec, causes: &mut Causes) {
     }
     for (index, address) in spec.external_ips.iter().enumerate() {
         let field = format!("spec.externalIPs[{index}]");
-        match address.parse::<IpAddr>() {
-            Ok(parsed) if parsed.is_loopback() || parsed.is_unspecified() || parsed.is_multicast() => {
-                causes.invalid(field, address, "must be an address that reaches a node from outside");
-            }
-            Ok(_) => {}
-            Err(_) => causes.invalid_each(field, address, validate::ip(address)),
+        let mut found = Causes::default();
+        found.invalid_each(&field, address, validate::ip(address));
+        if found.is_empty() {
+            super::endpoints::validate_reachable(address, &field, &mut found);
         }
+        if found.is_empty() && address.parse().is_ok_and(|parsed: IpAddr| parsed.is_multicast()) {
+            found.invalid(field, address, "must be an address that reaches a node from outside");
+        }
+        causes.extend(found.into_causes());
     }
 }
 

@@ -1,6 +1,6 @@
 //! The roles of Kubernetes' controllers. Each is bound to the service account of its name in `kube-system`.
 
-use super::{DefaultRole, EVENTS, READ, named, on, role};
+use super::{DefaultRole, DefaultRule, EVENTS, READ, named, on, role};
 
 pub(super) const CONTROLLER_ROLES: &[DefaultRole] = &[
     role(
@@ -329,3 +329,33 @@ pub(super) const CONTROLLER_ROLES: &[DefaultRole] = &[
         ],
     ),
 ];
+
+/// What this cluster's controllers do beyond those roles, by service account.
+pub(super) const OWN_CONTROLLER_ROLES: &[DefaultRole] = &[
+    // It accepts names, and deletes the objects of a deleted definition.
+    role(
+        "customresourcedefinition-controller",
+        &[
+            on("patch", "apiextensions.k8s.io", "customresourcedefinitions customresourcedefinitions/status"),
+            on("deletecollection", "*", "*"),
+        ],
+    ),
+    role("daemon-set-controller", &[UPDATE_PODS]),
+    // It writes a Service's Endpoints too.
+    role("endpointslice-controller", &[on("create delete update", "core", "endpoints")]),
+    // It deletes Jobs after `ttlSecondsAfterFinished`.
+    role("job-controller", &[UPDATE_PODS, on("delete", "batch", "jobs")]),
+    role("pod-garbage-collector", &[on("update", "core", "pods/status")]),
+    role("replicaset-controller", &[UPDATE_PODS]),
+    role("replication-controller", &[UPDATE_PODS]),
+    // It publishes the cluster's CA.
+    role(
+        "service-account-controller",
+        &[on("create", "core", "configmaps"), named("update", "core", "configmaps", "kube-root-ca.crt")],
+    ),
+    // It has the Secrets of service accounts filled, and deletes those and bootstrap tokens that have ended.
+    role("tokens-controller", &[on("delete get update", "core", "secrets")]),
+];
+
+/// Owners and finalizers are changed by updates, where Kubernetes patches.
+const UPDATE_PODS: DefaultRule = on("update", "core", "pods");

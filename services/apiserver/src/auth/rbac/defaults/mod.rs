@@ -4,11 +4,10 @@
 //! The API server creates them when it starts, and adds what they lack.
 
 mod cluster_roles;
+pub(super) mod controller_manager;
 mod controller_roles;
 
-use std::collections::BTreeMap;
-
-use model::rbac::{AUTO_UPDATE, GROUP, aggregated as aggregated_rules, compact, uncovered};
+use model::rbac::{AUTO_UPDATE, GROUP, aggregated as aggregated_rules};
 use proto::{
     Kind,
     k8s::{
@@ -20,7 +19,7 @@ use proto::{
 use self::{
     Grantee::{Account, Group, User},
     cluster_roles::CLUSTER_ROLES,
-    controller_roles::CONTROLLER_ROLES,
+    controller_roles::{CONTROLLER_ROLES, OWN_CONTROLLER_ROLES},
 };
 
 const READ: &str = "get list watch";
@@ -32,6 +31,7 @@ const EVENTS: DefaultRule = on("create patch update", "core events.k8s.io", "eve
 const BOOTSTRAPPING: (&str, &str) = ("kubernetes.io/bootstrapping", "rbac-defaults");
 const AGGREGATE_TO: &str = "rbac.authorization.k8s.io/aggregate-to-";
 const CONTROLLER: &str = "system:controller:";
+const OWN_CONTROLLER: &str = "forestay:controller:";
 const CONTROLLER_MANAGER: &str = "system:kube-controller-manager";
 const SYSTEM: &str = "kube-system";
 const AUTHENTICATED: Grantee = Group("system:authenticated");
@@ -39,7 +39,8 @@ const AUTHENTICATED: Grantee = Group("system:authenticated");
 /// What this cluster's components do beyond the roles that Kubernetes has for theirs.
 const OWN_CLUSTER_ROLES: &[DefaultRole] = &[
     // A kubelet routes to all nodes' pods, and follows the masters' addresses.
-    role("forestay:node", &[on(READ, "core", "endpoints nodes")]),
+    // It refuses revoked certificates.
+    role("forestay:node", &[on(READ, "core", "endpoints nodes"), on("list", "forestay.dev", "revocations")]),
     // A node that has joined asks a master for its next certificates.
     role("forestay:node-renewal", &[on("create", "core", "nodes/renewal")]),
     // The proxy answers DNS queries, and enforces NetworkPolicies.
@@ -49,7 +50,7 @@ const OWN_CLUSTER_ROLES: &[DefaultRole] = &[
     ),
 ];
 
-/// One identity runs all controllers. This role has the rules of all of theirs.
+/// The ClusterRole and the Role of the process that runs all controllers; see [`controller_manager`].
 const CONTROLLER_MANAGER_ROLE: &str = "forestay:kube-controller-manager";
 
 /// By namespace.
@@ -73,6 +74,10 @@ const ROLES: &[(&str, DefaultRole)] = &[
     (SYSTEM, role("system:controller:bootstrap-signer", &[on(READ, "core", "secrets")])),
     (SYSTEM, role("system:controller:cloud-provider", &[on("create get list watch", "core", "configmaps")])),
     (SYSTEM, role("system:controller:token-cleaner", &[on("delete get list watch", "core", "secrets"), EVENTS])),
+    (
+        SYSTEM,
+        role(CONTROLLER_MANAGER_ROLE, &[named("impersonate", "core", "serviceaccounts", controller_manager::ACCOUNTS)]),
+    ),
     // The leases of nodes report their measured usage.
     ("kube-node-lease", role("forestay:kube-scheduler", &[on(READ, "coordination.k8s.io", "leases")])),
 ];
@@ -95,7 +100,8 @@ const CLUSTER_ROLE_BINDINGS: &[(&str, &str, &[Grantee])] = &[
     ),
     ("system:basic-user", "system:basic-user", &[AUTHENTICATED]),
     ("system:discovery", "system:discovery", &[AUTHENTICATED]),
-    (CONTROLLER_MANAGER, CONTROLLER_MANAGER, &[User(CONTROLLER_MANAGER)]),
+    // With this role it could get a token of any service account.
+    (CONTROLLER_MANAGER, CONTROLLER_MANAGER, &[]),
     ("system:kube-dns", "system:kube-dns", &[Account("kube-dns")]),
     ("system:kube-scheduler", "system:kube-scheduler", &[User("system:kube-scheduler")]),
     ("system:monitoring", "system:monitoring", &[Group("system:monitoring")]),
@@ -145,6 +151,7 @@ const ROLE_BINDINGS: &[(&str, &str, &str, &[Grantee])] = &[
     ),
     (SYSTEM, "system:controller:cloud-provider", "system:controller:cloud-provider", &[Account("cloud-provider")]),
     (SYSTEM, "system:controller:token-cleaner", "system:controller:token-cleaner", &[Account("token-cleaner")]),
+    (SYSTEM, CONTROLLER_MANAGER_ROLE, CONTROLLER_MANAGER_ROLE, &[User(CONTROLLER_MANAGER)]),
     ("kube-node-lease", "forestay:kube-scheduler", "forestay:kube-scheduler", &[User("system:kube-scheduler")]),
 ];
 
@@ -210,21 +217,18 @@ impl Defaults {
     pub fn new() -> Self {
         let mut cluster_roles: Vec<ClusterRole> =
             CLUSTER_ROLES.iter().chain(OWN_CLUSTER_ROLES).map(|role| role.cluster_role(role.name)).collect();
-        let controllers = CONTROLLER_ROLES.iter();
-        cluster_roles.extend(controllers.map(|role| role.cluster_role(&format!("{CONTROLLER}{}", role.name))));
-        cluster_roles.push(ClusterRole {
-            metadata: Some(metadata("", CONTROLLER_MANAGER_ROLE)),
-            rules: rules_of_all_controllers(),
-            aggregation_rule: None,
-        });
+        let controllers = || {
+            let own = OWN_CONTROLLER_ROLES.iter().map(|role| (format!("{OWN_CONTROLLER}{}", role.name), role));
+            CONTROLLER_ROLES.iter().map(|role| (format!("{CONTROLLER}{}", role.name), role)).chain(own)
+        };
+        cluster_roles.extend(controllers().map(|(name, role)| role.cluster_role(&name)));
+        cluster_roles.push(controller_manager::own_role());
         aggregate(&mut cluster_roles);
 
         let mut cluster_role_bindings: Vec<ClusterRoleBinding> =
             CLUSTER_ROLE_BINDINGS.iter().map(|(name, role, grantees)| cluster_binding(name, role, grantees)).collect();
-        cluster_role_bindings.extend(CONTROLLER_ROLES.iter().map(|role| {
-            let name = format!("{CONTROLLER}{}", role.name);
-            cluster_binding(&name, &name, &[Account(role.name)])
-        }));
+        cluster_role_bindings
+            .extend(controllers().map(|(name, role)| cluster_binding(&name, &name, &[Account(role.name)])));
         let roles = ROLES.iter().map(|(namespace, role)| Role {
             metadata: Some(metadata(namespace, role.name)),
             rules: role.policy_rules(),
@@ -242,31 +246,6 @@ impl Defaults {
 pub fn node_rules() -> Vec<PolicyRule> {
     let node = CLUSTER_ROLES.iter().find(|role| role.name == "system:node");
     node.map(DefaultRole::policy_rules).unwrap_or_default()
-}
-
-/// What the controllers may do together. Some may do much with all resources: of the others' rules only what is missing
-/// counts.
-fn rules_of_all_controllers() -> Vec<PolicyRule> {
-    let all: Vec<PolicyRule> = CONTROLLER_ROLES.iter().flat_map(DefaultRole::policy_rules).collect();
-    let (wide, narrow): (Vec<_>, Vec<_>) = all.into_iter().partition(|rule| rule.resources == ["*"]);
-    let mut rules: Vec<PolicyRule> = Vec::new();
-    for rule in wide.into_iter().chain(narrow) {
-        let missing = compact(uncovered(&rules, &[rule]));
-        rules.extend(missing);
-    }
-    // Resources with the same verbs share a rule.
-    let mut joined: BTreeMap<[Vec<String>; 3], Vec<String>> = BTreeMap::new();
-    for rule in rules {
-        joined.entry([rule.api_groups, rule.resource_names, rule.verbs]).or_default().extend(rule.resources);
-    }
-    let rule = |([api_groups, resource_names, verbs], resources): ([Vec<String>; 3], Vec<String>)| PolicyRule {
-        api_groups,
-        resource_names,
-        verbs,
-        resources,
-        ..PolicyRule::default()
-    };
-    joined.into_iter().map(rule).collect()
 }
 
 /// Fills in the rules of aggregated roles. These may be aggregated again: `view` to `edit`, and that to `admin`.
@@ -362,8 +341,7 @@ fn metadata(namespace: &str, name: &str) -> ObjectMeta {
 
 #[cfg(test)]
 mod tests {
-    use expect_test::expect;
-    use model::rbac::describe;
+    use model::rbac::uncovered;
 
     use super::*;
 
@@ -391,23 +369,5 @@ mod tests {
         );
         assert!(!rules("view").is_empty() && !uncovered(rules("view"), rules("edit")).is_empty());
         assert!(!uncovered(rules("edit"), rules("admin")).is_empty());
-    }
-
-    #[test]
-    fn the_controller_manager_creates_only_what_its_controllers_create() {
-        let rules = rules_of_all_controllers();
-        let has_create = |rule: &&PolicyRule| rule.verbs.iter().any(|verb| verb == "create" || verb == "*");
-        let creating: Vec<String> = rules.iter().filter(has_create).map(describe).collect();
-        expect![[r#"
-            {APIGroups:[""], Resources:["events" "pods" "pods/binding" "endpoints" "endpoints/restricted" "persistentvolumeclaims" "persistentvolumes" "configmaps" "serviceaccounts"], Verbs:["create"]}
-            {APIGroups:["apps"], Resources:["controllerrevisions" "replicasets"], Verbs:["create"]}
-            {APIGroups:["authorization.k8s.io"], Resources:["subjectaccessreviews"], Verbs:["create"]}
-            {APIGroups:["batch"], Resources:["jobs"], Verbs:["create"]}
-            {APIGroups:["discovery.k8s.io"], Resources:["endpointslices" "endpointslices/restricted"], Verbs:["create"]}
-            {APIGroups:["events.k8s.io"], Resources:["events"], Verbs:["create"]}
-            {APIGroups:["extensions"], Resources:["replicasets"], Verbs:["create"]}
-            {APIGroups:["resource.k8s.io"], Resources:["resourceclaims"], Verbs:["create"]}
-            {APIGroups:["storage.k8s.io"], Resources:["volumeattachments"], Verbs:["create"]}"#]]
-        .assert_eq(&creating.join("\n"));
     }
 }

@@ -25,6 +25,7 @@ const RESTART_ACTIONS: &[&str] = &["Restart", "RestartAllContainers"];
 const EXIT_CODE_OPERATORS: &[&str] = &["In", "NotIn"];
 const RESIZED: &[&str] = &["cpu", "memory"];
 const RESIZE_POLICIES: &[&str] = &["NotRequired", "RestartContainer"];
+const PROPAGATIONS: &[&str] = &["Bidirectional", "HostToContainer", "None"];
 const RESTART_RULES_MAX: usize = 20;
 const EXIT_CODES_MAX: usize = 255;
 /// Pod fields for environment variables (downward API), besides single labels and annotations.
@@ -82,6 +83,7 @@ pub(super) fn validate(container: &Container, field: &str, mounts: &Mounts<'_>, 
         }
     }
     validate_mounts(container, field, mounts, causes);
+    validate_propagation(container, field, causes);
     for (name, probe) in [
         ("livenessProbe", &container.liveness_probe),
         ("readinessProbe", &container.readiness_probe),
@@ -347,6 +349,20 @@ fn validate_mounts(container: &Container, field: &str, mounts: &Mounts<'_>, caus
             } else if mount.sub_path.split('/').any(|part| part == "..") {
                 causes.invalid(format!("{field}.subPath"), &mount.sub_path, "must not contain '..'");
             }
+        }
+    }
+}
+
+/// Pod Security has no rule for mounts that reach the host: it relies on this one.
+fn validate_propagation(container: &Container, field: &str, causes: &mut Causes) {
+    let is_privileged = container.security_context.as_ref().is_some_and(|context| context.privileged == Some(true));
+    for mode in container.volume_mounts.iter().filter_map(|mount| mount.mount_propagation.as_deref()) {
+        // Without an index, as in Kubernetes.
+        let field = format!("{field}.volumeMounts.mountPropagation");
+        if !PROPAGATIONS.contains(&mode) {
+            causes.not_supported(field, mode, PROPAGATIONS);
+        } else if mode == "Bidirectional" && !is_privileged {
+            causes.forbidden(field, "Bidirectional mount propagation is available only to privileged containers");
         }
     }
 }

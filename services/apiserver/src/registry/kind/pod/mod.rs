@@ -1,7 +1,9 @@
 //! Pods: defaults, validation, allowed updates, and the deletion grace period.
 
+mod annotations;
 mod container;
 mod defaults;
+mod dns;
 mod ephemeral;
 #[cfg(test)]
 mod fields_tests;
@@ -22,13 +24,14 @@ use proto::k8s::{
     meta::v1::Time,
 };
 
+pub(crate) use annotations::validate_update as validate_pod_annotations;
 pub(super) use container::validate_resources;
 pub(super) use defaults::{default_spec, round_up};
 pub(super) use ephemeral::EphemeralContainers;
 pub(super) use placement::validate_node_selector;
 pub(super) use resize::Resize;
 pub(super) use validation::{validate_template, validate_toleration};
-pub(super) use volume::{fields_set, has_parent_reference};
+pub(super) use volume::{fields_set, has_parent_reference, validate_nfs};
 
 use crate::registry::{Causes, Strategy};
 
@@ -59,6 +62,7 @@ impl Strategy for Pods {
             defaults::tolerate_lost_nodes(spec, self.lost_node_seconds);
         }
         label_keys::merge(pod);
+        annotations::convert_app_armor(pod);
         let mut status = PodStatus {
             phase: "Pending".to_owned(),
             qos_class: model::pod::qos(model::pod::spec(pod)).as_str().to_owned(),
@@ -95,6 +99,7 @@ impl Strategy for Pods {
 
     fn validate(&self, pod: &Pod, causes: &mut Causes) {
         let spec = model::pod::spec(pod);
+        annotations::validate(&proto::Kind::meta(pod).annotations, spec, "", causes);
         validation::validate_spec(spec, "spec", causes);
         if !spec.ephemeral_containers.is_empty() {
             causes.forbidden("spec.ephemeralContainers", "cannot be set on create");
@@ -106,6 +111,11 @@ impl Strategy for Pods {
 
     fn validate_update(&self, new: &Pod, old: &Pod, causes: &mut Causes) {
         update::validate(new, old, causes);
+        self.validate_status(new, old, causes);
+    }
+
+    fn validate_status(&self, new: &Pod, old: &Pod, causes: &mut Causes) {
+        annotations::validate_update(&proto::Kind::meta(new).annotations, &proto::Kind::meta(old).annotations, causes);
     }
 
     fn grace_seconds(&self, pod: &Pod, requested: Option<i64>) -> Option<i64> {

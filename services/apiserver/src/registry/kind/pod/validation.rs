@@ -6,8 +6,9 @@ use model::validate;
 use proto::k8s::core::v1::{PodSpec, PodTemplateSpec, Toleration};
 
 use super::{
+    annotations,
     container::{self, Mounts},
-    placement, security, sysctl, volume,
+    dns, placement, security, sysctl, volume,
 };
 use crate::registry::{Causes, meta};
 
@@ -19,11 +20,12 @@ const PREEMPTION_POLICIES: &[&str] = &["PreemptLowerPriority", "Never"];
 
 /// Validates a pod template.
 pub(in crate::registry::kind) fn validate_template(template: &PodTemplateSpec, field: &str, causes: &mut Causes) {
+    let spec = template.spec.clone().unwrap_or_default();
     if let Some(meta) = &template.metadata {
         meta::validate_labels(&meta.labels, &format!("{field}.metadata.labels"), causes);
         meta::validate_annotations(&meta.annotations, &format!("{field}.metadata.annotations"), causes);
+        annotations::validate(&meta.annotations, &spec, &format!("{field}."), causes);
     }
-    let spec = template.spec.clone().unwrap_or_default();
     validate_spec(&spec, &format!("{field}.spec"), causes);
     if !spec.ephemeral_containers.is_empty() {
         causes.forbidden(format!("{field}.spec.ephemeralContainers"), "cannot be set in a pod template");
@@ -59,12 +61,7 @@ pub(super) fn validate_spec(spec: &PodSpec, field: &str, causes: &mut Causes) {
     container::validate_host_ports(spec, field, causes);
     causes.one_of(format!("{field}.restartPolicy"), &spec.restart_policy, RESTART_POLICIES);
     causes.one_of(format!("{field}.dnsPolicy"), &spec.dns_policy, DNS_POLICIES);
-    if spec.dns_policy == "None" && spec.dns_config.as_ref().is_none_or(|config| config.nameservers.is_empty()) {
-        causes.required(
-            format!("{field}.dnsConfig.nameservers"),
-            "must provide at least one DNS nameserver when `dnsPolicy` is None",
-        );
-    }
+    dns::validate(spec, field, causes);
     validate_names(spec, field, causes);
     validate_times(spec, field, causes);
     for (index, toleration) in spec.tolerations.iter().enumerate() {

@@ -9,8 +9,8 @@ use prost::{
 };
 use proto::{
     k8s::core::v1::{
-        Container, DownwardApiVolumeFile, KeyToPath, LocalObjectReference, ServiceAccountTokenProjection, Volume,
-        VolumeProjection, VolumeSource,
+        Container, DownwardApiVolumeFile, KeyToPath, LocalObjectReference, NfsVolumeSource,
+        ServiceAccountTokenProjection, Volume, VolumeProjection, VolumeSource,
     },
     quantity,
 };
@@ -79,6 +79,9 @@ fn validate_source(source: &VolumeSource, field: &str, causes: &mut Causes) {
             causes.invalid(format!("{field}.emptyDir.sizeLimit"), limit, detail);
         }
     }
+    if let Some(nfs) = &source.nfs {
+        validate_nfs(nfs, &format!("{field}.nfs"), causes);
+    }
     if let Some(secret) = &source.secret {
         let field = format!("{field}.secret");
         if secret.secret_name.is_empty() {
@@ -123,6 +126,21 @@ fn validate_source(source: &VolumeSource, field: &str, causes: &mut Causes) {
                 validate_claim_spec(&spec, &format!("{field}.spec"), causes);
             }
         }
+    }
+}
+
+/// For pods and PersistentVolumes.
+pub(in crate::registry::kind) fn validate_nfs(nfs: &NfsVolumeSource, field: &str, causes: &mut Causes) {
+    if nfs.server.is_empty() {
+        causes.required(format!("{field}.server"), "");
+    } else if nfs.server.starts_with('-') {
+        // Kubelets before version 0.3 would pass it to `mount` as an option.
+        causes.invalid(format!("{field}.server"), &nfs.server, "must be a host name or an IP address");
+    }
+    if nfs.path.is_empty() {
+        causes.required(format!("{field}.path"), "");
+    } else if !nfs.path.starts_with('/') {
+        causes.invalid(format!("{field}.path"), &nfs.path, "must be an absolute path");
     }
 }
 

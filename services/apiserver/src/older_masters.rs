@@ -1,0 +1,72 @@
+//! Whether parts of a master before version 0.3 are running, as during an upgrade. Their controllers need wider rights, and their
+//! API servers bind pods without a look at the node's version.
+//!
+//! It is told by what only masters can write: the registrations of API servers, and the leases of leaders.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use prost::Message;
+use proto::{Kind, Resource, codec::schema, etcdserverpb::RangeRequest, k8s::coordination::v1::Lease};
+use tracing::info;
+
+use crate::{
+    auth::rbac::set_controller_manager_rights,
+    handlers::Api,
+    status_error::{Result, StatusError},
+    storage::{keys, store_error},
+};
+
+const ELECTIONS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
+/// On a leader's lease: `VERSION@SECONDS` of its last renewal. Older leaders leave it as it is.
+const RENEWED_BY: &str = "forestay.dev/renewed-by";
+
+/// What an API server stores below [`keys::MASTER_LEASES`]. Older ones store the address alone.
+pub(crate) fn registration(address: std::net::SocketAddr) -> String {
+    format!("{address} {}", env!("CARGO_PKG_VERSION"))
+}
+
+/// Looks for older masters, and adapts to them if the answer is not the `known` one.
+///
+/// # Errors
+/// The store's, and refused writes.
+pub(crate) async fn follow(api: &Api, known: &mut Option<bool>) -> Result<()> {
+    let exist = exist(api).await?;
+    api.admission_cache.has_older_masters.store(exist, Ordering::Relaxed);
+    if *known == Some(exist) {
+        return Ok(());
+    }
+    let was_known = known.take().is_some();
+    set_controller_manager_rights(api, exist).await?;
+    if exist {
+        info!("a master before version 0.3 runs; the controller manager keeps the rights of all controllers");
+    } else if was_known {
+        info!("no master before version 0.3 runs; the controller manager has only its own rights");
+    }
+    *known = Some(exist);
+    Ok(())
+}
+
+async fn exist(api: &Api) -> Result<bool> {
+    let prefix = keys::MASTER_LEASES.as_bytes();
+    let all =
+        RangeRequest { key: Bytes::from_static(prefix), range_end: keys::prefix_end(prefix), ..Default::default() };
+    let registered = api.objects.store().range(all).await.map_err(store_error)?;
+    if registered.kvs.iter().any(|pair| !pair.value.contains(&b' ')) {
+        return Ok(true);
+    }
+    let leases = schema().resource(Lease::GROUP, Lease::PLURAL).ok_or_else(StatusError::unknown_resource)?;
+    for name in ELECTIONS {
+        let entry = api.objects.get(&keys::object(leases, "kube-system", name)).await?;
+        if entry.and_then(|entry| Lease::decode(entry.raw).ok()).is_some_and(|lease| has_older_leader(&lease)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn has_older_leader(lease: &Lease) -> bool {
+    let Some(spec) = lease.spec.as_ref().filter(|spec| !spec.holder_identity().is_empty()) else { return false };
+    let noted = lease.meta().annotations.get(RENEWED_BY).and_then(|text| text.split_once('@')?.1.parse::<i64>().ok());
+    noted.is_none() || noted != spec.renew_time.map(|time| time.seconds)
+}

@@ -150,12 +150,12 @@ async fn accept(
         };
         // Closed instead of queued: in the queue it would block other clients.
         let Some(permit) = limiter.acquire(client.ip()) else { continue };
-        let order = connect_order(&servers.all(), &health.borrow().clone(), first);
-        let (health, shutdown) = (health.clone(), shutdown.clone());
+        let order = connect_order(&servers.admitted(), &health.borrow().clone(), first);
+        let (servers, health, shutdown) = (servers.clone(), health.clone(), shutdown.clone());
         tokio::spawn(async move {
             tokio::select! {
                 () = shutdown.triggered() => {}
-                forwarded = forward(stream, &order, health) => {
+                forwarded = forward(stream, &order, &servers, health) => {
                     if let Err(error) = forwarded {
                         debug!(%error, "proxied connection failed");
                     }
@@ -166,10 +166,11 @@ async fn accept(
     }
 }
 
-/// Forwards one connection until either side closes it or its master is dead.
+/// Forwards one connection until either side closes it or its master is dead or refused.
 async fn forward(
     mut client: TcpStream,
     order: &[Server],
+    servers: &Servers,
     mut health: watch::Receiver<HealthByServer>,
 ) -> io::Result<()> {
     client.set_nodelay(true)?;
@@ -185,6 +186,9 @@ async fn forward(
     };
     tokio::select! {
         copied = copy_both_ways(&mut client, &mut master) => copied,
+        () = servers.until_refused(server.clone()) => {
+            Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the master is refused"))
+        }
         () = dead => {
             let reason = format!("{} does not respond to health probes", authority(&server.0, server.1));
             Err(io::Error::new(io::ErrorKind::TimedOut, reason))
@@ -262,7 +266,7 @@ impl Prober {
     }
 
     async fn probe_all(&mut self) -> Vec<(Server, ProbeResult)> {
-        let servers = self.servers.all();
+        let servers = self.servers.admitted();
         let known: HashSet<&Server> = servers.iter().collect();
         self.connections.retain(|server, _| known.contains(server));
         let mut probes: FuturesUnordered<_> = servers
@@ -384,7 +388,7 @@ mod tests {
         let (accepted, _) = proxy.accept().await.unwrap();
         let forwarding = tokio::spawn({
             let (order, health) = (order.clone(), health_sender.subscribe());
-            async move { forward(accepted, &order, health).await }
+            async move { forward(accepted, &order, &Servers::default(), health).await }
         });
         let (mut master, _) = reachable.accept().await.unwrap();
         client.write_all(b"ping").await.unwrap();

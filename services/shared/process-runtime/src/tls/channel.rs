@@ -11,12 +11,16 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt, stream::FuturesUnordered};
+use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
 use rustls::pki_types::ServerName;
 use socket2::SockRef;
-use tokio::net::TcpStream;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::TcpStream,
+    sync::watch,
+};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::Service;
@@ -41,22 +45,47 @@ pub struct ClientTls {
 
 /// The servers of a service, by host and port. Clones share the list.
 #[derive(Clone, Debug, Default)]
-pub struct Servers(Arc<RwLock<Vec<(String, u16)>>>);
+pub struct Servers {
+    listed: Arc<RwLock<Vec<(String, u16)>>>,
+    refused: watch::Sender<Vec<(String, u16)>>,
+}
 
 impl Servers {
     /// # Errors
     /// An address is not of the form `https://host:port`, or the list is empty.
     pub fn new(addresses: &[String]) -> Result<Self, Error> {
-        Ok(Self(Arc::new(RwLock::new(endpoints(addresses)?))))
+        Ok(Self { listed: Arc::new(RwLock::new(endpoints(addresses)?)), refused: watch::Sender::default() })
     }
 
     pub fn all(&self) -> Vec<(String, u16)> {
-        self.0.read().clone()
+        self.listed.read().clone()
+    }
+
+    /// The servers that are not refused.
+    pub fn admitted(&self) -> Vec<(String, u16)> {
+        let mut servers = self.all();
+        let refused = self.refused.borrow();
+        servers.retain(|server| !refused.contains(server));
+        servers
+    }
+
+    /// Replaces the set of servers that must not be used, listed or not. Channels close their connections to them.
+    pub fn refuse(&self, servers: Vec<(String, u16)>) {
+        self.refused.send_if_modified(|refused| std::mem::replace(refused, servers) != *refused);
+    }
+
+    /// Completes once `server` is refused.
+    pub fn until_refused(&self, server: (String, u16)) -> impl Future<Output = ()> + Send + use<> {
+        let sender = self.refused.clone();
+        async move {
+            // It cannot fail while this future has a sender.
+            let _ = sender.subscribe().wait_for(|refused| refused.contains(&server)).await.is_ok();
+        }
     }
 
     /// Replaces the list, unless the new one is empty. Returns whether it changed.
     pub fn set(&self, servers: Vec<(String, u16)>) -> bool {
-        let mut known = self.0.write();
+        let mut known = self.listed.write();
         let changes = !servers.is_empty() && *known != servers;
         if changes {
             *known = servers;
@@ -108,7 +137,65 @@ fn connect_lazy(connector: Connector) -> Result<Channel, Error> {
         // Large windows, so that lists and watches do not wait for window updates.
         .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(4 << 20);
-    Ok(endpoint.connect_with_connector_lazy(connector))
+    Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
+        let connector = connector.clone();
+        async move {
+            let servers = connector.servers.clone();
+            let (server, stream) = connector.connect_any().await?;
+            let refusal = Some(servers.until_refused(server).boxed());
+            Ok::<_, std::io::Error>(TokioIo::new(UntilRefused { stream, refusal }))
+        }
+    })))
+}
+
+/// A connection that fails once its server is refused.
+struct UntilRefused {
+    stream: TlsStream<TcpStream>,
+    /// `None` once it has happened.
+    refusal: Option<BoxFuture<'static, ()>>,
+}
+
+impl AsyncRead for UntilRefused {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<std::io::Result<()>> {
+        if self.refusal.as_mut().is_none_or(|refusal| refusal.poll_unpin(context).is_ready()) {
+            self.refusal = None;
+            return Poll::Ready(Err(std::io::Error::new(
+                std::io::ErrorKind::ConnectionAborted,
+                "the server is refused",
+            )));
+        }
+        Pin::new(&mut self.stream).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for UntilRefused {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<std::io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[std::io::IoSlice<'_>],
+    ) -> Poll<std::io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
 }
 
 /// The authority part of a URL: `host:port`, with brackets around IPv6 addresses.
@@ -166,10 +253,10 @@ impl Connector {
         Ok(Self { servers: Servers::new(addresses)?, next: Arc::default(), tls: TlsConnector::from(Arc::new(config)) })
     }
 
-    async fn connect_any(self) -> std::io::Result<TlsStream<TcpStream>> {
+    async fn connect_any(self) -> std::io::Result<((String, u16), TlsStream<TcpStream>)> {
         let start = self.next.load(Ordering::Relaxed);
         let mut failure = std::io::Error::from(std::io::ErrorKind::NotConnected);
-        let servers = self.servers.all();
+        let servers = self.servers.admitted();
         let (mut untried, mut tried) =
             ((0..servers.len()).map(|step| (start + step) % servers.len()), FuturesUnordered::new());
         loop {
@@ -182,7 +269,7 @@ impl Connector {
             match tokio::time::timeout(CONNECTION_ATTEMPT_DELAY, tried.next()).await {
                 Ok(Some((index, Ok(stream)))) => {
                     self.next.store(index + 1, Ordering::Relaxed);
-                    return Ok(stream);
+                    return Ok((servers[index].clone(), stream));
                 }
                 Ok(Some((index, Err(error)))) => {
                     let (host, port) = &servers[index];
@@ -218,7 +305,7 @@ impl Service<Uri> for Connector {
 
     fn call(&mut self, _: Uri) -> Self::Future {
         let connector = self.clone();
-        Box::pin(async move { connector.connect_any().await.map(TokioIo::new) })
+        Box::pin(async move { connector.connect_any().await.map(|(_, stream)| TokioIo::new(stream)) })
     }
 }
 
@@ -259,6 +346,17 @@ mod tests {
         assert!(servers.set(vec![("m2".to_owned(), 2)]) && !servers.set(vec![("m2".to_owned(), 2)]));
         assert!(!servers.set(Vec::new()), "an empty list replaced the servers");
         assert_eq!(shared.all(), [("m2".to_owned(), 2)]);
+    }
+
+    #[test]
+    fn a_refused_server_stays_listed_and_is_not_used() {
+        let servers = Servers::new(&["https://m1:1".into(), "https://m2:2".into()]).unwrap();
+        let [first, second] = [("m1".to_owned(), 1), ("m2".to_owned(), 2)];
+        let mut refusal = servers.until_refused(first.clone()).boxed();
+        assert!((&mut refusal).now_or_never().is_none());
+        servers.refuse(vec![first]);
+        assert!(refusal.now_or_never().is_some());
+        assert_eq!((servers.admitted(), servers.all().len()), (vec![second], 2));
     }
 
     #[test]

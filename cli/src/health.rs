@@ -1,5 +1,7 @@
 //! Cluster health: `observe` queries masters, nodes and backups; `problems` diagnoses them, a pure function.
 
+mod masters;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use api_client::{Config, Selection};
@@ -7,6 +9,7 @@ use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use model::condition::{CERTIFICATE_OVERDUE, KERNEL_LACKS};
 use process_runtime::tls::Validity;
+use prost::Message as _;
 use proto::{
     Kind as _,
     forestay::cluster::v1::{Member, StatusRequest, StatusResponse, Store, cluster_client::ClusterClient},
@@ -103,8 +106,11 @@ impl Cluster {
         self.answering().filter_map(|master| Some((master.name.as_str(), master.store.as_ref()?)))
     }
 
-    /// The Raft role: "leads", "votes" or "learns", as reported by the masters that answered.
+    /// The Raft role: "leads", "votes" or "learns", as reported by the masters that answered; "old" for one that was replaced.
     pub fn part_of(&self, master: &str) -> &'static str {
+        if self.answering().any(|status| status.name == master && status.replaced_by.is_some()) {
+            return "old";
+        }
         let known = self.stores().flat_map(|(_, store)| &store.members).filter(|member| member.name == master);
         match known.max_by_key(|member| (member.leads, member.votes)) {
             Some(member) if member.leads => "leads",
@@ -161,6 +167,7 @@ impl Cluster {
         );
         json!({
             "masters": masters.collect::<Vec<_>>(),
+            "oldMasters": self.old_masters().keys().map(|(name, _)| name).collect::<Vec<_>>(),
             "nodes": nodes.collect::<Vec<_>>(),
             "lastBackup": self.last_backup.map(|time| time.to_string()),
             "troubles": problems.collect::<Vec<_>>(),
@@ -191,7 +198,11 @@ async fn status_of(config: &Config, server: String) -> (String, Result<StatusRes
         let channel = Config { servers: vec![server.clone()], ..config.clone() }.channel();
         let mut master = ClusterClient::new(channel.map_err(|error| error.to_string())?);
         let answer = master.status(StatusRequest {}).await;
-        answer.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
+        answer.map(tonic::Response::into_inner).or_else(|status| {
+            // An old master refuses every request, and attaches its status.
+            let attached = StatusResponse::decode(status.details()).ok();
+            attached.filter(|attached| attached.replaced_by.is_some()).ok_or_else(|| status.message().to_owned())
+        })
     };
     let answer = tokio::time::timeout(ANSWER_WITHIN, asking).await;
     let silence = Err(format!("no answer within {} s", ANSWER_WITHIN.as_secs()));
@@ -247,10 +258,8 @@ impl Cluster {
         for (name, master) in &self.masters {
             match master {
                 Ok(status) => problems.extend(self.of_master(status, now)),
-                Err(silence) => problems.push(error(
-                    format!("master {name} does not answer: {silence}"),
-                    format!("start it; if it is gone for good, `forestay members --remove {name}` on another master, then join a new one"),
-                )),
+                Err(silence) => problems
+                    .push(error(format!("master {name} does not answer: {silence}"), self.remedy_for_lost(name))),
             }
         }
         problems.extend(self.nodes.iter().flat_map(of_node));
@@ -260,15 +269,23 @@ impl Cluster {
     }
 
     fn of_all(&self, now: Timestamp) -> Vec<Problem> {
-        let mut problems = Vec::new();
+        let mut problems = self.of_old_masters();
+        if self.has_only_replaced_masters() {
+            return problems;
+        }
         if let Some(reason) = &self.api {
-            let remedy = "start more than half of the masters: the log of each says why one does not run";
+            let remedy = format!(
+                "start more than half of the masters: the log of each says why one does not run; {}",
+                masters::RECOVER
+            );
             problems.push(error(format!("the API does not answer: {reason}"), remedy));
         }
         let leads = self.stores().any(|(_, store)| store.members.iter().any(|member| member.leads));
         if self.stores().next().is_some() && !leads {
-            let remedy =
-                "more than half of the masters have to run and reach each other on the port of their stores, 2380";
+            let remedy = format!(
+                "more than half of the masters have to run and reach each other on the port of their stores, 2380; {}",
+                masters::RECOVER
+            );
             problems.push(error("no master leads: nothing can be written", remedy));
         }
         if self.masters.len() > 1 && self.masters.len().is_multiple_of(2) {

@@ -16,10 +16,10 @@ use consensus::lease;
 pub use consensus::watch;
 pub use {consensus, engine, state_machine};
 
-pub use server::ServerConfig;
+pub use server::{ServerConfig, replaced_listener::serve_as_replaced};
 
 pub use member::{
-    AutoCompaction, Bootstrap, Cluster, ETCD_VERSION, Engine, Member, Options, PeerTls, Peering, QUOTA_BYTES,
-    REQUEST_BYTES_MAX, Repair, Restore, member_in, membership_requests,
+    AutoCompaction, Bootstrap, Cluster, ETCD_VERSION, Engine, Export, Member, Options, PeerTls, Peering, QUOTA_BYTES,
+    REQUEST_BYTES_MAX, Repair, Restore, Restored, StoppedMember, StoredMember, member_in, membership_requests,
 };
 pub use state_machine::RevisionBump;

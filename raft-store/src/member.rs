@@ -2,6 +2,7 @@
 
 mod auto_compaction;
 mod corruption_check;
+mod export;
 mod identity;
 mod initial_cluster;
 mod leader_maintenance;
@@ -34,6 +35,7 @@ use tokio::sync::Semaphore;
 use tonic::Status;
 
 pub use auto_compaction::AutoCompaction;
+pub use export::{Export, StoppedMember, StoredMember};
 pub use identity::member_in;
 pub use initial_cluster::Cluster;
 pub use limits::MemoryShare;
@@ -41,7 +43,7 @@ pub use log_repair::Repair;
 pub use options::{Bootstrap, Engine, Options, QUOTA_BYTES, REQUEST_BYTES_MAX};
 pub(crate) use peer_listener::Listener;
 pub use peer_listener::{PeerTls, Peering};
-pub use restore::Restore;
+pub use restore::{Restore, Restored};
 
 use crate::{
     consensus::{self, Peers, RaftNode, RaftStatus},

@@ -13,6 +13,7 @@ mod maintenance;
 mod middleware;
 mod peer;
 mod peer_auth;
+pub mod replaced_listener;
 mod snapshot_receiver;
 mod watch;
 mod write_coalescing;

@@ -59,6 +59,9 @@ fn print(cluster: &Cluster, now: Timestamp, streams: &mut Streams<'_>) -> anyhow
         rows.push(row);
     }
     columns::print(streams.out, &rows)?;
+    for problem in cluster.of_old_masters() {
+        writeln!(streams.out, "{}: {}", problem.severity.name(), problem.what)?;
+    }
     writeln!(streams.out)?;
     let mut rows = vec![["NODE", "STATUS", "ROLES"].map(str::to_owned).to_vec()];
     rows.extend(cluster.nodes.iter().map(|node| {

@@ -16,6 +16,7 @@ mod leadership;
 pub mod lease;
 mod log;
 mod log_compaction;
+mod log_replay;
 mod log_rewrite;
 mod log_writer;
 mod membership_change;
@@ -45,6 +46,7 @@ pub use apply::{AppliedState, ApplyHook, check_version};
 pub use apply_hook::MemberHook;
 pub use compaction::CompactionWorker;
 pub use disk_space::DiskSpace;
+pub use log_replay::replay_log;
 pub use log_rewrite::{
     continue_log_after, count_voters, drop_conflicting, entry_index, last_purged, summarize_log, write_initial_log,
 };

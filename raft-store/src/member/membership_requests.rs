@@ -10,7 +10,10 @@ use proto::forestay::raft::v1::{
 use tonic::{Status, transport::Channel};
 
 use super::{Cluster, Options, Peering, membership};
-use crate::consensus::{ConnectionKind, Peers};
+use crate::{
+    consensus::{ConnectionKind, Peers},
+    server::replaced_listener,
+};
 
 /// A change is committed within milliseconds, or waits for a leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -60,6 +63,15 @@ pub async fn leave(address: &str, peering: &Peering, id: u64) -> Result<(), Stat
 /// No answer.
 pub async fn list(address: &str, peering: &Peering) -> Result<Vec<MemberStatus>, Status> {
     Ok(member_statuses(request_members(address, Some(peering), None).await?))
+}
+
+/// Asks the member at peer URL `address` for its cluster and revision. One that was replaced names its successor.
+///
+/// # Errors
+/// No answer.
+pub async fn describe(address: &str, peering: &Peering) -> Result<MembersResponse, Status> {
+    let answer = request_members(address, Some(peering), None).await;
+    answer.or_else(|status| replaced_listener::answer_in(&status).ok_or(status))
 }
 
 /// Sends a change, or a query without one. Returns the membership after it.

@@ -37,7 +37,7 @@ impl Peering {
     ///
     /// # Errors
     /// An address is in use, or certificates are missing.
-    pub(super) fn listen(&self) -> anyhow::Result<Vec<Listener>> {
+    pub(crate) fn listen(&self) -> anyhow::Result<Vec<Listener>> {
         self.listen_urls.iter().map(|url| self.listen_on(url)).collect()
     }
 

@@ -7,9 +7,9 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use prost::Message;
-use proto::forestay::raft::v1::Identity;
+use proto::forestay::raft::v1::{Identity, Peer};
 
-use super::{Cluster, identity};
+use super::{Cluster, export::members_at, identity};
 use crate::{
     consensus,
     engine::{Checksum, DataDir, Durability, Engine, RocksDataDir, TempDir, Tuning, View, open_snapshot_file},
@@ -31,11 +31,13 @@ pub struct Restore {
 }
 
 /// The result.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Restored {
     pub cluster_id: u64,
     pub member_id: u64,
     pub revision: i64,
+    /// The members of the cluster that the snapshot is from.
+    pub former_members: Vec<Peer>,
 }
 
 impl Restore {
@@ -44,6 +46,14 @@ impl Restore {
     /// # Errors
     /// The file is damaged, the directory is in use, or the flags contradict each other.
     pub fn run(&self) -> anyhow::Result<Restored> {
+        self.run_at_least(0)
+    }
+
+    /// Like [`Restore::run`], with a larger bump where the revision would be below `revision_min`.
+    ///
+    /// # Errors
+    /// As [`Restore::run`].
+    pub fn run_at_least(&self, revision_min: i64) -> anyhow::Result<Restored> {
         self.cluster.check_member(&self.name, &self.advertise_peer_urls)?;
         let target = &self.data_dir;
         if target.exists() {
@@ -63,14 +73,14 @@ impl Restore {
         let path = parent.join(format!(".{}.restoring-{}", name.to_string_lossy(), std::process::id()));
         // Removed unless it is renamed below.
         let staging = TempDir { path };
-        let restored = self.fill(&staging.path)?;
+        let restored = self.fill(&staging.path, revision_min)?;
         fs::rename(&staging.path, target)
             .with_context(|| format!("rename the restored data directory to {}", target.display()))?;
         fs::File::open(&parent)?.sync_all()?;
         Ok(restored)
     }
 
-    fn fill(&self, dir: &Path) -> anyhow::Result<Restored> {
+    fn fill(&self, dir: &Path, revision_min: i64) -> anyhow::Result<Restored> {
         fs::create_dir(dir).with_context(|| format!("create {}", dir.display()))?;
         let checksum = if self.skip_checksum { Checksum::Skipped } else { Checksum::Required };
         let opened = open_snapshot_file(&self.snapshot, &dir.join("arriving-0"), checksum)
@@ -78,7 +88,7 @@ impl Restore {
         let identity = identity::initial_identity(&self.cluster, &self.name, &opened.checksum)?;
         let data_dir = RocksDataDir::open(dir, &Tuning::state()).context("create the data directory")?;
         let state = data_dir.install(opened.copy).context("open the state of the snapshot")?;
-        let restored = self.write_identity(&data_dir, &*state, &identity);
+        let restored = self.write_identity(&data_dir, &*state, &identity, revision_min);
         // Also after an error: RocksDB crashes if the process exits while it works.
         data_dir.close();
         restored
@@ -89,15 +99,23 @@ impl Restore {
         data_dir: &RocksDataDir,
         state: &dyn Engine,
         identity: &Identity,
+        revision_min: i64,
     ) -> anyhow::Result<Restored> {
         let position =
             consensus::check_version(layout::read_position(state as &dyn View)?, state_machine::MACHINE_VERSION)?;
         let beginning = consensus::write_initial_log(&*data_dir.log(), identity.member_id, self.cluster.peers())
             .context("create the raft log")?;
-        let (batch, position) =
-            state_machine::restored_state(state as &dyn View, position, beginning, self.revision_bump)?;
+        let former_members = members_at(&position).into_iter().map(|(_, peer)| peer).collect();
+        let bump_revision = self.revision_bump.bump_revision.max(revision_min.saturating_sub(position.revision));
+        let bump = RevisionBump { bump_revision, ..self.revision_bump };
+        let (batch, position) = state_machine::restored_state(state as &dyn View, position, beginning, bump)?;
         state.write(batch, Durability::Synced).context("write the membership into the state")?;
         data_dir.set_identity(identity.encode_to_vec().into()).context("write the file IDENTITY")?;
-        Ok(Restored { cluster_id: identity.cluster_id, member_id: identity.member_id, revision: position.revision })
+        Ok(Restored {
+            cluster_id: identity.cluster_id,
+            member_id: identity.member_id,
+            revision: position.revision,
+            former_members,
+        })
     }
 }

@@ -125,6 +125,8 @@ impl PeerService {
             membership: Some(self.raft_node.membership()),
             published: published.into_iter().map(|(member, _)| member).collect(),
             leader: self.raft_node.status().leader.unwrap_or_default(),
+            revision: self.raft_node.applied_state().revision(),
+            successor: None,
         })
     }
 }

@@ -17,13 +17,19 @@ use proto::{
     forestay::cluster::v1::{SnapshotRequest, cluster_client::ClusterClient},
     k8s::{core::v1::ConfigMap, meta::v1::ObjectMeta},
 };
-use raft_store::{Cluster, Restore, RevisionBump};
+use raft_store::StoppedMember;
 use sha2::{Digest, Sha256};
+use tracing::warn;
 
 use crate::{
     certificates::{Certificates, Holder},
     command_flags::{BackupFlags, RestoreFlags},
     master,
+    recovery::{
+        self,
+        control::{self, ExportAnswer},
+        maintenance,
+    },
     role::ProcessContext,
     settings::Settings,
     up,
@@ -39,17 +45,23 @@ const FLAGS: &str = "cluster-flags";
 const CHECKSUM_BYTES: u64 = 32;
 /// How long to wait for the next chunk of the snapshot.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
-/// Revisions to skip after a restore. The old cluster may have used them after the backup, and clients may have
-/// cached what it wrote there.
-const REVISIONS_SKIPPED: i64 = 1_000_000_000;
+/// Without a quorum the record of a backup cannot be written.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The ConfigMap that records the last backup: namespace and name.
 pub const LAST_BACKUP: (&str, &str) = ("kube-system", "last-backup");
 
+/// Where the copy of the store comes from.
+enum Source {
+    Api,
+    MasterWithoutQuorum,
+    StoppedMaster,
+}
+
 /// Writes a backup of the cluster into a new directory. Returns the message to print.
 ///
 /// # Errors
-/// Where this machine is no master, no master answers, or the disk fails; an incomplete backup is removed.
+/// Where this machine is no master, the running master does not answer, or the disk fails; an incomplete backup is removed.
 pub async fn backup(flags: BackupFlags) -> Result<String> {
     let BackupFlags { settings, to } = flags;
     let (context, partial) = (ProcessContext::new(settings), partial_path(&to)?);
@@ -61,14 +73,30 @@ pub async fn backup(flags: BackupFlags) -> Result<String> {
         Err(error) => Err(error),
     };
     if placed.is_err() {
-        let _ = fs::remove_dir_all(&partial);
+        let _ = kubelet::file_tree::remove(&partial);
     }
-    let (revision, bytes) = placed?;
+    let (source, revision, bytes) = placed?;
     sync(to.parent())?;
-    let client = context.client_as(&Holder::Admin)?;
-    record_backup(&client, &context.settings.node_name(), &to, revision)
-        .await
-        .context("the backup is complete, but cannot be recorded in the cluster")?;
+    match source {
+        Source::Api => {
+            let recording = async {
+                record_backup(&context.client_as(&Holder::Admin)?, &context.settings.node_name(), &to, revision).await
+            };
+            let recorded = tokio::time::timeout(RECORD_TIMEOUT, recording).await.context("no answer");
+            if let Err(error) = recorded.and_then(|recorded| recorded) {
+                warn!(
+                    error = format!("{error:#}"),
+                    "the backup can be restored, but is not recorded in the cluster; if the masters have no quorum, stop this one and back up again to get the writes that it has not applied yet"
+                );
+            }
+        }
+        Source::MasterWithoutQuorum => warn!(
+            "the masters have no quorum: the backup has every write that this one has, and is not recorded in the cluster; `forestay recover` continues the cluster here"
+        ),
+        Source::StoppedMaster => warn!(
+            "this master is stopped: the backup has every write that it has, none that other masters took since, and is not recorded in the cluster"
+        ),
+    }
     Ok(format!(
         "{}: revision {revision}, {bytes} bytes; keep it secret, it holds the keys of the cluster's certificate authorities\n",
         to.display()
@@ -81,20 +109,47 @@ fn partial_path(to: &Path) -> Result<PathBuf> {
     Ok(to.with_file_name(format!(".{}.partial-{}", name.to_string_lossy(), std::process::id())))
 }
 
-async fn write_contents(context: &ProcessContext, folder: &Path) -> Result<(i64, u64)> {
+async fn write_contents(context: &ProcessContext, folder: &Path) -> Result<(Source, i64, u64)> {
     write_private(&folder.join(AUTHORITIES), &context.certificates().export_bundle()?)?;
     let mut settings = Settings::clone(&context.settings);
     settings.load_cluster_flags()?;
     write_private(&folder.join(FLAGS), &settings.cluster_flags_text())?;
     let path = folder.join(STORE);
-    let revision = download(context, &path).await.context("copy the store")?;
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
+    let (source, revision) = copy_store(context, &mut file).await.context("copy the store")?;
+    file.sync_all()?;
     let bytes = verify_checksum(&path)?;
     sync(Some(folder))?;
-    Ok((revision, bytes))
+    Ok((source, revision, bytes))
 }
 
-async fn download(context: &ProcessContext, path: &Path) -> Result<i64> {
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+/// Writes a snapshot file, through the API if that can be expected to serve. Returns its revision.
+async fn copy_store(context: &ProcessContext, file: &mut File) -> Result<(Source, i64)> {
+    let settings = &context.settings;
+    let store = settings.directories().store();
+    if settings.servers.is_empty() && master::has_store(settings) {
+        match control::request_export(&settings.data_dir)? {
+            ExportAnswer::Snapshot { revision, file: mut sent } => {
+                io::copy(&mut sent, file)?;
+                return Ok((Source::MasterWithoutQuorum, revision));
+            }
+            ExportAnswer::NoStore if !StoppedMember::is_in_use(&store) => {
+                let _lock = maintenance::lock(&settings.data_dir).await?;
+                let stopped = StoppedMember::open(&store)?;
+                let export = stopped.export()?;
+                let revision = export.revision;
+                export.write_to(file)?;
+                return Ok((Source::StoppedMaster, revision));
+            }
+            ExportAnswer::NoStore | ExportAnswer::Quorum => {}
+        }
+    }
+    let revision =
+        download(context, file).await.context("ask the API (if it does not serve, stop this master and try again)")?;
+    Ok((Source::Api, revision))
+}
+
+async fn download(context: &ProcessContext, file: &mut File) -> Result<i64> {
     let mut master = ClusterClient::new(context.channel_as(&Holder::Admin)?);
     let asked = tokio::time::timeout(CHUNK_TIMEOUT, master.snapshot(SnapshotRequest {})).await;
     let mut chunks = asked.context("the master did not answer in time")??.into_inner();
@@ -107,7 +162,6 @@ async fn download(context: &ProcessContext, path: &Path) -> Result<i64> {
         (revision, remaining) = (chunk.revision, chunk.remaining_bytes);
     }
     ensure!(remaining == 0, "the snapshot ended {remaining} bytes too early");
-    file.sync_all()?;
     Ok(revision)
 }
 
@@ -166,7 +220,7 @@ pub fn restore(flags: RestoreFlags) -> Result<String> {
     let _lock = up::lock_data_dir(&settings)?;
     if master::has_store(&settings) {
         bail!(
-            "{} already holds a master: `forestay reset` removes it with all of its data",
+            "{} already holds a master, whose data may be newer than the backup: `forestay recover` continues the cluster with it; to go back to the backup, save it with `forestay backup`, then remove it with `forestay reset --force`",
             settings.data_dir.display()
         );
     }
@@ -174,24 +228,10 @@ pub fn restore(flags: RestoreFlags) -> Result<String> {
     Certificates::of(&directories).import_bundle(&authorities)?;
     settings.apply_cluster_flags(cluster_flags.lines())?;
     write_private(&directories.cluster_flags(), &cluster_flags)?;
-    let urls = vec![settings.peer_url()];
-    let restored = Restore {
-        snapshot: from.join(STORE),
-        data_dir: directories.store(),
-        name: settings.node_name(),
-        cluster: Cluster { token: String::new(), members: [(settings.node_name(), urls.clone())].into() },
-        advertise_peer_urls: urls,
-        skip_checksum: false,
-        revision_bump: RevisionBump { bump_revision: REVISIONS_SKIPPED, mark_compacted: true },
-    };
-    let restored = restored.run().context("restore the store")?;
-    // The restored master is the first of its cluster, whether or not it had joined one before.
-    match fs::remove_file(directories.joined()) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            return Err(error).context("remove the record of the old cluster");
-        }
-        _ => {}
-    }
+    let name = settings.node_name();
+    let restored = recovery::create_store(&settings, &name, &from.join(STORE), &directories.store(), 0);
+    let restored = restored.context("restore the store")?;
+    recovery::forget_other_masters(&settings, &name)?;
     Ok(format!(
         "Restored as revision {}. Start this master as before (`forestay master`), then let the others join it: \
          `forestay token create --for master --print-join-command` says how.\n",

@@ -148,8 +148,9 @@ pub struct ResetFlags {
     #[command(flatten)]
     pub settings: Settings,
 
-    /// Reset even if the other masters lose their quorum, or Docker does not answer and containers are left behind
-    #[arg(long)]
+    /// Reset even if this may be the last copy of the cluster's data, the other masters lose their quorum, or Docker does
+    /// not answer and containers are left behind
+    #[arg(long, display_order = 0)]
     pub force: bool,
 
     /// Only remove containers, pod network and service rules. The machine remains a part of its cluster, and continues when
@@ -167,6 +168,18 @@ pub struct BackupFlags {
     /// The directory to create; it will hold secret keys
     #[arg(long, value_name = "FOLDER", value_parser = absolute())]
     pub to: PathBuf,
+}
+
+/// The flags of `forestay recover`.
+#[derive(Clone, Debug, Args)]
+pub struct RecoverFlags {
+    #[command(flatten)]
+    pub settings: Settings,
+
+    /// Recover even if other masters answer, or the cluster was recovered elsewhere. They stop serving, and writes that
+    /// only they have are left out
+    #[arg(long, display_order = 0)]
+    pub force: bool,
 }
 
 /// The flags of `forestay restore`.

@@ -4,8 +4,10 @@ use anyhow::Result;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use forestay::{
     backup,
-    command_flags::{BackupFlags, MasterFlags, MembersFlags, NodeFlags, ResetFlags, RestoreFlags, TokenFlags, UpFlags},
-    join, local_cluster, master, membership, node,
+    command_flags::{
+        BackupFlags, MasterFlags, MembersFlags, NodeFlags, RecoverFlags, ResetFlags, RestoreFlags, TokenFlags, UpFlags,
+    },
+    join, local_cluster, master, membership, node, recovery,
     reset::reset,
     role::{ProcessContext, Role},
     settings::Settings,
@@ -46,8 +48,11 @@ enum Command {
     Token(Box<TokenFlags>),
     /// List, rotate and remove the keys that sign service-account tokens
     SigningKeys(Box<SigningKeysFlags>),
-    /// Back up the cluster into a new directory: its objects, certificate authorities and flags
+    /// Back up the cluster into a new directory: its objects, certificate authorities and flags. Also without a
+    /// majority of masters, and on a stopped one
     Backup(Box<BackupFlags>),
+    /// Continue a cluster that has lost its majority on this master, running or stopped, with every write that it has
+    Recover(Box<RecoverFlags>),
     /// Restore a cluster from a backup, with this machine as its first master
     Restore(Box<RestoreFlags>),
     /// List the masters, or remove one from the cluster
@@ -101,6 +106,10 @@ async fn run() -> Result<()> {
         }
         Command::Backup(flags) => {
             print!("{}", backup::backup(*flags).await?);
+            return Ok(());
+        }
+        Command::Recover(flags) => {
+            print!("{}", recovery::recover(&flags).await?);
             return Ok(());
         }
         Command::Restore(flags) => {

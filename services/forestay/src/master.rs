@@ -2,7 +2,7 @@
 //!
 //! The first master creates the cluster. Every other one joins it, first as a learner.
 
-use std::{fs, time::Duration};
+use std::{env, fs, os::unix::process::CommandExt, process::Command, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use process_runtime::{
@@ -15,7 +15,8 @@ use tracing::{info, warn};
 
 use crate::{
     command_flags::{JoinFlags, MasterFlags},
-    join, local_cluster, membership,
+    join, local_cluster, membership, node_name,
+    recovery::{control::ControlSocket, maintenance, replaced},
     role::{ProcessContext, Role, store_failed},
     settings::Settings,
     up,
@@ -41,8 +42,13 @@ pub fn ports(settings: &Settings) -> Vec<(Port, u16)> {
 /// Where it cannot start or join, a role exits by itself, or the store fails.
 pub async fn master(flags: MasterFlags, shutdown: Shutdown) -> Result<()> {
     let MasterFlags { mut settings, init, joining, peer_store, supervision } = flags;
+    tokio::select! {
+        () = maintenance::until_unlocked(&settings.data_dir) => {}
+        () = shutdown.triggered() => return Ok(()),
+    }
     let _lock = if supervision.supervised { None } else { Some(up::lock_data_dir(&settings)?) };
     if !supervision.supervised {
+        node_name::settle(&mut settings)?;
         settings.load_cluster_flags()?;
     }
     settings.check(&ports(&settings))?;
@@ -64,30 +70,21 @@ pub async fn master(flags: MasterFlags, shutdown: Shutdown) -> Result<()> {
 
     let mut context = ProcessContext::new(settings);
     context.is_supervised = supervision.supervised;
+    if let Some(successor) = replaced::recorded(&context.settings) {
+        replaced::serve(&context, successor, &shutdown).await?;
+        return start_again(&shutdown);
+    }
+    let control = ControlSocket::bind(&context.settings.data_dir);
     let store = tokio::select! {
         store = open_store(&context, &start_mode) => store?,
         () = shutdown.triggered() => return Ok(()),
     };
     context.store = Some(store.clone());
-    let peering = membership::peering(&context.settings)?;
-    let known_stores = context.settings.directories().known_stores();
     let tasks = Tasks::of(&shutdown);
     if start_mode == StartMode::NewCluster && !supervision.supervised {
         tasks.spawn("print_join_commands", print_join_commands(context.clone(), shutdown.clone()));
     }
-    let ended = tokio::select! {
-        ended = up::run_roles(&context, ROLES.to_vec(), READY_TIMEOUT, &shutdown) => ended,
-        failure = store.stopped() => Err(store_failed(failure)),
-        never = membership::follow_peers(&store, &peering, &known_stores) => match never {},
-        () = store.until_removed() => {
-            warn!(
-                master = context.settings.node_name(),
-                data = %context.settings.data_dir.display(),
-                "this master was removed from the cluster; delete its data before it joins a cluster again"
-            );
-            Ok(())
-        }
-    };
+    let ended = run(&context, &store, &control, &shutdown).await;
     tasks.join(SHUTDOWN_GRACE).await;
     if supervision.supervised && shutdown.is_triggered() {
         // The masters of `up --masters` stop together. Roles of the others still need this store for their last
@@ -95,8 +92,62 @@ pub async fn master(flags: MasterFlags, shutdown: Shutdown) -> Result<()> {
         tokio::time::sleep(SHUTDOWN_GRACE).await;
     }
     let closed = store.shutdown().await.context("close the store");
+    drop(control);
     info!("stopped");
-    ended.and(closed)
+    match (ended?, closed?) {
+        (Ending::Exit, ()) => Ok(()),
+        (Ending::StartAgain, ()) => start_again(&shutdown),
+    }
+}
+
+/// What follows once the store is closed.
+enum Ending {
+    Exit,
+    /// As a replaced master, or with the store that `forestay recover` puts in place.
+    StartAgain,
+}
+
+async fn run(context: &ProcessContext, store: &Member, control: &ControlSocket, shutdown: &Shutdown) -> Result<Ending> {
+    let settings = &context.settings;
+    if !context.is_supervised {
+        node_name::remember(settings)?;
+    }
+    let (peering, known_stores) = (membership::peering(settings)?, settings.directories().known_stores());
+    // Before the API serves anybody.
+    let successor = match replaced::find_successor(store, &peering).await {
+        Some(successor) => successor,
+        None => tokio::select! {
+            successor = replaced::until_replaced(store, &peering) => successor,
+            () = control.serve_until_restart(context) => return Ok(Ending::StartAgain),
+            ended = up::run_roles(context, ROLES.to_vec(), READY_TIMEOUT, shutdown) => return ended.map(|()| Ending::Exit),
+            failure = store.stopped() => return Err(store_failed(failure)),
+            never = membership::follow_peers(store, &peering, &known_stores) => match never {},
+            () = store.until_removed() => {
+                warn!(
+                    master = settings.node_name(),
+                    data = %settings.data_dir.display(),
+                    "this master was removed from the cluster; delete its data before it joins a cluster again"
+                );
+                return Ok(Ending::Exit);
+            }
+        },
+    };
+    replaced::record(settings, store.member_id(), &successor)?;
+    Ok(Ending::StartAgain)
+}
+
+/// Replaces this process by a new one with the same id and flags, unless it is to stop. No connection, cache or lock
+/// outlives that, and it needs no service manager.
+fn start_again(shutdown: &Shutdown) -> Result<()> {
+    if shutdown.is_triggered() {
+        return Ok(());
+    }
+    info!("starting again");
+    // The file is gone if an upgrade has replaced it.
+    let program = env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| "/proc/self/exe".into());
+    let mut arguments = env::args_os();
+    let error = Command::new(&program).arg0(arguments.next().unwrap_or_default()).args(arguments).exec();
+    Err(error).with_context(|| format!("start {} again", program.display()))
 }
 
 /// How a master starts.

@@ -2,13 +2,14 @@
 
 use std::{convert::Infallible, fs, path::Path, time::Duration};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
+use futures::{StreamExt, stream::FuturesUnordered};
 use process_runtime::{
     ports_and_paths,
     tls::{Identity, write_private},
 };
 use proto::etcdserverpb::RangeRequest;
-use raft_store::{Member, PeerTls, Peering, membership_requests};
+use raft_store::{Member, PeerTls, Peering, StoredMember, membership_requests};
 use tonic::Code;
 use tracing::{info, warn};
 
@@ -16,6 +17,7 @@ use crate::{
     certificates::{Certificates, Holder},
     command_flags::MembersFlags,
     join,
+    recovery::replaced,
     settings::Settings,
 };
 
@@ -79,21 +81,56 @@ async fn outdated_peer_urls(store: &Member, peering: &Peering, own: &[String]) -
     None
 }
 
-/// Removes this master, whose process is stopped, from the cluster. Does nothing if no other master runs.
+/// What becomes of the cluster's data if a stopped master's copy is deleted.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Copies {
+    /// This master is the whole cluster, or the cluster continues without it after a recovery or restore.
+    NoOtherMembers,
+    /// Another member answers.
+    Elsewhere,
+    /// The other members, with these peer URLs, do not answer.
+    MayBeLast(Vec<String>),
+}
+
+/// Asks the other masters of this one, whose process is stopped.
 ///
 /// # Errors
-/// Where the others run, but have no quorum without this one, as one of two masters.
+/// Where this master's store or certificates cannot be read.
+pub async fn other_copies(settings: &Settings) -> Result<Copies> {
+    let own = StoredMember::read(&settings.directories().store())?;
+    let (_, stores) = other_stores(settings, &own);
+    if stores.is_empty() || replaced::recorded(settings).is_some() {
+        return Ok(Copies::NoOtherMembers);
+    }
+    let peering = &peering(settings)?;
+    let ask = |url: String| async move { (membership_requests::describe(&url, peering).await, url) };
+    let mut answers: FuturesUnordered<_> = stores.iter().cloned().map(ask).collect();
+    while let Some((answer, url)) = answers.next().await {
+        let Ok(answer) = answer else { continue };
+        if replaced::successor_in(&answer, &url, (own.cluster_id, own.revision)).is_some() {
+            return Ok(Copies::NoOtherMembers);
+        }
+        // A master of 0.2 tells no revision: it may have been restored, and `leave` finds out.
+        if answer.cluster_id == own.cluster_id || (answer.revision == 0 && answer.successor.is_none()) {
+            return Ok(Copies::Elsewhere);
+        }
+    }
+    Ok(Copies::MayBeLast(stores))
+}
+
+/// Removes this master, whose process is stopped, from the cluster.
+///
+/// # Errors
+/// Where the others do not answer, or have no quorum without this one, as one of two masters.
 pub async fn leave(settings: &Settings) -> Result<()> {
-    let read = |path| fs::read_to_string(path).unwrap_or_default();
-    let (known, joined) = (read(settings.directories().known_stores()), read(settings.directories().joined()));
-    let own_name = settings.node_name();
-    let (name, stores) = known_peers(&known, &joined, &own_name);
+    let own = StoredMember::read(&settings.directories().store())?;
+    let (name, stores) = other_stores(settings, &own);
     if stores.is_empty() {
         return Ok(());
     }
-    let (peering, own) = (peering(settings)?, raft_store::member_in(&settings.directories().store())?);
-    for store in stores {
-        let Err(status) = membership_requests::leave(store, &peering, own).await else {
+    let peering = peering(settings)?;
+    for store in &stores {
+        let Err(status) = membership_requests::leave(store, &peering, own.member_id).await else {
             info!(master = name, "removed this master from the cluster");
             return Ok(());
         };
@@ -104,19 +141,32 @@ pub async fn leave(settings: &Settings) -> Result<()> {
         let reason = join::status_text(&status);
         ensure!(
             membership_requests::list(store, &peering).await.is_err(),
-            "the other masters have no quorum without this one ({reason}): start it again, remove it with `forestay members --remove {name}`, then reset it; --force resets it anyway"
+            "the other masters have no quorum without this one ({reason}), and may lack writes that it has: start it again, remove it with `forestay members --remove {name}`, then reset it; --force resets it anyway"
         );
-        warn!(store, reason, "another master does not answer and still lists this one");
+        warn!(store, reason, "another master does not answer");
     }
-    Ok(())
+    bail!("no other master answers any more: run this again")
 }
 
-/// This master's name and the store addresses of its peers, from the saved files. A master that has just joined may
-/// have saved no peers yet, but knows through which it joined.
-fn known_peers<'text>(known: &'text str, joined: &'text str, node_name: &'text str) -> (&'text str, Vec<&'text str>) {
-    let mut known = known.lines();
-    let name = known.next().unwrap_or(node_name);
-    (name, known.chain(joined.lines()).collect())
+/// This master's name as a member, and the peer URLs of the other members.
+pub(crate) fn other_stores(settings: &Settings, own: &StoredMember) -> (String, Vec<String>) {
+    let read = |path| fs::read_to_string(path).unwrap_or_default();
+    let (known, joined) = (read(settings.directories().known_stores()), read(settings.directories().joined()));
+    let name = known.lines().next().map_or_else(|| settings.node_name(), str::to_owned);
+    (name, known_peers(&known, &joined, own))
+}
+
+/// The saved peers. A master that has just joined, or was just joined, may have saved none yet: its store lists them,
+/// or it knows through which it joined.
+fn known_peers(known: &str, joined: &str, own: &StoredMember) -> Vec<String> {
+    let saved: Vec<String> = known.lines().skip(1).map(str::to_owned).collect();
+    if !saved.is_empty() {
+        return saved;
+    }
+    if !own.members.iter().any(|(id, _)| *id == own.member_id) {
+        return joined.lines().map(str::to_owned).collect();
+    }
+    own.members.iter().filter(|(id, _)| *id != own.member_id).flat_map(|(_, peer)| peer.peer_urls.clone()).collect()
 }
 
 /// Lists the masters with their state and addresses, after removing one with `--remove`.
@@ -150,15 +200,20 @@ pub async fn members(flags: &MembersFlags) -> Result<String> {
 
 #[cfg(test)]
 mod tests {
+    use proto::forestay::raft::v1::Peer;
+
     use super::*;
 
     #[test]
     fn a_master_that_is_reset_knows_whom_to_leave() {
-        let (two, one) = ("https://a:2380\nhttps://b:2380\n", "https://a:2380\n");
-        assert_eq!(known_peers(&format!("m3\n{two}"), "", "host"), ("m3", two.lines().collect()));
+        let peer = |id| (id, Peer { peer_urls: vec![format!("https://{id}:2380")], ..Peer::default() });
+        let own = |members| StoredMember { cluster_id: 7, member_id: 3, revision: 1, members };
+        let (saved, joined) = ("m3\nhttps://a:2380\nhttps://b:2380\n", "https://first:2380\n");
+        assert_eq!(known_peers(saved, joined, &own(vec![])), ["https://a:2380", "https://b:2380"]);
         // It has just joined, and has not yet saved the peers, or not even its own name.
-        assert_eq!(known_peers("m3\n", one, "host"), ("m3", one.lines().collect()));
-        assert_eq!(known_peers("", one, "host"), ("host", one.lines().collect()));
-        assert_eq!(known_peers("m1\n", "", "host"), ("m1", Vec::new()));
+        assert_eq!(known_peers("m3\n", joined, &own(vec![])), ["https://first:2380"]);
+        assert_eq!(known_peers("", joined, &own(vec![])), ["https://first:2380"]);
+        assert_eq!(known_peers("m3\n", "", &own(vec![peer(1), peer(3)])), ["https://1:2380"]);
+        assert!(known_peers("m3\n", joined, &own(vec![peer(3)])).is_empty(), "all others were removed");
     }
 }

@@ -1,20 +1,18 @@
 //! `forestay node`: kubelet and service proxy, and an API proxy with failover between the masters.
 
 use std::{
-    fs, io,
     net::{Ipv4Addr, SocketAddr},
-    path::{Path, PathBuf},
     time::Duration,
 };
 
 use anyhow::{Context, Result, ensure};
-use api_client::{Client, Reflector, Selection};
+use api_client::Client;
 use process_runtime::{
     api_proxy,
     ports_and_paths::{self, Port},
     sd_notify,
     shutdown::{Shutdown, Tasks},
-    tls::{ClientTls, Servers},
+    tls::ClientTls,
 };
 use proto::k8s::core::v1::{Endpoints, Node};
 use tokio::net::TcpListener;
@@ -24,7 +22,9 @@ use crate::{
     certificate_rotation,
     certificates::Holder,
     command_flags::NodeFlags,
-    join, local_cluster, reset,
+    join,
+    known_masters::{KnownMasters, Master},
+    local_cluster, node_name, reset,
     role::{ProcessContext, Role},
     settings::{ProxyChoice, RuntimeChoice, Settings},
     up,
@@ -66,6 +66,8 @@ pub async fn node(flags: NodeFlags, shutdown: Shutdown) -> Result<()> {
     let _lock = if supervision.supervised { None } else { Some(reset::lock_to_run(&settings)?) };
     if supervision.supervised {
         local_cluster::stop_when_parent_exits(&shutdown);
+    } else {
+        node_name::settle(&mut settings)?;
     }
     tokio::select! {
         joined = join::as_node(&mut settings, &joining) => joined?,
@@ -75,18 +77,24 @@ pub async fn node(flags: NodeFlags, shutdown: Shutdown) -> Result<()> {
     if !supervision.supervised {
         settings.report_address();
     }
-    let masters_file = settings.directories().known_masters();
     let given =
         if settings.servers.is_empty() { Vec::new() } else { process_runtime::tls::endpoints(&settings.servers)? };
-    let servers = Servers::default();
-    servers.set(merge_masters(&given, load_known_masters(&masters_file)));
+    let (roles, port) = (roles(&settings), settings.ports.failover_port);
+    let holder = roles.first().map(|role| role.holder(&settings));
+    let holder = holder.context("this node has nothing to do: --runtime and --proxy-mode are both none")?;
+    let mut context = ProcessContext::new(settings);
+    let (probing, prober) = (context.clone(), holder.clone());
+    let connect = move |servers| {
+        let mut context = probing.clone();
+        context.servers = Some(servers);
+        context.client_as(&prober)
+    };
+    let mut masters = KnownMasters::load(context.settings.directories(), given, Box::new(connect));
+    let servers = masters.servers();
     ensure!(
         !servers.all().is_empty(),
         "this machine has not joined a cluster: run `forestay token create --print-join-command` on a master, and the command it prints here"
     );
-    let (roles, port) = (roles(&settings), settings.ports.failover_port);
-    ensure!(!roles.is_empty(), "this node has nothing to do: --runtime and --proxy-mode are both none");
-    let mut context = ProcessContext::new(settings);
     context.servers = Some(servers.clone());
 
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
@@ -102,15 +110,15 @@ pub async fn node(flags: NodeFlags, shutdown: Shutdown) -> Result<()> {
         listeners.push(listener);
         context.pod_api_proxy = Some(address);
     }
-    let holder = roles[0].holder(&context.settings);
     let certificates = context.certificates();
     let tls = ClientTls { ca_pem: certificates.cluster_ca()?, identity: Some(certificates.identity(&holder)?) };
+    if !supervision.supervised {
+        node_name::remember(&context.settings)?;
+    }
+    masters.check().await;
     let stop = shutdown.child();
     let tasks = Tasks::of(&stop);
-    tasks.spawn(
-        "masters",
-        follow_masters(context.client_as(&holder)?, given, servers.clone(), masters_file, stop.clone()),
-    );
+    tasks.spawn("masters", masters.follow(context.client_as(&holder)?, stop.clone()));
     let own = Holder::Node(context.settings.node_name());
     // The parent process renews them, if there is one.
     if !supervision.supervised && certificates.identity(&own).is_ok() {
@@ -190,42 +198,6 @@ async fn renew_certificates(context: ProcessContext, holder: Holder, shutdown: S
     }
 }
 
-/// Host and port of a master's API server.
-type Master = (String, u16);
-
-/// Watches the `kubernetes` Service's endpoints, so that failover knows masters that joined later. The list is saved
-/// for the next start.
-async fn follow_masters(
-    client: Client,
-    given: Vec<Master>,
-    servers: Servers,
-    masters_file: PathBuf,
-    shutdown: Shutdown,
-) {
-    let tasks = Tasks::of(&shutdown);
-    let only = Selection { fields: format!("metadata.name={API_SERVICE}"), ..Selection::default() };
-    let reflector = Reflector::builder(client).watch_in::<Endpoints>(NAMESPACE, only).start(&tasks, shutdown.clone());
-    let mut changes = reflector.changes();
-    let endpoints = reflector.cache::<Endpoints>();
-    loop {
-        // Until the watch delivers the endpoints, the saved list applies.
-        if let Some(listed) = endpoints.get(NAMESPACE, API_SERVICE) {
-            let known = merge_masters(&given, addresses_in(&listed));
-            if servers.set(known.clone()) {
-                info!(masters = ?known, "list of masters changed");
-            }
-            if let Err(error) = save_known_masters(&masters_file, &known) {
-                warn!(%error, "cannot save the list of masters: after a restart only those of --server are known");
-            }
-        }
-        tokio::select! {
-            () = shutdown.triggered() => break,
-            change = changes.recv() => if change.is_none() { break },
-        }
-    }
-    tasks.join(SHUTDOWN_TIMEOUT).await;
-}
-
 /// Configured masters first, then discovered ones. An outdated endpoint list cannot lock a node out this way.
 pub(crate) fn merge_masters(given: &[Master], discovered: impl IntoIterator<Item = Master>) -> Vec<Master> {
     let mut known = given.to_vec();
@@ -247,41 +219,9 @@ pub(crate) fn addresses_in(endpoints: &Endpoints) -> Vec<Master> {
     listed
 }
 
-/// The saved list of masters; empty where the file is missing or unreadable.
-fn load_known_masters(masters_file: &Path) -> Vec<Master> {
-    let text = match fs::read_to_string(masters_file) {
-        Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Vec::new(),
-        Err(error) => {
-            warn!(file = %masters_file.display(), %error, "cannot read the saved list of masters");
-            return Vec::new();
-        }
-    };
-    let lines: Vec<String> = text.lines().map(str::to_owned).collect();
-    process_runtime::tls::endpoints(&lines).unwrap_or_else(|error| {
-        warn!(file = %masters_file.display(), %error, "cannot read the saved list of masters");
-        Vec::new()
-    })
-}
-
-/// Saves the list of masters if it changed.
-fn save_known_masters(masters_file: &Path, masters: &[Master]) -> Result<()> {
-    let text: String = masters
-        .iter()
-        .map(|(host, port)| format!("https://{}\n", process_runtime::tls::authority(host, *port)))
-        .collect();
-    if fs::read_to_string(masters_file).ok().as_ref() != Some(&text) {
-        process_runtime::tls::write_private(masters_file, &text)?;
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
-    use proto::{
-        Kind,
-        k8s::core::v1::{EndpointAddress, EndpointPort, EndpointSubset},
-    };
+    use proto::k8s::core::v1::{EndpointAddress, EndpointPort, EndpointSubset};
 
     use super::*;
 
@@ -306,36 +246,5 @@ mod tests {
         let given = [server("10.0.0.2", 6443)];
         let expected = [server("10.0.0.2", 6443), server("10.0.0.1", 6443), server("10.0.0.1", 6543)];
         assert_eq!(merge_masters(&given, addresses_in(&listed)), expected);
-    }
-
-    #[tokio::test]
-    async fn a_node_learns_of_a_master_that_joins_later_and_knows_it_after_a_restart() {
-        let (client, _fake) = client_testing::fake::FakeApi::start().await;
-        let servers = Servers::new(&["https://10.0.0.1:6443".to_owned()]).unwrap();
-        let shutdown = Shutdown::new();
-        let folder = tempfile::tempdir().unwrap();
-        let (given, masters_file) = (servers.all(), folder.path().join("known-masters"));
-        assert!(load_known_masters(&masters_file).is_empty());
-        let learning =
-            follow_masters(client.clone(), given.clone(), servers.clone(), masters_file.clone(), shutdown.clone());
-        let learning = tokio::spawn(learning);
-        let address = EndpointAddress { ip: "10.0.0.2".into(), ..EndpointAddress::default() };
-        let port = EndpointPort { port: 6443, ..EndpointPort::default() };
-        let subset = EndpointSubset { addresses: vec![address], ports: vec![port], ..EndpointSubset::default() };
-        let mut listed = Endpoints { subsets: vec![subset], ..Endpoints::default() };
-        (listed.meta_mut().namespace, listed.meta_mut().name) = (NAMESPACE.to_owned(), API_SERVICE.to_owned());
-        client.create(&listed).await.unwrap();
-        let known = async {
-            while servers.all().len() < 2 {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(30), known).await.expect("the node learns of it");
-        shutdown.trigger();
-        learning.await.unwrap();
-        assert_eq!(merge_masters(&given, load_known_masters(&masters_file)), servers.all());
-        // A damaged file is ignored: it must not keep the node from starting.
-        fs::write(&masters_file, "https://").unwrap();
-        assert!(load_known_masters(&masters_file).is_empty());
     }
 }

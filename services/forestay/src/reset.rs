@@ -6,14 +6,16 @@ use std::{
     path::Path,
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use kubelet::UnreachableDocker;
 use nix::fcntl::Flock;
 use tracing::info;
 
 use crate::{
     command_flags::ResetFlags,
-    master, membership,
+    master,
+    membership::{self, Copies},
+    recovery::maintenance,
     role::kubelet_options,
     settings::{ProxyChoice, RuntimeChoice, Settings},
     up,
@@ -62,19 +64,20 @@ fn is_isolated(data_dir: &Path) -> bool {
 /// the first and the last of these remain.
 ///
 /// # Errors
-/// Where Forestay still runs here, or pods may still run because Docker does not answer. Where a step fails; earlier
-/// steps are done then.
+/// Where Forestay still runs here, this may be the last copy of the data of several masters, or pods may still run
+/// because Docker does not answer. Where a step fails; earlier steps are done then.
 pub async fn reset(ResetFlags { settings, force, keep_data }: &ResetFlags) -> Result<()> {
     let folder = &settings.data_dir;
     if !folder.exists() {
         info!(folder = %folder.display(), "nothing to remove");
         return Ok(());
     }
-    let _lock = up::lock_data_dir(settings)?;
+    let _locks = (maintenance::lock(folder).await?, up::lock_data_dir(settings)?);
     // Routes and rules are found by the address ranges of the cluster.
     let mut settings = settings.clone();
     settings.load_cluster_flags()?;
     let settings = &settings;
+    let must_leave = master::has_store(settings) && !force && !keep_data && is_one_of_several(settings).await?;
     // A machine that is master and node has two processes. The node's directory is inside the master's.
     let data_dir = settings.directories().node_beside_master().root;
     if data_dir.exists() {
@@ -89,7 +92,7 @@ pub async fn reset(ResetFlags { settings, force, keep_data }: &ResetFlags) -> Re
         // Check before anything is removed.
         kubelet::find_docker(kubelet, unreachable).await.context("find this machine's pods")?;
     }
-    if master::has_store(settings) && !force && !keep_data {
+    if must_leave {
         membership::leave(settings).await.context("remove this master from the cluster")?;
     }
     let directories = settings.directories();
@@ -107,13 +110,35 @@ pub async fn reset(ResetFlags { settings, force, keep_data }: &ResetFlags) -> Re
         info!(folder = %folder.display(), "removed what ran; the data remains");
         return Ok(());
     }
-    match fs::remove_dir_all(folder) {
+    match kubelet::file_tree::remove(folder) {
         // A mount point cannot be removed, but is empty now.
         Err(error) if error.kind() == io::ErrorKind::ResourceBusy && fs::read_dir(folder)?.next().is_none() => {}
         removed => removed.with_context(|| format!("remove {}", folder.display()))?,
     }
     info!(folder = %folder.display(), "removed");
     Ok(())
+}
+
+/// Whether this master has a cluster to leave.
+///
+/// # Errors
+/// Where its data may be the last copy.
+async fn is_one_of_several(settings: &Settings) -> Result<bool> {
+    let copies = membership::other_copies(settings).await;
+    match copies.context("ask the other masters (--force resets this one without them)")? {
+        Copies::NoOtherMembers => Ok(false),
+        Copies::Elsewhere => Ok(true),
+        // `up --masters`: the others are in this directory, and are removed with it.
+        Copies::MayBeLast(_) if settings.directories().master("m2").root.exists() => Ok(false),
+        Copies::MayBeLast(stores) => bail!(
+            "no other master answers ({}), so {} may hold the last copy of the cluster's data and keys; nothing was removed\n  \
+             to continue the cluster on this master:  forestay recover\n  \
+             to save its data:                        forestay backup --to FOLDER\n  \
+             to delete it anyway:                     forestay reset --force",
+            stores.join(", "),
+            settings.data_dir.display()
+        ),
+    }
 }
 
 #[cfg(test)]

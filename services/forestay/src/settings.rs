@@ -19,7 +19,7 @@ use process_runtime::ports_and_paths::{self, Directories, Port};
 use tracing::{info, warn};
 
 use crate::{
-    authentication_flags::AuthenticationFlags, certificates::ServerNames, host, kubelet_flags::KubeletFlags,
+    authentication_flags::AuthenticationFlags, certificates::ServerNames, host, kubelet_flags::KubeletFlags, node_name,
     request_flags::RequestFlags,
 };
 
@@ -29,7 +29,7 @@ pub struct Settings {
     #[arg(long, value_name = "DIRECTORY", default_value = ports_and_paths::DATA_DIR, env = "FORESTAY_DATA_DIR", value_parser = absolute())]
     pub data_dir: PathBuf,
 
-    /// Name of this node in the cluster [default: the host name]
+    /// Name of this node in the cluster [default: the host name at the first start, which the data directory keeps]
     #[arg(long, value_name = "NAME")]
     pub node_name: Option<String>,
 
@@ -243,7 +243,7 @@ impl Settings {
     }
 
     pub fn node_name(&self) -> String {
-        self.node_name.clone().unwrap_or_else(host::host_name)
+        self.node_name.clone().unwrap_or_else(|| node_name::of(&self.directories()))
     }
 
     /// The same, with node name and address as detected now, so that child processes use the same.

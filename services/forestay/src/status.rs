@@ -1,8 +1,8 @@
 //! The status of a master: store, reachability of the other masters, certificate expiry.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use futures::future::join_all;
+use futures::future::{OptionFuture, join_all};
 use proto::{
     etcdserverpb,
     forestay::cluster::v1::{Certificate, Member, StatusResponse, Store},
@@ -13,22 +13,32 @@ use tonic::Status;
 use crate::{
     certificates::{Certificates, Holder},
     host, join, membership,
+    recovery::replaced,
     role::ProcessContext,
 };
+
+/// Shorter than the time for which `stay` waits for the status.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// # Errors
 /// Where the store cannot read its data.
 pub async fn master_status(context: &ProcessContext) -> Result<StatusResponse, Status> {
-    let store = match &context.store {
-        Some(store) => Some(store_status(store, membership::peering(&context.settings).ok()).await?),
-        None => None,
+    let peering = membership::peering(&context.settings).ok();
+    let store = OptionFuture::from(context.store.as_ref().map(|store| store_status(store, peering.clone())));
+    let old_masters = async {
+        let (store, peering) = context.store.as_ref().zip(peering.as_ref())?;
+        let revision = store.status().await.ok()?.header?.revision;
+        Some(replaced::old_masters(&context.settings, store, revision, peering).await)
     };
+    let (store, old_masters) = tokio::join!(store, old_masters);
     Ok(StatusResponse {
         name: context.settings.node_name(),
         version: build(),
         kernel: host::kernel_release(),
-        store,
+        store: store.transpose()?,
         certificates: certificate_status(&context.certificates()),
+        old_masters: old_masters.unwrap_or_default(),
+        replaced_by: None,
     })
 }
 
@@ -64,10 +74,13 @@ async fn store_status(store: &raft_store::Member, peering: Option<Peering>) -> R
 async fn member_status(member: etcdserverpb::Member, leads: bool, peering: Option<&Peering>) -> Member {
     let began = Instant::now();
     let silence = match (peering, member.peer_ur_ls.first()) {
-        (Some(peering), Some(url)) => match membership_requests::list(url, peering).await {
-            Ok(_) => String::new(),
-            Err(status) => join::status_text(&status),
-        },
+        (Some(peering), Some(url)) => {
+            match tokio::time::timeout(MEMBER_TIMEOUT, membership_requests::list(url, peering)).await {
+                Ok(Ok(_)) => String::new(),
+                Ok(Err(status)) => join::status_text(&status),
+                Err(_) => format!("no answer within {} s", MEMBER_TIMEOUT.as_secs()),
+            }
+        }
         _ => String::new(),
     };
     let answered_seconds = if peering.is_some() { began.elapsed().as_secs_f64() } else { 0.0 };

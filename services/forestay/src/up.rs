@@ -24,7 +24,7 @@ use crate::{
     certificate_rotation,
     certificates::{Certificates, Holder},
     hollow::HollowThreads,
-    kubeconfig, node, reset,
+    kubeconfig, node, node_name, reset,
     role::{ProcessContext, Role, store_failed},
     settings::Settings,
 };
@@ -73,7 +73,8 @@ async fn renew_certificates(context: &ProcessContext) -> Infallible {
 ///
 /// # Errors
 /// Where a role cannot start, or exits by itself.
-pub async fn up(settings: Settings, shutdown: Shutdown) -> Result<()> {
+pub async fn up(mut settings: Settings, shutdown: Shutdown) -> Result<()> {
+    node_name::settle(&mut settings)?;
     let _lock = reset::lock_to_run(&settings)?;
     let roles = roles(&settings);
     let ports: Vec<_> = roles.iter().flat_map(|role| role.ports(&settings)).collect();
@@ -81,6 +82,7 @@ pub async fn up(settings: Settings, shutdown: Shutdown) -> Result<()> {
     settings.report_address();
 
     make_certificates(&settings)?;
+    node_name::remember(&settings)?;
     settings.save_cluster_flags()?;
     let mut context = ProcessContext::new(settings);
     let store = context.open_store().await?;
@@ -89,7 +91,7 @@ pub async fn up(settings: Settings, shutdown: Shutdown) -> Result<()> {
         store.shutdown().await.context("close the store")?;
         let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
         bail!(
-            "the store of this master has {} members ({}): start it with `up --masters` or `forestay master` as before, or remove the other members with `forestay members --remove`",
+            "the store of this master has {} members ({}): start it with `up --masters` or `forestay master` as before, or remove the other members with `forestay members --remove`; if they are lost, run `forestay recover`",
             members.len(),
             names.join(", ")
         );

@@ -19,7 +19,7 @@ use crate::{
     certificates::{Certificates, Holder},
     command_flags::UpFlags,
     join::token::MachineKind,
-    kubeconfig, reset,
+    kubeconfig, node_name, reset,
     role::ProcessContext,
     settings::Settings,
     up,
@@ -33,13 +33,15 @@ const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// # Errors
 /// Where the flags are invalid, a process cannot start, or too many exited.
 pub async fn up(flags: UpFlags, shutdown: Shutdown) -> Result<()> {
-    let UpFlags { settings, masters, nodes } = flags;
+    let UpFlags { mut settings, masters, nodes } = flags;
+    node_name::settle(&mut settings)?;
     settings.report_address();
     let settings = settings.with_resolved_identity();
     let plan = Plan::new(&settings, masters, nodes.unwrap_or(1))?;
     let _lock = reset::lock_to_run(&settings)?;
     settings.check(&plan.ports())?;
     make_certificates(&settings, &plan)?;
+    node_name::remember(&settings)?;
 
     let mut supervisor = Supervisor::new()?;
     let ended = run(&settings, &plan, &mut supervisor, &shutdown).await;

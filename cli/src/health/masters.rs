@@ -1,0 +1,98 @@
+//! Problems of the masters as a whole: a lost majority, and old masters that run again after a recovery. Pure.
+
+use std::collections::BTreeMap;
+
+use super::{Cluster, Problem, error};
+
+/// The way on without a majority.
+pub const RECOVER: &str = "if half or more of them are gone for good, `forestay recover` on one that is left continues with every write that it has";
+const RESET: &str =
+    "stop it and run `forestay reset` there (before that, `forestay backup` saves what it has), then let it join again";
+
+impl Cluster {
+    /// What to do about a master that does not answer. Removing one needs a majority.
+    pub(super) fn remedy_for_lost(&self, name: &str) -> String {
+        let has_majority = self.stores().any(|(_, store)| {
+            let voters = || store.members.iter().filter(|member| member.votes);
+            voters().filter(|member| member.silence.is_empty()).count() * 2 > voters().count()
+        });
+        match has_majority {
+            true => format!(
+                "start it; if it is gone for good, `forestay members --remove {name}` on another master, then join a new one"
+            ),
+            false => format!("start it; {RECOVER}"),
+        }
+    }
+
+    /// The masters from before a recovery or restore that run, by name and the master on which the cluster continues;
+    /// each with whether it still serves.
+    pub(super) fn old_masters(&self) -> BTreeMap<(&str, &str), bool> {
+        let mut found = BTreeMap::new();
+        for status in self.answering() {
+            let name = status.name.as_str();
+            found.extend(status.old_masters.iter().map(|old| ((old.name.as_str(), name), old.serves)));
+            found.extend(status.replaced_by.iter().map(|successor| ((name, successor.name.as_str()), false)));
+        }
+        found
+    }
+
+    /// Whether the kubeconfig leads to old masters only, so that nothing else is known of the cluster.
+    pub(super) fn has_only_replaced_masters(&self) -> bool {
+        self.answering().next().is_some() && self.answering().all(|status| status.replaced_by.is_some())
+    }
+
+    pub fn of_old_masters(&self) -> Vec<Problem> {
+        let problem = |((old, successor), serves)| {
+            let state = if serves { "it still runs, and may take writes" } else { "it has stopped serving" };
+            let what = format!(
+                "old master {old} belongs to another cluster than {successor}, where this one was recovered or restored: {state}"
+            );
+            error(what, RESET)
+        };
+        self.old_masters().into_iter().map(problem).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::forestay::cluster::v1::{OtherMaster, StatusResponse};
+
+    use super::*;
+    use crate::health::{
+        Severity,
+        tests::{now, sound},
+    };
+
+    fn other(name: &str) -> OtherMaster {
+        OtherMaster { name: name.into(), url: format!("https://{name}:2380"), serves: true }
+    }
+
+    #[test]
+    fn a_lost_master_is_removed_with_a_majority_and_recovered_from_without() {
+        let remedy = |lost: &[&str]| {
+            let mut cluster = sound();
+            cluster.masters.retain(|name, _| !lost.contains(&name.as_str()));
+            let stores = cluster.masters.values_mut().flatten().filter_map(|master| master.store.as_mut());
+            for member in stores.flat_map(|store| &mut store.members).filter(|it| lost.contains(&it.name.as_str())) {
+                member.silence = "no route to host".into();
+            }
+            cluster.add_others();
+            cluster.problems(now()).into_iter().map(|problem| problem.remedy).collect::<String>()
+        };
+        assert!(remedy(&["m3"]).contains("members --remove m3") && !remedy(&["m3"]).contains("recover"));
+        assert!(remedy(&["m2", "m3"]).contains("forestay recover") && !remedy(&["m2", "m3"]).contains("--remove"));
+    }
+
+    #[test]
+    fn an_old_master_is_an_error_on_either_side() {
+        let mut recovered = sound();
+        recovered.masters.values_mut().flatten().next().unwrap().old_masters = vec![other("b")];
+        let status = StatusResponse { name: "b".into(), replaced_by: Some(other("m1")), ..StatusResponse::default() };
+        let old = Cluster { masters: [("b".into(), Ok(status))].into(), api: Some("refused".into()), ..sound() };
+        for cluster in [recovered, old] {
+            let problems = cluster.problems(now());
+            assert_eq!((problems.len(), problems[0].severity), (1, Severity::Error), "{problems:?}");
+            assert!(problems[0].what.starts_with("old master b belongs to another cluster than m1"), "{problems:?}");
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! The maintenance lock of a data directory: a command holds it while it works on a stopped store, and a master that
+//! starts meanwhile waits. It is a lock on the directory itself, and ends with its process.
+
+use std::{fs::File, path::Path, time::Duration};
+
+use anyhow::{Context, Result};
+use nix::{
+    errno::Errno,
+    fcntl::{Flock, FlockArg},
+};
+use tracing::info;
+
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// Takes the lock, after the command that has it.
+///
+/// # Errors
+/// Where the directory cannot be opened or locked.
+pub async fn lock(data_dir: &Path) -> Result<Flock<File>> {
+    let mut directory = File::open(data_dir).with_context(|| format!("open {}", data_dir.display()))?;
+    let mut has_waited = false;
+    loop {
+        match Flock::lock(directory, FlockArg::LockExclusiveNonblock) {
+            Ok(lock) => return Ok(lock),
+            Err((unlocked, Errno::EWOULDBLOCK)) => directory = unlocked,
+            Err((_, error)) => return Err(error).with_context(|| format!("lock {}", data_dir.display())),
+        }
+        if !std::mem::replace(&mut has_waited, true) {
+            info!(folder = %data_dir.display(), "waiting for `forestay backup`, `recover` or `reset` to finish");
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+/// Waits until no command has the lock.
+pub async fn until_unlocked(data_dir: &Path) {
+    // Without a directory, or on a file system without such locks, no command has it.
+    let _ = lock(data_dir).await;
+}

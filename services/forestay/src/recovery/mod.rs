@@ -1,0 +1,207 @@
+//! `forestay recover`: continues a cluster that has lost its majority on one surviving master, with every write that
+//! this one has.
+//!
+//! The new store is built beside the old one, and the two are exchanged in one step. A crash at any point leaves one
+//! of them whole.
+
+pub(crate) mod control;
+pub(crate) mod maintenance;
+pub(crate) mod replaced;
+pub(crate) mod revisions;
+
+use std::{
+    fs::{self, File},
+    io,
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use futures::future::join_all;
+use jiff::Timestamp;
+use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+use process_runtime::tls::write_private;
+use proto::forestay::raft::v1::{MembersResponse, Successor};
+use raft_store::{Cluster, Restore, Restored, RevisionBump, StoppedMember, StoredMember};
+
+use crate::{command_flags::RecoverFlags, master, membership, settings::Settings};
+
+/// Directory of the unfinished work, in the data directory.
+const STAGING: &str = "recovering";
+/// How long a running master may take to close its store, and to open it again.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Makes this master the only one of its cluster. Returns the message to print.
+///
+/// # Errors
+/// Where this machine is no master, other masters answer, or the disk fails; the store is unchanged then.
+pub async fn recover(RecoverFlags { settings, force }: &RecoverFlags) -> Result<String> {
+    let (data_dir, store) = (&settings.data_dir, settings.directories().store());
+    ensure!(
+        master::has_store(settings),
+        "{} holds no master: run this on one that has its data, or `forestay restore` with a backup",
+        data_dir.display()
+    );
+    let lock = maintenance::lock(data_dir).await?;
+    let own = StoredMember::read(&store)?;
+    let (name, stores) = membership::other_stores(settings, &own);
+    let others = Others::ask(settings, &own, &stores).await?;
+    if !force && let Some(objection) = others.objection() {
+        bail!("{objection}");
+    }
+
+    let was_running = control::request_restart(data_dir)?;
+    if was_running {
+        // It starts again once the lock is released, also if this process dies.
+        poll(|| Ok(!StoppedMember::is_in_use(&store))).await.context("wait for the master to close its store")?;
+    }
+    ensure!(
+        !StoppedMember::is_in_use(&store),
+        "{} is in use by `forestay up`, or by a master of an earlier version: stop that process, and run this again",
+        store.display()
+    );
+    let (kept, restored) = replace_store(settings, &name, others.successor.map_or(0, |successor| successor.revision))?;
+    drop(lock);
+
+    if was_running {
+        poll(|| control::await_api(data_dir)).await.context("the store is recovered, but the master does not serve")?;
+    }
+    Ok(format!(
+        "Recovered with all writes up to revision {kept}; the cluster continues at revision {} with {name} as its only master. {}\n\
+         Let other masters join it: `forestay token create --for master --print-join-command` says how. An old master that \
+         comes back is refused; run `forestay reset` on it before it joins.\n",
+        restored.revision,
+        if was_running { "It serves again." } else { "Start it as before (`forestay master`)." }
+    ))
+}
+
+async fn poll(is_done: impl Fn() -> Result<bool>) -> Result<()> {
+    let began = Instant::now();
+    while !is_done()? {
+        ensure!(began.elapsed() < RESTART_TIMEOUT, "not within {} s: its log says why", RESTART_TIMEOUT.as_secs());
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// What the other masters say.
+#[derive(Debug, Default)]
+struct Others {
+    /// Set if the cluster was recovered or restored on another machine.
+    successor: Option<Successor>,
+    /// The members of the same cluster that answer, by peer URL.
+    running: Vec<(String, MembersResponse)>,
+}
+
+impl Others {
+    async fn ask(settings: &Settings, own: &StoredMember, stores: &[String]) -> Result<Self> {
+        let mut others = Self { successor: replaced::recorded(settings), running: Vec::new() };
+        if stores.is_empty() {
+            return Ok(others);
+        }
+        let peering = membership::peering(settings)?;
+        let answers = join_all(stores.iter().map(|url| replaced::describe(url, &peering))).await;
+        for (url, answer) in stores.iter().zip(answers) {
+            let Some(answer) = answer else { continue };
+            match replaced::successor_in(&answer, url, (own.cluster_id, own.revision)) {
+                Some(found) => {
+                    others.successor = others.successor.take().into_iter().chain([found]).max_by_key(|it| it.revision);
+                }
+                None if answer.cluster_id == own.cluster_id => others.running.push((url.clone(), answer)),
+                None => {}
+            }
+        }
+        Ok(others)
+    }
+
+    /// Why a recovery here may lose writes that another master has.
+    fn objection(&self) -> Option<String> {
+        if let Some(Successor { name, peer_url, .. }) = &self.successor {
+            return Some(format!(
+                "the cluster was recovered or restored already, and continues on {name} ({peer_url}): run `forestay reset` here, and join it; --force continues on this master instead, without what was written there"
+            ));
+        }
+        let running = self.running.iter().map(|(url, answer)| match answer.revision {
+            0 => url.clone(),
+            revision => format!("{url} at revision {revision}"),
+        });
+        let running = running.collect::<Vec<_>>().join(", ");
+        (!running.is_empty()).then(|| format!(
+            "other masters answer ({running}), and may have writes that this one lacks: if they are a majority together with this one, start it and remove the lost ones with `forestay members --remove`; otherwise run `forestay recover --force` on the one with the highest revision"
+        ))
+    }
+}
+
+/// Returns the last revision of the old store, and the new one.
+fn replace_store(settings: &Settings, name: &str, revision_seen: i64) -> Result<(i64, Restored)> {
+    let (directories, staging) = (settings.directories(), settings.data_dir.join(STAGING));
+    let (store, snapshot, new_store) = (directories.store(), staging.join("snapshot"), staging.join("store"));
+    let old = StoppedMember::open(&store)?;
+    // Of an interrupted run: a part of a new store, or the old one after the exchange.
+    kubelet::file_tree::remove(&staging).with_context(|| format!("remove {}", staging.display()))?;
+    fs::create_dir(&staging).with_context(|| format!("create {}", staging.display()))?;
+    let staging = raft_store::engine::TempDir { path: staging };
+    let export = old.export()?;
+    let kept = export.revision;
+    let written = File::create(&snapshot).and_then(|mut file| export.write_to(&mut file));
+    written.with_context(|| format!("write {}", snapshot.display()))?;
+    let restored = create_store(settings, name, &snapshot, &new_store, revision_seen)?;
+
+    renameat2(AT_FDCWD, &new_store, AT_FDCWD, &store, RenameFlags::RENAME_EXCHANGE).with_context(|| {
+        format!(
+            "exchange {} with the new store (on a file system that cannot: `forestay backup`, `reset --force`, `restore`)",
+            store.display()
+        )
+    })?;
+    // Both directories, before the old store is deleted.
+    for folder in [&settings.data_dir, &staging.path] {
+        File::open(folder).and_then(|open| open.sync_all()).with_context(|| format!("sync {}", folder.display()))?;
+    }
+    drop(old);
+    forget_other_masters(settings, name)?;
+    Ok((kept, restored))
+}
+
+/// Creates the store of a cluster that continues a snapshot, with this master as its only member.
+///
+/// # Errors
+/// Where the snapshot is damaged, or the disk fails.
+pub(crate) fn create_store(
+    settings: &Settings,
+    name: &str,
+    snapshot: &Path,
+    store: &Path,
+    revision_seen: i64,
+) -> Result<Restored> {
+    let urls = vec![settings.peer_url()];
+    // Cluster and member id follow from it. They must differ from those of an earlier restore of the same snapshot.
+    let token = format!("{:x}", rand::random::<u64>());
+    let restore = Restore {
+        snapshot: snapshot.to_owned(),
+        data_dir: store.to_owned(),
+        name: name.to_owned(),
+        cluster: Cluster { token, members: [(name.to_owned(), urls.clone())].into() },
+        advertise_peer_urls: urls,
+        skip_checksum: false,
+        revision_bump: RevisionBump { bump_revision: revisions::SKIPPED, mark_compacted: true },
+    };
+    let restored = restore.run_at_least(revisions::after_recovery(revision_seen, Timestamp::now()));
+    let restored = restored.context("create the store")?;
+    replaced::record_old_masters(settings, &restored.former_members)?;
+    Ok(restored)
+}
+
+/// This master is the first of its cluster now, whether or not it had joined one before.
+///
+/// # Errors
+/// Where the data directory cannot be written.
+pub(crate) fn forget_other_masters(settings: &Settings, name: &str) -> Result<()> {
+    let directories = settings.directories();
+    write_private(&directories.known_stores(), &format!("{name}\n"))?;
+    ignore_missing(fs::remove_file(directories.joined())).context("remove the record of the old cluster")
+}
+
+fn ignore_missing(removed: io::Result<()>) -> io::Result<()> {
+    removed.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}

@@ -1,0 +1,217 @@
+//! Masters from before a recovery or restore. Two of them would have a quorum and valid certificates, so each master
+//! asks the other members whether the cluster continues elsewhere. One that learns so closes its store for good and
+//! keeps its data. From then on it only tells administrators and the other old masters why.
+
+use std::{fs, time::Duration};
+
+use anyhow::{Context, Result};
+use axum::{
+    Router,
+    body::Body,
+    response::{IntoResponse, Response},
+};
+use futures::{
+    StreamExt,
+    future::{join_all, ready},
+};
+use http::{HeaderMap, StatusCode, header::CONTENT_TYPE};
+use process_runtime::{
+    grpc::{self, SYSTEM_MASTERS},
+    sd_notify,
+    shutdown::Shutdown,
+    tls::{self, ClientAuth, write_private},
+};
+use prost::Message;
+use proto::forestay::{
+    cluster::v1::{OtherMaster, StatusResponse},
+    raft::v1::{MembersResponse, Peer, Successor},
+};
+use raft_store::{Member, Peering, StoredMember, membership_requests};
+use tokio::net::TcpListener;
+use tonic::{Code, Status, service::Routes, transport::Server};
+use tracing::error;
+
+use super::{control::ControlSocket, revisions};
+use crate::{certificates::Holder, membership, role::ProcessContext, settings::Settings};
+
+/// File of a replaced master: its member id, and its successor's revision, name and peer URL.
+const REPLACED: &str = "replaced";
+/// File of a recovered or restored master: peer URL and name of each member from before, one per line.
+const OLD_MASTERS: &str = "old-masters";
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// A master that is down must not delay a start or a status for long.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Short, so that a client that knows several masters tries another one.
+const CONNECTION_AGE_MAX: Duration = Duration::from_secs(1);
+
+/// What the store at a peer URL says about itself, if it answers soon.
+pub async fn describe(url: &str, peering: &Peering) -> Option<MembersResponse> {
+    tokio::time::timeout(ANSWER_TIMEOUT, membership_requests::describe(url, peering)).await.ok()?.ok()
+}
+
+/// The successor of the cluster `cluster_id` at `revision`, according to the answer from a member's address.
+pub fn successor_in(answer: &MembersResponse, url: &str, (cluster_id, revision): (u64, i64)) -> Option<Successor> {
+    let is_same_cluster = answer.cluster_id == cluster_id;
+    if let Some(successor) = &answer.successor {
+        // It may also be an old master at the address of a new one.
+        return is_same_cluster.then(|| successor.clone());
+    }
+    let peers = answer.membership.iter().flat_map(|membership| membership.peers.values());
+    let name =
+        peers.into_iter().find(|peer| peer.peer_urls.iter().any(|own| own == url)).map(|peer| peer.name.as_str());
+    (!is_same_cluster && revisions::is_replaced(revision, answer.revision)).then(|| Successor {
+        name: name.unwrap_or(url).to_owned(),
+        peer_url: url.to_owned(),
+        revision: answer.revision,
+    })
+}
+
+/// Asks the other members once. Only their addresses count: a backup that is tried out elsewhere stops nobody.
+pub async fn find_successor(store: &Member, peering: &Peering) -> Option<Successor> {
+    let own = (store.cluster_id(), store.status().await.ok()?.header?.revision);
+    let others = store.members().ok()?.into_iter().filter(|member| member.id != store.member_id());
+    let asked = others
+        .flat_map(|member| member.peer_ur_ls)
+        .map(|url| async move { successor_in(&describe(&url, peering).await?, &url, own) });
+    join_all(asked).await.into_iter().flatten().max_by_key(|successor| successor.revision)
+}
+
+/// Waits until the cluster is found to continue elsewhere.
+pub async fn until_replaced(store: &Member, peering: &Peering) -> Successor {
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        if let Some(successor) = find_successor(store, peering).await {
+            return successor;
+        }
+    }
+}
+
+/// Records that this member was replaced. The record does not apply to a later store in the same directory.
+///
+/// # Errors
+/// Where the file cannot be written.
+pub fn record(settings: &Settings, member_id: u64, Successor { name, peer_url, revision }: &Successor) -> Result<()> {
+    Ok(write_private(&settings.data_dir.join(REPLACED), &format!("{member_id:x} {revision} {name} {peer_url}\n"))?)
+}
+
+/// The successor of this master, if it is known to have one.
+pub fn recorded(settings: &Settings) -> Option<Successor> {
+    let text = fs::read_to_string(settings.data_dir.join(REPLACED)).ok()?;
+    let [member_id, revision, name, peer_url] =
+        <[&str; 4]>::try_from(text.split_whitespace().collect::<Vec<_>>()).ok()?;
+    let own = raft_store::member_in(&settings.directories().store()).ok()?;
+    let successor =
+        Successor { name: name.to_owned(), peer_url: peer_url.to_owned(), revision: revision.parse().ok()? };
+    (member_id == format!("{own:x}")).then_some(successor)
+}
+
+/// Adds to the masters that [`old_masters`] looks for.
+///
+/// # Errors
+/// Where the file cannot be written.
+pub fn record_old_masters(settings: &Settings, members: &[Peer]) -> Result<()> {
+    let path = settings.data_dir.join(OLD_MASTERS);
+    let mut text = fs::read_to_string(&path).unwrap_or_default();
+    for Peer { name, peer_urls, .. } in members {
+        for url in peer_urls {
+            if !text.lines().any(|line| line.split(' ').next() == Some(url.as_str())) {
+                text.push_str(&format!("{url} {name}\n"));
+            }
+        }
+    }
+    Ok(write_private(&path, &text)?)
+}
+
+/// The masters from before this one's recovery or restore that run again.
+pub async fn old_masters(settings: &Settings, store: &Member, revision: i64, peering: &Peering) -> Vec<OtherMaster> {
+    let text = fs::read_to_string(settings.data_dir.join(OLD_MASTERS)).unwrap_or_default();
+    let asked = text.lines().filter_map(|line| line.split_once(' ')).map(|(url, name)| async move {
+        let answer = describe(url, peering).await?;
+        if answer.cluster_id == store.cluster_id() || revisions::is_replaced(revision, answer.revision) {
+            return None;
+        }
+        Some(OtherMaster { name: name.to_owned(), url: url.to_owned(), serves: answer.successor.is_none() })
+    });
+    join_all(asked).await.into_iter().flatten().collect()
+}
+
+/// Runs a replaced master until `shutdown`, or until `forestay recover` asks for a restart.
+///
+/// # Errors
+/// Where a port is in use, or certificates are missing.
+pub async fn serve(context: &ProcessContext, successor: Successor, shutdown: &Shutdown) -> Result<()> {
+    let settings = &context.settings;
+    let text = format!(
+        "{} is an old master and does not serve: the cluster was recovered or restored, and continues on {} ({}); stop this one, run `forestay reset`, and join it again",
+        settings.node_name(),
+        successor.name,
+        successor.peer_url
+    );
+    error!("{text}");
+    let replaced_by = OtherMaster { name: successor.name.clone(), url: successor.peer_url.clone(), serves: true };
+    let status = StatusResponse { name: settings.node_name(), replaced_by: Some(replaced_by), ..Default::default() };
+    let cluster_id = StoredMember::read(&settings.directories().store())?.cluster_id;
+    let (peering, control) = (membership::peering(settings)?, ControlSocket::bind(&settings.data_dir));
+    // Otherwise `systemctl start` would wait for ever.
+    sd_notify::ready();
+    tokio::select! {
+        ended = raft_store::serve_as_replaced(&peering, cluster_id, successor, shutdown.clone()) => ended,
+        ended = refuse_requests(context, text, &status, shutdown) => ended,
+        () = control.serve_until_restart(context) => Ok(()),
+        () = shutdown.triggered() => Ok(()),
+    }
+}
+
+/// Tells administrators on the API port why there is no API. Other connections are closed, which makes nodes of any
+/// version try the next master.
+async fn refuse_requests(
+    context: &ProcessContext,
+    text: String,
+    status: &StatusResponse,
+    shutdown: &Shutdown,
+) -> Result<()> {
+    let (certificates, address) = (context.certificates(), context.settings.listen(context.settings.ports.api_port));
+    let (identity, authority) = (certificates.identity(&Holder::ApiServer)?, certificates.cluster_ca()?);
+    let tls = tls::server_config(&identity, &authority, ClientAuth::Optional, &["h2"])?;
+    let listener = TcpListener::bind(address).await.with_context(|| format!("listen on {address} (--api-port)"))?;
+    let administrators = grpc::accept(listener, tls, shutdown.clone()).filter(|accepted| {
+        let peer = accepted.as_ref().ok().and_then(|connection| connection.info().peer.as_ref());
+        ready(peer.is_some_and(|peer| peer.organizations.iter().any(|group| group == SYSTEM_MASTERS)))
+    });
+    let status = Status::with_details(Code::Unavailable, text, status.encode_to_vec().into());
+    let router = Router::new().fallback(move |headers: HeaderMap| ready(refusal(&status, &headers)));
+    let mut server = Server::builder().max_connection_age(CONNECTION_AGE_MAX);
+    Ok(server.add_routes(Routes::from(router)).serve_with_incoming(administrators).await?)
+}
+
+fn refusal(status: &Status, headers: &HeaderMap) -> Response {
+    if headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
+        return status.clone().into_http::<Body>();
+    }
+    let body = serde_json::json!({
+        "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
+        "reason": "ServiceUnavailable", "code": 503, "message": status.message(),
+    });
+    (StatusCode::SERVICE_UNAVAILABLE, [(CONTENT_TYPE, "application/json")], body.to_string()).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn only_a_later_cluster_or_a_replaced_member_of_the_own_one_names_a_successor() {
+        let (url, later) = ("https://a:2380", revisions::after_recovery(900, Timestamp::UNIX_EPOCH));
+        let answer = |cluster_id, revision| MembersResponse { cluster_id, revision, ..MembersResponse::default() };
+        let successor = successor_in(&answer(2, later), url, (1, 900)).unwrap();
+        assert_eq!((successor.peer_url.as_str(), successor.revision), (url, later));
+        assert_eq!(successor_in(&answer(2, later), url, (2, 1)), None, "this member lags");
+        assert_eq!(successor_in(&answer(1, 900), url, (2, later)), None, "that one is the old master");
+        let replaced = MembersResponse { successor: Some(successor.clone()), ..answer(1, 0) };
+        assert_eq!(successor_in(&replaced, "https://b:2380", (1, 900)), Some(successor));
+        assert_eq!(successor_in(&replaced, "https://b:2380", (2, later)), None);
+    }
+}

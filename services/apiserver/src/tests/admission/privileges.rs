@@ -79,7 +79,17 @@ async fn pods_are_refused_for_propagation_nfs_and_dns_as_in_kubernetes() {
         pod_with("h", "", r#"dnsConfig: {searches: ["a\nb"], options: [{name: ''}, {name: ndots, value: "1\n"}]}"#, ""),
         pod_with("i", "", "dnsConfig: {nameservers: ['fd00::1'], searches: ['.', _sip._tcp.a_b.example.]}", ""),
     ];
-    expect![[r#""#]].assert_eq(&outcomes(&cluster, pods).await);
+    expect![[r#"
+        422 Pod "a" is invalid: spec.containers[0].volumeMounts.mountPropagation: Forbidden: Bidirectional mount propagation is available only to privileged containers
+        ok
+        ok
+        422 Pod "d" is invalid: spec.containers[0].volumeMounts.mountPropagation: Unsupported value: "rshared": supported values: "Bidirectional", "HostToContainer", "None"
+        422 Pod "e" is invalid: [spec.volumes[0].nfs.server: Required value, spec.volumes[0].nfs.path: Invalid value: "relative": must be an absolute path]
+        422 Pod "f" is invalid: spec.volumes[0].nfs.server: Invalid value: "-o": must be a host name or an IP address
+        422 Pod "g" is invalid: [spec.dnsConfig.nameservers: Invalid value: ["nonsense","1.0.0.1","1.0.0.2","1.0.0.3"]: must not have more than 3 nameservers, spec.dnsConfig.nameservers[0]: Invalid value: "nonsense": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)]
+        422 Pod "h" is invalid: [spec.dnsConfig.searches[0]: Invalid value: "a\nb": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?(\._?[a-z0-9]([-_a-z0-9]*[a-z0-9])?)*'), spec.dnsConfig.options[0]: Required value: must not be empty, spec.dnsConfig.options[1].value: Invalid value: "1\n": must not contain line breaks]
+        ok
+    "#]].assert_eq(&outcomes(&cluster, pods).await);
 }
 
 #[tokio::test]
@@ -122,7 +132,14 @@ fn service(name: &str, external_ips: &str) -> Service {
 async fn external_ips_are_no_addresses_of_the_node_itself() {
     let addresses = ["169.254.1.53", "'::ffff:127.0.0.1'", "127.0.0.1", "'fe80::1'", "239.1.1.1", "192.0.2.1"];
     let services = addresses.map(|address| service("s", address));
-    expect![[r#""#]].assert_eq(&outcomes(&cluster().await, services).await);
+    expect![[r#"
+        422 Service "s" is invalid: spec.externalIPs[0]: Invalid value: "169.254.1.53": may not be in the link-local range (169.254.0.0/16, fe80::/10)
+        422 Service "s" is invalid: spec.externalIPs[0]: Invalid value: "::ffff:127.0.0.1": must not be an IPv4-mapped IPv6 address
+        422 Service "s" is invalid: spec.externalIPs[0]: Invalid value: "127.0.0.1": may not be in the loopback range (127.0.0.0/8, ::1/128)
+        422 Service "s" is invalid: spec.externalIPs[0]: Invalid value: "fe80::1": may not be in the link-local range (169.254.0.0/16, fe80::/10)
+        422 Service "s" is invalid: spec.externalIPs[0]: Invalid value: "239.1.1.1": must be an address that reaches a node from outside
+        ok
+    "#]].assert_eq(&outcomes(&cluster().await, services).await);
 }
 
 #[tokio::test]
@@ -150,7 +167,14 @@ async fn a_mirror_pod_has_a_node_and_no_credentials() {
         mirror("nodeName: n1, volumes: [{name: v, projected: {sources: [{serviceAccountToken: {path: t}}]}}]", ""),
         mirror("nodeName: n1", ""),
     ];
-    expect![[r#""#]].assert_eq(&outcomes(&cluster().await, pods).await);
+    expect![[r#"
+        422 Pod "m" is invalid: metadata.annotations[kubernetes.io/config.mirror]: Invalid value: "x": must set spec.nodeName if mirror pod annotation is set
+        403 pods "m" is forbidden: a mirror pod may not reference service accounts
+        403 pods "m" is forbidden: a mirror pod may not reference service accounts
+        403 pods "m" is forbidden: a mirror pod may not reference secrets
+        403 pods "m" is forbidden: a mirror pod may not use ServiceAccountToken volume projections
+        ok
+    "#]].assert_eq(&outcomes(&cluster().await, pods).await);
 }
 
 #[tokio::test]
@@ -170,7 +194,11 @@ async fn no_write_changes_the_mirror_and_app_armor_annotations() {
         from_yaml(&format!("{{metadata: {{name: plain, annotations: {{{annotations}}}}}, target: {{name: n1}}}}"));
     let target = Target { subresource: "binding", ..cluster.target::<Pod>("default", "plain") };
     text += &outcome(cluster.api().create(&cluster.context, target, raw(&binding), &WriteOptions::default()).await);
-    expect![[r#""#]].assert_eq(&text);
+    expect![[r#"
+        422 Pod "annotated" is invalid: [metadata.annotations[container.apparmor.security.beta.kubernetes.io/c]: Forbidden: may not remove or update AppArmor annotations, metadata.annotations[kubernetes.io/config.mirror]: Forbidden: may not remove or update mirror pod annotation]
+        422 Pod "plain" is invalid: [metadata.annotations[container.apparmor.security.beta.kubernetes.io/c]: Forbidden: may not add AppArmor annotations, metadata.annotations[kubernetes.io/config.mirror]: Forbidden: may not add mirror pod annotation]
+        422 Pod "plain" is invalid: [metadata.annotations[container.apparmor.security.beta.kubernetes.io/c]: Forbidden: may not add AppArmor annotations, metadata.annotations[kubernetes.io/config.mirror]: Forbidden: may not add mirror pod annotation]
+    "#]].assert_eq(&text);
 }
 
 #[tokio::test]
@@ -194,7 +222,12 @@ async fn the_app_armor_annotation_becomes_a_field_of_pods_and_not_of_templates()
         pod_with("c", &strict, "", "securityContext: {appArmorProfile: {type: Localhost, localhostProfile: lax}}"),
         pod_with("d", &strict, "securityContext: {appArmorProfile: {type: RuntimeDefault}}", ""),
     ];
-    expect![[r#""#]].assert_eq(&outcomes(&cluster, pods).await);
+    expect![[r#"
+        422 Pod "a" is invalid: [metadata.annotations[container.apparmor.security.beta.kubernetes.io/cx]: Invalid value: "cx": container not found, metadata.annotations[container.apparmor.security.beta.kubernetes.io/cx]: Invalid value: "strict": invalid AppArmor profile name: "strict"]
+        422 Pod "b" is invalid: spec.containers[0].securityContext.appArmorProfile.type: Forbidden: apparmor type in annotation and field must match
+        422 Pod "c" is invalid: spec.containers[0].securityContext.appArmorProfile.localhostProfile: Forbidden: apparmor profile in annotation and field must match
+        ok
+    "#]].assert_eq(&outcomes(&cluster, pods).await);
 }
 
 /// Makes an older API server's registration, or replaces it by that of this version.
@@ -315,7 +348,17 @@ async fn each_part_of_a_claims_status_needs_its_own_right() {
         claim.status = from_yaml::<ResourceClaim>(&format!("{{status: {{{status}}}}}")).status;
         text += &outcome(cluster.api().update(user, target, raw(&claim), &WriteOptions::default()).await);
     }
-    expect![[r#""#]].assert_eq(&text);
+    expect![[r#"
+        422 ResourceClaim.resource.k8s.io "c" is invalid: status.allocation: Forbidden: changing status.allocation or status.reservedFor requires resource="resourceclaims/binding", verb="update" permission: resourceclaims.resource.k8s.io is forbidden: User "system:serviceaccount:default:driver" cannot update resource "resourceclaims/binding" in API group "resource.k8s.io" at the cluster scope
+        422 ResourceClaim.resource.k8s.io "c" is invalid: status.allocation.devices.results[0].adminAccess: Forbidden: admin access to devices requires the `resource.kubernetes.io/admin-access: true` label on the containing namespace
+        ok
+        422 ResourceClaim.resource.k8s.io "c" is invalid: status.devices: Forbidden: changing status.devices requires resource="resourceclaims/driver", verb="[arbitrary-node:update]" permission: resourceclaims.resource.k8s.io "gpu.example.com" is forbidden: User "system:serviceaccount:default:driver" cannot arbitrary-node:update resource "resourceclaims/driver" in API group "resource.k8s.io" in the namespace "default"
+        ok
+        422 ResourceClaim.resource.k8s.io "c" is invalid: status.devices: Forbidden: changing status.devices requires resource="resourceclaims/driver", verb="[associated-node:update arbitrary-node:update]" permission: resourceclaims.resource.k8s.io "other.example.com" is forbidden: User "system:serviceaccount:default:driver" cannot associated-node:update resource "resourceclaims/driver" in API group "resource.k8s.io" in the namespace "default"
+        ok
+        422 ResourceClaim.resource.k8s.io "c" is invalid: status.devices: Forbidden: changing status.devices requires resource="resourceclaims/driver", verb="[associated-node:update arbitrary-node:update]" permission: resourceclaims.resource.k8s.io "gpu.example.com" is forbidden: User "system:serviceaccount:default:binder" cannot associated-node:update resource "resourceclaims/driver" in API group "resource.k8s.io" in the namespace "default"
+        ok
+    "#]].assert_eq(&text);
 
     let stored: ResourceClaim = cluster.get("default", "c").await.unwrap();
     let patched: ResourceClaim = from_yaml(&format!("{{status: {{{here}}}}}"));

@@ -209,7 +209,7 @@ async fn unsupported_service_features_are_invalid() {
     );
     assert_eq!(
         error_of(|spec| spec.external_ips = vec!["127.0.0.1".into()]).await,
-        "spec.externalIPs[0]: Invalid value: \"127.0.0.1\": must be an address that reaches a node from outside"
+        "spec.externalIPs[0]: Invalid value: \"127.0.0.1\": may not be in the loopback range (127.0.0.0/8, ::1/128)"
     );
     assert!(
         error_of(|spec| spec.health_check_node_port = 30000).await.starts_with("spec.healthCheckNodePort: Invalid")

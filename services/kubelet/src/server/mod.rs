@@ -22,7 +22,8 @@ use std::{
 
 use futures::{Stream, StreamExt, stream};
 use process_runtime::{
-    grpc::{CONNECTION_AGE_MAX, ConnectInfo, accept},
+    connection_limit::ClientLimiter,
+    grpc::{CONNECTION_AGE_MAX, ConnectInfo, accept, limit_anonymous},
     long_running::grpc_until_shutdown,
     shutdown::Shutdown,
     tls::{ClientAuth, server_config},
@@ -68,6 +69,11 @@ const ADMINISTRATORS: &str = "system:masters";
 
 /// Interval of HTTP/2 pings on idle connections.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// Concurrent HTTP/2 streams of a connection. An API server has one connection for all logs and sessions of this node.
+const STREAMS_MAX: u32 = 4096;
+/// Connections without a client certificate, such as those of Prometheus: of all addresses, and of one.
+const ANONYMOUS_CONNECTIONS_MAX: usize = 1024;
+const CLIENT_ANONYMOUS_CONNECTIONS_MAX: usize = 128;
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 
@@ -131,6 +137,7 @@ impl NodeService {
         let mut server = Server::builder()
             .layer(MapResponseLayer::new(until_shutdown))
             .accept_http1(true)
+            .max_concurrent_streams(STREAMS_MAX)
             .max_connection_age(CONNECTION_AGE_MAX)
             .http2_keepalive_interval(Some(KEEP_ALIVE))
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
@@ -139,7 +146,8 @@ impl NodeService {
             Some(tls) => {
                 let protocols = &["h2", "http/1.1"];
                 let config = server_config(&tls.identity, &tls.client_ca_pem, ClientAuth::Optional, protocols)?;
-                let incoming = accept(listener, config, shutdown);
+                let limiter = ClientLimiter::new(ANONYMOUS_CONNECTIONS_MAX, CLIENT_ANONYMOUS_CONNECTIONS_MAX);
+                let incoming = limit_anonymous(accept(listener, config, shutdown), limiter);
                 server.add_routes(routes).serve_with_incoming_shutdown(incoming, stopped).await?;
             }
             None => {

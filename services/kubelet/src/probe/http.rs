@@ -225,4 +225,13 @@ mod tests {
         assert_eq!(get(&action, "127.0.0.1", port).await, Ok(String::new()));
         shutdown.trigger();
     }
+
+    #[test]
+    fn no_damaged_redirect_leads_to_another_host() {
+        let url = Url { is_https: false, host: "10.244.0.2".into(), port: 80, path: "/a/b?c=/d".into() };
+        let locations = ["https://10.244.0.2:8443/x?y#z", "//10.244.0.2/", "../e"];
+        fuzzing::fuzz(&locations, &["://", "@", "[", "]", "#", "é"], |bytes| {
+            url.redirected(&String::from_utf8_lossy(bytes)).inspect(|next| assert_eq!(next.host, url.host)).is_some()
+        });
+    }
 }

@@ -191,6 +191,7 @@ impl Volumes {
             }
             atomic_writer::write(&path, &payload.files, fs_group).map_err(|error| refuse(error.to_string()))?;
             for point in points {
+                payload::count(allowance, point, 0).map_err(&refuse)?;
                 let failed = |error| refuse(format!("create the mount point {}: {error}", point.display()));
                 mount_points::create(&path, point).map_err(failed)?;
             }

@@ -34,15 +34,21 @@ struct Files<'a> {
 
 impl Files<'_> {
     fn insert(&mut self, path: String, file: File) -> Result<(), String> {
-        if self.allowance.take(file.content.len() + path.split('/').count() * ENTRY_BYTES).is_err() {
-            return Err(format!(
-                "the pod's configMap, secret, downwardAPI and projected volumes take more than {} MiB: mount fewer keys",
-                POD_BYTES_MAX >> 20
-            ));
-        }
+        count(self.allowance, Path::new(&path), file.content.len())?;
         self.by_path.insert(path, file);
         Ok(())
     }
+}
+
+/// Counts a file or a mount point in such a volume, before it is made.
+///
+/// # Errors
+/// It does not fit the allowance.
+pub fn count(allowance: &mut Allowance, path: &Path, content_bytes: usize) -> Result<(), String> {
+    allowance.take(content_bytes + path.components().count() * ENTRY_BYTES).map_err(|_| {
+        let mebibytes = POD_BYTES_MAX >> 20;
+        format!("the pod's configMap, secret, downwardAPI and projected volumes take more than {mebibytes} MiB: mount fewer keys")
+    })
 }
 
 /// The files of a volume.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_client::panics::contain_async;
 use model::pod::Qos;
 use proto::{Kind, k8s::core::v1::Pod};
 use tracing::{info, warn};
@@ -9,6 +10,7 @@ use tracing::{info, warn};
 use super::{ActionError, PodExecutor, action_error};
 use crate::{
     cgroup::{self, Limits},
+    panics,
     pod::{
         in_use::check_unused,
         resources,
@@ -92,7 +94,8 @@ impl PodExecutor {
         let left: Vec<String> = volumes.uids().into_iter().filter(|uid| !is_known(uid)).collect();
         errors.retain(|uid, _| left.contains(uid));
         for uid in left {
-            if let Err(error) = self.remove_orphaned_pod(volumes, &uid).await {
+            let removed = contain_async(panics::ACTION, &uid, self.remove_orphaned_pod(volumes, &uid)).await;
+            if let Ok(Err(error)) = removed {
                 if errors.get(&uid) != Some(&error) {
                     warn!(uid, error, "cannot remove the files of a pod that this node does not have, retrying");
                 }

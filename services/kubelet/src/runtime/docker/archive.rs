@@ -66,4 +66,17 @@ mod tests {
         assert!(!is_saved);
         assert_eq!(whole.collect::<Vec<_>>().await.concat(), archive);
     }
+
+    #[test]
+    fn damaged_archives_reach_the_runtime_unchanged() {
+        let samples = [tar_of("blobs/sha256/a", b"x"), tar_of("./bin/sh", b"")];
+        fuzzing::fuzz(&samples, &["./", "\0", "é", "manifest.json"], |bytes| {
+            let chunks: Vec<Bytes> = bytes.chunks(77).map(Bytes::copy_from_slice).collect();
+            let passed = futures::executor::block_on(async {
+                detect_saved_image(futures::stream::iter(chunks).boxed()).await.1.collect::<Vec<_>>().await
+            });
+            assert_eq!(passed.concat(), bytes);
+            true
+        });
+    }
 }

@@ -154,4 +154,13 @@ mod tests {
             "overlay / overlay rw,relatime,lowerdir=/s/2/fs:/s/1/fs,upperdir=/s/3/fs 0 0\nproc /proc proc rw 0 0\n";
         assert_eq!((lower_dirs(mounts), lower_dirs("/dev/sda / btrfs rw 0 0")), (Some("/s/2/fs:/s/1/fs"), None));
     }
+
+    #[test]
+    fn damaged_accounts_of_an_image_are_read_or_ignored() {
+        let files = ["root:x:0:0:root:/root:/bin/sh\nweb:x:101:102::/:/bin/false\nlogs:x:7:other,web\n"];
+        fuzzing::fuzz(&files, &[":", ",", "\n", "web", "é"], |bytes| {
+            let text = String::from_utf8_lossy(bytes);
+            resolve("web", &[], &text, &text).inspect(|user| assert!(user.groups.len() <= GROUPS_MAX)).is_some()
+        });
+    }
 }

@@ -56,3 +56,17 @@ impl Lines {
         self.is_open = !entry.log.ends_with('\n');
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn damaged_entries_are_shown_or_left_out() {
+        let entries = [r#"{"log":"a\u00e9\n","stream":"stdout","time":"2026-01-02T03:04:05.123456789Z"}"#];
+        fuzzing::fuzz(&entries, &["\0", "\\ud800", "-009999", "+25:00", "\"log\":"], |bytes| {
+            Lines::new(true, Some(Timestamp::UNIX_EPOCH)).push(bytes, &mut Vec::new());
+            ends_line(bytes)
+        });
+    }
+}

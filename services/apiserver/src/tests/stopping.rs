@@ -80,7 +80,7 @@ impl node_server::Node for Kubelet {
 pub async fn with_kubelet(kubelet: impl node_server::Node) -> Cluster {
     let ca = Ca::create("kubelets").unwrap();
     let hour = Duration::from_secs(3600);
-    let subject = Subject { usage: Usage::Server, ..Subject::server("n1", ["127.0.0.1"]) };
+    let subject = Subject { usage: Usage::Server, ..Subject::server("system:node:n1", ["127.0.0.1"]) };
     let config =
         tls::server_config(&ca.issue(&subject, hour).unwrap(), ca.cert_pem(), ClientAuth::Required, &["h2"]).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

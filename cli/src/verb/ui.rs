@@ -8,6 +8,7 @@ use std::{
     collections::HashMap,
     convert::Infallible,
     env,
+    io::{self, Write},
     net::{Ipv4Addr, SocketAddr},
     process::{Command, Stdio},
     sync::{
@@ -32,6 +33,7 @@ use proto::forestay::node::v1::node_client::NodeClient;
 use rand::distr::{Alphanumeric, SampleString};
 use serde::Deserialize;
 use serde_json::json;
+use tempfile::NamedTempFile;
 use tokio::{net::TcpListener, sync::Mutex};
 use tonic::{body::Body, transport::Channel};
 use tower::ServiceExt;
@@ -110,11 +112,27 @@ fn open_browser(address: &str) {
     let is_mac = cfg!(target_os = "macos");
     let has_desktop =
         ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| env::var_os(name).is_some_and(|value| !value.is_empty()));
-    if is_mac || has_desktop {
-        let mut command = Command::new(if is_mac { "open" } else { "xdg-open" });
-        // The address was printed: without a browser the user opens it.
-        let _ = command.arg(address).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+    if !is_mac && !has_desktop {
+        return;
     }
+    // The address was printed: without a browser the user opens it.
+    let Ok((mut command, page)) = browser_command(if is_mac { "open" } else { "xdg-open" }, address) else { return };
+    let _ = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+    tokio::spawn(async move {
+        tokio::time::sleep(CODE_LIFETIME).await;
+        drop(page);
+    });
+}
+
+/// Other users of the machine can read command lines. So the browser gets a page that only this user can read, and that leads
+/// to the address with the code.
+fn browser_command(program: &str, address: &str) -> io::Result<(Command, NamedTempFile)> {
+    let mut page = tempfile::Builder::new().prefix("stay-ui-").suffix(".html").tempfile()?;
+    writeln!(page, r#"<!doctype html><meta http-equiv="refresh" content="0; url={address}">"#)?;
+    writeln!(page, r#"<title>Forestay</title><a href="{address}">Open the console</a>"#)?;
+    let mut command = Command::new(program);
+    command.arg(page.path());
+    Ok((command, page))
 }
 
 /// Lets one browser in: the one that brings the code of the printed address.
@@ -320,6 +338,16 @@ mod tests {
         assert_eq!(take_token(&mut headers).as_deref(), Some("abc"));
         assert_eq!(headers[header::SEC_WEBSOCKET_PROTOCOL], "v5.channel.k8s.io");
         assert_eq!(take_token(&mut headers), None);
+    }
+
+    #[test]
+    fn the_code_is_on_no_command_line_and_in_no_file_that_others_can_read() {
+        use std::os::unix::fs::PermissionsExt as _;
+        let address = "http://127.0.0.1:8001/ui/#login=secretcode";
+        let (command, page) = browser_command("xdg-open", address).unwrap();
+        assert!(!format!("{command:?}").contains("secretcode"), "{command:?}");
+        assert!(std::fs::read_to_string(page.path()).unwrap().contains(&format!("url={address}")));
+        assert_eq!(page.as_file().metadata().unwrap().permissions().mode() & 0o077, 0);
     }
 
     #[test]

@@ -128,6 +128,7 @@ mod tests {
     use proto::k8s::meta::v1::{Status, StatusCause, StatusDetails};
 
     use super::*;
+    use crate::output::escaping::Escaping;
     use crate::verb::fixture::OutputBuffer;
 
     fn text(status: Status) -> String {
@@ -175,7 +176,12 @@ mod tests {
         let output = OutputBuffer::default();
         let (mut out, mut err) = (io::BufWriter::new(output.clone()), output.clone());
         writeln!(out, "pod/a created").unwrap();
-        Failures::default().report(&mut Streams { out: &mut out, err: &mut err }, &anyhow::anyhow!("no b")).unwrap();
+        Failures::default()
+            .report(
+                &mut Streams { out: &mut Escaping(&mut out), err: &mut Escaping(&mut err) },
+                &anyhow::anyhow!("no b"),
+            )
+            .unwrap();
         assert_eq!(output.text(), "pod/a created\nerror: no b\n");
     }
 

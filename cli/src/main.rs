@@ -25,7 +25,10 @@ use std::{
 };
 
 use args::{Args, Verb};
-use output::Streams;
+use output::{
+    Streams,
+    escaping::{Escaping, escaped},
+};
 use session::Session;
 
 fn main() -> ExitCode {
@@ -46,7 +49,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let (mut out, mut err) = (io::BufWriter::new(io::stdout()), io::stderr());
+    let (mut out, mut err) = (Escaping(io::BufWriter::new(io::stdout())), Escaping(io::stderr()));
     let mut streams = Streams { out: &mut out, err: &mut err };
     // As kubectl: the 1 of `diff` means that there are differences.
     let failed = if matches!(args.verb, Verb::Diff(_)) { 2 } else { 1 };
@@ -59,7 +62,7 @@ fn main() -> ExitCode {
         Err(error) => {
             out.flush().ok();
             if !failure::is_reported(&error) {
-                eprintln!("{}", failure::describe(&error));
+                eprintln!("{}", escaped(&failure::describe(&error)));
             }
             failed
         }

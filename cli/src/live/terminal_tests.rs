@@ -84,7 +84,7 @@ async fn the_view_lives_on_watches_and_requests() {
     let (keys, pressed) = mpsc::unbounded_channel();
     let press = |text: &str| text.chars().for_each(|key| keys.send(key).unwrap());
     let mut screen = TestScreen { drawn: drawn.clone(), keys: pressed };
-    let (mut out, mut err) = (shell.clone(), Vec::new());
+    let (mut out, mut err) = (crate::output::escaping::Escaping(shell.clone()), Vec::new());
     let mut streams = Streams { out: &mut out, err: &mut err };
     let view = View::open(&session).await.unwrap();
     let person = async {

@@ -4,6 +4,8 @@ use std::iter::repeat_n;
 
 use ratatui::text::Span;
 
+use crate::output::escaping::is_shown;
+
 /// Distance of tab stops.
 const TAB: usize = 8;
 
@@ -34,13 +36,6 @@ pub fn line(text: &str) -> String {
 /// All lines of a text.
 pub fn lines(text: &str) -> Vec<String> {
     text.trim_end().split('\n').map(line).collect()
-}
-
-/// Whether a terminal only shows the character. Others move the cursor, or change the direction of the text.
-fn is_shown(letter: char) -> bool {
-    let changes_direction =
-        matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    !letter.is_control() && !changes_direction && !matches!(letter, '\u{2028}' | '\u{2029}')
 }
 
 /// The length of an escape sequence with which the text begins: `ESC [`, parameters, and the letter of the command.

@@ -2,6 +2,8 @@
 
 use std::io::Write;
 
+use super::escaping::escaped;
+
 const GAP: usize = 3;
 /// Minimal width of all columns but the last, gap included.
 const WIDTH_MIN: usize = 6;
@@ -14,7 +16,10 @@ pub struct Columns {
 
 impl Columns {
     pub fn print(&mut self, out: &mut dyn Write, rows: &[Vec<String>]) -> std::io::Result<()> {
-        for row in rows {
+        // A line feed in a cell would look like another row.
+        let shown = |cell: &String| escaped(cell).replace('\n', "\\n");
+        let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(shown).collect()).collect();
+        for row in &rows {
             self.widths.resize(self.widths.len().max(row.len()), 0);
             for (width, cell) in self.widths.iter_mut().zip(row) {
                 *width = (*width).max(cell.chars().count());

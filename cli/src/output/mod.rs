@@ -3,6 +3,7 @@
 pub mod columns;
 mod custom_columns;
 pub mod description;
+pub mod escaping;
 
 use std::{io::Write, str::FromStr};
 
@@ -20,6 +21,7 @@ use crate::{
     resource::line_name,
 };
 pub use custom_columns::CustomColumns;
+use escaping::Output;
 use model::json::escaped;
 pub use model::{
     json::{compact, sorted},
@@ -28,8 +30,8 @@ pub use model::{
 
 /// Standard output and standard error.
 pub struct Streams<'a> {
-    pub out: &'a mut dyn Write,
-    pub err: &'a mut dyn Write,
+    pub out: &'a mut dyn Output,
+    pub err: &'a mut dyn Output,
 }
 
 /// `-o`.
@@ -137,16 +139,18 @@ pub fn without_managed_fields(value: &mut Value) {
 
 /// Prints one object in a format other than a table.
 pub fn print_one(
-    out: &mut dyn Write,
+    out: &mut dyn Output,
     format: &Format,
     found: &ResourceObject,
     with_managed_fields: bool,
 ) -> anyhow::Result<()> {
     match format {
         Format::Name | Format::Wide => writeln!(out, "{}/{}", line_name(found.info), found.meta()?.name)?,
-        Format::Yaml => out.write_all(model::yaml::to_string(&found.shown_value(with_managed_fields)?).as_bytes())?,
-        Format::Json => writeln!(out, "{}", json(&found.shown_value(with_managed_fields)?))?,
-        Format::JsonPath(path) => write!(out, "{}", path.text(&found.shown_value(true)?))?,
+        Format::Yaml => {
+            out.raw().write_all(model::yaml::to_string(&found.shown_value(with_managed_fields)?).as_bytes())?
+        }
+        Format::Json => writeln!(out.raw(), "{}", json(&found.shown_value(with_managed_fields)?))?,
+        Format::JsonPath(path) => write!(out.raw(), "{}", path.text(&found.shown_value(true)?))?,
         Format::CustomColumns(_) => print_value(out, format, &found.shown_value(true)?)?,
     }
     Ok(())
@@ -154,7 +158,7 @@ pub fn print_one(
 
 /// Prints several objects: as a `List` in YAML and JSON.
 pub fn print_list(
-    out: &mut dyn Write,
+    out: &mut dyn Output,
     format: &Format,
     found: &[ResourceObject],
     with_managed_fields: bool,
@@ -179,10 +183,10 @@ pub fn separate(out: &mut dyn Write, format: &Format, is_first: bool) -> std::io
 }
 
 /// Prints a value in YAML or JSON, or the objects of a List in columns.
-pub fn print_value(out: &mut dyn Write, format: &Format, value: &Value) -> anyhow::Result<()> {
+pub fn print_value(out: &mut dyn Output, format: &Format, value: &Value) -> anyhow::Result<()> {
     match format {
-        Format::Json => writeln!(out, "{}", json(value))?,
-        Format::JsonPath(path) => write!(out, "{}", path.text(value))?,
+        Format::Json => writeln!(out.raw(), "{}", json(value))?,
+        Format::JsonPath(path) => write!(out.raw(), "{}", path.text(value))?,
         Format::CustomColumns(custom) => {
             let items = value["items"].as_array().filter(|_| value["kind"] == "List");
             let objects = items.map_or(std::slice::from_ref(value), Vec::as_slice);
@@ -190,14 +194,14 @@ pub fn print_value(out: &mut dyn Write, format: &Format, value: &Value) -> anyho
                 std::iter::once(custom.header()).chain(objects.iter().map(|one| custom.row(one))).collect();
             columns::print(out, &rows)?;
         }
-        _ => out.write_all(model::yaml::to_string(value).as_bytes())?,
+        _ => out.raw().write_all(model::yaml::to_string(value).as_bytes())?,
     }
     Ok(())
 }
 
 /// Prints the result of a command that is no object of the API: as text, or in the format that is asked for.
 pub fn print_result<T: Serialize + std::fmt::Display>(
-    out: &mut dyn Write,
+    out: &mut dyn Output,
     format: Option<&Format>,
     result: &T,
 ) -> anyhow::Result<()> {

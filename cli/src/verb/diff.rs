@@ -122,7 +122,8 @@ fn compare(live: &Path, merged: &Path, streams: &mut Streams<'_>) -> anyhow::Res
     };
     let program = command.get_program().to_string_lossy().into_owned();
     let output = command.arg(live).arg(merged).output().with_context(|| format!("failed to run {program:?}"))?;
-    streams.out.write_all(&output.stdout)?;
+    // The program may use colours. The files have their control characters escaped.
+    streams.out.raw().write_all(&output.stdout)?;
     streams.err.write_all(&output.stderr)?;
     match output.status.code() {
         Some(code @ 0..=1) => Ok(u8::from(code == 1)),

@@ -111,10 +111,10 @@ pub async fn connect(
         let Some(answer) = answers.message().await.map_err(Error::from)? else { break };
         match answer.output {
             Some(Output::Stdout(bytes)) => {
-                streams.out.write_all(&bytes)?;
+                streams.out.raw().write_all(&bytes)?;
                 streams.out.flush()?;
             }
-            Some(Output::Stderr(bytes)) => streams.err.write_all(&bytes)?,
+            Some(Output::Stderr(bytes)) => streams.err.raw().write_all(&bytes)?,
             Some(Output::ExitCode(ended)) => code = Some(ended),
             None => {}
         }

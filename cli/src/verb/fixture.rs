@@ -24,7 +24,11 @@ use proto::forestay::node::v1::{
 use tokio::sync::Notify;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::{args, failure, output::Streams, session::Session};
+use crate::{
+    args, failure,
+    output::{Streams, escaping::Escaping},
+    session::Session,
+};
 
 /// Timeout of waits in tests.
 const WAIT_MAX: Duration = Duration::from_secs(20);
@@ -116,7 +120,8 @@ impl Fixture {
     async fn execute(&self, line: &str, out: &mut OutputBuffer, err: &mut Vec<u8>) -> anyhow::Result<u8> {
         let mut args = args::parse(std::iter::once("stay").chain(line.split_whitespace()))?;
         args.connection.namespace.get_or_insert_with(|| "default".to_owned());
-        crate::run_verb(args.verb, &self.session(args.connection), &mut Streams { out, err }).await
+        let mut streams = Streams { out: &mut Escaping(out), err: &mut Escaping(err) };
+        crate::run_verb(args.verb, &self.session(args.connection), &mut streams).await
     }
 
     /// A session with the fake API server and the fake node.

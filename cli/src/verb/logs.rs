@@ -128,10 +128,10 @@ impl Logs {
         let mut prefixed = Prefixed::of(self.prefix.then_some(&request));
         let mut stream = session.node_client()?.logs(request).await.map_err(Error::from)?.into_inner();
         while let Some(message) = stream.message().await.map_err(Error::from)? {
-            prefixed.write(&message.chunk, streams.out)?;
+            prefixed.write(&message.chunk, streams.out.raw())?;
             streams.out.flush()?;
         }
-        prefixed.finish(streams.out)
+        prefixed.finish(streams.out.raw())
     }
 
     async fn follow_all(
@@ -153,10 +153,10 @@ impl Logs {
             all.push(stream.map(move |message| (at, message)));
         }
         while let Some((at, message)) = all.next().await {
-            writers[at].write(&message.map_err(Error::from)?.chunk, streams.out)?;
+            writers[at].write(&message.map_err(Error::from)?.chunk, streams.out.raw())?;
             streams.out.flush()?;
         }
-        writers.into_iter().try_for_each(|mut writer| writer.finish(streams.out))
+        writers.into_iter().try_for_each(|mut writer| writer.finish(streams.out.raw()))
     }
 }
 
@@ -168,7 +168,7 @@ pub async fn print_present(session: &Session, container: Address, streams: &mut 
     let request = LogsRequest { target: Some(container), ..Default::default() };
     let mut stream = session.node_client()?.logs(request).await.map_err(Error::from)?.into_inner();
     while let Some(message) = stream.message().await.map_err(Error::from)? {
-        streams.out.write_all(&message.chunk)?;
+        streams.out.raw().write_all(&message.chunk)?;
     }
     Ok(streams.out.flush()?)
 }

@@ -155,6 +155,8 @@ pub fn with_body(code: StatusCode, media_type: &str, body: impl Into<Body>) -> R
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, media_type);
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));
+    // Users choose the text of logs and objects: a browser must not take it for a page or a script.
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response
 }
 

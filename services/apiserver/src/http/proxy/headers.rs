@@ -24,6 +24,10 @@ const CORS: [&str; 4] = [
     "access-control-allow-origin",
 ];
 
+/// Headers by which an answer would act on all of the API server's origin, which is also the console's.
+const FOR_THE_ORIGIN: [&str; 5] =
+    ["alt-svc", "clear-site-data", "nel", "service-worker-allowed", "strict-transport-security"];
+
 /// True if the client asks for another protocol, such as WebSocket.
 pub fn is_upgrade(headers: &HeaderMap) -> bool {
     let mut values = headers.get_all(header::CONNECTION).iter().filter_map(|value| value.to_str().ok());
@@ -59,9 +63,11 @@ pub fn of_request(received: &HeaderMap, client: Option<IpAddr>, is_upgrade: bool
 pub fn of_response(mut headers: HeaderMap) -> HeaderMap {
     let trailers = headers.remove(header::TRAILER);
     remove_hop_by_hop(&mut headers);
-    for name in CORS {
+    for name in CORS.into_iter().chain(FOR_THE_ORIGIN) {
         headers.remove(name);
     }
+    // The console gives its token to every page of its origin. A browser enforces each policy, so the backend's cannot undo this.
+    headers.append(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
     if let Some(trailers) = trailers {
         headers.insert(header::TRAILER, trailers);
     }
@@ -142,6 +148,22 @@ mod tests {
             ("content-type", "text/html; charset=utf-8"),
         ]);
         assert!(is_html(&answered));
-        assert_eq!(text(&of_response(answered)), "content-type: text/html; charset=utf-8\ntrailer: x-sum\n");
+        assert_eq!(
+            text(&of_response(answered)),
+            "content-security-policy: sandbox\ncontent-type: text/html; charset=utf-8\ntrailer: x-sum\n"
+        );
+    }
+
+    #[test]
+    fn a_page_of_a_pod_cannot_act_in_the_origin_of_the_console() {
+        let answered = headers(&[
+            ("content-security-policy", "sandbox allow-scripts allow-same-origin"),
+            ("connection", "content-security-policy"),
+            ("service-worker-allowed", "/"),
+            ("clear-site-data", "\"*\""),
+        ]);
+        assert_eq!(text(&of_response(answered)), "content-security-policy: sandbox\n");
+        let own = of_response(headers(&[("content-security-policy", "default-src 'self'")]));
+        assert_eq!(text(&own), "content-security-policy: default-src 'self'\ncontent-security-policy: sandbox\n");
     }
 }

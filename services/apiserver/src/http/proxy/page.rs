@@ -15,7 +15,7 @@ use flate2::{
 };
 use futures::{StreamExt, stream};
 use lol_html::{
-    HandlerResult, OutputSink, Selector,
+    HandlerResult, MemorySettings, OutputSink, Selector,
     send::{Element, ElementContentHandlers, HtmlRewriter, Settings},
 };
 use parking_lot::Mutex;
@@ -24,6 +24,8 @@ use super::links::{Links, is_link};
 
 /// So much is decompressed at a time: it may become a thousand times as large.
 const PIECE_BYTES: usize = 4096;
+/// Memory for the tag that is being read, which may have an image in it, and for the open elements.
+const PARSER_BYTES_MAX: usize = 8 << 20;
 
 /// One page on its way to the client.
 pub struct Page {
@@ -81,7 +83,7 @@ impl Page {
         let chunks = stream::unfold(Some((body.into_data_stream(), self)), |state| async move {
             let (mut body, mut page) = state?;
             match body.next().await {
-                Some(Ok(chunk)) => match page.push(&chunk) {
+                Some(Ok(chunk)) => match page.push_in_pieces(&chunk).await {
                     Ok(rewritten) => Some((Ok(rewritten), Some((body, page)))),
                     Err(error) => Some((Err(error), None)),
                 },
@@ -90,6 +92,16 @@ impl Page {
             }
         });
         Body::from_stream(chunks)
+    }
+
+    /// Lets other requests run between the pieces.
+    async fn push_in_pieces(&mut self, chunk: &[u8]) -> io::Result<Bytes> {
+        let mut encoded = Vec::new();
+        for piece in chunk.chunks(PIECE_BYTES) {
+            encoded.extend_from_slice(&self.push(piece)?);
+            tokio::task::yield_now().await;
+        }
+        Ok(encoded.into())
     }
 
     fn push(&mut self, chunk: &[u8]) -> io::Result<Bytes> {
@@ -134,6 +146,7 @@ fn settings(links: Links) -> Settings<'static, 'static> {
     let every_element = "*".parse::<Selector>().expect("`*` is a CSS selector");
     Settings {
         element_content_handlers: vec![(Cow::Owned(every_element), ElementContentHandlers::default().element(rewrite))],
+        memory_settings: MemorySettings { max_allowed_memory_usage: PARSER_BYTES_MAX, ..MemorySettings::default() },
         strict: false,
         ..Settings::new_send()
     }
@@ -207,6 +220,14 @@ mod tests {
         let chunks: Vec<io::Result<Bytes>> = body.chunks(7).map(|chunk| Ok(Bytes::copy_from_slice(chunk))).collect();
         let body = Body::from_stream(stream::iter(chunks));
         Page::new(links, encoding).unwrap().rewritten(body).collect().await.unwrap().to_bytes()
+    }
+
+    #[test]
+    fn a_tag_that_never_ends_is_an_error() {
+        let links = Links { prefix: "/p".into(), backend: String::new(), host: "localhost".into() };
+        let mut page = Page::new(links, None).unwrap();
+        page.push(b"<a href=\"").unwrap();
+        assert!(page.push(&vec![b'x'; PARSER_BYTES_MAX + PIECE_BYTES]).is_err());
     }
 
     #[tokio::test]

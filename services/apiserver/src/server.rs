@@ -1,6 +1,8 @@
 //! [`Server`]: serves REST and gRPC on one TLS port, and runs the background tasks. Backpressure: the number of concurrent
 //! streams of a connection is limited.
 
+mod anonymous;
+
 use std::{
     convert::Infallible,
     future::Future,
@@ -38,6 +40,7 @@ use tonic::{
 use tower::ServiceExt;
 use tracing::{debug, info, warn};
 
+use self::anonymous::{AnonymousConnections, AnonymousPermit};
 use crate::{
     Options, aggregation,
     api::RequestContext,
@@ -156,6 +159,7 @@ impl Server {
         info!(address = %listener.local_addr()?, "serving the API");
         let (mut open, mut closing) = (OpenConnections::default(), JoinSet::new());
         let mut disconnects = Box::pin(disconnects(self.api.watch_cache.clone()));
+        let anonymous = AnonymousConnections::new();
         let mut connections = Box::pin(accept(listener, tls, shutdown.clone()));
         loop {
             let connection = tokio::select! {
@@ -174,7 +178,10 @@ impl Server {
                 Some(Ok(connection)) => {
                     let info = connection.info().clone();
                     let context = authentication::of_certificate(info.peer.as_ref());
-                    self.serve_connection(connection, context, Origin::Socket(info, &open));
+                    match anonymous.admit(&context, info.address.ip()) {
+                        Some(permit) => self.serve_connection(connection, context, Origin::Socket(info, &open, permit)),
+                        None => debug!(address = %info.address, "closed a connection: too many have no known user"),
+                    }
                 }
                 Some(Err(error)) => warn!(%error, "cannot accept a connection"),
                 None => break,
@@ -246,9 +253,11 @@ impl Server {
         origin: Origin<'_>,
     ) {
         let Some((rest, grpc)) = self.routers.get().cloned() else { return };
-        let (info, open, is_seated) = match origin {
-            Origin::Socket(info, open) => (Some(info), open.clone(), false),
-            Origin::InProcess { is_seated } => (None, OpenConnections::default(), is_seated),
+        let (info, open, permit, is_seated) = match origin {
+            Origin::Socket(info, open, permit) => (Some(info), open.clone(), permit, false),
+            Origin::InProcess { is_seated } => {
+                (None, OpenConnections::default(), AnonymousPermit::default(), is_seated)
+            }
         };
         let certificate = CertificateCheck::new(&self.api, info.as_ref());
         let connection = certificate.guard(connection);
@@ -261,6 +270,7 @@ impl Server {
             info,
             certificate,
             expiry,
+            permit,
             is_seated,
         };
         // Hyper detects the HTTP version without a timeout: it waits for the HTTP/2 preface or something else.
@@ -309,7 +319,7 @@ impl Server {
 
 /// Where a connection comes from.
 enum Origin<'a> {
-    Socket(ConnectInfo, &'a OpenConnections),
+    Socket(ConnectInfo, &'a OpenConnections, AnonymousPermit),
     InProcess { is_seated: bool },
 }
 
@@ -384,6 +394,7 @@ struct ConnectionService {
     certificate: CertificateCheck,
     /// When the client's certificate expires.
     expiry: Option<Timestamp>,
+    permit: AnonymousPermit,
     /// Its requests are part of another one, which holds the seat.
     is_seated: bool,
 }
@@ -403,7 +414,7 @@ impl hyper::service::Service<Request<hyper::body::Incoming>> for ConnectionServi
             .get(header::CONTENT_TYPE)
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
         let router = if is_grpc { self.grpc.clone() } else { self.rest.clone() };
-        let (api, connected) = (self.api.clone(), self.context.clone());
+        let (api, connected, permit) = (self.api.clone(), self.context.clone(), self.permit.clone());
         let arrival = middleware::Arrival { is_grpc, is_seated: self.is_seated };
         let has_expired = self.expiry.is_some_and(|expiry| later(expiry, EXPIRY_GRACE) < api.clock.now());
         let checked =
@@ -413,6 +424,9 @@ impl hyper::service::Service<Request<hyper::body::Incoming>> for ConnectionServi
                 Err(refusal) => Err(refusal),
                 Ok(()) => api.authenticate(&connected, request.headers_mut()).await,
             };
+            if let Ok(user) = &authenticated {
+                permit.release_for(user);
+            }
             let next = |request: Request<Body>| router.oneshot(request);
             let response = middleware::serve(&api, request, authenticated, arrival, next).await;
             Ok(if is_grpc {
@@ -476,7 +490,11 @@ mod tests {
         let certificate = Some(PeerCertificate::new(&certificate));
         let info = ConnectInfo { address: ([127, 0, 0, 1], 1).into(), peer: None, certificate };
         let (near, far) = tokio::io::duplex(DUPLEX_BYTES);
-        server.serve_connection(far, RequestContext::apiserver(), Origin::Socket(info, &OpenConnections::default()));
+        server.serve_connection(
+            far,
+            RequestContext::apiserver(),
+            Origin::Socket(info, &OpenConnections::default(), AnonymousPermit::default()),
+        );
         let client = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(near));
         let (mut requests, connection) = client.await.unwrap();
         let mut connection = tokio::spawn(connection);

@@ -11,6 +11,9 @@ use super::{
 };
 use crate::{handlers::Api, status_error::Result};
 
+/// Largest message of a client, which has nothing to say but pings.
+const MESSAGE_BYTES_MAX: usize = 64 << 10;
+
 /// Sends a log, chunk by chunk. An empty message tells the client that the connection stands.
 ///
 /// # Errors
@@ -52,7 +55,7 @@ fn send(
     begins_empty: bool,
 ) -> Response {
     let (sessions, shutdown) = (api.exec_sessions.clone(), api.shutdown.clone());
-    upgrade.on_upgrade(move |socket| async move {
+    upgrade.max_message_size(MESSAGE_BYTES_MAX).max_frame_size(MESSAGE_BYTES_MAX).on_upgrade(move |socket| async move {
         let (mut channels, connection) = websocket::serve(socket, format, &[false], shutdown);
         let session = async move {
             let Some(channel) = channels.pop() else { return };

@@ -360,3 +360,20 @@ async fn browsers_get_logs_and_watches_as_messages() {
         {"type":"ADDED","object":{"kind":"ConfigMap","apiVersion":"v1","metadata":{"name":"a","namespace":"default""#]]
     .assert_eq(&shown);
 }
+
+#[tokio::test]
+async fn a_large_message_reaches_the_command_in_pieces_and_ends_a_watch() {
+    let cluster = with_kubelet(Echo).await;
+    let large = || Message::binary(vec![0; 100 << 10]);
+    let mut command =
+        websocket(&cluster, "pods/web/exec?command=cat&stdin=true&stdout=true", "v5.channel.k8s.io").await;
+    command.send(large()).await.unwrap();
+    command.send(Message::binary(b"\xff\0".as_slice())).await.unwrap();
+    let echoed = messages(command).await;
+    assert_eq!(echoed.lines().filter(|line| line.starts_with(r#"b"\x01\0"#)).count(), 2);
+
+    let mut watch = websocket(&cluster, "secrets?watch=true", "").await;
+    // The server may close the connection before all is sent.
+    let _ = watch.send(large()).await;
+    assert_eq!(messages(watch).await, "");
+}

@@ -23,6 +23,11 @@ const SPDY_PROTOCOL: &str = "x-stream-protocol-version";
 /// Browsers cannot set headers, and send their token as a subprotocol. It is never selected.
 const TOKEN_PREFIX: &str = "base64url.bearer.authorization.k8s.io.";
 
+/// Largest message of a client, which is received whole. Some send a file for `tar` as one message.
+const MESSAGE_BYTES_MAX: usize = 16 << 20;
+/// What may wait to be sent: the largest event of a watch, and the answers to the pings of a client that does not read.
+const UNSENT_BYTES_MAX: usize = 32 << 20;
+
 /// A connection that changes its protocol after the response.
 pub enum Upgrade {
     /// With the selected subprotocol; "" if the client named none.
@@ -79,7 +84,9 @@ pub async fn websocket(parts: &mut Parts, served: &[&'static str]) -> Result<(We
     })?;
     let mut upgrade = WebSocketUpgrade::from_request_parts(parts, &())
         .await
-        .map_err(|rejection| StatusError::bad_request(format!("upgrade to a WebSocket: {rejection}")))?;
+        .map_err(|rejection| StatusError::bad_request(format!("upgrade to a WebSocket: {rejection}")))?
+        .max_message_size(MESSAGE_BYTES_MAX)
+        .max_write_buffer_size(UNSENT_BYTES_MAX);
     if !name.is_empty() {
         upgrade.set_selected_protocol(HeaderValue::from_static(name));
     }

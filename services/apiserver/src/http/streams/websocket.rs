@@ -14,6 +14,8 @@ use super::{Channel, Message, Output, QUEUE, wait_for_close};
 
 /// In v5 the byte after this one is the channel that the client ends.
 const CLOSE: u8 = 255;
+/// Data is passed on in pieces of at most this size, so that the queues of a session hold little.
+const PIECE_BYTES: usize = 64 << 10;
 
 /// How a subprotocol writes channels and their data into messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,9 +144,11 @@ async fn receive(
         };
         let Some((channel, bytes)) = format.decode(&message) else { continue };
         match (inputs.get_mut(usize::from(channel)), bytes) {
-            (Some(Some(input)), Some(bytes)) if !bytes.is_empty() => {
-                // This fails if the session reads no more; its output may still arrive.
-                let _ = input.send(bytes).await;
+            (Some(Some(input)), Some(bytes)) => {
+                for piece in bytes.chunks(PIECE_BYTES) {
+                    // This fails if the session reads no more; its output may still arrive.
+                    let _ = input.send(bytes.slice_ref(piece)).await;
+                }
             }
             (Some(input), None) => *input = None,
             _ => {}

@@ -226,6 +226,9 @@ fn unreadable(gvk: GroupVersionKind, error: &dyn std::fmt::Display) -> StatusErr
 }
 
 #[cfg(test)]
+mod limit_tests;
+
+#[cfg(test)]
 mod tests {
     use expect_test::{Expect, expect};
     use futures::StreamExt;

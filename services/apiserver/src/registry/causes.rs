@@ -4,13 +4,16 @@ use std::fmt::Display;
 
 use proto::k8s::meta::v1::StatusCause;
 
+/// Errors that are kept of one object. One more says that there are others.
+const CAUSES_MAX: usize = 1000;
+
 /// The validation errors of one object.
 #[derive(Debug, Default, PartialEq)]
 pub struct Causes(Vec<StatusCause>);
 
 impl Causes {
     fn push(&mut self, reason: &str, field: impl Display, message: String) {
-        self.0.push(StatusCause { reason: reason.to_owned(), message, field: field.to_string() });
+        self.extend([StatusCause { reason: reason.to_owned(), message, field: field.to_string() }]);
     }
 
     pub fn required(&mut self, field: impl Display, detail: &str) {
@@ -97,16 +100,23 @@ impl Causes {
 
     /// Adds causes that were worked out elsewhere.
     pub fn extend(&mut self, causes: impl IntoIterator<Item = StatusCause>) {
-        self.0.extend(causes);
+        for cause in causes {
+            if self.0.len() < CAUSES_MAX {
+                self.0.push(cause);
+            } else if self.0.len() == CAUSES_MAX {
+                self.0.push(others());
+            }
+        }
     }
 
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Drops those that are known.
+    /// Drops those that are known. Those that were not kept may be new.
     pub fn forgive(&mut self, known: &Self) {
-        self.0.retain(|cause| !known.0.contains(cause));
+        let others = others();
+        self.0.retain(|cause| *cause == others || !known.0.contains(cause));
     }
 
     pub fn into_causes(self) -> Vec<StatusCause> {
@@ -117,5 +127,29 @@ impl Causes {
     #[cfg(test)]
     pub fn lines(&self) -> String {
         self.0.iter().map(|cause| format!("{}: {}\n", cause.field, cause.message)).collect()
+    }
+}
+
+/// Stands for the errors beyond [`CAUSES_MAX`].
+fn others() -> StatusCause {
+    let message = format!("Too many: only the first {CAUSES_MAX} errors are shown");
+    StatusCause { reason: "FieldValueTooMany".to_owned(), message, field: "<nil>".to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_beyond_the_limit_are_one_that_is_never_forgiven() {
+        let many = || {
+            let mut causes = Causes::default();
+            (0..2 * CAUSES_MAX).for_each(|index| causes.required(index, ""));
+            causes
+        };
+        assert_eq!(many().into_causes().len(), CAUSES_MAX + 1);
+        let mut new = many();
+        new.forgive(&many());
+        assert_eq!(new.into_causes(), [others()]);
     }
 }

@@ -72,6 +72,9 @@ const SELECTABLE: &[(&str, &str, &[&str])] = &[
     ("resource.k8s.io", "resourceslices", &["spec.driver", "spec.nodeName"]),
 ];
 
+/// Requirements of a selector. Each is tried on every object of a list, and on every change for as long as a watch lasts.
+const REQUIREMENTS_MAX: usize = 256;
+
 /// Field number of `reportingComponent` in an Event.
 const REPORTING_COMPONENT: u32 = 14;
 
@@ -137,6 +140,12 @@ impl Filter {
     ) -> Result<Self> {
         let labels = Labels::parse(&selection.labels).map_err(|error| StatusError::bad_request(error.to_string()))?;
         let fields = Fields::parse(&selection.fields).map_err(|error| StatusError::bad_request(error.to_string()))?;
+        for (name, count) in [("labelSelector", labels.requirements().len()), ("fieldSelector", fields.terms().len())] {
+            if count > REQUIREMENTS_MAX {
+                let message = format!("the {name} has {count} requirements, at most {REQUIREMENTS_MAX} are allowed");
+                return Err(StatusError::bad_request(message));
+            }
+        }
         let paths = fields.terms().iter().map(|term| {
             if selectable.contains(&term.path) {
                 return Ok(Path { name: term.path.clone(), source: Source::Json });

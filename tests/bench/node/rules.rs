@@ -78,6 +78,7 @@ fn rule(nth: u32, endpoints: u32) -> (Frontend, Rule) {
     let endpoint = |of: u32| SocketAddr::from((Ipv4Addr::from_bits(0x0a80_0000 + nth * 128 + of + 1), 8080));
     let rule = Rule {
         service: ServiceKey { namespace: "default".to_owned(), name: format!("service-{nth}") },
+        origin: proxy::rules::Origin::Allocated,
         port_name: String::new(),
         backends: (0..endpoints).map(|of| Backend { address: endpoint(of), is_local: false }).collect(),
         affinity_seconds: None,

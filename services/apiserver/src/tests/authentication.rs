@@ -341,7 +341,8 @@ async fn a_secret_for_a_service_account_gets_a_token_that_ends_with_it() {
     secret.r#type = "kubernetes.io/service-account-token".into();
     let annotations = &mut secret.metadata.as_mut().unwrap().annotations;
     annotations.insert("kubernetes.io/service-account.name".into(), "web".into());
-    let made = cluster.create(&secret).await.unwrap();
+    cluster.create(&secret).await.unwrap();
+    let made = cluster.get::<Secret>("default", "web-token").await.unwrap();
     assert_eq!(made.data["namespace"], b"default");
     let token = String::from_utf8(made.data["token"].clone()).unwrap();
     assert_eq!(nobody.bearer(&token).await.unwrap()["username"], "system:serviceaccount:default:web");

@@ -91,7 +91,6 @@ async fn machines_join_with_the_commands_that_the_first_master_prints() {
 
     // Joined is joined: neither needs its token again, and both know what the cluster agreed on.
     assert_eq!(running.terminate(), Some(0));
-    client.delete::<Node>("", "w1", Default::default()).await.unwrap();
     // The machine has got another address meanwhile, and answers under that too.
     let _running = node_at([127, 0, 0, 2], folder.path(), "w1", &[]);
     until_ready(&client, "w1").await;

@@ -1,32 +1,63 @@
-//! Certificate rotation: certificates are renewed well before they expire, and when the machine gets an address they
-//! do not contain. No restart is needed: new connections use the new certificates.
+//! Certificate rotation: certificates are renewed well before they expire, when they begin in the future, and when the machine
+//! gets an address they do not contain. No restart is needed: new connections use the new certificates.
 
-use std::time::Duration;
+use std::{convert::Infallible, time::Duration};
 
 use anyhow::Result;
 use jiff::Timestamp;
 use process_runtime::tls::Identity;
 use tracing::{info, warn};
 
-use crate::certificates::{Certificates, Holder};
+use crate::{
+    certificates::{Certificates, Holder},
+    settings::Settings,
+};
 
-/// How often to check: the clock may be set, and the machine may have been suspended.
-const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// How often certificates are compared with the clock, which may be set at any time.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(2);
+/// How often they are compared with the machine's addresses.
+const ADDRESS_INTERVAL: Duration = Duration::from_secs(60);
 /// Delay after a failed renewal.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// Waits until the certificate of `holder` needs renewal: it is about to expire, or `is_current` says no. It stands
-/// for all certificates that are renewed with it.
-pub async fn wait_until_due(certificates: &Certificates, holder: &Holder, is_current: impl Fn(&Identity) -> bool) {
+/// Calls `renew` whenever the certificates that this machine issues to itself and to these nodes need it. `renew` also makes
+/// their copies, such as the kubeconfig, so it is called too when the API server has replaced a revoked one.
+pub async fn keep_issued(settings: &Settings, nodes: &[String], renew: impl Fn() -> Result<()>) -> Infallible {
+    let certificates = Certificates::of(&settings.directories());
+    let copied = || -> Vec<Option<String>> {
+        let holders = [Holder::Admin, Holder::Proxy].into_iter().chain(nodes.iter().cloned().map(Holder::Node));
+        holders.map(|holder| certificates.identity(&holder).ok().map(|own| own.cert_pem)).collect()
+    };
+    let mut known = copied();
     loop {
-        let own = certificates.identity(holder).ok().filter(&is_current);
-        let left = own.and_then(|own| own.validity().ok()).map_or(Duration::ZERO, |validity| {
-            validity.renewal().duration_since(Timestamp::now()).try_into().unwrap_or_default()
-        });
-        if left.is_zero() {
-            return;
+        let changed = async {
+            while !certificates.is_any_due(nodes, Timestamp::now()) && copied() == known {
+                tokio::time::sleep(CLOCK_INTERVAL).await;
+            }
+        };
+        let is_covered = |own: &Identity| settings.server_names().are_covered_by(own);
+        tokio::select! {
+            () = changed => {}
+            () = wait_until_due(&certificates, &Holder::ApiServer, is_covered) => {}
         }
-        tokio::time::sleep(left.min(CHECK_INTERVAL)).await;
+        let renewed = renew();
+        if renewed.is_ok() {
+            known = copied();
+        }
+        log_result(renewed).await;
+    }
+}
+
+/// Waits until the certificate of `holder` needs renewal: it is due by the clock, or `is_current` says no. It stands for all
+/// certificates that are renewed with it.
+pub async fn wait_until_due(certificates: &Certificates, holder: &Holder, is_current: impl Fn(&Identity) -> bool) {
+    while certificates.identity(holder).is_ok_and(|own| is_current(&own)) {
+        for _ in 0..ADDRESS_INTERVAL.as_secs() / CLOCK_INTERVAL.as_secs() {
+            let (validity, now) =
+                (certificates.identity(holder).ok().and_then(|own| own.validity().ok()), Timestamp::now());
+            let Some(validity) = validity.filter(|validity| !validity.is_due(now)) else { return };
+            tokio::time::sleep(validity.renewal().duration_since(now).unsigned_abs().min(CLOCK_INTERVAL)).await;
+        }
     }
 }
 
@@ -54,7 +85,7 @@ mod tests {
     use crate::certificates::ServerNames;
 
     #[test]
-    fn an_address_that_the_machine_gets_later_makes_a_renewal_due() {
+    fn a_new_address_or_a_clock_that_is_set_back_makes_a_renewal_due() {
         let folder = tempfile::tempdir().unwrap();
         let certificates = Certificates::of(&Directories::below(folder.path()));
         let mut names = ServerNames {
@@ -75,5 +106,10 @@ mod tests {
         assert!(is_due(&names));
         issue(&names);
         assert!(!is_due(&names));
+
+        let (authority, hour) = (certificates.cluster_authority().unwrap().unwrap(), Duration::from_secs(3600));
+        let early = authority.issue_at(&Holder::ApiServer.subject(&names), hour, Timestamp::now() + hour).unwrap();
+        certificates.write_identity(&Holder::ApiServer, &early.cert_pem, &early.key_pem).unwrap();
+        assert!(is_due(&names), "the clock was set back");
     }
 }

@@ -4,20 +4,23 @@
 //! The cluster CA signs for users, nodes and components. The store CA signs for the store and its clients only, so a
 //! node's certificate gives no access to the store.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    net::{IpAddr, Ipv4Addr},
-    path::PathBuf,
-    time::Duration,
-};
+use std::{collections::BTreeMap, fs, net::IpAddr, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
+use apiserver::auth::revocation::{NODE_GROUP, NODE_USER};
+use jiff::Timestamp;
 use process_runtime::{
-    ports_and_paths::{self, Directories},
-    tls::{Ca, Identity, Subject, Usage, write_private},
+    ports_and_paths::Directories,
+    tls::{Ca, Identity, KUBELET_CLIENT, Subject, Usage, write_private},
 };
 
+/// The group of kubelets.
+pub(crate) const NODES: &str = "system:nodes";
+/// The group of nodes that run a proxy only. It may renew its certificates, and nothing else.
+const NODES_WITHOUT_KUBELET: &str = "forestay:nodes-without-kubelet";
+const PROXY_USER: &str = "system:kube-proxy";
+/// The holders on a master that are clients of the API, but for nodes.
+const CLIENTS: [Holder; 4] = [Holder::Admin, Holder::Scheduler, Holder::Controllers, Holder::Proxy];
 /// The administrator's certificate is copied to other machines, where nothing renews it.
 const ADMIN_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 
@@ -35,7 +38,7 @@ pub enum Holder {
     Admin,
     /// The API server's server certificate.
     ApiServer,
-    /// The API server as client of kubelets.
+    /// The API server as client of kubelets. The API refuses this certificate.
     ApiServerClient,
     Scheduler,
     Controllers,
@@ -63,17 +66,29 @@ impl Holder {
         }
     }
 
-    fn subject(&self, servers: &ServerNames) -> Subject {
+    /// How long its certificate is valid, where that of roles is for `of_roles`.
+    pub(crate) fn lifetime(&self, of_roles: Duration) -> Duration {
+        if *self == Self::Admin { ADMIN_LIFETIME } else { of_roles }
+    }
+
+    /// All holders of a master that runs these nodes. The API server's certificate decides when to renew, so it comes last: an
+    /// interrupted renewal is repeated.
+    fn all(nodes: &[String]) -> impl Iterator<Item = Self> {
+        let others = CLIENTS.into_iter().chain([Self::ApiServerClient, Self::Store, Self::StoreClient]);
+        others.chain(nodes.iter().cloned().map(Self::Node)).chain([Self::ApiServer])
+    }
+
+    pub(crate) fn subject(&self, servers: &ServerNames) -> Subject {
         match self {
             Self::Admin => Subject::client("kubernetes-admin", &["system:masters"]),
             Self::ApiServer => Subject::server("kube-apiserver", servers.api()),
-            Self::ApiServerClient => Subject::client("system:apiserver", &["system:masters"]),
+            Self::ApiServerClient => Subject::client(KUBELET_CLIENT, &["system:masters"]),
             Self::Scheduler => both("system:kube-scheduler", &[], servers.local()),
             Self::Controllers => both("system:kube-controller-manager", &[], servers.local()),
-            Self::Proxy => both("system:kube-proxy", &[], servers.local()),
+            Self::Proxy => both(PROXY_USER, &[], servers.local()),
             // Kubelets are reached by address only. A host name in the certificate could be used to impersonate
             // another machine.
-            Self::Node(name) => both(&format!("system:node:{name}"), &["system:nodes"], servers.local()),
+            Self::Node(name) => both(&format!("{NODE_USER}{name}"), &[NODES], servers.local()),
             Self::Store => both("raft-store", &[], servers.local()),
             Self::StoreClient => Subject::client("system:apiserver", &[]),
         }
@@ -86,6 +101,16 @@ impl Holder {
 
 fn both(common_name: &str, organizations: &[&str], names: Vec<String>) -> Subject {
     Subject { names, usage: Usage::Both, ..Subject::client(common_name, organizations) }
+}
+
+/// The subjects of a joined node's kubelet and proxy. They name its address alone, so that it cannot answer as another
+/// machine or on a loopback address, and both name the node, so that they are revoked with it.
+pub(crate) fn node_subjects(node: &str, address: IpAddr, has_kubelet: bool) -> [Subject; 2] {
+    let group = if has_kubelet { NODES } else { NODES_WITHOUT_KUBELET };
+    [
+        both(&format!("{NODE_USER}{node}"), &[group], vec![address.to_string()]),
+        both(PROXY_USER, &[format!("{NODE_GROUP}{node}").as_str()], vec![address.to_string()]),
+    ]
 }
 
 /// The names and addresses that the certificates of this machine's servers contain (subject alternative names).
@@ -117,8 +142,11 @@ impl ServerNames {
     /// Whether a certificate contains all addresses by which other machines may connect. Link-local ones are for this
     /// machine's pods.
     pub fn are_covered_by(&self, identity: &Identity) -> bool {
-        let is_local = |address: &&IpAddr| matches!(address, IpAddr::V4(address) if address.is_link_local());
-        self.addresses.iter().filter(|it| !is_local(it)).all(|address| identity.is_valid_for(&address.to_string()))
+        self.reachable().all(|address| identity.is_valid_for(&address.to_string()))
+    }
+
+    fn reachable(&self) -> impl Iterator<Item = IpAddr> {
+        self.addresses.iter().copied().filter(|it| !matches!(it, IpAddr::V4(address) if address.is_link_local()))
     }
 }
 
@@ -133,6 +161,57 @@ impl Certificates {
         Self { folder: directories.pki() }
     }
 
+    /// Like [`Certificates::issue_all`], but keeps the present certificates if all of them still fit. So a start under a wrong
+    /// clock does not replace good ones with some that are not valid under the right one.
+    ///
+    /// # Errors
+    /// As [`Certificates::issue_all`].
+    pub fn keep_or_issue_all(&self, servers: &ServerNames, nodes: &[String], lifetime: Duration) -> Result<()> {
+        if self.fit(servers, nodes, lifetime, Timestamp::now()) {
+            return Ok(());
+        }
+        self.issue_all(servers, nodes, lifetime)
+    }
+
+    fn fit(&self, servers: &ServerNames, nodes: &[String], lifetime: Duration, now: Timestamp) -> bool {
+        let authority = |name: &str| {
+            let read = |extension: &str| fs::read_to_string(self.folder.join(format!("{name}.{extension}"))).ok();
+            Ca::from_pem(&read("crt")?, &read("key")?).ok()
+        };
+        let (Some(cluster), Some(store)) = (authority("ca"), authority("store-ca")) else { return false };
+        let servers = ServerNames { addresses: servers.reachable().collect(), ..servers.clone() };
+        Holder::all(nodes).all(|holder| {
+            let mut subject = holder.subject(&servers);
+            if !matches!(holder, Holder::ApiServer | Holder::Store) {
+                // They are reached by address, and processes that share the directory differ in their host names.
+                subject.names.retain(|name| *name != servers.host);
+            }
+            let authority = if holder.is_store_identity() { &store } else { &cluster };
+            self.identity(&holder).is_ok_and(|own| {
+                authority.has_issued(&own, &subject, holder.lifetime(lifetime))
+                    && own.validity().is_ok_and(|validity| !validity.is_due(now))
+            })
+        })
+    }
+
+    /// Whether a certificate of a master's roles, or of one of these nodes, is missing or due at `now`.
+    pub(crate) fn is_any_due(&self, nodes: &[String], now: Timestamp) -> bool {
+        Holder::all(nodes).any(|holder| {
+            self.identity(&holder).ok().and_then(|own| own.validity().ok()).is_none_or(|time| time.is_due(now))
+        })
+    }
+
+    /// The holders of this master that are clients of the API, with the nodes that it has certificates for.
+    ///
+    /// # Errors
+    /// Where the directory cannot be read.
+    pub(crate) fn clients(&self) -> Result<Vec<Holder>> {
+        let files = fs::read_dir(&self.folder).with_context(|| format!("read {}", self.folder.display()))?;
+        let names = files.filter_map(|file| file.ok()?.file_name().into_string().ok());
+        let nodes = names.filter_map(|name| Some(name.strip_prefix("node-")?.strip_suffix(".crt")?.to_owned()));
+        Ok(CLIENTS.into_iter().chain(nodes.map(Holder::Node)).collect())
+    }
+
     /// Creates missing CAs, and issues the certificates of all roles of a machine.
     ///
     /// # Errors
@@ -140,20 +219,9 @@ impl Certificates {
     pub fn issue_all(&self, servers: &ServerNames, nodes: &[String], lifetime: Duration) -> Result<()> {
         let cluster = Ca::load_or_create(&self.folder, "ca", "forestay").context("open the cluster CA")?;
         let store = Ca::load_or_create(&self.folder, "store-ca", "forestay-store").context("open the store CA")?;
-        let holders = [
-            Holder::Admin,
-            Holder::ApiServerClient,
-            Holder::Scheduler,
-            Holder::Controllers,
-            Holder::Proxy,
-            Holder::Store,
-            Holder::StoreClient,
-        ];
-        // The API server's certificate decides when to renew, so it comes last: an interrupted renewal is repeated.
-        for holder in holders.into_iter().chain(nodes.iter().cloned().map(Holder::Node)).chain([Holder::ApiServer]) {
+        for holder in Holder::all(nodes) {
             let authority = if holder.is_store_identity() { &store } else { &cluster };
-            let lifetime = if holder == Holder::Admin { ADMIN_LIFETIME } else { lifetime };
-            let mut identity = authority.issue(&holder.subject(servers), lifetime)?;
+            let mut identity = authority.issue(&holder.subject(servers), holder.lifetime(lifetime))?;
             if holder == Holder::ApiServer {
                 // The whole chain: machines that join know only the CA's fingerprint.
                 identity.cert_pem.push_str(authority.cert_pem());
@@ -182,25 +250,13 @@ impl Certificates {
         Ok(write_private(&self.folder.join("ca.crt"), cert_pem)?)
     }
 
-    /// Signs the certificate requests of a node's kubelet and proxy, for `address` only.
+    /// The private key of the cluster CA, in PEM format.
     ///
     /// # Errors
-    /// Where a request is malformed, or this machine has no CA key.
-    pub fn sign_node_requests(
-        &self,
-        node: &str,
-        address: IpAddr,
-        requests: [&str; 2],
-        lifetime: Duration,
-    ) -> Result<[String; 2]> {
-        // Fail if the CA is missing: `load_or_create` would create a new one.
-        self.cluster_ca()?;
-        let authority = Ca::load_or_create(&self.folder, "ca", "forestay").context("open the cluster CA")?;
-        let addresses = vec![IpAddr::V4(Ipv4Addr::LOCALHOST), address];
-        let domain = ports_and_paths::CLUSTER_DOMAIN.to_owned();
-        let servers = ServerNames { host: "localhost".to_owned(), addresses, service: address, domain };
-        let certify = |holder: Holder, request| authority.certify(request, &holder.subject(&servers), lifetime);
-        Ok([certify(Holder::Node(node.to_owned()), requests[0])?, certify(Holder::Proxy, requests[1])?])
+    /// Where it is missing: this machine is no master.
+    pub(crate) fn cluster_key(&self) -> Result<String> {
+        let path = self.folder.join("ca.key");
+        fs::read_to_string(&path).with_context(|| format!("read {} (only masters have the CA keys)", path.display()))
     }
 
     /// Both CAs with their keys as one text: what a machine needs to become a master of this cluster.
@@ -320,107 +376,5 @@ fn parse_bundle(bundle: &str) -> Result<Vec<(&'static str, String)>> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const LIFETIME: Duration = Duration::from_secs(60);
-
-    fn servers() -> ServerNames {
-        ServerNames {
-            host: "m1".into(),
-            addresses: vec!["127.0.0.1".parse().unwrap()],
-            service: "10.96.0.1".parse().unwrap(),
-            domain: "example.org".into(),
-        }
-    }
-
-    #[test]
-    fn the_apiserver_answers_under_every_name_in_use() {
-        let names = Holder::ApiServer.subject(&servers()).names;
-        for name in ["localhost", "m1", "127.0.0.1", "10.96.0.1", "kubernetes.default.svc.example.org"] {
-            assert!(names.iter().any(|have| have == name), "{name} is missing in {names:?}");
-        }
-    }
-
-    #[test]
-    fn the_store_does_not_trust_the_cluster_authority() {
-        let folder = tempfile::tempdir().unwrap();
-        let certificates = Certificates::of(&Directories::below(folder.path()));
-        certificates.issue_all(&servers(), &["n1".into()], LIFETIME).unwrap();
-        assert_ne!(certificates.cluster_ca().unwrap(), certificates.store_ca().unwrap());
-        let node = certificates.identity(&Holder::Node("n1".into())).unwrap();
-        assert!(process_runtime::tls::client_config(&certificates.store_ca().unwrap(), Some(&node)).is_ok());
-    }
-
-    /// The API server's certificate decides when to renew.
-    #[test]
-    fn a_renewal_that_broke_off_is_still_due() {
-        let folder = tempfile::tempdir().unwrap();
-        let certificates = Certificates::of(&Directories::below(folder.path()));
-        certificates.issue_all(&servers(), &[], LIFETIME).unwrap();
-        let first = certificates.identity(&Holder::ApiServer).unwrap();
-        let in_the_way = certificates.path(&Holder::StoreClient, "key");
-        fs::remove_file(&in_the_way).unwrap();
-        fs::create_dir_all(in_the_way.join("full")).unwrap();
-        assert!(certificates.issue_all(&servers(), &[], LIFETIME).is_err());
-        assert_eq!(certificates.identity(&Holder::ApiServer).unwrap().cert_pem, first.cert_pem);
-        fs::remove_dir_all(&in_the_way).unwrap();
-        certificates.issue_all(&servers(), &[], LIFETIME).unwrap();
-        assert_ne!(certificates.identity(&Holder::ApiServer).unwrap().cert_pem, first.cert_pem);
-    }
-
-    /// A reader between the two writes of a renewal must still get a matching pair.
-    #[test]
-    fn a_certificate_is_never_read_with_another_ones_key() {
-        let folder = tempfile::tempdir().unwrap();
-        let certificates = Certificates::of(&Directories::below(folder.path()));
-        certificates.issue_all(&servers(), &[], LIFETIME).unwrap();
-        let whole = certificates.identity(&Holder::Proxy).unwrap();
-        fs::write(certificates.path(&Holder::Proxy, "key"), "the next one").unwrap();
-        assert!(certificates.identity(&Holder::Proxy).unwrap() == whole);
-        assert!(process_runtime::tls::client_config(&certificates.cluster_ca().unwrap(), Some(&whole)).is_ok());
-    }
-
-    #[test]
-    fn a_missing_identity_says_how_to_make_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let error = Certificates::of(&Directories::below(folder.path())).identity(&Holder::Proxy).unwrap_err();
-        assert!(error.to_string().contains("forestay init"), "{error}");
-    }
-
-    #[test]
-    fn a_bundle_carries_the_authorities_to_another_machine_and_not_over_another_cluster() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |name: &str| Certificates::of(&Directories::below(folder.path().join(name)));
-        let (first, second, stranger) = (at("first"), at("second"), at("stranger"));
-        first.issue_all(&servers(), &[], LIFETIME).unwrap();
-        let bundle = first.export_bundle().unwrap();
-        second.import_bundle(&bundle).unwrap();
-        second.import_bundle(&bundle).unwrap();
-        second.issue_all(&servers(), &[], LIFETIME).unwrap();
-        assert_eq!(first.cluster_ca().unwrap(), second.cluster_ca().unwrap());
-        assert_eq!(first.store_ca().unwrap(), second.store_ca().unwrap());
-
-        stranger.issue_all(&servers(), &[], LIFETIME).unwrap();
-        let error = stranger.import_bundle(&bundle).unwrap_err().to_string();
-        assert!(error.contains("another cluster"), "{error}");
-        let error = second.import_bundle("nothing").unwrap_err().to_string();
-        assert!(error.contains("is no bundle"), "{error}");
-        let cut = &bundle[..bundle.find("file: store-ca.crt").unwrap()];
-        let error = format!("{:#}", second.import_bundle(cut).unwrap_err());
-        assert!(error.contains("lacks a file: store-ca.crt"), "{error}");
-    }
-
-    #[test]
-    fn a_node_gets_no_key_of_an_authority() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |name: &str| Certificates::of(&Directories::below(folder.path().join(name)));
-        let (master, node) = (at("master"), at("node"));
-        master.issue_all(&servers(), &["n2".to_owned()], LIFETIME).unwrap();
-        master.copy_to_node("n2", &node).unwrap();
-        node.identity(&Holder::Node("n2".to_owned())).unwrap();
-        assert!(node.store_ca().is_err());
-        let names: Vec<_> = fs::read_dir(folder.path().join("node/pki")).unwrap().collect();
-        assert_eq!(names.len(), 5, "{names:?}");
-    }
-}
+#[path = "certificates_tests.rs"]
+mod tests;

@@ -25,6 +25,8 @@ mod node_name;
 pub mod recovery;
 mod request_flags;
 pub mod reset;
+pub mod revocations;
+mod revocations_at_nodes;
 pub mod role;
 pub mod settings;
 pub mod signing_keys;

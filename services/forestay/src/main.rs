@@ -9,6 +9,7 @@ use forestay::{
     },
     join, local_cluster, master, membership, node, recovery,
     reset::reset,
+    revocations::{self, RevocationsFlags},
     role::{ProcessContext, Role},
     settings::Settings,
     signing_keys::{self, SigningKeysFlags},
@@ -46,6 +47,8 @@ enum Command {
     Node(Box<NodeFlags>),
     /// Create, list and delete the tokens with which machines join this cluster
     Token(Box<TokenFlags>),
+    /// Revoke client certificates, list the revocations, or take one back
+    Revocations(Box<RevocationsFlags>),
     /// List, rotate and remove the keys that sign service-account tokens
     SigningKeys(Box<SigningKeysFlags>),
     /// Back up the cluster into a new directory: its objects, certificate authorities and flags. Also without a
@@ -98,6 +101,10 @@ async fn run() -> Result<()> {
         Command::Node(flags) => return node::node(*flags, shutdown).await,
         Command::Token(flags) => {
             print!("{}", join::run(*flags).await?);
+            return Ok(());
+        }
+        Command::Revocations(flags) => {
+            print!("{}", revocations::run(*flags).await?);
             return Ok(());
         }
         Command::SigningKeys(flags) => {

@@ -19,9 +19,8 @@ use tokio::net::TcpListener;
 use tracing::{info, warn};
 
 use crate::{
-    certificate_rotation,
     certificates::Holder,
-    command_flags::NodeFlags,
+    command_flags::{JoinFlags, NodeFlags},
     join,
     known_masters::{KnownMasters, Master},
     local_cluster, node_name, reset,
@@ -122,7 +121,7 @@ pub async fn node(flags: NodeFlags, shutdown: Shutdown) -> Result<()> {
     let own = Holder::Node(context.settings.node_name());
     // The parent process renews them, if there is one.
     if !supervision.supervised && certificates.identity(&own).is_ok() {
-        tasks.spawn("certificates", renew_certificates(context.clone(), own, stop.clone()));
+        tasks.spawn("certificates", renew_certificates(context.clone(), joining, stop.clone()));
     }
     if !supervision.supervised {
         tasks.spawn("readiness", notify_when_ready(context.client_as(&holder)?, holder.clone(), stop.clone()));
@@ -179,22 +178,10 @@ async fn is_ready(client: &Client, name: &str) -> bool {
 }
 
 /// Certificate rotation: requests new certificates from the masters before the old ones expire.
-async fn renew_certificates(context: ProcessContext, holder: Holder, shutdown: Shutdown) {
-    let certificates = context.certificates();
-    let address = context.settings.advertise_address().to_string();
-    let renewing = async {
-        if !certificates.identity(&holder).is_ok_and(|own| own.is_valid_for(&address)) {
-            // The machine's address has changed since they were issued.
-            certificate_rotation::log_result(join::renew_node(&context).await).await;
-        }
-        loop {
-            certificate_rotation::wait_until_due(&certificates, &holder, |_| true).await;
-            certificate_rotation::log_result(join::renew_node(&context).await).await;
-        }
-    };
+async fn renew_certificates(context: ProcessContext, joining: JoinFlags, shutdown: Shutdown) {
     tokio::select! {
         () = shutdown.triggered() => {}
-        () = renewing => {}
+        never = join::keep_certificates(&context, &joining) => match never {},
     }
 }
 

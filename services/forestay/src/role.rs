@@ -14,7 +14,7 @@ use process_runtime::{
     shutdown::Shutdown,
     tls::{self, ClientAuth, ClientTls, Identity, Servers},
 };
-use proto::forestay::cluster::v1::cluster_server::ClusterServer;
+use proto::forestay::cluster::v1::{cluster_server::ClusterServer, revocations_server::RevocationsServer};
 use rustls::ServerConfig;
 use tokio::{net::TcpListener, sync::Semaphore};
 use tonic::{service::Routes, transport::Channel};
@@ -22,6 +22,7 @@ use tonic::{service::Routes, transport::Channel};
 use crate::{
     certificates::{Certificates, Holder},
     console_routes, host, join,
+    revocations::{self, RevocationsService},
     settings::{ProxyChoice, RuntimeChoice, Settings},
     store::InProcessStore,
 };
@@ -235,14 +236,22 @@ impl ProcessContext {
             ..apiserver::Options::default()
         };
         let identity = certificates.identity(&Holder::ApiServer)?;
-        let tls = tls::server_config(&identity, &cluster_ca, ClientAuth::Optional, &["h2", "http/1.1"])?;
+        let tls = tls::server_config_for_renewals(&identity, &cluster_ca, &["h2", "http/1.1"])?;
         let listener = self.listen(&Role::Apiserver).await?;
         let signing_keys = SigningKeys::new(store.clone());
-        let cluster = ClusterServer::new(join::ClusterService::new(self.clone(), signing_keys))
+        let server = apiserver::Server::new(options, store);
+        let api = server.api().clone();
+        let cluster = ClusterServer::new(join::ClusterService::new(self.clone(), signing_keys, api.clone()))
             .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX);
-        let server = apiserver::Server::new(options, store).with_services(Routes::new(cluster));
+        let revoking = RevocationsServer::new(RevocationsService(api.clone()))
+            .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX);
+        let server = server.with_services(Routes::new(cluster).add_service(revoking));
         let routes = console_routes::routes(self.clone(), server.downgrade());
-        server.with_routes(routes).serve(listener, tls, shutdown).await
+        let server = server.with_routes(routes);
+        tokio::select! {
+            served = server.serve(listener, tls, shutdown) => served,
+            never = revocations::replace_revoked(self, &api) => match never {},
+        }
     }
 
     async fn controllers(&self, shutdown: Shutdown) -> Result<()> {
@@ -391,7 +400,11 @@ impl ProcessContext {
     }
 
     fn kubelet_tls(&self, role: &Role) -> Result<kubelet::ServerTls> {
-        Ok(kubelet::ServerTls { identity: self.identity(role)?, client_ca_pem: self.certificates().cluster_ca()? })
+        Ok(kubelet::ServerTls {
+            identity: self.identity(role)?,
+            client_ca_pem: self.certificates().cluster_ca()?,
+            is_revoked: crate::revocations_at_nodes::check(self.channel_as(&role.holder(&self.settings))?),
+        })
     }
 
     async fn listen(&self, role: &Role) -> Result<TcpListener> {

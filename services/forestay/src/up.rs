@@ -15,7 +15,7 @@ use nix::fcntl::{Flock, FlockArg};
 use process_runtime::{
     api_proxy, permissions, sd_notify,
     shutdown::{Shutdown, Tasks},
-    tls::{ClientTls, Identity, Servers, write_private},
+    tls::{ClientTls, Servers, write_private},
 };
 use proto::k8s::core::v1::Namespace;
 use tracing::{error, info, warn};
@@ -40,19 +40,22 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Where the directory cannot be written.
 pub fn init(settings: &Settings) -> Result<()> {
     let context = ProcessContext::new(settings.clone());
-    make_certificates(settings)?;
+    let certificates = context.certificates();
+    certificates.issue_all(&settings.server_names(), &node_names(settings), settings.certificate_lifetime())?;
     write_kubeconfig(&context)
 }
 
-/// Creates missing certificate authorities, and issues all certificates of this machine.
+/// Creates missing certificate authorities, and issues the certificates of this machine unless those that it has still fit.
 ///
 /// # Errors
 /// Where the directory cannot be written.
 pub(crate) fn make_certificates(settings: &Settings) -> Result<()> {
-    let mut nodes = settings.hollow_names();
-    nodes.push(settings.node_name());
     let certificates = Certificates::of(&settings.directories());
-    certificates.issue_all(&settings.server_names(), &nodes, settings.certificate_lifetime())
+    certificates.keep_or_issue_all(&settings.server_names(), &node_names(settings), settings.certificate_lifetime())
+}
+
+fn node_names(settings: &Settings) -> Vec<String> {
+    [settings.hollow_names(), vec![settings.node_name()]].concat()
 }
 
 /// Certificate rotation: issues new certificates before the old ones expire. New connections use them at once.
@@ -61,12 +64,8 @@ async fn renew_certificates(context: &ProcessContext) -> Infallible {
         // The parent process renews them.
         return std::future::pending().await;
     }
-    loop {
-        let suits = |own: &Identity| context.settings.server_names().are_covered_by(own);
-        certificate_rotation::wait_until_due(&context.certificates(), &Holder::ApiServer, suits).await;
-        certificate_rotation::log_result(make_certificates(&context.settings).and_then(|()| write_kubeconfig(context)))
-            .await;
-    }
+    let renew = || make_certificates(&context.settings).and_then(|()| write_kubeconfig(context));
+    certificate_rotation::keep_issued(&context.settings, &[context.settings.node_name()], renew).await
 }
 
 /// Runs a one-node cluster until `shutdown`.

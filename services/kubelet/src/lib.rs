@@ -55,7 +55,7 @@ use tokio::{
 use tracing::{error, info, warn};
 
 pub use clean_up::{UnreachableDocker, clean_up, find_docker, remove_containers};
-pub use options::{Options, RuntimeChoice, ServerTls};
+pub use options::{IsRevoked, Options, RuntimeChoice, ServerTls};
 
 use config_watcher::ConfigWatcher;
 use devices::{DeviceManager, registration::DevicePluginHandler};

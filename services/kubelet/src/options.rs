@@ -95,7 +95,14 @@ pub struct Options {
 pub struct ServerTls {
     pub identity: process_runtime::tls::Identity,
     pub client_ca_pem: String,
+    /// Asked for each connection with a certificate.
+    pub is_revoked: IsRevoked,
 }
+
+/// Whether a client's certificate is revoked.
+pub type IsRevoked = std::sync::Arc<
+    dyn Fn(process_runtime::tls::PeerCertificate) -> futures::future::BoxFuture<'static, bool> + Send + Sync,
+>;
 
 impl Default for Options {
     fn default() -> Self {

@@ -9,7 +9,7 @@ use process_runtime::{
     tls::{Pinned, Request, channel_pinned, fingerprint, write_private},
 };
 use proto::forestay::cluster::v1::{
-    self as api, JoinMasterRequest, JoinNodeRequest, Terms, cluster_client::ClusterClient,
+    self as api, JoinMasterRequest, JoinNodeRequest, JoinNodeResponse, Terms, cluster_client::ClusterClient,
 };
 use tonic::{Code, Status, transport::Channel};
 use tracing::info;
@@ -18,12 +18,11 @@ use super::{MASTER, token::Token};
 use crate::{
     certificates::{Certificates, Holder},
     command_flags::JoinFlags,
-    role::ProcessContext,
     settings::Settings,
 };
 
 /// How long to retry: the master may be starting too.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 /// Delay between two attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 
@@ -37,12 +36,7 @@ pub async fn as_node(settings: &mut Settings, flags: &JoinFlags) -> Result<()> {
     if let Some((address, token)) = flags.target()?
         && !has_joined(&certificates, &holder, token)?
     {
-        let (request, keys) = request_of(settings, Some(token_message(token)))?;
-        let ask = |mut client: ClusterClient<Channel>| {
-            let request = request.clone();
-            async move { client.join_node(request).await }
-        };
-        let answer = call_master(address, token, ask).await?;
+        let (answer, keys) = request_certificates(settings, address, token).await?;
         let terms = verified_terms(answer.terms, token)?;
         save_terms(settings, &terms)?;
         keys.save(&certificates, &settings.node_name(), [answer.kubelet_certificate, answer.proxy_certificate])?;
@@ -51,18 +45,18 @@ pub async fn as_node(settings: &mut Settings, flags: &JoinFlags) -> Result<()> {
     settings.load_cluster_flags()
 }
 
-/// Requests new certificates for this node, authenticated by the old ones.
-///
-/// # Errors
-/// Where no master answers, or it rejects the request.
-pub async fn renew_node(context: &ProcessContext) -> Result<()> {
-    let certificates = context.certificates();
-    let (request, keys) = request_of(&context.settings, None)?;
-    let channel = context.channel_as(&Holder::Node(context.settings.node_name()))?;
-    let asking = async { ClusterClient::new(channel).join_node(request).await };
-    let answer = tokio::time::timeout(JOIN_TIMEOUT, asking).await.context("no master answers")?;
-    let answer = answer.map_err(|status| anyhow::anyhow!("{}", status_text(&status)))?.into_inner();
-    keys.save(&certificates, &context.settings.node_name(), [answer.kubelet_certificate, answer.proxy_certificate])
+/// Asks for a node's certificates by the token alone.
+pub(super) async fn request_certificates(
+    settings: &Settings,
+    address: &str,
+    token: &Token,
+) -> Result<(JoinNodeResponse, NodeKeys)> {
+    let (request, keys) = request_of(settings, Some(token_message(token)))?;
+    let ask = |mut client: ClusterClient<Channel>| {
+        let request = request.clone();
+        async move { client.join_node(request).await }
+    };
+    Ok((call_master(address, token, ask).await?, keys))
 }
 
 /// Joins the cluster as a master: saves the CAs. Returns the peer URLs of the other masters' stores.
@@ -92,9 +86,9 @@ fn has_joined(certificates: &Certificates, holder: &Holder, token: &Token) -> Re
 }
 
 /// The keys of the node's kubelet and proxy. They never leave the machine.
-struct NodeKeys([Request; 2]);
+pub(super) struct NodeKeys([Request; 2]);
 
-fn request_of(settings: &Settings, token: Option<api::Token>) -> Result<(JoinNodeRequest, NodeKeys)> {
+pub(super) fn request_of(settings: &Settings, token: Option<api::Token>) -> Result<(JoinNodeRequest, NodeKeys)> {
     let [kubelet, proxy] = [Request::create()?, Request::create()?];
     let request = JoinNodeRequest {
         token,
@@ -108,7 +102,7 @@ fn request_of(settings: &Settings, token: Option<api::Token>) -> Result<(JoinNod
 
 impl NodeKeys {
     /// The node's certificate comes last: with it the machine has joined.
-    fn save(self, certificates: &Certificates, node: &str, issued: [String; 2]) -> Result<()> {
+    pub(super) fn save(self, certificates: &Certificates, node: &str, issued: [String; 2]) -> Result<()> {
         let holders = [Holder::Node(node.to_owned()), Holder::Proxy];
         for ((holder, request), cert_pem) in holders.iter().zip(&self.0).zip(&issued).rev() {
             certificates.write_identity(holder, cert_pem, &request.key_pem)?;
@@ -117,7 +111,7 @@ impl NodeKeys {
     }
 }
 
-fn token_message(token: &Token) -> api::Token {
+pub(super) fn token_message(token: &Token) -> api::Token {
     api::Token { id: token.id.clone(), secret: token.secret.clone() }
 }
 

@@ -1,12 +1,23 @@
 //! The gRPC service `forestay.cluster.v1` of a master: joining, certificate renewal, status and snapshots.
 
-use std::{net::IpAddr, sync::OnceLock};
+use std::{
+    net::IpAddr,
+    sync::{Arc, OnceLock},
+};
 
 use api_client::{Client, Error};
-use apiserver::auth::tokens::signing_keys::SigningKeys;
+use apiserver::{
+    Api,
+    auth::{
+        authentication,
+        authorization::Attributes,
+        revocation::{Certificate, NODE_USER},
+        tokens::signing_keys::SigningKeys,
+    },
+};
 use futures::{StreamExt, TryStreamExt, stream::BoxStream};
 use jiff::Timestamp;
-use process_runtime::grpc::ConnectInfo;
+use process_runtime::{grpc::ConnectInfo, tls::PeerCertificate};
 use proto::{
     forestay::cluster::v1::{
         self as api, JoinMasterRequest, JoinMasterResponse, JoinNodeRequest, JoinNodeResponse, SigningKeysRequest,
@@ -18,20 +29,34 @@ use proto::{
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-use super::token::{self, MachineKind, TokenError, TokenRecord};
-use crate::{certificates::Holder, node, role::ProcessContext, signing_keys, status};
+use super::{
+    WITHOUT_KUBELET,
+    seal::SealKey,
+    token::{self, MachineKind, TokenError, TokenRecord},
+};
+use crate::{
+    certificates::{Holder, node_subjects},
+    node,
+    revocations::grpc_status,
+    role::ProcessContext,
+    signing_keys, status,
+};
+
+const JOIN_AGAIN: &str =
+    "run `forestay token create --print-join-command` on a master, and the command that it prints on the node";
 
 /// The cluster service of one master.
 pub struct ClusterService {
     context: ProcessContext,
     signing_keys: SigningKeys,
+    api: Arc<Api>,
     /// Created once, at the first request.
     admin_client: OnceLock<Client>,
 }
 
 impl ClusterService {
-    pub fn new(context: ProcessContext, signing_keys: SigningKeys) -> Self {
-        Self { context, signing_keys, admin_client: OnceLock::new() }
+    pub fn new(context: ProcessContext, signing_keys: SigningKeys, api: Arc<Api>) -> Self {
+        Self { context, signing_keys, api, admin_client: OnceLock::new() }
     }
 
     fn admin_client(&self) -> Result<Client, Status> {
@@ -45,12 +70,48 @@ impl ClusterService {
     async fn check_token(&self, client: &Client, token: &api::Token, kind: MachineKind) -> Result<(), Status> {
         let rejected = |error: TokenError| Status::unauthenticated(error.to_string());
         let kept = match client.get::<Secret>(token::NAMESPACE, &token::object_name(&token.id)).await {
-            Ok(secret) => TokenRecord::read(&secret),
+            Ok(secret) => TokenRecord::read(&secret).map(|record| (record, secret)),
             Err(Error::NotFound(_) | Error::Invalid(_)) => None,
             Err(error) => return Err(Status::unavailable(format!("look up the token: {error}"))),
         };
-        let record = kept.ok_or_else(|| rejected(TokenError::Unknown(kind)))?;
-        record.validate(&token.secret, kind, Timestamp::now()).map_err(rejected)
+        let (record, secret) = kept.ok_or_else(|| rejected(TokenError::Unknown(kind)))?;
+        record.validate(&token.secret, kind, Timestamp::now()).map_err(rejected)?;
+        if kind == MachineKind::Master {
+            let key = self.context.certificates().cluster_key().map_err(internal)?;
+            if !SealKey::of(&key).has_sealed(&secret) {
+                return Err(rejected(TokenError::Unsealed(token.id.clone())));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a node may have new certificates for its present ones. Returns whether it has a Node object, which only a
+    /// node without a kubelet may lack.
+    async fn check_renewal(
+        &self,
+        client: &Client,
+        info: &ConnectInfo,
+        name: &str,
+        has_kubelet: bool,
+    ) -> Result<bool, Status> {
+        let user = authentication::of_certificate(info.peer.as_ref());
+        let attributes = Attributes {
+            verb: "create",
+            version: "v1",
+            resource: "nodes",
+            subresource: "renewal",
+            name,
+            ..Attributes::default()
+        };
+        self.api.authorize_attributes(&user, &attributes).await.map_err(grpc_status)?;
+        match client.get::<Node>("", name).await {
+            Ok(_) => Ok(true),
+            Err(Error::NotFound(_)) if !has_kubelet => Ok(false),
+            Err(Error::NotFound(_)) => Err(Status::permission_denied(format!(
+                "the cluster has no node {name} to renew certificates for: {JOIN_AGAIN}"
+            ))),
+            Err(error) => Err(api_unavailable(error)),
+        }
     }
 
     /// The peer URLs of all masters' stores, including masters that are down.
@@ -73,12 +134,8 @@ impl ClusterService {
         })
     }
 
-    /// Checks that a node may have a certificate for `address`. Its own address is always allowed. Another one, of a
-    /// machine behind NAT or with several addresses, is allowed unless a node, master or Service has it.
+    /// Checks that no other node, no master and no Service has `address`, which is not the one that the node connects from.
     async fn check_address(&self, client: &Client, name: &str, address: IpAddr, source: IpAddr) -> Result<(), Status> {
-        if address == source.to_canonical() {
-            return Ok(());
-        }
         let text = address.to_string();
         let (nodes, _) = client.list::<Node>("", api_client::Selection::default()).await.map_err(api_unavailable)?;
         let is_other = |node: &&Node| {
@@ -99,6 +156,27 @@ impl ClusterService {
             "{address} is the address {owner}, and this machine connects from {source}: pass its own address with --advertise-address"
         )))
     }
+}
+
+/// Whether a node shows that `address` is its own, by connecting from it. Another address, of a machine behind NAT or with
+/// several ones, takes a token the first time: `renewed` is the node's present certificate if it has sent no token.
+///
+/// # Errors
+/// For an address that the node can never have, or not without a token.
+fn is_own_address(address: IpAddr, source: IpAddr, renewed: Option<&PeerCertificate>) -> Result<bool, Status> {
+    if address == source {
+        return Ok(true);
+    }
+    let refused = |why: &str| {
+        Err(Status::permission_denied(format!("this machine connects from {source} and advertises {address}: {why}")))
+    };
+    if address.is_unspecified() || address.is_multicast() || (address.is_loopback() && !source.is_loopback()) {
+        return refused("pass an address that the masters reach with --advertise-address");
+    }
+    if !address.is_loopback() && renewed.is_some_and(|present| !present.is_valid_for(&address.to_string())) {
+        return refused(&format!("for a new address that the master cannot see, {JOIN_AGAIN}"));
+    }
+    Ok(false)
 }
 
 async fn master_addresses(client: &Client) -> Result<Vec<(String, u16)>, Status> {
@@ -150,6 +228,7 @@ impl Cluster for ClusterService {
     async fn join_node(&self, request: Request<JoinNodeRequest>) -> Result<Response<JoinNodeResponse>, Status> {
         let info = request.extensions().get::<ConnectInfo>().cloned();
         let info = info.ok_or_else(|| Status::unimplemented("nodes join over the network"))?;
+        let has_kubelet = !request.metadata().contains_key(WITHOUT_KUBELET);
         let JoinNodeRequest { token, name, address, kubelet_request, proxy_request } = request.into_inner();
         let problems = model::validate::dns_subdomain(&name);
         if !problems.is_empty() {
@@ -160,23 +239,41 @@ impl Cluster for ClusterService {
             .map_err(|_| Status::invalid_argument(format!("the node's address {address:?} is no IP address")))?;
         let address = address.to_canonical();
         let client = self.admin_client()?;
-        match &token {
+        let is_itself = info.peer.as_ref().is_some_and(|peer| peer.common_name == format!("{NODE_USER}{name}"));
+        let (renewed, is_registered) = match &token {
             Some(token) => {
                 self.check_token(&client, token, MachineKind::Node).await?;
-                check_name_is_free(&client, &name).await?;
+                if !is_itself {
+                    check_name_is_free(&client, &name).await?;
+                }
+                (None, true)
             }
-            None if info.peer.as_ref().is_some_and(|peer| peer.common_name == format!("system:node:{name}")) => {}
+            None if is_itself => {
+                (info.certificate.as_ref(), self.check_renewal(&client, &info, &name, has_kubelet).await?)
+            }
             None => {
                 return Err(Status::unauthenticated(format!(
                     "only the node {name} itself can renew its certificates; a new node needs a --token"
                 )));
             }
+        };
+        let source = info.address.ip().to_canonical();
+        if !is_own_address(address, source, renewed)? {
+            self.check_address(&client, &name, address, source).await?;
         }
-        self.check_address(&client, &name, address, info.address.ip()).await?;
-        let (certificates, lifetime) = (self.context.certificates(), self.context.settings.certificate_lifetime());
-        let [kubelet_certificate, proxy_certificate] = certificates
-            .sign_node_requests(&name, address, [&kubelet_request, &proxy_request], lifetime)
-            .map_err(|error| Status::invalid_argument(format!("{error:#}")))?;
+        let authority = self.context.certificates().cluster_authority().map_err(internal)?;
+        let authority =
+            authority.ok_or_else(|| Status::unimplemented("this API server has no CA key: ask a master"))?;
+        let (lifetime, renewed) = (self.context.settings.certificate_lifetime(), renewed.map(Certificate::of));
+        let [kubelet, proxy] = node_subjects(&name, address, is_registered);
+        let invalid = |error: process_runtime::tls::Error| Status::invalid_argument(error.to_string());
+        let kubelet_certificate = authority.certify(&kubelet_request, &kubelet, lifetime).map_err(invalid)?;
+        let proxy_certificate = authority.certify(&proxy_request, &proxy, lifetime).map_err(invalid)?;
+        // After signing: a revocation is either seen here, or dated no earlier than the new certificates.
+        for issued in [&kubelet_certificate, &proxy_certificate] {
+            let issued = Certificate::of(&PeerCertificate::from_pem(issued).map_err(invalid)?);
+            self.api.revocations().admit(&issued, renewed.as_ref()).await.map_err(grpc_status)?;
+        }
         info!(node = name, %address, by_token = token.is_some(), "issued a node's certificates");
         let terms = Some(self.cluster_terms(&client).await?);
         Ok(Response::new(JoinNodeResponse { terms, kubelet_certificate, proxy_certificate }))
@@ -225,5 +322,28 @@ impl Cluster for ClusterService {
             revision: sent.header.unwrap_or_default().revision,
         });
         Ok(Response::new(pieces.boxed()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use process_runtime::tls::{Ca, Subject};
+
+    use super::*;
+
+    #[test]
+    fn an_address_that_the_master_does_not_see_takes_a_token_once() {
+        // As masters of version 0.2 issued it to a node behind NAT.
+        let subject = Subject::server("system:node:w1", ["localhost", "127.0.0.1", "192.168.0.7"]);
+        let identity = Ca::create("test").unwrap().issue(&subject, Duration::from_secs(60)).unwrap();
+        let present = identity.certificate().unwrap();
+        let answers = |renewed| {
+            ["10.0.0.7", "192.168.0.7", "10.0.0.100", "127.0.0.1", "0.0.0.0"]
+                .map(|address| is_own_address(address.parse().unwrap(), [10, 0, 0, 7].into(), renewed).ok())
+        };
+        assert_eq!(answers(None), [Some(true), Some(false), Some(false), None, None]);
+        assert_eq!(answers(Some(&present)), [Some(true), Some(false), None, None, None]);
     }
 }

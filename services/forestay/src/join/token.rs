@@ -105,6 +105,10 @@ pub enum TokenError {
     Expired { id: String, at: Timestamp, kind: MachineKind },
     #[error("the token {id} is for a {expected}, and this machine joins as a {kind}: `forestay token create{}` on a master creates one for that", flag(.kind))]
     WrongKind { id: String, expected: MachineKind, kind: MachineKind },
+    #[error(
+        "the token {0} was changed, or not created by a master of version 0.3 or later: `forestay token create --for master` on such a master creates one"
+    )]
+    Unsealed(String),
 }
 
 fn flag(kind: &MachineKind) -> &'static str {
@@ -165,7 +169,9 @@ impl TokenRecord {
             Some(time) => Some(time.parse().ok()?),
             None => None,
         };
-        (secret.r#type == TYPE).then_some(())?;
+        // A finalizer must not keep a deleted token alive.
+        let is_deleted = secret.metadata.as_ref().is_some_and(|meta| meta.deletion_timestamp.is_some());
+        (secret.r#type == TYPE && !is_deleted).then_some(())?;
         Some(Self {
             id: text("token-id")?,
             secret_hash: text("secret-sha256")?,
@@ -215,6 +221,24 @@ mod tests {
             assert_eq!(cut.parse::<Token>(), Err(MalformedToken), "{cut}");
         }
         assert!(!format!("{token:?}").contains(&token.secret));
+    }
+
+    #[test]
+    fn damaged_tokens_and_records_are_read_or_refused() {
+        let token = Token { id: "abcdef".into(), secret: "0123456789abcdef".into(), authority: [7; 32] };
+        fuzzing::fuzz(&[token.to_string()], &[".", "\u{e9}", "+", "\n"], |bytes| {
+            let Ok(read) = String::from_utf8_lossy(bytes).parse::<Token>() else { return false };
+            assert_eq!(read.to_string().parse::<Token>(), Ok(read));
+            true
+        });
+        let stored = TokenRecord::of(&token, MachineKind::Node, None, String::new()).to_secret();
+        fuzzing::fuzz(&["2026-12-22T21:31:07Z"], &["+25:00", "[UTC]", "-009999"], |bytes| {
+            let mut stored = stored.clone();
+            stored.data.insert("expiration".to_owned(), bytes.to_vec());
+            let Some(record) = TokenRecord::read(&stored) else { return false };
+            assert!(record.validate("guessed", MachineKind::Node, at(0)).is_err());
+            true
+        });
     }
 
     #[test]

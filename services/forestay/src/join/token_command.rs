@@ -8,7 +8,10 @@ use jiff::{SignedDuration, Timestamp};
 use process_runtime::tls::fingerprint;
 use proto::k8s::{core::v1::Secret, meta::v1::DeleteOptions};
 
-use super::token::{self, MachineKind, Token, TokenRecord};
+use super::{
+    seal::SealKey,
+    token::{self, MachineKind, Token, TokenRecord},
+};
 use crate::{
     certificates::Holder,
     command_flags::{TokenAction, TokenFlags},
@@ -69,7 +72,14 @@ pub async fn create(
     let expires = if ttl.is_zero() { None } else { Some(now.checked_add(ttl).context("--ttl is too long")?) };
     let token = Token::create(fingerprint(&context.certificates().cluster_ca()?)?);
     let record = TokenRecord::of(&token, kind, expires, description);
-    client.create(&record.to_secret()).await.context("store the token")?;
+    let key = (kind == MachineKind::Master).then(|| context.certificates().cluster_key()).transpose()?;
+    let created = client.create(&record.to_secret()).await.context("store the token")?;
+    if let Some(key) = key {
+        // The data as it was sent: a webhook may have changed what was stored.
+        let mut sealed = Secret { metadata: created.metadata, ..record.to_secret() };
+        SealKey::of(&key).seal(&mut sealed);
+        client.update(&sealed).await.context("seal the token")?;
+    }
     for old in list(&client).await?.iter().filter(|record| record.is_expired(now)) {
         // Another master may have deleted it already.
         let _ = remove(&client, &old.id).await;

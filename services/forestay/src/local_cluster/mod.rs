@@ -59,6 +59,8 @@ async fn run(settings: &Settings, plan: &Plan, supervisor: &mut Supervisor, shut
         ended = supervisor.watch() => return ended,
         ready = tokio::time::timeout(READY_TIMEOUT, answering(settings, plan)) => ready.context("no master became ready")??,
     }
+    // The first master may have replaced revoked certificates, of which the nodes have copies.
+    make_certificates(settings, plan)?;
     write_kubeconfig(settings, plan)?;
     info!(masters = ?plan.servers(), kubeconfig = %settings.directories().admin_kubeconfig().display(), "the API answers");
     for process in plan.of_kind(MachineKind::Node) {
@@ -73,17 +75,8 @@ async fn run(settings: &Settings, plan: &Plan, supervisor: &mut Supervisor, shut
 }
 
 async fn renew_certificates(settings: &Settings, plan: &Plan) -> Infallible {
-    let certificates = Certificates::of(&settings.directories());
-    loop {
-        certificate_rotation::wait_until_due(&certificates, &Holder::ApiServer, |own| {
-            settings.server_names().are_covered_by(own)
-        })
-        .await;
-        certificate_rotation::log_result(
-            make_certificates(settings, plan).and_then(|()| write_kubeconfig(settings, plan)),
-        )
-        .await;
-    }
+    let renew = || make_certificates(settings, plan).and_then(|()| write_kubeconfig(settings, plan));
+    certificate_rotation::keep_issued(settings, &plan.node_names(), renew).await
 }
 
 /// Waits until one master is ready.
@@ -98,14 +91,14 @@ fn make_certificates(settings: &Settings, plan: &Plan) -> Result<()> {
     let mut names = plan.node_names();
     names.extend(settings.hollow_names());
     let (servers, lifetime) = (settings.server_names(), settings.certificate_lifetime());
-    own.issue_all(&servers, &names, lifetime)?;
+    own.keep_or_issue_all(&servers, &names, lifetime)?;
     for process in plan.processes.iter().filter(|process| process.directories != settings.directories()) {
         let theirs = Certificates::of(&process.directories);
         fs::create_dir_all(&process.directories.root).with_context(|| format!("create {}", process.directories))?;
         match process.kind {
             MachineKind::Master => {
                 theirs.import_bundle(&own.export_bundle()?)?;
-                theirs.issue_all(&servers, &[], lifetime)?;
+                theirs.keep_or_issue_all(&servers, &[], lifetime)?;
             }
             MachineKind::Node => own.copy_to_node(&process.name, &theirs)?,
         }

@@ -23,7 +23,7 @@ use std::{
 use futures::{Stream, StreamExt, stream};
 use process_runtime::{
     connection_limit::ClientLimiter,
-    grpc::{CONNECTION_AGE_MAX, ConnectInfo, accept, limit_anonymous},
+    grpc::{CONNECTION_AGE_MAX, ConnectInfo, Connection, accept, limit_anonymous},
     long_running::grpc_until_shutdown,
     shutdown::Shutdown,
     tls::{ClientAuth, server_config},
@@ -67,6 +67,8 @@ use crate::{
 /// The organization in client certificates that grants access.
 const ADMINISTRATORS: &str = "system:masters";
 
+/// Connections that wait at once to learn whether their certificates are revoked.
+const CHECKS_MAX: usize = 256;
 /// Interval of HTTP/2 pings on idle connections.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// Concurrent HTTP/2 streams of a connection. An API server has one connection for all logs and sessions of this node.
@@ -147,7 +149,10 @@ impl NodeService {
                 let protocols = &["h2", "http/1.1"];
                 let config = server_config(&tls.identity, &tls.client_ca_pem, ClientAuth::Optional, protocols)?;
                 let limiter = ClientLimiter::new(ANONYMOUS_CONNECTIONS_MAX, CLIENT_ANONYMOUS_CONNECTIONS_MAX);
-                let incoming = limit_anonymous(accept(listener, config, shutdown), limiter);
+                let incoming = limit_anonymous(
+                    without_revoked(accept(listener, config, shutdown), tls.is_revoked.clone()),
+                    limiter,
+                );
                 server.add_routes(routes).serve_with_incoming_shutdown(incoming, stopped).await?;
             }
             None => {
@@ -195,6 +200,25 @@ impl NodeService {
         }
         Err(Status::failed_precondition(format!("container \"{}\" is not running", container.name)))
     }
+}
+
+/// Closes the connections of revoked certificates before they send a request.
+fn without_revoked(
+    accepted: impl Stream<Item = std::io::Result<Connection>> + Send + 'static,
+    is_revoked: crate::IsRevoked,
+) -> stream::BoxStream<'static, std::io::Result<Connection>> {
+    let checked = accepted.map(move |connection| {
+        let certificate = connection.as_ref().ok().and_then(|connection| connection.info().certificate.clone());
+        let asking = certificate.map(|certificate| is_revoked(certificate));
+        async move {
+            let is_refused = match asking {
+                Some(asking) => asking.await,
+                None => false,
+            };
+            (!is_refused).then_some(connection)
+        }
+    });
+    checked.buffer_unordered(CHECKS_MAX).filter_map(std::future::ready).boxed()
 }
 
 /// The requested container. Without a name the pod's default container, or else its first.

@@ -70,7 +70,9 @@ async fn kubelet() -> Kubelet {
     let http = HttpApi::new(service.clone(), access, details, shutdown.clone());
     let ca = Ca::create("cluster").unwrap();
     let server = Subject { usage: Usage::Server, ..Subject::server("n1", ["127.0.0.1"]) };
-    let tls = ServerTls { identity: ca.issue(&server, HOUR).unwrap(), client_ca_pem: ca.cert_pem().to_owned() };
+    let is_revoked: crate::IsRevoked = Arc::new(|_| Box::pin(async { false }));
+    let tls =
+        ServerTls { identity: ca.issue(&server, HOUR).unwrap(), client_ca_pem: ca.cert_pem().to_owned(), is_revoked };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("https://{}", listener.local_addr().unwrap());
     tokio::spawn(service.serve(http, listener, Some(Arc::new(tls)), shutdown.clone()));

@@ -1,0 +1,121 @@
+//! A node that has joined keeps its certificates current, and joins again if it was started with a token and needs to.
+
+use std::{convert::Infallible, time::Duration};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use api_client::Error;
+use jiff::Timestamp;
+use process_runtime::tls::Identity;
+use proto::{forestay::cluster::v1::cluster_client::ClusterClient, k8s::core::v1::Node};
+use tonic::{Code, Request, Status, metadata::MetadataValue};
+use tracing::{error, info};
+
+use super::{
+    WITHOUT_KUBELET,
+    request::{JOIN_TIMEOUT, request_certificates, request_of, status_text, token_message},
+    token::Token,
+};
+use crate::{
+    certificate_rotation,
+    certificates::{Holder, NODES},
+    command_flags::JoinFlags,
+    role::ProcessContext,
+    settings::RuntimeChoice,
+};
+
+/// Between two attempts to reach a master after the start.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Renews the certificates of this node whenever they need it.
+pub async fn keep_certificates(context: &ProcessContext, joining: &JoinFlags) -> Infallible {
+    let (certificates, holder) = (context.certificates(), Holder::Node(context.settings.node_name()));
+    // Flags without a token have been refused before.
+    let target = joining.target().ok().flatten();
+    let address = context.settings.advertise_address().to_string();
+    let fits = |own: &Identity| {
+        let groups = own.certificate().ok().and_then(|own| own.subject()).unwrap_or_default().organizations;
+        own.is_valid_for(&address) && (!has_kubelet(context) || groups.iter().any(|group| group == NODES))
+    };
+    let is_refused = is_refused(context, &holder).await;
+    // Masters of version 0.2 put `localhost` into it, and do not bind the proxy's certificate to the node. A machine with the
+    // CA key has issued its own.
+    let is_of_0_2 = |own: &Identity| own.is_valid_for("localhost") && certificates.cluster_key().is_err();
+    let is_outdated = !certificates.identity(&holder).is_ok_and(|own| fits(&own) && !is_of_0_2(&own));
+    if (is_refused || is_outdated)
+        && let Err(error) = renew_or_join(context, target).await
+    {
+        error!(error = format!("{error:#}"), "cannot get new certificates for this node");
+    }
+    loop {
+        certificate_rotation::wait_until_due(&certificates, &holder, fits).await;
+        certificate_rotation::log_result(renew(context).await).await;
+    }
+}
+
+fn has_kubelet(context: &ProcessContext) -> bool {
+    context.settings.runtime != RuntimeChoice::None
+}
+
+/// Waits for a master to say whether it accepts the node's certificate. One that is due is renewed either way.
+async fn is_refused(context: &ProcessContext, holder: &Holder) -> bool {
+    let Ok(client) = context.client_as(holder) else { return false };
+    loop {
+        match client.get::<Node>("", &context.settings.node_name()).await {
+            Ok(_) | Err(Error::NotFound(_) | Error::Forbidden(_)) => return false,
+            Err(Error::Unauthorized(_)) => return true,
+            Err(_) => tokio::time::sleep(PROBE_INTERVAL).await,
+        }
+    }
+}
+
+/// The token is used only here, at the start: a node that is deleted while it runs stays away.
+async fn renew_or_join(context: &ProcessContext, target: Option<(&str, &Token)>) -> Result<()> {
+    let Err(refusal) = ask(context, None).await? else {
+        info!("certificates renewed");
+        return Ok(());
+    };
+    match (refusal.code(), target) {
+        // The present certificate would be refused before the token is looked at.
+        (Code::Unauthenticated, Some((address, token))) => {
+            let joined = request_certificates(&context.settings, address, token).await;
+            let (issued, keys) = joined.with_context(|| status_text(&refusal))?;
+            let certificates = [issued.kubelet_certificate, issued.proxy_certificate];
+            keys.save(&context.certificates(), &context.settings.node_name(), certificates)?;
+        }
+        (Code::PermissionDenied, Some((_, token))) => ask(context, Some(token))
+            .await?
+            .map_err(|status| anyhow!("{}", status_text(&status)))
+            .with_context(|| status_text(&refusal))?,
+        _ => return Err(anyhow!("{}", status_text(&refusal))),
+    }
+    info!(node = context.settings.node_name(), "joined the cluster again");
+    Ok(())
+}
+
+async fn renew(context: &ProcessContext) -> Result<()> {
+    ask(context, None).await?.map_err(|status| anyhow!("{}", status_text(&status)))?;
+    let validity = context.certificates().identity(&Holder::Node(context.settings.node_name()))?.validity()?;
+    ensure!(
+        !validity.is_due(Timestamp::now()),
+        "the master has dated the new certificate {}: correct its clock, or this machine's",
+        validity.issued
+    );
+    Ok(())
+}
+
+/// Asks for new certificates over a connection with the present one, and saves them. The inner error is the master's.
+async fn ask(context: &ProcessContext, token: Option<&Token>) -> Result<Result<(), Status>> {
+    let name = context.settings.node_name();
+    let (request, keys) = request_of(&context.settings, token.map(token_message))?;
+    let mut request = Request::new(request);
+    if !has_kubelet(context) {
+        request.metadata_mut().insert(WITHOUT_KUBELET, MetadataValue::from_static("true"));
+    }
+    let mut master = ClusterClient::new(context.channel_as(&Holder::Node(name.clone()))?);
+    let answer = tokio::time::timeout(JOIN_TIMEOUT, master.join_node(request)).await.context("no master answers")?;
+    let answer = match answer {
+        Ok(answer) => answer.into_inner(),
+        Err(status) => return Ok(Err(status)),
+    };
+    keys.save(&context.certificates(), &name, [answer.kubelet_certificate, answer.proxy_certificate]).map(Ok)
+}

@@ -47,20 +47,44 @@ fn is_false(value: &bool) -> bool {
 /// Lines as users of the release type them, and write them into unit files.
 const LINES: &str = include_str!("../386a39a/command-lines.txt");
 
-/// Holds a command with all of its subcommands to `released`, the text that a release had, and to the lines that users of
-/// it type.
+/// Holds a command with all of its subcommands to what each release had, and to the lines that users type. `releases` has
+/// what each added or changed, oldest first.
 ///
 /// # Panics
-/// Where a caller of the release would fail, or get something else; says which.
-pub fn check(mut command: clap::Command, released: &str) {
+/// Where a caller of a release would fail, or get something else; says which.
+pub fn check(mut command: clap::Command, releases: &[&str]) {
     command.build();
     let today = describe(&command);
-    super::hold(&format!("{}.json", command.get_name()), &text(&today), || {
-        let released: Commands = serde_json::from_str(released).expect("the release's text is as it was written");
-        let mut broken = broken(&released, &today);
-        broken.extend(refused(&command));
-        broken
-    });
+    let (mut released, mut breaks) = (Commands::new(), Vec::from_iter(refused(&command)));
+    for release in releases {
+        let added: Commands = serde_json::from_str(release).expect("the release's text is as it was written");
+        for (commands, arguments) in added {
+            for words in commands.split(", ") {
+                released.entry(words.to_owned()).or_default().extend(arguments.clone());
+            }
+        }
+        breaks.extend(broken(&released, &today));
+    }
+    breaks.sort();
+    breaks.dedup();
+    super::hold(&format!("{}.json", command.get_name()), &text(&added(&released, &today)), &breaks);
+}
+
+/// What `today` has that `released` has not, or has otherwise. An argument that is the same in several commands stands
+/// once, under all their names.
+fn added(released: &Commands, today: &Commands) -> Commands {
+    let mut added = Commands::new();
+    let has = |commands: &Commands, words: &str, name: &str, argument: &Argument| {
+        commands.get(words).is_some_and(|arguments| arguments.get(name) == Some(argument))
+    };
+    for (name, argument) in today.values().flatten() {
+        let is_new = |words: &&str| has(today, words, name, argument) && !has(released, words, name, argument);
+        let commands: Vec<&str> = today.keys().map(String::as_str).filter(is_new).collect();
+        if !commands.is_empty() {
+            added.entry(commands.join(", ")).or_default().insert(name.clone(), argument.clone());
+        }
+    }
+    added
 }
 
 /// A sentence for each line that is not taken any more.
@@ -72,11 +96,12 @@ fn refused(command: &clap::Command) -> impl Iterator<Item = String> {
     })
 }
 
-/// The texts of the release, by program.
+/// The texts of the releases, by program.
 pub mod released {
-    pub const FORESTAY: &str = include_str!("../386a39a/forestay.json");
-    pub const RAFT_STORE: &str = include_str!("../386a39a/raft-store.json");
-    pub const STAY: &str = include_str!("../386a39a/stay.json");
+    pub const FORESTAY: &[&str] = &[include_str!("../386a39a/forestay.json"), include_str!("../076877c/forestay.json")];
+    pub const RAFT_STORE: &[&str] =
+        &[include_str!("../386a39a/raft-store.json"), include_str!("../076877c/raft-store.json")];
+    pub const STAY: &[&str] = &[include_str!("../386a39a/stay.json"), include_str!("../076877c/stay.json")];
 }
 
 /// JSON with a line for each argument.

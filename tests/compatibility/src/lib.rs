@@ -1,10 +1,11 @@
-//! What others build on, held to what a release had: a program, a script or a manifest that was written against it goes
-//! on working (`docs/upgrading.md`).
+//! What others build on, held to what the releases had: a program, a script or a manifest that was written against one
+//! goes on working (`docs/upgrading.md`).
 //!
-//! A folder named after the commit of a release holds what it had: the commands with their flags ([`commands`]), the
-//! protobuf packages ([`messages`]) and the public paths of the crates (`tests/`). Additions are free. Whatever else
-//! differs is a break, and the test that finds it says for whom. To write down what a new release has, run the same
-//! tests with `COMPATIBILITY_WRITE=<folder>`. What is new in the crates is added by hand, a line each.
+//! A folder named after the commit of a release holds what it added to those before: the commands with their flags
+//! ([`commands`]), the protobuf packages ([`messages`]), the public paths of the crates (`tests/`), and resources and
+//! routes (`tests/tests/released.rs`). Additions are free. Whatever else differs is a break, and the test that finds it
+//! says for whom. To write down the commands and messages that a new release adds, run the same tests with
+//! `COMPATIBILITY_WRITE=<folder>`. The rest is added by hand, a line each.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod commands;
@@ -12,23 +13,18 @@ pub mod messages;
 
 use std::path::PathBuf;
 
-/// The release that today's build is compared with.
-pub const RELEASE: &str = "386a39a";
-
-/// Compares today's text with that of the release, or writes today's down where a folder for it is named.
+/// Fails for what is `broken`. Where a folder is named, it also writes down what is `added` since the last release.
 ///
 /// # Panics
 /// Where something broke; says what, and for whom.
-fn hold(name: &str, today: &str, broken: impl FnOnce() -> Vec<String>) {
+fn hold(name: &str, added: &str, broken: &[String]) {
     if let Some(folder) = std::env::var_os("COMPATIBILITY_WRITE") {
         let path = PathBuf::from(folder).join(name);
-        std::fs::write(&path, today).unwrap_or_else(|error| panic!("write {}: {error}", path.display()));
-        return;
+        std::fs::write(&path, added).unwrap_or_else(|error| panic!("write {}: {error}", path.display()));
     }
-    let broken = broken();
     assert!(
         broken.is_empty(),
-        "what was written against release {RELEASE} breaks; keep the old beside the new:\n{}",
+        "what was written against a release breaks; keep the old beside the new:\n{}",
         broken.join("\n")
     );
 }

@@ -9,8 +9,8 @@ use prost_types::{
     field_descriptor_proto::{Label, Type},
 };
 
-/// What the release had.
-const RELEASED: &str = include_str!("../386a39a/messages.txt");
+/// What the releases had.
+const RELEASED: &str = concat!(include_str!("../386a39a/messages.txt"), include_str!("../076877c/messages.txt"));
 
 /// What stands in the packages, by what others know it by: a number where they see numbers, else a name.
 type Contract = BTreeMap<String, String>;
@@ -25,8 +25,9 @@ pub fn check(descriptors: &[u8]) {
     let line = |(key, value): (&String, &String)| {
         if value.is_empty() { format!("{key}\n") } else { format!("{key}\t{value}\n") }
     };
-    let text: String = today.iter().map(line).collect();
-    super::hold("messages.txt", &text, || broken(&read(RELEASED), &today));
+    let released = read(RELEASED);
+    let added: String = today.iter().filter(|(key, _)| !released.contains_key(*key)).map(line).collect();
+    super::hold("messages.txt", &added, &broken(&released, &today));
 }
 
 fn read(text: &str) -> Contract {

@@ -16,6 +16,22 @@ mod proto;
 #[path = "../386a39a/vm.rs"]
 mod vm;
 
+#[rustfmt::skip]
+#[path = "../076877c/client.rs"]
+mod client_0_2;
+#[rustfmt::skip]
+#[path = "../076877c/ipvs_rs.rs"]
+mod ipvs_rs_0_2;
+#[rustfmt::skip]
+#[path = "../076877c/model.rs"]
+mod model_0_2;
+#[rustfmt::skip]
+#[path = "../076877c/proto.rs"]
+mod proto_0_2;
+#[rustfmt::skip]
+#[path = "../076877c/vm.rs"]
+mod vm_0_2;
+
 /// Traits that others implement: a method that is new there needs a default.
 #[allow(dead_code, deprecated)]
 mod implemented {

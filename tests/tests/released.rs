@@ -1,4 +1,4 @@
-//! This build opens the data of an earlier release, and continues to work with it.
+//! This build opens the data of earlier releases, and continues to work with it.
 #![allow(clippy::unwrap_used)]
 
 use std::{
@@ -15,9 +15,9 @@ use proto::{
     etcdserverpb::{
         LeaseTimeToLiveRequest, PutRequest, RangeRequest, RangeResponse, kv_client::KvClient, lease_client::LeaseClient,
     },
-    k8s::core::v1::{ConfigMap, Namespace},
+    k8s::core::v1::{ConfigMap, Namespace, Secret},
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::{
     cluster::{FAKE_NODE, Process, arguments, binary, free_port, settings_on, spaced_free_ports},
@@ -26,31 +26,77 @@ use tests::{
 };
 use tonic::{Code, Status, transport::Channel};
 
-const RELEASE: &str = "tests/data/released/386a39a";
+/// The commits of the releases, which name their folders.
+const RELEASE_0_1: &str = "386a39a";
+const RELEASE_0_2: &str = "076877c";
 
-fn released(name: &str) -> PathBuf {
-    tests::package().join(RELEASE).join(name)
+fn released(release: &str, name: &str) -> PathBuf {
+    tests::package().join("tests/data/released").join(release).join(name)
 }
 
-/// Unpacks an archive of the release into `folder`.
-fn unpack(name: &str, folder: &Path) {
-    let status = Command::new("tar").arg("-xzf").arg(released(name)).arg("-C").arg(folder).status().unwrap();
+/// Unpacks an archive of a release into `folder`.
+fn unpack(release: &str, name: &str, folder: &Path) {
+    let status = Command::new("tar").arg("-xzf").arg(released(release, name)).arg("-C").arg(folder).status().unwrap();
     assert!(status.success(), "unpack {name}");
 }
 
-/// A cluster of the release, continued by this build on free ports.
+/// The lines of a file, without comments.
+fn lines(path: &Path) -> Vec<String> {
+    let text = fs::read_to_string(path).unwrap();
+    let lines: Vec<String> = text.lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect();
+    assert!(!lines.is_empty(), "{} is empty", path.display());
+    lines
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// Kind, namespace/name and uid, as in `objects.txt`.
+fn identity(object: &Value) -> String {
+    let [namespace, name, uid] = ["namespace", "name", "uid"].map(|field| text(&object["metadata"][field]));
+    format!("{} {namespace}/{name} {uid}", text(&object["kind"]))
+}
+
+/// An object without what controllers and kubelets report about it, as in `objects.jsonl`.
+fn without_status(mut object: Value) -> Value {
+    object.as_object_mut().unwrap().shift_remove("status");
+    let metadata = object["metadata"].as_object_mut().unwrap();
+    metadata.shift_remove("resourceVersion");
+    if let Some(Value::Array(entries)) = metadata.get_mut("managedFields") {
+        entries.retain(|entry| entry["subresource"] != "status");
+    }
+    object
+}
+
+/// A cluster of a release, continued by this build on free ports.
 struct Cluster {
     folder: TempDir,
     settings: Settings,
+    release: &'static str,
     role: &'static str,
 }
 
 impl Cluster {
-    fn new(role: &'static str) -> Self {
+    fn new(release: &'static str, role: &'static str, archive: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
+        unpack(release, archive, folder.path());
         let mut settings = settings_on(folder.path(), spaced_free_ports(), &FAKE_NODE);
         settings.node_name = Some("vm".to_owned());
-        Self { folder, settings, role }
+        Self { folder, settings, release, role }
+    }
+
+    fn of_data_directory(release: &'static str) -> Self {
+        Self::new(release, "up", "cluster-data-dir.tar.gz")
+    }
+
+    fn of_backup(release: &'static str) -> Self {
+        let cluster = Self::new(release, "master", "cluster-backup.tar.gz");
+        let from = format!("--from={}", cluster.folder.path().join("backup").display());
+        let restore = arguments("restore", &cluster.settings, &[&from]);
+        let restored = Command::new(binary("forestay")).args(restore).output().unwrap();
+        assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
+        cluster
     }
 
     fn log(&self) -> PathBuf {
@@ -70,68 +116,188 @@ impl Cluster {
             answers.then_some(client)
         })
         .await;
-        let (expected, found) = (fs::read_to_string(released("objects.txt")).unwrap(), self.objects());
-        // A backup is noted in the cluster once it is made: the note is not in it.
-        let is_expected = |object: &&str| self.role == "up" || !object.contains("kube-system/last-backup");
-        let missing: Vec<&str> =
-            expected.lines().filter(is_expected).filter(|object| !found.contains(*object)).collect();
-        assert!(missing.is_empty(), "these are gone, or others in their place:\n{}", missing.join("\n"));
+        self.check_identities();
         (process, client)
     }
 
-    /// Kind, namespace/name and uid of what `stay` lists.
-    fn objects(&self) -> BTreeSet<String> {
-        const KINDS: &str = "cm,deploy,hpa,job,ns,rs,rc,quota,secret,svc";
-        let output = Command::new(binary("stay"))
-            .env("KUBECONFIG", self.settings.directories().admin_kubeconfig())
-            .args(["get", KINDS, "-A", "-o", "json"])
-            .output()
-            .unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let list: Value = serde_json::from_slice(&output.stdout).unwrap();
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let line = |object: &Value| {
-            let meta = &object["metadata"];
-            format!(
-                "{} {}/{} {}",
-                text(&object["kind"]),
-                text(&meta["namespace"]),
-                text(&meta["name"]),
-                text(&meta["uid"])
-            )
-        };
-        list["items"].as_array().unwrap().iter().map(line).collect()
+    fn stop(&self, mut process: Process) {
+        assert_eq!(process.terminate(), Some(0), "{}", fs::read_to_string(self.log()).unwrap());
+    }
+
+    /// Runs `stay` as administrator, for the JSON that it prints.
+    fn stay(&self, words: &[&str]) -> Value {
+        let mut stay = Command::new(binary("stay"));
+        stay.env("KUBECONFIG", self.settings.directories().admin_kubeconfig());
+        let output = stay.args(words).arg("--output=json").output().unwrap();
+        assert!(output.status.success(), "stay {words:?}: {}", String::from_utf8_lossy(&output.stderr));
+        serde_json::from_slice(&output.stdout).unwrap()
+    }
+
+    /// The objects of these kinds, separated by commas, that are not being deleted.
+    fn objects(&self, kinds: &str) -> Vec<Value> {
+        let mut list = self.stay(&["get", kinds, "--all-namespaces", "--show-managed-fields"]);
+        let objects = list["items"].as_array_mut().unwrap().drain(..);
+        objects.filter(|object| object["metadata"]["deletionTimestamp"].is_null()).collect()
+    }
+
+    /// The lines of `objects.txt`.
+    fn identities(&self) -> BTreeSet<String> {
+        // A backup is noted in the cluster once it is made: the note is not in it.
+        let is_expected = |object: &String| self.role == "up" || !object.contains("kube-system/last-backup");
+        lines(&released(self.release, "objects.txt")).into_iter().filter(is_expected).collect()
+    }
+
+    /// All objects of the kinds that `objects.txt` has.
+    fn objects_of_released_kinds(&self) -> Vec<Value> {
+        let kind = |line: &String| line.split(' ').next().unwrap().to_lowercase();
+        let kinds: BTreeSet<String> = self.identities().iter().map(kind).collect();
+        self.objects(&Vec::from_iter(kinds).join(","))
+    }
+
+    fn check_identities(&self) {
+        let found: BTreeSet<String> = self.objects_of_released_kinds().iter().map(identity).collect();
+        let missing: Vec<String> = self.identities().difference(&found).cloned().collect();
+        assert!(missing.is_empty(), "these are gone, or others in their place:\n{}", missing.join("\n"));
     }
 
     /// Starts the cluster twice, and checks that an object created in between is kept.
     async fn check_continues(&self) {
-        let (mut process, client) = self.start().await;
+        let (process, client) = self.start().await;
         let written: ConfigMap = client.create(&config_map("written-since")).await.unwrap();
-        assert_eq!(process.terminate(), Some(0), "{}", fs::read_to_string(self.log()).unwrap());
+        self.stop(process);
 
-        let (mut process, client) = self.start().await;
+        let (process, client) = self.start().await;
         let kept: ConfigMap = client.get("default", "written-since").await.unwrap();
         assert_eq!(kept.meta().uid, written.meta().uid);
-        assert_eq!(process.terminate(), Some(0), "{}", fs::read_to_string(self.log()).unwrap());
+        self.stop(process);
+    }
+
+    /// Checks all that 0.2 stored, on the first start of this build and on later ones.
+    async fn check_is_whole(&self) {
+        let (process, client) = self.start().await;
+        self.check_contents();
+        self.check_signing_key(&client).await;
+        self.check_workloads_keep_their_pods().await;
+        self.stop(process);
+        self.check_continues().await;
+    }
+
+    /// Specs, data and managedFields are as the release served them.
+    fn check_contents(&self) {
+        let found = self.objects_of_released_kinds();
+        for line in lines(&released(self.release, "objects.jsonl")) {
+            let expected: Value = serde_json::from_str(&line).unwrap();
+            let found = found.iter().find(|object| identity(object) == identity(&expected));
+            assert_eq!(found.cloned().map(without_status), Some(expected));
+        }
+    }
+
+    /// A token that the release signed holds, and others can still verify it.
+    async fn check_signing_key(&self, client: &Client) {
+        const KEY_ID: &str = "T_5VWF_Z7-HAcl522iM3xxO2j6CDha7WU6z8Cy2DI9g";
+        let keys = client.get_json("/openid/v1/jwks").await.unwrap();
+        assert!(keys["keys"].as_array().unwrap().iter().any(|key| key["kid"] == KEY_ID), "{keys}");
+
+        let secret: Secret = client.get("shop", "till").await.unwrap();
+        let token = std::str::from_utf8(&secret.data["token"]).unwrap();
+        let review = json!({
+            "apiVersion": "authentication.k8s.io/v1",
+            "kind": "TokenReview",
+            "metadata": {"name": "till"},
+            "spec": {"token": token},
+        });
+        let file = self.folder.path().join("review.json");
+        fs::write(&file, review.to_string()).unwrap();
+        let review = self.stay(&["create", "-f", file.to_str().unwrap()]);
+        assert_eq!(review["status"]["user"]["username"], "system:serviceaccount:shop:till", "{review}");
+    }
+
+    /// Changes each workload beside its template: once its controller has observed that, it has also compared the
+    /// template with the revisions and pods of the release.
+    async fn check_workloads_keep_their_pods(&self) {
+        for (namespace, workload) in
+            [("shop", "deployment/web"), ("shop", "statefulset/db"), ("default", "daemonset/agent")]
+        {
+            self.stay(&["patch", "-n", namespace, workload, "--type=merge", "-p", r#"{"spec":{"minReadySeconds":1}}"#]);
+        }
+        eventually("the controllers have observed their workloads", || async {
+            let is_observed = |workload: &Value| {
+                workload["spec"]["minReadySeconds"] == 1
+                    && workload["status"]["observedGeneration"] == workload["metadata"]["generation"]
+            };
+            self.objects("deployment,replicaset,statefulset,daemonset").iter().all(is_observed).then_some(())
+        })
+        .await;
+        let is_made =
+            |line: &String| ["Pod ", "ReplicaSet ", "ControllerRevision "].iter().any(|kind| line.starts_with(kind));
+        let expected: BTreeSet<String> = self.identities().into_iter().filter(is_made).collect();
+        assert_eq!(
+            BTreeSet::from_iter(self.objects("pod,replicaset,controllerrevision").iter().map(identity)),
+            expected
+        );
+    }
+
+    /// The status of an administrator's GET of a URL from `routes.txt`.
+    fn status_of(&self, url: &str) -> String {
+        let (ports, pki) = (&self.settings.ports, self.settings.data_dir.join("pki"));
+        let named = [
+            ("api", ports.api_port),
+            ("kubelet", ports.kubelet_port),
+            ("proxy", ports.proxy_port),
+            ("proxy-health", ports.proxy_health_port),
+            ("controllers", ports.controllers_port),
+            ("scheduler", ports.scheduler_port),
+        ];
+        let with_port = |url: String, (name, port): &(&str, u16)| {
+            url.replace(&format!("://{name}/"), &format!("://127.0.0.1:{port}/"))
+        };
+        let url = named.iter().fold(url.to_owned(), with_port);
+        assert!(url.contains("://127.0.0.1:"), "{url} names no port of the cluster");
+        let mut curl = Command::new("curl");
+        curl.args(["--silent", "--noproxy", "*", "--insecure", "--output", "/dev/null", "--write-out", "%{http_code}"]);
+        curl.arg("--cert").arg(pki.join("admin.crt")).arg("--key").arg(pki.join("admin.key"));
+        String::from_utf8(curl.arg(url).output().unwrap().stdout).unwrap()
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_of_the_release_keeps_its_objects() {
-    let cluster = Cluster::new("up");
-    unpack("cluster-data-dir.tar.gz", cluster.folder.path());
-    cluster.check_continues().await;
+async fn a_cluster_of_0_1_keeps_its_objects() {
+    Cluster::of_data_directory(RELEASE_0_1).check_continues().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_of_the_release_is_restored_with_its_objects() {
-    let cluster = Cluster::new("master");
-    unpack("cluster-backup.tar.gz", cluster.folder.path());
-    let from = format!("--from={}", cluster.folder.path().join("backup").display());
-    let restored = Command::new(binary("forestay")).args(arguments("restore", &cluster.settings, &[&from])).output();
-    let restored = restored.unwrap();
-    assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
-    cluster.check_continues().await;
+async fn a_backup_of_0_1_is_restored_with_its_objects() {
+    Cluster::of_backup(RELEASE_0_1).check_continues().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_of_0_2_keeps_its_objects_pods_and_tokens() {
+    Cluster::of_data_directory(RELEASE_0_2).check_is_whole().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_of_0_2_is_restored_with_its_objects_pods_and_tokens() {
+    Cluster::of_backup(RELEASE_0_2).check_is_whole().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn resources_verbs_and_routes_of_0_2_are_served() {
+    let listed = |name: &str| lines(&tests::package().join("compatibility").join(RELEASE_0_2).join(name));
+    let cluster = Cluster::of_data_directory(RELEASE_0_2);
+    let (process, client) = cluster.start().await;
+    for line in listed("resources.txt") {
+        let [path, name, verbs] = line.split(' ').collect::<Vec<_>>()[..] else { panic!("{line}") };
+        let discovery = client.get_json(path).await.unwrap();
+        let resource = discovery["resources"].as_array().unwrap().iter().find(|resource| resource["name"] == name);
+        let served = resource.unwrap_or_else(|| panic!("{line} is gone"))["verbs"].as_array().unwrap();
+        assert!(verbs.split(',').all(|verb| served.iter().any(|served| served == verb)), "{line} has only {served:?}");
+    }
+    for line in listed("routes.txt") {
+        let (status, url) = line.split_once(' ').unwrap();
+        // The services start after the API server.
+        eventually(&line, || async { (cluster.status_of(url) == status).then_some(()) }).await;
+    }
+    cluster.stop(process);
 }
 
 /// A single-member store in a separate process, on plain HTTP.
@@ -218,7 +384,7 @@ async fn check_store_continues(folder: &Path) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_of_the_release_keeps_its_keys_history_and_lease() {
     let folder = tempfile::tempdir().unwrap();
-    unpack("store-data-dir.tar.gz", folder.path());
+    unpack(RELEASE_0_1, "store-data-dir.tar.gz", folder.path());
     check_store_continues(folder.path()).await;
 }
 
@@ -228,7 +394,7 @@ async fn a_snapshot_of_the_release_is_restored_with_its_keys_history_and_lease()
     let data = format!("--data-dir={}", folder.path().join("store").display());
     let restored = Command::new(binary("raft-store"))
         .arg("restore")
-        .arg(released("store.snapshot"))
+        .arg(released(RELEASE_0_1, "store.snapshot"))
         .args(["--name=n1", "--initial-cluster=n1=http://localhost:2380", &data])
         .output()
         .unwrap();

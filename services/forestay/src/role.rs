@@ -236,7 +236,7 @@ impl ProcessContext {
             ..apiserver::Options::default()
         };
         let identity = certificates.identity(&Holder::ApiServer)?;
-        let tls = tls::server_config_for_renewals(&identity, &cluster_ca, &["h2", "http/1.1"])?;
+        let tls = without_resumption(tls::server_config_for_renewals(&identity, &cluster_ca, &["h2", "http/1.1"])?);
         let listener = self.listen(&Role::Apiserver).await?;
         let signing_keys = SigningKeys::new(store.clone());
         let server = apiserver::Server::new(options, store);
@@ -414,6 +414,14 @@ impl ProcessContext {
             format!("listen on {address} for the {}: free the port, or choose another with {}", port.name, port.flag)
         })
     }
+}
+
+/// A resumed TLS session has the client certificate of the first one: a client could never replace a refused certificate.
+fn without_resumption(config: Arc<ServerConfig>) -> Arc<ServerConfig> {
+    let mut config = Arc::unwrap_or_clone(config);
+    config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Arc::new(config)
 }
 
 /// The error for a store that stopped by itself. The state on disk is unknown then: only a restart can recover it.

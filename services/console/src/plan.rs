@@ -26,9 +26,10 @@ const OBJECTS_MAX: usize = 1000;
 const VALUES_MAX: usize = 100_000;
 /// All objects in protobuf. Aliases of YAML make them larger than their text.
 const ENCODED_BYTES_MAX: usize = 4 << 20;
-/// Enough for two DaemonSets in the largest clusters.
+/// Enough for a DaemonSet in the largest clusters.
 const PODS_AND_CLAIMS_MAX: usize = 10_000;
-const DECODED_BYTES_MAX: usize = 128 << 20;
+/// By an estimate, in which the smallest pod has 19 KiB.
+const DECODED_BYTES_MAX: usize = 256 << 20;
 
 /// An object as the server would store it, by the dry run of its write.
 #[derive(Debug, Deserialize)]

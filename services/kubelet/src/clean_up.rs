@@ -118,7 +118,7 @@ mod tests {
         Options {
             runtime: RuntimeChoice::Docker { socket: dir.join("docker.sock") },
             root_dir: dir.join("kubelet"),
-            cgroup_root: format!("fskubelet-left-{}", std::process::id()),
+            cgroup_root: format!("fskubelet-left{}", dir.file_name().unwrap().display()),
             ..Options::default()
         }
     }

@@ -1,0 +1,180 @@
+//! Walks every gRPC method of the descriptors, and the paths of HTTP, on every TLS port of a master, a node and a store, as users with
+//! few rights. All that is not refused is held to `data/ports.txt`; `UPDATE_EXPECT=1` rewrites it.
+//!
+//! The messages are empty. `services/apiserver/src/tests/routes.rs` walks the API's own methods with real ones.
+#![allow(clippy::unwrap_used)]
+
+use std::{collections::BTreeMap, fs, future::poll_fn, time::Duration};
+
+use bytes::Bytes;
+use expect_test::expect_file;
+use forestay::certificates::{Certificates, Holder};
+use http::Request;
+use http_body_util::{BodyExt, Full};
+use process_runtime::tls::{self, ClientTls, Identity, Subject};
+use prost::Message;
+use proto::k8s::core::v1 as core_v1;
+use tests::{
+    cluster::{Process, admin_client, fake_node_settings, role_arguments},
+    eventually,
+    masters::Master,
+};
+use tonic::{Code, Status, body::Body, codegen::Service, transport::Channel};
+
+const HEALTH: &str = "/grpc.health.v1.Health/Check";
+const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
+const PATHS: [&str; 14] = [
+    "/configz",
+    "/debug/pprof/",
+    "/health",
+    "/healthz",
+    "/logs/",
+    "/metrics",
+    "/metrics/cadvisor",
+    "/metrics/resource",
+    "/pods",
+    "/stats/summary",
+    "/ui/",
+    "/ui/api/masters",
+    "/ui/api/why",
+    "/version",
+];
+
+/// The names in a `FileDescriptorSet`.
+#[derive(Message)]
+struct Files {
+    #[prost(message, repeated, tag = "1")]
+    files: Vec<File>,
+}
+
+#[derive(Message)]
+struct File {
+    #[prost(string, tag = "2")]
+    package: String,
+    #[prost(message, repeated, tag = "6")]
+    services: Vec<Named>,
+}
+
+/// A service with its methods, or a method.
+#[derive(Message)]
+struct Named {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(bytes = "vec", repeated, tag = "2")]
+    methods: Vec<Vec<u8>>,
+}
+
+fn methods() -> Vec<String> {
+    let mut paths = vec![HEALTH.to_owned(), REFLECTION.to_owned()];
+    for File { package, services } in Files::decode(proto::DESCRIPTORS).unwrap().files {
+        for Named { name, methods } in services {
+            let names = methods.iter().map(|method| Named::decode(method.as_slice()).unwrap().name);
+            paths.extend(names.map(|method| format!("/{package}.{name}/{method}")));
+        }
+    }
+    assert!(paths.contains(&"/forestay.raft.v1.Raft/Vote".to_owned()), "{paths:?}");
+    paths
+}
+
+/// The answer; `None` if the connection, the user or the method is refused.
+async fn answer(channel: &mut Channel, path: &str, is_grpc: bool) -> Option<String> {
+    let request = match is_grpc {
+        true => Request::post(path).header("content-type", "application/grpc").body(Bytes::from_static(&[0; 5])),
+        false => Request::get(path).body(Bytes::new()),
+    };
+    poll_fn(|context| channel.poll_ready(context)).await.ok()?;
+    let response = channel.call(request.unwrap().map(|body| Body::new(Full::new(body)))).await.ok()?;
+    let (head, mut body) = response.into_parts();
+    if matches!(head.status.as_u16(), 401 | 403 | 404 | 405 | 415) {
+        return None;
+    }
+    let mut status = Status::from_header_map(&head.headers);
+    if is_grpc && status.is_none() {
+        // A stream may end with its refusal.
+        let frame = body.frame().await?.ok()?;
+        status = frame.trailers_ref().and_then(Status::from_header_map);
+    }
+    match status.map(|status| status.code()) {
+        Some(Code::Unauthenticated | Code::PermissionDenied | Code::Unimplemented) => None,
+        Some(code) => Some(format!("{code:?}")),
+        None if is_grpc => Some("Ok".to_owned()),
+        None => Some(head.status.as_u16().to_string()),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_port_serves_more_than_the_table_says() {
+    let folder = tempfile::tempdir().unwrap();
+    let master = Master::create_cluster(folder.path(), "n1", &[]).await;
+    let certificates = Certificates::of(&master.settings.directories());
+    // The ports that a master lacks, with the same authorities.
+    let start = |role: &str| {
+        let settings = fake_node_settings(&folder.path().join(role), &[]);
+        fs::create_dir_all(settings.data_dir.join("pki")).unwrap();
+        for file in fs::read_dir(master.settings.data_dir.join("pki")).unwrap().map(Result::unwrap) {
+            fs::copy(file.path(), settings.data_dir.join("pki").join(file.file_name())).unwrap();
+        }
+        let log = folder.path().join(format!("{role}.log"));
+        (Process::forestay(&role_arguments(role, &settings, &[]), &log), settings)
+    };
+    let ((_up, up), (_store, store)) = (start("up"), start("raft-store"));
+    for settings in [&master.settings, &up] {
+        let admin = admin_client(settings).await;
+        // It is created after the default roles.
+        eventually("the Service of the API exists", || async {
+            admin.get::<core_v1::Service>("default", "kubernetes").await.ok()
+        })
+        .await;
+    }
+
+    let identity = |holder: Holder| certificates.identity(&holder).unwrap();
+    let authority = certificates.cluster_authority().unwrap().unwrap();
+    let no_role = authority.issue(&Subject::client("no-role", &[]), Duration::from_secs(3600)).unwrap();
+    let users: [(&str, Option<Identity>); 4] = [
+        ("anonymous", None),
+        ("no-role", Some(no_role)),
+        ("node", Some(identity(Holder::Node("n1".to_owned())))),
+        ("proxy", Some(identity(Holder::Proxy))),
+    ];
+    let of_cluster = (certificates.cluster_ca().unwrap(), identity(Holder::Admin));
+    let of_store = (certificates.store_ca().unwrap(), identity(Holder::Store));
+    let ports = &master.settings.ports;
+    let ports = [
+        ("api", ports.api_port, &of_cluster),
+        ("controllers", ports.controllers_port, &of_cluster),
+        ("kubelet", up.ports.kubelet_port, &of_cluster),
+        ("proxy", up.ports.proxy_port, &of_cluster),
+        ("scheduler", ports.scheduler_port, &of_cluster),
+        ("store", store.ports.store_port, &of_store),
+        ("store-peer", ports.store_peer_port, &of_store),
+    ];
+    let mut table = "# Port, then what is not refused there: method or path, answer, users.\n".to_owned();
+    for (name, port, (ca_pem, owner)) in ports {
+        let connect = |identity: Option<Identity>| {
+            let tls = ClientTls { ca_pem: ca_pem.clone(), identity };
+            tls::channel(&[format!("https://127.0.0.1:{port}")], &tls).unwrap()
+        };
+        // A port that is closed would refuse everything.
+        eventually(&format!("the port {name} answers its owner"), || async {
+            let request = Request::get("/none").body(Body::empty()).unwrap();
+            let mut channel = connect(Some(owner.clone()));
+            poll_fn(|context| channel.poll_ready(context)).await.ok()?;
+            channel.call(request).await.ok().map(drop)
+        })
+        .await;
+        let mut served = BTreeMap::<_, Vec<&str>>::new();
+        for (user, identity) in &users {
+            let mut channel = connect(identity.clone());
+            let calls = methods().into_iter().map(|method| (method, true));
+            for (path, is_grpc) in calls.chain(PATHS.map(|path| (path.to_owned(), false))) {
+                if let Some(answer) = answer(&mut channel, &path, is_grpc).await {
+                    served.entry((path, answer)).or_default().push(user);
+                }
+            }
+        }
+        table += &format!("\n{name}\n");
+        table
+            .extend(served.iter().map(|((path, answer), users)| format!("    {path} {answer}: {}\n", users.join(" "))));
+    }
+    expect_file!["data/ports.txt"].assert_eq(&table);
+}

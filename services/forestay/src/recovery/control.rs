@@ -32,7 +32,7 @@ const SOCKET: &str = "control.sock";
 const REQUEST_BYTES_MAX: u64 = 64;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// A read that takes longer has found no quorum.
-const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long either side waits for the other one's next bytes. Applying a long log takes its time.
 const IO_TIMEOUT: Duration = Duration::from_secs(300);

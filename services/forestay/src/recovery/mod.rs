@@ -22,7 +22,11 @@ use jiff::Timestamp;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use process_runtime::tls::write_private;
 use proto::forestay::raft::v1::{MembersResponse, Successor};
-use raft_store::{Cluster, Restore, Restored, RevisionBump, StoppedMember, StoredMember};
+use raft_store::{
+    Cluster, Restore, Restored, RevisionBump, StoppedMember, StoredMember,
+    engine::{RocksDataDir, TempDir},
+    membership_requests,
+};
 
 use crate::{command_flags::RecoverFlags, master, membership, settings::Settings};
 
@@ -101,9 +105,9 @@ impl Others {
             return Ok(others);
         }
         let peering = membership::peering(settings)?;
-        let answers = join_all(stores.iter().map(|url| replaced::describe(url, &peering))).await;
+        let answers = join_all(stores.iter().map(|url| membership_requests::describe(url, &peering))).await;
         for (url, answer) in stores.iter().zip(answers) {
-            let Some(answer) = answer else { continue };
+            let Ok(answer) = answer else { continue };
             match replaced::successor_in(&answer, url, (own.cluster_id, own.revision)) {
                 Some(found) => {
                     others.successor = others.successor.take().into_iter().chain([found]).max_by_key(|it| it.revision);
@@ -141,13 +145,17 @@ fn replace_store(settings: &Settings, name: &str, revision_seen: i64) -> Result<
     // Of an interrupted run: a part of a new store, or the old one after the exchange.
     kubelet::file_tree::remove(&staging).with_context(|| format!("remove {}", staging.display()))?;
     fs::create_dir(&staging).with_context(|| format!("create {}", staging.display()))?;
-    let staging = raft_store::engine::TempDir { path: staging };
+    let staging = TempDir { path: staging };
     let export = old.export()?;
     let kept = export.revision;
     let written = File::create(&snapshot).and_then(|mut file| export.write_to(&mut file));
     written.with_context(|| format!("write {}", snapshot.display()))?;
     let restored = create_store(settings, name, &snapshot, &new_store, revision_seen)?;
+    drop(StoppedMember::open(&new_store).context("check the new store")?);
 
+    // Closed before the exchange: RocksDB then deletes unknown files by their path, which would be the new store's.
+    drop(old);
+    let _lock = RocksDataDir::lock(&store)?;
     renameat2(AT_FDCWD, &new_store, AT_FDCWD, &store, RenameFlags::RENAME_EXCHANGE).with_context(|| {
         format!(
             "exchange {} with the new store (on a file system that cannot: `forestay backup`, `reset --force`, `restore`)",
@@ -158,7 +166,6 @@ fn replace_store(settings: &Settings, name: &str, revision_seen: i64) -> Result<
     for folder in [&settings.data_dir, &staging.path] {
         File::open(folder).and_then(|open| open.sync_all()).with_context(|| format!("sync {}", folder.display()))?;
     }
-    drop(old);
     forget_other_masters(settings, name)?;
     Ok((kept, restored))
 }

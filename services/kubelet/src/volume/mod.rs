@@ -6,6 +6,7 @@
 pub mod atomic_writer;
 pub mod claims;
 pub mod csi;
+mod discarded;
 pub mod env_files;
 pub mod local_folder;
 mod mount_points;
@@ -23,6 +24,7 @@ use std::{
     net::IpAddr,
     os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt},
     path::{Component, Path, PathBuf},
+    sync::Arc,
 };
 
 use nix::mount::{MsFlags, mount};
@@ -73,6 +75,8 @@ pub struct Volumes {
     dns: ClusterDns,
     /// The node's resolv.conf.
     resolv_conf: PathBuf,
+    /// Held while discarded files are being removed.
+    removing: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// A volume that is ready to be mounted.
@@ -97,7 +101,7 @@ pub struct PodFiles {
 
 impl Volumes {
     pub fn new(root: PathBuf, dns: ClusterDns, resolv_conf: PathBuf) -> Self {
-        Self { root, dns, resolv_conf }
+        Self { root, dns, resolv_conf, removing: Arc::default() }
     }
 
     pub fn pod_dir(&self, uid: &str) -> PathBuf {
@@ -216,16 +220,8 @@ impl Volumes {
     /// A mount is in use, or a file cannot be removed.
     pub async fn remove(&self, uid: &str) -> io::Result<()> {
         let dir = self.pod_dir(uid);
-        blocking(move || {
-            if !dir.exists() {
-                return Ok(());
-            }
-            unmount_below(&dir)?;
-            // A `mount` that was given up can still succeed now, but not on a folder that is gone.
-            remove_mount_points(&nfs::folder(&dir))?;
-            file_tree::remove(&dir)
-        })
-        .await
+        blocking(move || if dir.exists() { unmount_pod(&dir).and_then(|()| file_tree::remove(&dir)) } else { Ok(()) })
+            .await
     }
 
     /// Frees the disk of what the containers of a pod have written, once they have ended for good: removes volumes of type
@@ -273,6 +269,12 @@ impl Volumes {
 /// For work on files, of which there may be many.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
+}
+
+fn unmount_pod(dir: &Path) -> io::Result<()> {
+    unmount_below(dir)?;
+    // A `mount` that was given up can still succeed now, but not on a folder that is gone.
+    remove_mount_points(&nfs::folder(dir))
 }
 
 fn cut_to_message(log: &Path, found: &fs::Metadata) -> io::Result<()> {

@@ -102,6 +102,8 @@ impl PodExecutor {
                 errors.insert(uid, error);
             }
         }
+        // All pods of the node wait for this function.
+        drop(volumes.remove_discarded());
     }
 
     async fn remove_orphaned_pod(&self, volumes: &Volumes, uid: &str) -> Result<(), String> {
@@ -111,8 +113,8 @@ impl PodExecutor {
             return Ok(());
         }
         self.remove_cgroups(uid).await;
-        volumes.remove(uid).await.map_err(|error| error.to_string())?;
-        info!(uid, "removed files of a deleted pod");
+        volumes.discard(uid).await.map_err(|error| error.to_string())?;
+        info!(uid, "removing files of a deleted pod");
         Ok(())
     }
 

@@ -245,11 +245,16 @@ impl Master {
         Self::start_with(settings_on(&folder.join(name), spaced_free_ports(), &FAKE_NODE), folder, name, flags)
     }
 
-    pub fn start_with(mut settings: Settings, folder: &Path, name: &str, flags: &[&str]) -> Self {
+    pub fn start_with(settings: Settings, folder: &Path, name: &str, flags: &[&str]) -> Self {
+        Self::start_build(&binary("forestay"), settings, folder, name, flags)
+    }
+
+    /// Like [`Master::start_with`], with the program of another build.
+    pub fn start_build(program: &Path, mut settings: Settings, folder: &Path, name: &str, flags: &[&str]) -> Self {
         fs::create_dir_all(folder).unwrap();
         settings.node_name = Some(name.to_owned());
         let log = folder.join(format!("{name}.log"));
-        let process = Process::forestay(&arguments("master", &settings, &[&FAKE_NODE, flags].concat()), &log);
+        let process = Process::start(program, &arguments("master", &settings, &[&FAKE_NODE, flags].concat()), &log);
         Self { settings, process, log }
     }
 

@@ -371,16 +371,23 @@ fn store_of(master: &Master) -> u32 {
     number.and_then(|number| number.parse().ok()).unwrap_or_else(|| panic!("no build in {said}"))
 }
 
-/// Upgrades one master after another, as described in docs/three-masters.md.
+/// Upgrades one master after another, as described in docs/three-masters.md. The older build is this one, or the
+/// `forestay` of a release that `FORESTAY_OLDER` names.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn masters_of_two_builds_work_together_during_an_upgrade() {
     let folder = tempfile::tempdir().unwrap();
-    let first = Master::create_cluster(folder.path(), "a", &[]).await;
-    let config = Config::from_kubeconfig(first.settings.directories().admin_kubeconfig()).unwrap();
+    let older = std::env::var_os("FORESTAY_OLDER").map_or_else(|| binary("forestay"), Into::into);
+    let start = |name: &str, flags: &[&str]| {
+        let settings = settings_on(&folder.path().join(name), spaced_free_ports(), &FAKE_NODE);
+        Master::start_build(&older, settings, folder.path(), name, flags)
+    };
+    let first = start("a", &["--init"]);
+    let kubeconfig = first.settings.directories().admin_kubeconfig();
+    let config = eventually("the first master serves", || async { Config::from_kubeconfig(&kubeconfig).ok() }).await;
     let [join, with] = first.join_flags("master");
     let mut masters = vec![first];
     for name in ["b", "c"] {
-        masters.push(Master::start(folder.path(), name, &[&join, &with]));
+        masters.push(start(name, &[&join, &with]));
     }
     let servers: Vec<String> = masters.iter().map(Master::server).collect();
     let client_of = |servers: &[String]| {
@@ -399,7 +406,7 @@ async fn masters_of_two_builds_work_together_during_an_upgrade() {
 
     let (stop, count) = (Shutdown::new(), Arc::new(AtomicUsize::new(0)));
     let writing = tokio::spawn(write_maps(client_of(&servers), count.clone(), stop.clone()));
-    let (older, newer, known) = (binary("forestay"), binary("forestay-next"), store_of(&masters[0]));
+    let (newer, known) = (binary("forestay-next"), store_of(&masters[0]));
     for at in 0..masters.len() {
         masters[at].upgrade(&newer);
         all_is_well(&masters).await;

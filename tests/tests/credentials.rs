@@ -1,22 +1,38 @@
-//! Credentials that a whole cluster issues: certificates for requests, and tokens in Secrets.
+//! Credentials that a whole cluster issues: certificates for requests, tokens in Secrets, and their revocation.
 #![allow(clippy::unwrap_used)]
 
-use api_client::{Client, Selection, Target, target};
-use forestay::{certificates::Certificates, settings::Settings};
-use process_runtime::tls::{ClientTls, Identity, channel};
+use std::{fs, path::Path};
+
+use api_client::{Client, Config, Error, Selection, Target, target};
+use forestay::{
+    certificates::{Certificates, Holder},
+    join::token::{MachineKind, NAMESPACE, Token, TokenRecord, object_name},
+    role::ProcessContext,
+    settings::Settings,
+};
+use process_runtime::tls::{ClientTls, Identity, Request, channel};
 use proto::{
     Kind, Object,
+    forestay::{
+        cluster::v1::{self as cluster, cluster_client::ClusterClient},
+        node::v1::{StatsRequest, node_client::NodeClient},
+    },
     k8s::{
         certificates::v1::{
             CertificateSigningRequest, CertificateSigningRequestCondition, CertificateSigningRequestSpec,
         },
-        core::v1::{Pod, Secret, ServiceAccount},
+        core::v1::{Node, Pod, Secret, ServiceAccount},
         meta::v1::DeleteOptions,
-        rbac::v1::{RoleBinding, RoleRef, Subject},
+        rbac::v1::{ClusterRoleBinding, RoleBinding, RoleRef, Subject},
     },
 };
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
-use tests::{cluster::Cluster, eventually};
+use tests::{
+    cluster::{Cluster, FAKE_NODE, Process, arguments, settings_on, spaced_free_ports},
+    eventually,
+    masters::Master,
+};
+use tonic::{Code, transport::Channel};
 
 /// Requests a certificate for this user, and waits until it is signed.
 async fn certificate(client: &Client, key: &KeyPair, (user, group): (&str, &str), signer: &str) -> String {
@@ -104,4 +120,180 @@ async fn a_secret_gets_the_token_of_an_account_that_comes_later_and_goes_with_it
     })
     .await;
     cluster.stop().await.unwrap();
+}
+
+/// A copy of a machine's certificate, as a thief has it: it does not follow the files.
+fn copy_of(settings: &Settings, holder: &Holder) -> Identity {
+    let own = Certificates::of(&settings.directories()).identity(holder).unwrap();
+    Identity::new(own.cert_pem, own.key_pem)
+}
+
+fn connect(settings: &Settings, port: u16, identity: Option<&Identity>) -> Channel {
+    let ca_pem = Certificates::of(&settings.directories()).cluster_ca().unwrap();
+    channel(&[format!("https://127.0.0.1:{port}")], &ClientTls { ca_pem, identity: identity.cloned() }).unwrap()
+}
+
+/// Waits until the API refuses a certificate, and returns why.
+async fn until_refused(settings: &Settings, identity: &Identity) -> String {
+    eventually("the certificate is refused", || async {
+        let client = Client::from_channel(connect(settings, settings.ports.api_port, Some(identity)));
+        match client.get::<Node>("", "any").await {
+            Err(Error::Unauthorized(status)) => Some(status.message),
+            _ => None,
+        }
+    })
+    .await
+}
+
+/// Waits for a Node with another uid than `earlier`.
+async fn until_registered(client: &Client, name: &str, earlier: &str) -> String {
+    eventually(&format!("node {name} registers"), || async {
+        Some(client.get::<Node>("", name).await.ok()?.meta().uid.clone()).filter(|uid| uid != earlier)
+    })
+    .await
+}
+
+fn start_node(settings: &Settings, joining: &[String], log: &Path) -> Process {
+    let flags: Vec<&str> = FAKE_NODE.into_iter().chain(joining.iter().map(String::as_str)).collect();
+    Process::forestay(&arguments("node", settings, &flags), log)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_node_stays_out_until_it_joins_with_a_token() {
+    let folder = tempfile::tempdir().unwrap();
+    let master = Master::create_cluster(folder.path(), "a", &[]).await;
+    let admin = ProcessContext::new(master.settings.clone()).client_as(&Holder::Admin).unwrap();
+    let mut settings = settings_on(&folder.path().join("w1"), spaced_free_ports(), &FAKE_NODE);
+    settings.node_name = Some("w1".to_owned());
+    let (joining, log) = (master.join_flags("node"), folder.path().join("w1.log"));
+    let mut running = start_node(&settings, &joining, &log);
+    let first = until_registered(&admin, "w1", "").await;
+    let stolen = [Holder::Node("w1".to_owned()), Holder::Proxy].map(|holder| copy_of(&settings, &holder));
+    assert!(stolen.iter().all(|identity| !identity.is_valid_for("localhost")));
+    assert_eq!(running.terminate(), Some(0));
+
+    admin.delete::<Node>("", "w1", DeleteOptions::default()).await.unwrap();
+    for identity in &stolen {
+        assert!(until_refused(&master.settings, identity).await.contains("the node w1 was deleted"));
+    }
+    let mut running = start_node(&settings, &[], &log);
+    eventually("the node names the remedy", || async {
+        fs::read_to_string(&log).ok()?.contains("forestay token create --print-join-command").then_some(())
+    })
+    .await;
+    assert!(admin.get::<Node>("", "w1").await.unwrap_err().is_not_found());
+    running.kill();
+
+    let _running = start_node(&settings, &joining, &log);
+    until_registered(&admin, "w1", &first).await;
+    until_refused(&master.settings, &stolen[0]).await;
+    assert!(master.run(&["revocations", "list"]).contains("user:system:node:w1"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_renewal_needs_a_node_and_a_right() {
+    let cluster = Cluster::start(&[]).await;
+    let (settings, admin) = (&cluster.settings, &cluster.client);
+    let key = KeyPair::generate().unwrap();
+    let signed = certificate(admin, &key, ("system:node:w1", "system:nodes"), "kube-apiserver-client-kubelet").await;
+    let node = connect(settings, settings.ports.api_port, Some(&Identity::new(signed, key.serialize_pem())));
+    let renew = async |address: &str| {
+        let [kubelet_request, proxy_request] = [(); 2].map(|()| Request::create().unwrap().request_pem);
+        let (name, address) = ("w1".to_owned(), address.to_owned());
+        let request = cluster::JoinNodeRequest { token: None, name, address, kubelet_request, proxy_request };
+        ClusterClient::new(node.clone()).join_node(request).await.err().map(|status| status.message().to_owned())
+    };
+    let until_refused_for = async |why: &str| {
+        eventually(why, || async { renew("127.0.0.1").await.filter(|said| said.contains(why)) }).await;
+    };
+    until_refused_for("the cluster has no node w1").await;
+    let mut object = Node::default();
+    object.meta_mut().name = "w1".to_owned();
+    admin.create(&object).await.unwrap();
+    assert_eq!(renew("127.0.0.1").await, None);
+    assert!(renew("192.0.2.100").await.unwrap().contains("for a new address"));
+    admin.delete::<ClusterRoleBinding>("", "forestay:node-renewal", DeleteOptions::default()).await.unwrap();
+    until_refused_for("nodes/renewal").await;
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_machine_with_the_authority_replaces_its_revoked_certificates_and_copies_stay_out() {
+    let cluster = Cluster::start(&[]).await;
+    let (settings, name) = (&cluster.settings, cluster.settings.node_name());
+    let is_served = async |identity: &Identity| {
+        let mut kubelet = NodeClient::new(connect(settings, settings.ports.kubelet_port, Some(identity)));
+        kubelet.stats(StatsRequest::default()).await.is_ok()
+    };
+    let for_kubelets = copy_of(settings, &Holder::ApiServerClient);
+    eventually("the kubelet has started", || async { is_served(&for_kubelets).await.then_some(()) }).await;
+    assert!(until_refused(settings, &for_kubelets).await.contains("for kubelets only"));
+    let first = until_registered(&cluster.client, &name, "").await;
+    let [node, admin] = [Holder::Node(name.clone()), Holder::Admin].map(|holder| copy_of(settings, &holder));
+    cluster.client.delete::<Node>("", &name, DeleteOptions::default()).await.unwrap();
+    until_refused(settings, &node).await;
+    until_registered(&cluster.client, &name, &first).await;
+
+    let revoke = async |identity: &Identity| {
+        let name = format!("serial:{}", admin.certificate().unwrap().serial_number().unwrap());
+        let mut master = cluster::revocations_client::RevocationsClient::new(connect(
+            settings,
+            settings.ports.api_port,
+            Some(identity),
+        ));
+        master
+            .create(cluster::CreateRevocationRequest { name, reason: "stolen".into() })
+            .await
+            .err()
+            .map(|it| it.code())
+    };
+    assert_eq!(revoke(&copy_of(settings, &Holder::Scheduler)).await, Some(Code::PermissionDenied));
+    // The answer may be lost with its connection.
+    revoke(&admin).await;
+    until_refused(settings, &admin).await;
+    eventually("admin.kubeconfig has a new certificate", || async {
+        let client = Client::from_channel(Config::from_kubeconfig(cluster.kubeconfig()).ok()?.channel().ok()?);
+        client.get::<Node>("", &name).await.ok()
+    })
+    .await;
+    let replaced = copy_of(settings, &Holder::Admin);
+    eventually("the kubelet tells the two apart", || async {
+        (is_served(&replaced).await && !is_served(&admin).await).then_some(())
+    })
+    .await;
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_written_secret_is_a_token_for_masters() {
+    let folder = tempfile::tempdir().unwrap();
+    let master = Master::create_cluster(folder.path(), "a", &[]).await;
+    let admin = ProcessContext::new(master.settings.clone()).client_as(&Holder::Admin).unwrap();
+    let gets_keys = async |token: &Token| {
+        let token = Some(cluster::Token { id: token.id.clone(), secret: token.secret.clone() });
+        let mut client = ClusterClient::new(connect(&master.settings, master.settings.ports.api_port, None));
+        let answer = client.join_master(cluster::JoinMasterRequest { token }).await;
+        answer.map(|answer| answer.into_inner().authorities.contains("PRIVATE KEY")).map_err(|status| status.code())
+    };
+    let stored = async |token: &Token| admin.get::<Secret>(NAMESPACE, &object_name(&token.id)).await.unwrap();
+    let create = |kind| master.run(&["token", "create", "--for", kind]).parse::<Token>().unwrap();
+    let refused = Err(Code::Unauthenticated);
+
+    let made_up = Token::create([0; 32]);
+    admin.create(&TokenRecord::of(&made_up, MachineKind::Master, None, String::new()).to_secret()).await.unwrap();
+    assert_eq!(gets_keys(&made_up).await, refused);
+
+    let of_node = create("node");
+    let mut promoted = stored(&of_node).await;
+    promoted.data.insert("for".into(), b"master".to_vec());
+    admin.update(&promoted).await.unwrap();
+    assert_eq!(gets_keys(&of_node).await, refused);
+
+    let real = create("master");
+    assert_eq!(gets_keys(&real).await, Ok(true));
+    let mut copy = stored(&real).await;
+    master.run(&["token", "delete", &real.id]);
+    copy.meta_mut().resource_version.clear();
+    admin.create(&copy).await.unwrap();
+    assert_eq!(gets_keys(&real).await, refused);
 }

@@ -39,8 +39,13 @@ mod tests {
     use super::report;
 
     /// Cause, value of `CI`, and whether the test passes.
-    const CASES: [(&str, &str, bool); 5] =
-        [("docker", "", true), ("docker", "true", false), ("go", "true", true), ("g", "true", false), ("#", "true", false)];
+    const CASES: [(&str, &str, bool); 5] = [
+        ("docker", "", true),
+        ("docker", "true", false),
+        ("go", "true", true),
+        ("g", "true", false),
+        ("#", "true", false),
+    ];
 
     #[test]
     fn under_ci_a_test_skips_only_for_a_listed_cause() {

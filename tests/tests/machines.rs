@@ -446,16 +446,19 @@ mod many_machines {
             join(&mut cluster, "m4");
             until_well(&cluster, "m4", 3).await;
 
-            for name in ["m1", "m2", "m4"] {
+            for name in ["m2", "m4"] {
                 cluster.testbed.machine_mut(name).stop("forestay");
             }
-            for name in ["m1", "m2", "m4"] {
-                forestay(&cluster, name, "reset");
-            }
+            forestay(&cluster, "m1", "recover");
+            until_well(&cluster, "m1", 1).await;
+
+            cluster.testbed.machine_mut("m1").stop("forestay");
+            forestay(&cluster, "m1", "reset --force");
             forestay(&cluster, "m1", "restore --from /run/backup-1");
             cluster.testbed.machine_mut("m1").start(binary("forestay"), &["master"]);
             until_well(&cluster, "m1", 1).await;
             for name in ["m2", "m4"] {
+                forestay(&cluster, name, "reset");
                 join(&mut cluster, name);
             }
             until_well(&cluster, "m2", 3).await;

@@ -137,6 +137,11 @@ spec:
         operator.execute(&testbed, "Replace a lost master").await;
         operator.execute(&testbed, "Upgrade or restart").await;
 
+        lose(&mut testbed, &MASTERS[1..]).await;
+        operator.execute(&testbed, "Recover after losing the majority").await;
+        until(&testbed, "m3", "stay doctor").await;
+        until(&testbed, "m1", RUNS).await;
+
         // The third master keeps its data, but has no quorum.
         lose(&mut testbed, &MASTERS[..2]).await;
         let unpack = ["sh", "-c", "mkdir -p /var/backups && tar -C /var/backups -x"];

@@ -44,7 +44,7 @@ fn target_port(port: &ServicePort) -> String {
     }
 }
 
-/// The ready addresses behind a port: the first three, and how many more.
+/// The ready addresses behind a port, in the order of the slices as in kubectl: the first three, and how many more.
 pub fn endpoints(slices: &[EndpointSlice], name: &str) -> String {
     const SHOWN: usize = 3;
     let mut addresses = Vec::new();
@@ -59,7 +59,6 @@ pub fn endpoints(slices: &[EndpointSlice], name: &str) -> String {
             addresses.extend(endpoint.addresses.iter().map(|address| format!("{address}:{}", port.port.unwrap_or(0))));
         }
     }
-    addresses.sort();
     let more = addresses.len().saturating_sub(SHOWN);
     addresses.truncate(SHOWN);
     match (addresses.join(","), more) {
@@ -140,5 +139,20 @@ pub fn describe_slice(description: &mut Description, slice: &EndpointSlice) {
         }
         description.field(2, "NodeName", unset(&endpoint.node_name));
         description.field(2, "Zone", unset(&endpoint.zone));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::k8s::discovery::v1::EndpointPort;
+
+    use super::*;
+
+    #[test]
+    fn endpoints_are_shown_in_the_order_of_their_slice() {
+        let endpoint = |last: u8| Endpoint { addresses: vec![format!("10.0.0.{last}")], ..Endpoint::default() };
+        let ports = vec![EndpointPort { port: Some(80), ..EndpointPort::default() }];
+        let slice = EndpointSlice { ports, endpoints: [3, 2, 4, 1].map(endpoint).into(), ..EndpointSlice::default() };
+        assert_eq!(endpoints(&[slice], ""), "10.0.0.3:80,10.0.0.2:80,10.0.0.4:80 + 1 more...");
     }
 }

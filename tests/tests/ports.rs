@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, fs, future::poll_fn, time::Duration};
 
+use api_client::Client;
 use bytes::Bytes;
 use expect_test::expect_file;
 use forestay::certificates::{Certificates, Holder};
@@ -13,7 +14,13 @@ use http::Request;
 use http_body_util::{BodyExt, Full};
 use process_runtime::tls::{self, ClientTls, Identity, Subject};
 use prost::Message;
-use proto::k8s::core::v1 as core_v1;
+use proto::{
+    Kind,
+    k8s::{
+        core::v1 as core_v1,
+        rbac::v1::{self as rbac, ClusterRole, ClusterRoleBinding, PolicyRule, RoleRef},
+    },
+};
 use tests::{
     cluster::{Process, admin_client, fake_node_settings, role_arguments},
     eventually,
@@ -39,6 +46,9 @@ const PATHS: [&str; 14] = [
     "/ui/api/why",
     "/version",
 ];
+
+/// The subresources of `nodes` that a kubelet asks for. Beside the API's, its port is the only one that knows roles.
+const ROLES: [&str; 7] = ["configz", "healthz", "log", "metrics", "pods", "proxy", "stats"];
 
 /// The names in a `FileDescriptorSet`.
 #[derive(Message)]
@@ -102,6 +112,23 @@ async fn answer(channel: &mut Channel, path: &str, is_grpc: bool) -> Option<Stri
     }
 }
 
+/// Gives the user `role-on-SUBRESOURCE` all verbs on that subresource of everything. Returns its name.
+async fn grant(admin: &Client, subresource: &str) -> String {
+    let (name, all) = (format!("role-on-{subresource}"), vec!["*".to_owned()]);
+    let resources = vec![format!("*/{subresource}")];
+    let rules = vec![PolicyRule { api_groups: all.clone(), verbs: all, resources, ..PolicyRule::default() }];
+    let mut role = ClusterRole { rules, ..ClusterRole::default() };
+    let api_group = "rbac.authorization.k8s.io".to_owned();
+    let user =
+        rbac::Subject { kind: "User".into(), name: name.clone(), api_group: api_group.clone(), ..Default::default() };
+    let role_ref = Some(RoleRef { api_group, kind: "ClusterRole".into(), name: name.clone() });
+    let mut binding = ClusterRoleBinding { subjects: vec![user], role_ref, ..ClusterRoleBinding::default() };
+    (role.meta_mut().name, binding.meta_mut().name) = (name.clone(), name.clone());
+    admin.create(&role).await.unwrap();
+    admin.create(&binding).await.unwrap();
+    name
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_port_serves_more_than_the_table_says() {
     let folder = tempfile::tempdir().unwrap();
@@ -129,13 +156,19 @@ async fn no_port_serves_more_than_the_table_says() {
 
     let identity = |holder: Holder| certificates.identity(&holder).unwrap();
     let authority = certificates.cluster_authority().unwrap().unwrap();
-    let no_role = authority.issue(&Subject::client("no-role", &[]), Duration::from_secs(3600)).unwrap();
-    let users: [(&str, Option<Identity>); 4] = [
-        ("anonymous", None),
-        ("no-role", Some(no_role)),
-        ("node", Some(identity(Holder::Node("n1".to_owned())))),
-        ("proxy", Some(identity(Holder::Proxy))),
+    let issue = |user: &str| Some(authority.issue(&Subject::client(user, &[]), Duration::from_secs(3600)).unwrap());
+    let mut users = vec![
+        ("anonymous".to_owned(), None),
+        ("no-role".to_owned(), issue("no-role")),
+        ("node".to_owned(), Some(identity(Holder::Node("n1".to_owned())))),
+        ("proxy".to_owned(), Some(identity(Holder::Proxy))),
     ];
+    let without_roles = users.len();
+    let admin = admin_client(&up).await;
+    for subresource in ROLES {
+        let user = grant(&admin, subresource).await;
+        users.push((user.clone(), issue(&user)));
+    }
     let of_cluster = (certificates.cluster_ca().unwrap(), identity(Holder::Admin));
     let of_store = (certificates.store_ca().unwrap(), identity(Holder::Store));
     let ports = &master.settings.ports;
@@ -163,7 +196,7 @@ async fn no_port_serves_more_than_the_table_says() {
         })
         .await;
         let mut served = BTreeMap::<_, Vec<&str>>::new();
-        for (user, identity) in &users {
+        for (user, identity) in if name == "kubelet" { &users[..] } else { &users[..without_roles] } {
             let mut channel = connect(identity.clone());
             let calls = methods().into_iter().map(|method| (method, true));
             for (path, is_grpc) in calls.chain(PATHS.map(|path| (path.to_owned(), false))) {

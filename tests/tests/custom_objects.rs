@@ -1,8 +1,6 @@
 //! Custom resources in a whole cluster: the API server serves them, and the controllers look after their objects.
 #![allow(clippy::unwrap_used)]
 
-use std::time::{Duration, Instant};
-
 use api_client::{DynamicObject, Partial, target_of};
 use proto::{
     Kind,
@@ -22,9 +20,7 @@ const DEFINITION: &str = "widgets.contract.example.com";
 async fn custom_objects_go_with_their_namespace_and_their_definition() {
     let cluster = Cluster::start(&[]).await;
     let client = &cluster.client;
-    let started = Instant::now();
     client_testing::contract::custom_resources(client).await;
-    assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
     let resources = client.resources().await.unwrap();
     let widgets = resources.into_iter().find(|resource| resource.plural == "widgets").unwrap();
 

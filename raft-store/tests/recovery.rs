@@ -232,7 +232,8 @@ async fn a_log_of_large_entries_is_dropped_before_their_number_says_so() {
         files.filter_map(|file| file.ok()?.metadata().ok()).map(|file| file.len()).sum()
     };
     let shortened = async {
-        while bytes() > 24 << 20 {
+        // Entries of 8 MiB may stay, in up to four segments of 4 MiB; four more are kept for reuse.
+        while bytes() > 32 << 20 {
             // Files are removed once the next write is durable.
             member.put(put("k".to_owned(), 1)).await.unwrap();
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -1,10 +1,10 @@
 //! Walks every gRPC method of the descriptors, and the paths of HTTP, on every TLS port of a master, a node and a store, as users with
-//! few rights. All that is not refused is held to `data/ports.txt`; `UPDATE_EXPECT=1` rewrites it.
+//! few rights. All that is not refused, and what the API audits, is held to `data/ports.txt`; `UPDATE_EXPECT=1` rewrites it.
 //!
 //! The messages are empty. `services/apiserver/src/tests/routes.rs` walks the API's own methods with real ones.
 #![allow(clippy::unwrap_used)]
 
-use std::{collections::BTreeMap, fs, future::poll_fn, time::Duration};
+use std::{collections::BTreeMap, fs, future::poll_fn, path::Path, time::Duration};
 
 use api_client::Client;
 use bytes::Bytes;
@@ -21,6 +21,7 @@ use proto::{
         rbac::v1::{self as rbac, ClusterRole, ClusterRoleBinding, PolicyRule, RoleRef},
     },
 };
+use serde_json::Value;
 use tests::{
     cluster::{Process, admin_client, fake_node_settings, role_arguments},
     eventually,
@@ -87,10 +88,11 @@ fn methods() -> Vec<String> {
 }
 
 /// The answer; `None` if the connection, the user or the method is refused.
-async fn answer(channel: &mut Channel, path: &str, is_grpc: bool) -> Option<String> {
+async fn answer(channel: &mut Channel, user: &str, path: &str, is_grpc: bool) -> Option<String> {
+    let request = Request::builder().uri(path).header("audit-id", format!("{user} {path}"));
     let request = match is_grpc {
-        true => Request::post(path).header("content-type", "application/grpc").body(Bytes::from_static(&[0; 5])),
-        false => Request::get(path).body(Bytes::new()),
+        true => request.method("POST").header("content-type", "application/grpc").body(Bytes::from_static(&[0; 5])),
+        false => request.body(Bytes::new()),
     };
     poll_fn(|context| channel.poll_ready(context)).await.ok()?;
     let response = channel.call(request.unwrap().map(|body| Body::new(Full::new(body)))).await.ok()?;
@@ -110,6 +112,26 @@ async fn answer(channel: &mut Channel, path: &str, is_grpc: bool) -> Option<Stri
         None if is_grpc => Some("Ok".to_owned()),
         None => Some(head.status.as_u16().to_string()),
     }
+}
+
+/// Waits until the API's audit log has each request of this user, who has that name there. A line for each that it has by another
+/// name than its path.
+async fn audited(log: &Path, user: &str, username: &str) -> Vec<String> {
+    let paths: Vec<String> = methods().into_iter().chain(PATHS.map(str::to_owned)).collect();
+    let events = eventually(&format!("all requests of {user} are audited"), || async {
+        let log = fs::read_to_string(log).unwrap();
+        let events = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let mut events: BTreeMap<_, _> =
+            events.map(|event| (event["auditID"].as_str().unwrap().to_owned(), event)).collect();
+        paths.iter().map(|path| events.remove(&format!("{user} {path}"))).collect::<Option<Vec<_>>>()
+    })
+    .await;
+    let line = |(path, event): (&String, Value)| {
+        assert_eq!(event["user"]["username"], username, "{path}");
+        let [verb, uri] = ["verb", "requestURI"].map(|field| event[field].as_str().unwrap());
+        (uri != path).then(|| format!("    {path}: {verb} {uri}\n"))
+    };
+    paths.iter().zip(events).filter_map(line).collect()
 }
 
 /// Gives the user `role-on-SUBRESOURCE` all verbs on that subresource of everything. Returns its name.
@@ -132,7 +154,9 @@ async fn grant(admin: &Client, subresource: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_port_serves_more_than_the_table_says() {
     let folder = tempfile::tempdir().unwrap();
-    let master = Master::create_cluster(folder.path(), "n1", &[]).await;
+    let audit_log = folder.path().join("audit.log");
+    let master =
+        Master::create_cluster(folder.path(), "n1", &[&format!("--audit-log-path={}", audit_log.display())]).await;
     let certificates = Certificates::of(&master.settings.directories());
     // The ports that a master lacks, with the same authorities.
     let start = |role: &str| {
@@ -200,7 +224,7 @@ async fn no_port_serves_more_than_the_table_says() {
             let mut channel = connect(identity.clone());
             let calls = methods().into_iter().map(|method| (method, true));
             for (path, is_grpc) in calls.chain(PATHS.map(|path| (path.to_owned(), false))) {
-                if let Some(answer) = answer(&mut channel, &path, is_grpc).await {
+                if let Some(answer) = answer(&mut channel, user, &path, is_grpc).await {
                     served.entry((path, answer)).or_default().push(user);
                 }
             }
@@ -209,5 +233,11 @@ async fn no_port_serves_more_than_the_table_says() {
         table
             .extend(served.iter().map(|((path, answer), users)| format!("    {path} {answer}: {}\n", users.join(" "))));
     }
+    let lines = audited(&audit_log, "anonymous", "system:anonymous").await;
+    for (user, username) in [("no-role", "no-role"), ("node", "system:node:n1"), ("proxy", "system:kube-proxy")] {
+        assert_eq!(audited(&audit_log, user, username).await, lines, "{user}");
+    }
+    table += "\n# The API audits every request: these as the verb and path after them, the others by their own path.\n";
+    table.extend(lines);
     expect_file!["data/ports.txt"].assert_eq(&table);
 }

@@ -27,7 +27,7 @@ pub mod k8s {
 
 /// The options that describe fields, messages and resources (`proto/k8s/options.proto`).
 pub mod schema {
-    pub use super::generated::k8s::{FieldSchema, Form, MessageSchema, Resource, Subresource};
+    pub use super::generated::k8s::{FieldRules, FieldSchema, Form, Format, MessageSchema, Resource, Subresource};
 }
 
 /// Every arm of [`Object`]: number, message, apiVersion and kind.

@@ -32,12 +32,16 @@ pub(super) struct FieldDescriptor {
     pub is_optional: bool,
     /// The encoded `k8s.FieldSchema`; empty without one.
     pub schema: &'static [u8],
+    /// The encoded `k8s.FieldRules`; empty without them.
+    pub rules: &'static [u8],
 }
 
 pub(super) const LABEL_REPEATED: u64 = 3;
 
 /// `(k8s.field)` and `(k8s.message)`.
 const SCHEMA_OPTION: u32 = 51_000;
+/// `(k8s.rules)`.
+const RULES_OPTION: u32 = 51_001;
 
 /// Every message of the packages that `wanted` names, map entries included.
 pub(super) fn messages(set: &'static [u8], wanted: impl Fn(&str) -> bool) -> Vec<MessageDescriptor> {
@@ -100,7 +104,7 @@ fn message_tree(
         package,
         comment,
         fields,
-        schema: schema_option(options),
+        schema: option(options, SCHEMA_OPTION),
         is_map_entry,
         full_name,
     });
@@ -115,7 +119,10 @@ fn field(bytes: &'static [u8], comment: &'static str) -> FieldDescriptor {
             (4, Value::Varint(label)) => field.label = label,
             (5, Value::Varint(number)) => field.type_number = number,
             (6, Value::Bytes(name)) => field.type_name = text(name).trim_start_matches('.'),
-            (8, Value::Bytes(options)) => field.schema = schema_option(options),
+            (8, Value::Bytes(options)) => {
+                field.schema = option(options, SCHEMA_OPTION);
+                field.rules = option(options, RULES_OPTION);
+            }
             (10, Value::Bytes(name)) => field.json_name = text(name),
             (17, Value::Varint(optional)) => field.is_optional = optional != 0,
             _ => {}
@@ -124,12 +131,12 @@ fn field(bytes: &'static [u8], comment: &'static str) -> FieldDescriptor {
     field
 }
 
-fn schema_option(options: &'static [u8]) -> &'static [u8] {
-    let schema = fields(options).find_map(|option| match option {
-        (SCHEMA_OPTION, Value::Bytes(schema)) => Some(schema),
+fn option(options: &'static [u8], wanted: u32) -> &'static [u8] {
+    let found = fields(options).find_map(|option| match option {
+        (number, Value::Bytes(message)) if number == wanted => Some(message),
         _ => None,
     });
-    schema.unwrap_or_default()
+    found.unwrap_or_default()
 }
 
 /// The path of a declaration (field numbers and indexes of descriptor.proto) and the comment in front of it.

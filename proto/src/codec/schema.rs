@@ -5,7 +5,7 @@ use std::{collections::HashMap, fmt, ops::Index, sync::LazyLock};
 use prost::Message as _;
 
 use super::descriptor::{self, FieldDescriptor, LABEL_REPEATED, MessageDescriptor};
-use crate::schema::{FieldSchema, Form, MessageSchema, Resource};
+use crate::schema::{FieldRules, FieldSchema, Form, MessageSchema, Resource};
 
 /// The tables of every `k8s.api` message and of `CustomObject`, built at first use from the embedded descriptors.
 pub fn schema() -> &'static Schema {
@@ -78,9 +78,16 @@ pub struct Field {
     pub schema: FieldSchema,
     /// `"name":`, ready to be written.
     pub(super) json_key: String,
+    /// Encoded: only the API server reads them, once.
+    rules: &'static [u8],
 }
 
 impl Field {
+    /// What the API server demands of the field and does to it.
+    pub fn rules(&self) -> Option<FieldRules> {
+        (!self.rules.is_empty()).then(|| FieldRules::decode(self.rules).expect("the embedded options are well-formed"))
+    }
+
     /// A struct value: an empty one is the same as none.
     pub(super) fn is_struct_value(&self) -> bool {
         self.schema.object || self.schema.inlined
@@ -408,5 +415,6 @@ fn field(
         comment: declared.comment,
         schema: FieldSchema::decode(declared.schema).expect("the embedded options are well-formed"),
         json_key: format!("\"{}\":", declared.json_name),
+        rules: declared.rules,
     }
 }

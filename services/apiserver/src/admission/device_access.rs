@@ -2,25 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use proto::k8s::resource::v1::{DeviceRequest, ResourceClaim, ResourceClaimSpec, ResourceClaimTemplate};
+use proto::k8s::resource::v1::{DeviceRequest, ResourceClaim, ResourceClaimTemplate};
 
 use crate::registry::AnyObject;
 
 const LABEL: &str = "resource.kubernetes.io/admin-access";
 
-/// Whether a claim or a template of claims asks for it.
-pub fn is_requested(object: &dyn AnyObject) -> bool {
-    let has = |spec: &Option<ResourceClaimSpec>| {
-        let requests = spec.iter().flat_map(|spec| &spec.devices).flat_map(|devices| &devices.requests);
-        let is_admin =
-            |request: &DeviceRequest| request.exactly.as_ref().is_some_and(|exact| exact.admin_access == Some(true));
-        requests.into_iter().any(is_admin)
-    };
-    object.as_kind::<ResourceClaim>().is_some_and(|claim| has(&claim.spec))
-        || object
-            .as_kind::<ResourceClaimTemplate>()
-            .and_then(|template| template.spec.as_ref())
-            .is_some_and(|template| has(&template.spec))
+/// The index of the first request for it, in a claim or a template of claims.
+pub fn first_request(object: &dyn AnyObject) -> Option<usize> {
+    let of_template = || object.as_kind::<ResourceClaimTemplate>()?.spec.as_ref()?.spec.as_ref();
+    let spec = object.as_kind::<ResourceClaim>().and_then(|claim| claim.spec.as_ref()).or_else(of_template)?;
+    let is_admin =
+        |request: &DeviceRequest| request.exactly.as_ref().is_some_and(|exact| exact.admin_access == Some(true));
+    spec.devices.as_ref()?.requests.iter().position(is_admin)
 }
 
 /// # Errors
@@ -34,9 +28,13 @@ pub fn check(namespace: &BTreeMap<String, String>) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use proto::k8s::resource::v1::{DeviceClaim, ExactDeviceRequest, ResourceClaimTemplateSpec};
+    use proto::k8s::resource::v1::{DeviceClaim, ExactDeviceRequest, ResourceClaimSpec, ResourceClaimTemplateSpec};
 
     use super::*;
+
+    fn is_requested(object: &dyn AnyObject) -> bool {
+        first_request(object).is_some()
+    }
 
     #[test]
     fn administrative_access_needs_a_labelled_namespace() {

@@ -250,12 +250,14 @@ impl Admission<'_> {
     /// # Errors
     /// 403 if one asks for administrative access to devices in a namespace that is not for that.
     pub async fn check_device_access(&self, info: &ResourceInfo, new: &dyn AnyObject) -> Result<()> {
-        if !device_access::is_requested(new) {
-            return Ok(());
-        }
+        let Some(index) = device_access::first_request(new) else { return Ok(()) };
         let namespace = self.namespace(&new.meta().namespace).await?;
         let checked = device_access::check(&proto::Kind::meta(&*namespace).labels);
-        checked.map_err(|why| StatusError::forbidden(info, shown_name(new.meta()), &why))
+        checked.map_err(|why| {
+            let mut causes = crate::registry::Causes::default();
+            causes.forbidden(format!("spec.devices.requests[{index}].adminAccess"), why);
+            StatusError::invalid(info, &new.meta().name, causes.into_causes())
+        })
     }
 
     async fn check_namespace(&self, info: &ResourceInfo, new: &Namespace, old: Option<&Namespace>) -> Result<()> {

@@ -17,7 +17,7 @@ use crate::{
     admission::{
         AdmissionCache,
         dynamic::{Mutation, Subject},
-        namespace_lifecycle,
+        namespace_lifecycle, notes,
         request::{Caller, RequestOptions},
     },
     api::{RequestContext, StoredObject, Target, WriteOptions, WriteResult},
@@ -151,8 +151,10 @@ impl Api {
         let now = self.now();
         meta::fill_system_fields(object.meta_mut(), registered.strategy.has_generation(), now);
         self.fill_token_secret(&mut *object).await?;
+        registered.strategy.drop_gated_fields(&mut *object, None).into_iter().for_each(notes::warn);
         registered.strategy.prepare_create(&mut *object, now);
         validate_new(registered, &*object)?;
+        registered.strategy.warnings(&*object, None).into_iter().for_each(notes::warn);
         self.admission().validate(info, &*object, None)?;
         self.admission().check_pod_security(info, &*object, None).await?;
         self.admission().check_device_access(info, &*object).await?;

@@ -18,7 +18,7 @@ use super::{
     scale::{scale_of, set_replicas},
 };
 use crate::{
-    admission::{QuotaCharge, dynamic::Subject, request::Caller},
+    admission::{QuotaCharge, dynamic::Subject, notes, request::Caller},
     api::{GroupVersionKind, StoredObject},
     auth::revocation,
     registry::{AnyObject, Causes, RegisteredResource, conversion, meta, replacement},
@@ -160,7 +160,9 @@ impl Api {
                 // Boxed, so that other writes have no room for it.
                 Box::pin(self.mutate_updated(caller, &request, &mut new, &*old)).await?;
             }
+            registered.strategy.set_times(&mut *new, &*old, self.now());
             validate(&request, &*new, &*old)?;
+            warnings(&request, &*new, &*old).into_iter().for_each(notes::warn);
             if request.scope == UpdateScope::Spec {
                 self.fill_token_secret(&mut *new).await?;
                 self.admission().validate(registered.info, &*new, Some(&*old))?;
@@ -297,6 +299,7 @@ fn prepare(request: &UpdateRequest<'_>, new: &mut dyn AnyObject, old: &dyn AnyOb
         meta.finalizers.clone_from(&old.meta().finalizers);
     }
     meta::keep_system_fields(new.meta_mut(), old.meta());
+    strategy.drop_gated_fields(new, Some(old)).into_iter().for_each(notes::warn);
     match request.scope {
         UpdateScope::Spec => {
             strategy.set_defaults(new);
@@ -312,24 +315,32 @@ fn prepare(request: &UpdateRequest<'_>, new: &mut dyn AnyObject, old: &dyn AnyOb
 /// # Errors
 /// 422 if the updated object breaks a rule of its kind.
 fn validate(request: &UpdateRequest<'_>, new: &dyn AnyObject, old: &dyn AnyObject) -> Result<()> {
-    let strategy = &request.registered.strategy;
-    let mut causes = Causes::default();
-    match request.scope {
-        UpdateScope::Spec => {
-            strategy.validate_update(new, old, &mut causes);
-            if !causes.is_empty() {
-                causes.forgive(&stored_mistakes(request.registered, old));
-            }
-        }
-        UpdateScope::Status => strategy.validate_status(new, old, &mut causes),
-        UpdateScope::Internal => {}
+    let registered = request.registered;
+    let mut causes = mistakes(registered, request.scope, new, old);
+    if !causes.is_empty() {
+        causes.forgive(&match request.scope {
+            // Custom resources ratchet by their schema, and their transition rules never do (KEP-4008).
+            _ if registered.strategy.custom().is_some() => mistakes(registered, UpdateScope::Internal, old, old),
+            UpdateScope::Spec => stored_mistakes(registered, old),
+            scope => mistakes(registered, scope, old, old),
+        });
     }
-    meta::validate(request.registered.info, new.meta(), |_| Vec::new(), &mut causes);
-    meta::validate_update(new.meta(), old.meta(), &mut causes);
     if causes.is_empty() {
         return Ok(());
     }
-    Err(StatusError::invalid(request.registered.info, request.name, causes.into_causes()))
+    Err(StatusError::invalid(registered.info, request.name, causes.into_causes()))
+}
+
+fn mistakes(registered: &RegisteredResource, scope: UpdateScope, new: &dyn AnyObject, old: &dyn AnyObject) -> Causes {
+    let mut causes = Causes::default();
+    match scope {
+        UpdateScope::Spec => registered.strategy.validate_update(new, old, &mut causes),
+        UpdateScope::Status => registered.strategy.validate_status(new, old, &mut causes),
+        UpdateScope::Internal => {}
+    }
+    meta::validate(registered.info, new.meta(), |_| Vec::new(), &mut causes);
+    meta::validate_update(new.meta(), old.meta(), &mut causes);
+    causes
 }
 
 /// What is wrong with a stored object. Earlier versions stored objects that are refused now. Their other fields can still
@@ -337,9 +348,15 @@ fn validate(request: &UpdateRequest<'_>, new: &dyn AnyObject, old: &dyn AnyObjec
 pub(crate) fn stored_mistakes(registered: &RegisteredResource, stored: &dyn AnyObject) -> Causes {
     let mut stored = stored.duplicate();
     registered.strategy.set_defaults(&mut *stored);
-    let mut causes = Causes::default();
-    registered.strategy.validate_update(&*stored, &*stored, &mut causes);
-    causes
+    mistakes(registered, UpdateScope::Spec, &*stored, &*stored)
+}
+
+fn warnings(request: &UpdateRequest<'_>, new: &dyn AnyObject, old: &dyn AnyObject) -> Vec<String> {
+    match request.scope {
+        UpdateScope::Spec => request.registered.strategy.warnings(new, Some(old)),
+        UpdateScope::Status => request.registered.strategy.status_warnings(new, old),
+        UpdateScope::Internal => Vec::new(),
+    }
 }
 
 /// Whether a terminating object can be removed: no finalizers and no grace period are left.

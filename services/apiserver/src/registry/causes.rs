@@ -113,6 +113,22 @@ impl Causes {
         self.0.is_empty()
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = &StatusCause> {
+        self.0.iter()
+    }
+
+    /// Keeps those that `is_kept` selects. It may change them.
+    pub fn retain(&mut self, mut is_kept: impl FnMut(&mut StatusCause) -> bool) {
+        let others = others();
+        self.0.retain_mut(|cause| *cause == others || is_kept(cause));
+    }
+
+    /// Keeps the first of those that are equal.
+    pub fn drop_repeated(&mut self) {
+        let mut seen = std::collections::BTreeSet::new();
+        self.0.retain(|cause| seen.insert((cause.field.clone(), cause.message.clone())));
+    }
+
     /// Drops those that are known. Those that were not kept may be new.
     pub fn forgive(&mut self, known: &Self) {
         let others = others();

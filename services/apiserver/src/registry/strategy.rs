@@ -1,15 +1,17 @@
 //! [`Strategy`]: defaults, validation and deletion rules of a kind. [`DynStrategy`]: the same for a kind known at run time only.
 
 use model::{ip_family::Family, structural::Structural};
-use proto::k8s::meta::v1::Time;
+use proto::{Kind as _, k8s::meta::v1::Time};
 
 use super::{
     causes::Causes,
     custom::CustomStrategy,
+    field_rules::{self, Part},
     object::{AnyObject, DecodeError, Shape},
 };
 
-/// The rules of one kind. All functions are pure; most kinds need only a few of them.
+/// The rules of one kind, beyond those that its fields have as the option `k8s.rules`. All functions are pure; most kinds
+/// need only a few of them.
 pub trait Strategy: Send + Sync + 'static {
     type Object: Shape;
 
@@ -30,6 +32,9 @@ pub trait Strategy: Send + Sync + 'static {
     /// Prepares a status update. The object already has the old spec.
     fn prepare_status(&self, _new: &mut Self::Object, _old: &Self::Object) {}
 
+    /// Fills in the times that a prepared update, of spec or status, has left out.
+    fn set_times(&self, _new: &mut Self::Object, _old: &Self::Object, _now: Time) {}
+
     fn validate(&self, _object: &Self::Object, _causes: &mut Causes) {}
 
     fn validate_update(&self, new: &Self::Object, _old: &Self::Object, causes: &mut Causes) {
@@ -37,6 +42,16 @@ pub trait Strategy: Send + Sync + 'static {
     }
 
     fn validate_status(&self, _new: &Self::Object, _old: &Self::Object, _causes: &mut Causes) {}
+
+    /// Kubernetes' warnings about a valid object; `old` is the stored one.
+    fn warnings(&self, _new: &Self::Object, _old: Option<&Self::Object>) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Kubernetes' warnings about a valid status.
+    fn status_warnings(&self, _new: &Self::Object, _old: &Self::Object) -> Vec<String> {
+        Vec::new()
+    }
 
     fn validate_name(&self, name: &str) -> Vec<String> {
         model::validate::dns_subdomain(name)
@@ -147,6 +162,17 @@ pub trait DynStrategy: Send + Sync {
     fn read(&self, _raw: &[u8]) -> Result<Option<Vec<u8>>, DecodeError> {
         Ok(None)
     }
+    /// Removes the fields whose feature gate is off, and returns warnings about them.
+    fn drop_gated_fields(&self, _new: &mut dyn AnyObject, _old: Option<&dyn AnyObject>) -> Vec<String> {
+        Vec::new()
+    }
+    fn warnings(&self, _new: &dyn AnyObject, _old: Option<&dyn AnyObject>) -> Vec<String> {
+        Vec::new()
+    }
+    fn status_warnings(&self, _new: &dyn AnyObject, _old: &dyn AnyObject) -> Vec<String> {
+        Vec::new()
+    }
+    fn set_times(&self, _new: &mut dyn AnyObject, _old: &dyn AnyObject, _now: Time) {}
     fn set_defaults(&self, object: &mut dyn AnyObject);
     fn prepare_create(&self, object: &mut dyn AnyObject, now: Time);
     fn rename(&self, object: &mut dyn AnyObject, name: String);
@@ -185,6 +211,29 @@ fn of_mut<S: Strategy>(object: &mut dyn AnyObject) -> &mut S::Object {
     object.as_kind_mut().expect("a resource's objects are decoded by its own strategy")
 }
 
+/// Replaces an object by one that field rules have rewritten.
+fn replace<K: proto::Kind>(object: &mut K, raw: &[u8]) {
+    *object = K::decode(raw).expect("field rules keep an object well-formed");
+}
+
+/// The defaults of fields, then those of the kind.
+pub(super) fn set_defaults<S: Strategy>(strategy: &S, object: &mut S::Object) {
+    if let Some(raw) = field_rules::with_defaults(S::Object::MESSAGE, object) {
+        replace(object, &raw);
+    }
+    strategy.set_defaults(object);
+}
+
+/// The rules of fields, then those of the kind, which sees their errors; `old` is the stored object.
+pub(super) fn validate<S: Strategy>(strategy: &S, new: &S::Object, old: Option<&S::Object>, causes: &mut Causes) {
+    field_rules::check(S::Object::MESSAGE, new, Part::AllButStatus, causes);
+    match old {
+        Some(old) => strategy.validate_update(new, old, causes),
+        None => strategy.validate(new, causes),
+    }
+    causes.drop_repeated();
+}
+
 impl<S: Strategy> DynStrategy for Typed<S> {
     fn has_status(&self) -> bool {
         S::Object::HAS_STATUS
@@ -198,8 +247,26 @@ impl<S: Strategy> DynStrategy for Typed<S> {
         Ok(Box::new(<S::Object as prost::Message>::decode(raw)?))
     }
 
+    fn drop_gated_fields(&self, new: &mut dyn AnyObject, old: Option<&dyn AnyObject>) -> Vec<String> {
+        let Some(pruned) = field_rules::without_gated_fields(S::Object::MESSAGE, new, old) else { return Vec::new() };
+        replace(of_mut::<S>(new), &pruned.raw);
+        pruned.warnings
+    }
+
+    fn warnings(&self, new: &dyn AnyObject, old: Option<&dyn AnyObject>) -> Vec<String> {
+        self.0.warnings(of::<S>(new), old.map(of::<S>))
+    }
+
+    fn status_warnings(&self, new: &dyn AnyObject, old: &dyn AnyObject) -> Vec<String> {
+        self.0.status_warnings(of::<S>(new), of::<S>(old))
+    }
+
+    fn set_times(&self, new: &mut dyn AnyObject, old: &dyn AnyObject, now: Time) {
+        self.0.set_times(of_mut::<S>(new), of::<S>(old), now);
+    }
+
     fn set_defaults(&self, object: &mut dyn AnyObject) {
-        self.0.set_defaults(of_mut::<S>(object));
+        set_defaults(&self.0, of_mut::<S>(object));
     }
 
     fn prepare_create(&self, object: &mut dyn AnyObject, now: Time) {
@@ -228,15 +295,17 @@ impl<S: Strategy> DynStrategy for Typed<S> {
     }
 
     fn validate(&self, object: &dyn AnyObject, causes: &mut Causes) {
-        self.0.validate(of::<S>(object), causes);
+        validate(&self.0, of::<S>(object), None, causes);
     }
 
     fn validate_update(&self, new: &dyn AnyObject, old: &dyn AnyObject, causes: &mut Causes) {
-        self.0.validate_update(of::<S>(new), of::<S>(old), causes);
+        validate(&self.0, of::<S>(new), Some(of::<S>(old)), causes);
     }
 
     fn validate_status(&self, new: &dyn AnyObject, old: &dyn AnyObject, causes: &mut Causes) {
+        field_rules::check(S::Object::MESSAGE, new, Part::Status, causes);
         self.0.validate_status(of::<S>(new), of::<S>(old), causes);
+        causes.drop_repeated();
     }
 
     fn validate_name(&self, name: &str) -> Vec<String> {

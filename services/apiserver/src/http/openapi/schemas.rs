@@ -7,7 +7,7 @@ use std::{
 
 use proto::{
     codec::{Cardinality, Field, FieldType, MessageId, Scalar, schema},
-    schema::Form,
+    schema::{FieldRules, Form},
 };
 use serde_json::{Map, Value, json};
 
@@ -198,6 +198,9 @@ fn field_schema(field: &Field) -> Value {
     if !field.comment.is_empty() {
         value["description"] = field.comment.into();
     }
+    if let Some(rules) = field.rules() {
+        add_rules(field, rules, &mut value);
+    }
     if !options.patch_merge_key.is_empty() {
         value["x-kubernetes-patch-merge-key"] = options.patch_merge_key.as_str().into();
     }
@@ -214,6 +217,20 @@ fn field_schema(field: &Field) -> Value {
         value["x-kubernetes-map-type"] = if options.atomic { "atomic" } else { "granular" }.into();
     }
     value
+}
+
+/// Kubernetes publishes a field's values and its default, and no other rule.
+fn add_rules(field: &Field, rules: FieldRules, value: &mut Value) {
+    let mut values = if rules.known_values.is_empty() { rules.one_of } else { rules.known_values };
+    values.sort();
+    if !values.is_empty() {
+        let element = if field.cardinality == Cardinality::List { &mut value["items"] } else { &mut *value };
+        element["enum"] = json!(values);
+    }
+    if let Some(default) = rules.default {
+        let is_text = field.field_type == FieldType::Scalar(Scalar::String);
+        value["default"] = if is_text { default.into() } else { default.parse().unwrap_or_default() };
+    }
 }
 
 fn type_schema(field_type: FieldType) -> Value {

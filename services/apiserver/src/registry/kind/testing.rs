@@ -4,7 +4,10 @@ use expect_test::Expect;
 use prost::Message;
 use proto::{Kind, codec};
 
-use crate::registry::{Causes, Strategy};
+use crate::registry::{
+    Causes, Strategy,
+    strategy::{set_defaults, validate},
+};
 
 /// The objects of a manifest, with their defaults. The text may be indented as a whole.
 pub fn objects<S: Strategy>(strategy: &S, manifest: &str) -> Vec<S::Object> {
@@ -16,7 +19,7 @@ pub fn objects<S: Strategy>(strategy: &S, manifest: &str) -> Vec<S::Object> {
         let decoded = codec::value_to_proto(message, &document.value).unwrap();
         assert_eq!(decoded.issues, []);
         let mut object = S::Object::decode(decoded.bytes.as_slice()).unwrap();
-        strategy.set_defaults(&mut object);
+        set_defaults(strategy, &mut object);
         object
     };
     model::yaml::parse(&text, "manifest").unwrap().into_iter().map(object).collect()
@@ -26,7 +29,7 @@ pub fn objects<S: Strategy>(strategy: &S, manifest: &str) -> Vec<S::Object> {
 pub fn check<S: Strategy>(strategy: &S, manifest: &str, expected: Expect) {
     let causes = |object: &S::Object| {
         let mut causes = Causes::default();
-        strategy.validate(object, &mut causes);
+        validate(strategy, object, None, &mut causes);
         causes.lines()
     };
     expected.assert_eq(&objects(strategy, manifest).iter().map(causes).collect::<Vec<_>>().join("---\n"));
@@ -37,7 +40,7 @@ pub fn check_updates<S: Strategy>(strategy: &S, manifest: &str, expected: Expect
     let objects = objects(strategy, manifest);
     let causes = |object: &S::Object| {
         let mut causes = Causes::default();
-        strategy.validate_update(object, &objects[0], &mut causes);
+        validate(strategy, object, Some(&objects[0]), &mut causes);
         causes.lines()
     };
     expected.assert_eq(&objects[1..].iter().map(causes).collect::<Vec<_>>().join("---\n"));

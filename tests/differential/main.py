@@ -108,7 +108,7 @@ def replay(arguments: argparse.Namespace) -> int:
             arguments.reports.mkdir(parents=True, exist_ok=True)
             (arguments.reports / f"{suite.name}.txt").write_text(render(result.findings))
     if not arguments.reports:
-        print(render(total.findings), end="")
+        print(render(sorted(total.findings, key=lambda finding: finding.suite)), end="")
     if not arguments.suites and not arguments.only:
         problems += [f"{entry.place}: no such difference" for entry in entries if entry.place not in total.known]
     problems += [f"{entry.place}: docs/differences.md has no row `{entry.id}`" for entry in known.without_reason(entries)]
@@ -161,9 +161,9 @@ def run_all(
         longest_first = sorted(chosen, key=lambda suite: -suite.file.stat().st_size if suite.file.exists() else 0)
         for suite in longest_first:
             port = 7000 + 4 * chosen.index(suite)
-            results[suite.name] = pool.submit(run_one, server if suite.is_alone else shared, port, suite, work)
-        for suite in chosen:
-            yield suite, results[suite.name].result()
+            results[pool.submit(run_one, server if suite.is_alone else shared, port, suite, work)] = suite
+        for result in concurrent.futures.as_completed(results):
+            yield results[result], result.result()
 
 
 def run_one(

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from typing import TypeVar
 
 import answers
+import brief
 import compare
 import generate
 import known
@@ -47,6 +48,7 @@ def main() -> int:
     recording.add_argument("--kubeconfig", type=pathlib.Path, metavar="FILE", help="of a new cluster: objects stay in it")
     replaying = commands.add_parser("replay", help="compare Forestay's answers with the stored ones")
     replaying.add_argument("--bin", type=pathlib.Path, default=suites.HERE.parent.parent / "bin", metavar="DIR")
+    replaying.add_argument("--brief", action="store_true", help="of the generated cases, one for each answer")
     replaying.add_argument("--full", action="store_true", help="print each case with its request and both answers")
     replaying.add_argument("--reports", type=pathlib.Path, metavar="DIR", help="write a report for each suite, and print none")
     showing = commands.add_parser("show", help="print stored requests and answers")
@@ -97,7 +99,7 @@ def record_suite(suite: Suite, client: Client) -> str:
 def replay(arguments: argparse.Namespace) -> int:
     servers.enter_network_namespace()
     began, entries, total, problems = time.monotonic(), known.load(), Replayed(), []
-    work = functools.partial(replay_suite, re.compile(arguments.only), entries)
+    work = functools.partial(replay_suite, re.compile(arguments.only), arguments.brief, entries)
     render = report.in_full if arguments.full else report.grouped
     for suite, result in run_all(servers.Forestay(arguments.bin), suites.load(arguments.suites), work):
         if isinstance(result, Failure):
@@ -109,7 +111,7 @@ def replay(arguments: argparse.Namespace) -> int:
             (arguments.reports / f"{suite.name}.txt").write_text(render(result.findings))
     if not arguments.reports:
         print(render(sorted(total.findings, key=lambda finding: finding.suite)), end="")
-    if not arguments.suites and not arguments.only:
+    if not (arguments.suites or arguments.only or arguments.brief):
         problems += [f"{entry.place}: no such difference" for entry in entries if entry.place not in total.known]
     problems += [f"{entry.place}: docs/differences.md has no row `{entry.id}`" for entry in known.without_reason(entries)]
     for problem in problems:
@@ -119,10 +121,10 @@ def replay(arguments: argparse.Namespace) -> int:
     return 1 if cases or problems else 0
 
 
-def replay_suite(only: re.Pattern[str], entries: list[known.Known], suite: Suite, client: Client) -> Replayed:
+def replay_suite(only: re.Pattern[str], is_brief: bool, entries: list[known.Known], suite: Suite, client: Client) -> Replayed:
     recording, result = Recording.load(suite), Replayed()
     session = Session(client, suite.namespace, recording.values)
-    for step, expected in recording.cases:
+    for step, expected in brief.choose(recording.cases) if is_brief and suite.seeds else recording.cases:
         is_wanted = only.search(step["name"])
         if not is_wanted and is_dry_run(step):
             continue

@@ -4,8 +4,11 @@
 
 mod catalog;
 mod causes;
+mod conditions;
 pub(crate) mod conversion;
 pub(crate) mod custom;
+mod deprecated_labels;
+mod field_rules;
 mod filter;
 mod kind;
 pub(crate) mod meta;

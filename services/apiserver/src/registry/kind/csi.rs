@@ -4,24 +4,23 @@ use std::collections::BTreeSet;
 
 use model::validate;
 use proto::{
+    Kind,
     k8s::storage::v1::{CsiDriver, CsiNode, CsiStorageCapacity, VolumeAttachment, VolumeAttributesClass},
     quantity,
 };
 
 use super::{
-    persistentvolume::validate_driver_name,
+    persistentvolume::source::validate_token_seconds,
+    persistentvolume::{default_spec, validate_inline_spec},
     storageclass::{validate_parameters, validate_provisioner},
 };
-use crate::registry::{Causes, Strategy, meta};
+use crate::registry::{Causes, Strategy, deprecated_labels, meta, strategy::set_defaults};
 
-const GROUP_POLICIES: &[&str] = &["File", "None", "ReadWriteOnceWithFSType"];
 const LIFECYCLE_MODES: &[&str] = &["Persistent", "Ephemeral"];
 /// A driver's name for a node.
 const NODE_ID_BYTES_MAX: usize = 256;
-/// Shortest lifetime of a token, as in Kubernetes.
-const TOKEN_SECONDS_MIN: i64 = 600;
-/// Shortest interval at which a driver tells how many volumes a node can have.
-const ALLOCATABLE_SECONDS_MIN: i64 = 10;
+/// What a driver says about an attached volume.
+const ATTACHMENT_METADATA_BYTES_MAX: usize = 256 << 10;
 
 pub(super) struct CsiDrivers;
 
@@ -30,48 +29,52 @@ impl Strategy for CsiDrivers {
 
     fn set_defaults(&self, driver: &mut CsiDriver) {
         let spec = driver.spec.get_or_insert_default();
-        spec.attach_required.get_or_insert(true);
-        spec.pod_info_on_mount.get_or_insert(false);
-        spec.storage_capacity.get_or_insert(false);
-        spec.fs_group_policy.get_or_insert_with(|| "ReadWriteOnceWithFSType".to_owned());
-        spec.requires_republish.get_or_insert(false);
-        spec.se_linux_mount.get_or_insert(false);
         if spec.volume_lifecycle_modes.is_empty() {
             spec.volume_lifecycle_modes.push("Persistent".to_owned());
         }
     }
 
-    fn validate(&self, driver: &CsiDriver, causes: &mut Causes) {
-        let spec = driver.spec.clone().unwrap_or_default();
-        if let Some(policy) = &spec.fs_group_policy {
-            causes.one_of("spec.fsGroupPolicy", policy, GROUP_POLICIES);
+    /// The generation starts at 0, unlike that of other kinds.
+    fn prepare_update(&self, new: &mut CsiDriver, old: &CsiDriver) {
+        if new.spec != old.spec {
+            new.meta_mut().generation += 1;
         }
+    }
+
+    fn validate(&self, driver: &CsiDriver, causes: &mut Causes) {
+        let Some(spec) = &driver.spec else { return };
         let mut audiences = BTreeSet::new();
         for (index, request) in spec.token_requests.iter().enumerate() {
             let field = format!("spec.tokenRequests[{index}]");
-            if !audiences.insert(&request.audience) {
+            if audiences.insert(&request.audience) {
+                validate_token_seconds(request.expiration_seconds, &field, causes);
+            } else {
                 causes.duplicate(format!("{field}.audience"), &request.audience);
             }
-            if let Some(seconds) = request.expiration_seconds.filter(|seconds| *seconds < TOKEN_SECONDS_MIN) {
-                let detail = "may not specify a duration less than 10 minutes";
-                causes.invalid_number(format!("{field}.expirationSeconds"), seconds, detail);
-            }
         }
-        for mode in &spec.volume_lifecycle_modes {
-            causes.one_of("spec.volumeLifecycleModes", mode, LIFECYCLE_MODES);
+        for mode in spec.volume_lifecycle_modes.iter().filter(|mode| !LIFECYCLE_MODES.contains(&mode.as_str())) {
+            causes.not_supported("spec.volumeLifecycleModes", mode, LIFECYCLE_MODES);
         }
-        let period = spec.node_allocatable_update_period_seconds;
-        if let Some(seconds) = period.filter(|seconds| *seconds < ALLOCATABLE_SECONDS_MIN) {
-            let detail = "must be greater than or equal to 10 seconds";
-            causes.invalid_number("spec.nodeAllocatableUpdatePeriodSeconds", seconds, detail);
+        if let Some(value) = spec.service_account_token_in_secrets.filter(|_| audiences.is_empty()) {
+            let detail = "serviceAccountTokenInSecrets is set but no tokenRequests are specified";
+            causes.invalid_json("spec.serviceAccountTokenInSecrets", value, detail);
         }
+    }
+
+    fn warnings(&self, new: &CsiDriver, old: Option<&CsiDriver>) -> Vec<String> {
+        let Some(spec) = new.spec.as_ref().filter(|spec| !spec.token_requests.is_empty()) else { return Vec::new() };
+        let is_known =
+            old.and_then(|old| old.spec.as_ref()).is_some_and(|old| old.token_requests == spec.token_requests);
+        let warning = "spec.serviceAccountTokenInSecrets is unset; if supported by this CSI driver, set to true to prevent \
+                       possible logging of tokens in volume attributes";
+        Vec::from_iter((!is_known && spec.service_account_token_in_secrets.is_none()).then(|| warning.to_owned()))
     }
 
     fn validate_update(&self, new: &CsiDriver, old: &CsiDriver, causes: &mut Causes) {
         self.validate(new, causes);
         // An earlier version may have stored it without defaults.
         let mut old = old.clone();
-        self.set_defaults(&mut old);
+        set_defaults(self, &mut old);
         let (new, old) = (new.spec.clone().unwrap_or_default(), old.spec.unwrap_or_default());
         if new.attach_required != old.attach_required {
             causes.invalid_json("spec.attachedRequired", new.attach_required(), "field is immutable");
@@ -91,16 +94,20 @@ impl Strategy for CsiNodes {
         let mut names = BTreeSet::new();
         for (index, driver) in node.spec.iter().flat_map(|spec| &spec.drivers).enumerate() {
             let field = format!("spec.drivers[{index}]");
-            validate_driver_name(&driver.name, &format!("{field}.name"), causes);
             if !names.insert(&driver.name) {
                 causes.duplicate(format!("{field}.name"), &driver.name);
             }
-            if driver.node_id.is_empty() {
-                causes.required(format!("{field}.nodeID"), "");
-            } else if driver.node_id.len() > NODE_ID_BYTES_MAX {
+            if driver.node_id.len() > NODE_ID_BYTES_MAX {
                 causes.invalid(format!("{field}.nodeID"), &driver.node_id, "must be 256 characters or less");
             }
+            let mut keys = BTreeSet::new();
             for key in &driver.topology_keys {
+                if key.is_empty() {
+                    causes.required(&field, "");
+                }
+                if !keys.insert(key) {
+                    causes.duplicate(&field, key);
+                }
                 causes.invalid_each(&field, key, validate::qualified_name(key));
             }
         }
@@ -127,13 +134,15 @@ impl Strategy for CsiStorageCapacities {
 
     fn validate(&self, capacity: &CsiStorageCapacity, causes: &mut Causes) {
         meta::validate_selector(capacity.node_topology.as_ref(), "nodeTopology", causes);
-        let class = &capacity.storage_class_name;
-        causes.invalid_each("storageClassName", class, validate::dns_subdomain(class));
         if let Some(amount) = &capacity.capacity
             && quantity::parse(&amount.string).is_ok_and(|amount| amount.is_negative())
         {
             causes.invalid("capacity", &amount.string, "must be greater than or equal to 0");
         }
+    }
+
+    fn warnings(&self, capacity: &CsiStorageCapacity, _old: Option<&CsiStorageCapacity>) -> Vec<String> {
+        deprecated_labels::of_selector(capacity.node_topology.as_ref(), "nodeTopology")
     }
 
     fn validate_update(&self, new: &CsiStorageCapacity, old: &CsiStorageCapacity, causes: &mut Causes) {
@@ -152,27 +161,43 @@ pub(super) struct VolumeAttachments;
 impl Strategy for VolumeAttachments {
     type Object = VolumeAttachment;
 
+    fn set_defaults(&self, attachment: &mut VolumeAttachment) {
+        let sources = attachment.spec.iter_mut().flat_map(|spec| &mut spec.source);
+        sources.flat_map(|source| &mut source.inline_volume_spec).for_each(default_spec);
+    }
+
     fn validate(&self, attachment: &VolumeAttachment, causes: &mut Causes) {
-        let spec = attachment.spec.clone().unwrap_or_default();
-        validate_driver_name(&spec.attacher, "spec.attacher", causes);
-        let source = spec.source.unwrap_or_default();
+        let source = attachment.spec.as_ref().and_then(|spec| spec.source.clone()).unwrap_or_default();
         let detail = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
+        let inline = "spec.source.inlineVolumeSpec";
         match (&source.persistent_volume_name, &source.inline_volume_spec) {
             (None, None) => causes.required("spec.source", detail),
-            (Some(_), Some(_)) => causes.forbidden("spec.source", detail),
+            (Some(_), Some(_)) => {
+                causes.retain(|cause| !cause.field.starts_with(inline));
+                causes.forbidden("spec.source", detail);
+            }
             (Some(name), None) if name.is_empty() => {
                 let detail = "must specify non empty persistentVolumeName";
                 causes.required("spec.source.persistentVolumeName", detail);
             }
-            _ => {}
+            (Some(_), None) => {}
+            (None, Some(spec)) => validate_inline_spec(spec, inline, causes),
         }
-        causes.invalid_each("spec.nodeName", &spec.node_name, validate::dns_subdomain(&spec.node_name));
     }
 
     fn validate_update(&self, new: &VolumeAttachment, old: &VolumeAttachment, causes: &mut Causes) {
         self.validate(new, causes);
+        let mut old = old.clone();
+        set_defaults(self, &mut old);
         if new.spec != old.spec {
-            causes.immutable("spec", "");
+            causes.inconsistent("spec", "field is immutable");
+        }
+    }
+
+    fn validate_status(&self, new: &VolumeAttachment, _old: &VolumeAttachment, causes: &mut Causes) {
+        let metadata = new.status.iter().flat_map(|status| &status.attachment_metadata);
+        if metadata.map(|(key, value)| key.len() + value.len()).sum::<usize>() > ATTACHMENT_METADATA_BYTES_MAX {
+            causes.too_long("status.attachmentMetadata", ATTACHMENT_METADATA_BYTES_MAX);
         }
     }
 }
@@ -185,86 +210,15 @@ impl Strategy for VolumeAttributesClasses {
     fn validate(&self, class: &VolumeAttributesClass, causes: &mut Causes) {
         validate_provisioner(&class.driver_name, "driverName", causes);
         validate_parameters(&class.parameters, causes);
-        if class.parameters.is_empty() {
-            causes.required("parameters", "must contain at least one key/value pair");
-        }
     }
 
     fn validate_update(&self, new: &VolumeAttributesClass, old: &VolumeAttributesClass, causes: &mut Causes) {
         self.validate(new, causes);
         if new.driver_name != old.driver_name {
-            causes.immutable("driverName", &new.driver_name);
+            causes.forbidden("driverName", "updates to driverName are forbidden.");
         }
         if new.parameters != old.parameters {
-            causes.immutable("parameters", &new.parameters.keys().cloned().collect::<Vec<_>>().join(","));
+            causes.forbidden("parameters", "updates to parameters are forbidden.");
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use expect_test::expect;
-
-    use super::*;
-    use crate::registry::kind::testing::{check, check_defaults, check_updates};
-
-    #[test]
-    fn a_driver_says_what_it_needs_of_kubernetes() {
-        check_defaults(
-            &CsiDrivers,
-            "spec: {attachRequired: false}",
-            expect![[r#"
-                metadata: {}
-                spec:
-                  attachRequired: false
-                  podInfoOnMount: false
-                  volumeLifecycleModes:
-                  - Persistent
-                  storageCapacity: false
-                  fsGroupPolicy: ReadWriteOnceWithFSType
-                  requiresRepublish: false
-                  seLinuxMount: false
-            "#]],
-        );
-        check_updates(
-            &CsiDrivers,
-            "
-            spec: {attachRequired: false}
-            ---
-            spec: {attachRequired: true, podInfoOnMount: true}
-            ",
-            expect![[r#"
-                spec.attachedRequired: Invalid value: true: field is immutable
-            "#]],
-        );
-    }
-
-    #[test]
-    fn an_attachment_is_of_one_volume_to_one_node() {
-        check(
-            &VolumeAttachments,
-            "
-            spec: {attacher: example.org, nodeName: n1, source: {persistentVolumeName: one}}
-            ---
-            spec: {nodeName: n1}
-            ",
-            expect![[r#"
-                ---
-                spec.attacher: Required value
-                spec.source: Required value: must specify exactly one of inlineVolumeSpec and persistentVolumeName
-            "#]],
-        );
-    }
-
-    #[test]
-    fn a_node_has_one_id_for_each_driver() {
-        check(
-            &CsiNodes,
-            "spec: {drivers: [{name: example.org, nodeID: one}, {name: example.org}]}",
-            expect![[r#"
-                spec.drivers[1].name: Duplicate value: "example.org"
-                spec.drivers[1].nodeID: Required value
-            "#]],
-        );
     }
 }

@@ -1,24 +1,29 @@
-//! Dynamic resource allocation: defaults and validation of device classes, claims, claim templates and slices.
+//! Dynamic resource allocation: defaults and validation of device classes, claims and claim templates.
+//!
+//! Follows `pkg/apis/resource/validation`, as far as the rules of single fields do not.
+
+mod capacity;
+mod slice;
+mod status;
 
 use std::collections::BTreeSet;
 
 use expressions::devices::Selector;
 use model::validate;
 use proto::k8s::resource::v1::{
-    Device, DeviceClass, DeviceConfiguration, DeviceRequest, DeviceSelector, DeviceToleration, ResourceClaim,
-    ResourceClaimSpec, ResourceClaimTemplate, ResourceSlice, ResourceSliceSpec,
+    DeviceClass, DeviceConfiguration, DeviceRequest, DeviceSelector, DeviceToleration, ResourceClaim,
+    ResourceClaimSpec, ResourceClaimTemplate,
 };
 
-use crate::registry::{Causes, Strategy, meta};
+pub(super) use self::slice::ResourceSlices;
+use super::persistentvolumeclaim::validate_template_metadata;
+use crate::registry::{Causes, Strategy, strategy::set_defaults};
 
-const REQUESTS_MAX: usize = 32;
-const FIRST_AVAILABLE_MAX: usize = 8;
-const SELECTORS_MAX: usize = 32;
-const DEVICES_MAX: usize = 128;
-const DRIVER_BYTES_MAX: usize = 63;
+/// Longer lists and expressions are refused by the rules of their fields, and are not compiled.
+const LIST_MAX: usize = 32;
 const EXPRESSION_BYTES_MAX: usize = 10 << 10;
-const MODES: &[&str] = &["All", "ExactCount"];
-const EFFECTS: &[&str] = &["NoExecute", "NoSchedule", "None"];
+/// A driver's parameters, or what it says about a device.
+const JSON_BYTES_MAX: usize = 10 << 10;
 
 pub(super) struct DeviceClasses;
 
@@ -26,15 +31,23 @@ impl Strategy for DeviceClasses {
     type Object = DeviceClass;
 
     fn validate(&self, class: &DeviceClass, causes: &mut Causes) {
-        let spec = class.spec.clone().unwrap_or_default();
-        validate_selectors(&spec.selectors, "spec.selectors", causes);
-        for (index, config) in spec.config.iter().enumerate() {
+        let Some(spec) = &class.spec else { return };
+        validate_selectors(&spec.selectors, "spec", causes);
+        for (index, config) in short(&spec.config) {
             validate_configuration(config.device_configuration.as_ref(), &format!("spec.config[{index}]"), causes);
         }
-        if let Some(name) = spec.extended_resource_name.filter(|name| !name.contains('/')) {
-            causes.invalid("spec.extendedResourceName", &name, "must be a valid extended resource name");
+        if let Some(name) = spec.extended_resource_name.as_deref().filter(|name| !is_extended_resource(name)) {
+            causes.invalid("spec.extendedResourceName", name, "must be a valid extended resource name");
         }
     }
+}
+
+/// Follows `IsExtendedResourceName`.
+fn is_extended_resource(name: &str) -> bool {
+    name.contains('/')
+        && !name.contains("kubernetes.io/")
+        && !name.starts_with("requests.")
+        && validate::qualified_name(&format!("requests.{name}")).is_empty()
 }
 
 pub(super) struct ResourceClaims;
@@ -46,16 +59,28 @@ impl Strategy for ResourceClaims {
         default_claim(claim.spec.get_or_insert_default());
     }
 
+    fn prepare_status(&self, new: &mut ResourceClaim, old: &ResourceClaim) {
+        set_defaults(self, new);
+        status::drop_deallocated(new, old);
+    }
+
     fn validate(&self, claim: &ResourceClaim, causes: &mut Causes) {
-        validate_claim(&claim.spec.clone().unwrap_or_default(), "spec", causes);
+        validate_claim(claim.spec.as_ref(), "spec", causes);
     }
 
     fn validate_update(&self, new: &ResourceClaim, old: &ResourceClaim, causes: &mut Causes) {
+        causes.retain(|cause| !cause.field.starts_with("spec."));
         let mut old = old.clone();
-        self.set_defaults(&mut old);
+        set_defaults(self, &mut old);
         if new.spec != old.spec {
-            causes.immutable("spec", "");
+            causes.inconsistent("spec", "field is immutable");
         }
+    }
+
+    fn validate_status(&self, new: &ResourceClaim, old: &ResourceClaim, causes: &mut Causes) {
+        let mut old = old.clone();
+        set_defaults(self, &mut old);
+        status::validate(new, &old, causes);
     }
 }
 
@@ -69,396 +94,180 @@ impl Strategy for ResourceClaimTemplates {
     }
 
     fn validate(&self, template: &ResourceClaimTemplate, causes: &mut Causes) {
-        let spec = template.spec.clone().unwrap_or_default();
-        let of_claims = spec.metadata.unwrap_or_default();
-        meta::validate_labels(&of_claims.labels, "spec.metadata.labels", causes);
-        meta::validate_annotations(&of_claims.annotations, "spec.metadata.annotations", causes);
-        validate_claim(&spec.spec.unwrap_or_default(), "spec.spec", causes);
+        let Some(spec) = &template.spec else { return };
+        validate_template_metadata(spec.metadata.as_ref(), "spec.metadata", causes);
+        validate_claim(spec.spec.as_ref(), "spec.spec", causes);
     }
 
     fn validate_update(&self, new: &ResourceClaimTemplate, old: &ResourceClaimTemplate, causes: &mut Causes) {
+        self.validate(new, causes);
         let mut old = old.clone();
-        self.set_defaults(&mut old);
+        set_defaults(self, &mut old);
         if new.spec != old.spec {
-            causes.immutable("spec", "");
+            causes.inconsistent("spec", "field is immutable");
         }
     }
 }
 
 fn default_claim(spec: &mut ResourceClaimSpec) {
-    let default = |mode: &mut String, count: &mut i64, tolerations: &mut [DeviceToleration]| {
+    let default = |mode: &mut String, count: &mut i64| {
         if mode.is_empty() {
             *mode = "ExactCount".to_owned();
         }
         if mode == "ExactCount" && *count == 0 {
             *count = 1;
         }
-        for toleration in tolerations.iter_mut().filter(|toleration| toleration.operator.is_empty()) {
-            toleration.operator = "Equal".to_owned();
-        }
     };
     for request in spec.devices.iter_mut().flat_map(|devices| &mut devices.requests) {
         if let Some(exact) = &mut request.exactly {
-            default(&mut exact.allocation_mode, &mut exact.count, &mut exact.tolerations);
+            default(&mut exact.allocation_mode, &mut exact.count);
         }
         for alternative in &mut request.first_available {
-            default(&mut alternative.allocation_mode, &mut alternative.count, &mut alternative.tolerations);
+            default(&mut alternative.allocation_mode, &mut alternative.count);
         }
     }
 }
 
-fn validate_claim(spec: &ResourceClaimSpec, field: &str, causes: &mut Causes) {
-    let devices = spec.devices.clone().unwrap_or_default();
-    let field = format!("{field}.devices");
-    let requests = format!("{field}.requests");
-    if devices.requests.len() > REQUESTS_MAX {
-        causes.too_many(requests, devices.requests.len(), REQUESTS_MAX);
-        return;
-    }
-    let mut names = BTreeSet::new();
-    for (index, request) in devices.requests.iter().enumerate() {
-        let field = format!("{requests}[{index}]");
-        validate_request(request, &field, causes);
-        if !names.insert(request.name.clone()) {
-            causes.duplicate(field, &request.name);
+/// The elements of a list with their indexes; none if it is too long.
+fn short<T>(list: &[T]) -> impl Iterator<Item = (usize, &T)> {
+    list.iter().enumerate().take(if list.len() > LIST_MAX { 0 } else { LIST_MAX })
+}
+
+/// The names of a claim's requests, and of their alternatives as "request/alternative".
+struct RequestNames(BTreeSet<String>);
+
+impl RequestNames {
+    fn of(spec: Option<&ResourceClaimSpec>) -> Self {
+        let mut names = BTreeSet::new();
+        for request in spec.into_iter().flat_map(|spec| &spec.devices).flat_map(|devices| &devices.requests) {
+            names.insert(request.name.clone());
+            names.extend(short(&request.first_available).map(|(_, one)| format!("{}/{}", request.name, one.name)));
         }
-        names.extend(request.first_available.iter().map(|one| format!("{}/{}", request.name, one.name)));
+        Self(names)
     }
-    let constraints = devices
-        .constraints
-        .iter()
-        .enumerate()
-        .map(|(index, constraint)| (format!("{field}.constraints[{index}]"), &constraint.requests));
-    let configurations =
-        devices.config.iter().enumerate().map(|(index, config)| (format!("{field}.config[{index}]"), &config.requests));
-    for (field, references) in constraints.chain(configurations) {
-        for (index, name) in references.iter().enumerate().filter(|(_, name)| !names.contains(*name)) {
-            let detail = "must be the name of a request in the claim or the name of a request and a subrequest \
-                          separated by '/'";
-            causes.invalid(format!("{field}.requests[{index}]"), name, detail);
+
+    fn require(&self, name: &str, field: &str, causes: &mut Causes) {
+        if !self.0.contains(name) || name.split('/').any(|part| !validate::dns_label(part).is_empty()) {
+            let detail = "must be the name of a request in the claim or the name of a request and a subrequest separated \
+                          by '/'";
+            causes.invalid(field, name, detail);
         }
     }
-    for (index, constraint) in devices.constraints.iter().enumerate() {
-        if constraint.match_attribute.is_none() && constraint.distinct_attribute.is_none() {
-            let detail = "exactly one of \"matchAttribute\" or \"distinctAttribute\" is required, but multiple \
-                          fields are set";
-            causes.required(format!("{field}.constraints[{index}]"), detail);
+
+    fn require_all(&self, names: &[String], field: &str, causes: &mut Causes) {
+        short(names).for_each(|(index, name)| self.require(name, &format!("{field}.requests[{index}]"), causes));
+    }
+}
+
+fn validate_claim(spec: Option<&ResourceClaimSpec>, field: &str, causes: &mut Causes) {
+    let Some(devices) = spec.and_then(|spec| spec.devices.as_ref()) else { return };
+    let names = RequestNames::of(spec);
+    for (index, request) in short(&devices.requests) {
+        validate_request(request, &format!("{field}.devices.requests[{index}]"), causes);
+    }
+    for (index, constraint) in short(&devices.constraints) {
+        let field = format!("{field}.devices.constraints[{index}]");
+        names.require_all(&constraint.requests, &field, causes);
+        if constraint.match_attribute.is_some() {
+            let unchecked = format!("{field}.distinctAttribute");
+            causes.retain(|cause| cause.field != unchecked);
+        } else if constraint.distinct_attribute.is_none() {
+            let detail =
+                r#"exactly one of "matchAttribute" or "distinctAttribute" is required, but multiple fields are set"#;
+            causes.required(field, detail);
         }
     }
-    for (index, config) in devices.config.iter().enumerate() {
-        validate_configuration(config.device_configuration.as_ref(), &format!("{field}.config[{index}]"), causes);
+    for (index, config) in short(&devices.config) {
+        let field = format!("{field}.devices.config[{index}]");
+        names.require_all(&config.requests, &field, causes);
+        validate_configuration(config.device_configuration.as_ref(), &field, causes);
     }
 }
 
 fn validate_request(request: &DeviceRequest, field: &str, causes: &mut Causes) {
-    causes.invalid_each(format!("{field}.name"), &request.name, validate::dns_label(&request.name));
     match (&request.exactly, request.first_available.as_slice()) {
         (None, []) => causes.required(field, "exactly one of `exactly` or `firstAvailable` is required"),
         (Some(exact), []) => {
-            let wanted = Wanted {
-                class: &exact.device_class_name,
-                selectors: &exact.selectors,
-                mode: &exact.allocation_mode,
-                count: exact.count,
-                tolerations: &exact.tolerations,
-            };
-            validate_wanted(&wanted, &format!("{field}.exactly"), causes);
+            let field = format!("{field}.exactly");
+            validate_selectors(&exact.selectors, &field, causes);
+            validate_count(&exact.allocation_mode, exact.count, &field, causes);
+            validate_tolerations(&exact.tolerations, &field, causes);
         }
         (None, alternatives) => {
-            if alternatives.len() > FIRST_AVAILABLE_MAX {
-                causes.too_many(format!("{field}.firstAvailable"), alternatives.len(), FIRST_AVAILABLE_MAX);
-            }
-            for (index, one) in alternatives.iter().enumerate() {
+            for (index, one) in short(alternatives) {
                 let field = format!("{field}.firstAvailable[{index}]");
-                causes.invalid_each(format!("{field}.name"), &one.name, validate::dns_label(&one.name));
-                let wanted = Wanted {
-                    class: &one.device_class_name,
-                    selectors: &one.selectors,
-                    mode: &one.allocation_mode,
-                    count: one.count,
-                    tolerations: &one.tolerations,
-                };
-                validate_wanted(&wanted, &field, causes);
+                validate_selectors(&one.selectors, &field, causes);
+                validate_count(&one.allocation_mode, one.count, &field, causes);
+                validate_tolerations(&one.tolerations, &field, causes);
             }
         }
         (Some(_), _) => {
+            let unchecked = [format!("{field}.exactly"), format!("{field}.firstAvailable")];
+            causes.retain(|cause| !unchecked.iter().any(|part| cause.field.starts_with(part)));
             let detail = "exactly one of `exactly` or `firstAvailable` is required, but multiple fields are set";
             causes.invalid_json(field, "null", detail);
         }
     }
 }
 
-/// What a request and its alternatives have in common.
-struct Wanted<'a> {
-    class: &'a str,
-    selectors: &'a [DeviceSelector],
-    mode: &'a str,
-    count: i64,
-    tolerations: &'a [DeviceToleration],
+fn validate_count(mode: &str, count: i64, field: &str, causes: &mut Causes) {
+    let detail = match mode {
+        "All" if count != 0 => "must not be specified when allocationMode is 'All'",
+        "ExactCount" if count <= 0 => "must be greater than zero",
+        _ => return,
+    };
+    causes.invalid_number(format!("{field}.count"), count, detail);
 }
 
-fn validate_wanted(wanted: &Wanted<'_>, field: &str, causes: &mut Causes) {
-    if wanted.class.is_empty() {
-        causes.required(format!("{field}.deviceClassName"), "");
-    } else {
-        causes.invalid_each(format!("{field}.deviceClassName"), wanted.class, validate::dns_subdomain(wanted.class));
-    }
-    validate_selectors(wanted.selectors, &format!("{field}.selectors"), causes);
-    let count = format!("{field}.count");
-    match wanted.mode {
-        "All" if wanted.count != 0 => {
-            causes.invalid_number(count, wanted.count, "must not be specified when allocationMode is 'All'");
+fn validate_tolerations(tolerations: &[DeviceToleration], field: &str, causes: &mut Causes) {
+    for (index, DeviceToleration { operator, value, .. }) in tolerations.iter().enumerate() {
+        let field = format!("{field}.tolerations[{index}].value");
+        match operator.as_str() {
+            "Exists" if !value.is_empty() => causes.invalid(field, value, "must be empty for operator `Exists`"),
+            "Equal" => causes.invalid_each(field, value, validate::label_value(value)),
+            _ => {}
         }
-        "ExactCount" if wanted.count <= 0 => causes.invalid_number(count, wanted.count, "must be greater than zero"),
-        "All" | "ExactCount" => {}
-        other => causes.not_supported(format!("{field}.allocationMode"), other, MODES),
-    }
-    for (index, toleration) in wanted.tolerations.iter().enumerate() {
-        validate_toleration(toleration, &format!("{field}.tolerations[{index}]"), causes);
-    }
-}
-
-fn validate_toleration(toleration: &DeviceToleration, field: &str, causes: &mut Causes) {
-    if !toleration.key.is_empty() {
-        causes.invalid_each(format!("{field}.key"), &toleration.key, validate::qualified_name(&toleration.key));
-    }
-    match toleration.operator.as_str() {
-        "Exists" if !toleration.value.is_empty() => {
-            causes.invalid(format!("{field}.value"), &toleration.value, "must be empty for operator `Exists`");
-        }
-        "Equal" => {
-            causes.invalid_each(format!("{field}.value"), &toleration.value, validate::label_value(&toleration.value));
-        }
-        operator => causes.one_of(format!("{field}.operator"), operator, &["Equal", "Exists"]),
-    }
-    if !toleration.effect.is_empty() {
-        causes.one_of(format!("{field}.effect"), &toleration.effect, EFFECTS);
     }
 }
 
 fn validate_selectors(selectors: &[DeviceSelector], field: &str, causes: &mut Causes) {
-    if selectors.len() > SELECTORS_MAX {
-        causes.too_many(field, selectors.len(), SELECTORS_MAX);
-        return;
-    }
-    for (index, selector) in selectors.iter().enumerate() {
-        let field = format!("{field}[{index}].cel");
-        match &selector.cel {
-            None => causes.required(field, ""),
-            Some(cel) if cel.expression.len() > EXPRESSION_BYTES_MAX => {
-                causes.too_long(format!("{field}.expression"), EXPRESSION_BYTES_MAX);
-            }
-            Some(cel) => {
-                if let Err(error) = Selector::compile(&cel.expression) {
-                    let detail = format!("compilation failed: {error}");
-                    causes.invalid(format!("{field}.expression"), &cel.expression, detail);
-                }
-            }
+    for (index, selector) in short(selectors) {
+        if let Some(cel) = selector.cel.as_ref().filter(|cel| cel.expression.len() <= EXPRESSION_BYTES_MAX)
+            && let Err(error) = Selector::compile(&cel.expression)
+        {
+            let field = format!("{field}.selectors[{index}].cel.expression");
+            causes.invalid(field, &cel.expression, format!("compilation failed: {error}"));
         }
     }
 }
 
 fn validate_configuration(configuration: Option<&DeviceConfiguration>, field: &str, causes: &mut Causes) {
-    let Some(opaque) = configuration.and_then(|configuration| configuration.opaque.as_ref()) else {
-        causes.required(format!("{field}.opaque"), "");
-        return;
-    };
-    validate_driver(&opaque.driver, &format!("{field}.opaque.driver"), causes);
+    let Some(opaque) = configuration.and_then(|configuration| configuration.opaque.as_ref()) else { return };
     let raw = opaque.parameters.as_ref().map(|parameters| parameters.raw.as_slice()).unwrap_or_default();
+    validate_json_object(raw, &format!("{field}.opaque.parameters"), causes);
+}
+
+fn validate_json_object(raw: &[u8], field: &str, causes: &mut Causes) {
+    if raw.len() > JSON_BYTES_MAX {
+        return causes.too_long(field, JSON_BYTES_MAX);
+    }
     match serde_json::from_slice::<serde_json::Value>(raw) {
         Ok(serde_json::Value::Object(_)) => {}
-        Ok(serde_json::Value::Null) => causes.required(format!("{field}.opaque.parameters"), ""),
-        Err(_) if raw.is_empty() => causes.required(format!("{field}.opaque.parameters"), ""),
-        _ => {
-            causes.invalid(format!("{field}.opaque.parameters"), "<value omitted>", "must be a valid JSON object");
-        }
+        Ok(serde_json::Value::Null) => causes.required(field, ""),
+        Err(_) if raw.is_empty() => causes.required(field, ""),
+        _ => causes.invalid(field, "<value omitted>", "must be a valid JSON object"),
     }
 }
 
-fn validate_driver(driver: &str, field: &str, causes: &mut Causes) {
-    if driver.is_empty() {
-        causes.required(field, "");
-        return;
+fn validate_binding_conditions(success: &[String], failure: &[String], field: &str, causes: &mut Causes) {
+    for (index, condition) in short(failure).filter(|(_, condition)| success.contains(condition)) {
+        let detail = "bindingFailureConditions must not overlap with bindingConditions";
+        causes.invalid(format!("{field}.bindingFailureConditions[{index}]"), condition, detail);
     }
-    if driver.len() > DRIVER_BYTES_MAX {
-        causes.too_long(field, DRIVER_BYTES_MAX);
-    }
-    causes.invalid_each(field, driver, validate::dns_subdomain(&driver.to_lowercase()));
-}
-
-pub(super) struct ResourceSlices;
-
-impl Strategy for ResourceSlices {
-    type Object = ResourceSlice;
-
-    fn validate(&self, slice: &ResourceSlice, causes: &mut Causes) {
-        validate_slice(&slice.spec.clone().unwrap_or_default(), causes);
-    }
-
-    fn validate_update(&self, new: &ResourceSlice, old: &ResourceSlice, causes: &mut Causes) {
-        self.validate(new, causes);
-        let (new, old) = (new.spec.clone().unwrap_or_default(), old.spec.clone().unwrap_or_default());
-        let pool = |spec: &ResourceSliceSpec| spec.pool.clone().unwrap_or_default().name;
-        for (field, value, old_value) in [
-            ("spec.pool.name", pool(&new), pool(&old)),
-            ("spec.driver", new.driver, old.driver),
-            ("spec.nodeName", new.node_name.unwrap_or_default(), old.node_name.unwrap_or_default()),
-        ] {
-            if value != old_value {
-                causes.immutable(field, &value);
-            }
-        }
-    }
-}
-
-fn validate_slice(spec: &ResourceSliceSpec, causes: &mut Causes) {
-    validate_driver(&spec.driver, "spec.driver", causes);
-    let pool = spec.pool.clone().unwrap_or_default();
-    if pool.name.is_empty() {
-        causes.required("spec.pool.name", "");
-    }
-    for part in pool.name.split('/').filter(|_| !pool.name.is_empty()) {
-        causes.invalid_each("spec.pool.name", part, validate::dns_subdomain(part));
-    }
-    if pool.resource_slice_count <= 0 {
-        causes.invalid_number("spec.pool.resourceSliceCount", pool.resource_slice_count, "must be greater than zero");
-    }
-    if pool.generation < 0 {
-        causes.invalid_number("spec.pool.generation", pool.generation, "must be greater than or equal to zero");
-    }
-    validate_nodes(spec, causes);
-    if !spec.shared_counters.is_empty() && !spec.devices.is_empty() {
-        causes.invalid("spec", "", "only one of `sharedCounters` or `devices` is allowed");
-    }
-    if spec.devices.len() > DEVICES_MAX {
-        causes.too_many("spec.devices", spec.devices.len(), DEVICES_MAX);
-        return;
-    }
-    let mut names = BTreeSet::new();
-    for (index, device) in spec.devices.iter().enumerate() {
-        let field = format!("spec.devices[{index}]");
-        validate_device(device, &field, causes);
-        if !names.insert(&device.name) {
-            causes.duplicate(field, &device.name);
-        }
-    }
-}
-
-fn validate_device(device: &Device, field: &str, causes: &mut Causes) {
-    causes.invalid_each(format!("{field}.name"), &device.name, validate::dns_label(&device.name));
-    for (index, taint) in device.taints.iter().enumerate() {
-        let field = format!("{field}.taints[{index}]");
-        causes.invalid_each(format!("{field}.key"), &taint.key, validate::qualified_name(&taint.key));
-        causes.invalid_each(format!("{field}.value"), &taint.value, validate::label_value(&taint.value));
-        causes.one_of(format!("{field}.effect"), &taint.effect, EFFECTS);
-    }
-}
-
-/// The nodes that reach a slice's devices are named in one way.
-fn validate_nodes(spec: &ResourceSliceSpec, causes: &mut Causes) {
-    let detail = "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is required";
-    let ways = [
-        ("`nodeName`", spec.node_name.as_ref().is_some_and(|name| !name.is_empty())),
-        ("`nodeSelector`", spec.node_selector.is_some()),
-        ("`allNodes`", spec.all_nodes == Some(true)),
-        ("`perDeviceNodeSelection`", spec.per_device_node_selection == Some(true)),
-    ];
-    let set: Vec<&str> = ways.iter().filter(|(_, is_set)| *is_set).map(|(name, _)| *name).collect();
-    match set.as_slice() {
-        [] => causes.required("spec", detail),
-        [_] => {}
-        several => {
-            let shown = format!("{{{}}}", several.join(", "));
-            causes.invalid("spec", &shown, format!("{detail}, but multiple fields are set"));
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use expect_test::expect;
-
-    use super::*;
-    use crate::registry::kind::testing::{check, check_updates, objects};
-
-    #[test]
-    fn a_claim_requests_devices_of_a_class() {
-        let claim = "spec: {devices: {requests: [{name: a, exactly: {deviceClassName: gpu}}]}}";
-        let stored = objects(&ResourceClaims, claim).remove(0).spec.unwrap().devices.unwrap();
-        let exact = stored.requests[0].exactly.clone().unwrap();
-        assert_eq!((exact.allocation_mode.as_str(), exact.count), ("ExactCount", 1));
-        check(&ResourceClaims, claim, expect![""]);
-        check(
-            &ResourceClaims,
-            "
-            spec:
-              devices:
-                requests:
-                - {name: a}
-                - {name: a, exactly: {allocationMode: All, count: 2, selectors: [{}], tolerations: [{operator: Is}]}}
-                - {name: c, exactly: {deviceClassName: gpu, selectors: [{cel: {expression: device.driver}}]}}
-                constraints: [{requests: [b]}]
-                config: [{opaque: {driver: x.example.com, parameters: {a: b}}}, {}]
-            ",
-            expect![[r#"
-                spec.devices.requests[0]: Required value: exactly one of `exactly` or `firstAvailable` is required
-                spec.devices.requests[1].exactly.deviceClassName: Required value
-                spec.devices.requests[1].exactly.selectors[0].cel: Required value
-                spec.devices.requests[1].exactly.count: Invalid value: 2: must not be specified when allocationMode is 'All'
-                spec.devices.requests[1].exactly.tolerations[0].operator: Unsupported value: "Is": supported values: "Equal", "Exists"
-                spec.devices.requests[1]: Duplicate value: "a"
-                spec.devices.requests[2].exactly.selectors[0].cel.expression: Invalid value: "device.driver": compilation failed: must evaluate to bool or the unknown type, not string
-                spec.devices.constraints[0].requests[0]: Invalid value: "b": must be the name of a request in the claim or the name of a request and a subrequest separated by '/'
-                spec.devices.constraints[0]: Required value: exactly one of "matchAttribute" or "distinctAttribute" is required, but multiple fields are set
-                spec.devices.config[1].opaque: Required value
-            "#]],
-        );
-        check_updates(
-            &ResourceClaims,
-            &format!("{claim}\n---\nspec: {{}}"),
-            expect![[r#"
-            spec: Invalid value: "": field is immutable
-        "#]],
-        );
-    }
-
-    #[test]
-    fn a_toleration_compares_values_unless_it_says_otherwise() {
-        let claim = "
-            spec:
-              devices:
-                requests:
-                - {name: a, exactly: {deviceClassName: gpu, tolerations: [{key: old}]}}
-                - name: b
-                  firstAvailable:
-                  - {name: c, deviceClassName: gpu, tolerations: [{key: old, operator: Exists}, {key: old}]}
-        ";
-        let requests = objects(&ResourceClaims, claim).remove(0).spec.unwrap().devices.unwrap().requests;
-        let exact = requests.iter().flat_map(|request| &request.exactly).flat_map(|one| &one.tolerations);
-        let others = requests.iter().flat_map(|request| &request.first_available).flat_map(|one| &one.tolerations);
-        let operators: Vec<&str> = exact.chain(others).map(|toleration| toleration.operator.as_str()).collect();
-        assert_eq!(operators, ["Equal", "Exists", "Equal"]);
-        check(&ResourceClaims, claim, expect![""]);
-    }
-
-    #[test]
-    fn a_slice_names_its_nodes_in_one_way() {
-        check(
-            &ResourceSlices,
-            "
-            spec: {driver: x.example.com, nodeName: n1, pool: {name: n1, resourceSliceCount: 1}, devices: [{name: gpu-0}]}
-            ---
-            spec: {allNodes: true, nodeName: n1, pool: {}, devices: [{name: a, taints: [{key: a}]}, {name: a}]}
-            ",
-            expect![[r#"
-                ---
-                spec.driver: Required value
-                spec.pool.name: Required value
-                spec.pool.resourceSliceCount: Invalid value: 0: must be greater than zero
-                spec: Invalid value: "{`nodeName`, `allNodes`}": exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is required, but multiple fields are set
-                spec.devices[0].taints[0].effect: Required value
-                spec.devices[1]: Duplicate value: "a"
-            "#]],
-        );
-    }
+    let (missing, given) = match (success.is_empty(), failure.is_empty()) {
+        (true, false) => ("bindingConditions", "bindingFailureConditions"),
+        (false, true) => ("bindingFailureConditions", "bindingConditions"),
+        _ => return,
+    };
+    causes.invalid_json(format!("{field}.{missing}"), "null", format!("{missing} are required to use {given}"));
 }

@@ -1,25 +1,52 @@
 //! PersistentVolumes: what they are made of stays; claim, size and policies may change.
 
+pub(super) mod cloud;
+pub(super) mod source;
+
 use model::{
+    pod::defaults::round_up,
     validate,
-    volume::{FILESYSTEM, STORAGE},
+    volume::{CLASS_ANNOTATION, FILESYSTEM, STORAGE},
 };
 use prost::Message;
-use proto::k8s::{
-    core::v1::{PersistentVolume, PersistentVolumeSource, PersistentVolumeSpec, VolumeNodeAffinity},
-    meta::v1::Time,
+use proto::{
+    Kind,
+    k8s::{
+        core::v1::{
+            CsiPersistentVolumeSource, PersistentVolume, PersistentVolumeSource, PersistentVolumeSpec,
+            VolumeNodeAffinity,
+        },
+        meta::v1::Time,
+    },
 };
 
 use super::{
-    persistentvolumeclaim::{VOLUME_MODES, validate_access_modes, validate_positive},
-    pod::{fields_set, has_parent_reference, validate_nfs, validate_node_selector},
+    persistentvolumeclaim::{CLASS_ANNOTATION_WARNING, VOLUME_MODES, validate_access_modes, validate_positive},
+    pod::validate_node_selector,
 };
-use crate::registry::{Causes, Strategy};
+use crate::registry::{Causes, Strategy, deprecated_labels, strategy::set_defaults};
 
 const RECLAIM_POLICIES: &[&str] = &["Delete", "Recycle", "Retain"];
 const PENDING: &str = "Pending";
-/// Name of a CSI driver.
-const DRIVER_BYTES_MAX: usize = 63;
+const MOUNT_OPTIONS_ANNOTATION: &str = "volume.beta.kubernetes.io/mount-options";
+/// Of several sources, the first one here counts.
+#[rustfmt::skip]
+const SOURCES: &[&str] = &[
+    "hostPath", "gcePersistentDisk", "awsElasticBlockStore", "glusterfs", "flocker", "nfs", "rbd", "quobyte", "cephfs", "iscsi",
+    "cinder", "fc", "flexVolume", "azureFile", "vsphereVolume", "photonPersistentDisk", "portworxVolume", "azureDisk", "scaleIO",
+    "local", "storageos", "csi",
+];
+/// The sources that do not take [`MOUNT_OPTIONS_ANNOTATION`].
+const WITHOUT_MOUNT_OPTIONS: &[&str] =
+    &["hostPath", "flocker", "fc", "flexVolume", "portworxVolume", "scaleIO", "local", "storageos", "csi"];
+/// Labels of nodes that a volume's affinity may change from and to.
+const RENAMED_LABELS: &[(&str, &str)] = &[
+    ("failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone"),
+    ("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"),
+    ("beta.kubernetes.io/os", "kubernetes.io/os"),
+    ("beta.kubernetes.io/arch", "kubernetes.io/arch"),
+    ("beta.kubernetes.io/instance-type", "node.kubernetes.io/instance-type"),
+];
 
 pub(super) struct PersistentVolumes;
 
@@ -32,9 +59,8 @@ impl Strategy for PersistentVolumes {
             spec.persistent_volume_reclaim_policy = "Retain".to_owned();
         }
         spec.volume_mode.get_or_insert_with(|| FILESYSTEM.to_owned());
-        if volume.status.as_ref().is_none_or(|status| status.phase.is_empty()) {
-            volume.status.get_or_insert_default().phase = PENDING.to_owned();
-        }
+        default_spec(spec);
+        default_phase(volume);
     }
 
     fn prepare_create(&self, volume: &mut PersistentVolume, now: Time) {
@@ -42,188 +68,238 @@ impl Strategy for PersistentVolumes {
         (status.phase, status.last_phase_transition_time) = (PENDING.to_owned(), Some(now));
     }
 
-    fn prepare_status(&self, new: &mut PersistentVolume, old: &PersistentVolume) {
+    fn prepare_status(&self, new: &mut PersistentVolume, _old: &PersistentVolume) {
+        default_phase(new);
+    }
+
+    fn set_times(&self, new: &mut PersistentVolume, old: &PersistentVolume, now: Time) {
         let (Some(new), Some(old)) = (&mut new.status, &old.status) else { return };
-        if new.phase == old.phase {
-            new.last_phase_transition_time = new.last_phase_transition_time.or(old.last_phase_transition_time);
-        }
+        let (sent, stored) = (new.last_phase_transition_time, old.last_phase_transition_time);
+        new.last_phase_transition_time =
+            if new.phase == old.phase { sent.or(stored) } else { sent.filter(|_| sent != stored).or(Some(now)) };
     }
 
     fn validate(&self, volume: &PersistentVolume, causes: &mut Causes) {
-        validate_spec(&volume.spec.clone().unwrap_or_default(), causes);
+        let spec = volume.spec.clone().unwrap_or_default();
+        validate_spec(&spec, causes);
+        let sources = validate_source(&spec, &volume.meta().name, "spec", causes);
+        if sources.first() == Some(&"local") && spec.node_affinity.is_none() {
+            causes.required("spec.nodeAffinity", "Local volume requires node affinity");
+        }
+        if volume.meta().annotations.contains_key(MOUNT_OPTIONS_ANNOTATION)
+            && sources.iter().all(|source| WITHOUT_MOUNT_OPTIONS.contains(source))
+        {
+            let detail = "may not specify mount options for this volume type";
+            causes.forbidden(format!("metadata.annotations.{MOUNT_OPTIONS_ANNOTATION}"), detail);
+        }
     }
 
+    /// Follows `ValidatePersistentVolumeUpdate`.
     fn validate_update(&self, new: &PersistentVolume, old: &PersistentVolume, causes: &mut Causes) {
         self.validate(new, causes);
         // An earlier version may have stored it without defaults.
         let mut old = old.clone();
-        self.set_defaults(&mut old);
-        let (new, old) = (new.spec.clone().unwrap_or_default(), old.spec.unwrap_or_default());
+        set_defaults(self, &mut old);
+        let (new, mut old) = (new.spec.clone().unwrap_or_default(), old.spec.unwrap_or_default());
+        let stored = old.persistent_volume_source.as_mut().and_then(|source| source.csi.as_mut());
+        if let Some((stored, sent)) = stored.zip(csi(&new))
+            && stored.controller_expand_secret_ref.is_none()
+        {
+            stored.controller_expand_secret_ref.clone_from(&sent.controller_expand_secret_ref);
+        }
         if new.persistent_volume_source != old.persistent_volume_source {
             let detail = "spec.persistentvolumesource is immutable after creation";
             causes.forbidden("spec.persistentvolumesource", detail);
         }
         if new.volume_mode != old.volume_mode {
-            causes.immutable("volumeMode", &new.volume_mode.unwrap_or_default());
+            causes.immutable("volumeMode", new.volume_mode.as_deref().unwrap_or_default());
         }
-        if old.node_affinity.is_some() && new.node_affinity != old.node_affinity {
-            causes.immutable("nodeAffinity", "");
+        if old.node_affinity.is_some_and(|old| !is_same_affinity(new.node_affinity.as_ref(), old)) {
+            causes.inconsistent("nodeAffinity", "field is immutable, except for updating from beta label to GA");
         }
+        if old.volume_attributes_class_name.is_some() && new.volume_attributes_class_name.is_none() {
+            causes.forbidden("spec.volumeAttributesClassName", "update from non-nil value to nil is forbidden");
+        }
+    }
+
+    /// Follows `GetWarningsForPersistentVolume`.
+    fn warnings(&self, volume: &PersistentVolume, _old: Option<&PersistentVolume>) -> Vec<String> {
+        let Some(spec) = &volume.spec else { return Vec::new() };
+        let (has, sources) = (|key| volume.meta().annotations.contains_key(key), sources(spec));
+        let mut warnings = Vec::from_iter(has(CLASS_ANNOTATION).then(|| CLASS_ANNOTATION_WARNING.to_owned()));
+        if has(MOUNT_OPTIONS_ANNOTATION) {
+            let advice = r#"deprecated since v1.31; use "mountOptions" attribute instead"#;
+            warnings.push(format!("metadata.annotations[{MOUNT_OPTIONS_ANNOTATION}]: {advice}"));
+        }
+        if spec.persistent_volume_reclaim_policy == "Recycle" {
+            let advice = "The Recycle reclaim policy is deprecated. Instead, the recommended approach is to use dynamic \
+                          provisioning.";
+            warnings.push(format!("spec.persistentVolumeReclaimPolicy: {advice}"));
+        }
+        let required = spec.node_affinity.iter().flat_map(|affinity| &affinity.required);
+        for (index, term) in required.flat_map(|selector| &selector.node_selector_terms).enumerate() {
+            let field = format!("spec.nodeAffinity.required.nodeSelectorTerms[{index}]");
+            warnings.extend(deprecated_labels::of_term(term, &field));
+        }
+        warnings.extend(sources.into_iter().filter_map(|source| {
+            let (name, deprecated, removed) = match source {
+                "cephfs" | "rbd" => (source, 28, 31),
+                "photonPersistentDisk" => (source, 11, 16),
+                "scaleIO" => (source, 16, 22),
+                "storageos" => ("storageOS", 22, 25),
+                "glusterfs" => (source, 25, 26),
+                _ => return None,
+            };
+            Some(format!("spec.{name}: deprecated in v1.{deprecated}, non-functional in v1.{removed}+"))
+        }));
+        warnings
     }
 }
 
-fn validate_spec(spec: &PersistentVolumeSpec, causes: &mut Causes) {
-    if spec.access_modes.is_empty() {
-        causes.required("spec.accessModes", "");
+fn default_phase(volume: &mut PersistentVolume) {
+    if volume.status.as_ref().is_none_or(|status| status.phase.is_empty()) {
+        volume.status.get_or_insert_default().phase = PENDING.to_owned();
     }
+}
+
+/// The defaults that the spec in a VolumeAttachment gets, too.
+pub(super) fn default_spec(spec: &mut PersistentVolumeSpec) {
+    round_up(&mut spec.capacity);
+    let Some(source) = &mut spec.persistent_volume_source else { return };
+    if let Some(path) = &mut source.host_path {
+        path.r#type.get_or_insert_default();
+    }
+    if let Some(disk) = &mut source.azure_disk {
+        disk.caching_mode.get_or_insert_with(|| "ReadWrite".to_owned());
+        disk.fs_type.get_or_insert_with(|| "ext4".to_owned());
+        disk.kind.get_or_insert_with(|| "Shared".to_owned());
+        disk.read_only.get_or_insert_default();
+    }
+}
+
+fn csi(spec: &PersistentVolumeSpec) -> Option<&CsiPersistentVolumeSource> {
+    spec.persistent_volume_source.as_ref()?.csi.as_ref()
+}
+
+fn sources(spec: &PersistentVolumeSpec) -> Vec<&'static str> {
+    let encoded = spec.persistent_volume_source.as_ref().map(Message::encode_to_vec).unwrap_or_default();
+    source::sources("k8s.api.core.v1.PersistentVolumeSource", &encoded, SOURCES)
+}
+
+fn is_same_affinity(new: Option<&VolumeNodeAffinity>, mut old: VolumeNodeAffinity) -> bool {
+    let Some(new) = new else { return false };
+    let sent = new.required.iter().flat_map(|selector| &selector.node_selector_terms);
+    let stored = old.required.iter_mut().flat_map(|selector| &mut selector.node_selector_terms);
+    let stored = stored.flat_map(|term| &mut term.match_expressions);
+    for (stored, sent) in stored.zip(sent.flat_map(|term| &term.match_expressions)) {
+        if RENAMED_LABELS.iter().any(|(from, to)| stored.key == *from && sent.key == *to) {
+            stored.key.clone_from(&sent.key);
+        }
+    }
+    *new == old
+}
+
+/// Follows `ValidatePersistentVolumeSpec`.
+fn validate_spec(spec: &PersistentVolumeSpec, causes: &mut Causes) {
     validate_access_modes(&spec.access_modes, "spec", causes);
     if spec.capacity.is_empty() {
         causes.required("spec.capacity", "");
     }
-    for name in spec.capacity.keys().filter(|name| *name != STORAGE) {
-        causes.not_supported("spec.capacity", name, &[STORAGE]);
+    if !spec.capacity.keys().eq([STORAGE]) {
+        let names: Vec<&String> = spec.capacity.keys().collect();
+        causes.not_supported_json("spec.capacity", serde_json::json!(names), &[STORAGE]);
     }
     for (name, quantity) in &spec.capacity {
         validate_positive(quantity, &format!("spec.capacity[{name}]"), causes);
     }
     let policy = spec.persistent_volume_reclaim_policy.as_str();
     causes.one_of("spec.persistentVolumeReclaimPolicy", policy, RECLAIM_POLICIES);
-    if let Some(VolumeNodeAffinity { required }) = &spec.node_affinity {
-        match required {
-            Some(required) => validate_node_selector(required, "spec.nodeAffinity.required", causes),
-            None => causes.required("spec.nodeAffinity.required", "must specify required node constraints"),
-        }
+    if let Some(required) = spec.node_affinity.as_ref().and_then(|affinity| affinity.required.as_ref()) {
+        validate_node_selector(required, "spec.nodeAffinity.required", causes);
     }
-    let source = spec.persistent_volume_source.clone().unwrap_or_default();
-    validate_source(&source, causes);
-    if source.local.is_some() && spec.node_affinity.is_none() {
-        causes.required("spec.nodeAffinity", "Local volume requires node affinity");
-    }
-    let is_root =
-        source.host_path.is_some_and(|source| !source.path.is_empty() && source.path.trim_matches('/').is_empty());
-    if is_root && policy == "Recycle" {
+    let path = spec.persistent_volume_source.as_ref().and_then(|source| source.host_path.as_ref());
+    let is_root = |path: &str| path.starts_with('/') && path.split('/').all(|step| matches!(step, "" | "." | ".."));
+    if policy == "Recycle" && path.is_some_and(|source| is_root(&source.path)) {
         causes.forbidden("spec.persistentVolumeReclaimPolicy", "may not be 'recycle' for a hostPath mount of '/'");
     }
     if !spec.storage_class_name.is_empty() {
         let problems = validate::dns_subdomain(&spec.storage_class_name);
         causes.invalid_each("spec.storageClassName", &spec.storage_class_name, problems);
     }
-    if let Some(mode) = &spec.volume_mode {
-        causes.one_of("spec.volumeMode", mode, VOLUME_MODES);
+    if let Some(mode) = spec.volume_mode.as_deref().filter(|mode| !VOLUME_MODES.contains(mode)) {
+        causes.not_supported("spec.volumeMode", mode, VOLUME_MODES);
     }
-    match spec.volume_attributes_class_name.as_deref() {
-        None => {}
-        Some("") => causes.required("spec.volumeAttributesClassName", "an empty string is disallowed"),
-        Some(_) if source.csi.is_none() => {
-            causes.required("spec.csi", "has to be specified when using volumeAttributesClassName");
-        }
-        Some(class) => {
-            causes.invalid_each("spec.volumeAttributesClassName", class, validate::dns_subdomain(class));
-        }
+    let Some(class) = &spec.volume_attributes_class_name else { return };
+    if class.is_empty() {
+        causes.required("spec.volumeAttributesClassName", "an empty string is disallowed");
+    } else {
+        causes.invalid_each("spec.volumeAttributesClassName", class, validate::dns_subdomain(class));
+    }
+    if csi(spec).is_none() {
+        causes.required("spec.csi", "has to be specified when using volumeAttributesClassName");
     }
 }
 
-fn validate_source(source: &PersistentVolumeSource, causes: &mut Causes) {
-    match fields_set(&source.encode_to_vec()) {
-        0 => causes.required("spec", "must specify a volume type"),
-        1 => {}
-        _ => causes.forbidden("spec", "may not specify more than 1 volume type"),
-    }
-    if let Some(source) = &source.host_path {
-        validate_path(&source.path, "spec.hostPath.path", causes);
-    }
-    if let Some(source) = &source.local {
-        validate_path(&source.path, "spec.local.path", causes);
-    }
-    if let Some(source) = &source.nfs {
-        validate_nfs(source, "spec.nfs", causes);
-    }
-    if let Some(source) = &source.csi {
-        validate_driver_name(&source.driver, "spec.csi.driver", causes);
-        if source.volume_handle.is_empty() {
-            causes.required("spec.csi.volumeHandle", "");
+/// The spec in a VolumeAttachment, which stands for a volume in a pod's spec.
+pub(super) fn validate_inline_spec(spec: &PersistentVolumeSpec, field: &str, causes: &mut Causes) {
+    let affinity = format!("{field}.nodeAffinity");
+    causes.retain(|cause| !source::is_below(&cause.field, &affinity));
+    for (name, is_set) in [
+        ("claimRef", spec.claim_ref.is_some()),
+        ("capacity", !spec.capacity.is_empty()),
+        ("nodeAffinity", spec.node_affinity.is_some()),
+        ("storageClassName", !spec.storage_class_name.is_empty()),
+    ] {
+        if is_set {
+            causes.forbidden(format!("{field}.{name}"), "may not be specified in the context of inline volumes");
         }
     }
-}
-
-fn validate_path(path: &str, field: &str, causes: &mut Causes) {
-    if path.is_empty() {
-        causes.required(field, "");
-    } else if has_parent_reference(path) {
-        causes.invalid(field, path, "must not contain '..'");
+    if csi(spec).is_none() {
+        causes.required(format!("{field}.csi"), "has to be specified in the context of inline volumes");
+    }
+    validate_access_modes(&spec.access_modes, field, causes);
+    if !matches!(spec.persistent_volume_reclaim_policy.as_str(), "" | "Retain") {
+        let detail = "may only be Retain in the context of inline volumes";
+        causes.forbidden(format!("{field}.persistentVolumeReclaimPolicy"), detail);
+    }
+    if spec.volume_mode.as_deref().is_some_and(|mode| mode != FILESYSTEM) {
+        let detail = "may not specify volumeMode other than Filesystem in the context of inline volumes";
+        causes.forbidden(format!("{field}.volumeMode"), detail);
+    }
+    if validate_source(spec, "", field, causes).first() == Some(&"local") {
+        causes.required(affinity, "Local volume requires node affinity");
     }
 }
 
-pub(super) fn validate_driver_name(name: &str, field: &str, causes: &mut Causes) {
-    if name.is_empty() {
-        return causes.required(field, "");
-    }
-    if name.len() > DRIVER_BYTES_MAX {
-        causes.too_long(field, DRIVER_BYTES_MAX);
-    }
-    causes.invalid_each(field, name, validate::dns_subdomain(&name.to_lowercase()));
+/// Returns the sources that the spec has.
+fn validate_source(spec: &PersistentVolumeSpec, name: &str, field: &str, causes: &mut Causes) -> Vec<&'static str> {
+    let none = PersistentVolumeSource::default();
+    let source = spec.persistent_volume_source.as_ref().unwrap_or(&none);
+    source::validate_nfs(source.nfs.as_ref(), field, causes);
+    cloud::validate(source, name, field, causes);
+    source.csi.iter().for_each(|csi| validate_secrets(csi, field, causes));
+    let mut sources = sources(spec);
+    // Kubernetes takes a flexVolume beside another source.
+    let first = sources.first().copied();
+    sources.retain(|source| *source != "flexVolume" || first == Some(*source));
+    source::require_one(&sources, field, causes);
+    sources
 }
 
-#[cfg(test)]
-mod tests {
-    use expect_test::expect;
-
-    use super::*;
-    use crate::registry::kind::testing::{check, check_updates};
-
-    #[test]
-    fn mistakes_in_a_volume_are_named_all_at_once() {
-        check(
-            &PersistentVolumes,
-            "
-            spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], hostPath: {path: /srv}}
-            ---
-            spec: {persistentVolumeReclaimPolicy: Keep}
-            ---
-            spec:
-              capacity: {storage: 1Gi, cpu: 1}
-              accessModes: [ReadWriteOnce]
-              local: {path: ../up}
-              nfs: {path: data}
-            ",
-            expect![[r#"
-                ---
-                spec.accessModes: Required value
-                spec.capacity: Required value
-                spec.persistentVolumeReclaimPolicy: Unsupported value: "Keep": supported values: "Delete", "Recycle", "Retain"
-                spec: Required value: must specify a volume type
-                ---
-                spec.capacity: Unsupported value: "cpu": supported values: "storage"
-                spec: Forbidden: may not specify more than 1 volume type
-                spec.local.path: Invalid value: "../up": must not contain '..'
-                spec.nfs.server: Required value
-                spec.nfs.path: Invalid value: "data": must be an absolute path
-                spec.nodeAffinity: Required value: Local volume requires node affinity
-            "#]],
-        );
-    }
-
-    #[test]
-    fn a_volume_keeps_its_source() {
-        check_updates(
-            &PersistentVolumes,
-            "
-            spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], hostPath: {path: /srv}}
-            ---
-            spec:
-              capacity: {storage: 2Gi}
-              accessModes: [ReadWriteMany]
-              hostPath: {path: /srv}
-              persistentVolumeReclaimPolicy: Delete
-              claimRef: {namespace: default, name: data}
-            ---
-            spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], hostPath: {path: /mnt}, volumeMode: Block}
-            ",
-            expect![[r#"
-                ---
-                spec.persistentvolumesource: Forbidden: spec.persistentvolumesource is immutable after creation
-                volumeMode: Invalid value: "Block": field is immutable
-            "#]],
-        );
+fn validate_secrets(csi: &CsiPersistentVolumeSource, field: &str, causes: &mut Causes) {
+    for (name, secret) in [
+        ("controllerPublishSecretRef", &csi.controller_publish_secret_ref),
+        ("controllerExpandSecretRef", &csi.controller_expand_secret_ref),
+        ("nodePublishSecretRef", &csi.node_publish_secret_ref),
+        ("nodeExpandSecretRef", &csi.node_expand_secret_ref),
+    ] {
+        let Some(secret) = secret else { continue };
+        for (part, value, problems) in [
+            ("name", &secret.name, validate::dns_subdomain(&secret.name)),
+            ("namespace", &secret.namespace, validate::dns_label(&secret.namespace)),
+        ] {
+            let field = format!("{field}.csi.{name}.{part}");
+            if value.is_empty() { causes.required(field, "") } else { causes.invalid_each(field, value, problems) }
+        }
     }
 }

@@ -1,6 +1,6 @@
-//! Validation of volumes.
+//! Validation of a pod's volumes. Follows `ValidateVolumes`, as far as the rules of single fields do not.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::validate;
 use prost::{
@@ -9,207 +9,148 @@ use prost::{
 };
 use proto::{
     k8s::core::v1::{
-        Container, DownwardApiVolumeFile, KeyToPath, LocalObjectReference, NfsVolumeSource,
-        ServiceAccountTokenProjection, Volume, VolumeProjection, VolumeSource,
+        Container, CsiVolumeSource, DownwardApiVolumeFile, LocalObjectReference, ProjectedVolumeSource, Volume,
+        VolumeProjection, VolumeSource,
     },
     quantity,
 };
 
 use super::container::{validate_field, validate_resource};
-use crate::registry::{Causes, kind::persistentvolumeclaim::validate_claim_spec};
+pub(in crate::registry::kind) use crate::registry::kind::persistentvolume::source::validate_nfs;
+use crate::registry::{
+    Causes,
+    field_rules::unreserved_path,
+    kind::{
+        persistentvolume::{
+            cloud,
+            source::{is_below, require_one, sources, validate_token_seconds},
+        },
+        persistentvolumeclaim::{validate_claim_spec, validate_template_metadata},
+    },
+};
 
-const MEDIA: &[&str] = &["", "Memory"];
-const HOST_PATH_TYPES: &[&str] =
-    &["", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket"];
+/// Of several sources, the first one here counts.
+#[rustfmt::skip]
+const SOURCES: &[&str] = &[
+    "emptyDir", "hostPath", "gitRepo", "gcePersistentDisk", "awsElasticBlockStore", "secret", "nfs", "iscsi", "glusterfs", "flocker",
+    "persistentVolumeClaim", "rbd", "cinder", "cephfs", "quobyte", "downwardAPI", "fc", "flexVolume", "configMap", "azureFile",
+    "vsphereVolume", "photonPersistentDisk", "portworxVolume", "azureDisk", "storageos", "projected", "scaleIO", "csi", "ephemeral",
+    "image",
+];
 /// Pod fields for files (downward API).
 const FILE_FIELDS: &[&str] =
     &["metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid"];
-/// rwxrwxrwx
-const MODE_MAX: i32 = 0o777;
-/// Shortest lifetime of a service account token, as in Kubernetes.
-const TOKEN_SECONDS_MIN: i64 = 600;
-const TOKEN_SECONDS_MAX: i64 = 1 << 32;
 
 /// Validates the volumes, and returns their names.
 pub(super) fn validate<'a>(volumes: &'a [Volume], field: &str, causes: &mut Causes) -> BTreeSet<&'a str> {
-    let mut names = BTreeSet::new();
+    let (mut names, none) = (BTreeMap::<&str, String>::new(), VolumeSource::default());
     for (index, volume) in volumes.iter().enumerate() {
         let field = format!("{field}[{index}]");
-        if volume.name.is_empty() {
-            causes.required(format!("{field}.name"), "");
-        } else {
-            causes.invalid_each(format!("{field}.name"), &volume.name, validate::dns_label(&volume.name));
-        }
-        if !names.insert(volume.name.as_str()) {
+        let source = volume.volume_source.as_ref().unwrap_or(&none);
+        validate_source(source, &field, causes);
+        cloud::validate_of_pod(source, &volume.name, &field, causes);
+        require_one(&sources("k8s.api.core.v1.VolumeSource", &source.encode_to_vec(), SOURCES), &field, causes);
+        // An invalid volume does not take its name.
+        if names
+            .get(volume.name.as_str())
+            .is_some_and(|first| !causes.iter().any(|cause| is_below(&cause.field, first)))
+        {
             causes.duplicate(format!("{field}.name"), &volume.name);
-        }
-        match &volume.volume_source {
-            Some(source) => validate_source(source, &field, causes),
-            None => validate_source(&VolumeSource::default(), &field, causes),
+        } else {
+            names.insert(&volume.name, field);
         }
     }
-    names
+    names.into_keys().collect()
 }
 
 fn validate_source(source: &VolumeSource, field: &str, causes: &mut Causes) {
-    match fields_set(&source.encode_to_vec()) {
-        0 => causes.required(field, "must specify a volume type"),
-        1 => {}
-        _ => causes.forbidden(field, "may not specify more than 1 volume type"),
+    let limit = source.empty_dir.as_ref().and_then(|directory| directory.size_limit.as_ref());
+    if limit.is_some_and(|limit| quantity::parse(&limit.string).is_ok_and(|limit| limit.is_negative())) {
+        causes.forbidden(format!("{field}.emptyDir.sizeLimit"), "SizeLimit field must be a valid resource quantity");
     }
-    if let Some(path) = &source.host_path {
-        let field = format!("{field}.hostPath");
-        if path.path.is_empty() {
-            causes.required(format!("{field}.path"), "");
-        } else if has_parent_reference(&path.path) {
-            causes.invalid(format!("{field}.path"), &path.path, "must not contain '..'");
-        }
-        let kind = path.r#type.as_deref().unwrap_or_default();
-        if !HOST_PATH_TYPES.contains(&kind) {
-            causes.not_supported(format!("{field}.type"), kind, HOST_PATH_TYPES);
-        }
-    }
-    if let Some(directory) = &source.empty_dir {
-        if !MEDIA.contains(&directory.medium.as_str()) && !directory.medium.starts_with("HugePages") {
-            causes.not_supported(format!("{field}.emptyDir.medium"), &directory.medium, MEDIA);
-        }
-        let limit = directory.size_limit.as_ref().map(|limit| limit.string.as_str()).unwrap_or("0");
-        if quantity::parse(limit).is_ok_and(|limit| limit.is_negative()) {
-            let detail = "SizeLimit field must be a valid resource quantity";
-            causes.invalid(format!("{field}.emptyDir.sizeLimit"), limit, detail);
-        }
-    }
-    if let Some(nfs) = &source.nfs {
-        validate_nfs(nfs, &format!("{field}.nfs"), causes);
-    }
-    if let Some(secret) = &source.secret {
-        let field = format!("{field}.secret");
-        if secret.secret_name.is_empty() {
-            causes.required(format!("{field}.secretName"), "");
-        }
-        validate_mode(secret.default_mode, &format!("{field}.defaultMode"), causes);
-        validate_items(&secret.items, &field, causes);
-    }
+    validate_nfs(source.nfs.as_ref(), field, causes);
     if let Some(map) = &source.config_map {
-        let field = format!("{field}.configMap");
-        require_name(map.local_object_reference.as_ref(), &field, causes);
-        validate_mode(map.default_mode, &format!("{field}.defaultMode"), causes);
-        validate_items(&map.items, &field, causes);
+        require_name(map.local_object_reference.as_ref(), &format!("{field}.configMap"), causes);
     }
     if let Some(fields) = &source.downward_api {
-        let field = format!("{field}.downwardAPI");
-        validate_mode(fields.default_mode, &format!("{field}.defaultMode"), causes);
-        validate_files(&fields.items, &field, causes);
-    }
-    if let Some(projected) = &source.projected {
-        let field = format!("{field}.projected");
-        validate_mode(projected.default_mode, &format!("{field}.defaultMode"), causes);
-        let mut paths = BTreeSet::new();
-        for (index, projection) in projected.sources.iter().enumerate() {
-            validate_projection(projection, &format!("{field}.sources[{index}]"), causes);
-            for path in paths_of(projection).filter(|path| !path.is_empty()) {
-                if !paths.insert(path) {
-                    causes.invalid(&field, path, "conflicting duplicate paths");
-                }
-            }
-        }
-    }
-    if source.persistent_volume_claim.as_ref().is_some_and(|claim| claim.claim_name.is_empty()) {
-        causes.required(format!("{field}.persistentVolumeClaim.claimName"), "");
-    }
-    if let Some(ephemeral) = &source.ephemeral {
-        let field = format!("{field}.ephemeral.volumeClaimTemplate");
-        match &ephemeral.volume_claim_template {
-            None => causes.required(field, ""),
-            Some(template) => {
-                let spec = template.spec.clone().unwrap_or_default();
-                validate_claim_spec(&spec, &format!("{field}.spec"), causes);
-            }
-        }
-    }
-}
-
-/// For pods and PersistentVolumes.
-pub(in crate::registry::kind) fn validate_nfs(nfs: &NfsVolumeSource, field: &str, causes: &mut Causes) {
-    if nfs.server.is_empty() {
-        causes.required(format!("{field}.server"), "");
-    } else if nfs.server.starts_with('-') {
-        // Kubelets before version 0.3 would pass it to `mount` as an option.
-        causes.invalid(format!("{field}.server"), &nfs.server, "must be a host name or an IP address");
-    }
-    if nfs.path.is_empty() {
-        causes.required(format!("{field}.path"), "");
-    } else if !nfs.path.starts_with('/') {
-        causes.invalid(format!("{field}.path"), &nfs.path, "must be an absolute path");
-    }
-}
-
-fn validate_projection(projection: &VolumeProjection, field: &str, causes: &mut Causes) {
-    match fields_set(&projection.encode_to_vec()) {
-        0 => causes.required(field, "must specify a source"),
-        1 => {}
-        _ => causes.forbidden(field, "may not specify more than 1 volume type"),
-    }
-    if let Some(secret) = &projection.secret {
-        require_name(secret.local_object_reference.as_ref(), &format!("{field}.secret"), causes);
-        validate_items(&secret.items, &format!("{field}.secret"), causes);
-    }
-    if let Some(map) = &projection.config_map {
-        require_name(map.local_object_reference.as_ref(), &format!("{field}.configMap"), causes);
-        validate_items(&map.items, &format!("{field}.configMap"), causes);
-    }
-    if let Some(fields) = &projection.downward_api {
         validate_files(&fields.items, &format!("{field}.downwardAPI"), causes);
     }
-    if let Some(token) = &projection.service_account_token {
-        validate_token(token, &format!("{field}.serviceAccountToken"), causes);
+    if let Some(projected) = &source.projected {
+        validate_projected(projected, &format!("{field}.projected"), causes);
+    }
+    if let Some(CsiVolumeSource { node_publish_secret_ref: Some(secret), .. }) = &source.csi {
+        require_name(Some(secret), &format!("{field}.csi.nodePublishSecretRef"), causes);
+        if !secret.name.is_empty() {
+            causes.invalid_each(format!("{field}.csi.name"), &secret.name, validate::dns_subdomain(&secret.name));
+        }
+    }
+    if let Some(template) = source.ephemeral.as_ref().and_then(|ephemeral| ephemeral.volume_claim_template.as_ref()) {
+        let field = format!("{field}.ephemeral.volumeClaimTemplate");
+        validate_template_metadata(template.metadata.as_ref(), &format!("{field}.metadata"), causes);
+        validate_claim_spec(&template.spec.clone().unwrap_or_default(), &format!("{field}.spec"), causes);
     }
 }
 
-/// The files that a source names. Those of a ConfigMap or Secret without items are unknown here.
+fn validate_projected(projected: &ProjectedVolumeSource, volume: &str, causes: &mut Causes) {
+    let mut paths = BTreeSet::new();
+    for (index, projection) in projected.sources.iter().enumerate() {
+        let field = format!("{volume}.sources[{index}]");
+        if sources("k8s.api.core.v1.VolumeProjection", &projection.encode_to_vec(), &[]).len() > 1 {
+            causes.forbidden(&field, "may not specify more than 1 volume type per source");
+        }
+        if let Some(secret) = &projection.secret {
+            require_name(secret.local_object_reference.as_ref(), &format!("{field}.secret"), causes);
+        }
+        if let Some(map) = &projection.config_map {
+            require_name(map.local_object_reference.as_ref(), &format!("{field}.configMap"), causes);
+        }
+        if let Some(fields) = &projection.downward_api {
+            validate_files(&fields.items, &format!("{field}.downwardAPI"), causes);
+        }
+        if let Some(token) = &projection.service_account_token {
+            validate_token_seconds(token.expiration_seconds, &format!("{field}.serviceAccountToken"), causes);
+            if token.path.is_empty() {
+                causes.required(format!("{volume}.path"), "");
+            }
+            causes.invalid_each(format!("{volume}.path"), &token.path, unreserved_path(&token.path));
+        }
+        for path in paths_of(projection).filter(|path| !path.is_empty()) {
+            if !paths.insert(path) {
+                causes.invalid(volume, path, "conflicting duplicate paths");
+            }
+        }
+    }
+}
+
+/// The files that a source names. Those of a ConfigMap or Secret without items are unknown here, and tokens do not count.
 fn paths_of(projection: &VolumeProjection) -> impl Iterator<Item = &str> {
-    let VolumeProjection { secret, config_map, downward_api, service_account_token, .. } = projection;
+    let VolumeProjection { secret, config_map, downward_api, .. } = projection;
     let secret = secret.iter().flat_map(|secret| &secret.items).map(|item| &item.path);
     let config_map = config_map.iter().flat_map(|map| &map.items).map(|item| &item.path);
     let fields = downward_api.iter().flat_map(|fields| &fields.items).map(|item| &item.path);
-    let token = service_account_token.iter().map(|token| &token.path);
-    secret.chain(config_map).chain(fields).chain(token).map(String::as_str)
+    secret.chain(config_map).chain(fields).map(String::as_str)
 }
 
-fn validate_token(token: &ServiceAccountTokenProjection, field: &str, causes: &mut Causes) {
-    validate_path(&token.path, &format!("{field}.path"), causes);
-    if let Some(seconds) = token.expiration_seconds.filter(|seconds| *seconds < TOKEN_SECONDS_MIN) {
-        let detail = "may not specify a duration less than 10 minutes";
-        causes.invalid_number(format!("{field}.expirationSeconds"), seconds, detail);
-    }
-    if let Some(seconds) = token.expiration_seconds.filter(|seconds| *seconds > TOKEN_SECONDS_MAX) {
-        let detail = "may not specify a duration larger than 2^32 seconds";
-        causes.invalid_number(format!("{field}.expirationSeconds"), seconds, detail);
-    }
-}
-
-fn validate_items(items: &[KeyToPath], field: &str, causes: &mut Causes) {
-    for (index, item) in items.iter().enumerate() {
-        let field = format!("{field}.items[{index}]");
-        if item.key.is_empty() {
-            causes.required(format!("{field}.key"), "");
-        }
-        validate_path(&item.path, &format!("{field}.path"), causes);
-        validate_mode(item.mode, &format!("{field}.mode"), causes);
-    }
-}
-
+/// Kubernetes blames these files without `items` and their index.
 fn validate_files(files: &[DownwardApiVolumeFile], field: &str, causes: &mut Causes) {
-    for (index, file) in files.iter().enumerate() {
-        let field = format!("{field}.items[{index}]");
-        validate_path(&file.path, &format!("{field}.path"), causes);
-        validate_mode(file.mode, &format!("{field}.mode"), causes);
+    let items = format!("{field}.items[");
+    causes.retain(|cause| {
+        let rest =
+            cause.field.strip_prefix(&items).and_then(|rest| rest.split_once(']')).map(|(_, rest)| rest.to_owned());
+        cause.field = rest.map_or_else(|| std::mem::take(&mut cause.field), |rest| format!("{field}{rest}"));
+        true
+    });
+    for file in files {
         match (&file.field_ref, &file.resource_field_ref) {
-            (Some(_), Some(_)) => {
-                causes.invalid(&field, "", "fieldRef and resourceFieldRef can not be specified simultaneously");
-            }
-            (Some(reference), None) => {
+            (Some(reference), other) => {
                 validate_field(reference, FILE_FIELDS, &format!("{field}.fieldRef"), causes);
+                if other.is_some() {
+                    causes.invalid(
+                        field,
+                        "resource",
+                        "fieldRef and resourceFieldRef can not be specified simultaneously",
+                    );
+                }
             }
             (None, Some(reference)) => {
                 let field = format!("{field}.resourceFieldRef");
@@ -218,7 +159,7 @@ fn validate_files(files: &[DownwardApiVolumeFile], field: &str, causes: &mut Cau
                 }
                 validate_resource(reference, &field, causes);
             }
-            (None, None) => causes.required(&field, "one of fieldRef and resourceFieldRef is required"),
+            (None, None) => causes.required(field, "one of fieldRef and resourceFieldRef is required"),
         }
     }
 }
@@ -256,13 +197,6 @@ fn validate_path(path: &str, field: &str, causes: &mut Causes) {
 
 pub(in crate::registry::kind) fn has_parent_reference(path: &str) -> bool {
     path.split('/').any(|part| part == "..")
-}
-
-fn validate_mode(mode: Option<i32>, field: &str, causes: &mut Causes) {
-    if let Some(mode) = mode.filter(|mode| !(0..=MODE_MAX).contains(mode)) {
-        let detail = "must be a number between 0 and 0777 (octal), both inclusive";
-        causes.invalid_number(field, i64::from(mode), detail);
-    }
 }
 
 /// The number of fields that are set in an encoded message.

@@ -20,6 +20,15 @@ pub fn compact(value: &Value) -> String {
     escaped(&value.to_string())
 }
 
+/// A fraction as Go's `%v` prints it: `0.5`, `1e+06`.
+pub fn go_float(number: f64) -> String {
+    let scientific = format!("{number:e}");
+    match scientific.split_once('e').and_then(|(digits, exponent)| Some((digits, exponent.parse::<i32>().ok()?))) {
+        Some((digits, exponent)) if !(-4..6).contains(&exponent) => format!("{digits}e{exponent:+03}"),
+        _ => number.to_string(),
+    }
+}
+
 /// Escapes JSON text like Go's encoder.
 pub fn escaped(json: &str) -> String {
     let mut text = String::with_capacity(json.len());

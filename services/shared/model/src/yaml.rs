@@ -74,15 +74,49 @@ pub fn parse(text: &str, source: &str) -> Result<Vec<Document>, Error> {
 /// # Errors
 /// As [`parse`], and if the text has more than `values_max` values.
 pub fn parse_within(text: &str, source: &str, values_max: usize) -> Result<Vec<Document>, Error> {
+    parse_with(text, source, values_max, None)
+}
+
+/// As [`parse`], but of a key that a map has twice the last value counts, as in kubectl. Also returns where that happened.
+///
+/// # Errors
+/// As [`parse`].
+pub fn parse_with_duplicates(text: &str, source: &str) -> Result<(Vec<Document>, Vec<Error>), Error> {
+    parse_with_duplicates_within(text, source, usize::MAX)
+}
+
+/// As [`parse_with_duplicates`], with the limit of [`parse_within`].
+///
+/// # Errors
+/// As [`parse_within`].
+pub fn parse_with_duplicates_within(
+    text: &str,
+    source: &str,
+    values_max: usize,
+) -> Result<(Vec<Document>, Vec<Error>), Error> {
+    let mut duplicates = Vec::new();
+    Ok((parse_with(text, source, values_max, Some(&mut duplicates))?, duplicates))
+}
+
+/// Without a list for `duplicates`, the first one is an error.
+fn parse_with(
+    text: &str,
+    source: &str,
+    values_max: usize,
+    mut duplicates: Option<&mut Vec<Error>>,
+) -> Result<Vec<Document>, Error> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     if text.trim_start().starts_with(['{', '[']) {
-        match json::parse(text, source, values_max) {
+        match json::parse(text, source, values_max, duplicates.as_deref_mut()) {
             Ok(documents) => return Ok(documents),
             // It may be YAML in flow style, which also starts with a brace.
-            Err(problem) => return build::parse(text, source, values_max).map_err(|_| problem),
+            Err(problem) => {
+                duplicates.iter_mut().for_each(|found| found.clear());
+                return build::parse(text, source, values_max, duplicates).map_err(|_| problem);
+            }
         }
     }
-    build::parse(text, source, values_max)
+    build::parse(text, source, values_max, duplicates)
 }
 
 impl Document {
@@ -133,6 +167,14 @@ impl Document {
 
 fn error(source: &str, position: Position, message: impl Into<String>) -> Error {
     Error { file: source.to_owned(), line: position.line, column: position.column, message: message.into() }
+}
+
+/// Notes a key that is given twice, or refuses it.
+fn duplicate(found: &mut Option<&mut Vec<Error>>, source: &str, position: Position, key: &str) -> Result<(), Error> {
+    let problem = error(source, position, format!("key {key:?} already set in map"));
+    let Some(found) = found else { return Err(problem) };
+    found.push(problem);
+    Ok(())
 }
 
 fn too_many(source: &str, position: Position, values_max: usize) -> Error {

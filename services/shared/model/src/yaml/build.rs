@@ -9,7 +9,8 @@ use granit_parser::{Event, Marker, Parser, ScalarStyle, Span, StrInput, Tag};
 use serde_json::{Map, Value};
 
 use super::{
-    ALIASED_MAX, DEPTH_MAX, Document, Error, FieldPositions, Path, Position, TEXT_BYTES, error, scalar, too_many,
+    ALIASED_MAX, DEPTH_MAX, Document, Error, FieldPositions, Path, Position, TEXT_BYTES, duplicate, error, scalar,
+    too_many,
 };
 
 /// Namespace of tags such as `!!str`.
@@ -47,9 +48,15 @@ struct Reader<'a> {
     aliased: usize,
     values: usize,
     values_max: usize,
+    duplicates: Option<&'a mut Vec<Error>>,
 }
 
-pub fn parse(text: &str, source: &str, values_max: usize) -> Result<Vec<Document>, Error> {
+pub fn parse(
+    text: &str,
+    source: &str,
+    values_max: usize,
+    duplicates: Option<&mut Vec<Error>>,
+) -> Result<Vec<Document>, Error> {
     let options = granit_parser::options! {
         // Like Go's parser: does not add a line feed to the last line.
         block_scalar_eof_without_line_feed: true,
@@ -57,7 +64,7 @@ pub fn parse(text: &str, source: &str, values_max: usize) -> Result<Vec<Document
         flow_nesting_limit: DEPTH_MAX + 1,
     };
     let parser = Parser::new_from_str_with_options(text, options);
-    let mut reader = Reader { source, parser, anchors: HashMap::new(), aliased: 0, values: 0, values_max };
+    let mut reader = Reader { source, parser, anchors: HashMap::new(), aliased: 0, values: 0, values_max, duplicates };
     let mut documents = Vec::new();
     loop {
         match reader.next()? {
@@ -194,7 +201,8 @@ impl<'a> Reader<'a> {
             let name =
                 name.ok_or_else(|| self.error(key.position, "a field's name must be text, a number or a boolean"))?;
             if !seen.insert(name.clone()) {
-                return Err(self.error(key.position, format!("key {name:?} already set in map")));
+                // Of the two fields, `flatten` keeps the later one.
+                duplicate(&mut self.duplicates, self.source, key.position, &name)?;
             }
             fields.push(Field { key: name, position: key.position, node });
         }

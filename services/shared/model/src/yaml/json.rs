@@ -4,7 +4,7 @@ use std::{cell::Cell, collections::HashMap, sync::Arc};
 
 use serde_json::{Map, Value};
 
-use super::{DEPTH_MAX, Document, Error, FieldPositions, Path, Position, error, too_many};
+use super::{DEPTH_MAX, Document, Error, FieldPositions, Path, Position, duplicate, error, too_many};
 
 struct Reader<'a> {
     source: &'a str,
@@ -16,11 +16,18 @@ struct Reader<'a> {
     positions: HashMap<Path, FieldPositions>,
     values: usize,
     values_max: usize,
+    duplicates: Option<&'a mut Vec<Error>>,
 }
 
-pub fn parse(text: &str, source: &str, values_max: usize) -> Result<Vec<Document>, Error> {
+pub fn parse(
+    text: &str,
+    source: &str,
+    values_max: usize,
+    duplicates: Option<&mut Vec<Error>>,
+) -> Result<Vec<Document>, Error> {
     let counted = Cell::default();
-    let mut reader = Reader { source, text, at: 0, line: 1, counted, positions: HashMap::new(), values: 0, values_max };
+    let mut reader =
+        Reader { source, text, at: 0, line: 1, counted, positions: HashMap::new(), values: 0, values_max, duplicates };
     let mut documents = Vec::new();
     loop {
         reader.skip_space();
@@ -66,7 +73,7 @@ impl Reader<'_> {
             let position = self.position();
             let key = self.string()?;
             if map.contains_key(&key) {
-                return Err(error(self.source, position, format!("key {key:?} already set in map")));
+                duplicate(&mut self.duplicates, self.source, position, &key)?;
             }
             self.skip_space();
             self.expect(b':')?;

@@ -2,7 +2,9 @@
 //!
 //! Each function returns the problems of a value; an empty list means that it is valid. The caller adds the field.
 
-use std::net::IpAddr;
+mod ip;
+
+pub use self::ip::{canonical_cidr, canonical_ip, cidr, cidr_warnings, ip, ip_warnings, sloppy_cidr, sloppy_ip};
 
 const LABEL: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
 const QUALIFIED: &str = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]";
@@ -174,60 +176,6 @@ pub fn port_name(text: &str) -> Vec<String> {
         problems.push("must not begin or end with a hyphen".to_owned());
     }
     problems
-}
-
-/// An IPv4 or IPv6 address. Other programs read leading zeros as octal numbers, and mapped addresses as IPv4.
-pub fn ip(text: &str) -> Vec<String> {
-    let problem = match text.parse::<IpAddr>() {
-        Ok(IpAddr::V6(v6)) if v6.to_ipv4_mapped().is_some() => "must not be an IPv4-mapped IPv6 address",
-        Ok(_) => return Vec::new(),
-        Err(_) if without_leading_zeros(text).parse::<IpAddr>().is_ok() => "must not have leading 0s",
-        Err(_) => "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)",
-    };
-    vec![problem.to_owned()]
-}
-
-/// A range of addresses, written as its first address and a prefix length.
-pub fn cidr(text: &str) -> Vec<String> {
-    let problem = match parse_cidr(text) {
-        Some((IpAddr::V6(v6), _)) if v6.to_ipv4_mapped().is_some() => "must not have an IPv4-mapped IPv6 address",
-        Some((address, length)) if has_host_bits(address, length) => "must not have bits set beyond the prefix length",
-        Some(_) => return Vec::new(),
-        None if parse_cidr(&without_leading_zeros(text)).is_some() => "must not have leading 0s in IP or prefix length",
-        None => "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)",
-    };
-    vec![problem.to_owned()]
-}
-
-fn parse_cidr(text: &str) -> Option<(IpAddr, u32)> {
-    let (address, length) = text.split_once('/')?;
-    let address: IpAddr = address.parse().ok()?;
-    let is_number = length.bytes().all(|digit| digit.is_ascii_digit()) && (length == "0" || !length.starts_with('0'));
-    let length =
-        length.parse().ok().filter(|length| is_number && *length <= if address.is_ipv4() { 32 } else { 128 })?;
-    Some((address, length))
-}
-
-fn has_host_bits(address: IpAddr, length: u32) -> bool {
-    match address {
-        IpAddr::V4(v4) => v4.to_bits() & u32::MAX.checked_shr(length).unwrap_or(0) != 0,
-        IpAddr::V6(v6) => v6.to_bits() & u128::MAX.checked_shr(length).unwrap_or(0) != 0,
-    }
-}
-
-/// An IPv4 address or range whose numbers have lost their leading zeros.
-fn without_leading_zeros(text: &str) -> String {
-    let number = |part: &str| match part.trim_start_matches('0') {
-        "" if !part.is_empty() => "0".to_owned(),
-        rest => rest.to_owned(),
-    };
-    let (address, length) = text.split_once('/').map_or((text, None), |(address, length)| (address, Some(length)));
-    let address = if address.contains(':') {
-        address.to_owned()
-    } else {
-        address.split('.').map(number).collect::<Vec<_>>().join(".")
-    };
-    length.map_or_else(|| address.clone(), |length| format!("{address}/{}", number(length)))
 }
 
 fn longer_than(bytes_max: usize, text: &str) -> Vec<String> {

@@ -90,8 +90,9 @@ fn additional(schema: &Structural) -> Option<&Structural> {
 }
 
 impl Node {
-    pub fn compile(schema: &Structural) -> Option<Self> {
-        compile(Source::Schema(schema), schema, shape_of(schema, true).as_ref())
+    /// `is_resource`: the values have apiVersion, kind and metadata.
+    pub fn compile(schema: &Structural, is_resource: bool) -> Option<Self> {
+        compile(Source::Schema(schema), schema, shape_of(schema, is_resource).as_ref())
     }
 }
 

@@ -1,8 +1,6 @@
 //! Holds an object against its rules.
 
-use std::collections::HashMap;
-
-use model::structural::{Additional, ListType, Structural, Violation};
+use model::structural::{Additional, Structural, Violation};
 use proto::codec::abridged;
 use serde_json::{Map, Value as Json};
 
@@ -23,6 +21,21 @@ pub(super) fn validate(root: &Node, schema: &Structural, new: &Json, old: Option
     // What ends the validation early is one of the findings.
     let _ = validation.visit(root, part);
     validation.findings
+}
+
+/// How the default of a schema breaks the schema's rules, as a value that stays and as a new one. `field` is where it stands.
+pub(super) fn validate_default(schema: &Structural, field: &str, cost_left: &mut u64) -> Vec<Violation> {
+    let Some(default) = schema.default.as_deref() else { return Vec::new() };
+    let Some(root) = Node::compile(schema, schema.is_embedded_resource) else { return Vec::new() };
+    let mut validation =
+        Validation { path: vec![Segment::Field(field)], cost_left: *cost_left, findings: Findings::default() };
+    for old in [Some(default), None] {
+        if validation.findings.violations.is_empty() {
+            let _ = validation.visit(&root, Part { schema, new: default, old, before: None, around: None });
+        }
+    }
+    *cost_left = validation.cost_left;
+    validation.findings.violations
 }
 
 /// The budget is spent, or what it is cannot be known: no more rules run.
@@ -50,7 +63,7 @@ struct Before<'a> {
 
 impl Part<'_> {
     fn is_unchanged(&self) -> bool {
-        self.before.or(self.around).is_some_and(|before| is_unchanged(before.schema, before.new, before.old))
+        self.before.or(self.around).is_some_and(|before| before.schema.is_unchanged(before.new, before.old))
     }
 }
 
@@ -108,9 +121,9 @@ impl<'a> Validation<'a> {
 
     fn visit_items(&mut self, node: &'a Node, part: Part<'a>, items: &'a [Json]) -> Result<(), Stopped> {
         let (Some(node), Some(schema)) = (node.items.as_deref(), part.schema.items.as_deref()) else { return Ok(()) };
-        let counterparts = part.old.map(|old| by_keys(part.schema, old)).unwrap_or_default();
+        let counterparts = part.schema.counterparts(part.old);
         for (index, item) in items.iter().enumerate() {
-            let old = identity(part.schema, item).and_then(|keys| counterparts.get(&keys).copied());
+            let old = counterparts.of(item);
             self.path.push(Segment::Index(index));
             self.visit(node, part.inner(schema, item, old))?;
             self.path.pop();
@@ -298,43 +311,4 @@ impl<'a> Validation<'a> {
 fn shown_rule(rule: &Rule) -> &str {
     let message = rule.source.message.trim();
     if message.is_empty() { rule.source.rule.trim() } else { message }
-}
-
-/// What identifies an element of a list with the type `map`.
-fn identity(schema: &Structural, item: &Json) -> Option<Vec<String>> {
-    if schema.list_type != ListType::Map || schema.list_map_keys.is_empty() {
-        return None;
-    }
-    let key = |key: &String| item.get(key).filter(|value| !value.is_array() && !value.is_object()).map(Json::to_string);
-    schema.list_map_keys.iter().map(key).collect()
-}
-
-fn by_keys<'a>(schema: &Structural, list: &'a Json) -> HashMap<Vec<String>, &'a Json> {
-    let items = list.as_array().into_iter().flatten();
-    // The first one of several with the same keys counts.
-    items.rev().filter_map(|item| Some((identity(schema, item)?, item))).collect()
-}
-
-/// Whether a value is what it was, up to the order of lists with keys.
-fn is_unchanged(schema: &Structural, new: &Json, old: &Json) -> bool {
-    match (new, old) {
-        _ if new == old => true,
-        (Json::Array(items), Json::Array(old_items)) => {
-            let Some(schema_of_items) = schema.items.as_deref() else { return false };
-            let counterparts = by_keys(schema, old);
-            let is_known = |item| {
-                let old = identity(schema, item).and_then(|keys| counterparts.get(&keys));
-                old.is_some_and(|old| is_unchanged(schema_of_items, item, old))
-            };
-            items.len() == old_items.len() && items.iter().all(is_known)
-        }
-        (Json::Object(fields), Json::Object(old_fields)) => {
-            let is_known = |(name, value): (&String, _)| {
-                let schema = schema.field(name);
-                schema.zip(old_fields.get(name)).is_some_and(|(schema, old)| is_unchanged(schema, value, old))
-            };
-            fields.len() == old_fields.len() && fields.iter().all(is_known)
-        }
-        _ => false,
-    }
 }

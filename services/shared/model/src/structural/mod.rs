@@ -13,6 +13,7 @@ mod prune;
 #[cfg(test)]
 mod tests;
 mod types;
+mod unchanged;
 mod validate;
 mod violation;
 
@@ -24,6 +25,7 @@ use serde_json::Value;
 pub use self::{
     pattern::Pattern,
     types::ObjectType,
+    unchanged::Counterparts,
     validate::{is_known_format, rules_blocked},
 };
 

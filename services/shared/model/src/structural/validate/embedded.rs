@@ -13,8 +13,6 @@ use super::{
 };
 use crate::validate as rules;
 
-const STANDARD_FINALIZERS: &[&str] = &["kubernetes", "orphan", "foregroundDeletion"];
-
 pub(super) fn validate(schema: &Structural, value: &Value, path: &Path<'_>, found: &mut Vec<Violation>) {
     if !schema.contents.has_embedded_resources || found.len() >= REPORTED_MAX {
         return;
@@ -102,14 +100,9 @@ fn validate_metadata(metadata: &ObjectMeta, path: &Path<'_>, found: &mut Vec<Vio
     }
     for finalizer in &metadata.finalizers {
         check("finalizers", finalizer, rules::qualified_name(finalizer));
-        if !finalizer.contains('/') && !STANDARD_FINALIZERS.contains(&finalizer.as_str()) {
-            let problem = "name is neither a standard finalizer name nor is it fully qualified";
-            check("finalizers", finalizer, vec![problem.to_owned()]);
-        }
     }
-    for (index, owner) in metadata.owner_references.iter().enumerate() {
-        let owners = path.field("ownerReferences");
-        let at = owners.index(index);
+    for owner in &metadata.owner_references {
+        let at = path.field("ownerReferences");
         for (name, value) in
             [("apiVersion", &owner.api_version), ("kind", &owner.kind), ("name", &owner.name), ("uid", &owner.uid)]
         {

@@ -66,6 +66,7 @@ pub(super) fn of_number<'a>(type_name: &str, format: &'a str) -> &'a str {
 pub(super) fn is_in_range(type_name: &str, format: &str, number: &serde_json::Number) -> bool {
     let value = number.as_f64().unwrap_or_default();
     match (type_name, of_number(type_name, format)) {
+        ("integer", _) if value.fract() != 0.0 => false,
         ("integer", "int32") => (f64::from(i32::MIN)..=f64::from(i32::MAX)).contains(&value),
         ("integer", _) => number.is_i64() || (number.is_f64() && value.abs() < 9.2e18),
         (_, "float") => value.abs() <= f64::from(f32::MAX),

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, collections::HashMap};
 
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use super::{
     super::{ListType, Structural, Violation, path::Path, violation},
@@ -73,9 +73,4 @@ fn identity(value: &Value) -> String {
 fn key_of(keys: &[String], element: &Value) -> Value {
     let field = |key: &String| Some((key.clone(), element.get(key)?.clone()));
     Value::Object(keys.iter().filter_map(field).collect::<Map<_, _>>())
-}
-
-/// The identity of an element as text.
-pub(super) fn element_key(keys: &[String], element: &Value) -> String {
-    json!(keys.iter().map(|key| element.get(key)).collect::<Vec<_>>()).to_string()
 }

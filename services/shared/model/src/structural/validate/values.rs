@@ -1,27 +1,27 @@
 //! Types, bounds, patterns, formats and alternatives, with the messages of Kubernetes' validator.
 
-use std::collections::HashMap;
-
 use serde_json::Value;
 
 use super::{
     super::{
-        Additional, ListType, Nested, Structural, ValueType, ValueValidation, Violation,
+        Additional, Nested, Structural, ValueType, ValueValidation, Violation,
         path::Path,
         violation::{self, NOWHERE, float},
     },
     REPORTED_MAX, formats,
-    lists::element_key,
 };
 
 /// Pairs of a value and a schema that are compared for one object. Alternatives within alternatives multiply.
 const STEPS_MAX: usize = if cfg!(test) { 100_000 } else { 5_000_000 };
 
+/// The largest of the whole numbers that a floating-point number tells apart.
+const WHOLE_MAX: f64 = ((1_u64 << 53) - 1) as f64;
+
 /// Validates a value. `prefix` is the field that it stands in, which messages leave out.
 pub(super) fn violations(schema: &Structural, new: &Value, old: Option<&Value>, prefix: &str) -> Vec<Violation> {
     let mut validator = Validator { prefix, steps: 0 };
     let mut result = Outcome::default();
-    if old != Some(new) {
+    if !Rules::Structural(schema).is_unchanged(new, old) {
         validator.check(Rules::Structural(schema), new, old, &Path::Root, &mut result);
     }
     if validator.steps > STEPS_MAX {
@@ -99,12 +99,9 @@ impl<'a> Rules<'a> {
         }
     }
 
-    /// The keys that identify the elements of this list, and the elements of the old one by them.
-    fn known_elements<'v>(self, old: Option<&'v Value>) -> Option<(&'a [String], HashMap<String, &'v Value>)> {
-        let Rules::Structural(schema) = self else { return None };
-        let old = old.and_then(Value::as_array).filter(|_| schema.list_type == ListType::Map)?;
-        let keys = schema.list_map_keys.as_slice();
-        Some((keys, old.iter().map(|element| (element_key(keys, element), element)).collect()))
+    /// Whether a value is valid for being what it was.
+    fn is_unchanged(self, new: &Value, old: Option<&Value>) -> bool {
+        matches!((self, old), (Rules::Structural(schema), Some(old)) if schema.is_unchanged(new, old))
     }
 
     /// Whether fields or elements have rules, so that values need not be searched for them.
@@ -152,11 +149,14 @@ impl<'a> Validator<'a> {
             validation.into_iter().for_each(|validation| self.check_allowed(validation, new, path, out));
             return;
         }
+        if let Value::Number(number) = new {
+            self.check_range(rules, number, path, out);
+        }
         if let Some(validation) = validation {
             self.check_alternatives(validation, new, path, out);
             match new {
                 Value::String(text) => self.check_text(rules, validation, new, text, path, out),
-                Value::Number(number) => self.check_number(rules, validation, number, path, out),
+                Value::Number(number) => self.check_number(validation, number, path, out),
                 Value::Array(elements) => self.check_length(validation, elements.len(), path, out),
                 _ => {}
             }
@@ -182,7 +182,7 @@ impl<'a> Validator<'a> {
             Value::Array(_) => "array",
             Value::Object(_) => "object",
         };
-        let is_whole = value.as_f64().is_some_and(|number| number.fract() == 0.0);
+        let is_whole = value.as_f64().is_some_and(|number| number.fract() == 0.0 && number.abs() <= WHOLE_MAX);
         let is_type = |wanted: &ValueType| match wanted {
             ValueType::Number => matches!(found, "number" | "integer"),
             ValueType::Integer => found == "integer" || is_whole,
@@ -239,7 +239,6 @@ impl<'a> Validator<'a> {
 
     fn check_number(
         &self,
-        rules: Rules<'_>,
         validation: &ValueValidation,
         number: &serde_json::Number,
         path: &Path<'_>,
@@ -279,12 +278,17 @@ impl<'a> Validator<'a> {
                 fail(format!("should be {word} {}", float(max)));
             }
         }
+    }
+
+    /// Whether the number fits its type and format.
+    fn check_range(&self, rules: Rules<'_>, number: &serde_json::Number, path: &Path<'_>, out: &mut Outcome) {
+        let format = rules.validation().map_or("", |validation| &validation.format);
         let type_name = match rules.types() {
             [only] => only.name(),
             _ => return,
         };
-        if !formats::is_in_range(type_name, &validation.format, number) {
-            let format = match formats::of_number(type_name, &validation.format) {
+        if !formats::is_in_range(type_name, format, number) {
+            let format = match formats::of_number(type_name, format) {
                 "" => "(default format)".to_owned(),
                 format => format!("with format {format}"),
             };
@@ -313,13 +317,13 @@ impl<'a> Validator<'a> {
         out: &mut Outcome,
     ) {
         let Some(items) = rules.items() else { return };
-        let known = rules.known_elements(old);
+        let counterparts = match rules {
+            Rules::Structural(schema) => Some(schema.counterparts(old)),
+            Rules::Nested(_) => None,
+        };
         for (index, element) in elements.iter().enumerate() {
-            let old = match &known {
-                Some((keys, known)) => known.get(&element_key(keys, element)).copied(),
-                None => None,
-            };
-            if old != Some(element) {
+            let old = counterparts.as_ref().and_then(|counterparts| counterparts.of(element));
+            if !items.is_unchanged(element, old) {
                 self.check(items, element, old, &path.index(index), out);
             }
         }
@@ -346,7 +350,7 @@ impl<'a> Validator<'a> {
             for (name, value) in fields {
                 let Some(inner) = rules.field(name) else { continue };
                 let old = old.and_then(|old| old.get(name));
-                if old != Some(value) {
+                if !inner.is_unchanged(value, old) {
                     self.check(inner, value, old, &path.field(name), out);
                 }
             }

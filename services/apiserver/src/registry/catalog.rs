@@ -2,7 +2,6 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use parking_lot::RwLock;
 use prost::Message as _;
 use proto::{
     Resource as _,
@@ -14,7 +13,7 @@ use tracing::warn;
 
 use super::{
     DynStrategy, Settings, conversion,
-    custom::{self, CustomResources, Definition, version_order},
+    custom::{self, CustomResources, Definition, SharedCustomResources, version_order},
     kind,
 };
 use crate::{
@@ -59,11 +58,12 @@ pub struct Catalog {
     by_arm: HashMap<u32, usize>,
     /// With the rules of a subresource, by its name.
     parts: Vec<(&'static str, Arc<RegisteredResource>)>,
-    custom: RwLock<Arc<CustomResources>>,
+    custom: SharedCustomResources,
 }
 
 impl Catalog {
     pub fn new(settings: Settings) -> Self {
+        let custom = SharedCustomResources::default();
         let mut strategies = kind::all(settings);
         let (mut resources, mut by_plural) = (Vec::new(), HashMap::<&'static str, Vec<usize>>::new());
         let mut by_arm = HashMap::new();
@@ -82,7 +82,7 @@ impl Catalog {
             let stored = conversion::of(info).and_then(|found| by_arm.get(&found.storage_arm()).copied());
             by_arm.extend(stored.map(|index| (info.arm, index)));
         }
-        Self { resources, by_plural, by_arm, parts, custom: RwLock::default() }
+        Self { resources, by_plural, by_arm, parts, custom }
     }
 
     /// A resource with the rules of a subresource that has its own, such as `resize` of pods.

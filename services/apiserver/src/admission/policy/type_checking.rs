@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use expressions::{Field, ObjectShape, Shape, ShapeKind, Type, escape};
+use expressions::{Field, ObjectShape, Shape, ShapeKind, Type, escape, rules::shape_of_objects};
 use proto::{
     codec::{Cardinality, FieldType, MessageId, ResourceInfo, Scalar, schema},
     k8s::admissionregistration::v1::{ExpressionWarning, Rule, TypeChecking, ValidatingAdmissionPolicySpec},
@@ -12,21 +12,30 @@ use proto::{
 };
 
 use super::evaluation::{Composition, Expression, Scope, environment};
+use crate::registry::custom::{self, CustomResources};
 
 /// Kinds that a policy is checked with.
 const KINDS_MAX: usize = 10;
 
-/// Checks the validations of a policy with all built-in kinds that its rules name.
 pub(crate) fn check(spec: &ValidatingAdmissionPolicySpec) -> TypeChecking {
+    check_with(spec, &CustomResources::default())
+}
+
+/// Checks the validations of a policy with all kinds that its rules name. Follows `TypeChecker`.
+pub(crate) fn check_with(spec: &ValidatingAdmissionPolicySpec, custom: &CustomResources) -> TypeChecking {
     let rules = spec.match_constraints.iter().flat_map(|constraints| &constraints.resource_rules);
     let rules = rules.filter_map(|rule| rule.rule_with_operations.as_ref()?.rule.as_ref());
-    let named: BTreeMap<_, _> = rules.flat_map(kinds).map(|info| (key(info), info)).collect();
+    let named: BTreeMap<_, _> = rules.flat_map(|rule| kinds(rule, custom)).map(|info| (key(info), info)).collect();
     let mut shapes = Shapes::default();
-    let params = spec.param_kind.as_ref().and_then(|kind| schema().kind(&kind.api_version, &kind.kind));
-    let params = params.map_or(Type::Dyn, |message| Type::of_shape(&shapes.of(message)));
+    let params = spec.param_kind.as_ref().and_then(|kind| match schema().kind(&kind.api_version, &kind.kind) {
+        Some(message) => Some(shapes.of(message)),
+        None => shapes.of_resource(custom.by_kind(&kind.api_version, &kind.kind)?, custom),
+    });
+    let params = params.map_or(Type::Dyn, |shape| Type::of_shape(&shape));
     let mut warnings: BTreeMap<(usize, &str), Vec<String>> = BTreeMap::new();
     for info in named.into_values().take(KINDS_MAX) {
-        let object = Type::of_shape(&shapes.of(info.message));
+        let Some(shape) = shapes.of_resource(info, custom) else { continue };
+        let object = Type::of_shape(&shape);
         let scope = Scope { has_params: spec.param_kind.is_some(), has_authorizer: true, writes_objects: false };
         let mut own = environment(scope).with("object", object.clone()).with("oldObject", object);
         if spec.param_kind.is_some() {
@@ -57,7 +66,7 @@ fn key(info: &ResourceInfo) -> [&str; 3] {
 }
 
 /// The kinds that a rule names one by one.
-fn kinds(rule: &Rule) -> impl Iterator<Item = &'static ResourceInfo> + use<'_> {
+fn kinds(rule: &Rule, custom: &CustomResources) -> Vec<&'static ResourceInfo> {
     let has_any = |names: &[String]| names.iter().any(|name| name.contains('*'));
     let is_open = has_any(&rule.api_groups) || has_any(&rule.api_versions);
     let is_named = move |info: &&ResourceInfo| {
@@ -67,7 +76,8 @@ fn kinds(rule: &Rule) -> impl Iterator<Item = &'static ResourceInfo> + use<'_> {
             && rule.api_versions.contains(&resource.version)
             && rule.resources.contains(&resource.plural)
     };
-    schema().resources().iter().filter(is_named)
+    let served = custom.all().flat_map(|definition| definition.served()).map(|registered| registered.info);
+    schema().resources().iter().chain(served).filter(is_named).collect()
 }
 
 /// The shapes of messages, each made once: equal messages are of the same type.
@@ -79,6 +89,25 @@ struct Shapes {
 }
 
 impl Shapes {
+    /// `None` for a custom resource whose schema has no type.
+    fn of_resource(&mut self, info: &ResourceInfo, custom: &CustomResources) -> Option<Arc<Shape>> {
+        if info.arm != custom::ARM {
+            return Some(self.of(info.message));
+        }
+        let named = &info.resource;
+        let registered = custom.find(&named.group, &named.plural)?.version(&named.version)?;
+        let declared = shape_of_objects(registered.strategy.structural()?)?;
+        let ShapeKind::Object(declared) = &declared.kind else { return None };
+        // Unlike the rules of the schema, policies see all of the metadata.
+        let metadata = self.of(schema().object_meta());
+        let field = |(identifier, field): (&String, &Field)| {
+            let shape = if field.name == "metadata" { &metadata } else { &field.shape };
+            (identifier.clone(), Field { name: field.name.clone(), shape: shape.clone() })
+        };
+        let fields = declared.fields.iter().map(field).collect();
+        Some(Shape::of(ShapeKind::Object(Arc::new(ObjectShape { name: named.kind.clone(), fields, is_open: false }))))
+    }
+
     fn of(&mut self, message: MessageId) -> Arc<Shape> {
         let definition = &schema()[message];
         if let Some(known) = self.known.get(definition.full_name) {
@@ -153,7 +182,7 @@ mod tests {
             ],
             ..Default::default()
         };
-        let lines: String = check(&spec)
+        let lines: String = check_with(&spec, &CustomResources::default())
             .expression_warnings
             .iter()
             .map(|warning| format!("{}\n{}", warning.field_ref, warning.warning))

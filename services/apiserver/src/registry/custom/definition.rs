@@ -7,6 +7,7 @@ use std::{
 };
 
 use model::structural::Structural;
+use parking_lot::RwLock;
 use process_runtime::shutdown::Shutdown;
 use prost::Message;
 use proto::{
@@ -154,6 +155,9 @@ fn schema_of(definition: &CustomResourceDefinition, version: &CustomResourceDefi
         }
     }
 }
+
+/// The newest snapshot, for all who read it.
+pub type SharedCustomResources = Arc<RwLock<Arc<CustomResources>>>;
 
 /// All custom resources, by group and plural.
 #[derive(Clone, Default)]

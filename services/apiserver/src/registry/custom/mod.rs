@@ -3,10 +3,11 @@
 mod definition;
 mod object;
 mod printer;
+mod scale;
 mod strategy;
 mod version;
 
-pub use definition::{CustomResources, Definition};
+pub use definition::{CustomResources, Definition, SharedCustomResources};
 pub use object::CustomValue;
 pub use strategy::CustomStrategy;
 pub(crate) use version::version_order;

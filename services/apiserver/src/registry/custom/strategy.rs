@@ -1,5 +1,7 @@
 //! The rules of a custom resource's objects, as its definition has them.
 
+use std::collections::BTreeSet;
+
 use expressions::rules::Rules;
 use model::{
     structural::{Structural, Violation, rules_blocked},
@@ -17,13 +19,15 @@ use proto::{
 };
 use serde_json::Value;
 
-use super::{CustomValue, printer::printer};
+use super::{CustomValue, printer::printer, scale, version_order};
 use crate::{
     admission::notes,
     api::GroupVersionKind,
     registry::{Allocation, AnyObject, Causes, DecodeError, DynStrategy, Pool},
     webhook::conversion::ConversionWebhook,
 };
+
+const STANDARD_FINALIZERS: [&str; 3] = ["foregroundDeletion", "kubernetes", "orphan"];
 
 /// One version of a custom resource.
 pub struct CustomStrategy {
@@ -57,7 +61,7 @@ impl CustomStrategy {
         let gvk = GroupVersionKind::of(info);
         let deprecation = version.deprecated.then(|| {
             let written = version.deprecation_warning.clone();
-            written.unwrap_or_else(|| format!("{} {} is deprecated", gvk.api_version, gvk.kind))
+            written.unwrap_or_else(|| deprecation_warning(definition, &version.name, gvk))
         });
         let selectable =
             version.selectable_fields.iter().map(|field| field.json_path.trim_start_matches('.').to_owned());
@@ -88,7 +92,14 @@ impl CustomStrategy {
         unknown
     }
 
+    fn check_scale(&self, new: &dyn AnyObject, old: Option<&dyn AnyObject>, causes: &mut Causes) {
+        if let Some(paths) = &self.scale {
+            scale::validate(paths, custom(new), old.map(custom), causes);
+        }
+    }
+
     fn check(&self, new: &dyn AnyObject, old: Option<&dyn AnyObject>, causes: &mut Causes) {
+        self.check_scale(new, old, causes);
         let new = custom(new).to_json(self.gvk);
         let old = old.map(|old| custom(old).to_json(self.gvk));
         let violations = self.schema.validate(&new, old.as_ref());
@@ -109,6 +120,17 @@ impl CustomStrategy {
         }
         causes.extend(violations.into_iter().map(Into::into));
     }
+}
+
+/// Names the best version that replaces a deprecated one. Follows `defaultDeprecationWarning`.
+fn deprecation_warning(definition: &CustomResourceDefinition, deprecated: &str, gvk: GroupVersionKind) -> String {
+    let GroupVersionKind { api_version, kind, .. } = gvk;
+    let successor = definition.spec.as_ref().and_then(|spec| {
+        let usable = spec.versions.iter().filter(|version| version.served && !version.deprecated);
+        let best = usable.map(|version| version.name.as_str()).min_by_key(|name| version_order(name))?;
+        (version_order(best) < version_order(deprecated)).then(|| format!("; use {}/{best} {kind}", spec.group))
+    });
+    format!("{api_version} {kind} is deprecated{}", successor.unwrap_or_default())
 }
 
 const DECODED: &str = "objects of custom resources are decoded by their own strategy";
@@ -192,8 +214,24 @@ impl DynStrategy for CustomStrategy {
     }
 
     fn validate_status(&self, new: &dyn AnyObject, old: &dyn AnyObject, causes: &mut Causes) {
+        self.check_scale(new, Some(old), causes);
         let (new, old) = (custom(new).to_json(self.gvk), custom(old).to_json(self.gvk));
         self.check_rules(self.schema.validate_status(&new, &old), &new, Some(&old), causes);
+    }
+
+    /// Follows `generateWarningsFromObj`.
+    fn warnings(&self, new: &dyn AnyObject, old: Option<&dyn AnyObject>) -> Vec<String> {
+        let is_added = |name: &&String| old.is_none_or(|old| !old.meta().finalizers.contains(name));
+        let is_plain = |name: &&String| !name.contains('/') && !STANDARD_FINALIZERS.contains(&name.as_str());
+        let added: BTreeSet<&String> = new.meta().finalizers.iter().filter(is_plain).filter(is_added).collect();
+        let warning = |name: &String| {
+            let path = if name.contains('.') { " including a path (/)" } else { "" };
+            format!(
+                "metadata.finalizers: {name:?}: prefer a domain-qualified finalizer name{path} to avoid accidental \
+                 conflicts with other finalizer writers"
+            )
+        };
+        added.into_iter().map(warning).collect()
     }
 
     fn validate_name(&self, name: &str) -> Vec<String> {

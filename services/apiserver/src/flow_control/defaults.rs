@@ -12,6 +12,7 @@ use proto::{
         QueuingConfiguration, ResourcePolicyRule, ServiceAccountSubject, Subject, UserSubject,
     },
 };
+use tokio::time::Instant;
 use tracing::debug;
 
 use super::configuration::level_name;
@@ -27,7 +28,7 @@ use crate::{
 /// Users set it to "false" on a default that they change.
 const AUTO_UPDATE: &str = "apf.kubernetes.io/autoupdate-spec";
 /// These follow the defaults whatever their annotation says.
-const MANDATORY: [&str; 2] = ["exempt", "catch-all"];
+pub(crate) const MANDATORY: [&str; 2] = ["exempt", "catch-all"];
 /// Interval of the comparison with the defaults.
 const INTERVAL: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_secs(1);
@@ -36,27 +37,36 @@ const CONTROLLER_MANAGER: &str = "system:kube-controller-manager";
 const SCHEDULER: &str = "system:kube-scheduler";
 const EVERYBODY: [&str; 2] = ["system:unauthenticated", "system:authenticated"];
 
-/// Keeps the default objects, and the condition of all schemas.
+/// Keeps the default objects, at intervals, and the condition of all schemas, after each change.
 pub(crate) async fn run(api: Arc<Api>) {
+    let mut due = Instant::now();
     loop {
-        let pause = match reconcile(&api).await {
-            Ok(()) => INTERVAL,
-            Err(error) => {
-                debug!(%error, "cannot write the default flow schemas yet, trying again");
-                RETRY
-            }
-        };
-        tokio::select! {
+        let is_due = tokio::select! {
             () = api.shutdown.triggered() => return,
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep_until(due) => true,
+            () = api.flow_control.changed.notified() => false,
+        };
+        let written = if is_due { reconcile(&api).await } else { set_conditions(&api).await };
+        match written {
+            Ok(()) if is_due => due = Instant::now() + INTERVAL,
+            Ok(()) => {}
+            Err(error) => {
+                debug!(%error, "cannot write the flow schemas yet, trying again");
+                due = Instant::now() + RETRY;
+            }
         }
     }
 }
 
 async fn reconcile(api: &Api) -> Result<()> {
     let cache = &api.admission_cache;
-    for level in priority_levels() {
+    for mut level in priority_levels() {
         let stored = cache.get::<PriorityLevelConfiguration>("", &level.meta().name);
+        // The shares of the level `exempt` are the operator's.
+        let shares = stored.as_ref().and_then(|stored| stored.spec.as_ref()?.exempt);
+        if let Some(spec) = level.spec.as_mut().filter(|spec| spec.exempt.is_some() && shares.is_some()) {
+            spec.exempt = shares;
+        }
         if stored.is_none_or(|stored| follows_defaults(&*stored) && stored.spec != level.spec) {
             debug!(name = level.meta().name, "writing a default priority level");
             ensure(api, level, |level, stored| {
@@ -77,6 +87,11 @@ async fn reconcile(api: &Api) -> Result<()> {
             .await?;
         }
     }
+    set_conditions(api).await
+}
+
+async fn set_conditions(api: &Api) -> Result<()> {
+    let cache = &api.admission_cache;
     for schema in cache.list::<FlowSchema>("") {
         let level = level_name(&schema);
         let condition = dangling(level, cache.get::<PriorityLevelConfiguration>("", level).is_some());
@@ -129,7 +144,7 @@ async fn set_condition(api: &Api, name: &str, mut condition: FlowSchemaCondition
     }
 }
 
-pub(super) fn priority_levels() -> Vec<PriorityLevelConfiguration> {
+pub(crate) fn priority_levels() -> Vec<PriorityLevelConfiguration> {
     vec![
         level(
             "exempt",
@@ -184,7 +199,7 @@ enum Covers<'a> {
     Paths(&'a [&'a str]),
 }
 
-pub(super) fn flow_schemas() -> Vec<FlowSchema> {
+pub(crate) fn flow_schemas() -> Vec<FlowSchema> {
     let all = ["*"];
     let leases = |verbs: &[&str]| resources(verbs, "coordination.k8s.io", &["leases"], false);
     let nodes = resources(&all, "", &["nodes", "nodes/status"], true);

@@ -19,7 +19,10 @@ use std::{
 };
 
 use parking_lot::{Mutex, RwLock};
-use tokio::{sync::oneshot, time::Instant};
+use tokio::{
+    sync::{Notify, oneshot},
+    time::Instant,
+};
 
 use self::{
     configuration::Configuration,
@@ -48,6 +51,8 @@ pub(crate) struct FlowControl {
     metrics: Arc<Metrics>,
     current: RwLock<Arc<Generation>>,
     next_id: AtomicU64,
+    /// Wakes [`defaults::run`] when a schema or a level has changed.
+    changed: Notify,
 }
 
 /// A configuration with its requests. Those of an earlier configuration end there.
@@ -96,12 +101,13 @@ impl FlowControl {
     pub fn new(seats_total: u32, metrics: Arc<Metrics>) -> Self {
         let configuration = Configuration::new(Vec::new(), Vec::new(), seats_total);
         let current = RwLock::new(Arc::new(Generation::new(configuration, seats_total, &metrics)));
-        Self { seats_total, metrics, current, next_id: AtomicU64::new(0) }
+        Self { seats_total, metrics, current, next_id: AtomicU64::new(0), changed: Notify::new() }
     }
 
     /// Applies the stored schemas and levels.
     pub fn configure(&self, cache: &AdmissionCache) {
         self.apply(Configuration::new(cache.list(""), cache.list(""), self.seats_total));
+        self.changed.notify_one();
     }
 
     fn apply(&self, configuration: Configuration) {

@@ -5,7 +5,7 @@ use proto::{
     Kind,
     k8s::{
         autoscaling::{
-            v1::HorizontalPodAutoscaler as FirstAutoscaler,
+            v1::{HorizontalPodAutoscaler as FirstAutoscaler, Scale},
             v2::{HorizontalPodAutoscaler, MetricSpec, MetricStatus, MetricTarget, MetricValueStatus},
         },
         meta::v1::Duration,
@@ -19,6 +19,14 @@ use crate::resources::Resources;
 
 pub static AUTOSCALERS: Printer = printer!(AUTOSCALER_COLUMNS, HorizontalPodAutoscaler, autoscaler);
 pub static FIRST_AUTOSCALERS: Printer = printer!(AUTOSCALER_COLUMNS, FirstAutoscaler, first_autoscaler);
+pub static SCALES: Printer = printer!(SCALE_COLUMNS, Scale, |scale: &Scale, now| {
+    Row::of([
+        text(&scale.meta().name),
+        i64::from(scale.spec.as_ref().map_or(0, |spec| spec.replicas)).into(),
+        i64::from(scale.status.as_ref().map_or(0, |status| status.replicas)).into(),
+        age(scale.meta().creation_timestamp.as_ref(), now).into(),
+    ])
+});
 pub static NODE_METRICS: Printer = printer!(METRICS_COLUMNS, NodeMetrics, |node: &NodeMetrics, _| {
     metrics(&node.meta().name, &Resources::of(&node.usage), node.window)
 });
@@ -35,6 +43,13 @@ const AUTOSCALER_COLUMNS: &[Column] = &[
     Column::text("MinPods", "The fewest replicas."),
     Column::text("MaxPods", "The most replicas."),
     Column::text("Replicas", "The replicas when it looked last."),
+    AGE,
+];
+
+const SCALE_COLUMNS: &[Column] = &[
+    Column::text("Name", NAME.description),
+    Column::integer("Desired", "Replicas wanted."),
+    Column::integer("Available", "Replicas that exist."),
     AGE,
 ];
 
@@ -93,7 +108,8 @@ fn row(name: &str, reference: &str, metrics: &[String], replicas: [Option<i32>; 
     };
     let number = |number: Option<i32>| number.map_or_else(|| "<unset>".into(), |number| Cell::from(i64::from(number)));
     let [min, max, current] = replicas.map(number);
-    Row::of([text(name), text(reference), targets.into(), min, max, current, age.into()])
+    // Of the three, the minimum alone is text.
+    Row::of([text(name), text(reference), targets.into(), min.to_string().into(), max, current, age.into()])
 }
 
 /// `cpu: 35%/80%`, `memory: 120Mi/200Mi`, `<unknown>/10 (avg)`

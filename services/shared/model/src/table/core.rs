@@ -117,7 +117,7 @@ fn usage(hard: &BTreeMap<String, Quantity>, used: &BTreeMap<String, Quantity>) -
     let (mut requests, mut limits) = (Vec::new(), Vec::new());
     for (resource, hard) in hard {
         let used = used.get(resource).map_or("0", |used| &used.string);
-        let side = if resource.starts_with("limits") { &mut limits } else { &mut requests };
+        let side = if resource.starts_with("limits.") { &mut limits } else { &mut requests };
         side.push(format!("{resource}: {used}/{}", hard.string));
     }
     (requests.join(", "), limits.join(", "))

@@ -1,6 +1,7 @@
 //! Printer columns: the tables of `kubectl get` and `stay get`.
 //!
-//! Pure functions of an object and the time. Kinds without a [`Printer`] of their own have the columns name and age.
+//! They follow `pkg/printers/internalversion`. Pure functions of an object and the time.
+//! Kinds without a [`Printer`] of their own have the columns name and age.
 
 /// A [`Printer`] from columns and a function that converts a typed object into a row.
 macro_rules! printer {
@@ -31,6 +32,7 @@ use std::fmt;
 
 use prost::{DecodeError, Message};
 use proto::k8s::meta::v1::PartialObjectMetadata;
+use serde_json::Value;
 
 pub use access::state as certificate_state;
 pub use age::{age, since, span};
@@ -119,6 +121,7 @@ pub fn printer(api_version: &str, kind: &str) -> &'static Printer {
         ("batch/v1", "CronJob") => &batch::CRON_JOBS,
         ("autoscaling/v2", "HorizontalPodAutoscaler") => &autoscaling::AUTOSCALERS,
         ("autoscaling/v1", "HorizontalPodAutoscaler") => &autoscaling::FIRST_AUTOSCALERS,
+        ("autoscaling/v1", "Scale") => &autoscaling::SCALES,
         ("metrics.k8s.io/v1beta1", "NodeMetrics") => &autoscaling::NODE_METRICS,
         ("metrics.k8s.io/v1beta1", "PodMetrics") => &autoscaling::POD_METRICS,
         ("v1", "PersistentVolume") => &storage::VOLUMES,
@@ -193,6 +196,17 @@ impl Column {
             "Attached" | "AttachRequired" | "Global-Default" | "PodInfoOnMount" | "RequiresRepublish"
             | "StorageCapacity" | "Suspend" => "boolean",
             _ => self.cell.type_name(),
+        }
+    }
+
+    /// A cell of this column as a Table has it.
+    pub fn json(&self, cell: Cell) -> Value {
+        // Kubernetes describes this one as text.
+        let has_truth_values = self.type_name() == "boolean" || self.name == "AllowVolumeExpansion";
+        match cell {
+            Cell::Text(text) if has_truth_values => text.parse().map_or(Value::String(text), Value::Bool),
+            Cell::Text(text) => Value::String(text),
+            Cell::Integer(number) => number.into(),
         }
     }
 }

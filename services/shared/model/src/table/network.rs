@@ -30,7 +30,8 @@ pub static ENDPOINTS: Printer = printer!(
     Endpoints,
     |endpoints: &Endpoints, now| {
         let age = age(endpoints.meta().creation_timestamp.as_ref(), now);
-        Row::of([text(&endpoints.meta().name), first_three(&ready(endpoints), "<none>").into(), age.into()])
+        let absent = if endpoints.subsets.is_empty() { "<none>" } else { "" };
+        Row::of([text(&endpoints.meta().name), first_three(&ready(endpoints), absent).into(), age.into()])
     }
 );
 
@@ -76,6 +77,8 @@ fn external(service: &Service, spec: &ServiceSpec) -> String {
             let ingress = balancer.map_or(&[][..], |balancer| &balancer.ingress);
             let mut addresses: Vec<&str> =
                 ingress.iter().map(|ingress| or(&ingress.ip, &ingress.hostname)).filter(|a| !a.is_empty()).collect();
+            addresses.sort_unstable();
+            addresses.dedup();
             addresses.extend(spec.external_ips.iter().map(String::as_str));
             or(&addresses.join(","), "<pending>").to_owned()
         }
@@ -86,11 +89,11 @@ fn external(service: &Service, spec: &ServiceSpec) -> String {
 fn ready(endpoints: &Endpoints) -> Vec<String> {
     let mut addresses = Vec::new();
     for subset in &endpoints.subsets {
-        for address in &subset.addresses {
-            match subset.ports.as_slice() {
-                [] => addresses.push(address.ip.clone()),
-                ports => addresses.extend(ports.iter().map(|port| host_port(&address.ip, port.port))),
-            }
+        if subset.ports.is_empty() {
+            addresses.extend(subset.addresses.iter().map(|address| address.ip.clone()));
+        }
+        for port in &subset.ports {
+            addresses.extend(subset.addresses.iter().map(|address| host_port(&address.ip, port.port)));
         }
     }
     addresses
@@ -103,15 +106,15 @@ fn host_port(host: &str, port: i32) -> String {
 fn slice(slice: &EndpointSlice, now: i64) -> Row {
     let port = |port: &proto::k8s::discovery::v1::EndpointPort| match (port.port, &port.name) {
         (Some(number), _) => number.to_string(),
-        (None, Some(name)) if !name.is_empty() => name.clone(),
-        _ => "*".to_owned(),
+        (None, Some(name)) => name.clone(),
+        (None, None) => "*".to_owned(),
     };
     let ports: Vec<String> = slice.ports.iter().map(port).collect();
     let addresses: Vec<String> = slice.endpoints.iter().flat_map(|endpoint| endpoint.addresses.clone()).collect();
     Row::of([
         text(&slice.meta().name),
         text(&slice.address_type),
-        first_three(&ports, "<unset>").into(),
+        or(&first_three(&ports, ""), "<unset>").into(),
         first_three(&addresses, "<unset>").into(),
         age(slice.meta().creation_timestamp.as_ref(), now).into(),
     ])

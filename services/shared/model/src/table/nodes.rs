@@ -19,7 +19,7 @@ const COLUMNS: &[Column] = &[
     Column::text("Internal-IP", "Its address inside the cluster.").wide(),
     Column::text("External-IP", "Its address outside the cluster.").wide(),
     Column::text("OS-Image", "The operating system it reports.").wide(),
-    Column::text("Kernel-Version", "The kernel it reports.").wide(),
+    Column::text("Kernel-Version", "The kernel it reports, and its architecture.").wide(),
     Column::text("Container-Runtime", "The container runtime and its version.").wide(),
 ];
 
@@ -29,6 +29,7 @@ const ROLE_LABEL: &str = "kubernetes.io/role";
 fn row(node: &Node, now: i64) -> Row {
     let status = node.status.clone().unwrap_or_default();
     let info = status.node_info.clone().unwrap_or_default();
+    let architecture = if info.architecture.is_empty() { String::new() } else { format!(" ({})", info.architecture) };
     Row::of([
         text(&node.meta().name),
         condition(node, &status).into(),
@@ -38,7 +39,7 @@ fn row(node: &Node, now: i64) -> Row {
         text(address(&status, "InternalIP")),
         text(address(&status, "ExternalIP")),
         text(or(&info.os_image, "<unknown>")),
-        text(or(&info.kernel_version, "<unknown>")),
+        format!("{}{architecture}", or(&info.kernel_version, "<unknown>")).into(),
         text(or(&info.container_runtime_version, "<unknown>")),
     ])
 }

@@ -107,8 +107,14 @@ fn summary(pod: &Pod, spec: &PodSpec, status: &PodStatus) -> Summary {
         if let Some(first) = status.container_statuses.iter().find_map(container_status) {
             word = first;
         }
-        if word == "Completed" && running > 0 {
-            word = if condition(status, "Ready") { "Running".into() } else { "NotReady".into() };
+        if word == "Completed" {
+            let failure = |container| state(container).terminated.filter(|ended| ended.exit_code != 0);
+            match status.container_statuses.iter().find_map(failure) {
+                _ if running > 0 && condition(status, "Ready") => word = "Running".into(),
+                Some(failed) => word = end_reason(&failed),
+                None if running > 0 => word = "NotReady".into(),
+                None => {}
+            }
         }
     }
 

@@ -2,17 +2,30 @@
 //!
 //! Redirects are followed if they stay on the same host. Certificates are not verified, as in Kubernetes: pods make their own.
 //!
-//! Messages have nothing of an answer but its status code. They become Events, and a probe can name any host that the node reaches.
+//! Messages become Events, and a probe can name any host that the node reaches. So they have nothing of an answer but its
+//! status code, unless the pod itself has given it.
 
 use bytes::Bytes;
 use http::{StatusCode, Uri, header::LOCATION};
-use http_body_util::Empty;
+use http_body_util::{BodyExt, Empty};
+use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use process_runtime::tls::{authority, connect_unverified};
 use proto::k8s::core::v1::{HttpGetAction, HttpHeader};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 const REDIRECTS_MAX: usize = 10;
+/// What an Event shows of an answer.
+const BODY_BYTES_MAX: usize = 256;
+
+/// Who answers a probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Server {
+    /// The pod, at an address that it has for itself.
+    Pod,
+    /// The node, or a host that the probe names.
+    Other,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Url {
@@ -58,27 +71,42 @@ impl Url {
 
 enum Response {
     Good,
-    Redirect { location: String },
+    Redirect(Url),
+    /// A redirect that is not followed.
+    Warning(String),
 }
 
-/// Returns a warning; empty if there is none.
+/// Returns a warning; empty if there is none. Follows `DoHTTPProbe`.
 ///
 /// # Errors
 /// The connection failed, the status is not 200-399, or there were too many redirects.
-pub async fn get(action: &HttpGetAction, host: &str, port: u16) -> Result<String, String> {
+pub async fn get(action: &HttpGetAction, host: &str, port: u16, server: Server) -> Result<String, String> {
     let path = if action.path.starts_with('/') { action.path.clone() } else { format!("/{}", action.path) };
     let first = Url { is_https: action.scheme == "HTTPS", host: host.to_owned(), port, path };
     let mut url = first.clone();
     for _ in 0..=REDIRECTS_MAX {
-        match send_request(&url, &action.http_headers).await.map_err(|error| format!("Get \"{first}\": {error}"))?? {
+        let response = send_request(&url, &action.http_headers, server).await;
+        match response.map_err(|error| format!("Get \"{first}\": {error}"))?? {
             Response::Good => return Ok(String::new()),
-            Response::Redirect { location } => match url.redirected(&location) {
-                Some(next) => url = next,
-                None => return Ok("Probe terminated redirects: the next one leads to another host".to_owned()),
-            },
+            Response::Redirect(next) => url = next,
+            Response::Warning(warning) => return Ok(warning),
         }
     }
     Err(format!("Get \"{first}\": stopped after {REDIRECTS_MAX} redirects"))
+}
+
+async fn redirect_warning(mut body: Incoming, server: Server) -> String {
+    if server == Server::Other {
+        return "Probe terminated redirects".to_owned();
+    }
+    let mut shown = Vec::new();
+    while shown.len() < BODY_BYTES_MAX
+        && let Some(Ok(frame)) = body.frame().await
+    {
+        shown.extend_from_slice(&frame.into_data().unwrap_or_default());
+    }
+    shown.truncate(BODY_BYTES_MAX);
+    format!("Probe terminated redirects, Response body: {}", String::from_utf8_lossy(&shown))
 }
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -87,7 +115,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Sends one request. The outer error is the connection's, the inner one a bad status.
-async fn send_request(url: &Url, headers: &[HttpHeader]) -> Result<Result<Response, String>, BoxError> {
+async fn send_request(url: &Url, headers: &[HttpHeader], server: Server) -> Result<Result<Response, String>, BoxError> {
     let stream = tokio::net::TcpStream::connect((url.host.as_str(), url.port)).await?;
     let stream: Box<dyn Stream> =
         if url.is_https { Box::new(connect_unverified(&url.host, stream).await?) } else { Box::new(stream) };
@@ -115,10 +143,13 @@ async fn send_request(url: &Url, headers: &[HttpHeader]) -> Result<Result<Respon
             StatusCode::PERMANENT_REDIRECT,
         ]
         .contains(&status);
-        if let Some(location) = location.filter(|_| is_redirect) {
-            return Ok(Ok(Response::Redirect { location }));
+        if let Some(next) = location.filter(|_| is_redirect).and_then(|location| url.redirected(&location)) {
+            return Ok(Ok(Response::Redirect(next)));
         }
-        if (200..400).contains(&status.as_u16()) {
+        if status.is_redirection() {
+            return Ok(Ok(Response::Warning(redirect_warning(response.into_body(), server).await)));
+        }
+        if status.is_success() {
             return Ok(Ok(Response::Good));
         }
         Ok(Err(format!("HTTP probe failed with statuscode: {}", status.as_u16())))
@@ -177,16 +208,16 @@ mod tests {
             ("/moved/well", "200 OK"),
             ("/sick", "307 Moved\r\nLocation: /broken"),
             ("/round", "308 Moved\r\nLocation: /round"),
-            ("/away", "302 Found\r\nLocation: http://elsewhere.example/login"),
+            ("/away", "302 Found\r\nLocation: http://elsewhere.example/login\r\nContent-Length: 5\r\n\r\nFound"),
         ])
         .await;
         let get = async |path: &str| {
             let action = HttpGetAction { path: path.into(), ..Default::default() };
-            super::get(&action, "127.0.0.1", port).await
+            super::get(&action, "127.0.0.1", port, Server::Pod).await
         };
         assert_eq!(get("/moved").await, Ok(String::new()));
         assert!(get("/round").await.unwrap_err().contains("stopped after 10 redirects"));
-        assert!(get("away").await.unwrap().starts_with("Probe terminated redirects"));
+        assert_eq!(get("away").await.unwrap(), "Probe terminated redirects, Response body: Found");
         assert_eq!(get("/sick").await.unwrap_err(), "HTTP probe failed with statuscode: 500");
     }
 
@@ -202,7 +233,7 @@ mod tests {
         .await;
         for path in ["/missing", "/away", "/round"] {
             let action = HttpGetAction { path: path.into(), ..Default::default() };
-            let (Ok(message) | Err(message)) = get(&action, "127.0.0.1", port).await;
+            let (Ok(message) | Err(message)) = get(&action, "127.0.0.1", port, Server::Other).await;
             assert!(!message.is_empty() && !message.contains("secret"), "{message}");
         }
     }
@@ -222,7 +253,7 @@ mod tests {
             connection.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await.unwrap();
         });
         let action = HttpGetAction { path: "/".into(), scheme: "HTTPS".into(), ..Default::default() };
-        assert_eq!(get(&action, "127.0.0.1", port).await, Ok(String::new()));
+        assert_eq!(get(&action, "127.0.0.1", port, Server::Pod).await, Ok(String::new()));
         shutdown.trigger();
     }
 

@@ -257,12 +257,13 @@ impl Prober {
 
     async fn http(&self, action: &HttpGetAction, target: &ProbeTarget, timeout: Duration) -> Result<String, String> {
         let Self::Real { node_ip, .. } = self else { return Ok(String::new()) };
-        let host = match action.host.as_str() {
-            "" => target.ip.unwrap_or(*node_ip).to_string(),
-            host => host.to_owned(),
+        let (host, server) = match (action.host.as_str(), target.ip) {
+            ("", Some(ip)) => (ip.to_string(), http::Server::Pod),
+            ("", None) => (node_ip.to_string(), http::Server::Other),
+            (host, _) => (host.to_owned(), http::Server::Other),
         };
         let port = port(action.port.as_ref(), &target.container)?;
-        within(timeout, http::get(action, &host, port)).await
+        within(timeout, http::get(action, &host, port, server)).await
     }
 
     async fn grpc(&self, action: &GrpcAction, target: &ProbeTarget, timeout: Duration) -> Result<(), String> {

@@ -402,21 +402,25 @@ fn empty_dir(
     page_size: Option<&str>,
     fs_group: Option<i64>,
 ) -> io::Result<()> {
-    let is_new = !path.is_dir();
+    let is_memory = source.medium == "Memory";
+    // After a reboot the folder is there, and its mount is not.
+    let is_new = !path.is_dir() || ((is_memory || page_size.is_some()) && !is_mount_point(path)?);
+    // Kubernetes leaves a tmpfs the kernel's mode, that of /tmp.
+    let mode = if is_memory { 0o1777 } else { 0o777 };
     fs::create_dir_all(path)?;
-    if let Some(size) = page_size.filter(|_| !is_mount_point(path).unwrap_or(false)) {
+    if let Some(size) = page_size.filter(|_| is_new) {
         let options = format!("pagesize={size},mode=0777");
         mount(Some("hugetlbfs"), path, Some("hugetlbfs"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some(&*options))?;
     }
-    if source.medium == "Memory" {
+    if is_memory {
         let size = source.size_limit.as_ref().map(|limit| limit.value()).filter(|bytes| *bytes > 0);
-        mount_tmpfs(path, size, 0o777)?;
+        mount_tmpfs(path, size, mode)?;
     }
     if is_new {
         if let Some(group) = fs_group {
             std::os::unix::fs::chown(path, None, u32::try_from(group).ok())?;
         }
-        let mode = if fs_group.is_some() { 0o2777 } else { 0o777 };
+        let mode = if fs_group.is_some() { mode | 0o2000 } else { mode };
         fs::set_permissions(path, fs::Permissions::from_mode(mode))?;
     }
     Ok(())
@@ -477,6 +481,24 @@ mod tests {
 
     fn host(path: &Path, kind: &str) -> Result<PathBuf, String> {
         host_path(&HostPathVolumeSource { path: path.display().to_string(), r#type: Some(kind.into()) })
+    }
+
+    #[test]
+    fn an_empty_dir_in_memory_has_the_sticky_bit_and_its_group_also_after_a_reboot() {
+        if !nix::unistd::geteuid().is_root() {
+            return skips::skip("root", "not root");
+        }
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("volume");
+        let source = EmptyDirVolumeSource { medium: "Memory".into(), ..Default::default() };
+        for _boot in 0..2 {
+            empty_dir(&path, &source, None, Some(123)).unwrap();
+            let part = subpath::SubPathMount::new(&path, "new", dir.path().join("part")).unwrap();
+            let found = fs::metadata(part.path()).unwrap();
+            drop(part);
+            subpath::unmount(&path).unwrap();
+            assert_eq!((found.mode() & 0o7777, found.gid()), (0o3777, 123));
+        }
     }
 
     /// A share that is mounted while its pod is removed would lose its files.

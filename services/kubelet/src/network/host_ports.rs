@@ -6,7 +6,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use proto::k8s::core::v1::PodSpec;
+use proto::k8s::core::v1::{ContainerPort, PodSpec};
 
 /// A protocol, port and address of the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,21 +40,45 @@ impl fmt::Display for HostPort {
 /// The host ports of a pod with the address `ip`, and the pod ports they are forwarded to. Those at an address of the other
 /// IP family lead to the pod's address of that family.
 pub fn of_pod(spec: &PodSpec, ip: IpAddr) -> PodPorts {
-    // Sidecars can have host ports, too. Pods in the host's network use its ports directly.
-    let containers = spec.containers.iter().chain(&spec.init_containers).filter(|_| !spec.host_network);
     let number = |port: i32| u16::try_from(port).ok().filter(|port| *port > 0);
-    let forward = |port: &proto::k8s::core::v1::ContainerPort| {
+    let forward = |port: &ContainerPort| {
         let protocol = match port.protocol.as_str() {
             "" | "TCP" => "tcp",
             "UDP" => "udp",
             "SCTP" => "sctp",
             _ => return None,
         };
-        let address = port.host_ip.parse().ok().filter(|address: &IpAddr| !address.is_unspecified());
+        let address = host_ip(port).ok()?;
         let host_port = HostPort { protocol, port: number(port.host_port)?, address };
         host_port.is_of_family(ip).then_some((host_port, SocketAddr::new(ip, number(port.container_port)?)))
     };
-    containers.flat_map(|container| &container.ports).filter_map(forward).collect()
+    forwarded(spec).filter_map(forward).collect()
+}
+
+/// The API takes any text as a `hostIP`, and a mistake in 127.0.0.1 must not open the port at all addresses.
+#[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
+#[error("hostIP {0:?} is not an IP address: correct it, or leave it out for all addresses of the node")]
+pub struct InvalidHostIp(String);
+
+/// # Errors
+/// A host port of the pod cannot be opened as it is meant.
+pub fn check(spec: &PodSpec) -> Result<(), InvalidHostIp> {
+    forwarded(spec).try_for_each(|port| host_ip(port).map(drop))
+}
+
+/// Sidecars can have host ports, too. Pods in the host's network use its ports directly.
+fn forwarded(spec: &PodSpec) -> impl Iterator<Item = &ContainerPort> {
+    let containers = spec.containers.iter().chain(&spec.init_containers).filter(|_| !spec.host_network);
+    containers.flat_map(|container| &container.ports).filter(|port| port.host_port > 0)
+}
+
+/// None: all addresses.
+fn host_ip(port: &ContainerPort) -> Result<Option<IpAddr>, InvalidHostIp> {
+    if port.host_ip.is_empty() {
+        return Ok(None);
+    }
+    let address: IpAddr = port.host_ip.parse().map_err(|_| InvalidHostIp(port.host_ip.clone()))?;
+    Ok((!address.is_unspecified()).then_some(address))
 }
 
 /// Host ports as the label of a sandbox: "tcp/*/8080=80,udp/10.0.0.1/53=5353".

@@ -50,9 +50,10 @@ pub struct NodeConfig {
 }
 
 /// # Errors
-/// The pod's host name is too long.
+/// The pod's host name is too long, or a `hostIP` is no address.
 pub fn sandbox_config(pod: &Pod, node: &NodeConfig, attempt: u32, ips: Vec<IpAddr>) -> Result<SandboxConfig, String> {
     let (spec, key) = (spec(pod), key(pod));
+    host_ports::check(spec).map_err(|error| error.to_string())?;
     let sysctls = spec.security_context.as_ref().map(|context| context.sysctls.as_slice()).unwrap_or_default();
     Ok(SandboxConfig {
         attempt,
@@ -293,7 +294,7 @@ pub fn pull_policy(container: &Container) -> PullPolicy {
 
 #[cfg(test)]
 mod tests {
-    use proto::k8s::core::v1::VolumeMount;
+    use proto::k8s::core::v1::{ContainerPort, VolumeMount};
 
     use super::*;
 
@@ -304,6 +305,20 @@ mod tests {
         let other = Container { image: "b".into(), ..Default::default() };
         assert_eq!(container_hash(&one), container_hash(&resized));
         assert_ne!(container_hash(&one), container_hash(&other));
+    }
+
+    #[test]
+    fn a_host_ip_that_is_no_address_opens_no_port() {
+        let label = |host_ip: &str| {
+            let port =
+                ContainerPort { container_port: 80, host_port: 81, host_ip: host_ip.into(), ..Default::default() };
+            let mut pod = Pod::default();
+            pod.spec.get_or_insert_default().containers.push(Container { ports: vec![port], ..Default::default() });
+            sandbox_config(&pod, &NodeConfig::default(), 0, vec![[10, 244, 0, 5].into()])
+                .map(|config| config.host_ports)
+        };
+        assert_eq!([label("").unwrap(), label("127.0.0.1").unwrap()], ["tcp/*/81=80", "tcp/127.0.0.1/81=80"]);
+        assert!(label("127.0.01").unwrap_err().starts_with("hostIP \"127.0.01\" is not"));
     }
 
     /// Containers could modify files from ConfigMaps and Secrets.

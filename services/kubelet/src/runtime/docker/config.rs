@@ -8,17 +8,18 @@ use bollard::models::{
     RestartPolicyNameEnum,
 };
 
+use super::LogDriver;
 use crate::{
     pod::resources::{QUOTA_PERIOD_US, SANDBOX_OOM_SCORE_ADJ},
     runtime::{ContainerConfig, RecursiveReadOnly, Resources, SandboxConfig, Seccomp},
 };
 
 /// Log rotation: two files of 10 MiB per container, so that logs cannot fill the disk.
-fn log_config() -> HostConfigLogConfig {
-    // Always `json-file`, whatever Docker's default is: the kubelet reads these files.
+pub fn log_config(driver: LogDriver) -> HostConfigLogConfig {
+    // Never Docker's default, which may be any driver: the kubelet reads these files.
     let limits = [("max-size", "10m"), ("max-file", "2"), ("compress", "false")];
     HostConfigLogConfig {
-        typ: Some(super::logs::DRIVER.to_owned()),
+        typ: Some(driver.name().to_owned()),
         config: Some(limits.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()),
     }
 }
@@ -51,7 +52,6 @@ pub fn sandbox(
         cpu_shares: Some(2),
         runtime: text(&config.runtime_handler),
         sysctls: (!config.sysctls.is_empty()).then(|| config.sysctls.clone().into_iter().collect()),
-        log_config: Some(log_config()),
         restart_policy: Some(no_restart()),
         ..Default::default()
     };
@@ -111,7 +111,6 @@ pub fn container(
         devices: (!config.devices.is_empty()).then(|| config.devices.iter().map(device).collect()),
         device_requests: (!config.cdi_devices.is_empty()).then(|| vec![cdi_request(&config.cdi_devices)]),
         annotations: (!config.annotations.is_empty()).then(|| config.annotations.clone().into_iter().collect()),
-        log_config: Some(log_config()),
         restart_policy: Some(no_restart()),
         ..Default::default()
     };

@@ -16,6 +16,7 @@ use std::{
     borrow::Cow,
     collections::{BTreeSet, HashMap},
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
@@ -23,7 +24,7 @@ use async_trait::async_trait;
 use bollard::{
     Docker as Engine,
     auth::DockerCredentials,
-    models::SystemInfoCgroupDriverEnum,
+    models::{ContainerInspectResponse, SystemInfoCgroupDriverEnum},
     query_parameters::{
         CreateContainerOptions, CreateImageOptions, EventsOptions, ImportImageOptions, InspectContainerOptions,
         ListContainersOptions, ListImagesOptions, LogsOptions, RemoveContainerOptions, RemoveImageOptions,
@@ -32,6 +33,7 @@ use bollard::{
 };
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, future::join_all, stream::BoxStream};
+use tokio::sync::OnceCell;
 
 use super::{
     CgroupDriver, ContainerConfig, ContainerSummary, DiscardedLimits, Error, Event, ExecResult, Image, LogOptions,
@@ -44,6 +46,7 @@ use crate::{
     volume::se_linux,
 };
 use convert::{runtime_error, split_tag};
+pub use logs::LogDriver;
 
 /// Timeout of API calls. Calls that wait for a container have their own.
 const CALL_TIMEOUT_SECONDS: u64 = 120;
@@ -69,6 +72,10 @@ pub struct Docker {
     pause_image: String,
     /// Whether the kubelet may give containers a lower OOM score than its own.
     may_lower_oom_score: bool,
+    /// That of new containers. Others keep theirs.
+    log_driver: LogDriver,
+    /// Docker's folder, once it was needed.
+    root_dir: Arc<OnceCell<PathBuf>>,
 }
 
 impl Docker {
@@ -88,7 +95,19 @@ impl Docker {
         if !may_lower_oom_score {
             tracing::info!("CAP_SYS_RESOURCE is missing: pods get no OOM score below the kubelet's");
         }
-        Ok(Self { engine, node: node.to_owned(), pause_image: pause_image.to_owned(), may_lower_oom_score })
+        Ok(Self {
+            engine,
+            node: node.to_owned(),
+            pause_image: pause_image.to_owned(),
+            may_lower_oom_score,
+            log_driver: LogDriver::default(),
+            root_dir: Arc::default(),
+        })
+    }
+
+    #[must_use]
+    pub fn with_log_driver(self, log_driver: LogDriver) -> Self {
+        Self { log_driver, ..self }
     }
 
     /// Creates the pause image from this program, or from the built-in one, unless it is up to date.
@@ -130,8 +149,24 @@ impl Docker {
         Ok(found.into_iter().filter_map(read).collect())
     }
 
-    async fn inspect(&self, id: &str) -> Result<bollard::models::ContainerInspectResponse, Error> {
+    async fn inspect(&self, id: &str) -> Result<ContainerInspectResponse, Error> {
         self.engine.inspect_container(id, None::<InspectContainerOptions>).await.map_err(runtime_error)
+    }
+
+    /// The format and the newest file of a container's log; None if the kubelet cannot read it.
+    async fn log_file(&self, container: &ContainerInspectResponse) -> Option<(LogDriver, PathBuf)> {
+        let name = container.host_config.as_ref()?.log_config.as_ref()?.typ.as_ref()?;
+        let driver = LogDriver::ALL.into_iter().find(|driver| driver.name() == name)?;
+        let path = match driver {
+            LogDriver::JsonFile => container.log_path.as_ref().filter(|path| !path.is_empty())?.into(),
+            // Docker does not name this file.
+            LogDriver::Local => {
+                let asked = || async { self.version().await.map(|version| version.root_dir) };
+                let root = self.root_dir.get_or_try_init(asked).await.ok()?;
+                root.join("containers").join(container.id.as_ref()?).join("local-logs/container.log")
+            }
+        };
+        Some((driver, path))
     }
 
     /// Gives mounts the label that Docker has chosen for a container's files. Docker does that only for mounts of an older
@@ -156,7 +191,8 @@ impl Docker {
     }
 
     /// Creates a container, or returns the existing one of this name.
-    async fn create(&self, name: String, body: bollard::models::ContainerCreateBody) -> Result<String, Error> {
+    async fn create(&self, name: String, mut body: bollard::models::ContainerCreateBody) -> Result<String, Error> {
+        body.host_config.get_or_insert_default().log_config = Some(config::log_config(self.log_driver));
         let options = CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
         match self.engine.create_container(Some(options), body).await.map_err(runtime_error) {
             Ok(created) => Ok(created.id),
@@ -466,10 +502,8 @@ impl Runtime for Docker {
     async fn logs(&self, id: &str, options: &LogOptions) -> Result<BoxStream<'static, Result<Bytes, Error>>, Error> {
         // Reports a missing container as an error instead of an empty log.
         let found = self.inspect(id).await?;
-        let driver = found.host_config.and_then(|host| host.log_config?.typ);
-        let path = found.log_path.filter(|path| !path.is_empty() && driver.as_deref() == Some(logs::DRIVER));
-        if let Some(path) = path {
-            match logs::read(path.into(), options, wait_for_exit(self.engine.clone(), id.to_owned())).await {
+        if let Some((driver, path)) = self.log_file(&found).await {
+            match logs::read(driver, path, options, wait_for_exit(self.engine.clone(), id.to_owned())).await {
                 Ok(log) => return Ok(log),
                 // Docker may run in another mount namespace.
                 Err(error) => tracing::debug!(id, %error, "cannot read the log file, using Docker's log API"),
@@ -538,10 +572,10 @@ impl Runtime for Docker {
 
     async fn disk_use(&self, id: &str) -> Result<FileUse, Error> {
         let found = self.inspect(id).await?;
+        let log = self.log_file(&found).await;
         let layer = found.graph_driver.and_then(|mut driver| driver.data.remove("UpperDir"));
-        let log = found.log_path.filter(|path| !path.is_empty());
         let measured = tokio::task::spawn_blocking(move || {
-            let log = log.map(|log| logs::disk_use(Path::new(&log))).unwrap_or_default();
+            let log = log.map(|(_, path)| logs::disk_use(&path)).unwrap_or_default();
             (layer.and_then(|layer| disk_use(Path::new(&layer)).ok()), log)
         });
         let (layer, log) = measured.await.unwrap_or_default();

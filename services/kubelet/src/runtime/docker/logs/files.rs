@@ -1,4 +1,4 @@
-//! The files of one container log: `x-json.log`, and the rotated `x-json.log.1` and so on.
+//! The files of one container log: `x.log`, and the rotated `x.log.1` and so on.
 //!
 //! Files are identified by inode and kept open, so they can be read to the end after they were renamed or removed.
 
@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use super::entry::ends_line;
+use super::driver::{Entry, LogDriver};
 
 const CHUNK_BYTES: usize = 64 * 1024;
 /// Longer entries are the result of a power failure.
@@ -42,6 +42,7 @@ fn id(metadata: &std::fs::Metadata) -> FileId {
 }
 
 pub struct LogFiles {
+    driver: LogDriver,
     path: PathBuf,
     /// Oldest first, never empty. The first one is being read.
     files: VecDeque<LogFile>,
@@ -53,18 +54,18 @@ pub struct LogFiles {
 
 impl LogFiles {
     /// Opens the log at its beginning, or `tail` lines before its end.
-    pub fn open(path: PathBuf, tail: Option<usize>) -> io::Result<Self> {
+    pub fn open(driver: LogDriver, path: PathBuf, tail: Option<usize>) -> io::Result<Self> {
         let mut files = open_all(&path)?;
         let (first, offset) = match tail {
-            Some(lines) => tail_start(&files, lines)?,
+            Some(lines) => tail_start(driver, &files, lines)?,
             None => (0, 0),
         };
         files.drain(..first);
-        Ok(Self { path, files: files.into(), offset, part: Vec::new() })
+        Ok(Self { driver, path, files: files.into(), offset, part: Vec::new() })
     }
 
     /// Reads a chunk and passes on the entries that are complete. False if there is nothing more to read for now.
-    pub fn read(&mut self, follow: bool, mut each: impl FnMut(&[u8])) -> io::Result<bool> {
+    pub fn read(&mut self, follow: bool, mut each: impl FnMut(&Entry)) -> io::Result<bool> {
         let Some(first) = self.files.front() else { return Ok(false) };
         let mut chunk = vec![0; CHUNK_BYTES];
         let size = first.file.read_at(&mut chunk, self.offset)?;
@@ -73,8 +74,13 @@ impl LogFiles {
         }
         self.offset += size as u64;
         self.part.extend_from_slice(&chunk[..size]);
-        let whole = self.part.iter().rposition(|byte| *byte == b'\n').map_or(0, |newline| newline + 1);
-        self.part[..whole].split_inclusive(|byte| *byte == b'\n').for_each(&mut each);
+        let mut whole = 0;
+        while let Some(size) = self.driver.first_size(&self.part[whole..]) {
+            if let Some(entry) = self.driver.parse(&self.part[whole..whole + size]) {
+                each(&entry);
+            }
+            whole += size;
+        }
         self.part.drain(..whole);
         if self.part.len() > ENTRY_BYTES_MAX {
             self.part.clear();
@@ -157,14 +163,14 @@ fn open_all(path: &Path) -> io::Result<Vec<LogFile>> {
 }
 
 /// The file and offset at which the last `lines` lines begin.
-fn tail_start(files: &[LogFile], lines: usize) -> io::Result<(usize, u64)> {
+fn tail_start(driver: LogDriver, files: &[LogFile], lines: usize) -> io::Result<(usize, u64)> {
     let mut start = (0, 0);
     let mut found = 0;
     let mut is_newest = true;
     for (index, file) in files.iter().enumerate().rev() {
-        let outcome = backwards(&file.file, |entry, end| {
+        let outcome = backwards(driver, &file.file, |entry, end| {
             // The newest line may be incomplete.
-            let is_line = entry.ends_with(b"\n") && (std::mem::take(&mut is_newest) || ends_line(entry));
+            let is_line = std::mem::take(&mut is_newest) || entry.ends_line();
             if is_line && found == lines {
                 start = (index, end);
                 return ControlFlow::Break(());
@@ -180,19 +186,24 @@ fn tail_start(files: &[LogFile], lines: usize) -> io::Result<(usize, u64)> {
 }
 
 /// Passes on a file's entries in reverse order, each with its end offset.
-fn backwards(file: &File, mut each: impl FnMut(&[u8], u64) -> ControlFlow<()>) -> io::Result<ControlFlow<()>> {
+fn backwards(
+    driver: LogDriver,
+    file: &File,
+    mut each: impl FnMut(&Entry, u64) -> ControlFlow<()>,
+) -> io::Result<ControlFlow<()>> {
     let mut start = file.metadata()?.len();
     // Data after `start` that has not been passed on.
     let mut left: Vec<u8> = Vec::new();
     loop {
-        while let Some(newline) = left[..left.len().saturating_sub(1)].iter().rposition(|byte| *byte == b'\n') {
-            if each(&left[newline + 1..], start + left.len() as u64).is_break() {
+        while let Some(size) = driver.last_size(&left, start) {
+            let entry = driver.parse(&left[left.len() - size..]);
+            if entry.is_some_and(|entry| each(&entry, start + left.len() as u64).is_break()) {
                 return Ok(ControlFlow::Break(()));
             }
-            left.truncate(newline + 1);
+            left.truncate(left.len() - size);
         }
         if start == 0 {
-            return Ok(if left.is_empty() { ControlFlow::Continue(()) } else { each(&left, left.len() as u64) });
+            return Ok(ControlFlow::Continue(()));
         }
         let size = start.min(CHUNK_BYTES as u64);
         start -= size;

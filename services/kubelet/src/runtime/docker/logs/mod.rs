@@ -1,7 +1,8 @@
-//! Container logs, read from the files of Docker's `json-file` log driver.
+//! Container logs, read from the files of Docker's log drivers `local` and `json-file`.
 //!
 //! Docker's own log stream loses and repeats lines when the files are rotated.
 
+mod driver;
 mod entry;
 mod files;
 
@@ -20,11 +21,9 @@ use crate::{
     disk_use::FileUse,
     runtime::{Error, LogOptions},
 };
+pub use driver::LogDriver;
 use entry::Lines;
 use files::LogFiles;
-
-/// The log driver whose files are read here.
-pub const DRIVER: &str = "json-file";
 
 /// What a log takes of the disk, with its rotated files.
 pub fn disk_use(log: &Path) -> FileUse {
@@ -45,12 +44,14 @@ const WAITING_MAX: usize = 2;
 /// # Errors
 /// The files cannot be opened.
 pub async fn read(
+    driver: LogDriver,
     path: PathBuf,
     options: &LogOptions,
     ended: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<BoxStream<'static, Result<Bytes, Error>>> {
     let tail = options.tail_lines.map(|lines| usize::try_from(lines).unwrap_or(0));
-    let files = tokio::task::spawn_blocking(move || LogFiles::open(path, tail)).await.map_err(io::Error::other)??;
+    let files =
+        tokio::task::spawn_blocking(move || LogFiles::open(driver, path, tail)).await.map_err(io::Error::other)??;
     let log = Log { files, lines: Lines::new(options.timestamps, options.since), tracked_at: Instant::now() };
     let (sender, receiver) = mpsc::channel(WAITING_MAX);
     let follow = options.follow;
@@ -135,25 +136,26 @@ mod tests {
 
     use super::*;
 
-    /// Writes logs as Docker does: one JSON entry per line, with rotation.
+    /// Writes logs as Docker does: an entry for each line, with rotation.
     struct Writer {
+        driver: LogDriver,
         path: PathBuf,
         written: usize,
     }
 
     impl Writer {
-        fn new(dir: &Path) -> Self {
-            let path = dir.join("c-json.log");
+        fn new(driver: LogDriver, dir: &Path) -> Self {
+            let path = dir.join(driver.name()).with_extension("log");
             fs::write(&path, "").unwrap();
-            Self { path, written: 0 }
+            Self { driver, path, written: 0 }
         }
 
         fn write_entry(&self, text: &str, second: u32) {
-            let entry = serde_json::json!({
-                "log": text, "stream": "stdout", "time": format!("2026-01-01T00:00:{second:02}.5Z"),
-            });
-            let mut file = fs::OpenOptions::new().append(true).open(&self.path).unwrap();
-            file.write_all(format!("{entry}\n").as_bytes()).unwrap();
+            self.write(&self.driver.encode(text, format!("2026-01-01T00:00:{second:02}.5Z").parse().unwrap()));
+        }
+
+        fn write(&self, bytes: &[u8]) {
+            fs::OpenOptions::new().append(true).open(&self.path).unwrap().write_all(bytes).unwrap();
         }
 
         fn count(&mut self, lines: usize) {
@@ -171,13 +173,13 @@ mod tests {
         }
     }
 
-    async fn text(path: &Path, options: LogOptions) -> String {
-        let log = read(path.to_owned(), &options, std::future::pending()).await.unwrap();
+    async fn text(writer: &Writer, options: LogOptions) -> String {
+        let log = read(writer.driver, writer.path.clone(), &options, std::future::pending()).await.unwrap();
         String::from_utf8(log.map(Result::unwrap).collect::<Vec<_>>().await.concat()).unwrap()
     }
 
     fn log(writer: &Writer) -> Log {
-        let files = LogFiles::open(writer.path.clone(), None).unwrap();
+        let files = LogFiles::open(writer.driver, writer.path.clone(), None).unwrap();
         Log { files, lines: Lines::new(false, None), tracked_at: Instant::now() }
     }
 
@@ -185,7 +187,7 @@ mod tests {
     #[test]
     fn a_followed_log_has_every_line_once_across_rotations() {
         let dir = tempfile::tempdir().unwrap();
-        let mut writer = Writer::new(dir.path());
+        let mut writer = Writer::new(LogDriver::Local, dir.path());
         writer.count(1000);
         writer.rotate();
         writer.count(1000);
@@ -212,7 +214,7 @@ mod tests {
     #[test]
     fn lines_that_were_lost_are_an_error() {
         let dir = tempfile::tempdir().unwrap();
-        let mut writer = Writer::new(dir.path());
+        let mut writer = Writer::new(LogDriver::Local, dir.path());
         let mut log = log(&writer);
         for _ in 0..3 {
             writer.count(1);
@@ -224,49 +226,60 @@ mod tests {
     #[tokio::test]
     async fn a_followed_log_ends_with_its_container() {
         let dir = tempfile::tempdir().unwrap();
-        let mut writer = Writer::new(dir.path());
+        let mut writer = Writer::new(LogDriver::Local, dir.path());
         writer.count(3);
         let options = LogOptions { follow: true, ..Default::default() };
-        let log = read(writer.path.clone(), &options, std::future::ready(())).await.unwrap();
+        let log = read(writer.driver, writer.path.clone(), &options, std::future::ready(())).await.unwrap();
         assert_eq!(log.map(Result::unwrap).collect::<Vec<_>>().await.concat(), b"1\n2\n3\n");
     }
 
     #[tokio::test]
     async fn tail_counts_lines_across_files_and_partial_entries() {
         let dir = tempfile::tempdir().unwrap();
-        let mut writer = Writer::new(dir.path());
-        writer.count(20_000);
-        writer.rotate();
-        writer.write_entry("long ", 1);
-        writer.write_entry("line\n", 1);
-        writer.write_entry("prompt> ", 2);
-        let tail = |lines| text(&writer.path, LogOptions { tail_lines: Some(lines), ..Default::default() });
-        assert_eq!(tail(0).await, "");
-        assert_eq!(tail(1).await, "prompt> ");
-        assert_eq!(tail(2).await, "long line\nprompt> ");
-        assert_eq!(tail(4).await, "19999\n20000\nlong line\nprompt> ");
-        assert!(tail(1_000_000).await.starts_with("1\n2\n"));
+        for driver in LogDriver::ALL {
+            let mut writer = Writer::new(driver, dir.path());
+            writer.count(20_000);
+            writer.rotate();
+            writer.write_entry("long ", 1);
+            writer.write_entry("line\n", 1);
+            writer.write_entry("prompt> ", 2);
+            let tail = |lines| text(&writer, LogOptions { tail_lines: Some(lines), ..Default::default() });
+            assert_eq!(tail(0).await, "");
+            assert_eq!(tail(1).await, "prompt> ");
+            assert_eq!(tail(2).await, "long line\nprompt> ");
+            assert_eq!(tail(4).await, "19999\n20000\nlong line\nprompt> ");
+            assert!(tail(1_000_000).await.starts_with("1\n2\n"));
+        }
     }
 
     #[tokio::test]
     async fn timestamps_are_printed_and_filter_lines() {
         let dir = tempfile::tempdir().unwrap();
-        let writer = Writer::new(dir.path());
-        writer.write_entry("one\n", 1);
-        writer.write_entry("tw", 2);
-        writer.write_entry("o\n", 3);
-        let since = Some("2026-01-01T00:00:02Z".parse().unwrap());
-        let options = LogOptions { timestamps: true, since, ..Default::default() };
-        assert_eq!(text(&writer.path, options).await, "2026-01-01T00:00:02.500000000Z two\n");
+        for driver in LogDriver::ALL {
+            let writer = Writer::new(driver, dir.path());
+            writer.write_entry("one\n", 1);
+            writer.write_entry("tw", 2);
+            writer.write_entry("o\n", 3);
+            let since = Some("2026-01-01T00:00:02Z".parse().unwrap());
+            let options = LogOptions { timestamps: true, since, ..Default::default() };
+            assert_eq!(text(&writer, options).await, "2026-01-01T00:00:02.500000000Z two\n");
+        }
     }
 
     #[tokio::test]
     async fn invalid_entries_after_a_power_failure_are_skipped() {
         let dir = tempfile::tempdir().unwrap();
-        let writer = Writer::new(dir.path());
-        writer.write_entry("one\n", 1);
-        fs::OpenOptions::new().append(true).open(&writer.path).unwrap().write_all(b"{\"log\":\"ha\n\0\0\0").unwrap();
-        writer.write_entry("two\n", 2);
-        assert_eq!(text(&writer.path, LogOptions::default()).await, "one\ntwo\n");
+        for driver in LogDriver::ALL {
+            let writer = Writer::new(driver, dir.path());
+            writer.write_entry("one\n", 1);
+            let truncated = driver.encode("half\n", jiff::Timestamp::UNIX_EPOCH);
+            writer.write(&[&truncated[..12], b"\n\0\0\0"].concat());
+            writer.write_entry("two\n", 2);
+            writer.write(&truncated[..12]);
+            for tail_lines in [None, Some(2), Some(3)] {
+                assert_eq!(text(&writer, LogOptions { tail_lines, ..Default::default() }).await, "one\ntwo\n");
+            }
+            assert_eq!(text(&writer, LogOptions { tail_lines: Some(1), ..Default::default() }).await, "two\n");
+        }
     }
 }

@@ -7,6 +7,7 @@ use clap::{Args, ValueEnum};
 use kubelet::{
     eviction::{EvictionOptions, threshold::ThresholdFlags},
     image::{CollectionPolicy, ImageOptions, Verification},
+    runtime::docker::LogDriver,
 };
 use model::resources::{Amount, Resources};
 
@@ -95,6 +96,22 @@ pub struct KubeletFlags {
     /// Sysctls that pods may set besides the safe ones, as in kernel.msg*,net.core.somaxconn; empty for none
     #[arg(long, value_name = "NAMES", value_delimiter = ',', default_value = "*")]
     pub allowed_unsafe_sysctls: Vec<String>,
+
+    /// How Docker stores the output of new containers
+    #[arg(long, value_enum, value_name = "DRIVER", default_value_t = LogDriverChoice::Local)]
+    pub container_log_driver: LogDriverChoice,
+
+    /// Serve the files of /var/log at the kubelet's path /logs
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    pub enable_system_log_handler: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum LogDriverChoice {
+    /// Keeps every byte
+    Local,
+    /// For log collectors that read Docker's files. Bytes that are no UTF-8 are replaced
+    JsonFile,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -189,6 +206,18 @@ impl KubeletFlags {
         }
     }
 
+    pub fn log_driver(&self) -> LogDriver {
+        match self.container_log_driver {
+            LogDriverChoice::Local => LogDriver::Local,
+            LogDriverChoice::JsonFile => LogDriver::JsonFile,
+        }
+    }
+
+    /// The folder that `/logs` shows.
+    pub fn system_logs(&self) -> Option<PathBuf> {
+        self.enable_system_log_handler.then(|| "/var/log".into())
+    }
+
     /// The same flags for another process on this machine.
     pub fn to_flags(&self) -> Vec<String> {
         let policy = self.image_pull_credentials_verification_policy.to_possible_value();
@@ -219,6 +248,8 @@ impl KubeletFlags {
             format!("--kube-reserved={}", self.kube_reserved),
             format!("--single-process-oom-kill={}", self.single_process_oom_kill),
             format!("--allowed-unsafe-sysctls={}", self.allowed_unsafe_sysctls.join(",")),
+            format!("--container-log-driver={}", self.log_driver().name()),
+            format!("--enable-system-log-handler={}", self.enable_system_log_handler),
         ]);
         flags
     }
@@ -244,6 +275,8 @@ mod tests {
             "--kube-reserved=cpu=400m",
             "--single-process-oom-kill",
             "--allowed-unsafe-sysctls=",
+            "--container-log-driver=json-file",
+            "--enable-system-log-handler=false",
         ];
         let first = settings(&given).kubelet;
         first.check().unwrap();
@@ -255,6 +288,7 @@ mod tests {
         assert_eq!(second.pod_manifest_path, Some("/etc/kubernetes/manifests".into()));
         assert!(second.single_process_oom_kill && second.pod_max_pids == Some(99));
         assert_eq!(second.allowed_unsafe_sysctls.concat(), "");
+        assert_eq!((second.log_driver(), second.system_logs()), (LogDriver::JsonFile, None));
         let reserved = [("cpu", "500m"), ("memory", "1Gi")].map(|(name, amount)| (name.to_owned(), amount.to_owned()));
         assert_eq!(second.reserved().unwrap(), reserved.into());
         let images = first.images();

@@ -457,6 +457,8 @@ pub fn kubelet_options(settings: &Settings) -> kubelet::Options {
         allowed_unsafe_sysctls: settings.kubelet.allowed_unsafe_sysctls.clone(),
         single_process_oom_kill: settings.kubelet.single_process_oom_kill,
         pod_pids_max: settings.kubelet.pod_max_pids,
+        log_driver: settings.kubelet.log_driver(),
+        system_logs: settings.kubelet.system_logs().filter(|_| settings.runtime == RuntimeChoice::Docker),
         ..kubelet::Options::default()
     }
 }

@@ -74,6 +74,7 @@ use pod::{
     resources::root_cgroup,
     runtime_config::NodeConfig,
     snapshot::{NodeIdentity, spec},
+    terminations::Terminations,
 };
 use pod_workers::{ChangeSources, PodWorkers, RuntimeTimings};
 use probe::{ProbeCounts, Prober};
@@ -83,7 +84,7 @@ use runtime::{ContainerSummary, Runtime, Version, docker::Docker};
 use server::{
     NodeService,
     claim_usage::ClaimMeter,
-    http_api::{HttpApi, NodeDetails, access::Access, configuration::configuration},
+    http_api::{HttpApi, NodeDetails, access::Access, configuration::configuration, system_logs::SystemLogs},
 };
 use static_pods::{NodePods, StaticPods, folder::ManifestFolder, manifest::is_mirror, mirrors::MirrorPods};
 use volume::{
@@ -268,7 +269,7 @@ async fn start(options: &Options, client: Client, tasks: &Tasks, shutdown: Shutd
     let claimed_volumes = ClaimedVolumes::new(client.clone(), options.node_name.clone(), options.volume_folders());
     let claimed_volumes = Arc::new(claimed_volumes.with_drivers(csi_volumes));
     tasks.spawn("claimed volumes", claimed_volumes.clone().run(config_sender, shutdown.clone()));
-    let probes = ProbeCounts::default();
+    let (probes, terminations) = (ProbeCounts::default(), Terminations::default());
     if let Some(listener) = listener {
         let service = NodeService::new(runtime.clone(), node_config.clone(), pods.clone(), options.tls.is_some())
             .with_dns(ClusterDns { servers: options.cluster_dns.clone(), domain: options.cluster_domain.clone() });
@@ -278,6 +279,8 @@ async fn start(options: &Options, client: Client, tasks: &Tasks, shutdown: Shutd
             directories: [options.root_dir.clone(), version.root_dir],
             claims: ClaimMeter::new(claimed_volumes.clone()),
             probes: probes.clone(),
+            terminations: terminations.clone(),
+            system_logs: options.system_logs.clone().map(SystemLogs::new),
             config: configuration(options, pod_cidr, port, version.cgroup_driver),
         };
         let access = Access::new(options.node_name.clone(), client.clone());
@@ -298,6 +301,7 @@ async fn start(options: &Options, client: Client, tasks: &Tasks, shutdown: Shutd
         } else {
             Prober::Real { runtime: runtime.clone(), node_ip, counts: probes }
         },
+        terminations,
         volumes: (!is_hollow).then(|| volumes(options)),
         claimed_volumes,
         devices,
@@ -396,7 +400,7 @@ async fn open_runtime(options: &Options) -> anyhow::Result<Arc<dyn Runtime>> {
         RuntimeChoice::Fake(fake) => Ok(Arc::new(fake.clone())),
         RuntimeChoice::Docker { socket } => {
             let docker = Docker::connect(socket, &options.node_name, &options.pause_image).await;
-            let docker = docker.context("connect to Docker")?;
+            let docker = docker.context("connect to Docker")?.with_log_driver(options.log_driver);
             docker.ensure_pause_image(options.pause_binary.as_ref()).await.context("create the pause image")?;
             Ok(Arc::new(docker))
         }

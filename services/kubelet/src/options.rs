@@ -7,7 +7,11 @@ use model::ip_family::Cidrs;
 use tokio::sync::Semaphore;
 
 use crate::{
-    eviction::EvictionOptions, image::ImageOptions, network, pod::backoff::BackoffPolicy, runtime::fake::Fake,
+    eviction::EvictionOptions,
+    image::ImageOptions,
+    network,
+    pod::backoff::BackoffPolicy,
+    runtime::{docker::LogDriver, fake::Fake},
 };
 
 /// The container runtime.
@@ -75,6 +79,10 @@ pub struct Options {
     pub single_process_oom_kill: bool,
     /// Sysctls that pods may set besides the safe ones: names, or their beginnings with `*`.
     pub allowed_unsafe_sysctls: Vec<String>,
+    /// How Docker stores the output of new containers.
+    pub log_driver: LogDriver,
+    /// The folder that `/logs` shows; None: it is turned off.
+    pub system_logs: Option<PathBuf>,
     /// Processes and threads that a pod may have; None: any number.
     pub pod_pids_max: Option<u32>,
     /// How long a node that was registered before waits for an API server until it starts its static pods.
@@ -137,6 +145,8 @@ impl Default for Options {
             eviction: EvictionOptions::default(),
             single_process_oom_kill: false,
             allowed_unsafe_sysctls: vec!["*".to_owned()],
+            log_driver: LogDriver::default(),
+            system_logs: None,
             pod_pids_max: None,
             api_wait: Duration::from_secs(5),
             node_starts: None,

@@ -61,7 +61,7 @@ pub fn conditions(snapshot: &Snapshot, status: &PodStatus) -> Vec<PodCondition> 
         let value = ConditionValue { reason: "TerminationByKubelet", message: rejection.message.clone(), holds: true };
         ("DisruptionTarget", value)
     });
-    let restarting = snapshot.spec().containers.iter().any(can_restart_all).then(|| {
+    let restarting = model::pod::containers(snapshot.pod).any(can_restart_all).then(|| {
         let ended = snapshot.state.sandboxes.first().and_then(|sandbox| restarts_all(snapshot, sandbox));
         let value = match (status.phase.as_str(), ended.is_none()) {
             (SUCCEEDED, _) => ConditionValue::unmet("PodCompleted", String::new()),

@@ -8,7 +8,7 @@ use proto::{
     k8s::{
         core::v1::{
             Container as ContainerSpec, ContainerRestartRule, ContainerRestartRuleOnExitCodes, EphemeralContainer,
-            EphemeralContainerCommon, Lifecycle, LifecycleHandler, Pod, PodSpec, PodStatus, Probe, ResourceStatus,
+            EphemeralContainerCommon, LifecycleHandler, Pod, PodSpec, PodStatus, Probe, ResourceStatus,
         },
         meta::v1::Time,
     },
@@ -35,6 +35,7 @@ pub struct PodFixture {
     pub busy: BTreeSet<Target>,
     pub starting: BTreeSet<String>,
     pub restarting: BTreeSet<String>,
+    pub pre_stopped: BTreeSet<String>,
     pub pending_resize: Option<PendingResize>,
     pub kill_at: Option<Timestamp>,
     pub devices: BTreeMap<String, Vec<ResourceStatus>>,
@@ -69,6 +70,7 @@ pub fn pod(containers: &[&str]) -> PodFixture {
         busy: BTreeSet::new(),
         starting: BTreeSet::new(),
         restarting: BTreeSet::new(),
+        pre_stopped: BTreeSet::new(),
         pending_resize: None,
         kill_at: None,
         devices: BTreeMap::new(),
@@ -83,6 +85,21 @@ pub fn pod(containers: &[&str]) -> PodFixture {
 impl PodFixture {
     pub fn spec(&mut self) -> &mut PodSpec {
         self.pod.spec.as_mut().unwrap()
+    }
+
+    fn spec_of(&mut self, name: &str) -> &mut ContainerSpec {
+        let spec = self.spec();
+        spec.init_containers.iter_mut().chain(&mut spec.containers).find(|container| container.name == name).unwrap()
+    }
+
+    pub fn post_start(mut self, name: &str) -> Self {
+        self.spec_of(name).lifecycle.get_or_insert_default().post_start = Some(LifecycleHandler::default());
+        self
+    }
+
+    pub fn pre_stop(mut self, name: &str) -> Self {
+        self.spec_of(name).lifecycle.get_or_insert_default().pre_stop = Some(LifecycleHandler::default());
+        self
     }
 
     pub fn policy(mut self, policy: &str) -> Self {
@@ -105,7 +122,7 @@ impl PodFixture {
 
     /// The container has this policy, and a rule for the exit code 42.
     pub fn restart_rule(mut self, name: &str, policy: &str, action: &str) -> Self {
-        let spec = self.spec().containers.iter_mut().find(|container| container.name == name).unwrap();
+        let spec = self.spec_of(name);
         let exit_codes = Some(ContainerRestartRuleOnExitCodes { operator: "In".into(), values: vec![42] });
         spec.restart_policy = Some(policy.into());
         spec.restart_policy_rules = vec![ContainerRestartRule { action: action.into(), exit_codes }];
@@ -239,12 +256,8 @@ impl PodFixture {
 
     /// The container runs, and so does its postStart hook.
     pub fn running_post_start_hook(mut self, name: &str) -> Self {
-        let hook = Lifecycle { post_start: Some(LifecycleHandler::default()), ..Default::default() };
-        let spec = self.spec();
-        let mut containers = spec.init_containers.iter_mut().chain(&mut spec.containers);
-        containers.find(|container| container.name == name).unwrap().lifecycle = Some(hook);
         self.starting.insert(name.into());
-        self
+        self.post_start(name)
     }
 
     pub fn started(mut self, second: i64) -> Self {
@@ -268,6 +281,7 @@ impl PodFixture {
             busy: &self.busy,
             starting: &self.starting,
             restarting: &self.restarting,
+            pre_stopped: &self.pre_stopped,
             pending_resize: self.pending_resize.as_ref(),
             kill_at: self.kill_at,
             devices: &self.devices,
@@ -289,8 +303,9 @@ impl PodFixture {
             Action::ResizeContainer { name, resources: to, .. } => {
                 format!("resize {name} to {} {} {}", to.cpu_shares, to.cpu_quota_us, to.memory_bytes)
             }
-            Action::StopContainer { name, grace_seconds, reason, .. } => {
-                format!("stop {name} in {grace_seconds}s {reason:?}")
+            Action::RunPreStopHook { name, grace_seconds, .. } => format!("run hook of {name} in {grace_seconds}s"),
+            Action::StopContainer { name, grace_seconds, reason, is_hook_due, .. } => {
+                format!("stop {name} in {grace_seconds}s {reason:?}{}", if *is_hook_due { " with hook" } else { "" })
             }
             Action::KillContainer { id } => format!("kill {id}"),
             Action::RemoveContainer { id } => format!("remove {id}"),
@@ -344,6 +359,10 @@ impl PodFixture {
                 Action::ResizeContainer { id, resources, .. } => {
                     let resized = self.state.containers.iter_mut().find(|container| container.id == id).unwrap();
                     resized.resources = Some(resources);
+                    self
+                }
+                Action::RunPreStopHook { id, .. } => {
+                    self.pre_stopped.insert(id);
                     self
                 }
                 Action::StopContainer { id, .. } | Action::KillContainer { id } => {

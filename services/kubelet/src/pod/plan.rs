@@ -16,7 +16,7 @@ use super::{
         Failure, ProbeResult, RestartPolicy, Snapshot, Target, container, ephemeral_containers, is_sidecar,
         restarts_all_after,
     },
-    status,
+    start_order, status,
 };
 use crate::runtime::{Container, ContainerState, Resources, Sandbox};
 
@@ -35,8 +35,10 @@ pub enum Action {
     StartContainer { name: String, attempt: u32, failures: u32 },
     /// Give a running container other resources.
     ResizeContainer { name: String, id: String, resources: Resources },
-    /// Run the preStop hook, send the stop signal, kill the container after the grace period.
-    StopContainer { name: String, id: String, grace_seconds: i64, reason: StopReason },
+    /// Run the preStop hook of a sidecar that gets its stop signal later.
+    RunPreStopHook { name: String, id: String, grace_seconds: i64 },
+    /// Run the preStop hook if it is due, send the stop signal, kill the container after the grace period.
+    StopContainer { name: String, id: String, grace_seconds: i64, reason: StopReason, is_hook_due: bool },
     /// Kill a container whose grace period has ended, or was cancelled, while it is being stopped.
     KillContainer { id: String },
     /// Remove a dead container or sandbox that is no longer needed.
@@ -54,6 +56,7 @@ pub enum StopReason {
     Deleted,
     FailedLiveness,
     FailedStartup,
+    FailedPostStart,
     SpecChanged,
     /// Its new resources need a restart.
     Resized,
@@ -84,6 +87,7 @@ impl Action {
             Self::StartSandbox { .. } | Self::StopSandbox => Some(Target::Sandbox),
             Self::StartContainer { name, .. }
             | Self::ResizeContainer { name, .. }
+            | Self::RunPreStopHook { name, .. }
             | Self::StopContainer { name, .. } => Some(Target::Container(name.clone())),
             Self::KillContainer { id } | Self::RemoveContainer { id } => Some(Target::ContainerId(id.clone())),
             Self::RemovePod => Some(Target::Pod),
@@ -163,17 +167,32 @@ fn stop_finished_pod(snapshot: &Snapshot) -> Vec<Action> {
     actions
 }
 
-/// Stops all containers except sidecars. Sidecars follow one by one, in reverse order of their start.
+/// Stops all containers except sidecars. Sidecars follow one by one, in reverse order of their start, but their preStop
+/// hooks run at once: a proxy drains its connections while the application ends. Follows `killContainer` (KEP-753).
 fn stop_all(snapshot: &Snapshot, reason: StopReason) -> Vec<Action> {
     let sidecars: Vec<&str> =
         snapshot.spec().init_containers.iter().filter(|c| is_sidecar(c)).map(|c| c.name.as_str()).collect();
     let is_sidecar = |container: &&Container| sidecars.contains(&container.name.as_str());
-    let (late, early): (Vec<_>, Vec<_>) = running(snapshot).partition(is_sidecar);
-    if !early.is_empty() {
-        return early.into_iter().map(|container| stop(snapshot, container, reason)).collect();
+    let (mut late, mut next): (Vec<_>, Vec<_>) = running(snapshot).partition(is_sidecar);
+    if next.is_empty() {
+        late.sort_by_key(|container| sidecars.iter().position(|name| *name == container.name));
+        next.extend(late.pop());
     }
-    let rank = |container: &&Container| sidecars.iter().position(|name| *name == container.name);
-    late.into_iter().max_by_key(rank).map(|container| stop(snapshot, container, reason)).into_iter().collect()
+    let grace_seconds = remaining_grace(snapshot);
+    let hooks = late.into_iter().filter(|sidecar| grace_seconds > 0 && is_hook_due(snapshot, sidecar, reason));
+    let hooks = hooks.map(|sidecar| Action::RunPreStopHook {
+        name: sidecar.name.clone(),
+        id: sidecar.id.clone(),
+        grace_seconds,
+    });
+    next.into_iter().map(|container| stop(snapshot, container, reason)).chain(hooks).collect()
+}
+
+/// Whether a container that is stopped for this reason has a preStop hook to run.
+fn is_hook_due(snapshot: &Snapshot, running: &Container, reason: StopReason) -> bool {
+    let spec = container(snapshot.spec(), &running.name);
+    let has_hook = spec.is_some_and(|spec| spec.lifecycle.as_ref().is_some_and(|hooks| hooks.pre_stop.is_some()));
+    has_hook && reason != StopReason::PodRestarts && !snapshot.pre_stopped.contains(&running.id)
 }
 
 fn run_pod(snapshot: &Snapshot) -> Vec<Action> {
@@ -198,6 +217,7 @@ fn run_pod(snapshot: &Snapshot) -> Vec<Action> {
             keep_running(snapshot, sandbox, container, &mut actions);
         }
     }
+    start_order::hold_back(snapshot, sandbox, &mut actions);
     start_ephemeral_containers(snapshot, sandbox, &mut actions);
     remove_old_attempts(snapshot, &mut actions);
     actions.extend(snapshot.deadline().map(Action::WakeAt));
@@ -236,7 +256,7 @@ fn start_ephemeral_containers(snapshot: &Snapshot, sandbox: &Sandbox, actions: &
 }
 
 fn replace_sandbox(snapshot: &Snapshot) -> Vec<Action> {
-    let left: Vec<Action> = running(snapshot).map(|c| stop(snapshot, c, StopReason::LostSandbox)).collect();
+    let left = stop_all(snapshot, StopReason::LostSandbox);
     if !left.is_empty() {
         return left;
     }
@@ -357,11 +377,12 @@ fn stop(snapshot: &Snapshot, running: &Container, reason: StopReason) -> Action 
     });
     let own = probe.and_then(|probe| probe.termination_grace_period_seconds);
     let grace_seconds = match reason {
-        // It already had its grace period when it was first stopped.
-        StopReason::Superseded => GRACE_SECONDS_MIN.min(snapshot.grace_seconds()),
+        // The one already had its grace period when it was first stopped. The other gets none (KEP-5532).
+        StopReason::Superseded | StopReason::PodRestarts => GRACE_SECONDS_MIN.min(snapshot.grace_seconds()),
         _ => own.unwrap_or_else(|| remaining_grace(snapshot)),
     };
-    Action::StopContainer { name: running.name.clone(), id: running.id.clone(), grace_seconds, reason }
+    let is_hook_due = is_hook_due(snapshot, running, reason);
+    Action::StopContainer { name: running.name.clone(), id: running.id.clone(), grace_seconds, reason, is_hook_due }
 }
 
 /// What is left of the pod's grace period, in seconds. All containers share it, also those that stop later, such as

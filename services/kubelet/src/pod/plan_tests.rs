@@ -4,7 +4,7 @@ use process_runtime::clock::later;
 use proptest::prelude::*;
 
 use super::super::{
-    fixture::{PodFixture, pod},
+    fixture::{PodFixture, at, pod},
     snapshot::{FailureReason, ProbeResult, ProbeResults, Target},
 };
 
@@ -97,7 +97,7 @@ fn a_rule_can_restart_the_whole_pod_in_a_new_sandbox() {
     let fixture =
         || pod(&["a", "b"]).init("i").restart_rule("a", "Never", "RestartAllContainers").sandbox().exited("i", 0);
     let ended = fixture().running("b").exited("a", 42);
-    check(&ended, expect!["stop b in 30s PodRestarts"]);
+    check(&ended, expect!["stop b in 2s PodRestarts"]);
     let stopped = fixture().exited("b", 143).exited("a", 42);
     check(&stopped, expect!["kill s0"]);
     let restarting = "AllContainersRestarting=True RestartAllContainersStarted";
@@ -109,6 +109,42 @@ fn a_rule_can_restart_the_whole_pod_in_a_new_sandbox() {
     let again = stopped.sandbox();
     check(&again, expect!["start i 1 after 1\nremove s0"]);
     assert!(again.status().contains("AllContainersRestarting=False"));
+}
+
+/// With the policy Never the pod failed as soon as its main containers had been stopped for the restart.
+#[test]
+fn a_rule_of_a_sidecar_restarts_a_pod_that_never_restarts_otherwise() {
+    let fixture = || {
+        let fixture = pod(&["a"]).policy("Never").init("i").sidecar("s").pre_stop("a");
+        fixture.restart_rule("s", "Always", "RestartAllContainers").sandbox().exited("i", 0).exited("s", 42)
+    };
+    let ended = fixture().running("a");
+    check(&ended, expect!["stop a in 2s PodRestarts"]);
+    let stopped = ended.after_plan(0);
+    check(&stopped, expect!["kill s0"]);
+    assert!(stopped.status().contains("AllContainersRestarting=True"), "{}", stopped.status());
+    let again = stopped.sandbox().exited("i", 0).running("s");
+    check(&again, expect!["start a 1 after 1\nremove s0"]);
+    let status = again.status();
+    assert!(status.contains("i: terminated 0 Completed; last terminated 0 Completed"), "{status}");
+    assert!(status.contains("a: waiting PodInitializing; last terminated 143 Error"), "{status}");
+    // A sidecar that ends after the main containers restarts nothing.
+    let mut finished = fixture().exited("a", 0);
+    finished.state.containers[0].finished_at = Some(at(15));
+    check(&finished, expect!["stop sandbox"]);
+}
+
+#[test]
+fn pre_stop_hooks_of_sidecars_run_while_the_main_containers_end() {
+    let fixture = || pod(&["a"]).sidecar("p").sidecar("q").pre_stop("p").sandbox().running("p").running("q");
+    let deleted = fixture().running("a").deleted(30);
+    check(&deleted, expect!["stop a in 30s Deleted\nrun hook of p in 30s"]);
+    let without_main = deleted.after_plan(0);
+    check(&without_main, expect!["stop q in 30s Deleted"]);
+    check(&without_main.after_plan(0), expect!["stop p in 30s Deleted"]);
+    check(&fixture().running("a").deleted(0), expect!["stop a in 0s Deleted"]);
+    let alone = pod(&["a"]).sidecar("p").pre_stop("p").sandbox().running("p").deleted(30);
+    check(&alone, expect!["stop p in 30s Deleted with hook"]);
 }
 
 #[test]

@@ -36,6 +36,8 @@ pub struct Snapshot<'a> {
     pub starting: &'a BTreeSet<String>,
     /// Ids of dead containers that the kubelet has stopped to start them again, whatever their policy says.
     pub restarting: &'a BTreeSet<String>,
+    /// Ids of sidecars whose preStop hook has been run ahead of their stop signal.
+    pub pre_stopped: &'a BTreeSet<String>,
     /// A change of the pod's resources that waits for room on the node.
     pub pending_resize: Option<&'a PendingResize>,
     /// When the deleted pod's grace period ends, by this node's clock.

@@ -21,8 +21,8 @@ use super::{
     plan::restarts_all,
     resize,
     snapshot::{
-        Failure, FailureReason, ProbeResult, ProbeResults, Snapshot, Target, ephemeral_containers, is_sidecar,
-        restarts_after, status as known_status,
+        Failure, FailureReason, ProbeResult, ProbeResults, Snapshot, Target, can_restart_all, ephemeral_containers,
+        is_sidecar, restarts_after, restarts_all_after, status as known_status,
     },
     status_resources,
 };
@@ -51,6 +51,9 @@ pub fn status(snapshot: &Snapshot) -> PodStatus {
         }
         None => (known.reason.clone(), known.message.clone()),
     };
+    if is_refused(snapshot) {
+        return refused(snapshot, reason, message);
+    }
     let phase = reported_phase(snapshot);
     let ips = pod_ips(snapshot);
     let mut status = PodStatus {
@@ -79,6 +82,28 @@ pub fn status(snapshot: &Snapshot) -> PodStatus {
     };
     status.resources = Some(status_resources::of_pod(snapshot.pod, &status, phase == RUNNING));
     status.conditions = conditions(snapshot, &status);
+    status
+}
+
+/// The pod failed before this node, or an earlier kubelet, did anything for it.
+fn is_refused(snapshot: &Snapshot) -> bool {
+    let known = known_status(snapshot.pod);
+    let is_rejected = snapshot.rejection.is_some_and(|rejection| rejection.grace_seconds.is_none());
+    (is_rejected || known.phase == FAILED) && known.container_statuses.is_empty() && snapshot.state.is_empty()
+}
+
+/// It has no statuses of containers: `get pods` would show them as waiting, in place of the reason. Follows `rejectPod`.
+fn refused(snapshot: &Snapshot, reason: String, message: String) -> PodStatus {
+    let mut status = PodStatus {
+        observed_generation: snapshot.pod.meta().generation,
+        phase: FAILED.to_owned(),
+        reason,
+        message,
+        qos_class: model::pod::qos(snapshot.spec()).as_str().to_owned(),
+        ..known_status(snapshot.pod).clone()
+    };
+    status.start_time.get_or_insert(time(snapshot.now));
+    status.conditions.retain(|condition| condition.r#type != "PodScheduled");
     status
 }
 
@@ -211,7 +236,7 @@ pub fn phase(snapshot: &Snapshot) -> &'static str {
             Some(dead) if dead.is_dead() => {
                 counts.stopped += 1;
                 counts.succeeded += usize::from(dead.exit_code == 0);
-                counts.ended += usize::from(!snapshot.restarts(container, dead));
+                counts.ended += usize::from(is_over(snapshot, container, dead));
             }
             // The previous attempt has ended, and the next one has not started yet.
             Some(container) if container.attempt > 0 => counts.stopped += 1,
@@ -237,7 +262,7 @@ pub fn phase(snapshot: &Snapshot) -> &'static str {
     if !has_ended && !is_initialized(snapshot) && !spec.init_containers.is_empty() {
         let failed = spec.init_containers.iter().filter(|container| !is_sidecar(container)).any(|container| {
             let newest = snapshot.state.newest(&container.name);
-            newest.is_some_and(|dead| dead.is_dead() && dead.exit_code != 0 && !snapshot.restarts(container, dead))
+            newest.is_some_and(|dead| dead.is_dead() && dead.exit_code != 0 && is_over(snapshot, container, dead))
         });
         return if failed { FAILED } else { PENDING };
     }
@@ -256,6 +281,22 @@ pub fn phase(snapshot: &Snapshot) -> &'static str {
         };
     }
     PENDING
+}
+
+/// Whether a dead container starts again neither by itself nor with all others.
+fn is_over(snapshot: &Snapshot, spec: &ContainerSpec, dead: &Container) -> bool {
+    !snapshot.restarts(spec, dead) && !restarts_with_all(snapshot, dead)
+}
+
+/// Whether the rule of a container that ended no later restarts the whole pod, or its new sandbox is there already. Follows
+/// `getPhase` (KEP-5532).
+fn restarts_with_all(snapshot: &Snapshot, dead: &Container) -> bool {
+    let is_replaced = current_sandbox(snapshot).is_some_and(|sandbox| sandbox.id != dead.sandbox_id);
+    let is_cause = |spec: &ContainerSpec| {
+        let ended = snapshot.state.newest(&spec.name).filter(|c| c.is_dead() && c.sandbox_id == dead.sandbox_id);
+        ended.is_some_and(|ended| restarts_all_after(spec, ended.exit_code) && ended.finished_at <= dead.finished_at)
+    };
+    model::pod::containers(snapshot.pod).any(|spec| can_restart_all(spec) && (is_replaced || is_cause(spec)))
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -406,6 +447,9 @@ fn states(
         let message = "The container is removed because RestartAllContainers in place".to_owned();
         return (waiting(("RestartingAllContainers".to_owned(), message)), Some(ended));
     }
+    if may_restart && cause.is_none() && restarts_with_all(snapshot, newest) {
+        return (waiting(why_waiting(snapshot, spec)), Some(ended));
+    }
     if restarts && !delay.is_zero() {
         let message = format!(
             "back-off {} restarting failed container={} pod={}_{}({})",
@@ -446,18 +490,21 @@ fn waiting((reason, message): (String, String)) -> ContainerState {
     ContainerState { waiting: Some(ContainerStateWaiting { reason, message }), ..Default::default() }
 }
 
-fn terminated(snapshot: &Snapshot, container: &Container) -> ContainerState {
-    let reason = match container {
+pub(super) fn termination_reason(dead: &Container) -> &'static str {
+    match dead {
         c if c.oom_killed => "OOMKilled",
         c if !c.error.is_empty() && c.started_at.is_none() => "ContainerCannotRun",
         c if c.exit_code == 0 => "Completed",
         _ => "Error",
-    };
+    }
+}
+
+fn terminated(snapshot: &Snapshot, container: &Container) -> ContainerState {
     let message = snapshot.messages.get(&container.id).cloned().unwrap_or_default();
     let terminated = ContainerStateTerminated {
         exit_code: container.exit_code,
         signal: 0,
-        reason: reason.to_owned(),
+        reason: termination_reason(container).to_owned(),
         message: if message.is_empty() { container.error.clone() } else { message },
         // A container that could not start has no timestamps.
         started_at: Some(time(container.started_at.unwrap_or(container.created_at))),
@@ -467,7 +514,7 @@ fn terminated(snapshot: &Snapshot, container: &Container) -> ContainerState {
     ContainerState { terminated: Some(terminated), ..Default::default() }
 }
 
-fn container_id(container: &Container) -> String {
+pub(super) fn container_id(container: &Container) -> String {
     format!("docker://{}", container.id)
 }
 

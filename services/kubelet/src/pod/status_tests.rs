@@ -291,8 +291,12 @@ fn a_pod_that_the_node_refuses_fails_and_starts_nothing() {
         message: "host port 80/TCP is in use".into(),
         ..Default::default()
     });
-    assert!(fixture.status().starts_with("Failed NodePorts"), "{}", fixture.status());
-    assert!(!fixture.plan().contains("start"), "{}", fixture.plan());
+    check(&fixture, expect!["Failed NodePorts"]);
+    assert_eq!(fixture.plan(), "");
+    // The next kubelet knows it from the API only.
+    let mut reported = fixture.status_reported();
+    reported.rejection = None;
+    assert_eq!(Some(super::status(&reported.snapshot())), reported.pod.status);
 }
 
 #[test]

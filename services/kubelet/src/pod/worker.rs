@@ -153,6 +153,7 @@ pub fn spawn(
         busy: BTreeSet::new(),
         starting: BTreeSet::new(),
         restarting: BTreeSet::new(),
+        pre_stopped: BTreeSet::new(),
         pending_resize: first.pending_resize,
         is_resizing: false,
         kill_at: None,
@@ -226,6 +227,7 @@ struct Worker {
     starting: BTreeSet<String>,
     /// Ids of containers that were stopped to start them again.
     restarting: BTreeSet<String>,
+    pre_stopped: BTreeSet<String>,
     pending_resize: Option<PendingResize>,
     /// Containers have other resources than they should.
     is_resizing: bool,
@@ -332,6 +334,7 @@ impl Worker {
             busy: &self.busy,
             starting: &self.starting,
             restarting: &self.restarting,
+            pre_stopped: &self.pre_stopped,
             pending_resize: self.pending_resize.as_ref(),
             kill_at: self.kill_at,
             devices: &self.devices,
@@ -363,6 +366,7 @@ impl Worker {
                 };
                 self.failures.retain(|id, failure| failure.reason != FailureReason::Stop || exists(id));
                 self.restarting.retain(exists);
+                self.pre_stopped.retain(exists);
             }
             Ok(Err(error)) => return self.retry_inspect(&error),
             Err(_) => {
@@ -398,6 +402,7 @@ impl Worker {
             .cloned()
             .collect();
         for dead in new_dead {
+            self.executor.terminations.add(&self.pod, &dead);
             let message = self.executor.termination_message(&self.pod, &dead).await;
             self.messages.insert(dead.id, message);
         }
@@ -423,8 +428,10 @@ impl Worker {
     fn start(&mut self, action: Action) {
         let Some(target) = action.target() else { return };
         self.busy.insert(target.clone());
-        if let Action::StartContainer { name, .. } = &action {
-            self.starting.insert(name.clone());
+        match &action {
+            Action::StartContainer { name, .. } => _ = self.starting.insert(name.clone()),
+            Action::RunPreStopHook { id, .. } => _ = self.pre_stopped.insert(id.clone()),
+            _ => {}
         }
         let (executor, pod, state, orphaned) =
             (self.executor.clone(), self.pod.clone(), self.state.clone(), self.orphaned);

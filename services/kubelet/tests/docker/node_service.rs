@@ -1,11 +1,12 @@
 //! The gRPC service `forestay.node.v1`, and logs.
 
+use kubelet::{Options, runtime::docker::LogDriver};
 use proto::forestay::node::v1::{
     Container as Target, ImportImageRequest, LogsRequest, PodStats, PortForwardRequest, StatsRequest,
 };
 
 use crate::{
-    builders::first,
+    builders::{first, phase},
     testbed::{self, Testbed, in_testbed, pod, sh},
 };
 
@@ -34,11 +35,48 @@ fn a_followed_log_is_complete_across_rotations() {
         let wrong = output.lines().zip(expected).find(|(output, expected)| output != expected);
         assert_eq!((wrong, output.lines().count()), (None, LINES));
         // The log was rotated.
-        let files = sh(&format!("ls {}/data/containers/*/*-json.log.1", testbed.dir().display()));
+        let files = sh(&format!("ls {}/data/containers/*/local-logs/container.log.1", testbed.dir().display()));
         assert_eq!(files.lines().count(), 1, "{files}");
         let request = LogsRequest { follow: false, tail_lines: Some(1), limit_bytes: Some(4), ..request };
         let mut log = node.logs(request).await.unwrap().into_inner();
         assert_eq!(log.message().await.unwrap().unwrap().chunk, "line");
+    });
+}
+
+async fn log_of(testbed: &Testbed, pod: &str) -> Vec<u8> {
+    let target = Some(Target { namespace: "default".into(), pod: pod.into(), ..Default::default() });
+    let mut log = testbed.node().await.logs(LogsRequest { target, ..Default::default() }).await.unwrap().into_inner();
+    let mut output = Vec::new();
+    while let Some(part) = log.message().await.unwrap() {
+        output.extend_from_slice(&part.chunk);
+    }
+    output
+}
+
+/// Docker's `json-file` replaced bytes that are no UTF-8, and the character at 16 KiB of a line.
+#[test]
+fn a_log_has_the_bytes_that_were_written_and_older_containers_keep_theirs() {
+    in_testbed(async |testbed: &Testbed| {
+        testbed.stop_kubelet().await;
+        testbed.start_kubelet_with(Options { log_driver: LogDriver::JsonFile, ..testbed.options() });
+        testbed.client.create(&pod("old", &[("a", "echo before; sleep 1000")])).await.unwrap();
+        let before = testbed.until_ready("old").await.status.unwrap().container_statuses;
+        testbed.restart_kubelet().await;
+
+        let script = r"printf x; yes ä | head -n 10000 | tr -d '\n'; printf '\ncaf\351\0\r\nno end'";
+        let mut new = pod("new", &[("a", script)]);
+        new.spec.as_mut().unwrap().restart_policy = "Never".into();
+        testbed.client.create(&new).await.unwrap();
+        testbed.until_pod("new", "it has ended", |pod| phase(pod) == "Succeeded").await;
+        let expected = [b"x", "ä".repeat(10_000).as_bytes(), b"\ncaf\xe9\0\r\nno end"].concat();
+        assert!(log_of(testbed, "new").await == expected);
+
+        while log_of(testbed, "old").await.is_empty() {}
+        assert_eq!(log_of(testbed, "old").await, b"before\n");
+        let after = testbed.until_ready("old").await.status.unwrap().container_statuses;
+        assert_eq!(after[0].container_id, before[0].container_id);
+        let id = after[0].container_id.trim_start_matches("docker://");
+        assert!(testbed.dir().join(format!("data/containers/{id}/{id}-json.log")).exists());
     });
 }
 

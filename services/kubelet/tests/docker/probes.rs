@@ -103,6 +103,38 @@ fn hooks_run_after_the_start_and_before_the_stop() {
     });
 }
 
+/// As a service mesh: its proxy is up before the application starts, and drains while that ends.
+#[test]
+fn hooks_run_before_the_next_container_starts_and_before_the_main_ones_end() {
+    in_testbed(async |testbed: &Testbed| {
+        let kept = testbed.dir().join("kept");
+        let ends_after = |word: &str, name: &str| {
+            let wait = format!("until grep -q {word} /kept/log; do sleep 0.05; done");
+            format!("trap '{wait}; echo {name} >> /kept/log; exit' TERM; touch /up; sleep 1000 & wait")
+        };
+        let main = format!("echo start >> /kept/log; {}", ends_after("drain", "main"));
+        let (sidecar, gate) = (ends_after("drain", "sidecar"), "trap exit TERM; touch /up; sleep 1000 & wait");
+        let mut web = pod("web", &[("sidecar", &sidecar), ("gate", gate), ("main", &main)]);
+        share(&mut web, "kept", host_path(&kept), "/kept");
+        let spec = web.spec.as_mut().unwrap();
+        spec.termination_grace_period_seconds = Some(1000);
+        let mut sidecar = spec.containers.remove(0);
+        sidecar.restart_policy = Some("Always".into());
+        sidecar.lifecycle = Some(Lifecycle { pre_stop: hook("echo drain >> /kept/log"), ..Default::default() });
+        spec.init_containers.push(sidecar);
+        let post_start = hook("sleep 1; echo hook >> /kept/log");
+        first(&mut web).lifecycle = Some(Lifecycle { post_start, ..Default::default() });
+        testbed.client.create(&web).await.unwrap();
+        testbed.until_ready("web").await;
+        for container in ["sidecar", "gate", "main"] {
+            testbed.until_shell_prints("web", container, "test -e /up && echo yes", "yes").await;
+        }
+        testbed.client.delete::<Pod>("default", "web", DeleteOptions::default()).await.unwrap();
+        testbed.until_gone("web").await;
+        assert_eq!(std::fs::read_to_string(kept.join("log")).unwrap(), "hook\nstart\ndrain\nmain\nsidecar\n");
+    });
+}
+
 /// With shared processes the signal has to reach a command that is not process 1.
 #[test]
 fn containers_that_share_processes_see_each_other_and_get_their_stop_signal() {

@@ -30,9 +30,10 @@ use tracing::{debug, warn};
 
 use super::{
     env::ValueSources,
-    plan::Action,
+    plan::{Action, StopReason},
     runtime_config::{Attempt, NodeConfig, container_config, sandbox_config, volume_devices},
     snapshot::{FailureReason, NodeIdentity, container, key, spec, target_container},
+    terminations::Terminations,
 };
 use crate::{
     cgroup,
@@ -57,6 +58,7 @@ use image_pull::ImagePulls;
 use mounts::mounts;
 use runtime_class::KnownHandlers;
 use start_slots::{Start, StartSlots};
+use stop::Stop;
 
 /// Everything that actions need.
 pub struct PodExecutor {
@@ -77,6 +79,7 @@ pub struct PodExecutor {
     pub nodes: Cache<Node>,
     pub events: Events,
     pub prober: Prober,
+    pub terminations: Terminations,
     pub start_slots: StartSlots,
     pub image_pulls: ImagePulls,
     pub runtime_handlers: KnownHandlers,
@@ -125,6 +128,7 @@ impl PodExecutor {
         action: &Action,
         deleted: &CancellationToken,
     ) -> Result<(), ActionError> {
+        let ip = state.live_sandbox().and_then(|sandbox| sandbox.ips.first().copied());
         match action {
             Action::StartSandbox { attempt, is_retry } => {
                 // A claim may never be bound, nor its volume attached.
@@ -155,9 +159,13 @@ impl PodExecutor {
                 self.start_container(pod, &container, attempt, &sandbox.ips, deleted).await
             }
             Action::ResizeContainer { name, id, resources } => self.resize_container(pod, name, id, resources).await,
-            Action::StopContainer { name, id, grace_seconds, reason } => {
-                let ip = state.live_sandbox().and_then(|sandbox| sandbox.ips.first().copied());
-                self.stop_container(pod, name, id, *grace_seconds, *reason, ip).await
+            Action::RunPreStopHook { name, id, grace_seconds } => {
+                self.pre_stop(pod, name, id, *grace_seconds, ip).await;
+                Ok(())
+            }
+            Action::StopContainer { name, id, grace_seconds, reason, is_hook_due } => {
+                let stop = Stop { grace_seconds: *grace_seconds, reason: *reason, is_hook_due: *is_hook_due };
+                self.stop_container(pod, name, id, stop, ip).await
             }
             Action::KillContainer { id } => {
                 self.runtime.stop_container(id, Duration::ZERO).await.map_err(stop_error("kill container"))
@@ -386,10 +394,14 @@ impl PodExecutor {
         if let Err(message) = self.prober.run_hook(hook, container, id, ip, POST_START_TIMEOUT).await {
             let message = format!("PostStartHook failed: {message}");
             self.events.container_warning(pod, container, "FailedPostStartHook", &message);
-            let grace = u64::try_from(spec(pod).termination_grace_period_seconds.unwrap_or(30)).unwrap_or(0);
+            let grace_seconds = spec(pod).termination_grace_period_seconds.unwrap_or(30);
+            let mut stop = Stop { grace_seconds, reason: StopReason::FailedPostStart, is_hook_due: true };
             let mut retry = Retry::new(STOP_RETRY, STOP_RETRY_MAX);
             // The start action must last until the container has stopped, or the container would count as started.
-            while let Err(error) = self.runtime.stop_container(id, Duration::from_secs(grace)).await {
+            while let Err(ActionError { message: error, .. }) =
+                self.stop_container(pod, &container.name, id, stop, ip).await
+            {
+                stop.is_hook_due = false;
                 if retry.should_log(&error) {
                     warn!(pod = %key(pod), container = container.name, %error, "cannot stop the container after its postStart hook failed, retrying");
                 }

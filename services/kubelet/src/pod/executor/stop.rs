@@ -27,14 +27,26 @@ use crate::{
 /// Grace period that is left to a container after a preStop hook used up all of it.
 const GRACE_AFTER_HOOK_MIN: Duration = Duration::from_secs(plan::GRACE_SECONDS_MIN.unsigned_abs());
 
+/// How a container is stopped.
+#[derive(Clone, Copy)]
+pub(super) struct Stop {
+    pub grace_seconds: i64,
+    pub reason: StopReason,
+    /// Its preStop hook runs first, if it has one.
+    pub is_hook_due: bool,
+}
+
+fn duration(seconds: i64) -> Duration {
+    Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
+}
+
 impl PodExecutor {
     pub(super) async fn stop_container(
         &self,
         pod: &Pod,
         name: &str,
         id: &str,
-        grace_seconds: i64,
-        reason: StopReason,
+        Stop { grace_seconds, reason, is_hook_due }: Stop,
         ip: Option<IpAddr>,
     ) -> Result<(), ActionError> {
         let container = container(spec(pod), name)
@@ -48,27 +60,36 @@ impl PodExecutor {
             }
             StopReason::FailedLiveness => format!("Container {name} failed liveness probe, will be restarted"),
             StopReason::FailedStartup => format!("Container {name} failed startup probe, will be restarted"),
+            StopReason::FailedPostStart => "FailedPostStartHook".to_owned(),
             StopReason::SpecChanged => format!("Container {name} definition changed, will be restarted"),
             StopReason::Superseded => format!("Stopping an earlier attempt of container {name} that was started again"),
         };
         self.events.container(pod, &container, "Killing", &message);
-        let mut grace = Duration::from_secs(u64::try_from(grace_seconds).unwrap_or(0));
-        if let Some(hook) = container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.pre_stop.as_ref())
-            && !grace.is_zero()
-        {
-            let start = Instant::now();
-            if let Err(message) = self.prober.run_hook(hook, &container, id, ip, grace).await {
-                self.events.container_warning(
-                    pod,
-                    &container,
-                    "FailedPreStopHook",
-                    &format!("PreStopHook failed: {message}"),
-                );
-            }
-            // The hook's time counts towards the grace period.
-            grace = grace.saturating_sub(start.elapsed()).max(GRACE_AFTER_HOOK_MIN);
-        }
+        let grace = match is_hook_due {
+            true => self.pre_stop(pod, name, id, grace_seconds, ip).await,
+            false => duration(grace_seconds),
+        };
         self.runtime.stop_container(id, grace).await.map_err(stop_error("stop container"))
+    }
+
+    /// Runs the container's preStop hook, if it has one. Returns what is left of the grace period.
+    pub(super) async fn pre_stop(
+        &self,
+        pod: &Pod,
+        name: &str,
+        id: &str,
+        grace_seconds: i64,
+        ip: Option<IpAddr>,
+    ) -> Duration {
+        let grace = duration(grace_seconds);
+        let Some(container) = container(spec(pod), name).filter(|_| !grace.is_zero()) else { return grace };
+        let Some(hook) = container.lifecycle.as_ref().and_then(|hooks| hooks.pre_stop.as_ref()) else { return grace };
+        let start = Instant::now();
+        if let Err(message) = self.prober.run_hook(hook, &container, id, ip, grace).await {
+            let message = format!("PreStopHook failed: {message}");
+            self.events.container_warning(pod, &container, "FailedPreStopHook", &message);
+        }
+        grace.saturating_sub(start.elapsed()).max(GRACE_AFTER_HOOK_MIN)
     }
 
     /// Removes a dead container with its termination log, or a sandbox.

@@ -22,6 +22,7 @@ pub fn configuration(options: &Options, pod_cidr: Cidrs, port: u16, cgroup_drive
         "cgroupRoot": options.cgroup_root,
         "clusterDNS": options.cluster_dns,
         "clusterDomain": options.cluster_domain,
+        "enableSystemLogHandler": options.system_logs.is_some(),
         "maxPods": options.pods_max,
         "nodeLeaseDurationSeconds": options.lease_duration.as_secs(),
         "nodeStatusReportFrequency": seconds(options.status_interval),

@@ -4,6 +4,8 @@
 
 pub mod access;
 pub mod configuration;
+mod running_pods;
+pub mod system_logs;
 #[cfg(test)]
 mod tests;
 
@@ -43,9 +45,12 @@ use super::{
 };
 use crate::{
     node::{DiskSpace, MachineInfo, boot_time},
+    pod::terminations::Terminations,
     probe::ProbeCounts,
 };
 use access::Access;
+use running_pods::running_pods;
+use system_logs::SystemLogs;
 
 /// `/healthz` passes whenever the kubelet answers.
 const HEALTH_METRICS: &str = "# HELP kubernetes_healthcheck Whether a health check passes.
@@ -61,6 +66,9 @@ pub struct NodeDetails {
     pub directories: [PathBuf; 2],
     pub claims: ClaimMeter,
     pub probes: ProbeCounts,
+    pub terminations: Terminations,
+    /// None if they are not served.
+    pub system_logs: Option<SystemLogs>,
     /// A `KubeletConfiguration`.
     pub config: serde_json::Value,
 }
@@ -110,9 +118,14 @@ impl HttpApi {
         let segments: Vec<&str> = path.split('/').skip(1).collect();
         Some(match segments.as_slice() {
             ["healthz"] | ["healthz", "ping" | "log" | "syncloop"] => "ok".into_response(),
-            ["pods"] => match pod_list(&self.service.pods.list()) {
-                Ok(list) => json(list),
+            ["pods"] => pods(&self.service.pods.list()),
+            ["runningpods"] => match self.service.runtime.pods().await {
+                Ok(summaries) => pods(&running_pods(&summaries, &self.service.pods.list())),
                 Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
+            },
+            ["logs", ..] => match &self.details.system_logs {
+                Some(logs) => logs.answer(uri, self.shutdown.clone()).await,
+                None => (StatusCode::METHOD_NOT_ALLOWED, "logs endpoint is disabled.\n").into_response(),
             },
             ["configz"] => json(self.details.config.to_string().into_bytes()),
             ["metrics"] => text(self.own_metrics().await),
@@ -152,7 +165,7 @@ impl HttpApi {
         };
         let containers =
             RunningContainers { pods: count(false, true), running: count(true, true), exited: count(true, false) };
-        metrics::kubelet(&self.details.name, containers, &self.claims().await)
+        metrics::kubelet(&self.details.name, containers, &self.details.terminations, &self.claims().await)
     }
 
     async fn summary(&self, uri: &Uri) -> serde_json::Value {
@@ -235,6 +248,10 @@ pub fn is_grpc(headers: &HeaderMap) -> bool {
 
 fn json(body: Vec<u8>) -> Response {
     ([(header::CONTENT_TYPE, "application/json")], body).into_response()
+}
+
+fn pods(pods: &[Arc<Pod>]) -> Response {
+    pod_list(pods).map_or_else(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(), json)
 }
 
 fn text(body: String) -> Response {

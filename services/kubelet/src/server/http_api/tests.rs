@@ -30,6 +30,7 @@ struct Kubelet {
     ca: Ca,
     shutdown: Shutdown,
     _api: FakeApi,
+    _logs: tempfile::TempDir,
 }
 
 /// A kubelet's server with the pod "web" and its running container "c".
@@ -58,12 +59,16 @@ async fn kubelet() -> Kubelet {
         true,
     );
     let volumes = ClaimedVolumes::new(client, "n1".into(), PathBuf::new());
+    let logs = tempfile::tempdir().unwrap();
+    std::fs::write(logs.path().join("syslog"), "booted").unwrap();
     let details = NodeDetails {
         name: "n1".into(),
         machine: MachineInfo::default(),
         directories: ["/".into(), "/".into()],
         claims: ClaimMeter::new(Arc::new(volumes)),
         probes: ProbeCounts::default(),
+        terminations: Terminations::default(),
+        system_logs: Some(SystemLogs::new(logs.path().into())),
         config: serde_json::json!({ "kubeletconfig": {} }),
     };
     let access = Access::new("n1".into(), FakeReviews::default());
@@ -76,7 +81,7 @@ async fn kubelet() -> Kubelet {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("https://{}", listener.local_addr().unwrap());
     tokio::spawn(service.serve(http, listener, Some(Arc::new(tls)), shutdown.clone()));
-    Kubelet { address, ca, shutdown, _api: api }
+    Kubelet { address, ca, shutdown, _api: api, _logs: logs }
 }
 
 async fn start_container(runtime: &Fake, pod: &PodKey) {
@@ -120,7 +125,10 @@ async fn prometheus_reads_metrics_with_its_token_and_nothing_else() {
         "{text}"
     );
     assert_eq!(get(&mut prometheus, "/metrics", "stranger").await, (401, "Unauthorized".into()));
-    assert_eq!(get(&mut prometheus, "/pods", "prometheus").await.0, 403);
+    for (path, needed) in [("/pods", "[pods proxy]"), ("/runningpods/", "[pods proxy]"), ("/logs/syslog", "[log]")] {
+        let (code, text) = get(&mut prometheus, path, "prometheus").await;
+        assert!(code == 403 && text.contains(needed), "{path}: {code} {text}");
+    }
     // gRPC is for those with a certificate.
     let mut health = HealthClient::new(prometheus);
     let refused = health.check(HealthCheckRequest::default()).await.unwrap_err();
@@ -135,6 +143,7 @@ async fn an_administrator_reads_everything() {
     for (path, expected) in [
         ("/healthz", "ok"),
         ("/pods/", "{\"kind\":\"PodList\",\"apiVersion\":\"v1\","),
+        ("/logs/syslog", "booted"),
         ("/stats/summary", "{\"node\":{\"nodeName\":\"n1\","),
         ("/configz", "{\"kubeletconfig\":{}}"),
         ("/containerLogs/shop/web/c?tailLines=5", "container "),
@@ -142,6 +151,9 @@ async fn an_administrator_reads_everything() {
         let (code, text) = get(&mut channel, path, "").await;
         assert!(code == 200 && text.starts_with(expected), "{path}: {code} {text}");
     }
+    let running: serde_json::Value = serde_json::from_str(&get(&mut channel, "/runningpods/", "").await.1).unwrap();
+    let pod = &running["items"][0];
+    assert!(pod["metadata"]["name"] == "web" && pod["spec"]["containers"][0]["name"] == "c", "{running}");
     for (path, code) in [("/nosuch", 404), ("/containerLogs/shop/none/c", 404), ("/containerLogs/shop/web/d", 400)] {
         assert_eq!(get(&mut channel, path, "").await.0, code, "{path}");
     }

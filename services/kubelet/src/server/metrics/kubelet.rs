@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use prometheus::{core::Collector, process_collector::ProcessCollector};
 
 use super::{Definition, Metrics, Sample};
-use crate::{node::DiskSpace, probe::ProbeCounts, server::claim_usage::ClaimUsage};
+use crate::{node::DiskSpace, pod::terminations::Terminations, probe::ProbeCounts, server::claim_usage::ClaimUsage};
 
 /// How many containers the runtime has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,7 +27,7 @@ const OF_VOLUMES: &[Definition<DiskSpace>] = &[
     ("kubelet_volume_stats_used_bytes", "Used bytes of the claim's file system.", |space| space.used_bytes() as f64),
 ];
 
-pub fn kubelet(node: &str, containers: RunningContainers, claims: &[ClaimUsage]) -> String {
+pub fn kubelet(node: &str, containers: RunningContainers, ends: &Terminations, claims: &[ClaimUsage]) -> String {
     let mut metrics = Metrics::default();
     metrics.gauge("kubelet_node_name", "The node's name. Always 1.", [Sample::now(vec![("node", node)], 1.0)]);
     let by_state = [("exited", containers.exited), ("running", containers.running)];
@@ -35,6 +35,12 @@ pub fn kubelet(node: &str, containers: RunningContainers, claims: &[ClaimUsage])
     metrics.gauge("kubelet_running_containers", "Containers by state.", by_state);
     let pods = [Sample::now(Vec::new(), containers.pods as f64)];
     metrics.gauge("kubelet_running_pods", "Pods with a running sandbox.", pods);
+    let ends: Vec<_> = ends.all().into_iter().map(|(end, count)| (end, end.exit_code.to_string(), count)).collect();
+    let ends = ends.iter().map(|(end, code, count)| {
+        let labels = vec![("container_type", end.container_type), ("exit_code", code.as_str()), ("reason", end.reason)];
+        Sample::now(labels, *count as f64)
+    });
+    metrics.counter("kubelet_terminated_containers_total", "Containers that have ended.", ends);
     let panics = crate::panics::counts().map(|(work, count)| Sample::now(vec![("work", work)], count as f64));
     metrics.counter("kubelet_pod_panics_total", "Panics in the work for one pod, which is then tried again.", panics);
     // Several pods may use a claim.
@@ -75,7 +81,7 @@ mod tests {
     use super::*;
     use crate::{
         probe::{ProbeKind, ProbeOutcome},
-        runtime::PodKey,
+        runtime::{Container, PodKey},
     };
 
     #[test]
@@ -88,7 +94,9 @@ mod tests {
             volume: "files".into(),
             space,
         };
-        let text = kubelet("n1", RunningContainers { pods: 1, running: 2, exited: 3 }, &[usage.clone(), usage]);
+        let ends = Terminations::default();
+        ends.add(&Default::default(), &Container { exit_code: 139, ..Default::default() });
+        let text = kubelet("n1", RunningContainers { pods: 1, running: 2, exited: 3 }, &ends, &[usage.clone(), usage]);
         let is_shown = |line: &&str| line.starts_with("kubelet_") && !line.starts_with("kubelet_pod_panics");
         let samples: Vec<&str> = text.lines().filter(is_shown).collect();
         expect![[r#"
@@ -96,6 +104,7 @@ mod tests {
             kubelet_running_containers{container_state="exited"} 3
             kubelet_running_containers{container_state="running"} 2
             kubelet_running_pods 1
+            kubelet_terminated_containers_total{container_type="container",exit_code="139",reason="Error"} 1
             kubelet_volume_stats_available_bytes{namespace="shop",persistentvolumeclaim="data"} 60
             kubelet_volume_stats_capacity_bytes{namespace="shop",persistentvolumeclaim="data"} 100
             kubelet_volume_stats_inodes{namespace="shop",persistentvolumeclaim="data"} 9

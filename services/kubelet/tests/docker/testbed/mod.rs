@@ -201,9 +201,18 @@ impl Testbed {
 
     /// A client of the kubelet's `forestay.node.v1`.
     pub async fn node(&self) -> NodeClient<tonic::transport::Channel> {
-        let status = self.api.get::<Node>("", "n1").unwrap().status.unwrap();
-        let port = status.daemon_endpoints.unwrap().kubelet_endpoint.unwrap().port;
-        NodeClient::connect(format!("http://127.0.0.1:{port}")).await.unwrap()
+        // After a restart the Node names the old port for a moment.
+        let connect = async {
+            loop {
+                let status = self.api.get::<Node>("", "n1").unwrap().status.unwrap();
+                let port = status.daemon_endpoints.unwrap().kubelet_endpoint.unwrap().port;
+                if let Ok(client) = NodeClient::connect(format!("http://127.0.0.1:{port}")).await {
+                    return client;
+                }
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(WAIT_MAX, connect).await.expect("the kubelet answers")
     }
 
     pub fn dockerd(&self) -> nix::unistd::Pid {
@@ -235,8 +244,12 @@ impl Testbed {
     }
 
     pub fn start_kubelet(&self) {
+        self.start_kubelet_with(self.options());
+    }
+
+    pub fn start_kubelet_with(&self, options: Options) {
         let shutdown = Shutdown::new();
-        let task = tokio::spawn(kubelet::run(self.options(), self.client.clone(), shutdown.clone()));
+        let task = tokio::spawn(kubelet::run(options, self.client.clone(), shutdown.clone()));
         *self.running.lock().unwrap() = Some((shutdown, task));
     }
 
@@ -312,8 +325,8 @@ impl Testbed {
     /// Runs a shell command in a container and returns its output.
     pub async fn shell(&self, pod: &str, container: &str, line: &str) -> String {
         let docker = Docker::connect(&self.engine.socket(), "n1", "none").await.unwrap();
-        let pod = self.api.get::<Pod>("default", pod).unwrap().status.unwrap();
-        let status = pod.container_statuses.iter().find(|status| status.name == container).unwrap();
+        let pod = self.api.get::<Pod>("default", pod).unwrap();
+        let status = model::pod::container_status(&pod, container).unwrap();
         let id = status.container_id.strip_prefix("docker://").unwrap();
         let command = ["/bin/sh", "-c", line].map(str::to_owned);
         let result = docker.exec_wait(id, &command, WAIT_MAX).await.unwrap();

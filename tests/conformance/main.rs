@@ -1,11 +1,13 @@
-//! Runs Kubernetes' conformance specs on a cluster of one master and two nodes: `tests/conformance/run`.
+//! Runs Kubernetes' end-to-end specs on a cluster of one master and two nodes: `tests/conformance/run`.
 //!
 //! Some specs dial made-up addresses, so everything runs in a network without a way out. The nodes pull their images
 //! from a registry of their own.
 #![allow(clippy::unwrap_used)]
 
+mod known;
 mod registry;
 mod report;
+mod selection;
 
 use std::{
     fs,
@@ -14,15 +16,18 @@ use std::{
 };
 
 use clap::Parser;
+use jiff::Timestamp;
 use process_runtime::ports_and_paths::{API, DATA_DIR};
 use tests::machines::{Testbed, cluster::Cluster, in_testbed};
 
+use known::Known;
 use report::Results;
+use selection::Selection;
 
 const MASTER: &str = "master";
 const NODES: [&str; 2] = ["node-1", "node-2"];
 
-/// Run Kubernetes' conformance specs against this build
+/// Run Kubernetes' conformance specs, or others of its end-to-end specs, against this build
 #[derive(Parser)]
 struct Flags {
     /// Folder with ginkgo, e2e.test and kubectl
@@ -31,22 +36,15 @@ struct Flags {
     /// Archives of the specs' images, made by `docker save`
     #[arg(long, value_name = "FILE", required = true, num_args = 1..)]
     images: Vec<PathBuf>,
-    /// Run only specs whose source file matches this expression
-    #[arg(long, value_name = "REGEX", default_value = ".")]
-    files: String,
-    /// Run only specs whose name matches this expression
-    #[arg(long, value_name = "REGEX", default_value = "")]
-    focus: String,
-    /// Run the specs that need the cluster for themselves, one by one, instead of the others
-    #[arg(long)]
-    serial: bool,
+    #[command(flatten)]
+    selection: Selection,
     /// Number of specs at a time
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u8).range(1..))]
     parallel: u8,
     /// End the run after this time
     #[arg(long, value_name = "DURATION", default_value = "60m")]
     timeout: String,
-    /// Write the results into the table of docs/conformance.md
+    /// Replace the results in docs/conformance.md with those of this run. Implies --with-serial, unless --serial is given
     #[arg(long)]
     record: bool,
     /// Keep logs and the report here
@@ -55,7 +53,9 @@ struct Flags {
 }
 
 fn main() {
-    let flags = Flags::parse();
+    let mut flags = Flags::parse();
+    flags.selection.with_serial |= flags.record && !flags.selection.serial;
+    let (known, commit, began) = (known::all(), flags.record.then(commit), Timestamp::now());
     for name in ["ginkgo", "e2e.test", "kubectl"] {
         let program = flags.programs.join(name);
         assert!(
@@ -65,29 +65,61 @@ fn main() {
         );
     }
     fs::create_dir_all(&flags.output).unwrap();
-    let mut results = None;
+    // That of an earlier run must not pass for this one's.
+    let report_file = flags.output.join("report.json");
+    if report_file.exists() {
+        fs::remove_file(&report_file).unwrap();
+    }
+    let (mut report, mut docker) = (None, String::new());
     in_testbed(async |testbed| {
         testbed.start(&[(MASTER, 0), (NODES[0], 0), (NODES[1], 0)]);
         registry::start(testbed, &NODES);
         let cluster = Cluster::start(testbed, &[MASTER], &NODES, &[]).await;
         registry::fill(cluster.testbed, NODES[0], &flags.images);
+        let version = cluster.testbed.machine(NODES[0]).run("docker", &["version", "--format", "{{.Server.Version}}"]);
+        docker = version.trim().to_owned();
         let kubeconfig = kubeconfig(cluster.testbed);
         println!("{} and {} are ready; running the specs, log: {}/log.txt", NODES[0], NODES[1], flags.output.display());
-        run_specs(&flags, &kubeconfig);
+        run_specs(&flags, &known, &kubeconfig);
         keep_logs(cluster.testbed.folder(), &flags.output);
-        results = Some(Results::of_report(&fs::read_to_string(flags.output.join("report.json")).unwrap()));
+        let text = fs::read_to_string(&report_file).expect("ginkgo wrote no report: log.txt says why");
+        report = Some(serde_json::from_str::<serde_json::Value>(&text).unwrap());
     });
-    let Some(results) = results else { std::process::exit(1) };
+    let Some(report) = report else { std::process::exit(1) };
+    let results = Results::of_report(&report);
+    fs::write(flags.output.join("results.tsv"), results.table()).unwrap();
     let table = Path::new("tests/conformance/results.tsv");
-    let mut known = Results::of_table(&fs::read_to_string(table).unwrap_or_default());
-    print!("{}", results.changes(&known));
-    if flags.record {
-        known.update(results);
-        fs::write(table, known.table()).unwrap();
+    print!("{}", results.changes(&Results::of_table(&fs::read_to_string(table).unwrap_or_default()), &known));
+    if let Some(why) = report::why_incomplete(&report) {
+        println!("the run is incomplete, and not recorded: {why}");
+        std::process::exit(i32::from(flags.record));
+    }
+    if let Some(commit) = commit {
+        let run = format!(
+            "One run of commit `{commit}` on {}, in {} minutes on {} cores, with Docker {docker}:\n\n    tests/conformance/run{} --parallel {}",
+            began.strftime("%F"),
+            Timestamp::now().duration_since(began).as_mins(),
+            std::thread::available_parallelism().unwrap(),
+            flags.selection.words(),
+            flags.parallel,
+        );
+        fs::write(table, results.table()).unwrap();
         let page = Path::new("docs/conformance.md");
-        fs::write(page, known.in_page(&fs::read_to_string(page).unwrap())).unwrap();
+        fs::write(page, results.in_page(&fs::read_to_string(page).unwrap(), &run, &known)).unwrap();
         println!("recorded in {} and {}", table.display(), page.display());
     }
+}
+
+/// The commit of this build, which `tests/conformance/run` has just made from the work tree.
+fn commit() -> String {
+    let git = |words: &[&str]| {
+        let output = Command::new("git").args(words).output().expect("--record needs git");
+        assert!(output.status.success(), "--record needs a clone: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    };
+    let changed = git(&["status", "--porcelain"]);
+    assert!(changed.is_empty(), "--record names a commit, and the work tree differs from it; commit first:\n{changed}");
+    git(&["rev-parse", "--short", "HEAD"])
 }
 
 /// The administrator's, with the master's address on the lab's network.
@@ -114,23 +146,16 @@ fn keep_logs(folder: &Path, output: &Path) {
 }
 
 /// Failed specs are results: ginkgo's exit code says nothing more.
-fn run_specs(flags: &Flags, kubeconfig: &Path) {
+fn run_specs(flags: &Flags, known: &[Known], kubeconfig: &Path) {
     let log = fs::File::create(flags.output.join("log.txt")).unwrap();
-    let focus = if flags.focus.is_empty() {
-        r"\[Conformance\]".to_owned()
-    } else {
-        format!("({}).*\\[Conformance\\]", flags.focus)
-    };
     let mut command = Command::new(flags.programs.join("ginkgo"));
-    let parallel = if flags.serial { 1 } else { flags.parallel };
+    let parallel = if flags.selection.serial { 1 } else { flags.parallel };
     command
         .arg(format!("--procs={parallel}"))
         .args(["--no-color", "--silence-skips", "--json-report=report.json"])
         .arg(format!("--output-dir={}", flags.output.display()))
         .arg(format!("--timeout={}", flags.timeout))
-        .arg(format!("--focus={focus}"))
-        .arg(format!("--focus-file={}", flags.files))
-        .arg(if flags.serial { "--label-filter=Serial" } else { "--label-filter=!Serial" })
+        .args(flags.selection.ginkgo_flags(known))
         .arg(flags.programs.join("e2e.test"))
         .arg("--")
         .arg(format!("-kubeconfig={}", kubeconfig.display()))

@@ -1,8 +1,18 @@
 //! Results by spec: from ginkgo's report, as a table in a file, and as a summary in the docs.
 
-use std::{collections::BTreeMap, fmt::Write};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write,
+};
 
 use serde_json::Value;
+
+use crate::known::{self, Known};
+
+const PASSED: &str = "passed";
+const FAILED: &str = "failed";
+/// The spec found that it lacks something, such as a cloud or SSH.
+const SKIPPED: &str = "skipped";
 
 /// Failure messages are cut to this length in the table.
 const MESSAGE_CHARS_MAX: usize = 200;
@@ -12,11 +22,18 @@ const END: &str = "<!-- end of results -->\n";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// "passed" or "failed".
+    /// "passed", "failed" or "skipped".
     pub result: String,
     /// The source file below `test/e2e`.
     pub file: String,
     pub message: String,
+}
+
+impl Outcome {
+    /// The first folder of its file.
+    fn group(&self) -> &str {
+        self.file.split('/').next().unwrap_or_default()
+    }
 }
 
 /// Outcomes by the spec's name.
@@ -24,11 +41,8 @@ pub struct Outcome {
 pub struct Results(pub BTreeMap<String, Outcome>);
 
 impl Results {
-    pub fn of_report(report: &str) -> Self {
-        let report: Value = serde_json::from_str(report).unwrap();
-        let suites = report.as_array().into_iter().flatten();
-        let specs = suites.flat_map(|suite| suite["SpecReports"].as_array().into_iter().flatten());
-        Self(specs.filter(|spec| spec["LeafNodeType"] == "It" && spec["State"] != "skipped").map(outcome).collect())
+    pub fn of_report(report: &Value) -> Self {
+        Self(specs(report).filter(|spec| was_tried(spec)).map(outcome).collect())
     }
 
     pub fn of_table(table: &str) -> Self {
@@ -51,54 +65,59 @@ impl Results {
         table
     }
 
-    pub fn update(&mut self, newer: Self) {
-        self.0.extend(newer.0);
-    }
-
-    /// What is new since the table, failures with their messages, and the sums.
-    pub fn changes(&self, known: &Self) -> String {
+    /// What is new since the record, failures with their messages, and the sums.
+    pub fn changes(&self, recorded: &Self, known: &[Known]) -> String {
         let mut text = String::new();
         for (name, outcome) in &self.0 {
-            let before = known.0.get(name).map_or("not run", |known| &known.result);
+            let before = recorded.0.get(name).map_or("not run", |recorded| &recorded.result);
             if before != outcome.result {
                 writeln!(text, "{} (was: {before})  {name}", outcome.result).unwrap();
-            } else if outcome.result != "passed" {
-                writeln!(text, "still {}  {name}", outcome.result).unwrap();
+            } else if outcome.result == FAILED {
+                writeln!(text, "still failed  {name}").unwrap();
             }
-            if outcome.result != "passed" {
-                writeln!(text, "    {}", outcome.message).unwrap();
+            match (outcome.result.as_str(), known::reason(known, name)) {
+                (FAILED, Some(reason)) => writeln!(text, "    known: {reason}").unwrap(),
+                (FAILED, None) => writeln!(text, "    {}", outcome.message).unwrap(),
+                (PASSED, Some(_)) => writeln!(text, "passed, but is in known.tsv  {name}").unwrap(),
+                _ => {}
             }
         }
-        let passed = self.0.values().filter(|outcome| outcome.result == "passed").count();
-        writeln!(text, "{passed} of {} passed", self.0.len()).unwrap();
+        let [passed, failed, skipped] = self.counts(|_, _| true);
+        writeln!(text, "{passed} of {} passed; {skipped} more skipped themselves", passed + failed).unwrap();
         text
     }
 
-    /// The page with a summary of these results in place of its present one.
-    pub fn in_page(&self, page: &str) -> String {
+    /// The page with a summary of these results in place of its present one. `run` says how they came about.
+    pub fn in_page(&self, page: &str, run: &str, known: &[Known]) -> String {
         let (before, rest) = page.split_once(BEGIN).expect("the page has the line that begins the results");
         let (_, after) = rest.split_once(END).expect("the page has the line that ends the results");
-        format!("{before}{BEGIN}{}{END}{after}", self.summary())
+        format!("{before}{BEGIN}\n{run}\n\n{}{END}{after}", self.summary(known))
     }
 
-    /// Passed and failed specs by group, and the names of those that failed.
-    fn summary(&self) -> String {
-        let mut groups: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
-        for outcome in self.0.values() {
-            let group = groups.entry(outcome.file.split('/').next().unwrap_or_default()).or_default();
-            if outcome.result == "passed" { group.0 += 1 } else { group.1 += 1 }
+    /// How many of some specs passed, failed and skipped themselves.
+    fn counts(&self, is_meant: impl Fn(&str, &Outcome) -> bool) -> [usize; 3] {
+        let count = |result| self.0.iter().filter(|(name, it)| it.result == result && is_meant(name, it)).count();
+        [PASSED, FAILED, SKIPPED].map(count)
+    }
+
+    /// The numbers by group, and the names of the specs that failed.
+    fn summary(&self, known: &[Known]) -> String {
+        let mut text =
+            "| Specs in `test/e2e/` | passed | failed | skipped themselves |\n|---|---|---|---|\n".to_owned();
+        for group in self.0.values().map(Outcome::group).collect::<BTreeSet<_>>() {
+            let [passed, failed, skipped] = self.counts(|_, outcome| outcome.group() == group);
+            writeln!(text, "| `{group}` | {passed} | {failed} | {skipped} |").unwrap();
         }
-        let mut text = "\n| Specs in `test/e2e/` | passed | failed |\n|---|---|---|\n".to_owned();
-        for (group, (passed, failed)) in &groups {
-            writeln!(text, "| `{group}` | {passed} | {failed} |").unwrap();
-        }
-        let sum = |of: fn(&(usize, usize)) -> usize| groups.values().map(of).sum::<usize>();
-        writeln!(text, "| **all** | **{}** | **{}** |\n", sum(|group| group.0), sum(|group| group.1)).unwrap();
-        let failed: Vec<_> = self.0.iter().filter(|(_, outcome)| outcome.result != "passed").collect();
+        let [passed, failed, skipped] = self.counts(|_, _| true);
+        writeln!(text, "| **all** | **{passed}** | **{failed}** | **{skipped}** |").unwrap();
+        let [passed, failed, skipped] = self.counts(|name, _| name.contains("[Conformance]"));
+        writeln!(text, "| of them conformance specs | {passed} | {failed} | {skipped} |\n").unwrap();
+        let failed: Vec<_> = self.0.iter().filter(|(_, outcome)| outcome.result == FAILED).collect();
         if !failed.is_empty() {
             text.push_str("Failed:\n\n");
             for (name, _) in failed {
-                writeln!(text, "- {}", name.replace(" [Conformance]", "")).unwrap();
+                let reason = known::reason(known, name).map(|reason| format!(": {reason}")).unwrap_or_default();
+                writeln!(text, "- `{}`{reason}", name.replace('`', "'")).unwrap();
             }
             text.push('\n');
         }
@@ -106,20 +125,41 @@ impl Results {
     }
 }
 
+/// Why a run did not try all that was selected: its time was over, it was interrupted, or the suite could not start.
+pub fn why_incomplete(report: &Value) -> Option<String> {
+    let suites = report.as_array().into_iter().flatten();
+    let mut reasons = suites.flat_map(|suite| suite["SpecialSuiteFailureReasons"].as_array().into_iter().flatten());
+    let is_setup = |spec: &&Value| spec["LeafNodeType"].as_str().is_some_and(|kind| kind.ends_with("BeforeSuite"));
+    let setup = specs(report).filter(is_setup).find(|spec| spec["State"] != PASSED);
+    let why = reasons.next().or(setup.map(|spec| &spec["Failure"]["Message"])).map(Value::to_string);
+    why.or_else(|| Results::of_report(report).0.is_empty().then(|| "no spec is selected".to_owned()))
+}
+
+fn specs(report: &Value) -> impl Iterator<Item = &Value> {
+    let suites = report.as_array().into_iter().flatten();
+    suites.flat_map(|suite| suite["SpecReports"].as_array().into_iter().flatten())
+}
+
+/// One that was not selected is "skipped", too, but gives no reason.
+fn was_tried(spec: &Value) -> bool {
+    let has_reason = spec["Failure"]["Message"].as_str().is_some_and(|message| !message.is_empty());
+    spec["LeafNodeType"] == "It" && spec["State"] != "pending" && (spec["State"] != SKIPPED || has_reason)
+}
+
 fn outcome(spec: &Value) -> (String, Outcome) {
     let containers = spec["ContainerHierarchyTexts"].as_array().into_iter().flatten();
     let words: Vec<&str> = containers.chain([&spec["LeafNodeText"]]).filter_map(Value::as_str).collect();
     let place = spec["LeafNodeLocation"]["FileName"].as_str().unwrap_or_default();
     let file = place.split_once("test/e2e/").map_or(place, |(_, file)| file);
-    let is_passed = spec["State"] == "passed";
+    let result = [PASSED, SKIPPED].into_iter().find(|result| spec["State"] == *result).unwrap_or(FAILED);
     let message =
         spec["Failure"]["Message"].as_str().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
     let outcome = Outcome {
-        result: if is_passed { "passed" } else { "failed" }.to_owned(),
+        result: result.to_owned(),
         file: file.to_owned(),
-        message: if is_passed { String::new() } else { message.chars().take(MESSAGE_CHARS_MAX).collect() },
+        message: if result == PASSED { String::new() } else { message.chars().take(MESSAGE_CHARS_MAX).collect() },
     };
-    (words.join(" "), outcome)
+    (words.join(" ").replace(['\t', '\n'], " "), outcome)
 }
 
 #[cfg(test)]
@@ -129,38 +169,57 @@ mod tests {
     const REPORT: &str = r#"[{"SpecReports": [
         {"LeafNodeType": "BeforeSuite", "State": "passed", "LeafNodeText": ""},
         {"LeafNodeType": "It", "State": "skipped", "LeafNodeText": "rests"},
+        {"LeafNodeType": "It", "State": "skipped", "LeafNodeText": "reboots", "Failure": {"Message": "no SSH"},
+         "LeafNodeLocation": {"FileName": "/k8s/test/e2e/node/ssh.go"}},
         {"LeafNodeType": "It", "State": "passed", "ContainerHierarchyTexts": ["[sig-apps] Job"],
          "LeafNodeText": "runs [Conformance]", "LeafNodeLocation": {"FileName": "/k8s/test/e2e/apps/job.go"}},
         {"LeafNodeType": "It", "State": "timedout", "ContainerHierarchyTexts": ["[sig-node] Pods"],
          "LeafNodeText": "ends [Conformance]", "LeafNodeLocation": {"FileName": "/k8s/test/e2e/common/node/pods.go"},
          "Failure": {"Message": "timed\n out"}}]}]"#;
 
+    fn results() -> Results {
+        Results::of_report(&REPORT.parse().unwrap())
+    }
+
+    #[test]
+    fn a_run_that_was_cut_off_is_incomplete() {
+        let why = |report: &str| why_incomplete(&report.parse().unwrap());
+        assert_eq!(why(REPORT), None);
+        let late = REPORT.replacen('{', r#"{"SpecialSuiteFailureReasons": ["Suite Timeout Elapsed"], "#, 1);
+        assert!(why(&late).unwrap().contains("Suite Timeout Elapsed"));
+        assert!(why(&REPORT.replacen("passed", "failed", 1)).is_some() && why("[]").is_some());
+    }
+
     #[test]
     fn a_report_becomes_a_table_that_reads_back() {
-        let results = Results::of_report(REPORT);
+        let results = results();
         assert_eq!(
             results.table(),
             "result\tfile\tspec\tmessage\npassed\tapps/job.go\t[sig-apps] Job runs [Conformance]\n\
-             failed\tcommon/node/pods.go\t[sig-node] Pods ends [Conformance]\ttimed out\n"
+             failed\tcommon/node/pods.go\t[sig-node] Pods ends [Conformance]\ttimed out\n\
+             skipped\tnode/ssh.go\treboots\tno SSH\n"
         );
         assert_eq!(Results::of_table(&results.table()), results);
     }
 
     #[test]
     fn changes_name_what_is_new_and_why_it_fails() {
-        let known = Results::of_table("result\nfailed\tapps/job.go\t[sig-apps] Job runs [Conformance]\tno pods\n");
+        let recorded = Results::of_table("result\nfailed\tapps/job.go\t[sig-apps] Job runs [Conformance]\tno pods\n");
         assert_eq!(
-            Results::of_report(REPORT).changes(&known),
+            results().changes(&recorded, &[]),
             "passed (was: failed)  [sig-apps] Job runs [Conformance]\n\
-             failed (was: not run)  [sig-node] Pods ends [Conformance]\n    timed out\n1 of 2 passed\n"
+             failed (was: not run)  [sig-node] Pods ends [Conformance]\n    timed out\n\
+             skipped (was: not run)  reboots\n1 of 2 passed; 1 more skipped themselves\n"
         );
     }
 
     #[test]
     fn the_page_keeps_what_stands_around_its_results() {
-        let page = Results::of_report(REPORT).in_page(&format!("Before\n{BEGIN}old\n{END}After\n"));
+        let known = [Known { kind: known::Kind::Fails, text: "Pods ends", reason: "too slow" }];
+        let page = results().in_page(&format!("Before\n{BEGIN}old\n{END}After\n"), "One run.", &known);
         assert!(page.starts_with("Before\n") && page.ends_with("After\n") && !page.contains("old"));
-        assert!(page.contains("| `apps` | 1 | 0 |\n| `common` | 0 | 1 |\n| **all** | **1** | **1** |"));
-        assert!(page.contains("- [sig-node] Pods ends\n"));
+        assert!(page.contains("\nOne run.\n") && page.contains("| `apps` | 1 | 0 | 0 |\n| `common` | 0 | 1 | 0 |\n"));
+        assert!(page.contains("| **all** | **1** | **1** | **1** |\n| of them conformance specs | 1 | 1 | 0 |"));
+        assert!(page.contains("- `[sig-node] Pods ends [Conformance]`: too slow\n"));
     }
 }

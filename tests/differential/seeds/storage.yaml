@@ -3,7 +3,8 @@ seed: bound
 object:
   apiVersion: v1
   kind: PersistentVolumeClaim
-  spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 2Gi}}, volumeName: a, volumeAttributesClassName: fast}
+  spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 2Gi}}, volumeName: a, volumeAttributesClassName: fast,
+         storageClassName: slow}
 status: {phase: Bound, capacity: {storage: 1Gi}, currentVolumeAttributesClassName: fast}
 only: '^spec\.(volume|storageClassName)'
 verbs: [update]

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use model::validate;
+use model::{meta::add_finalizer, validate};
 use proto::{
     Kind,
+    k8s::meta::v1::Time,
     k8s::storage::v1::{CsiDriver, CsiNode, CsiStorageCapacity, VolumeAttachment, VolumeAttributesClass},
     quantity,
 };
@@ -16,6 +17,8 @@ use super::{
 };
 use crate::registry::{Causes, Strategy, deprecated_labels, meta, strategy::set_defaults};
 
+/// Holds a class while claims or volumes name it.
+const ATTRIBUTES_CLASS_PROTECTION: &str = "kubernetes.io/vac-protection";
 const LIFECYCLE_MODES: &[&str] = &["Persistent", "Ephemeral"];
 /// A driver's name for a node.
 const NODE_ID_BYTES_MAX: usize = 256;
@@ -166,6 +169,10 @@ impl Strategy for VolumeAttachments {
         sources.flat_map(|source| &mut source.inline_volume_spec).for_each(default_spec);
     }
 
+    fn prepare_status(&self, new: &mut VolumeAttachment, old: &VolumeAttachment) {
+        meta::reset_for_status(new.meta_mut(), old.meta());
+    }
+
     fn validate(&self, attachment: &VolumeAttachment, causes: &mut Causes) {
         let source = attachment.spec.as_ref().and_then(|spec| spec.source.clone()).unwrap_or_default();
         let detail = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
@@ -206,6 +213,10 @@ pub(super) struct VolumeAttributesClasses;
 
 impl Strategy for VolumeAttributesClasses {
     type Object = VolumeAttributesClass;
+
+    fn prepare_create(&self, class: &mut VolumeAttributesClass, _now: Time) {
+        add_finalizer(class.meta_mut(), ATTRIBUTES_CLASS_PROTECTION);
+    }
 
     fn validate(&self, class: &VolumeAttributesClass, causes: &mut Causes) {
         validate_provisioner(&class.driver_name, "driverName", causes);

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use expressions::devices::Selector;
 use model::validate;
+use proto::Kind;
 use proto::k8s::resource::v1::{
     DeviceClass, DeviceConfiguration, DeviceRequest, DeviceSelector, DeviceToleration, ResourceClaim,
     ResourceClaimSpec, ResourceClaimTemplate,
@@ -17,7 +18,7 @@ use proto::k8s::resource::v1::{
 
 pub(super) use self::slice::ResourceSlices;
 use super::persistentvolumeclaim::validate_template_metadata;
-use crate::registry::{Causes, Strategy, strategy::set_defaults};
+use crate::registry::{Causes, Strategy, meta, strategy::set_defaults};
 
 /// Longer lists and expressions are refused by the rules of their fields, and are not compiled.
 const LIST_MAX: usize = 32;
@@ -60,6 +61,7 @@ impl Strategy for ResourceClaims {
     }
 
     fn prepare_status(&self, new: &mut ResourceClaim, old: &ResourceClaim) {
+        meta::reset_for_status(new.meta_mut(), old.meta());
         set_defaults(self, new);
         status::drop_deallocated(new, old);
     }

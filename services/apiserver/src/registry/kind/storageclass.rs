@@ -23,7 +23,8 @@ impl Strategy for StorageClasses {
         if let Some(policy) = class.reclaim_policy.as_deref().filter(|policy| !policy.is_empty()) {
             causes.one_of("reclaimPolicy", policy, RECLAIM_POLICIES);
         }
-        let mut terms = BTreeSet::new();
+        // Kubernetes takes an empty term for a duplicate.
+        let mut terms = BTreeSet::from([BTreeMap::new()]);
         for (index, term) in class.allowed_topologies.iter().enumerate() {
             let field = format!("allowedTopologies[{index}].matchLabelExpressions");
             if !terms.insert(labels_of(term, &field, causes)) {

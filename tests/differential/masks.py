@@ -1,6 +1,7 @@
 """Masks what chance decides in Kubernetes' answers. In a comparison, a mask stands for any value of its form."""
 import functools
 import re
+import time
 
 import paths
 from paths import Json
@@ -68,8 +69,8 @@ class Masker:
 
 def is_given(value: str, given: str) -> bool:
     if re.match(SECONDS, value):
-        # The server may have changed its zone or precision.
-        return value[:10] in given
+        # By its date: the server may have changed its zone or precision. A request may repeat a time of the present.
+        return value[:10] in given and value[:10] != time.strftime("%Y-%m-%d", time.gmtime())
     return re.search(rf"\b{re.escape(value)}(?![\w/])", given) is not None
 
 

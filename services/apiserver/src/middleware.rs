@@ -19,7 +19,7 @@ use crate::{
     flow_control::{Classification, Rejected, Seat},
     grpc,
     handlers::Api,
-    http as rest,
+    http::{self as rest, query::Query},
     metrics::RequestLabels,
     registry::warnings::printable,
     request_info::RequestInfo,
@@ -79,7 +79,9 @@ where
     let (infos, unreadable) = read(api, &mut request, is_grpc, Some(&*user).filter(|_| refusal.is_none())).await;
     let audit = api.options.audit.as_ref();
     let record = audit.and_then(|audit| audit.begin(&mut request, &infos, &user, &api.clock, is_grpc));
-    if let Some(error) = refusal.or(unreadable) {
+    let query = request.uri().query().and_then(|_| Query::of(request.uri()).ok()).unwrap_or_default();
+    let timeout = deadline::timeout(query.get("timeout").filter(|_| !infos.iter().any(RequestInfo::is_long_running)));
+    if let Some(error) = refusal.or(unreadable).or_else(|| timeout.clone().err()) {
         let response = refuse(error, request, is_grpc).await;
         return match record {
             Some(record) => record.without_objects().answered(response, false).await,
@@ -90,19 +92,18 @@ where
     let info = Arc::new(infos.into_iter().next().unwrap_or_default());
     request.extensions_mut().insert(info.clone());
     let labels = RequestLabels::of(&info, &api.catalog);
-    let is_dry_run = request.uri().query().is_some_and(|query| query.split('&').any(|pair| pair == "dryRun=All"));
+    let is_dry_run = query.get("dryRun") == Some("All");
 
     let (classification, seat) = if arrival.is_seated { (None, Ok(None)) } else { admit(api, &user, &info).await };
     let waited = arrived.elapsed();
     let running = api.metrics.running(&info, labels);
     let (mut response, notes) = match seat {
         Ok(seat) => {
-            let timeout = deadline::timeout(request.uri().query());
             let answer = SEAT.scope(RefCell::new(seat), contained(api, &info, is_grpc, next(request)));
             if info.is_long_running() {
                 notes::collect(answer).await
             } else {
-                notes::collect(deadline::scope(arrived + timeout, answer)).await
+                notes::collect(deadline::scope(arrived + timeout.unwrap_or_default(), answer)).await
             }
         }
         Err(rejected) => (reject(rejected, request, is_grpc).await, Notes::default()),

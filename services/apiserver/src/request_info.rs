@@ -81,7 +81,7 @@ impl RequestInfo {
         let verb = match *method {
             Method::GET | Method::HEAD if has_watch_prefix => "watch",
             _ if has_watch_prefix => return None,
-            Method::GET | Method::HEAD if subresource.is_empty() && is_watch(&query) => "watch",
+            Method::GET | Method::HEAD if subresource.is_empty() && query.boolean("watch") == Some(true) => "watch",
             Method::GET | Method::HEAD if name.is_empty() => "list",
             Method::GET | Method::HEAD => "get",
             Method::POST => "create",
@@ -117,11 +117,6 @@ impl RequestInfo {
     pub fn is_mutating(&self) -> bool {
         !matches!(self.verb.as_str(), "get" | "list" | "watch" | "head" | "options")
     }
-}
-
-/// An invalid value is refused later, or means true to an aggregated server.
-fn is_watch(query: &Query) -> bool {
-    query.flag("watch").map_or(true, |flag| flag == Some(true))
 }
 
 /// Selectors read all objects, whatever the limit.

@@ -56,8 +56,17 @@ impl StatusError {
     }
 
     pub fn conflict(resource: &ResourceInfo, name: &str, why: &str) -> Self {
-        let message = format!("Operation cannot be fulfilled on {} {name:?}: {why}", qualified(resource));
-        Self::new(409, "Conflict", message).with_details(resource, name)
+        Self::conflict_on(&resource.resource.group, &resource.resource.plural, name, why)
+    }
+
+    /// As [`StatusError::conflict`], where Kubernetes names a kind or a subresource.
+    pub fn conflict_on(group: &str, kind: &str, name: &str, why: &str) -> Self {
+        let dot = if group.is_empty() { "" } else { "." };
+        let message = format!("Operation cannot be fulfilled on {kind}{dot}{group} {name:?}: {why}");
+        let mut error = Self::new(409, "Conflict", message);
+        let (name, group, kind) = (name.to_owned(), group.to_owned(), kind.to_owned());
+        error.0.details = Some(StatusDetails { name, group, kind, ..StatusDetails::default() });
+        error
     }
 
     /// Conflict: the object has changed since the client read it.
@@ -164,6 +173,11 @@ impl StatusError {
     /// Wraps a complete Status.
     pub fn from_status(status: Status) -> Self {
         Self(Box::new(status))
+    }
+
+    pub fn with_prefix(mut self, prefix: &str) -> Self {
+        self.0.message.insert_str(0, prefix);
+        self
     }
 
     pub fn with_causes(mut self, causes: Vec<StatusCause>) -> Self {

@@ -20,12 +20,18 @@ pub(crate) async fn scope<T>(deadline: Instant, request: impl Future<Output = T>
     DEADLINE.scope(deadline, request).await
 }
 
-/// How long a request with this query may take: `timeout=10s`.
-pub(crate) fn timeout(query: Option<&str>) -> Duration {
-    let pairs = query.unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
-    let wanted = pairs.filter(|(name, _)| *name == "timeout").find_map(|(_, value)| expressions::parse_duration(value));
-    let wanted = wanted.and_then(|nanos| u64::try_from(nanos).ok()).filter(|nanos| *nanos > 0);
-    wanted.map_or(TIMEOUT_MAX, Duration::from_nanos).min(TIMEOUT_MAX)
+/// How long a request may take whose parameter `timeout` has this value: "10s". Follows `withRequestDeadline`.
+///
+/// # Errors
+/// 400 if it is no duration.
+pub(crate) fn timeout(wanted: Option<&str>) -> Result<Duration> {
+    let Some(wanted) = wanted else { return Ok(TIMEOUT_MAX) };
+    let nanos = expressions::parse_duration(wanted).ok_or_else(|| {
+        let why = format!("invalid timeout specified in the request URL - time: invalid duration {wanted:?}");
+        StatusError::bad_request(why)
+    })?;
+    let nanos = u64::try_from(nanos).ok().filter(|nanos| *nanos > 0);
+    Ok(nanos.map_or(TIMEOUT_MAX, Duration::from_nanos).min(TIMEOUT_MAX))
 }
 
 /// The smaller one of `timeout` and what is left for the request. Requests of the server itself, and connections, have no
@@ -50,8 +56,8 @@ mod tests {
 
     #[test]
     fn clients_can_only_shorten_the_time_for_a_request() {
-        let seconds = |query| timeout(query).as_secs_f32();
-        assert_eq!([None, Some("timeout=1.5s"), Some("dryRun=All&timeout=2m")].map(seconds), [60.0, 1.5, 60.0]);
-        assert_eq!([Some("timeout=0s"), Some("timeout=-1s"), Some("timeout=soon")].map(seconds), [60.0; 3]);
+        let seconds = |wanted| timeout(wanted).unwrap().as_secs_f32();
+        assert_eq!([None, Some("1.5s"), Some("2m")].map(seconds), [60.0, 1.5, 60.0]);
+        assert_eq!([Some("0s"), Some("-1s")].map(seconds), [60.0; 2]);
     }
 }

@@ -248,6 +248,8 @@ pub struct WriteOptions {
     pub user_agent: String,
     /// What to do with unknown and duplicate fields in a patch or scale.
     pub field_validation: FieldValidation,
+    /// Over gRPC a uid or resourceVersion in a write is always a precondition. REST has Kubernetes' exceptions.
+    pub is_rest: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -144,10 +144,11 @@ impl Objects for ObjectsService {
         let context = user(&request);
         let request = request.into_inner();
         let target = OwnedTarget::read(&self.api, request.target).map_err(status)?;
-        let (selection, options) = (selection(request.selection), request.options.unwrap_or_default());
+        let selected = ListOptions { selection: selection(request.selection), ..ListOptions::default() };
+        let options = request.options.unwrap_or_default();
         let deleted =
-            self.api.delete_collection(&context, target.target(), &selection, &options).await.map_err(status)?;
-        let deleted = i64::try_from(deleted.len()).unwrap_or(i64::MAX);
+            self.api.delete_collection(&context, target.target(), selected, &options).await.map_err(status)?;
+        let deleted = i64::try_from(deleted.items.len()).unwrap_or(i64::MAX);
         Ok(Response::new(wire::DeleteCollectionResponse { deleted }))
     }
 
@@ -227,6 +228,7 @@ fn write_options(options: Option<wire::WriteOptions>, user_agent: String) -> Wri
         field_manager: options.field_manager,
         user_agent,
         field_validation: FieldValidation::Strict,
+        is_rest: false,
     }
 }
 

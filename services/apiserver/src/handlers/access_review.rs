@@ -9,14 +9,14 @@ use proto::{
             SelfSubjectAccessReview, SelfSubjectRulesReview, SubjectAccessReview, SubjectAccessReviewSpec,
             SubjectAccessReviewStatus, SubjectRulesReviewStatus,
         },
-        meta::v1::{FieldSelectorRequirement, LabelSelector, LabelSelectorRequirement},
+        meta::v1::{FieldSelectorRequirement, LabelSelector, LabelSelectorRequirement, ObjectMeta},
     },
 };
 
 use crate::{
     api::{RequestContext, Target},
     auth::authorization::{Action, Attributes, Authorizer, node_of},
-    registry::Causes,
+    registry::{Causes, meta},
     status_error::{Result, StatusError},
 };
 
@@ -32,7 +32,7 @@ pub(super) async fn answer_self(
         non_resource_attributes: spec.non_resource_attributes,
         ..SubjectAccessReviewSpec::default()
     };
-    refuse(resource, validate(&spec))?;
+    refuse(resource, review.metadata.as_ref(), validate(&spec))?;
     review.status = Some(status(authorizer, context, &spec).await);
     Ok(())
 }
@@ -43,7 +43,7 @@ pub(super) async fn answer(
     review: &mut SubjectAccessReview,
 ) -> Result<()> {
     let spec = review.spec.clone().unwrap_or_default();
-    refuse(resource, validate_with_user(&spec))?;
+    refuse(resource, review.metadata.as_ref(), validate_with_user(&spec))?;
     review.status = Some(status(authorizer, &user_of(&spec), &spec).await);
     Ok(())
 }
@@ -54,6 +54,7 @@ pub(super) async fn answer_local(
     review: &mut LocalSubjectAccessReview,
 ) -> Result<()> {
     let spec = review.spec.clone().unwrap_or_default();
+    meta::set_namespace_and_name(review.metadata.get_or_insert_default(), target)?;
     let mut causes = validate_with_user(&spec);
     if let Some(attributes) = &spec.resource_attributes
         && attributes.namespace != target.namespace
@@ -64,7 +65,7 @@ pub(super) async fn answer_local(
     if let Some(path) = &spec.non_resource_attributes {
         causes.invalid_json("spec.nonResourceAttributes", shown(path), "disallowed on this kind of request");
     }
-    refuse(target.resource, causes)?;
+    refuse(target.resource, review.metadata.as_ref(), causes)?;
     review.status = Some(status(authorizer, &user_of(&spec), &spec).await);
     Ok(())
 }
@@ -75,7 +76,7 @@ pub(super) fn answer_rules(
     context: &RequestContext,
     review: &mut SelfSubjectRulesReview,
 ) -> Result<()> {
-    let namespace = review.spec.clone().unwrap_or_default().namespace;
+    let namespace = review.spec.take().unwrap_or_default().namespace;
     if namespace.is_empty() {
         return Err(StatusError::bad_request("no namespace on request: set spec.namespace"));
     }
@@ -239,7 +240,40 @@ fn validate(spec: &SubjectAccessReviewSpec) -> Causes {
             causes.required(format!("{field}.requirements"), &detail);
         }
     }
+    for (at, requirement) in attributes.field_selector.iter().flat_map(|selector| &selector.requirements).enumerate() {
+        let field = format!("spec.resourceAttributes.fieldSelector.requirements[{at}]");
+        if requirement.key.is_empty() {
+            causes.required(format!("{field}.key"), "must be specified");
+        }
+        validate_values(&requirement.operator, &requirement.values, &field, &mut causes);
+    }
+    for (at, requirement) in attributes.label_selector.iter().flat_map(|selector| &selector.requirements).enumerate() {
+        let field = format!("spec.resourceAttributes.labelSelector.requirements[{at}]");
+        validate_values(&requirement.operator, &requirement.values, &field, &mut causes);
+        causes.invalid_each(
+            format!("{field}.key"),
+            &requirement.key,
+            model::validate::qualified_name(&requirement.key),
+        );
+        for (at, value) in requirement.values.iter().enumerate() {
+            causes.invalid_each(format!("{field}.values[{at}]"), value, model::validate::label_value(value));
+        }
+    }
     causes
+}
+
+/// An unknown operator is allowed: a newer client may send it.
+fn validate_values(operator: &str, values: &[String], field: &str, causes: &mut Causes) {
+    match (operator, values.is_empty()) {
+        ("In" | "NotIn", true) => {
+            causes.required(format!("{field}.values"), "must be specified when `operator` is 'In' or 'NotIn'");
+        }
+        ("Exists" | "DoesNotExist", false) => {
+            let detail = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'";
+            causes.forbidden(format!("{field}.values"), detail);
+        }
+        _ => {}
+    }
 }
 
 fn shown(path: &NonResourceAttributes) -> serde_json::Value {
@@ -247,8 +281,15 @@ fn shown(path: &NonResourceAttributes) -> serde_json::Value {
 }
 
 /// # Errors
-/// 422 unless there are no causes.
-fn refuse(resource: &ResourceInfo, causes: Causes) -> Result<()> {
+/// 422 if there are causes, or the review has metadata. Follows `ValidateSubjectAccessReview`.
+fn refuse(resource: &ResourceInfo, metadata: Option<&ObjectMeta>, mut causes: Causes) -> Result<()> {
+    let mut sent =
+        ObjectMeta { namespace: String::new(), managed_fields: Vec::new(), ..metadata.cloned().unwrap_or_default() };
+    sent.uid.clear();
+    sent.creation_timestamp = None;
+    if sent != ObjectMeta::default() {
+        causes.inconsistent("metadata", "must be empty");
+    }
     if causes.is_empty() { Ok(()) } else { Err(StatusError::invalid(resource, "", causes.into_causes())) }
 }
 

@@ -13,12 +13,15 @@ use serde_json::Value;
 
 use super::{guaranteed_update::OBJECT_BYTES_MAX, ownership::changes};
 use crate::{
-    api::{GroupVersionKind, Patch, Target},
+    admission::notes,
+    api::{FieldValidation, GroupVersionKind, Patch, Target},
     status_error::{Result, StatusError},
 };
 
 /// Values in a configuration. An object that fits into the store hardly has more.
 const VALUES_MAX: usize = 100_000;
+/// Duplicate keys that are reported for one body.
+const DUPLICATES_MAX: usize = 10;
 
 /// An object with an applied configuration, and who owns its fields.
 pub(super) struct AppliedObject {
@@ -31,7 +34,7 @@ pub(super) struct AppliedObject {
 pub(super) struct AppliedKind<'a> {
     pub gvk: GroupVersionKind,
     pub schema: Option<&'a Structural>,
-    /// Top-level fields that this request does not write.
+    /// Fields that this request does not write.
     pub unwritten: &'a [&'a str],
 }
 
@@ -45,10 +48,11 @@ pub(super) fn applied(
     live: &[u8],
     entries: &[ManagedFieldsEntry],
     patch: &Patch<'_>,
+    validation: FieldValidation,
     writer: Writer<'_>,
 ) -> Result<AppliedObject> {
     let AppliedKind { gvk, schema, unwritten } = kind;
-    let config = configuration(patch.body)?;
+    let config = configuration(patch.body, validation)?;
     check_configuration(gvk, &config)?;
     let first;
     let entries = if entries.is_empty() && !live.is_empty() {
@@ -104,14 +108,27 @@ impl<'a> Change<'a> {
     }
 }
 
-fn configuration(body: &[u8]) -> Result<Value> {
+/// Warnings of the keys that a YAML body has twice.
+pub(crate) fn duplicate_keys(found: &[model::yaml::Error]) -> Vec<String> {
+    found.iter().take(DUPLICATES_MAX).map(|key| format!("line {}: {}", key.line, key.message)).collect()
+}
+
+fn configuration(body: &[u8], validation: FieldValidation) -> Result<Value> {
     let malformed = |error: &dyn std::fmt::Display| StatusError::bad_request(format!("error decoding YAML: {error}"));
     if body.len() > OBJECT_BYTES_MAX {
         return Err(StatusError::too_large(body.len(), OBJECT_BYTES_MAX));
     }
     let text = std::str::from_utf8(body).map_err(|error| malformed(&error))?;
-    let mut documents = model::yaml::parse_within(text, "body", VALUES_MAX)
+    let (mut documents, duplicates) = model::yaml::parse_with_duplicates_within(text, "body", VALUES_MAX)
         .map_err(|error| malformed(&format_args!("line {}: {}", error.line, error.message)))?;
+    let duplicates = duplicate_keys(&duplicates);
+    match validation {
+        FieldValidation::Strict if !duplicates.is_empty() => {
+            return Err(StatusError::bad_request(format!("error strict decoding YAML: {}", duplicates.join(", "))));
+        }
+        FieldValidation::Warn => duplicates.into_iter().for_each(notes::warn),
+        FieldValidation::Strict | FieldValidation::Ignore => {}
+    }
     match (documents.pop(), documents.is_empty()) {
         (Some(document), true) if document.value.is_object() => Ok(document.value),
         (Some(_), true) => Err(malformed(&"the configuration is not an object")),

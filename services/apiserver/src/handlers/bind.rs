@@ -104,7 +104,7 @@ impl Api {
             let mut new = old.duplicate();
             if let Some(pod) = new.as_kind_mut::<Pod>() {
                 assign_node(pod, &node, meta, now)
-                    .map_err(|why| StatusError::conflict(target.resource, target.name, &why))?;
+                    .map_err(|why| StatusError::conflict_on("", "pods/binding", target.name, &why))?;
                 self.admission().adapt_to_node(pod);
             }
             let mut causes = Causes::default();
@@ -113,6 +113,7 @@ impl Api {
                 return Err(StatusError::invalid(target.resource, target.name, causes.into_causes()));
             }
             new.meta_mut().uid.clone_from(&meta.uid);
+            new.meta_mut().resource_version.clone_from(&meta.resource_version);
             Ok(new)
         })
         .await

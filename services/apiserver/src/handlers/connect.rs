@@ -95,7 +95,7 @@ impl Api {
         let container = container_name(&pod, container)?;
         let node = pod.spec.as_ref().map(|spec| spec.node_name.clone()).unwrap_or_default();
         if node.is_empty() {
-            return Err(StatusError::bad_request(format!("pod {} does not have a host assigned", target.name)));
+            return Err(unscheduled(target.name));
         }
         let target = Container {
             namespace: target.namespace.to_owned(),
@@ -156,6 +156,11 @@ impl Api {
         let entry = entry.ok_or_else(|| StatusError::not_found(nodes.info, node))?;
         Node::decode(entry.raw).map_err(StatusError::internal)
     }
+}
+
+/// 400: the pod has no node to connect to.
+pub(crate) fn unscheduled(pod: &str) -> StatusError {
+    StatusError::bad_request(format!("pod {pod} does not have a host assigned"))
 }
 
 /// The named container, or the pod's default container.

@@ -9,6 +9,7 @@ use super::{
     Api,
     allocation::{AllocationState, allocation_changes},
     guaranteed_update::written_object,
+    owner_references::{Origin, remove_duplicates},
     ownership::{self, Ownership, encode_within_limit, record_create},
     review,
     unknown_fields::drop_unknown_fields,
@@ -27,7 +28,7 @@ use crate::{
     },
     registry::{AnyObject, Catalog, Causes, RegisteredResource, conversion, meta, replacement, warnings},
     status_error::{Result, StatusError},
-    storage::{Outcome, Write, keys},
+    storage::{Entry, Outcome, Write, keys},
 };
 
 /// Names tried for `generateName`.
@@ -36,6 +37,14 @@ const GENERATED_NAMES_MAX: usize = 8;
 const ATTEMPTS: usize = 256;
 /// How long a write of an object that admission looks up waits until the cache has it.
 const CACHE_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// An object that has passed validation.
+struct NewObject {
+    object: Box<dyn AnyObject>,
+    has_generated_name: bool,
+    /// The client has sent it with a resourceVersion.
+    has_version: bool,
+}
 
 impl Api {
     /// Stores a new object.
@@ -86,6 +95,7 @@ impl Api {
     ) -> Result<WriteResult> {
         let registered = &*self.registered(&target)?;
         meta::set_namespace_and_name(object.meta_mut(), &target)?;
+        remove_duplicates(object.meta_mut(), Origin::Body);
         if registered.strategy.custom().is_some_and(|custom| custom.is_terminating) {
             let why = "create not allowed while custom resource definition is terminating";
             return Err(StatusError::forbidden(registered.info, &object.meta().name, why));
@@ -127,9 +137,7 @@ impl Api {
         mut object: Box<dyn AnyObject>,
         dry_run: bool,
     ) -> Result<StoredObject> {
-        if !replacement::lacks_version(object.meta()) {
-            return Err(StatusError::bad_request("resourceVersion should not be set on objects to be created"));
-        }
+        let has_version = !replacement::lacks_version(object.meta());
         let info = registered.info;
         namespace_lifecycle::validate_create(&self.admission_cache, &self.objects, &self.catalog, info, &*object)
             .await?;
@@ -158,7 +166,8 @@ impl Api {
         self.admission().validate(info, &*object, None)?;
         self.admission().check_pod_security(info, &*object, None).await?;
         self.admission().check_device_access(info, &*object).await?;
-        self.store_new(subject, registered, object, has_generated_name, dry_run).await
+        let new = NewObject { object, has_generated_name, has_version };
+        self.store_new(subject, registered, new, dry_run).await
     }
 
     /// Lets policies and webhooks change a new object. The built-in rules then look at it again.
@@ -175,6 +184,7 @@ impl Api {
         self.admission().mutate(registered.info, &mut **object).await?;
         mutation.run(object, None).await?;
         mutation.keep_owners(object.meta_mut());
+        remove_duplicates(object.meta_mut(), Origin::Mutation);
         let target = Target { name: "", ..caller.target };
         meta::set_namespace_and_name(object.meta_mut(), &target)?;
         self.check_creator(caller.user, &target, &mut **object).await
@@ -184,8 +194,7 @@ impl Api {
         &self,
         subject: Option<Subject<'_>>,
         registered: &RegisteredResource,
-        mut object: Box<dyn AnyObject>,
-        has_generated_name: bool,
+        NewObject { mut object, has_generated_name, has_version }: NewObject,
         dry_run: bool,
     ) -> Result<StoredObject> {
         let info = registered.info;
@@ -204,14 +213,18 @@ impl Api {
                 self.validate_dynamically(subject, Some(&*object), None).await?;
                 is_admitted = true;
             }
+            // In Kubernetes the storage refuses this, after all admission.
+            if has_version && !dry_run {
+                return Err(StatusError::bad_request("resourceVersion should not be set on objects to be created"));
+            }
             let raw = encode_within_limit(&mut *object);
             let value = self.to_storage(registered, &raw).await?;
             let charge = self.quotas.charge(info, &*object, None, self.now_seconds()).await?;
             let allocations = allocation_changes(registered, Some(&*object), None, self.now());
             let outcome = if dry_run {
                 let key = keys::object(info, &object.meta().namespace, &object.meta().name);
-                if self.objects.get(&key).await?.is_some() {
-                    return Err(StatusError::already_exists(info, &object.meta().name));
+                if let Some(stored) = self.objects.get(&key).await? {
+                    return Err(name_taken(info, &object.meta().name, Some(&stored)));
                 }
                 match self.find_allocated(&allocations).await? {
                     Some(key) => Outcome::AlreadyAllocated(key),
@@ -245,7 +258,7 @@ impl Api {
                     forget_token(&mut *object);
                     self.fill_token_secret(&mut *object).await?;
                 }
-                Outcome::Conflict(_) => return Err(StatusError::already_exists(info, &object.meta().name)),
+                Outcome::Conflict(stored) => return Err(name_taken(info, &object.meta().name, stored.as_ref())),
                 Outcome::NamespaceMissing => {
                     return Err(namespace_lifecycle::missing_namespace(&self.catalog, &object.meta().namespace));
                 }
@@ -278,6 +291,13 @@ impl Api {
             self.watch_cache.wait_for_revision(revision.unsigned_abs(), CACHE_WAIT_MAX).await;
         }
     }
+}
+
+/// 409. It says so if the object that has the name is terminating.
+fn name_taken(info: &ResourceInfo, name: &str, stored: Option<&Entry>) -> StatusError {
+    let meta = stored.and_then(|stored| proto::envelope::metadata(&stored.raw).ok());
+    let is_terminating = meta.is_some_and(|meta| meta.deletion_timestamp.is_some());
+    StatusError::already_exists(info, name).with_prefix(if is_terminating { "object is being deleted: " } else { "" })
 }
 
 fn validate_new(registered: &RegisteredResource, object: &dyn AnyObject) -> Result<()> {

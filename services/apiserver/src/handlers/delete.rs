@@ -9,16 +9,14 @@ use super::{
     Api,
     allocation::allocation_changes,
     guaranteed_update::{is_deletion_complete, written_object},
+    ownership::{dry_run_causes, invalid_options},
 };
 use crate::{
     admission::{
         notes,
         request::{AdmissionRequest, Caller, RequestOptions},
     },
-    api::{
-        DeleteResult, GroupVersionKind, ListOptions, RequestContext, Selection, StoredObject, Target,
-        verbs::is_resource,
-    },
+    api::{DeleteResult, GroupVersionKind, ListOptions, ObjectList, RequestContext, Target, verbs::is_resource},
     auth::authorization::{Decision, Verb},
     auth::revocation,
     registry::{AnyObject, Causes, RegisteredResource},
@@ -29,7 +27,7 @@ use crate::{
 const ATTEMPTS: usize = 32;
 /// Namespaces that cannot be deleted.
 const PROTECTED_NAMESPACES: &[&str] = &["default", "kube-system", "kube-public"];
-const POLICIES: &[&str] = &["Background", "Foreground", "Orphan"];
+const POLICIES: &[&str] = &["Foreground", "Background", "Orphan"];
 /// Resources whose default propagation policy is Orphan: kinds that are older than garbage collection.
 const ORPHANED_BY_DEFAULT: &[(&str, &str)] = &[("", "replicationcontrollers"), ("batch", "jobs")];
 /// Resources without dependents: they get no finalizer for the garbage collector.
@@ -56,6 +54,7 @@ impl Api {
         let registered = &*self.registered(&target)?;
         let decision = self.authorize(context, Verb::Delete, &target).await?;
         check_options(options)?;
+        warn_of_orphans(registered.info, options);
         let caller = Caller { user: context, target, options: RequestOptions::Delete(options) };
         let deleted = self.delete_one(caller, registered, target.namespace, target.name, options, &decision).await?;
         Ok(DeleteResult { object: deleted.object.converted_to(target.resource)?, ..deleted })
@@ -88,7 +87,7 @@ impl Api {
                         gone: false,
                     });
                 }
-                Deletion::Remove => (old.duplicate(), true),
+                Deletion::Remove(object) => (object, true),
                 Deletion::Terminating(object) => (object, false),
             };
             if self.has_dynamic_admission(caller.target.resource) {
@@ -133,7 +132,7 @@ impl Api {
         self.admit_unchanged(&AdmissionRequest::new(self, caller, kind, None, Some(&*old))).await
     }
 
-    /// Deletes all objects that match a selection.
+    /// Deletes the objects of a list, or of its first page if it has a limit. Returns them as they were listed.
     ///
     /// # Errors
     /// As [`Api::delete`]; objects that others delete meanwhile are skipped.
@@ -141,18 +140,21 @@ impl Api {
         &self,
         context: &RequestContext,
         target: Target<'_>,
-        selection: &Selection,
+        mut page: ListOptions,
         options: &DeleteOptions,
-    ) -> Result<Vec<StoredObject>> {
+    ) -> Result<ObjectList> {
         target.check_object_verb(Verb::DeleteCollection)?;
         let registered = &*self.registered(&target)?;
-        self.authorize_selection(context, Verb::DeleteCollection, &target, selection).await?;
+        self.authorize_selection(context, Verb::DeleteCollection, &target, &page.selection).await?;
         check_options(options)?;
+        warn_of_orphans(registered.info, options);
         // As in Kubernetes, webhooks learn the names from the objects.
         let caller = Caller { user: context, target, options: RequestOptions::Delete(options) };
-        let mut deleted = Vec::new();
-        let mut page = ListOptions { selection: selection.clone(), limit: COLLECTION_PAGE, ..ListOptions::default() };
+        let limit = usize::try_from(page.limit).ok().filter(|limit| *limit > 0);
+        let mut deleted = ObjectList::default();
         loop {
+            let left = limit.and_then(|limit| i64::try_from(limit - deleted.items.len()).ok());
+            page.limit = left.unwrap_or(COLLECTION_PAGE);
             let listed = self.list_authorized(registered, &target, &page).await?;
             for object in listed.items {
                 let meta = object.metadata()?;
@@ -160,15 +162,15 @@ impl Api {
                 let caller = Caller { target, ..caller };
                 let done = self.delete_one(caller, registered, &meta.namespace, &meta.name, options, &Decision::Allow);
                 match done.await {
-                    Ok(done) => deleted.push(done.object.converted_to(target.resource)?),
-                    Err(error) if error.code() == 404 => {}
-                    Err(error) => return Err(error),
+                    Err(error) if error.code() != 404 => return Err(error),
+                    _ => deleted.items.push(object.converted_to(target.resource)?),
                 }
             }
-            page.continue_ = if listed.rest.is_empty() { listed.continue_ } else { listed.rest };
-            if page.continue_.is_empty() {
-                return Ok(deleted);
+            if listed.rest.is_empty() && (limit.is_some() || listed.continue_.is_empty()) {
+                let (revision, continue_, remaining) = (listed.revision, listed.continue_, listed.remaining);
+                return Ok(ObjectList { revision, continue_, remaining, ..deleted });
             }
+            page.continue_ = if listed.rest.is_empty() { listed.continue_ } else { listed.rest };
         }
     }
 }
@@ -183,19 +185,26 @@ pub(super) fn check_options(options: &DeleteOptions) -> Result<()> {
     }
     let mut causes = Causes::default();
     if let Some(policy) = &options.propagation_policy {
-        causes.one_of("propagationPolicy", policy, POLICIES);
+        if !POLICIES.contains(&policy.as_str()) {
+            causes.not_supported("propagationPolicy", policy, POLICIES);
+        }
         if options.orphan_dependents.is_some() {
             let detail = "orphanDependents and deletionPropagation cannot be both set";
             causes.invalid("propagationPolicy", policy, detail);
         }
     }
-    for stage in options.dry_run.iter().filter(|stage| *stage != "All") {
-        causes.not_supported("dryRun", stage, &["All"]);
+    dry_run_causes(&options.dry_run, &mut causes);
+    if causes.is_empty() { Ok(()) } else { Err(invalid_options("DeleteOptions", causes)) }
+}
+
+fn warn_of_orphans(info: &ResourceInfo, options: &DeleteOptions) {
+    let names_policy = options.propagation_policy.is_some() || options.orphan_dependents.is_some();
+    if is_resource(info, "batch", "jobs") && !names_policy {
+        notes::warn(
+            "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them \
+             or set propagationPolicy=Orphan to suppress this warning",
+        );
     }
-    if causes.is_empty() {
-        return Ok(());
-    }
-    Err(StatusError::invalid_kind("meta.k8s.io", "DeleteOptions", "", causes.into_causes()))
 }
 
 /// What a delete request does to an object.
@@ -204,9 +213,11 @@ pub(super) enum Deletion {
     Unchanged,
     /// Marks the object with a deletion timestamp.
     Terminating(Box<dyn AnyObject>),
-    Remove,
+    /// Removes the object, of which this is the last state.
+    Remove(Box<dyn AnyObject>),
 }
 
+/// Follows `BeforeDelete` and `updateForGracefulDeletionAndFinalizers`.
 pub(super) fn plan(
     registered: &RegisteredResource,
     old: &dyn AnyObject,
@@ -215,8 +226,15 @@ pub(super) fn plan(
     now: Time,
 ) -> Deletion {
     let mut marked = old.duplicate();
-    let grace = registered.strategy.grace_seconds(old, options.grace_period_seconds).unwrap_or(0);
-    let grace = grace.clamp(0, GRACE_SECONDS_MAX);
+    let requested = options.grace_period_seconds.map(|seconds| if seconds < 0 { 1 } else { seconds });
+    let own_grace = registered.strategy.grace_seconds(old, requested);
+    let grace = own_grace.unwrap_or(0).clamp(0, GRACE_SECONDS_MAX);
+    let running = old.meta().deletion_grace_period_seconds.unwrap_or(0);
+    // A second delete may shorten the grace period. Otherwise it changes nothing, not even the propagation policy.
+    let shorter = requested.filter(|seconds| *seconds < running);
+    if old.meta().deletion_timestamp.is_some() && running > 0 && shorter.is_none() {
+        return Deletion::Unchanged;
+    }
     if has_garbage_collection {
         let finalizers = &mut marked.meta_mut().finalizers;
         let required = propagation_finalizer(registered.info, finalizers, options);
@@ -228,29 +246,29 @@ pub(super) fn plan(
     let is_held = !marked.meta().finalizers.is_empty() || registered.strategy.is_held(old);
     let meta = marked.meta_mut();
     match meta.deletion_timestamp {
-        // A second delete may shorten the grace period, but not extend it.
         Some(due) => {
-            let running = meta.deletion_grace_period_seconds.unwrap_or(0);
-            if grace < running {
-                let requested_at = due.seconds - running;
-                meta.deletion_timestamp = Some(Time { seconds: requested_at + grace, nanos: 0 });
-                meta.deletion_grace_period_seconds = Some(grace);
+            if let Some(shorter) = shorter {
+                let due = due.seconds - running + shorter;
+                meta.deletion_timestamp = Some(Time { seconds: due.max(now.seconds), nanos: 0 });
+                // What is overdue gets a last second: only a period of 0 removes the object without its kubelet.
+                meta.deletion_grace_period_seconds = Some(if due < now.seconds { shorter.min(1) } else { shorter });
             }
         }
         None => {
-            if grace == 0 && !is_held {
-                return Deletion::Remove;
+            if own_grace.is_none() && !is_held {
+                return Deletion::Remove(marked);
             }
             meta.deletion_timestamp = Some(Time { seconds: now.seconds + grace, nanos: 0 });
-            meta.deletion_grace_period_seconds = Some(grace);
-            if registered.strategy.has_generation() && meta.generation > 0 {
+            meta.deletion_grace_period_seconds =
+                Some(grace).filter(|_| !is_resource(registered.info, "", "namespaces"));
+            if meta.generation > 0 {
                 meta.generation += 1;
             }
             registered.strategy.mark_deleted(&mut *marked);
         }
     }
     if is_deletion_complete(registered, &*marked) {
-        return Deletion::Remove;
+        return Deletion::Remove(marked);
     }
     if marked.encode() == old.encode() { Deletion::Unchanged } else { Deletion::Terminating(marked) }
 }
@@ -280,16 +298,18 @@ pub(super) fn check_preconditions(
     options: &DeleteOptions,
 ) -> Result<()> {
     let Some(preconditions) = &options.preconditions else { return Ok(()) };
-    if let Some(uid) = preconditions.uid.as_deref().filter(|uid| *uid != meta.uid) {
-        let why = format!("Precondition failed: UID in precondition: {uid}, UID in object meta: {}", meta.uid);
-        return Err(StatusError::conflict(info, &meta.name, &why));
-    }
     let revision = entry.revision.to_string();
-    if let Some(expected) = preconditions.resource_version.as_deref().filter(|expected| *expected != revision) {
-        let why = format!(
-            "Precondition failed: ResourceVersion in precondition: {expected}, ResourceVersion in object meta: {revision}"
-        );
-        return Err(StatusError::conflict(info, &meta.name, &why));
+    for (name, expected, found, cause) in [
+        ("UID", &preconditions.uid, &meta.uid, "deleted and then recreated"),
+        ("ResourceVersion", &preconditions.resource_version, &revision, "modified"),
+    ] {
+        if let Some(expected) = expected.as_ref().filter(|expected| *expected != found) {
+            let why = format!(
+                "the {name} in the precondition ({expected}) does not match the {name} in record ({found}). The object \
+                 might have been {cause}"
+            );
+            return Err(StatusError::conflict_on(&info.resource.group, &info.resource.kind, &meta.name, &why));
+        }
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ use crate::{
     },
     api::{GroupVersionKind, RequestContext, StoredObject, Target, WriteOptions, WriteResult},
     auth::authorization::Verb,
-    registry::{RegisteredResource, meta},
+    registry::{Causes, RegisteredResource, meta},
     status_error::{Result, StatusError},
     storage::{Outcome, RelatedUpdate, Write, keys},
 };
@@ -43,6 +43,12 @@ impl Api {
         let caller = Caller { user: context, target, options: RequestOptions::Write(options) };
         self.admit_unstored(caller, &mut sent).await?;
         let mut delete_options = sent.delete_options.clone().unwrap_or_default();
+        if delete_options.ignore_store_read_error_with_cluster_breaking_potential == Some(true) {
+            let (mut causes, field) = (Causes::default(), "ignoreStoreReadErrorWithClusterBreakingPotential");
+            let detail = "can not be set for pod eviction, try after removing the option";
+            causes.invalid_json(format!("deleteOptions.{field}"), true, detail);
+            return Err(StatusError::invalid_kind("policy", "Eviction", target.name, causes.into_causes()));
+        }
         if options.dry_run {
             delete_options.dry_run = vec!["All".to_owned()];
         }
@@ -67,9 +73,14 @@ impl Api {
             let pod: &mut Pod = evicted.as_kind_mut().ok_or_else(StatusError::unknown_resource)?;
             let related = self.charge_budget(pod).await?;
             disruption::mark_target(pod, "EvictionByEvictionAPI", "Eviction API: evicting", now);
+            if let Some(status) = &mut pod.status {
+                // As in Kubernetes, the API server observes no generation.
+                let marks = status.conditions.iter_mut().filter(|mark| mark.r#type == disruption::DISRUPTION_TARGET);
+                marks.for_each(|mark| mark.observed_generation = 0);
+            }
             let (object, is_gone) = match plan(pods, &*evicted, options, self.options.garbage_collection, now) {
                 Deletion::Unchanged => return written_object(pods.info, old.encode(), entry.revision),
-                Deletion::Remove => (evicted, true),
+                Deletion::Remove(object) => (object, true),
                 Deletion::Terminating(object) => (object, false),
             };
             let raw = object.encode();
@@ -115,7 +126,7 @@ impl Api {
             _ => {
                 let why =
                     "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
-                return Err(StatusError::new(500, "InternalError", why));
+                return Err(StatusError::new(500, "", why));
             }
         };
         let Some(charged) = disruption_budget::charge(budget, pod, self.now())? else { return Ok(None) };

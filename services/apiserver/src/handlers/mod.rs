@@ -5,7 +5,7 @@
 
 mod access_review;
 mod allocation;
-mod apply;
+pub(crate) mod apply;
 mod bind;
 mod component;
 pub(crate) mod connect;
@@ -14,8 +14,10 @@ mod delete;
 mod evict;
 pub(crate) mod guaranteed_update;
 mod node_pods;
-mod ownership;
-mod patch;
+mod owner_references;
+pub(crate) mod ownership;
+pub(crate) mod patch;
+mod patched;
 mod pod_view;
 pub(crate) mod proxy;
 pub(crate) mod read;

@@ -22,6 +22,16 @@ use crate::{
 const MANAGER_BYTES_MAX: usize = 128;
 /// The manager of objects that the server itself creates.
 const APISERVER: &str = "kube-apiserver";
+/// Built-in kinds of which a write of the status changes no metadata.
+const STATUS_ALONE: &[&str] = &[
+    "APIService",
+    "FlowSchema",
+    "PriorityLevelConfiguration",
+    "ResourceClaim",
+    "ServiceCIDR",
+    "ValidatingAdmissionPolicy",
+    "VolumeAttachment",
+];
 
 /// Who owns the fields that a write changes.
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +91,13 @@ impl WriteOptions {
     }
 }
 
+/// Follows `ValidateDryRun`.
+pub(crate) fn dry_run_causes(stages: &[String], causes: &mut Causes) {
+    if stages.iter().any(|stage| stage != "All") {
+        causes.not_supported_json("dryRun", serde_json::json!(stages), &["All"]);
+    }
+}
+
 pub(crate) fn invalid_options(kind: &str, causes: Causes) -> StatusError {
     StatusError::invalid_kind("meta.k8s.io", kind, "", causes.into_causes())
 }
@@ -119,9 +136,11 @@ pub(super) fn changes<'a>(
     Ok(managed_fields::value_changes(schema.object_type(), &old, &new).into_owned())
 }
 
-/// The fields that a request for this subresource does not write. The status has one of its own, if there is any.
+/// The fields that a request for this subresource does not write. Follows `GetResetFields` of the strategies.
 pub(super) fn unwritten_fields(registered: &RegisteredResource, subresource: &str) -> &'static [&'static str] {
     match (subresource, registered.strategy.structural()) {
+        ("status", None) if STATUS_ALONE.contains(&registered.info.resource.kind.as_str()) => &["metadata", "spec"],
+        ("status", None) if registered.info.resource.kind == "Deployment" => &["metadata.labels", "spec"],
         ("status", None) => &["spec"],
         ("status", Some(_)) => &["metadata", "spec"],
         (_, Some(_)) if !registered.strategy.has_status() => &[],

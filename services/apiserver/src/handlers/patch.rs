@@ -3,21 +3,19 @@
 
 use model::managed_fields::Writer;
 use prost::Message;
-use proto::{
-    codec::{MessageId, duplicate_keys, proto_to_value, value_to_proto},
-    k8s::{autoscaling::v1::Scale, meta::v1::StatusCause},
-};
-use serde_json::json;
+use proto::k8s::autoscaling::v1::Scale;
 
 use super::{
     Api,
     apply::{AppliedKind, AppliedObject, applied},
     guaranteed_update::{UpdateRequest, is_missing},
+    owner_references::{Origin, remove_duplicates},
     ownership::{self, Ownership, invalid_options, unwritten_fields},
+    patched::patched,
 };
 use crate::{
     admission::request::{Caller, RequestOptions},
-    api::{FieldValidation, GroupVersionKind, Patch, PatchKind, RequestContext, Target, WriteOptions, WriteResult},
+    api::{GroupVersionKind, Patch, PatchKind, RequestContext, Target, WriteOptions, WriteResult},
     auth::authorization::{Decision, Verb},
     registry::{Causes, RegisteredResource, conversion, meta, warnings},
     status_error::{Result, StatusError},
@@ -25,8 +23,6 @@ use crate::{
 
 /// Attempts to create an applied object or to change the one that somebody else has created meanwhile.
 const ATTEMPTS: usize = 8;
-/// Warnings per response; each becomes a header.
-const WARNINGS_MAX: usize = 10;
 
 impl Api {
     /// Patches an object or a subresource.
@@ -99,13 +95,29 @@ impl Api {
                     conversion.map_or_else(|| old.encode(), |conversion| conversion.convert_stored(old).encode());
                 let AppliedObject { raw, entries } = if is_apply {
                     let writer = Writer { api_version: gvk.api_version, ..writer };
-                    applied(kind, target, &current, &old.meta().managed_fields, patch, writer)?
+                    applied(
+                        kind,
+                        target,
+                        &current,
+                        &old.meta().managed_fields,
+                        patch,
+                        options.field_validation,
+                        writer,
+                    )?
                 } else {
                     let raw = patched(&current, kind, patch, options, &mut warnings)?;
                     AppliedObject { raw, entries: Vec::new() }
                 };
                 let mut new = self.decode_sent(target.resource, registered, &raw)?;
+                check_name(&new.meta().name, target.name)?;
                 meta::set_namespace_and_name(new.meta_mut(), target)?;
+                remove_duplicates(new.meta_mut(), Origin::Mutation);
+                let uid = &new.meta().uid;
+                if options.is_rest && !uid.is_empty() && *uid != old.meta().uid {
+                    let mut causes = Causes::default();
+                    causes.immutable("metadata.uid", uid);
+                    return Err(StatusError::invalid(target.resource, target.name, causes.into_causes()));
+                }
                 if let Some(conversion) = conversion {
                     new = conversion
                         .to_storage(&*new, Some(old))
@@ -139,13 +151,17 @@ impl Api {
         let writer = ownership::writer(registered, &target, &manager, self.now());
         let writer = Writer { api_version: gvk.api_version, ..writer };
         let kind = applied_kind(registered, &target);
-        let AppliedObject { raw, entries } = applied(kind, &target, b"", &[], patch, writer)?;
+        let AppliedObject { raw, entries } = applied(kind, &target, b"", &[], patch, options.field_validation, writer)?;
         let mut object = self.decode_sent(target.resource, registered, &raw)?;
         let uid = &object.meta().uid;
         if !uid.is_empty() {
             let why =
                 format!("uid mismatch: the provided object specified uid {uid}, and no existing object was found");
             return Err(StatusError::conflict(target.resource, target.name, &why));
+        }
+        if options.is_rest {
+            check_name(&object.meta().name, target.name)?;
+            object.meta_mut().resource_version.clear();
         }
         object.meta_mut().managed_fields = entries;
         self.create_sent(context, target, object, options, Ownership::Applied).await
@@ -172,10 +188,13 @@ impl Api {
                 let raw = current.encode_to_vec();
                 if !is_apply {
                     let raw = patched(&raw, kind, patch, options, &mut warnings)?;
-                    return Scale::decode(raw.as_slice()).map_err(StatusError::internal);
+                    let scale = Scale::decode(raw.as_slice()).map_err(StatusError::internal)?;
+                    check_name(&proto::Kind::meta(&scale).name, target.name)?;
+                    return Ok(scale);
                 }
                 let writer = Writer { api_version: gvk.api_version, ..writer };
-                let AppliedObject { raw, entries } = applied(kind, target, &raw, owners, patch, writer)?;
+                let AppliedObject { raw, entries } =
+                    applied(kind, target, &raw, owners, patch, options.field_validation, writer)?;
                 let mut scale = Scale::decode(raw.as_slice()).map_err(StatusError::internal)?;
                 scale.metadata.get_or_insert_default().managed_fields = entries;
                 Ok(scale)
@@ -208,67 +227,14 @@ fn check_options(patch: &Patch<'_>, options: &WriteOptions) -> Result<()> {
     if causes.is_empty() { Ok(()) } else { Err(invalid_options("PatchOptions", causes)) }
 }
 
-/// Applies the patch to an encoded message, and returns the encoded result.
-fn patched(
-    raw: &[u8],
-    kind: AppliedKind<'_>,
-    patch: &Patch<'_>,
-    options: &WriteOptions,
-    warnings: &mut Vec<String>,
-) -> Result<Vec<u8>> {
-    let gvk = kind.gvk;
-    let object = proto_to_value(gvk.message, raw, Some((gvk.api_version, gvk.kind))).map_err(StatusError::internal)?;
-    let mut value = changed(gvk.message, &object, patch)?;
-    if value["metadata"]["managedFields"].as_array().is_some_and(Vec::is_empty) {
-        // Protobuf has no empty lists. One empty entry also resets the owners.
-        value["metadata"]["managedFields"] = json!([{}]);
-    }
-    for (name, old) in [("apiVersion", gvk.api_version), ("kind", gvk.kind)] {
-        if value.get(name).and_then(|found| found.as_str()).is_some_and(|found| found != old) {
-            return Err(StatusError::bad_request(format!(
-                "the patch changes {name} from {old:?} to {}: an object keeps its kind",
-                value[name]
-            )));
-        }
-    }
-    let unknown = kind.schema.map(|schema| schema.prune(&mut value)).unwrap_or_default();
-    let decoded =
-        value_to_proto(gvk.message, &value).map_err(|error| invalid_patch(gvk, &value, [error.to_string()]))?;
-    let mut issues = match options.field_validation {
-        FieldValidation::Ignore => return Ok(decoded.bytes),
-        FieldValidation::Strict | FieldValidation::Warn => duplicate_keys(patch.body).unwrap_or_default(),
-    };
-    issues.extend(decoded.issues);
-    let mut issues = issues.iter().map(ToString::to_string).chain(unknown);
-    if options.field_validation == FieldValidation::Warn {
-        *warnings = issues.take(WARNINGS_MAX).collect();
-    } else if let Some(first) = issues.next() {
-        let issues = std::iter::once(first).chain(issues);
-        return Err(invalid_patch(gvk, &value, issues.map(|issue| format!("strict decoding error: {issue}"))));
-    }
-    Ok(decoded.bytes)
-}
-
-/// 422: the patched object cannot be decoded as its kind.
-fn invalid_patch(
-    gvk: GroupVersionKind,
-    object: &serde_json::Value,
-    reasons: impl IntoIterator<Item = String>,
-) -> StatusError {
-    let group = gvk.api_version.split_once('/').map_or("", |(group, _)| group);
-    let name = object["metadata"]["name"].as_str().unwrap_or_default();
-    let cause = |message| StatusCause { reason: "FieldValueInvalid".to_owned(), message, field: "patch".to_owned() };
-    StatusError::invalid_kind(group, gvk.kind, name, reasons.into_iter().map(cause).collect())
-}
-
-fn changed(message: MessageId, object: &serde_json::Value, patch: &Patch<'_>) -> Result<serde_json::Value> {
-    let result = match patch.kind {
-        PatchKind::Json => model::patch::json(object, patch.body),
-        PatchKind::Strategic => model::patch::strategic(message, object, patch.body),
-        PatchKind::Merge | PatchKind::Apply => model::patch::merge(object, patch.body),
-    };
-    result.map_err(|error| match error {
-        model::patch::Error::Malformed(why) => StatusError::bad_request(why),
-        model::patch::Error::Inapplicable(why) => StatusError::new(422, "Invalid", why),
-    })
+/// Follows `checkName`.
+///
+/// # Errors
+/// 400 unless the written object has the name that the request has.
+pub(crate) fn check_name(sent: &str, requested: &str) -> Result<()> {
+    Err(StatusError::bad_request(match sent {
+        _ if sent == requested => return Ok(()),
+        "" => format!("the name of the object ({requested} based on URL) was undeterminable: name must be provided"),
+        _ => format!("the name of the object ({sent}) does not match the name on the URL ({requested})"),
+    }))
 }

@@ -177,7 +177,7 @@ impl Api {
 
     /// # Errors
     /// 504 with the cause ResourceVersionTooLarge if the store has not reached the revision.
-    async fn check_revision(&self, revision: u64) -> Result<()> {
+    pub(crate) async fn check_revision(&self, revision: u64) -> Result<()> {
         let head = self.objects.revision().await?.unsigned_abs();
         if head >= revision {
             return Ok(());

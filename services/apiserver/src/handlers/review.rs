@@ -66,6 +66,7 @@ impl Api {
             "tokenreviews" => self.review_token(self.admitted(caller, raw).await?).await?.encode_to_vec(),
             _ => {
                 let mut review: SelfSubjectReview = self.admitted(caller, raw).await?;
+                review.meta_mut().creation_timestamp = Some(self.now());
                 review.status = Some(SelfSubjectReviewStatus { user_info: Some(user_info(context)) });
                 review.encode_to_vec()
             }

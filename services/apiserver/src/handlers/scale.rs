@@ -76,11 +76,9 @@ impl Api {
                 let is_apply = matches!(ownership, Ownership::Applied);
                 let scale = update(&current, &if is_apply { scale_entries(owners, path) } else { Vec::new() })?;
                 let replicas = scale.spec.as_ref().map_or(0, |spec| spec.replicas);
-                if replicas < 0 {
-                    let mut causes = Causes::default();
-                    let detail = "must be greater than or equal to 0";
-                    causes.invalid_number("spec.replicas", i64::from(replicas), detail);
-                    return Err(StatusError::invalid(registered.info, target.name, causes.into_causes()));
+                // A custom object is validated itself, and blamed at its own path.
+                if scale_paths(registered).is_none() {
+                    validate(&scale, target.name)?;
                 }
                 if replicas == 0
                     && let Some(path) = missing_replicas(registered, old)
@@ -103,6 +101,22 @@ impl Api {
         let revision = i64::try_from(updated.revision).unwrap_or(0);
         let scale = scale_of(registered, &*object, revision)?;
         Ok(WriteResult { object: as_stored(registered, &scale, revision)?, created: false, warnings: Vec::new() })
+    }
+}
+
+/// Follows `ValidateScale`.
+fn validate(scale: &Scale, name: &str) -> Result<()> {
+    let mut causes = Causes::default();
+    if let Some(sent) = &scale.metadata {
+        meta::validate_labels(&sent.labels, "metadata.labels", &mut causes);
+        meta::validate_annotations(&sent.annotations, "metadata.annotations", &mut causes);
+    }
+    if let Some(replicas) = scale.spec.as_ref().map(|spec| spec.replicas).filter(|replicas| *replicas < 0) {
+        causes.invalid_number("spec.replicas", i64::from(replicas), "must be greater than or equal to 0");
+    }
+    match causes.is_empty() {
+        true => Ok(()),
+        false => Err(StatusError::invalid_kind("autoscaling", "Scale", name, causes.into_causes())),
     }
 }
 

@@ -238,14 +238,12 @@ fn reference<K: Kind>(object: &K) -> Reference {
 }
 
 /// # Errors
-/// 422 if the request names another account than its path.
-fn check_names(meta: &ObjectMeta, target: &Target<'_>) -> Result<()> {
+/// 400 if the request names another namespace than its path, 422 if another account.
+fn check_names(meta: &mut ObjectMeta, target: &Target<'_>) -> Result<()> {
+    crate::registry::meta::set_namespace_and_name(meta, &Target { name: "", ..*target })?;
     let mut causes = Causes::default();
     if !matches!(&meta.name, name if name.is_empty() || name == target.name) {
         causes.invalid("metadata.name", &meta.name, "must match the service account name if specified");
-    }
-    if !matches!(&meta.namespace, namespace if namespace.is_empty() || namespace == target.namespace) {
-        causes.invalid("metadata.namespace", &meta.namespace, "must match the service account namespace if specified");
     }
     if causes.is_empty() {
         return Ok(());

@@ -5,6 +5,9 @@ use crate::status_error::{Result, StatusError};
 pub const JSON: &str = "application/json";
 pub const YAML: &str = "application/yaml";
 pub const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
+/// API versions of Table and PartialObjectMetadata.
+pub const META: &str = "meta.k8s.io/v1";
+pub const META_BETA: &str = "meta.k8s.io/v1beta1";
 
 /// The encoding of a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,9 +21,8 @@ pub enum Encoding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum View {
     Full,
-    /// `meta.k8s.io/v1` Table
     Table,
-    /// `meta.k8s.io/v1` PartialObjectMetadata
+    /// PartialObjectMetadata
     Metadata,
 }
 
@@ -29,6 +31,10 @@ pub enum View {
 pub struct Accepted {
     pub encoding: Encoding,
     pub view: View,
+    /// The API version of a Table or of PartialObjectMetadata.
+    pub meta_version: &'static str,
+    /// The client asks for a PartialObjectMetadataList.
+    pub names_list: bool,
 }
 
 /// The format of discovery documents.
@@ -56,8 +62,8 @@ impl Encoding {
         let media_type = content_type.map_or(JSON, |text| text.split(';').next().unwrap_or_default().trim());
         named(media_type).filter(|_| !media_type.contains('*')).ok_or_else(|| {
             StatusError::unsupported_media_type(format!(
-                "the body of the request was in an unknown format {media_type:?} - accepted media types include: {JSON}, \
-                 {YAML}, {PROTOBUF}"
+                "the body of the request was in an unknown format - accepted media types include: {JSON}, {YAML}, \
+                 {PROTOBUF}"
             ))
         })
     }
@@ -85,11 +91,11 @@ impl Alternative<'_> {
     }
 }
 
-/// The alternatives by descending quality; equal ones in the client's order.
+/// The alternatives by descending quality; of equal ones those with wildcards last, and else in the client's order.
 fn alternatives(accept: &str) -> Vec<Alternative<'_>> {
-    let mut alternatives: Vec<Alternative<'_>> =
-        accept.split(',').map(alternative).filter(|a| a.quality > 0.0).collect();
-    alternatives.sort_by(|a, b| b.quality.total_cmp(&a.quality));
+    let mut alternatives: Vec<Alternative<'_>> = accept.split(',').map(alternative).collect();
+    let wildcards = |alternative: &Alternative<'_>| alternative.media_type.matches('*').count();
+    alternatives.sort_by(|a, b| b.quality.total_cmp(&a.quality).then_with(|| wildcards(a).cmp(&wildcards(b))));
     alternatives
 }
 
@@ -126,23 +132,33 @@ pub fn negotiate_for_custom(accept: Option<&str>) -> Result<Accepted> {
     negotiate_among(accept, |accepted| (accepted.encoding, accepted.view) != (Encoding::Protobuf, View::Full))
 }
 
+/// The encoding of an error: that of the first alternative that asks for no other kind, or JSON.
+pub fn of_error(accept: Option<&str>) -> Encoding {
+    negotiate_among(accept, |accepted| accepted.view == View::Full).map_or(Encoding::Json, |accepted| accepted.encoding)
+}
+
+/// Follows `NegotiateMediaTypeOptions`.
 fn negotiate_among(accept: Option<&str>, is_served: fn(&Accepted) -> bool) -> Result<Accepted> {
     let accept = accept.unwrap_or("*/*");
     let offer = |alternative: &Alternative<'_>| {
         let encoding = named(alternative.media_type)?;
-        let view = match alternative.parameter("as") {
+        if !matches!(alternative.parameter("stream"), None | Some("" | "watch")) {
+            return None;
+        }
+        let [kind, group, version] = ["as", "g", "v"].map(|name| alternative.parameter(name));
+        let meta_version = match (kind, group, version) {
+            (None, None, None) | (Some(_), Some("meta.k8s.io"), Some("v1")) => META,
+            (Some(_), Some("meta.k8s.io"), Some("v1beta1")) => META_BETA,
+            _ => return None,
+        };
+        let view = match kind {
             None => View::Full,
-            Some(_)
-                if alternative.parameter("g") != Some("meta.k8s.io") || alternative.parameter("v") != Some("v1") =>
-            {
-                return None;
-            }
             // A Table's cells are JSON values, for which protobuf has no type.
             Some("Table") if encoding != Encoding::Protobuf => View::Table,
             Some("PartialObjectMetadata" | "PartialObjectMetadataList") => View::Metadata,
             Some(_) => return None,
         };
-        Some(Accepted { encoding, view })
+        Some(Accepted { encoding, view, meta_version, names_list: kind == Some("PartialObjectMetadataList") })
     };
     alternatives(accept).iter().filter_map(offer).find(is_served).ok_or_else(|| {
         StatusError::not_acceptable(format!("only the following media types are accepted: {JSON}, {YAML}, {PROTOBUF}"))
@@ -174,7 +190,7 @@ mod tests {
     use super::*;
 
     fn accepted(encoding: Encoding, view: View) -> Accepted {
-        Accepted { encoding, view }
+        Accepted { encoding, view, meta_version: META, names_list: false }
     }
 
     #[test]
@@ -184,14 +200,14 @@ mod tests {
         assert_eq!(negotiate(Some(kubectl)).unwrap(), accepted(Encoding::Json, View::Table));
         let client_go = "application/vnd.kubernetes.protobuf,application/json";
         assert_eq!(negotiate(Some(client_go)).unwrap(), accepted(Encoding::Protobuf, View::Full));
-        let metadata = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
+        let metadata = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
         assert_eq!(negotiate(Some(metadata)).unwrap(), accepted(Encoding::Protobuf, View::Metadata));
     }
 
     #[test]
     fn unsupported_alternatives_are_skipped() {
-        let old_table = "application/json;as=Table;v=v1beta1;g=meta.k8s.io, application/yaml";
-        assert_eq!(negotiate(Some(old_table)).unwrap(), accepted(Encoding::Yaml, View::Full));
+        let later_table = "application/json;as=Table;v=v2;g=meta.k8s.io, application/yaml";
+        assert_eq!(negotiate(Some(later_table)).unwrap(), accepted(Encoding::Yaml, View::Full));
         let browser = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8";
         assert_eq!(negotiate(Some(browser)).unwrap(), accepted(Encoding::Json, View::Full));
         let binary_first = "application/cbor,application/json;stream=watch";
@@ -203,7 +219,7 @@ mod tests {
     fn custom_objects_are_no_protobuf() {
         let client_go = "application/vnd.kubernetes.protobuf,application/json";
         assert_eq!(negotiate_for_custom(Some(client_go)).unwrap(), accepted(Encoding::Json, View::Full));
-        let metadata = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
+        let metadata = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
         assert_eq!(negotiate_for_custom(Some(metadata)).unwrap(), accepted(Encoding::Protobuf, View::Metadata));
         assert_eq!(negotiate_for_custom(Some(PROTOBUF)).unwrap_err().code(), 406);
     }
@@ -212,7 +228,6 @@ mod tests {
     fn quality_orders_alternatives() {
         let accept = "application/json;q=0.5,application/vnd.kubernetes.protobuf";
         assert_eq!(negotiate(Some(accept)).unwrap().encoding, Encoding::Protobuf);
-        assert_eq!(negotiate(Some("application/json;q=0")).unwrap_err().code(), 406);
     }
 
     #[test]

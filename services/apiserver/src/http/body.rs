@@ -6,14 +6,13 @@ use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, header};
 use http_body_util::BodyExt;
-use proto::{
-    codec::{self, MessageId},
-    envelope,
-};
+use proto::{codec, envelope};
 
 use super::accept::Encoding;
 use crate::{
-    api::{FieldValidation, GroupVersionKind},
+    api::{CUSTOM_ARM, FieldValidation, GroupVersionKind},
+    handlers::apply::duplicate_keys,
+    registry::Causes,
     status_error::{Result, StatusError},
 };
 
@@ -32,6 +31,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// How much of an unused body is read after an error, and for how long.
 const UNUSED_BYTES_MAX: usize = 256 * 1024;
 const UNUSED_TIMEOUT: Duration = Duration::from_secs(1);
+/// How much of a body that cannot be read is shown in the error.
+const SHOWN_BYTES: usize = 30;
 
 /// A decoded request body.
 #[derive(Debug)]
@@ -107,10 +108,25 @@ pub fn object(
         let raw = codec::canonical(gvk.message, &raw).map_err(|error| unreadable(gvk, &error))?;
         return Ok(Received { raw: raw.into(), warnings: Vec::new() });
     }
-    let json = with_reset_owners(as_json(encoding, body)?);
-    let named = codec::type_meta(&json).map_err(|error| unreadable(gvk, &error))?;
+    let (json, duplicates) = as_json(encoding, body)?;
+    let json = if json.trim_ascii() == b"null" { Bytes::from_static(b"{}") } else { with_reset_owners(json) };
+    let named = codec::type_meta(&json).map_err(|error| unrecognized(gvk, &error, body))?;
+    if gvk.arm == CUSTOM_ARM {
+        check_custom_kind(&named.kind, gvk, &json)?;
+    }
     check_kind(&named.api_version, &named.kind, gvk)?;
-    message(&json, gvk.message, validation, |error| unreadable(gvk, error))
+    let decoded = codec::json_to_proto(gvk.message, &json).map_err(|error| match error {
+        codec::Error::Syntax { .. } => unrecognized(gvk, &error, body),
+        _ => unreadable(gvk, &error),
+    })?;
+    let issues: Vec<String> = duplicates.into_iter().chain(decoded.issues.iter().map(ToString::to_string)).collect();
+    match validation {
+        FieldValidation::Strict if !issues.is_empty() => {
+            Err(unreadable(gvk, &format_args!("strict decoding error: {}", issues.join(", "))))
+        }
+        FieldValidation::Ignore => Ok(Received { raw: decoded.bytes.into(), warnings: Vec::new() }),
+        FieldValidation::Strict | FieldValidation::Warn => Ok(Received { raw: decoded.bytes.into(), warnings: issues }),
+    }
 }
 
 /// Decodes request options, such as DeleteOptions. The body may be empty.
@@ -134,45 +150,29 @@ pub fn options(content_type: Option<&str>, body: &Bytes, message_name: &str) -> 
     }
     let id = codec::schema().message(&format!("k8s.api.meta.v1.{message_name}"));
     let id = id.ok_or_else(|| StatusError::internal(format!("the schema has no {message_name}")))?;
-    let json = as_json(encoding, body)?;
+    let (json, _) = as_json(encoding, body)?;
     check_kind(&codec::type_meta(&json).map_err(|error| unreadable(&error))?.kind)?;
-    message(&json, id, FieldValidation::Ignore, |error| unreadable(error)).map(|received| received.raw)
+    Ok(codec::json_to_proto(id, &json).map_err(|error| unreadable(&error))?.bytes.into())
 }
 
-fn message(
-    json: &[u8],
-    id: MessageId,
-    validation: FieldValidation,
-    unreadable: impl Fn(&dyn std::fmt::Display) -> StatusError,
-) -> Result<Received> {
-    let decoded = codec::json_to_proto(id, json).map_err(|error| unreadable(&error))?;
-    let issues: Vec<String> = decoded.issues.iter().map(ToString::to_string).collect();
-    match validation {
-        FieldValidation::Strict if !issues.is_empty() => {
-            Err(unreadable(&format_args!("strict decoding error: {}", issues.join(", "))))
-        }
-        FieldValidation::Ignore => Ok(Received { raw: decoded.bytes.into(), warnings: Vec::new() }),
-        FieldValidation::Strict | FieldValidation::Warn => Ok(Received { raw: decoded.bytes.into(), warnings: issues }),
-    }
-}
-
-/// Converts a JSON or YAML body to JSON.
+/// Converts a JSON or YAML body to JSON. Also returns the keys that YAML has twice.
 ///
 /// # Errors
-/// 400 unless it is exactly one document; 413 for YAML above [`YAML_BYTES_MAX`].
-pub fn as_json(encoding: Encoding, body: &Bytes) -> Result<Bytes> {
+/// 400 for several documents; 413 for YAML above [`YAML_BYTES_MAX`].
+fn as_json(encoding: Encoding, body: &Bytes) -> Result<(Bytes, Vec<String>)> {
     if encoding != Encoding::Yaml {
-        return Ok(body.clone());
+        return Ok((body.clone(), Vec::new()));
     }
     if body.len() > YAML_BYTES_MAX {
         return Err(StatusError::too_large(body.len(), YAML_BYTES_MAX));
     }
     let text =
         std::str::from_utf8(body).map_err(|error| StatusError::bad_request(format!("read the YAML body: {error}")))?;
-    let documents = model::yaml::parse_within(text, "body", YAML_VALUES_MAX)
+    let (documents, duplicates) = model::yaml::parse_with_duplicates_within(text, "body", YAML_VALUES_MAX)
         .map_err(|error| StatusError::bad_request(format!("read the YAML {error}")))?;
     match documents.as_slice() {
-        [document] => Ok(document.value.to_string().into()),
+        [] => Ok((Bytes::from_static(b"null"), Vec::new())),
+        [document] => Ok((document.value.to_string().into(), duplicate_keys(&duplicates))),
         documents => {
             let message = format!("the body has {} YAML documents; exactly one is wanted", documents.len());
             Err(StatusError::bad_request(message))
@@ -199,6 +199,23 @@ fn with_reset_owners(json: Bytes) -> Bytes {
     object.to_string().into()
 }
 
+/// # Errors
+/// 400 if a custom object names no kind, 422 if another one.
+fn check_custom_kind(kind: &str, gvk: GroupVersionKind, json: &[u8]) -> Result<()> {
+    if kind == gvk.kind {
+        return Ok(());
+    }
+    if kind.is_empty() {
+        return Err(StatusError::bad_request(format!("Object 'Kind' is missing: it must be {}", gvk.kind)));
+    }
+    let mut causes = Causes::default();
+    causes.invalid("kind", &codec::abridged(kind), format_args!("must be {}", gvk.kind));
+    let object: serde_json::Value = serde_json::from_slice(json).unwrap_or_default();
+    let name = object["metadata"]["name"].as_str().unwrap_or_default();
+    let group = gvk.api_version.split('/').next().unwrap_or_default();
+    Err(StatusError::invalid_kind(group, gvk.kind, name, causes.into_causes()))
+}
+
 /// apiVersion and kind may be missing, but must match the path.
 fn check_kind(api_version: &str, kind: &str, gvk: GroupVersionKind) -> Result<()> {
     if !kind.is_empty() && kind != gvk.kind {
@@ -209,7 +226,9 @@ fn check_kind(api_version: &str, kind: &str, gvk: GroupVersionKind) -> Result<()
         );
         return Err(StatusError::bad_request(message));
     }
-    if !api_version.is_empty() && api_version != gvk.api_version {
+    // Evictions are the same in both versions, and older clients send that one.
+    let is_old_eviction = (gvk.kind, api_version) == ("Eviction", "policy/v1beta1");
+    if !api_version.is_empty() && api_version.trim_start_matches('/') != gvk.api_version && !is_old_eviction {
         let message = format!(
             "the API version in the data ({api_version}) does not match the expected API version ({})",
             gvk.api_version
@@ -217,6 +236,21 @@ fn check_kind(api_version: &str, kind: &str, gvk: GroupVersionKind) -> Result<()
         return Err(StatusError::bad_request(message));
     }
     Ok(())
+}
+
+/// The body names no kind that can be read. Follows `transformDecodeError`.
+fn unrecognized(gvk: GroupVersionKind, error: &codec::Error, body: &[u8]) -> StatusError {
+    let start = &body[..body.len().min(SHOWN_BYTES)];
+    let shown = match start {
+        [] => "<empty>".to_owned(),
+        [b'{', ..] => String::from_utf8_lossy(start).into_owned(),
+        _ => start.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat(),
+    };
+    let (kind, more) = (gvk.kind, if body.len() > SHOWN_BYTES { " ..." } else { "" });
+    StatusError::bad_request(format!(
+        "the object provided is unrecognized (must be of type {kind}): couldn't get version/kind; json parse error: \
+         {error} ({shown}{more})"
+    ))
 }
 
 fn unreadable(gvk: GroupVersionKind, error: &dyn std::fmt::Display) -> StatusError {
@@ -302,6 +336,18 @@ mod tests {
             r#"{"apiVersion":"v2","kind":"ConfigMap"}"#,
             FieldValidation::Warn,
             expect!["400 the API version in the data (v2) does not match the expected API version (v1)"],
+        );
+    }
+
+    #[test]
+    fn a_body_that_is_no_json_is_unrecognized() {
+        check_error(
+            "application/json",
+            "kind: Secret",
+            FieldValidation::Warn,
+            expect![
+                "400 the object provided is unrecognized (must be of type ConfigMap): couldn't get version/kind; json parse error: invalid JSON at line 1, column 1: expected a value (6b696e643a20536563726574)"
+            ],
         );
     }
 

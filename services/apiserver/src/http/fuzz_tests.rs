@@ -35,7 +35,7 @@ fn paths_and_queries_are_parsed_or_refused() {
     fuzz(&queries, &["&", "=", "%", "+", "limit=", "watch", "dryRun=All&"], |bytes| {
         let Ok(uri) = format!("/api/v1/pods?{}", String::from_utf8_lossy(bytes)).parse() else { return false };
         let Ok(query) = query::Query::of(&uri) else { return false };
-        query::list_or_watch(&query, false).is_ok() && query.write_options().is_ok()
+        query::list_or_watch(&query, false).is_ok() && query.write_options("", Default::default()).is_ok()
     });
 }
 

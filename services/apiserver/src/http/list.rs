@@ -7,20 +7,20 @@ use bytes::Bytes;
 use futures::{Stream, stream};
 use http::StatusCode;
 use prost::{Message, encoding};
-use proto::{envelope, k8s::meta::v1::ListMeta};
+use proto::{codec, envelope, k8s::meta::v1::ListMeta};
 use serde_json::Value;
 use tokio::sync::mpsc;
 use tracing::debug;
 
 use super::{
-    accept::{Encoding, View},
+    accept::{Encoding, META_BETA, View},
     response::{
-        META, ResponseFormat, list_meta, list_meta_json, partial_metadata, partial_metadata_json, with_body, yaml_of,
+        ResponseFormat, list_meta, list_meta_json, partial_metadata, partial_metadata_json, with_body, yaml_of,
     },
     table,
 };
 use crate::{
-    api::{GroupVersionKind, ListOptions, ObjectList, RequestContext, StoredObject, Target},
+    api::{CUSTOM_ARM, GroupVersionKind, ListOptions, ObjectList, RequestContext, StoredObject, Target},
     audit::Streamed,
     handlers::{Api, read::ListRest},
     middleware::take_seat,
@@ -136,6 +136,11 @@ impl ListEncoder {
         self.format.encoding == Encoding::Protobuf
     }
 
+    /// The numbers of the metadata and of the objects in a protobuf list.
+    fn field_numbers(&self) -> (u32, u32) {
+        if (self.format.view, self.format.meta_version) == (View::Metadata, META_BETA) { (2, 1) } else { (1, 2) }
+    }
+
     /// What stands in front of the objects of a long list. Some of it is known only at the end: then the list is read to its
     /// end first, and a second time for the answer. Both are of one revision.
     async fn head_of(&self, first: &ObjectList, rest: &ListRest) -> Result<Vec<u8>> {
@@ -168,13 +173,12 @@ impl ListEncoder {
     /// What stands in front of the objects, which take `size` bytes of a protobuf message.
     fn head(&self, meta: &ListMeta, size: usize) -> Result<Vec<u8>> {
         let (api_version, kind) = match self.format.view {
-            View::Metadata => (META, "PartialObjectMetadataList".to_owned()),
+            View::Metadata => (self.format.meta_version, "PartialObjectMetadataList".to_owned()),
             _ => (self.gvk.api_version, format!("{}List", self.gvk.kind)),
         };
         if self.is_protobuf() {
-            // All lists have the metadata in field 1 and the objects in field 2.
             let mut encoded = Vec::new();
-            encoding::message::encode(1, meta, &mut encoded);
+            encoding::message::encode(self.field_numbers().0, meta, &mut encoded);
             let mut out = envelope::head(api_version, &kind, encoded.len() + size);
             out.append(&mut encoded);
             return Ok(out);
@@ -182,7 +186,10 @@ impl ListEncoder {
         let mut out = if self.format.view == View::Table {
             table::head(self.gvk, self.format, meta)
         } else {
-            let meta = list_meta_json(meta);
+            let mut meta = list_meta_json(meta);
+            if self.gvk.arm == CUSTOM_ARM && self.format.view == View::Full && meta.get("continue").is_none() {
+                meta["continue"] = "".into();
+            }
             format!("{{\"kind\":\"{kind}\",\"apiVersion\":\"{api_version}\",\"metadata\":{meta},\"items\":[")
                 .into_bytes()
         };
@@ -201,7 +208,7 @@ impl ListEncoder {
         let is_first = std::mem::replace(&mut self.is_empty, false);
         if self.is_protobuf() {
             match self.format.view {
-                View::Metadata => encoding::message::encode(2, &partial_metadata(stored)?, out),
+                View::Metadata => encoding::message::encode(self.field_numbers().1, &partial_metadata(stored)?, out),
                 _ => encoding::bytes::encode(2, &stored.raw, out),
             }
             return Ok(());
@@ -231,9 +238,13 @@ impl ListEncoder {
 
     fn write_json(&self, stored: &StoredObject, out: &mut Vec<u8>) -> Result<()> {
         match self.format.view {
-            View::Full => stored.write_json(out)?,
+            View::Full if stored.gvk.arm == CUSTOM_ARM => stored.write_json(out)?,
+            // The list names the kind of built-in objects.
+            View::Full => {
+                codec::proto_to_json(stored.gvk.message, &stored.raw, None, out).map_err(StatusError::internal)?;
+            }
             View::Table => out.extend_from_slice(&table::row(stored, self.format)?),
-            View::Metadata => out.extend_from_slice(&partial_metadata_json(stored)?),
+            View::Metadata => out.extend_from_slice(&partial_metadata_json(stored, self.format.meta_version)?),
         }
         Ok(())
     }
@@ -325,7 +336,7 @@ mod tests {
         };
         expect![[r#"
             {"cells":["one","0/0","Running","0","<unknown>","<none>","<none>","<none>","<none>"],"object":null}
-            {"cells":["two","0/0","Succeeded","0","<unknown>","<none>","<none>","<none>","<none>"],"conditions":[{"type":"Completed","status":"True","reason":"Succeeded","message":"The pod has run to its end."}],"object":null}
+            {"cells":["two","0/0","Succeeded","0","<unknown>","<none>","<none>","<none>","<none>"],"conditions":[{"type":"Completed","status":"True","reason":"Succeeded","message":"The pod has completed successfully."}],"object":null}
         "#]]
         .assert_eq(&rows(encoded_list(Encoding::Json, View::Table, IncludeObject::Nothing).await));
         let with_metadata = rows(encoded_list(Encoding::Json, View::Table, IncludeObject::Metadata).await);

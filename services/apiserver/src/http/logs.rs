@@ -11,16 +11,23 @@ use crate::{
     api::{RequestContext, Target},
     handlers::{
         Api,
-        connect::{ContainerConnection, Session},
+        connect::{ContainerConnection, Session, unscheduled},
     },
     kubelet_client::kubelet_error,
+    registry::Causes,
     status_error::{Result, StatusError},
 };
 
 pub async fn serve(api: &Api, context: &RequestContext, target: Target<'_>, query: &Query) -> Result<Response> {
-    let options = options(query)?;
+    let options = options(query, target.name)?;
     let ContainerConnection { mut client, target, node } =
-        api.connect(context, target, &query.text("container"), Session::Logs).await?;
+        match api.connect(context, target, &query.text("container"), Session::Logs).await {
+            // A pod without a node has written nothing yet.
+            Err(error) if error == unscheduled(target.name) => {
+                return Ok(response::with_body(StatusCode::NO_CONTENT, "text/plain", Body::empty()));
+            }
+            connected => connected?,
+        };
     let request = LogsRequest { target: Some(target), ..options };
     let response = client.logs(request).await.map_err(|status| kubelet_error(&node, status))?;
     // An error in the stream aborts the body: the HTTP status has been sent already.
@@ -30,8 +37,8 @@ pub async fn serve(api: &Api, context: &RequestContext, target: Target<'_>, quer
     Ok(response::with_body(StatusCode::OK, "text/plain", Body::from_stream(chunks)))
 }
 
-/// Reads the log options from the query.
-fn options(query: &Query) -> Result<LogsRequest> {
+/// Reads the log options from the query. Follows `ValidatePodLogOptions`.
+fn options(query: &Query, pod: &str) -> Result<LogsRequest> {
     let since_time = match query.get("sinceTime") {
         None => None,
         Some(text) => {
@@ -41,20 +48,37 @@ fn options(query: &Query) -> Result<LogsRequest> {
             Some(Time { seconds, nanos })
         }
     };
-    let since_seconds = query.number("sinceSeconds")?;
-    if since_time.is_some() && since_seconds.is_some() {
-        return Err(StatusError::bad_request("at most one of sinceTime or sinceSeconds may be specified"));
-    }
-    Ok(LogsRequest {
+    let options = LogsRequest {
         target: None,
-        follow: query.flag("follow")?.unwrap_or_default(),
-        previous: query.flag("previous")?.unwrap_or_default(),
-        timestamps: query.flag("timestamps")?.unwrap_or_default(),
+        follow: query.boolean("follow").unwrap_or_default(),
+        previous: query.boolean("previous").unwrap_or_default(),
+        timestamps: query.boolean("timestamps").unwrap_or_default(),
         tail_lines: query.number("tailLines")?,
-        since_seconds,
+        since_seconds: query.number("sinceSeconds")?,
         since_time,
         limit_bytes: query.number("limitBytes")?,
-    })
+    };
+    let mut causes = Causes::default();
+    if let Some(lines) = options.tail_lines.filter(|lines| *lines < 0) {
+        causes.invalid_number("tailLines", lines, "must be greater than or equal to 0");
+    }
+    if let Some(bytes) = options.limit_bytes.filter(|bytes| *bytes < 1) {
+        causes.invalid_number("limitBytes", bytes, "must be greater than 0");
+    }
+    match options.since_seconds {
+        Some(_) if since_time.is_some() => {
+            causes.forbidden("[]", "at most one of `sinceTime` or `sinceSeconds` may be specified");
+        }
+        Some(seconds @ ..1) => causes.invalid_number("sinceSeconds", seconds, "must be greater than 0"),
+        _ => {}
+    }
+    if query.get("stream").is_some() {
+        causes.forbidden("stream", "may not be specified");
+    }
+    match causes.is_empty() {
+        true => Ok(options),
+        false => Err(StatusError::invalid_kind("", "PodLogOptions", pod, causes.into_causes())),
+    }
 }
 
 #[cfg(test)]
@@ -63,7 +87,7 @@ mod tests {
 
     fn read(text: &str) -> Result<LogsRequest> {
         let uri = format!("/api/v1/namespaces/a/pods/web/log?{text}").parse().unwrap();
-        options(&Query::of(&uri).unwrap())
+        options(&Query::of(&uri).unwrap(), "web")
     }
 
     #[test]
@@ -76,12 +100,5 @@ mod tests {
         assert!(options.follow && options.previous && options.timestamps);
         assert_eq!((options.tail_lines, options.limit_bytes, options.since_seconds), (Some(0), Some(9), None));
         assert_eq!(options.since_time.unwrap().seconds, 1_767_323_045);
-    }
-
-    #[test]
-    fn invalid_options_are_bad_requests() {
-        assert_eq!(read("sinceTime=yesterday").unwrap_err().code(), 400);
-        assert_eq!(read("sinceTime=2026-01-02T03:04:05Z&sinceSeconds=5").unwrap_err().code(), 400);
-        assert_eq!(read("tailLines=-1").unwrap_err().code(), 400);
     }
 }

@@ -2,12 +2,16 @@
 
 use axum::extract;
 use http::Uri;
-use proto::k8s::meta::v1::{DeleteOptions, Preconditions, StatusCause};
+use proto::k8s::meta::v1::{DeleteOptions, Preconditions};
 
 use crate::{
     api::{FieldValidation, ListOptions, Selection, WriteOptions},
+    handlers::ownership::{dry_run_causes, invalid_options},
+    registry::Causes,
     status_error::{Result, StatusError},
 };
+
+const MATCH: &str = "resourceVersionMatch";
 
 /// The parameters in their order; some may be repeated.
 #[derive(Debug, Default)]
@@ -25,7 +29,11 @@ impl Query {
 
     /// The first value of a parameter; `None` if it is empty.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
+        self.first(name).filter(|value| !value.is_empty())
+    }
+
+    fn first(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
     pub fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
@@ -36,26 +44,22 @@ impl Query {
         self.get(name).unwrap_or_default().to_owned()
     }
 
-    /// A boolean parameter; true if it has no value.
-    ///
-    /// # Errors
-    /// 400 for any other value.
-    pub fn flag(&self, name: &str) -> Result<Option<bool>> {
-        match self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str()) {
-            None => Ok(None),
-            Some("" | "1" | "t" | "T" | "true" | "True" | "TRUE") => Ok(Some(true)),
-            Some("0" | "f" | "F" | "false" | "False" | "FALSE") => Ok(Some(false)),
-            Some(other) => Err(unparsable(name, other, "true or false")),
-        }
+    /// A boolean parameter: true unless its value is 0 or false. Follows `Convert_Slice_string_To_bool`.
+    pub fn boolean(&self, name: &str) -> Option<bool> {
+        self.first(name).map(|value| value != "0" && !value.eq_ignore_ascii_case("false"))
     }
 
     /// # Errors
-    /// 400 unless the value is a non-negative integer.
+    /// 400 unless the value is an integer.
     pub fn number(&self, name: &str) -> Result<Option<i64>> {
-        let parse = |value: &str| match value.parse() {
-            Ok(number) if number >= 0_i64 => Ok(number),
-            _ => Err(unparsable(name, value, "a whole number that is not negative")),
-        };
+        self.first(name).map(|value| value.parse().map_err(|_| unparsable(name, value, "a whole number"))).transpose()
+    }
+
+    /// # Errors
+    /// 400 unless `resourceVersion` is a revision.
+    pub fn revision(&self) -> Result<Option<u64>> {
+        let name = "resourceVersion";
+        let parse = |text: &str| text.parse().map_err(|_| unparsable(name, text, "a revision of this cluster"));
         self.get(name).map(parse).transpose()
     }
 
@@ -63,23 +67,28 @@ impl Query {
         Selection { labels: self.text("labelSelector"), fields: self.text("fieldSelector") }
     }
 
-    /// `dryRun`, `fieldManager` and `fieldValidation` of a write.
+    /// `dryRun`, `fieldManager` and `fieldValidation` of a write. `kind` is that of its options, and `causes` has what else is
+    /// wrong with them. Follows `ValidateCreateOptions`.
     ///
     /// # Errors
-    /// 400 for an unknown value.
-    pub fn write_options(&self) -> Result<WriteOptions> {
-        let field_validation = match self.get("fieldValidation") {
-            None | Some("Warn") => FieldValidation::Warn,
-            Some("Ignore") => FieldValidation::Ignore,
-            Some("Strict") => FieldValidation::Strict,
-            Some(other) => return Err(unparsable("fieldValidation", other, "Ignore, Warn or Strict")),
-        };
-        Ok(WriteOptions {
-            dry_run: self.dry_run()?,
+    /// 422.
+    pub fn write_options(&self, kind: &str, mut causes: Causes) -> Result<WriteOptions> {
+        let stages = self.dry_run();
+        let mut options = WriteOptions {
+            dry_run: !stages.is_empty(),
             field_manager: self.text("fieldManager"),
-            user_agent: String::new(),
-            field_validation,
-        })
+            is_rest: true,
+            ..WriteOptions::default()
+        };
+        options.field_manager_causes(&mut causes);
+        dry_run_causes(&stages, &mut causes);
+        match self.get("fieldValidation") {
+            None | Some("Warn") => {}
+            Some("Ignore") => options.field_validation = FieldValidation::Ignore,
+            Some("Strict") => options.field_validation = FieldValidation::Strict,
+            Some(other) => causes.not_supported("fieldValidation", other, &["", "Ignore", "Strict", "Warn"]),
+        }
+        if causes.is_empty() { Ok(options) } else { Err(invalid_options(kind, causes)) }
     }
 
     /// The options of a delete request without a body.
@@ -89,28 +98,24 @@ impl Query {
     pub fn delete_options(&self, is_collection: bool) -> Result<DeleteOptions> {
         let owned = |name: &str| self.get(name).map(str::to_owned);
         // For a collection, `resourceVersion` is an option of its list.
-        let precondition =
-            |name: &str| owned(&format!("preconditions.{name}")).or_else(|| owned(name).filter(|_| !is_collection));
+        let precondition = |name: &str| {
+            owned(&format!("preconditions.{name}")).or_else(|| owned(name).filter(|_| !is_collection || name == "uid"))
+        };
         let (uid, resource_version) = (precondition("uid"), precondition("resourceVersion"));
         let has_preconditions = uid.is_some() || resource_version.is_some();
         Ok(DeleteOptions {
             grace_period_seconds: self.number("gracePeriodSeconds")?,
-            orphan_dependents: self.flag("orphanDependents")?,
-            propagation_policy: owned("propagationPolicy"),
-            dry_run: if self.dry_run()? { vec!["All".to_owned()] } else { Vec::new() },
+            orphan_dependents: self.boolean("orphanDependents"),
+            propagation_policy: self.first("propagationPolicy").map(str::to_owned),
+            dry_run: self.dry_run(),
             preconditions: has_preconditions.then_some(Preconditions { uid, resource_version }),
             ignore_store_read_error_with_cluster_breaking_potential: self
-                .flag("ignoreStoreReadErrorWithClusterBreakingPotential")?,
+                .boolean("ignoreStoreReadErrorWithClusterBreakingPotential"),
         })
     }
 
-    /// # Errors
-    /// 400 for a value other than All.
-    pub fn dry_run(&self) -> Result<bool> {
-        match self.all("dryRun").find(|value| *value != "All") {
-            Some(other) => Err(unparsable("dryRun", other, "All")),
-            None => Ok(self.all("dryRun").next().is_some()),
-        }
+    pub fn dry_run(&self) -> Vec<String> {
+        self.all("dryRun").map(str::to_owned).collect()
     }
 }
 
@@ -150,93 +155,85 @@ pub enum InitialEvents {
 /// # Errors
 /// 400 for an invalid value; 422 for conflicting options.
 pub fn list_or_watch(query: &Query, is_watch: bool) -> Result<ListOrWatch> {
-    let revision = match query.get("resourceVersion") {
-        None => None,
-        Some(text) => {
-            Some(text.parse::<u64>().map_err(|_| unparsable("resourceVersion", text, "a revision of this cluster"))?)
-        }
-    };
-    let send_initial = query.flag("sendInitialEvents")?;
-    let is_watch = is_watch || query.flag("watch")? == Some(true);
-    let limit = query.number("limit")?.unwrap_or_default();
-    let exact = revision_match(query, revision, is_watch, send_initial)?;
-    if !is_watch {
-        let continue_ = query.text("continue");
-        if !continue_.is_empty() && revision.is_some_and(|revision| revision != 0) {
-            return Err(StatusError::bad_request("specifying resource version is not allowed when using continue"));
-        }
-        // With a limit, the default of resourceVersionMatch is Exact.
-        let exact = exact.unwrap_or(limit > 0 && revision.is_some_and(|revision| revision > 0));
-        let revision = revision.unwrap_or_default();
-        return Ok(ListOrWatch::List(ListOptions { selection: query.selection(), limit, continue_, revision, exact }));
+    if !is_watch && query.boolean("watch") != Some(true) {
+        return list(query).map(ListOrWatch::List);
     }
-    let (from, initial) = match (send_initial, revision.unwrap_or_default()) {
+    query.number("limit")?;
+    let timeout_seconds = query.number("timeoutSeconds")?;
+    check_list_options(query, true)?;
+    let bookmarks = query.boolean("allowWatchBookmarks").unwrap_or_default();
+    // Follows `SetListOptionsDefaults`: a watch without a revision asks for the initial events.
+    let revision = query.revision()?.unwrap_or_default();
+    let (from, initial) = match query.boolean("sendInitialEvents").unwrap_or(revision == 0) {
         // The current objects are read from the store, so they are not older than any revision that a client knows.
-        (Some(true), _) => (0, InitialEvents::SentWithBookmark),
-        (Some(false), 0) => (0, InitialEvents::Skipped),
-        (_, from) => (from, InitialEvents::Sent),
+        true if bookmarks => (0, InitialEvents::SentWithBookmark),
+        true => (0, InitialEvents::Sent),
+        false if revision == 0 => (0, InitialEvents::Skipped),
+        false => (revision, InitialEvents::Sent),
     };
-    Ok(ListOrWatch::Watch(Watch {
-        selection: query.selection(),
-        from,
-        initial,
-        bookmarks: query.flag("allowWatchBookmarks")?.unwrap_or_default(),
-        timeout_seconds: query.number("timeoutSeconds")?.map(i64::unsigned_abs).filter(|seconds| *seconds > 0),
-    }))
+    let timeout_seconds = timeout_seconds.filter(|seconds| *seconds != 0).map(|seconds| seconds.max(0).unsigned_abs());
+    Ok(ListOrWatch::Watch(Watch { selection: query.selection(), from, initial, bookmarks, timeout_seconds }))
 }
 
-/// Reads `resourceVersionMatch`: whether it is Exact; `None` if it is not set.
-fn revision_match(
-    query: &Query,
-    revision: Option<u64>,
-    is_watch: bool,
-    send_initial: Option<bool>,
-) -> Result<Option<bool>> {
-    let matching = query.get("resourceVersionMatch");
-    if send_initial.is_some() {
-        if !is_watch {
-            return Err(forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list"));
-        }
-        if matching != Some("NotOlderThan") {
-            let why = "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan";
-            return Err(forbidden("resourceVersionMatch", why));
-        }
-        return Ok(None);
+/// Reads the options of a list, or of the deletion of a collection.
+///
+/// # Errors
+/// As [`list_or_watch`].
+pub fn list(query: &Query) -> Result<ListOptions> {
+    let limit = query.number("limit")?.unwrap_or_default().max(0);
+    query.number("timeoutSeconds")?;
+    check_list_options(query, false)?;
+    let (revision, continue_) = (query.revision()?.unwrap_or_default(), query.text("continue"));
+    if !continue_.is_empty() && revision != 0 {
+        return Err(StatusError::bad_request("specifying resource version is not allowed when using continue"));
     }
-    let Some(matching) = matching else { return Ok(None) };
-    if is_watch {
-        let why = "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided";
-        return Err(forbidden("resourceVersionMatch", why));
-    }
-    if query.get("continue").is_some() {
-        let why = "resourceVersionMatch is forbidden when continue is provided";
-        return Err(forbidden("resourceVersionMatch", why));
-    }
-    match (matching, revision) {
-        (_, None) => {
-            let why = "resourceVersionMatch is forbidden unless resourceVersion is provided";
-            Err(forbidden("resourceVersionMatch", why))
-        }
-        ("Exact", Some(0)) => {
-            let why = "resourceVersionMatch \"Exact\" is forbidden for resourceVersion \"0\"";
-            Err(forbidden("resourceVersionMatch", why))
-        }
-        ("Exact", _) => Ok(Some(true)),
-        ("NotOlderThan", _) => Ok(Some(false)),
-        (other, _) => {
-            let message = format!("Unsupported value: {other:?}: supported values: \"Exact\", \"NotOlderThan\"");
-            Err(invalid("resourceVersionMatch", "FieldValueNotSupported", message))
-        }
-    }
+    // With a limit, the default of resourceVersionMatch is Exact.
+    let exact = query.get(MATCH).map_or(limit > 0 && revision > 0, |matching| matching == "Exact");
+    Ok(ListOptions { selection: query.selection(), limit, continue_, revision, exact })
 }
 
-fn forbidden(field: &str, why: &str) -> StatusError {
-    invalid(field, "FieldValueForbidden", format!("Forbidden: {why}"))
+/// Follows `ValidateListOptions`.
+fn check_list_options(query: &Query, is_watch: bool) -> Result<()> {
+    if let Some(selector) = query.get("labelSelector").filter(|selector| has_empty_requirement(selector)) {
+        return Err(unparsable("labelSelector", selector, "requirements with one comma between two of them"));
+    }
+    let (matching, revision) = (query.get(MATCH), query.get("resourceVersion"));
+    let names_initial_events = query.boolean("sendInitialEvents").is_some();
+    let mut causes = Causes::default();
+    if is_watch && names_initial_events && matching != Some("NotOlderThan") {
+        causes.forbidden(MATCH, "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan");
+    }
+    if let Some(matching) = matching {
+        if is_watch && !names_initial_events {
+            causes.forbidden(MATCH, "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided");
+        }
+        if !is_watch && revision.is_none() {
+            causes.forbidden(MATCH, "resourceVersionMatch is forbidden unless resourceVersion is provided");
+        }
+        if query.get("continue").is_some() {
+            causes.forbidden(MATCH, "resourceVersionMatch is forbidden when continue is provided");
+        }
+        causes.one_of(MATCH, matching, if is_watch { &["NotOlderThan"] } else { &["Exact", "NotOlderThan", ""] });
+        if !is_watch && (matching, revision) == ("Exact", Some("0")) {
+            causes.forbidden(MATCH, r#"resourceVersionMatch "exact" is forbidden for resourceVersion "0""#);
+        }
+    }
+    if !is_watch && names_initial_events {
+        causes.forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list");
+    }
+    if causes.is_empty() { Ok(()) } else { Err(invalid_options("ListOptions", causes)) }
 }
 
-fn invalid(field: &str, reason: &str, message: String) -> StatusError {
-    let cause = StatusCause { reason: reason.to_owned(), message, field: field.to_owned() };
-    StatusError::invalid_kind("meta.k8s.io", "ListOptions", "", vec![cause])
+/// Whether a comma has no requirement before or behind it, as after a variable that is not set. Values in parentheses may be
+/// empty.
+fn has_empty_requirement(selector: &str) -> bool {
+    let mut is_in_values = false;
+    let requirements = selector.split(|c| {
+        is_in_values = c == '(' || (is_in_values && c != ')');
+        c == ',' && !is_in_values
+    });
+    let blanks: Vec<bool> = requirements.map(|requirement| requirement.trim().is_empty()).collect();
+    blanks.len() > 1 && blanks.contains(&true)
 }
 
 #[cfg(test)]
@@ -280,44 +277,6 @@ mod tests {
     }
 
     #[test]
-    fn conflicting_options_are_invalid() {
-        check(
-            "resourceVersionMatch=Exact",
-            expect![[
-                r#"422 ListOptions.meta.k8s.io "" is invalid: resourceVersionMatch: Forbidden: resourceVersionMatch is forbidden unless resourceVersion is provided"#
-            ]],
-        );
-        check(
-            "resourceVersionMatch=Exact&resourceVersion=0",
-            expect![[
-                r#"422 ListOptions.meta.k8s.io "" is invalid: resourceVersionMatch: Forbidden: resourceVersionMatch "Exact" is forbidden for resourceVersion "0""#
-            ]],
-        );
-        check(
-            "resourceVersionMatch=Newest&resourceVersion=3",
-            expect![[
-                r#"422 ListOptions.meta.k8s.io "" is invalid: resourceVersionMatch: Unsupported value: "Newest": supported values: "Exact", "NotOlderThan""#
-            ]],
-        );
-        check(
-            "continue=abc&resourceVersion=3",
-            expect!["400 specifying resource version is not allowed when using continue"],
-        );
-        check(
-            "sendInitialEvents=true&resourceVersionMatch=NotOlderThan",
-            expect![[
-                r#"422 ListOptions.meta.k8s.io "" is invalid: sendInitialEvents: Forbidden: sendInitialEvents is forbidden for list"#
-            ]],
-        );
-        check(
-            "watch=1&sendInitialEvents=true",
-            expect![[
-                r#"422 ListOptions.meta.k8s.io "" is invalid: resourceVersionMatch: Forbidden: sendInitialEvents requires setting resourceVersionMatch to NotOlderThan"#
-            ]],
-        );
-    }
-
-    #[test]
     fn a_watch_starts_with_the_current_objects_or_after_a_revision() {
         check("watch=true", expect!["watch from 0 initial Sent bookmarks false timeout None"]);
         check(
@@ -336,31 +295,12 @@ mod tests {
 
     #[test]
     fn errors_name_the_invalid_value() {
-        check(
-            "limit=many",
-            expect![[
-                r#"400 invalid value "many" of query parameter limit: must be a whole number that is not negative"#
-            ]],
-        );
+        check("limit=many", expect![[r#"400 invalid value "many" of query parameter limit: must be a whole number"#]]);
         check(
             "resourceVersion=x",
             expect![[
                 r#"400 invalid value "x" of query parameter resourceVersion: must be a revision of this cluster"#
             ]],
         );
-        check(
-            "watch=perhaps",
-            expect![[r#"400 invalid value "perhaps" of query parameter watch: must be true or false"#]],
-        );
-    }
-
-    #[test]
-    fn writes_have_options() {
-        let options = query("dryRun=All&fieldManager=kubectl&fieldValidation=Strict").write_options().unwrap();
-        assert!(options.dry_run && options.field_manager == "kubectl");
-        assert_eq!(options.field_validation, FieldValidation::Strict);
-        assert_eq!(query("").write_options().unwrap().field_validation, FieldValidation::Warn);
-        assert_eq!(query("dryRun=Some").write_options().unwrap_err().code(), 400);
-        assert_eq!(query("fieldValidation=No").write_options().unwrap_err().code(), 400);
     }
 }

@@ -28,6 +28,10 @@ use crate::{
 pub struct ResponseFormat {
     pub encoding: Encoding,
     pub view: View,
+    /// The API version of a Table or of PartialObjectMetadata.
+    pub meta_version: &'static str,
+    /// The client asks for a PartialObjectMetadataList.
+    pub names_list: bool,
     pub include: IncludeObject,
     pub pretty: bool,
     /// Seconds since 1970, for ages in a Table.
@@ -43,22 +47,44 @@ impl ResponseFormat {
     /// 406 if the client accepts no supported media type; 400 for invalid parameters.
     pub fn of(headers: &HeaderMap, query: &Query, now: i64) -> Result<Self> {
         let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
-        let Accepted { encoding, view } = accept::negotiate(accept)?;
-        let include = match query.get("includeObject") {
+        Self::accepted(accept::negotiate(accept)?, headers, query, now)
+    }
+
+    /// As [`Self::of`], after the negotiation.
+    ///
+    /// # Errors
+    /// 400 for invalid parameters.
+    pub fn accepted(accepted: Accepted, headers: &HeaderMap, query: &Query, now: i64) -> Result<Self> {
+        let Accepted { encoding, view, meta_version, names_list } = accepted;
+        let include = match query.get("includeObject").filter(|_| view == View::Table) {
             None | Some("Metadata") => IncludeObject::Metadata,
             Some("None") => IncludeObject::Nothing,
             Some("Object") => IncludeObject::Object,
             Some(other) => {
-                let message = format!(
-                    "invalid value {other:?} of query parameter includeObject: must be None, Metadata or Object"
-                );
-                return Err(StatusError::bad_request(message));
+                return Err(StatusError::bad_request(format!(
+                    "Unable to convert to Table as requested: includeObject: Invalid value: {other:?}: must be \
+                     'Metadata', 'Object', 'None', or empty"
+                )));
             }
         };
         let agent = headers.get(header::USER_AGENT).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let is_interactive = ["curl", "Wget", "Mozilla/5.0"].iter().any(|name| agent.starts_with(name));
-        let pretty = query.flag("pretty")?.unwrap_or(is_interactive);
-        Ok(Self { encoding, view, include, pretty, now, printer: None })
+        let is_true = |value| matches!(value, "1" | "t" | "T" | "true" | "True" | "TRUE");
+        let pretty = query.get("pretty").map_or(is_interactive, is_true);
+        Ok(Self { encoding, view, meta_version, names_list, include, pretty, now, printer: None })
+    }
+
+    /// # Errors
+    /// 406 if the client asks for the metadata of one object and would get that of a list, or the other way round.
+    pub fn check_metadata_kind(self, is_list: bool) -> Result<()> {
+        if self.view != View::Metadata || self.names_list == is_list {
+            return Ok(());
+        }
+        Err(StatusError::not_acceptable(if is_list {
+            "you requested PartialObjectMetadata, but the requested object is a list"
+        } else {
+            "you requested PartialObjectMetadataList, but the requested object is not a list"
+        }))
     }
 
     /// The same with another time.
@@ -68,13 +94,14 @@ impl ResponseFormat {
 
     #[cfg(test)]
     pub fn new(encoding: Encoding, view: View, include: IncludeObject) -> Self {
-        Self { encoding, view, include, pretty: false, now: 0, printer: None }
+        let (meta_version, names_list) = (accept::META, false);
+        Self { encoding, view, meta_version, names_list, include, pretty: false, now: 0, printer: None }
     }
 
     /// The encoding of an error. A Status is never sent as Table or metadata.
     pub fn error_encoding(headers: &HeaderMap) -> Encoding {
         let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
-        accept::negotiate(accept).map_or(Encoding::Json, |accepted| accepted.encoding)
+        accept::of_error(accept)
     }
 }
 
@@ -93,15 +120,13 @@ pub fn object(code: StatusCode, stored: &StoredObject, format: ResponseFormat) -
         (View::Full, Encoding::Protobuf) => envelope::wrap(stored.gvk.api_version, stored.gvk.kind, &stored.raw).into(),
         (View::Full, _) => stored.json()?,
         (View::Metadata, Encoding::Protobuf) => {
-            envelope::wrap(META, "PartialObjectMetadata", &partial_metadata(stored)?.encode_to_vec()).into()
+            envelope::wrap(format.meta_version, "PartialObjectMetadata", &partial_metadata(stored)?.encode_to_vec())
+                .into()
         }
-        (View::Metadata, _) => partial_metadata_json(stored)?.into(),
+        (View::Metadata, _) => partial_metadata_json(stored, format.meta_version)?.into(),
     };
     encode(code, bytes, format)
 }
-
-/// API version of Table and PartialObjectMetadata.
-pub const META: &str = "meta.k8s.io/v1";
 
 /// Encodes a document that has no protobuf message, such as discovery: as JSON, or YAML if requested.
 ///
@@ -198,7 +223,11 @@ pub fn list_meta(revision: u64, continue_: &str, remaining: Option<i64>) -> List
 }
 
 pub fn list_meta_json(meta: &ListMeta) -> Value {
-    let mut value = json!({ "resourceVersion": meta.resource_version });
+    let mut value = json!({});
+    // The object of a dry run has none.
+    if meta.resource_version != "0" {
+        value["resourceVersion"] = meta.resource_version.as_str().into();
+    }
     if !meta.r#continue.is_empty() {
         value["continue"] = meta.r#continue.as_str().into();
     }
@@ -220,11 +249,11 @@ pub fn partial_metadata(stored: &StoredObject) -> Result<PartialObjectMetadata> 
 ///
 /// # Errors
 /// As [`partial_metadata`].
-pub fn partial_metadata_json(stored: &StoredObject) -> Result<Vec<u8>> {
+pub fn partial_metadata_json(stored: &StoredObject, api_version: &str) -> Result<Vec<u8>> {
     let message = schema().message("k8s.api.meta.v1.PartialObjectMetadata");
     let message = message.expect("PartialObjectMetadata is in the schema");
     let mut out = Vec::with_capacity(512);
-    codec::proto_to_json(message, &stored.raw, Some((META, "PartialObjectMetadata")), &mut out)
+    codec::proto_to_json(message, &stored.raw, Some((api_version, "PartialObjectMetadata")), &mut out)
         .map_err(StatusError::internal)?;
     Ok(out)
 }

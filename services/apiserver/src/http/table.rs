@@ -1,11 +1,14 @@
-//! Server-side printing: objects as rows of a `meta.k8s.io/v1` Table, as `kubectl get` requests them.
+//! Server-side printing: objects as rows of a Table, as `kubectl get` requests them.
 
 use bytes::Bytes;
-use model::table::{self, Cell, custom::CustomColumn};
+use model::table::{self, custom::CustomColumn};
 use proto::k8s::meta::v1::ListMeta;
 use serde_json::{Value, json};
 
-use super::response::{META, ResponseFormat, list_meta_json, partial_metadata_json};
+use super::{
+    accept::META,
+    response::{ResponseFormat, list_meta_json, partial_metadata_json},
+};
 use crate::{
     api::{GroupVersionKind, StoredObject},
     status_error::{Result, StatusError},
@@ -31,7 +34,7 @@ pub fn head(gvk: GroupVersionKind, format: ResponseFormat, meta: &ListMeta) -> V
                 "priority": column.priority,
             })
         };
-        return head_with_columns(&printer.columns().iter().map(column).collect(), meta);
+        return head_with_columns(&printer.columns().iter().map(column).collect(), format, meta);
     }
     let column = |column: &table::Column| {
         json!({
@@ -43,18 +46,18 @@ pub fn head(gvk: GroupVersionKind, format: ResponseFormat, meta: &ListMeta) -> V
         })
     };
     let columns: Value = table::printer(gvk.api_version, gvk.kind).columns.iter().map(column).collect();
-    head_with_columns(&columns, meta)
+    head_with_columns(&columns, format, meta)
 }
 
 /// As [`head`], for the later events of a watch: the client has the columns already.
-pub fn head_without_columns(meta: &ListMeta) -> Vec<u8> {
-    head_with_columns(&Value::Null, meta)
+pub fn head_without_columns(format: ResponseFormat, meta: &ListMeta) -> Vec<u8> {
+    head_with_columns(&Value::Null, format, meta)
 }
 
-fn head_with_columns(columns: &Value, meta: &ListMeta) -> Vec<u8> {
-    let meta = list_meta_json(meta);
+fn head_with_columns(columns: &Value, format: ResponseFormat, meta: &ListMeta) -> Vec<u8> {
+    let (version, meta) = (format.meta_version, list_meta_json(meta));
     format!(
-        "{{\"kind\":\"Table\",\"apiVersion\":\"{META}\",\"metadata\":{meta},\"columnDefinitions\":{columns},\"rows\":["
+        "{{\"kind\":\"Table\",\"apiVersion\":\"{version}\",\"metadata\":{meta},\"columnDefinitions\":{columns},\"rows\":["
     )
     .into_bytes()
 }
@@ -65,7 +68,7 @@ fn head_with_columns(columns: &Value, meta: &ListMeta) -> Vec<u8> {
 /// If the stored bytes cannot be decoded.
 pub fn row(stored: &StoredObject, format: ResponseFormat) -> Result<Bytes> {
     // Custom resources may get other columns while their objects are cached.
-    if format.include == IncludeObject::Metadata && format.printer.is_none() {
+    if format.include == IncludeObject::Metadata && format.meta_version == META && format.printer.is_none() {
         let shared = stored.row(|stored| encode_row(stored, format).unwrap_or_default());
         if !shared.is_empty() {
             return Ok(shared);
@@ -81,24 +84,20 @@ fn encode_row(stored: &StoredObject, format: ResponseFormat) -> Result<Bytes> {
     }
     let printer = table::printer(stored.gvk.api_version, stored.gvk.kind);
     let row = printer.row(&stored.raw, format.now).map_err(StatusError::internal)?;
-    let cell = |cell| match cell {
-        Cell::Text(text) => Value::String(text),
-        Cell::Integer(number) => number.into(),
-    };
-    let cells: Value = row.cells.into_iter().map(cell).collect();
+    let cells: Value = printer.columns.iter().zip(row.cells).map(|(column, cell)| column.json(cell)).collect();
     finish_row(&cells, row.completed, stored, format)
 }
 
 fn finish_row(cells: &Value, completed: Option<&str>, stored: &StoredObject, format: ResponseFormat) -> Result<Bytes> {
     let mut out = format!("{{\"cells\":{cells}").into_bytes();
     if let Some(reason) = completed {
-        let message = "The pod has run to its end.";
+        let message = if reason == "Succeeded" { "The pod has completed successfully." } else { "The pod failed." };
         let conditions = json!([{ "type": "Completed", "status": "True", "reason": reason, "message": message }]);
         out.extend_from_slice(format!(",\"conditions\":{conditions}").as_bytes());
     }
     let object: Bytes = match format.include {
         IncludeObject::Nothing => Bytes::from_static(b"null"),
-        IncludeObject::Metadata => partial_metadata_json(stored)?.into(),
+        IncludeObject::Metadata => partial_metadata_json(stored, format.meta_version)?.into(),
         IncludeObject::Object => stored.json()?,
     };
     out.extend_from_slice(b",\"object\":");

@@ -19,7 +19,7 @@ use super::{
     accept::{Encoding, View},
     query::{InitialEvents, Watch},
     response::{self, ResponseFormat},
-    table,
+    table::{self, IncludeObject},
 };
 use crate::{
     api::{Batch, ChangeKind, GroupVersionKind, StoredObject, WatchStream},
@@ -161,10 +161,10 @@ impl EventWriter {
             }
             (View::Metadata, Encoding::Protobuf) => {
                 let partial_metadata = response::partial_metadata(object)?.encode_to_vec();
-                frame(kind, &envelope::wrap("meta.k8s.io/v1", "PartialObjectMetadata", &partial_metadata), out);
+                frame(kind, &envelope::wrap(self.format.meta_version, "PartialObjectMetadata", &partial_metadata), out);
             }
             (View::Full, _) => line(kind, &object.json()?, out),
-            (View::Metadata, _) => line(kind, &response::partial_metadata_json(object)?, out),
+            (View::Metadata, _) => line(kind, &response::partial_metadata_json(object, self.format.meta_version)?, out),
             (View::Table, _) => {
                 let mut table = self.table_head(object.revision);
                 table.extend_from_slice(&table::row(object, self.format.at(self.clock.now().as_second()))?);
@@ -178,18 +178,16 @@ impl EventWriter {
     fn table_head(&mut self, revision: u64) -> Vec<u8> {
         let meta = ListMeta { resource_version: revision.to_string(), ..ListMeta::default() };
         if std::mem::replace(&mut self.has_columns, true) {
-            return table::head_without_columns(&meta);
+            return table::head_without_columns(self.format, &meta);
         }
         table::head(self.gvk, self.format, &meta)
     }
 
     /// A bookmark: an object of the kind with only a resourceVersion.
     fn bookmark(&mut self, revision: u64, ends_initial: bool, out: &mut Vec<u8>) {
-        let GroupVersionKind { api_version, kind, .. } = self.gvk;
-        let (api_version, kind) = if self.format.view == View::Metadata {
-            ("meta.k8s.io/v1", "PartialObjectMetadata")
-        } else {
-            (api_version, kind)
+        let (api_version, kind) = match (self.format.view, self.format.include) {
+            (View::Full, _) | (View::Table, IncludeObject::Object) => (self.gvk.api_version, self.gvk.kind),
+            _ => (self.format.meta_version, "PartialObjectMetadata"),
         };
         if self.format.encoding == Encoding::Protobuf {
             let mut meta = ObjectMeta { resource_version: revision.to_string(), ..ObjectMeta::default() };
@@ -200,7 +198,7 @@ impl EventWriter {
             let raw = PartialObjectMetadata { metadata: Some(meta) }.encode_to_vec();
             return frame("BOOKMARK", &envelope::wrap(api_version, kind, &raw), out);
         }
-        let mut metadata = json!({ "resourceVersion": revision.to_string(), "creationTimestamp": null });
+        let mut metadata = json!({ "resourceVersion": revision.to_string() });
         if ends_initial {
             metadata["annotations"] = json!({ INITIAL_EVENTS_END: "true" });
         }
@@ -264,10 +262,7 @@ mod tests {
     use expect_test::expect;
     use proto::k8s::{core::v1::ConfigMap, meta::v1::WatchEvent};
 
-    use super::{
-        super::{path, table::IncludeObject},
-        *,
-    };
+    use super::{super::path, *};
     use crate::api::Change;
 
     fn gvk() -> GroupVersionKind {
@@ -330,7 +325,7 @@ mod tests {
                 .await;
         expect![[r#"
             {"type":"ADDED","object":{"kind":"PartialObjectMetadata","apiVersion":"meta.k8s.io/v1","metadata":{"name":"old","resourceVersion":"7"}}}
-            {"type":"BOOKMARK","object":{"kind":"PartialObjectMetadata","apiVersion":"meta.k8s.io/v1","metadata":{"resourceVersion":"7","creationTimestamp":null,"annotations":{"k8s.io/initial-events-end":"true"}}}}
+            {"type":"BOOKMARK","object":{"kind":"PartialObjectMetadata","apiVersion":"meta.k8s.io/v1","metadata":{"resourceVersion":"7","annotations":{"k8s.io/initial-events-end":"true"}}}}
         "#]]
         .assert_eq(&String::from_utf8(lines).unwrap());
         let skipped =
@@ -380,7 +375,8 @@ mod tests {
         let writer = EventWriter::new(gvk(), format(Encoding::Json, View::Full), process_runtime::clock::system());
         let chunks = chunks(watch_stream, watch(3, InitialEvents::Sent, true), writer, Duration::from_secs(130));
         let lines = chunks.map(|chunk| chunk.to_vec()).concat().await;
-        let bookmark = r#"{"type":"BOOKMARK","object":{"kind":"ConfigMap","apiVersion":"v1","metadata":{"resourceVersion":"8","creationTimestamp":null}}}"#;
+        let bookmark =
+            r#"{"type":"BOOKMARK","object":{"kind":"ConfigMap","apiVersion":"v1","metadata":{"resourceVersion":"8"}}}"#;
         assert_eq!(String::from_utf8(lines).unwrap(), format!("{bookmark}\n{bookmark}\n{bookmark}\n"));
     }
 }

@@ -25,6 +25,7 @@ const SELECTABLE: &[(&str, &str, &[&str])] = &[
             "spec.hostNetwork",
             "status.phase",
             "status.podIP",
+            "status.podIPs",
             "status.nominatedNodeName",
         ],
     ),
@@ -112,6 +113,8 @@ enum Source {
     },
     /// In the JSON of a custom object.
     Json,
+    /// Kubernetes takes the selector, but gives no object a value for it.
+    Nowhere,
 }
 
 impl Filter {
@@ -211,7 +214,11 @@ impl Filter {
 
 impl Path {
     fn read(&self, raw: &[u8]) -> String {
-        let Source::Protobuf { numbers, scalar } = &self.source else { return self.read_json(raw) };
+        let (numbers, scalar) = match &self.source {
+            Source::Protobuf { numbers, scalar } => (numbers, scalar),
+            Source::Json => return self.read_json(raw),
+            Source::Nowhere => return String::new(),
+        };
         match (protobuf_field::field(raw, numbers), scalar) {
             (Some(FieldValue::Bytes(text)), _) => String::from_utf8_lossy(text).into_owned(),
             (Some(FieldValue::Number(number)), Scalar::Bool) => (number != 0).to_string(),
@@ -242,6 +249,9 @@ fn path(requested: &ResourceInfo, stored: &ResourceInfo, name: &str) -> Result<P
             .any(|(group, plural, paths)| *group == named.group && *plural == named.plural && paths.contains(&name));
     if !is_known {
         return Err(StatusError::bad_request(format!("field label not supported: {name}")));
+    }
+    if name == "status.podIPs" {
+        return Ok(Path { name: name.to_owned(), source: Source::Nowhere });
     }
     let mut message = stored.message;
     let mut numbers = Vec::new();

@@ -138,7 +138,7 @@ async fn a_deletion_with_another_uid_conflicts() {
     let options = DeleteOptions { preconditions: Some(preconditions), ..Default::default() };
     let error = cluster.delete::<Pod>("default", "web", options).await.unwrap_err();
     assert_eq!((error.code(), error.reason()), (409, "Conflict"));
-    assert!(error.message().contains("Precondition failed: UID in precondition: other"));
+    assert!(error.message().contains("the UID in the precondition (other) does not match"));
 }
 
 #[tokio::test]
@@ -178,9 +178,9 @@ async fn a_collection_is_deleted_by_selector() {
         cluster.create(&one).await.unwrap();
     }
     let selection = Selection { labels: "app=x".into(), fields: String::new() };
-    let target = cluster.target::<Pod>("default", "");
+    let (target, all) = (cluster.target::<Pod>("default", ""), ListOptions { selection, ..ListOptions::default() });
     let deleted =
-        cluster.api().delete_collection(&cluster.context, target, &selection, &DeleteOptions::default()).await.unwrap();
-    assert_eq!(deleted.len(), 2);
+        cluster.api().delete_collection(&cluster.context, target, all, &DeleteOptions::default()).await.unwrap();
+    assert_eq!(deleted.items.len(), 2);
     assert_eq!(cluster.list::<Pod>("default", ListOptions::default()).await.unwrap().len(), 1);
 }

@@ -188,7 +188,10 @@ async fn patches_of_three_kinds_change_an_object() {
     let error = patch(&cluster, "", PatchKind::Merge, r#"{"spec":{"nodeNam":"x"}}"#).await.unwrap_err();
     assert_eq!(
         (error.code(), error.message()),
-        (422, "Pod \"web\" is invalid: patch: strict decoding error: unknown field \"spec.nodeNam\"")
+        (
+            422,
+            r#" "" is invalid: patch: Invalid value: "{\"spec\":{\"nodeNam\":\"x\"}}": strict decoding error: unknown field "spec.nodeNam""#
+        )
     );
     let stale = r#"{"metadata":{"resourceVersion":"1","labels":{"c":"3"}}}"#;
     assert_eq!(patch(&cluster, "", PatchKind::Merge, stale).await.unwrap_err().code(), 409);

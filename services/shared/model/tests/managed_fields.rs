@@ -87,7 +87,7 @@ impl Tracked {
         let line = |entry: &ManagedFieldsEntry| {
             let ManagedFieldsEntry { manager, operation, time, fields_v1, .. } = entry;
             let fields = String::from_utf8(fields_v1.clone().unwrap().raw).unwrap();
-            format!("{operation} {manager} at {}: {fields}\n", time.unwrap().seconds)
+            format!("{operation} {manager} at {}: {fields}\n", time.unwrap_or_default().seconds)
         };
         self.entries.iter().map(line).collect()
     }

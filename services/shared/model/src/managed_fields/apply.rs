@@ -27,7 +27,7 @@ pub struct Application<'a, S> {
     pub config: &'a Value,
     pub entries: &'a [ManagedFieldsEntry],
     pub writer: Writer<'a>,
-    /// Top-level fields that this request does not write.
+    /// Fields that this request does not write: "status", "metadata.labels".
     pub unwritten: &'a [&'a str],
     /// Take over fields that others own.
     pub is_forced: bool,
@@ -136,8 +136,9 @@ fn merge<'s: 'a, 'a, S: Schema<'s>>(application: &Application<'a, S>, own: &Fiel
         manager.release(&written, &changes.removed);
     }
     let mut own = Manager::new(&writer, true, without_system_fields(declared, unwritten));
-    if let Some(last) = last.filter(|last| changes.is_empty() && last.fields == own.fields) {
-        own.time = last.time;
+    // An apply that changes no value has no time of its own. Follows `managedFieldsUpdater`.
+    if changes.is_empty() && (object == *live || last.as_ref().is_some_and(|last| last.fields == own.fields)) {
+        own.time = last.and_then(|last| last.time);
     }
     managers.push(own);
     let entries = entries::encode(&managers);

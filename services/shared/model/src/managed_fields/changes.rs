@@ -44,7 +44,12 @@ const SYSTEM_METADATA: &[&str] = &[
 /// Removes what nobody owns: apiVersion, kind and system metadata, and the fields that this request does not write.
 pub(super) fn without_system_fields<'a>(mut set: FieldSet<'a>, unwritten: &[&str]) -> FieldSet<'a> {
     for name in ["apiVersion", "kind"].iter().chain(unwritten) {
-        set.remove(&PathElement::field(name));
+        match name.split_once('.') {
+            Some((outer, inner)) => set.change(&PathElement::field(outer), |outer| {
+                outer.children.remove(&PathElement::field(inner));
+            }),
+            None => set.remove(&PathElement::field(name)),
+        }
     }
     set.change(&PathElement::field("metadata"), |metadata| {
         metadata.is_member = false;

@@ -5,7 +5,7 @@
 //! - A negative index counts from the end of a list.
 
 use json_patch::{AddOperation, PatchOperation, jsonptr::PointerBuf};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::Error;
 
@@ -27,6 +27,11 @@ pub(super) fn apply(object: &Value, patch: &[u8]) -> Result<Value, Error> {
         json_patch::patch(&mut result, &[operation]).map_err(|problem| {
             Error::Inapplicable(format!("the JSON patch's operation {at}: {}: {}", problem.kind, problem.path))
         })?;
+    }
+    if !result.is_object() {
+        return Err(Error::Inapplicable(
+            "the JSON patch replaces the object by something that is no object".to_owned(),
+        ));
     }
     Ok(result)
 }
@@ -89,18 +94,24 @@ fn behind(object: &Value, path: &PointerBuf) -> Option<usize> {
 
 fn parse(patch: &[u8]) -> Result<Vec<PatchOperation>, Error> {
     let malformed = |problem: serde_json::Error| Error::Malformed(format!("the JSON patch: {problem}"));
-    let operations: Vec<Value> = serde_json::from_slice(patch).map_err(malformed)?;
+    let operations: Option<Vec<Option<Map<String, Value>>>> = serde_json::from_slice(patch).map_err(malformed)?;
+    let operations = operations.unwrap_or_default();
     if operations.len() > OPERATIONS_MAX {
         let count = operations.len();
         return Err(Error::Malformed(format!(
             "the JSON patch has {count} operations, at most {OPERATIONS_MAX} are allowed"
         )));
     }
-    let parse = |mut operation: Value| {
-        if let Some(fields) = operation.as_object_mut() {
-            fields.entry("value").or_insert(Value::Null);
+    // As in Kubernetes, only a wrong type makes an operation malformed. One that is unknown or incomplete fails.
+    let parse = |operation: Option<Map<String, Value>>| {
+        let mut fields = operation.unwrap_or_default();
+        let is_text = |name: &&str| fields.get(*name).is_none_or(|value| value.is_string() || value.is_null());
+        if let Some(name) = ["op", "path", "from"].into_iter().find(|name| !is_text(name)) {
+            return Err(Error::Malformed(format!("the JSON patch: {name} must be a string")));
         }
-        serde_json::from_value(operation).map_err(malformed)
+        fields.entry("value").or_insert(Value::Null);
+        serde_json::from_value(Value::Object(fields))
+            .map_err(|problem| Error::Inapplicable(format!("the JSON patch: {problem}")))
     };
     operations.into_iter().map(parse).collect()
 }

@@ -1,6 +1,6 @@
 //! Applies strategic merge patches, as described in Kubernetes' API conventions.
 //!
-//! Directives: `$patch` (replace, merge, delete), `$retainKeys`, `$deleteFromPrimitiveList/<field>`,
+//! Directives: `$patch` (replace, delete), `$retainKeys`, `$deleteFromPrimitiveList/<field>`,
 //! `$setElementOrder/<field>`.
 
 use std::collections::{HashMap, HashSet};
@@ -41,12 +41,23 @@ fn merge_fields(
     if let Some(keep) = patch.get(RETAIN_KEYS) {
         let keep = keep.as_array().ok_or_else(|| malformed("$retainKeys must be a list of field names"))?;
         let keep: HashSet<&str> = keep.iter().filter_map(Value::as_str).collect();
+        let is_lost = |(name, value): &(&String, &Value)| {
+            !name.starts_with('$') && !value.is_null() && !keep.contains(name.as_str())
+        };
+        if let Some((name, _)) = patch.iter().find(is_lost) {
+            return Err(malformed(format!(
+                "invalid patch format of retainKeys: it lacks {name:?}, which the patch sets"
+            )));
+        }
         result.retain(|name, _| keep.contains(name.as_str()));
     }
     let mut removed = HashSet::new();
     for (name, wanted) in patch {
         if name == PATCH || name == RETAIN_KEYS || name.starts_with(ELEMENT_ORDER) {
             continue;
+        }
+        if [DELETE_FROM_LIST, ELEMENT_ORDER].iter().any(|prefix| prefix.strip_suffix('/') == Some(name.as_str())) {
+            return Err(malformed(format!("invalid patch format: {name} must be followed by a slash and a field")));
         }
         if let Some(field) = name.strip_prefix(DELETE_FROM_LIST) {
             let gone = wanted.as_array().ok_or_else(|| malformed(format!("{name} must be a list")))?;
@@ -66,6 +77,11 @@ fn merge_fields(
     for (name, order) in patch {
         let Some(field) = name.strip_prefix(ELEMENT_ORDER) else { continue };
         let order = order.as_array().ok_or_else(|| malformed(format!("{name} must be a list")))?;
+        if let Some(Value::Array(elements)) = patch.get(field)
+            && !follows(shape.field(field).list, elements, order)
+        {
+            return Err(malformed(format!("The order in patch list {field} doesn't match {name}")));
+        }
         let before = before.get(field).map_or(&[][..], Vec::as_slice);
         if let Some(Value::Array(list)) = result.get_mut(field) {
             *list = in_order(shape.field(field).list, std::mem::take(list), order, before);
@@ -115,7 +131,8 @@ fn merge_by_key(
             is_replacing = true;
             continue;
         }
-        if !fields.contains_key(key) {
+        // Without stored elements nothing is merged, and validation reports the key.
+        if !fields.contains_key(key) && (directive.is_some() || !original.is_empty()) {
             return Err(malformed(format!("map: {element} does not contain declared merge key: {key}")));
         }
         if directive == Some("delete") { deletions.push(element) } else { elements.push(element) }
@@ -140,18 +157,32 @@ fn stripped(shape: Shape, value: &Value) -> Result<Value, Error> {
     }
 }
 
+/// Whether the elements of a patch are all in its order, and in that order. Follows `validatePatchWithSetOrderList`.
+fn follows(kind: List, elements: &[Value], order: &[Value]) -> bool {
+    let mut keys = order.iter().map(|element| key_of(kind, element));
+    let mut merged = elements.iter().filter(|element| element.get(PATCH).is_none());
+    order.is_empty()
+        || merged.all(|element| {
+            let wanted = key_of(kind, element);
+            keys.any(|key| key == wanted)
+        })
+}
+
+fn key_of(kind: List, element: &Value) -> String {
+    match kind {
+        List::ByKey(keys) => text_of(element, keys.merge_key),
+        _ => element.to_string(),
+    }
+}
+
 /// Sorts the elements in `order` accordingly. The others keep their order, and their place before the elements that they
 /// preceded. So new elements come first.
 pub fn in_order(kind: List, list: Vec<Value>, order: &[Value], before: &[Value]) -> Vec<Value> {
-    let key_of = |element: &Value| match kind {
-        List::ByKey(keys) => text_of(element, keys.merge_key),
-        _ => element.to_string(),
-    };
     // Elements with the same key are matched in order.
     let ranks = |list: &[Value]| {
         let mut ranks: HashMap<String, Vec<usize>> = HashMap::with_capacity(list.len());
         for (rank, element) in list.iter().enumerate() {
-            ranks.entry(key_of(element)).or_default().push(rank);
+            ranks.entry(key_of(kind, element)).or_default().push(rank);
         }
         ranks
     };
@@ -162,7 +193,7 @@ pub fn in_order(kind: List, list: Vec<Value>, order: &[Value], before: &[Value])
     let (wanted, before, mut occurrences) = (ranks(order), ranks(before), HashMap::new());
     let (mut listed, mut others) = (Vec::new(), Vec::new());
     for element in list {
-        let key = key_of(&element);
+        let key = key_of(kind, &element);
         let occurrence = occurrences.entry(key.clone()).or_insert(0);
         let place = rank_of(&before, &key, *occurrence);
         match rank_of(&wanted, &key, *occurrence) {
@@ -191,10 +222,8 @@ pub fn in_order(kind: List, list: Vec<Value>, order: &[Value], before: &[Value])
 fn directive(fields: &Map<String, Value>) -> Result<Option<&str>, Error> {
     match fields.get(PATCH) {
         None => Ok(None),
-        Some(Value::String(directive)) if matches!(directive.as_str(), "replace" | "merge" | "delete") => {
-            Ok(Some(directive))
-        }
-        Some(other) => Err(malformed(format!("unknown patch type found: {other}: use replace, merge or delete"))),
+        Some(Value::String(directive)) if matches!(directive.as_str(), "replace" | "delete") => Ok(Some(directive)),
+        Some(other) => Err(malformed(format!("unknown patch type found: {other}: use replace or delete"))),
     }
 }
 

@@ -1,0 +1,127 @@
+//! The result of a JSON, merge or strategic merge patch, and what is wrong with it. Pure.
+
+use proto::codec::{self, abridged, duplicate_keys, proto_to_value, value_to_proto};
+use serde_json::{Value, json};
+
+use super::apply::AppliedKind;
+use crate::{
+    api::{FieldValidation, GroupVersionKind, Patch, PatchKind, WriteOptions},
+    registry::Causes,
+    status_error::{Result, StatusError},
+};
+
+/// Warnings per response; each becomes a header.
+const WARNINGS_MAX: usize = 10;
+/// The fields of an operation of a JSON patch.
+const OPERATION_FIELDS: [&str; 4] = ["op", "path", "from", "value"];
+
+/// Applies the patch to an encoded message, and returns the encoded result. Follows `jsonPatcher` and `smpPatcher`.
+///
+/// # Errors
+/// 400 for a malformed patch; 422 if it cannot be applied, or its result is not of the kind.
+pub(super) fn patched(
+    raw: &[u8],
+    kind: AppliedKind<'_>,
+    patch: &Patch<'_>,
+    options: &WriteOptions,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<u8>> {
+    let gvk = kind.gvk;
+    let object = proto_to_value(gvk.message, raw, Some((gvk.api_version, gvk.kind))).map_err(StatusError::internal)?;
+    let mut value = changed(gvk, &object, patch)?;
+    if value["metadata"]["managedFields"].as_array().is_some_and(Vec::is_empty) {
+        // Protobuf has no empty lists. One empty entry also resets the owners.
+        value["metadata"]["managedFields"] = json!([{}]);
+    }
+    for (name, own) in [("apiVersion", gvk.api_version), ("kind", gvk.kind)] {
+        let Some(Value::String(found)) = value.get_mut(name) else { continue };
+        // A strategic patch may name any: Ansible sends `kind: Deployment` to a Scale.
+        if patch.kind != PatchKind::Strategic && !found.is_empty() && found != own {
+            return Err(invalid(patch, &format!("it changes {name} from {own:?} to {:?}", abridged(found))));
+        }
+        own.clone_into(found);
+    }
+    let unknown = kind.schema.map(|schema| schema.prune(&mut value)).unwrap_or_default();
+    let decoded = value_to_proto(gvk.message, &value).map_err(|error| invalid(patch, &mismatch(&error, patch.kind)))?;
+    if options.field_validation == FieldValidation::Ignore {
+        return Ok(decoded.bytes);
+    }
+    let issues = own_issues(patch).into_iter().chain(decoded.issues.iter().map(ToString::to_string)).chain(unknown);
+    let issues: Vec<String> = issues.take(WARNINGS_MAX).collect();
+    if options.field_validation == FieldValidation::Strict && !issues.is_empty() {
+        return Err(invalid(patch, &format!("strict decoding error: {}", issues.join(", "))));
+    }
+    *warnings = issues;
+    Ok(decoded.bytes)
+}
+
+fn changed(gvk: GroupVersionKind, object: &Value, patch: &Patch<'_>) -> Result<Value> {
+    let result = match patch.kind {
+        PatchKind::Json => model::patch::json(object, patch.body),
+        PatchKind::Strategic => model::patch::strategic(gvk.message, object, patch.body),
+        PatchKind::Merge | PatchKind::Apply => model::patch::merge(object, patch.body),
+    };
+    result.map_err(|error| match error {
+        model::patch::Error::Malformed(why) => StatusError::bad_request(why),
+        model::patch::Error::Inapplicable(why) => StatusError::new(422, "Invalid", why),
+    })
+}
+
+/// Keys that the patch has twice, and unknown fields of its operations.
+fn own_issues(patch: &Patch<'_>) -> Vec<String> {
+    let duplicates = duplicate_keys(patch.body).unwrap_or_default().into_iter().map(|issue| issue.to_string());
+    if patch.kind != PatchKind::Json {
+        return duplicates.collect();
+    }
+    let operations: Vec<Value> = serde_json::from_slice(patch.body).unwrap_or_default();
+    let unknown = operations.iter().enumerate().flat_map(|(at, operation)| {
+        let names = operation.as_object().into_iter().flat_map(|fields| fields.keys());
+        let unknown = names.filter(|name| !OPERATION_FIELDS.contains(&name.as_str()));
+        unknown.map(move |name| format!("unknown field \"[{at}].{}\"", abridged(name)))
+    });
+    duplicates.chain(unknown).take(WARNINGS_MAX).map(|issue| format!("json patch {issue}")).collect()
+}
+
+/// Why the result cannot be decoded. For a strategic patch in the words of `FromUnstructured`, which scripts match.
+fn mismatch(error: &codec::Error, kind: PatchKind) -> String {
+    let (codec::Error::Type { found, expected, .. }, PatchKind::Strategic) = (error, kind) else {
+        return error.to_string();
+    };
+    let found = match found.split(' ').next().unwrap_or_default() {
+        "object" => "map",
+        "array" => "slice",
+        "number" => "int64",
+        other => other,
+    };
+    match expected {
+        _ if expected.starts_with("map[") => format!("cannot restore map from {found}"),
+        _ if expected.starts_with("[]") => format!("cannot restore slice from {found}"),
+        _ => error.to_string(),
+    }
+}
+
+/// 422: the patched object cannot be decoded as its kind.
+fn invalid(patch: &Patch<'_>, why: &str) -> StatusError {
+    let shown = match serde_json::from_slice(patch.body) {
+        Ok(value) if patch.kind == PatchKind::Strategic => as_in_go(&value),
+        _ => String::from_utf8_lossy(patch.body).into_owned(),
+    };
+    let mut causes = Causes::default();
+    causes.invalid("patch", &abridged(&shown), why);
+    StatusError::invalid_kind("", "", "", causes.into_causes())
+}
+
+/// A value as Go prints it: `map[a:[b c]]`. The parser has bounded its depth.
+fn as_in_go(value: &Value) -> String {
+    match value {
+        Value::Null => "<nil>".to_owned(),
+        Value::String(text) => text.clone(),
+        Value::Array(elements) => format!("[{}]", elements.iter().map(as_in_go).collect::<Vec<_>>().join(" ")),
+        Value::Object(fields) => {
+            let mut fields: Vec<_> = fields.iter().map(|(name, value)| format!("{name}:{}", as_in_go(value))).collect();
+            fields.sort();
+            format!("map[{}]", fields.join(" "))
+        }
+        Value::Bool(_) | Value::Number(_) => value.to_string(),
+    }
+}

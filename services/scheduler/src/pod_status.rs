@@ -157,6 +157,7 @@ impl StatusWriter {
 
 /// The pod with the condition PodScheduled=False and its nominated node; `None` if it has exactly these already.
 fn updated_status(pod: &Pod, update: &Update, now: Time) -> Option<Pod> {
+    let observed_generation = pod.metadata.as_ref().map_or(0, |meta| meta.generation);
     let mut pod = pod.clone();
     let status = pod.status.get_or_insert_default();
     let mut is_changed = status.nominated_node_name != update.nominated_node;
@@ -167,6 +168,7 @@ fn updated_status(pod: &Pod, update: &Update, now: Time) -> Option<Pod> {
             status: "False".to_owned(),
             reason: UNSCHEDULABLE.to_owned(),
             message: message.clone(),
+            observed_generation,
             ..PodCondition::default()
         };
         is_changed |= model::condition::set(&mut status.conditions, condition, now);
@@ -196,6 +198,14 @@ mod tests {
     fn an_unchanged_message_is_not_written_again() {
         let written = updated_status(&pod("a").build(), &update(Some("0/1 nodes"), ""), at(1)).unwrap();
         assert_eq!(updated_status(&written, &update(Some("0/1 nodes"), ""), at(2)), None);
+    }
+
+    #[test]
+    fn the_condition_names_the_generation_that_was_tried() {
+        let mut pod = pod("a").build();
+        pod.metadata.get_or_insert_default().generation = 3;
+        let written = updated_status(&pod, &update(Some("0/1 nodes"), ""), at(1)).unwrap();
+        assert_eq!(written.status.unwrap().conditions[0].observed_generation, 3);
     }
 
     #[test]

@@ -116,6 +116,7 @@ fn with_disruption_target(pod: &Pod, scheduler_name: &str, now: Time) -> Option<
         status: "True".to_owned(),
         reason: PREEMPTED.to_owned(),
         message: format!("{scheduler_name}: preempting to accommodate a higher priority pod"),
+        observed_generation: pod.metadata.as_ref().map_or(0, |meta| meta.generation),
         ..PodCondition::default()
     };
     model::condition::set(&mut pod.status.get_or_insert_default().conditions, condition, now).then_some(pod)

@@ -31,7 +31,7 @@ use tonic::{Code, Status, body::Body, codegen::Service, transport::Channel};
 
 const HEALTH: &str = "/grpc.health.v1.Health/Check";
 const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-const PATHS: [&str; 14] = [
+const PATHS: [&str; 15] = [
     "/configz",
     "/debug/pprof/",
     "/health",
@@ -41,6 +41,7 @@ const PATHS: [&str; 14] = [
     "/metrics/cadvisor",
     "/metrics/resource",
     "/pods",
+    "/runningpods",
     "/stats/summary",
     "/ui/",
     "/ui/api/masters",

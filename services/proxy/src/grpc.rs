@@ -16,6 +16,7 @@ use tracing::{error, info};
 
 use crate::{
     dataplane::ConnectionCounts,
+    health::proxy_mode,
     iptables, ipvs, nftables,
     options::Options,
     reconciler::{Counters, RuleState, SyncStatus},
@@ -30,7 +31,7 @@ pub struct ProxyService {
     pub sync_status: watch::Receiver<SyncStatus>,
 }
 
-/// Serves the gRPC service, with health checking and reflection, until `shutdown`.
+/// Serves the gRPC service, with health checking, reflection and `/proxyMode`, until `shutdown`.
 ///
 /// # Errors
 /// Where the port is in use, or there is no certificate.
@@ -43,6 +44,7 @@ pub async fn serve(options: &Options, service: ProxyService, tasks: &Tasks, shut
     let reflection = process_runtime::reflection::Reflection::new(proto::DESCRIPTORS);
     health.set_not_serving::<ProxyServer<ProxyService>>().await;
     let mut sync_status = service.sync_status.clone();
+    let plain = proxy_mode(service.backend);
     let mut routes = tonic::service::RoutesBuilder::default();
     routes
         .add_service(health_service)
@@ -68,7 +70,7 @@ pub async fn serve(options: &Options, service: ProxyService, tasks: &Tasks, shut
     info!(%address, "serving forestay.proxy.v1");
     let shutdown = shutdown.clone();
     tasks.spawn("proxy service", async move {
-        if let Err(error) = process_runtime::grpc::serve(listener, tls, routes, shutdown).await {
+        if let Err(error) = process_runtime::grpc::serve_with_plain_http(listener, tls, routes, plain, shutdown).await {
             error!(%error, "the gRPC server of the proxy failed");
         }
     });

@@ -1,10 +1,11 @@
 //! Health checks for load balancers, over plain HTTP, with the same responses as kube-proxy: `/healthz` and `/livez`
 //! for the proxy, and a port for each Service with `externalTrafficPolicy: Local`, which tells whether this node has
-//! endpoints.
+//! endpoints. Programs on the node can also ask for the proxy mode.
 
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
+    sync::Arc,
     time::Duration,
 };
 
@@ -26,7 +27,10 @@ use hyper_util::{
     service::TowerToHyperService,
 };
 use jiff::Timestamp;
-use process_runtime::shutdown::{Shutdown, Tasks};
+use process_runtime::{
+    grpc::PlainHttp,
+    shutdown::{Shutdown, Tasks},
+};
 use proto::{Kind, k8s::core::v1::Node};
 use serde_json::{Value, json};
 use tokio::{net::TcpListener, sync::watch};
@@ -80,6 +84,21 @@ pub async fn serve(address: SocketAddr, health: HealthState, tasks: &Tasks, shut
         }
     });
     Ok(())
+}
+
+/// Answers `/proxyMode`, as kube-proxy does on its status port.
+pub fn proxy_mode(mode: &'static str) -> PlainHttp {
+    let answer = move || std::future::ready(([(X_CONTENT_TYPE_OPTIONS, "nosniff")], mode));
+    let routes: Router = Router::new().route("/proxyMode", get(answer));
+    Arc::new(move |stream| {
+        let service = TowerToHyperService::new(routes.clone());
+        let connection = http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service);
+        Box::pin(async move {
+            if let Err(error) = connection.await {
+                debug!(%error, "cannot answer a request for the proxy mode");
+            }
+        })
+    })
 }
 
 /// Listens on the health check ports of the current Services.

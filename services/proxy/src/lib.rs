@@ -30,6 +30,7 @@ mod run;
 mod sysctl;
 #[cfg(test)]
 mod testing;
+mod topology;
 
 pub use options::{Mode, Options};
 pub use recording::Recording;

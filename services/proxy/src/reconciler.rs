@@ -14,7 +14,10 @@ use parking_lot::RwLock;
 use process_runtime::shutdown::Shutdown;
 use proto::{
     Kind,
-    k8s::{core::v1::Service, discovery::v1::EndpointSlice},
+    k8s::{
+        core::v1::{Node, Service},
+        discovery::v1::EndpointSlice,
+    },
 };
 use tokio::{sync::watch, time::Instant};
 use tracing::{debug, info, warn};
@@ -26,6 +29,7 @@ use crate::{
     dns,
     health::{HealthCheck, HealthChecks},
     rules::{self, RuleSet, SERVICE_LABEL, ServiceKey, Snapshot, local_endpoints, rules},
+    topology::ZONE_LABEL,
 };
 
 /// Changes within this time are applied together. It covers one step of a rollout, and is too short to notice.
@@ -38,6 +42,8 @@ pub const BY_SERVICE: &str = "service";
 
 pub struct Reconciler {
     pub node_name: String,
+    /// The node's zone that the rules are computed for.
+    pub zone: String,
     pub service_cidr: Cidrs,
     pub reflector: Reflector,
     pub services: Cache<Service>,
@@ -123,7 +129,13 @@ impl Reconciler {
         self.dataplane
     }
 
-    fn load(&self, owners: &mut HashMap<(String, String), ServiceKey>) {
+    fn current_zone(&self) -> String {
+        let node = self.reflector.cache::<Node>().get("", &self.node_name);
+        node.and_then(|node| node.meta().labels.get(ZONE_LABEL).cloned()).unwrap_or_default()
+    }
+
+    fn load(&mut self, owners: &mut HashMap<(String, String), ServiceKey>) {
+        self.zone = self.current_zone();
         for slice in self.slices.list() {
             owners.extend(owner(&slice).map(|owner| (name_of(&*slice), owner)));
         }
@@ -134,8 +146,13 @@ impl Reconciler {
     }
 
     /// Recomputes the Services that the events affect.
-    fn update(&self, batch: &[Change], owners: &mut HashMap<(String, String), ServiceKey>) -> Changes {
+    fn update(&mut self, batch: &[Change], owners: &mut HashMap<(String, String), ServiceKey>) -> Changes {
         let mut affected = BTreeSet::new();
+        let zone = self.current_zone();
+        if zone != self.zone {
+            self.zone = zone;
+            affected.extend(owners.values().cloned());
+        }
         for change in batch {
             if change.is::<Service>() {
                 affected.insert(ServiceKey { namespace: change.namespace.clone(), name: change.name.clone() });
@@ -173,7 +190,8 @@ impl Reconciler {
         let (mut wanted, mut local) = (RuleSet::new(), None);
         if let Some(service) = self.services.get(&key.namespace, &key.name) {
             let families: Vec<Family> = self.service_cidr.families().collect();
-            let snapshot = Snapshot { node: &self.node_name, families: &families, service: &service, slices: &slices };
+            let (node, zone) = (self.node_name.as_str(), self.zone.as_str());
+            let snapshot = Snapshot { node, zone, families: &families, service: &service, slices: &slices };
             (wanted, local) = (rules(&snapshot), local_endpoints(&snapshot));
         }
         if let Some(dns_server) = &self.dns_server {

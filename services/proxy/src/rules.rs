@@ -19,7 +19,10 @@ use proto::{
     },
 };
 
-use crate::dns::zone::cluster_addresses;
+use crate::{
+    dns::zone::cluster_addresses,
+    topology::{self, Hinted},
+};
 
 /// Three hours, as in Kubernetes.
 const AFFINITY_SECONDS_DEFAULT: u32 = 10800;
@@ -27,6 +30,8 @@ const AFFINITY_SECONDS_DEFAULT: u32 = 10800;
 pub const OTHER_PROXY_LABEL: &str = "service.kubernetes.io/service-proxy-name";
 /// Label with the Service of an EndpointSlice.
 pub const SERVICE_LABEL: &str = "kubernetes.io/service-name";
+/// Label of EndpointSlices that are for DNS only.
+const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServiceKey {
@@ -180,6 +185,8 @@ pub type RuleSet = BTreeMap<Frontend, Rule>;
 /// A Service with its EndpointSlices, as seen from a node.
 pub struct Snapshot<'a> {
     pub node: &'a str,
+    /// The node's zone; empty if it has none.
+    pub zone: &'a str,
     /// The IP families that the node serves.
     pub families: &'a [Family],
     pub service: &'a Service,
@@ -187,7 +194,7 @@ pub struct Snapshot<'a> {
 }
 
 /// The rules of a Service; empty without a cluster IP.
-pub fn rules(Snapshot { node, families, service, slices }: &Snapshot) -> RuleSet {
+pub fn rules(Snapshot { node, zone, families, service, slices }: &Snapshot) -> RuleSet {
     let mut rules = RuleSet::new();
     let Some(spec) = &service.spec else { return rules };
     if spec.r#type == "ExternalName" || service.meta().labels.contains_key(OTHER_PROXY_LABEL) {
@@ -204,7 +211,7 @@ pub fn rules(Snapshot { node, families, service, slices }: &Snapshot) -> RuleSet
 
     for service_port in &spec.ports {
         let Some(protocol) = Protocol::parse(&service_port.protocol) else { continue };
-        let endpoints = endpoints(slices, service_port, protocol, node);
+        let endpoints = endpoints(slices, service_port, protocol, node, zone);
         let of_family = |family: Family, local_only: bool| select_backends(&endpoints, family, local_only);
         let rule = |backends: Vec<Backend>, masquerade: bool| Rule {
             service: name.clone(),
@@ -250,7 +257,8 @@ pub fn local_endpoints(Snapshot { node, service, slices, .. }: &Snapshot) -> Opt
     let port = port(spec.health_check_node_port).filter(|_| is_asked)?;
     // A pod with two addresses is one endpoint.
     let family = spec.ip_families.first().map_or("IPv4", String::as_str);
-    let endpoints = slices.iter().filter(|slice| slice.address_type == family).flat_map(|slice| &slice.endpoints);
+    let slices = slices.iter().filter(|slice| is_proxied(slice) && slice.address_type == family);
+    let endpoints = slices.flat_map(|slice| &slice.endpoints);
     let ready = endpoints.filter(|endpoint| {
         endpoint.node_name.as_deref() == Some(node) && condition(endpoint) == Some(Condition::Ready)
     });
@@ -305,14 +313,28 @@ pub enum Condition {
     Terminating,
 }
 
+/// An endpoint of one port of a Service.
+struct Candidate {
+    backend: Backend,
+    condition: Condition,
+    hinted: Hinted,
+}
+
+/// Whether connections are led to the endpoints of a slice.
+fn is_proxied(slice: &EndpointSlice) -> bool {
+    Family::ALL.iter().any(|family| family.name() == slice.address_type)
+        && !slice.meta().labels.contains_key(HEADLESS_LABEL)
+}
+
 fn endpoints(
     slices: &[&EndpointSlice],
     service_port: &ServicePort,
     protocol: Protocol,
     node: &str,
-) -> Vec<(Backend, Condition)> {
+    zone: &str,
+) -> Vec<Candidate> {
     let mut found = Vec::new();
-    for slice in slices.iter().filter(|slice| Family::ALL.iter().any(|family| family.name() == slice.address_type)) {
+    for slice in slices.iter().filter(|slice| is_proxied(slice)) {
         for slice_port in &slice.ports {
             let is_named = slice_port.name.as_deref().unwrap_or_default() == service_port.name;
             let is_protocol = Protocol::parse(slice_port.protocol.as_deref().unwrap_or_default()) == Some(protocol);
@@ -321,7 +343,9 @@ fn endpoints(
                 let Some(condition) = condition(endpoint) else { continue };
                 let is_local = endpoint.node_name.as_deref() == Some(node);
                 let addresses = endpoint.addresses.iter().filter_map(|address| address.parse().ok());
-                found.extend(addresses.map(|ip| (Backend { address: SocketAddr::new(ip, port), is_local }, condition)));
+                let backends = addresses.map(|ip| Backend { address: SocketAddr::new(ip, port), is_local });
+                let hinted = Hinted::new(endpoint.hints.as_ref(), node, zone);
+                found.extend(backends.map(|backend| Candidate { backend, condition, hinted }));
             }
         }
     }
@@ -339,15 +363,20 @@ pub fn condition(endpoint: &Endpoint) -> Option<Condition> {
     }
 }
 
-/// Ready endpoints of an IP family; if there are none, terminating ones.
-fn select_backends(endpoints: &[(Backend, Condition)], family: Family, local_only: bool) -> Vec<Backend> {
+/// Ready endpoints of an IP family; if there are none, terminating ones. Hints count for ready ones under the policy `Cluster`.
+/// Follows `CategorizeEndpoints`.
+fn select_backends(endpoints: &[Candidate], family: Family, local_only: bool) -> Vec<Backend> {
     let in_condition = |wanted: Condition| -> Vec<Backend> {
-        let chosen = endpoints.iter().filter(|(backend, condition)| {
+        let is_usable = |Candidate { backend, condition, .. }: &&Candidate| {
             *condition == wanted && (backend.is_local || !local_only) && Family::of(backend.address.ip()) == family
-        });
+        };
+        let mut chosen: Vec<&Candidate> = endpoints.iter().filter(is_usable).collect();
+        if wanted == Condition::Ready && !local_only {
+            topology::retain_preferred(&mut chosen, |candidate| candidate.hinted);
+        }
         // An endpoint may be in two slices. It is local if one of them says so.
         let mut distinct: BTreeMap<SocketAddr, bool> = BTreeMap::new();
-        for (backend, _) in chosen {
+        for Candidate { backend, .. } in chosen {
             *distinct.entry(backend.address).or_default() |= backend.is_local;
         }
         distinct.into_iter().map(|(address, is_local)| Backend { address, is_local }).collect()

@@ -1,7 +1,7 @@
 use expect_test::{Expect, expect};
 use proto::k8s::{
     core::v1::{LoadBalancerIngress, LoadBalancerStatus, ServiceStatus},
-    discovery::v1::{EndpointConditions, EndpointPort},
+    discovery::v1::{EndpointConditions, EndpointHints, EndpointPort, ForNode, ForZone},
 };
 
 use super::*;
@@ -48,7 +48,9 @@ fn three() -> EndpointSlice {
 fn check(service: &Service, slices: &[EndpointSlice], expected: Expect) {
     let slices: Vec<&EndpointSlice> = slices.iter().collect();
     let mut text = String::new();
-    for (key, rule) in rules(&Snapshot { node: "here", families: &[Family::IPv4], service, slices: &slices }) {
+    for (key, rule) in
+        rules(&Snapshot { node: "here", zone: "north", families: &[Family::IPv4], service, slices: &slices })
+    {
         let list = |backends: &[Backend]| {
             let addresses: Vec<String> = backends.iter().map(|backend| backend.address.to_string()).collect();
             addresses.join(", ")
@@ -218,6 +220,7 @@ fn a_load_balancers_address_is_open_to_its_source_ranges_only() {
     let at_balancer = |ranges: &[&str]| {
         let rules = rules(&Snapshot {
             node: "here",
+            zone: "north",
             families: &[Family::IPv4],
             service: &open_to(ranges),
             slices: &[&slices[0]],
@@ -351,7 +354,13 @@ fn load_balancers_ask_for_the_endpoints_of_services_that_keep_to_them() {
             spec.health_check_node_port = 30100;
         });
         service.meta_mut().labels.extend(labels.iter().map(|label| (label.to_string(), "x".to_owned())));
-        local_endpoints(&Snapshot { node: "here", families: &[Family::IPv4], service: &service, slices: &[&three()] })
+        local_endpoints(&Snapshot {
+            node: "here",
+            zone: "north",
+            families: &[Family::IPv4],
+            service: &service,
+            slices: &[&three()],
+        })
     };
     assert_eq!(asked("LoadBalancer", "Local", &[]), Some((30100, 2)));
     assert_eq!(asked("LoadBalancer", "Cluster", &[]), None);
@@ -371,7 +380,8 @@ fn each_address_leads_to_endpoints_of_its_family() {
     let mut ipv6 = slice(vec![endpoint("fd00:244::1", "here")]);
     ipv6.address_type = "IPv6".to_owned();
     let slices = [&slice(vec![endpoint("10.244.0.1", "here")]), &ipv6];
-    let rules = rules(&Snapshot { node: "here", families: &Family::ALL, service: &service, slices: &slices });
+    let rules =
+        rules(&Snapshot { node: "here", zone: "north", families: &Family::ALL, service: &service, slices: &slices });
     let backends = |rule: &Rule| rule.backends.iter().map(|it| it.address.to_string()).collect::<Vec<_>>().join(" ");
     let text: String = rules.iter().map(|(key, rule)| format!("{key} -> {}\n", backends(rule))).collect();
     expect![[r#"
@@ -389,7 +399,8 @@ fn winners(services: &[Service]) -> Vec<String> {
     for (name, service) in ["a", "b", "c"].into_iter().zip(services) {
         let mut service = service.clone();
         service.meta_mut().name = name.to_owned();
-        let rules = rules(&Snapshot { node: "here", families: &Family::ALL, service: &service, slices: &[] });
+        let rules =
+            rules(&Snapshot { node: "here", zone: "north", families: &Family::ALL, service: &service, slices: &[] });
         merged.replace(&crate::testing::service(name), rules, &mut crate::diff::Changes::default());
     }
     let shown = |(key, rule): (&Frontend, &Rule)| format!("{key} {} {:?}", rule.service.name, rule.origin);
@@ -413,5 +424,71 @@ fn an_external_ip_takes_no_cluster_ip_no_load_balancers_address_and_none_of_the_
             "192.0.2.1:80 TCP b LoadBalancer",
             "192.0.2.2:80 TCP a ExternalIp",
         ]
+    );
+}
+
+#[test]
+fn a_slice_with_the_headless_label_is_not_served() {
+    let mut headless = three();
+    headless.meta_mut().labels.insert(HEADLESS_LABEL.to_owned(), String::new());
+    check(
+        &service(|_| ()),
+        &[headless],
+        expect![[r#"
+        10.96.0.10:80 TCP -> []
+    "#]],
+    );
+}
+
+/// An endpoint with hints for a zone and a node; an empty name means none.
+fn hinted(address: &str, node: &str, for_zone: &str, for_node: &str) -> Endpoint {
+    let named = |name: &str| Some(name.to_owned()).filter(|name| !name.is_empty());
+    let hints = EndpointHints {
+        for_zones: named(for_zone).map(|name| ForZone { name }).into_iter().collect(),
+        for_nodes: named(for_node).map(|name| ForNode { name }).into_iter().collect(),
+    };
+    Endpoint { hints: Some(hints), ..endpoint(address, node) }
+}
+
+#[test]
+fn hints_prefer_this_node_then_its_zone_then_all() {
+    let hosts = |endpoints: &[&Endpoint]| {
+        let slice = slice(endpoints.iter().copied().cloned().collect());
+        let service = service(|_| ());
+        let snapshot =
+            Snapshot { node: "here", zone: "north", families: &[Family::IPv4], service: &service, slices: &[&slice] };
+        let backends = rules(&snapshot).into_values().next().unwrap().backends;
+        backends.iter().map(|backend| backend.address.ip().to_string().replace("10.0.0.", "")).collect::<String>()
+    };
+    let own = hinted("10.0.0.1", "here", "north", "here");
+    let near = hinted("10.0.0.2", "near", "north", "near");
+    let far = hinted("10.0.0.3", "far", "south", "far");
+    assert_eq!(hosts(&[&own, &near, &far]), "1");
+    assert_eq!(hosts(&[&in_condition(own.clone(), false, true, true), &near, &far]), "2");
+    assert_eq!(hosts(&[&far, &hinted("10.0.0.4", "far", "south", "far")]), "34");
+    // Hints that are incomplete do not count, unless only endpoints that are not ready lack them.
+    assert_eq!(hosts(&[&own, &hinted("10.0.0.2", "near", "north", ""), &far]), "12");
+    assert_eq!(hosts(&[&own, &endpoint("10.0.0.2", "near"), &far]), "123");
+    assert_eq!(hosts(&[&own, &in_condition(endpoint("10.0.0.2", "near"), false, true, true), &far]), "1");
+    let [own, far] = [own, far].map(|endpoint| in_condition(endpoint, false, true, true));
+    assert_eq!(hosts(&[&own, &far]), "13");
+}
+
+#[test]
+fn a_local_policy_ignores_hints() {
+    check(
+        &service(|spec| {
+            spec.ports[0].node_port = 30080;
+            spec.external_traffic_policy = "Local".to_owned();
+        }),
+        &[slice(vec![
+            hinted("10.244.0.1", "here", "south", ""),
+            hinted("10.244.0.2", "here", "north", ""),
+            hinted("10.244.1.3", "other", "north", ""),
+        ])],
+        expect![[r#"
+        node:30080 TCP -> [10.244.0.1:8080, 10.244.0.2:8080]
+        10.96.0.10:80 TCP -> [10.244.0.2:8080, 10.244.1.3:8080]
+    "#]],
     );
 }

@@ -112,6 +112,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
         }
         let reconciler = Reconciler {
             node_name: options.node_name.clone(),
+            zone: String::new(),
             service_cidr: options.service_cidr,
             services: reflector.cache(),
             slices: reflector.cache(),

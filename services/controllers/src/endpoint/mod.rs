@@ -1,6 +1,7 @@
 //! Endpoints and EndpointSlices: the addresses of the pods behind a Service.
 
 mod backend;
+mod hints;
 mod plan;
 mod slices;
 
@@ -12,14 +13,18 @@ use jiff::Timestamp;
 use proto::{
     Kind,
     k8s::{
-        core::v1::{Endpoints, Pod, Service},
+        core::v1::{Endpoints, Node, Pod, Service},
         discovery::v1::EndpointSlice,
     },
 };
 
-pub use plan::{Snapshot, plan};
+use self::hints::{Topology, cpu_of, is_balanced, zone_of};
+pub use self::plan::{Snapshot, plan};
+use crate::node::BY_NODE;
 
 const BY_SERVICE: &str = "service";
+/// The index of the Services whose hints depend on all nodes, and its one value.
+const BALANCED: &str = "balanced";
 /// The label of a slice with the name of its Service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
@@ -33,14 +38,27 @@ impl Controller for EndpointsOfServices {
         watches
             .each::<Service>()
             .each::<Endpoints>()
-            .map::<Pod>(|caches, pod| {
-                let services: Vec<Arc<Service>> = caches.cache().list_in(&pod.meta().namespace);
-                services
-                    .iter()
-                    .filter(|service| backend::selects(service, pod))
-                    .map(|it| Key::of(it.as_ref()))
-                    .collect()
+            .map::<Pod>(services_of)
+            .index::<Pod>(BY_NODE, |pod| {
+                Some(model::pod::spec(pod).node_name.clone()).filter(|node| !node.is_empty()).into_iter().collect()
             })
+            .index::<Service>(BALANCED, |service| {
+                is_balanced(service).then(|| BALANCED.to_owned()).into_iter().collect()
+            })
+            .map_changes::<Node>(
+                |before, after| zone_of(before) == zone_of(after),
+                |caches, node| {
+                    let pods = zone_of(node).map(|_| caches.cache::<Pod>().by_index(BY_NODE, &node.meta().name));
+                    pods.iter().flatten().flat_map(|pod| services_of(caches, pod)).collect()
+                },
+            )
+            .map_changes::<Node>(
+                |before, after| (zone_of(before), cpu_of(before)) == (zone_of(after), cpu_of(after)),
+                |caches, _| {
+                    let services = caches.cache::<Service>().by_index(BALANCED, BALANCED);
+                    services.iter().map(|service| Key::of(service.as_ref())).collect()
+                },
+            )
             .index::<EndpointSlice>(BY_SERVICE, |slice| {
                 service_of(slice).map(|key| key.to_string()).into_iter().collect()
             })
@@ -53,8 +71,18 @@ impl Controller for EndpointsOfServices {
             let pods = caches.cache::<Pod>().list_in(&key.namespace);
             pods.into_iter().filter(|pod| backend::selects(service, pod))
         });
+        let pods: Vec<Arc<Pod>> = pods.collect();
+        let nodes = caches.cache::<Node>();
+        let zone = |pod: &Arc<Pod>| {
+            let node = nodes.get("", &model::pod::spec(pod).node_name)?;
+            let zone = zone_of(&node)?.clone();
+            Some((node.meta().name.clone(), zone))
+        };
+        let shares = service.as_deref().is_some_and(is_balanced).then(|| hints::shares(&nodes.list()));
+        let topology = Topology { zones: pods.iter().filter_map(zone).collect(), shares: shares.unwrap_or_default() };
         Some(Snapshot {
-            pods: pods.collect(),
+            pods,
+            topology,
             endpoints: caches.cache().get(&key.namespace, &key.name),
             slices: caches.cache().by_index(BY_SERVICE, &key.to_string()),
             service,
@@ -64,6 +92,12 @@ impl Controller for EndpointsOfServices {
     fn plan(snapshot: &Snapshot) -> Vec<Action> {
         plan(snapshot)
     }
+}
+
+/// The Services that select a pod.
+fn services_of(caches: &Reflector, pod: &Pod) -> Vec<Key> {
+    let services: Vec<Arc<Service>> = caches.cache().list_in(&pod.meta().namespace);
+    services.iter().filter(|service| backend::selects(service, pod)).map(|it| Key::of(it.as_ref())).collect()
 }
 
 fn service_of(slice: &EndpointSlice) -> Option<Key> {

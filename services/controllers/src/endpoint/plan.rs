@@ -13,6 +13,7 @@ use proto::{
 
 use super::{
     backend::{Backend, IpFamily, Port, backends, is_headless, spec_of},
+    hints::Topology,
     slices,
 };
 
@@ -33,6 +34,7 @@ pub struct Snapshot {
     pub service: Option<Arc<Service>>,
     /// The pods it selects.
     pub pods: Vec<Arc<Pod>>,
+    pub topology: Topology,
     pub endpoints: Option<Arc<Endpoints>>,
     /// All slices of the service, whoever wrote them.
     pub slices: Vec<Arc<EndpointSlice>>,
@@ -49,7 +51,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     }
     let backends = backends(service, snapshot.pods.iter().map(AsRef::as_ref));
     let mut actions: Vec<Action> = endpoints(service, &backends, snapshot.endpoints.as_ref()).into_iter().collect();
-    actions.extend(slices::of_pods(service, &backends, &snapshot.slices));
+    actions.extend(slices::of_pods(service, &backends, &snapshot.topology, &snapshot.slices));
     actions
 }
 

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
+    net::IpAddr,
     sync::Arc,
 };
 
@@ -19,6 +20,7 @@ use proto::{
 use super::{
     SERVICE_NAME,
     backend::{Backend, IpFamily, Port, is_headless, wants},
+    hints::{self, Topology},
     plan::is_mirrored,
 };
 
@@ -86,10 +88,16 @@ pub fn is_ours(slice: &EndpointSlice) -> bool {
 pub fn of_pods(
     service: &Service,
     backends: &BTreeMap<(IpFamily, Vec<Port>), Vec<Backend>>,
+    topology: &Topology,
     slices: &[Arc<EndpointSlice>],
 ) -> Vec<Action> {
     let wanted = backends.iter().map(|(group, backends)| (group.clone(), backends.iter().map(endpoint).collect()));
-    reconcile(service, &Source::of_service(service), wanted.collect(), slices)
+    let mut wanted: Wanted = wanted.collect();
+    for family in [IpFamily::V4, IpFamily::V6] {
+        let groups = wanted.iter_mut().filter(|(group, _)| group.0 == family);
+        hints::add(service, topology, groups.flat_map(|(_, endpoints)| endpoints).collect());
+    }
+    reconcile(service, &Source::of_service(service), wanted, slices)
 }
 
 /// Slices that say what Endpoints written by hand say.
@@ -121,9 +129,14 @@ fn is_managed_by(slice: &EndpointSlice, manager: &str) -> bool {
     slice.meta().labels.get(MANAGED_BY).is_some_and(|by| by == manager)
 }
 
+/// Slices take an IPv6 address in one form only.
+fn canonical(ip: &str) -> String {
+    ip.parse::<IpAddr>().map_or_else(|_| ip.to_owned(), |address| address.to_string())
+}
+
 fn endpoint(backend: &Backend) -> Endpoint {
     Endpoint {
-        addresses: vec![backend.ip.clone()],
+        addresses: vec![canonical(&backend.ip)],
         conditions: Some(EndpointConditions {
             ready: Some(backend.is_ready),
             serving: Some(backend.is_serving),
@@ -138,7 +151,7 @@ fn endpoint(backend: &Backend) -> Endpoint {
 
 fn mirrored(address: &EndpointAddress, is_ready: bool) -> Endpoint {
     Endpoint {
-        addresses: vec![address.ip.clone()],
+        addresses: vec![canonical(&address.ip)],
         conditions: Some(EndpointConditions { ready: Some(is_ready), ..Default::default() }),
         hostname: (!address.hostname.is_empty()).then(|| address.hostname.clone()),
         target_ref: address.target_ref.clone(),

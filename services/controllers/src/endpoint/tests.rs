@@ -3,7 +3,8 @@ use std::{collections::HashSet, sync::Arc};
 use expect_test::expect;
 use proptest::prelude::*;
 use proto::k8s::{
-    core::v1::{Container, ContainerPort, EndpointAddress, EndpointSubset, ServicePort},
+    core::v1::{Container, ContainerPort, EndpointAddress, EndpointSubset, NodeCondition, ServicePort},
+    discovery::v1::Endpoint,
     intstr::IntOrString,
 };
 
@@ -32,7 +33,10 @@ fn member(number: usize) -> Pod {
 fn snapshot(fake_objects: &FakeObjects) -> Snapshot {
     let service: Option<Arc<Service>> = fake_objects.get("web");
     let is_mine = |pod: &Arc<Pod>| service.as_ref().is_some_and(|service| backend::selects(service, pod));
+    let nodes = fake_objects.list::<Node>();
+    let zones = nodes.iter().filter_map(|node| Some((node.meta().name.clone(), zone_of(node)?.clone()))).collect();
     Snapshot {
+        topology: Topology { zones, shares: hints::shares(&nodes) },
         pods: fake_objects.list::<Pod>().into_iter().filter(is_mine).collect(),
         endpoints: fake_objects.get("web"),
         slices: fake_objects.list(),
@@ -188,6 +192,63 @@ fn endpoints_written_by_hand_are_mirrored_into_slices() {
         (slice.meta().labels["tier"].as_str(), slice.meta().owner_references[0].kind.as_str()),
         ("db", "Endpoints")
     );
+}
+
+/// A ready node with one core.
+fn node(name: &str, zone: &str) -> Node {
+    let mut node: Node = named(name);
+    node.meta_mut().labels = labels(&[("topology.kubernetes.io/zone", zone)]);
+    let status = node.status.get_or_insert_default();
+    status.conditions = vec![NodeCondition { r#type: "Ready".into(), status: "True".into(), ..Default::default() }];
+    status.allocatable.insert("cpu".into(), model::resources::Amount::milli(1000).quantity());
+    node
+}
+
+/// Zone and hints of the endpoints of ready pods on these nodes, as `zone:hints`.
+fn hints_of(service: &Service, nodes: &[Node], places: &[&str]) -> String {
+    let pods = places.iter().enumerate().map(|(number, place)| {
+        let mut pod = member(number);
+        pod.spec.get_or_insert_default().node_name = (*place).to_owned();
+        pod
+    });
+    let mut fake_objects = FakeObjects::default().with([service.clone()]).with(nodes.to_vec()).with(pods);
+    settles(&mut fake_objects, 3, |fake_objects| plan(&snapshot(fake_objects)), ACTING);
+    let shown = |endpoint: &Endpoint| {
+        let hints = endpoint.hints.clone().unwrap_or_default();
+        let zones = hints.for_zones.into_iter().map(|zone| zone.name);
+        let names: Vec<String> = zones.chain(hints.for_nodes.into_iter().map(|node| node.name)).collect();
+        format!("{}:{}", endpoint.zone.clone().unwrap_or_default(), names.join("+"))
+    };
+    let slices = fake_objects.list::<EndpointSlice>();
+    slices.iter().flat_map(|slice| &slice.endpoints).map(shown).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn the_traffic_distribution_decides_the_hints() {
+    let nodes = [node("n1", "a"), node("n2", "b"), node("n3", "")];
+    for (distribution, expected) in [
+        (None, "a: b: :"),
+        (Some("PreferClose"), "a:a b:b :"),
+        (Some("PreferSameZone"), "a:a b:b :"),
+        (Some("PreferSameNode"), "a:a+n1 b:b+n2 :n3"),
+    ] {
+        let mut service = service();
+        service.spec.get_or_insert_default().traffic_distribution = distribution.map(str::to_owned);
+        assert_eq!(hints_of(&service, &nodes, &["n1", "n2", "n3"]), expected, "{distribution:?}");
+    }
+}
+
+#[test]
+fn the_topology_mode_shares_endpoints_by_the_cpu_of_zones() {
+    let mut service = service();
+    service.meta_mut().annotations = labels(&[("service.kubernetes.io/topology-mode", "Auto")]);
+    service.spec.get_or_insert_default().traffic_distribution = Some("PreferSameNode".to_owned());
+    let nodes = [node("n1", "a"), node("n2", "b"), node("n3", "")];
+    assert_eq!(hints_of(&service, &nodes[..2], &["n1", "n2"]), "a:a b:b");
+    assert_eq!(hints_of(&service, &nodes[..2], &["n1", "n1", "n1", "n2"]), "a:b a:a a:a b:b");
+    assert_eq!(hints_of(&service, &nodes[..2], &["n1", "n1", "n2"]), "a: a: b:", "one would be overloaded");
+    assert_eq!(hints_of(&service, &nodes[..1], &["n1", "n1"]), "a: a:", "there is one zone");
+    assert_eq!(hints_of(&service, &nodes, &["n1", "n2"]), "a: b:", "a node has no zone");
 }
 
 proptest! {

@@ -2,7 +2,7 @@
 
 use std::{io::IoSlice, net::SocketAddr, pin::Pin, sync::Arc, task, time::Duration};
 
-use futures::{Stream, StreamExt, stream::FuturesUnordered};
+use futures::{Stream, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use http::Response;
 use rustls::ServerConfig;
 use tokio::{
@@ -39,6 +39,9 @@ const CLIENT_HANDSHAKES_MAX: usize = 1024;
 /// one counts for so long at most. Clients connect again.
 pub const CONNECTION_AGE_MAX: Duration = Duration::from_secs(3600);
 
+/// Answers a `GET` without TLS. It has the time of a handshake, and counts as one.
+pub type PlainHttp = Arc<dyn Fn(TcpStream) -> BoxFuture<'static, ()> + Send + Sync>;
+
 /// Serves gRPC routes until `shutdown`, which also ends long-running responses. Every request has a [`ConnectInfo`] as
 /// an extension.
 ///
@@ -50,17 +53,32 @@ pub async fn serve(
     routes: RoutesBuilder,
     shutdown: Shutdown,
 ) -> Result<(), tonic::transport::Error> {
-    serve_connections(listener, tls, routes, CONNECTION_AGE_MAX, shutdown).await
+    serve_connections(listener, tls, routes, None, CONNECTION_AGE_MAX, shutdown).await
+}
+
+/// Like [`serve`]. Connections from loopback addresses that begin with a `GET` instead of a handshake go to `plain`.
+///
+/// # Errors
+/// The server failed.
+pub async fn serve_with_plain_http(
+    listener: TcpListener,
+    tls: Arc<ServerConfig>,
+    routes: RoutesBuilder,
+    plain: PlainHttp,
+    shutdown: Shutdown,
+) -> Result<(), tonic::transport::Error> {
+    serve_connections(listener, tls, routes, Some(plain), CONNECTION_AGE_MAX, shutdown).await
 }
 
 async fn serve_connections(
     listener: TcpListener,
     tls: Arc<ServerConfig>,
     routes: RoutesBuilder,
+    plain: Option<PlainHttp>,
     age_max: Duration,
     shutdown: Shutdown,
 ) -> Result<(), tonic::transport::Error> {
-    let incoming = accept(listener, tls, shutdown.clone());
+    let incoming = accept_within(handshake_limiter(), Share::Clients, listener, tls, plain, shutdown.clone());
     let stop = shutdown.clone();
     let ending = move |answer: Response<Body>| answer.map(|body| grpc_until_shutdown(body, stop.clone()));
     Server::builder()
@@ -90,7 +108,11 @@ pub fn accept_for(
     tls: Arc<ServerConfig>,
     shutdown: Shutdown,
 ) -> impl Stream<Item = std::io::Result<Connection>> + Send {
-    accept_within(ClientLimiter::new(HANDSHAKES_MAX, CLIENT_HANDSHAKES_MAX), share, listener, tls, shutdown)
+    accept_within(handshake_limiter(), share, listener, tls, None, shutdown)
+}
+
+fn handshake_limiter() -> Arc<ClientLimiter> {
+    ClientLimiter::new(HANDSHAKES_MAX, CLIENT_HANDSHAKES_MAX)
 }
 
 fn accept_within(
@@ -98,6 +120,7 @@ fn accept_within(
     share: Share,
     listener: TcpListener,
     tls: Arc<ServerConfig>,
+    plain: Option<PlainHttp>,
     shutdown: Shutdown,
 ) -> impl Stream<Item = std::io::Result<Connection>> + Send {
     let (acceptor, problems) = (TlsAcceptor::from(tls), Problems::default());
@@ -114,7 +137,8 @@ fn accept_within(
                             debug!(%address, "closed a connection: its address has too many unfinished TLS handshakes");
                             continue;
                         };
-                        let handshake = handshake(acceptor.clone(), stream, address, problems.clone());
+                        let plain = plain.clone().filter(|_| address.ip().to_canonical().is_loopback());
+                        let handshake = handshake(acceptor.clone(), stream, address, plain, problems.clone());
                         handshakes.push(async move {
                             let _permit = permit;
                             handshake.await
@@ -161,11 +185,24 @@ async fn handshake(
     acceptor: TlsAcceptor,
     stream: TcpStream,
     address: SocketAddr,
+    plain: Option<PlainHttp>,
     problems: Problems,
 ) -> Option<Connection> {
     let _ = stream.set_nodelay(true);
-    match tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
-        Ok(Ok(stream)) => {
+    let accepted = async {
+        let mut first = [0];
+        if let Some(plain) = plain
+            && stream.peek(&mut first).await.is_ok()
+            && first == *b"G"
+        {
+            plain(stream).await;
+            return None;
+        }
+        Some(acceptor.accept(stream).await)
+    };
+    match tokio::time::timeout(HANDSHAKE_TIMEOUT, accepted).await {
+        Ok(None) => None,
+        Ok(Some(Ok(stream))) => {
             let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
             let (peer, certificate) =
                 (certificate.and_then(|own| peer_subject(own)), certificate.map(PeerCertificate::new));
@@ -173,7 +210,7 @@ async fn handshake(
             let address = SocketAddr::new(address.ip().to_canonical(), address.port());
             Some(Connection { stream, permit: None, info: ConnectInfo { address, peer, certificate } })
         }
-        Ok(Err(error)) => {
+        Ok(Some(Err(error))) => {
             problems.report(address.ip(), &error);
             None
         }
@@ -340,7 +377,7 @@ mod tests {
     async fn silent_connections_of_one_address_do_not_hold_up_others() {
         let (listener, config, connector, port) = listener().await;
         let limiter = ClientLimiter::new(2, 1);
-        let mut accepted = Box::pin(accept_within(limiter, Share::Clients, listener, config, Shutdown::new()));
+        let mut accepted = Box::pin(accept_within(limiter, Share::Clients, listener, config, None, Shutdown::new()));
         let silent = async || {
             let socket = tokio::net::TcpSocket::new_v4().unwrap();
             socket.bind(([127, 0, 0, 2], 0).into()).unwrap();
@@ -383,7 +420,7 @@ mod tests {
         let mut routes = RoutesBuilder::default();
         routes.add_service(health);
         let age_max = Duration::from_millis(50);
-        tokio::spawn(serve_connections(listener, config, routes, age_max, Shutdown::new()));
+        tokio::spawn(serve_connections(listener, config, routes, None, age_max, Shutdown::new()));
 
         let stream = TokioIo::new(connector.connect_to("127.0.0.1", port).await.unwrap());
         let connected = http2::handshake(TokioExecutor::new(), stream).await;

@@ -1,0 +1,117 @@
+//! The zones of endpoints, and their hints: which zones and nodes should send to them. Pure.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use model::{condition, resources::Amount};
+use proto::{
+    Kind,
+    k8s::{
+        core::v1::{Node, Service},
+        discovery::v1::{Endpoint, EndpointHints, ForNode, ForZone},
+    },
+};
+
+use super::backend::spec_of;
+
+const ZONE: &str = "topology.kubernetes.io/zone";
+/// The first of these annotations that a Service has counts.
+const TOPOLOGY_MODE: [&str; 2] = ["service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode"];
+const CONTROL_PLANE: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
+/// The most load that hints may put on an endpoint, as a multiple of its even share.
+const LOAD_MAX: f64 = 1.2;
+
+/// What the slices of one Service need to know of nodes.
+#[derive(Clone, Debug, Default)]
+pub struct Topology {
+    /// By the name of a node with endpoints.
+    pub zones: BTreeMap<String, String>,
+    /// Each zone's part of the cluster's CPU; only for a Service that [`is_balanced`].
+    pub shares: BTreeMap<String, f64>,
+}
+
+pub fn zone_of(node: &Node) -> Option<&String> {
+    node.meta().labels.get(ZONE).filter(|zone| !zone.is_empty())
+}
+
+/// The allocatable millicores of a node whose pods count as clients; `None` for others.
+pub fn cpu_of(node: &Node) -> Option<i64> {
+    let is_worker = !CONTROL_PLANE.iter().any(|label| node.meta().labels.contains_key(*label));
+    let status = node.status.as_ref().filter(|status| is_worker && condition::is_true(&status.conditions, "Ready"))?;
+    Some(status.allocatable.get("cpu").and_then(Amount::of).map_or(0, |cpu| cpu.milli_value()))
+}
+
+/// Whether a Service asks for endpoints in proportion to the CPU of each zone (KEP-2433).
+pub fn is_balanced(service: &Service) -> bool {
+    let mode = TOPOLOGY_MODE.iter().find_map(|name| service.meta().annotations.get(*name));
+    mode.is_some_and(|mode| mode == "Auto" || mode == "auto")
+}
+
+/// Each zone's part of the cluster's CPU; empty if a node does not tell its zone or CPU. Follows `TopologyCache.SetNodes`.
+pub fn shares(nodes: &[Arc<Node>]) -> BTreeMap<String, f64> {
+    let mut by_zone: BTreeMap<&String, f64> = BTreeMap::new();
+    for node in nodes {
+        let Some(cpu) = cpu_of(node) else { continue };
+        let Some(zone) = zone_of(node).filter(|_| cpu > 0) else { return BTreeMap::new() };
+        *by_zone.entry(zone).or_default() += cpu as f64;
+    }
+    let total: f64 = by_zone.values().sum();
+    by_zone.into_iter().map(|(zone, cpu)| (zone.clone(), cpu / total)).collect()
+}
+
+/// Gives the endpoints of one IP family their zones, and the ready ones their hints. Follows `ReconcileHints`.
+pub fn add(service: &Service, topology: &Topology, mut endpoints: Vec<&mut Endpoint>) {
+    for endpoint in &mut endpoints {
+        endpoint.zone = endpoint.node_name.as_ref().and_then(|node| topology.zones.get(node)).cloned();
+    }
+    endpoints.retain(|endpoint| endpoint.conditions.is_some_and(|conditions| conditions.ready == Some(true)));
+    if is_balanced(service) {
+        let own: Option<Vec<String>> = endpoints.iter().map(|endpoint| endpoint.zone.clone()).collect();
+        let served = own.and_then(|own| balance(own, &topology.shares)).unwrap_or_default();
+        for (endpoint, zone) in endpoints.into_iter().zip(served) {
+            endpoint.hints = hints(Some(zone), None);
+        }
+        return;
+    }
+    let prefers_node = match spec_of(service).traffic_distribution.as_deref() {
+        Some("PreferSameNode") => true,
+        Some("PreferSameZone" | "PreferClose") => false,
+        _ => return,
+    };
+    for endpoint in endpoints {
+        endpoint.hints = hints(endpoint.zone.clone(), endpoint.node_name.clone().filter(|_| prefers_node));
+    }
+}
+
+fn hints(zone: Option<String>, node: Option<String>) -> Option<EndpointHints> {
+    (zone.is_some() || node.is_some()).then(|| EndpointHints {
+        for_zones: zone.map(|name| ForZone { name }).into_iter().collect(),
+        for_nodes: node.map(|name| ForNode { name }).into_iter().collect(),
+    })
+}
+
+/// The zone that each endpoint serves, given its own: zones with too many lend to those with too few. `None` if there are too
+/// few endpoints to keep the load of each within [`LOAD_MAX`]. Follows `TopologyCache.AddHints`.
+fn balance(mut zones: Vec<String>, shares: &BTreeMap<String, f64>) -> Option<Vec<String>> {
+    let count = zones.len() as f64;
+    let minimum = |share: f64| (share * count * (1.0 / LOAD_MAX)).ceil();
+    let needed: f64 = shares.values().copied().map(minimum).sum();
+    if shares.len() < 2 || needed > count {
+        return None;
+    }
+    let surplus = |(zone, share): (&String, &f64)| {
+        let present = zones.iter().filter(|own| *own == zone).count() as f64;
+        (zone.clone(), present - (share * count).max(minimum(*share)))
+    };
+    let mut surplus: Vec<(String, f64)> = shares.iter().map(surplus).collect();
+    loop {
+        surplus.sort_by(|one, other| one.1.total_cmp(&other.1));
+        let [(poorest, lack), .., (richest, excess)] = surplus.as_mut_slice() else { return Some(zones) };
+        // Less than this is a matter of rounding.
+        if excess.min(-*lack) < 0.5 || excess.max(-*lack) < 1.0 {
+            return Some(zones);
+        }
+        zones.iter_mut().find(|zone| **zone == *richest)?.clone_from(poorest);
+        *excess -= 1.0;
+        *lack += 1.0;
+    }
+}

@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 use model::ip_family::Family;
-use netfilter::{Iptables, header, nft, run};
+use netfilter::{Iptables, MASQUERADE_MARK, header, nft, run};
 use process_runtime::ports_and_paths;
 use tracing::{debug, info};
 
@@ -211,15 +211,24 @@ async fn list_rules(family: Family) -> Option<String> {
     Some(String::from_utf8_lossy(&listed).into_owned())
 }
 
-/// The addresses that must be accepted, by chain.
+/// The packets that must be accepted, by chain. Each match names the pod CIDR, by which its rule is found again.
 ///
 /// FORWARD sees packets from and to pods. INPUT sees DNS queries and, with IPVS, all traffic from pods to Services,
 /// which IPVS redirects after INPUT.
+///
+/// FORWARD also sees connections to Services where neither end is a pod, as from a node port to a pod in the network of another
+/// host. All of these are masqueraded: the first packet has the mark or a cluster IP, and the others are known by their
+/// translation. kube-proxy has the chain `KUBE-FORWARD` for them.
 fn required(rules: &NatRules) -> [(&'static str, Vec<String>); 2] {
     let NatRules { pod_cidr: pods, service_cidr, .. } = rules;
     let names = IpNet::from(ports_and_paths::dns(rules.family() == Family::IPv6).ip());
     let local = service_cidr.iter().chain([&names]).map(|to| format!("-s {pods} -d {to}"));
-    [("FORWARD", vec![format!("-s {pods}"), format!("-d {pods}")]), ("INPUT", local.collect())]
+    let masqueraded =
+        [format!("mark --mark {MASQUERADE_MARK}/{MASQUERADE_MARK}"), "conntrack --ctstate SNAT".to_owned()];
+    let cluster_ips = service_cidr.map(|services| format!("conntrack --ctstate DNAT --ctorigdst {services}"));
+    let of_services = masqueraded.into_iter().chain(cluster_ips).map(|matched| format!("! -d {pods} -m {matched}"));
+    let forwarded = [format!("-s {pods}"), format!("-d {pods}")].into_iter().chain(of_services);
+    [("FORWARD", forwarded.collect()), ("INPUT", local.collect())]
 }
 
 /// The accept rules that the firewall still needs. Pure.
@@ -281,6 +290,9 @@ mod tests {
             expect![[r#"
                 DOCKER-USER 1 -s 10.244.0.0/16
                 DOCKER-USER 1 -d 10.244.0.0/16
+                DOCKER-USER 1 ! -d 10.244.0.0/16 -m mark --mark 0x4000/0x4000
+                DOCKER-USER 1 ! -d 10.244.0.0/16 -m conntrack --ctstate SNAT
+                DOCKER-USER 1 ! -d 10.244.0.0/16 -m conntrack --ctstate DNAT --ctorigdst 10.96.0.0/16
             "#]],
         );
     }
@@ -294,6 +306,9 @@ mod tests {
             expect![[r#"
                 FORWARD 1 -s 10.244.0.0/16
                 FORWARD 1 -d 10.244.0.0/16
+                FORWARD 1 ! -d 10.244.0.0/16 -m mark --mark 0x4000/0x4000
+                FORWARD 1 ! -d 10.244.0.0/16 -m conntrack --ctstate SNAT
+                FORWARD 1 ! -d 10.244.0.0/16 -m conntrack --ctstate DNAT --ctorigdst 10.96.0.0/16
                 INPUT 1 -s 10.244.0.0/16 -d 10.96.0.0/16
                 INPUT 1 -s 10.244.0.0/16 -d 169.254.1.53/32
             "#]],

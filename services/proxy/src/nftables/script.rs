@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use ipnet::IpNet;
 use model::ip_family::{Cidrs, Family};
+pub(crate) use netfilter::MASQUERADE_MARK;
 use netfilter::header;
 
 use super::{
@@ -18,8 +19,6 @@ use crate::{
 };
 
 pub const TABLE: &str = "forestay_proxy";
-/// Marks packets to masquerade. kube-proxy uses the same bit.
-pub const MASQUERADE_MARK: &str = "0x4000";
 /// Elements per command: nft parses several short lines faster than a long one.
 const ELEMENTS_MAX: usize = 1000;
 

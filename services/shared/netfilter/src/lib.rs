@@ -20,6 +20,8 @@ pub use iptables::{Chains, Iptables};
 
 /// Marks packets to Service addresses that only a route of the proxy makes local: host ports do not apply to them.
 pub const SERVICE_MARK: &str = "0x2000";
+/// Marks packets to Services that are masqueraded. kube-proxy uses the same bit.
+pub const MASQUERADE_MARK: &str = "0x4000";
 /// The largest transaction measured took three seconds; a program that runs this long hangs.
 const TIMEOUT: Duration = Duration::from_secs(60);
 

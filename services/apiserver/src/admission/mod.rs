@@ -10,10 +10,12 @@ pub(crate) mod certificate_signer;
 mod claim_status;
 pub(crate) mod deadline;
 mod default_ingress_class;
+pub(crate) mod default_toleration_seconds;
 mod deny_external_ips;
 mod device_access;
 pub(crate) mod disruption_budget;
 pub(crate) mod dynamic;
+mod inherited_mistakes;
 mod limit_ranger;
 mod matching;
 pub(crate) mod namespace_lifecycle;
@@ -21,7 +23,9 @@ mod namespace_locks;
 pub(crate) mod node_restriction;
 mod node_taint;
 pub(crate) mod notes;
+mod pod_resize;
 mod pod_security;
+pub(crate) mod pod_status;
 pub(crate) mod policy;
 mod priority;
 mod quota;
@@ -47,7 +51,7 @@ use proto::{
     codec::{ResourceInfo, schema},
     k8s::{
         core::v1::{LimitRange, Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod, ServiceAccount},
-        meta::v1::ObjectMeta,
+        meta::v1::{ObjectMeta, StatusCause},
         networking::v1::{Ingress, IngressClass},
         node::v1::RuntimeClass,
         scheduling::v1::PriorityClass,
@@ -160,6 +164,27 @@ impl Admission<'_> {
         checked.map_err(|why| StatusError::forbidden(info, &meta.name, &why))
     }
 
+    /// PodResizeValidator: checks new resources of a pod against its node.
+    ///
+    /// # Errors
+    /// 403 if the node is gone, or can never give them.
+    pub async fn check_resize(&self, info: &ResourceInfo, new: &dyn AnyObject, old: &dyn AnyObject) -> Result<()> {
+        let (Some(pod), Some(old)) = (new.as_kind::<Pod>(), old.as_kind::<Pod>()) else { return Ok(()) };
+        let name = &model::pod::spec(pod).node_name;
+        if name.is_empty() || model::resources::pod_requests(pod) == model::resources::pod_requests(old) {
+            return Ok(());
+        }
+        let forbid = |why: &str| StatusError::forbidden(info, &new.meta().name, why);
+        let nodes = schema().resource(Node::GROUP, Node::PLURAL).ok_or_else(StatusError::unknown_resource)?;
+        let entry = self.objects.get(&keys::object(nodes, "", name)).await?;
+        let entry = entry.ok_or_else(|| forbid(&format!("node {name:?} not found")))?;
+        let node = Node::decode(entry.raw).map_err(StatusError::internal)?;
+        pod_resize::validate(pod, &node).map_err(|refusal| {
+            let cause = StatusCause { reason: refusal.reason.to_owned(), ..StatusCause::default() };
+            forbid(&refusal.message).with_causes(vec![cause])
+        })
+    }
+
     /// Validating admission of an object that is new, or changed (`old`), and valid by the rules of its kind.
     ///
     /// # Errors
@@ -179,6 +204,9 @@ impl Admission<'_> {
         } else if let Some(pod) = new.as_kind::<Pod>() {
             // Later changes of its resources are those of the subresource resize.
             let old = old.and_then(|old| old.as_kind::<Pod>());
+            if let Some(why) = runtime_class::violation(pod).filter(|_| old.is_none()) {
+                return Err(StatusError::forbidden(info, shown_name(new.meta()), why));
+            }
             let is_checked = old.is_none_or(|old| limit_ranger::is_resized(pod, old));
             if is_checked { limit_ranger::violations_of_pod(&ranges(), pod) } else { Vec::new() }
         } else if let Some(class) = new.as_kind::<PriorityClass>() {

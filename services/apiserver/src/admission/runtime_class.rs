@@ -6,6 +6,14 @@ use proto::k8s::{
     node::v1::{RuntimeClass, Scheduling},
 };
 
+const OWN_OVERHEAD: &str = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
+
+/// Why a new pod without a RuntimeClass is forbidden.
+pub(super) fn violation(pod: &Pod) -> Option<&'static str> {
+    let spec = model::pod::spec(pod);
+    (spec.runtime_class_name.is_none() && !spec.overhead.is_empty()).then_some(OWN_OVERHEAD)
+}
+
 /// # Errors
 /// If the pod contradicts its RuntimeClass.
 pub(super) fn mutate(pod: &mut Pod, class: Option<&RuntimeClass>) -> Result<(), String> {
@@ -14,11 +22,9 @@ pub(super) fn mutate(pod: &mut Pod, class: Option<&RuntimeClass>) -> Result<(), 
         Some(overhead) if spec.overhead.is_empty() => spec.overhead.clone_from(&overhead.pod_fixed),
         Some(overhead) if is_same(&spec.overhead, &overhead.pod_fixed) => {}
         Some(_) => return Err("pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead".to_owned()),
-        None if spec.overhead.is_empty() => {}
-        None => {
-            let why = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
-            return Err(why.to_owned());
-        }
+        // Without a class, `violation` refuses an overhead once it is valid.
+        None if spec.overhead.is_empty() || class.is_none() => {}
+        None => return Err(OWN_OVERHEAD.to_owned()),
     }
     let Some(Scheduling { node_selector, tolerations }) = class.and_then(|class| class.scheduling.as_ref()) else {
         return Ok(());
@@ -103,7 +109,7 @@ mod tests {
         let with = |spec: PodSpec| Pod { spec: Some(spec), ..Default::default() };
         let own = PodSpec { overhead: amounts("20m"), ..Default::default() };
         assert!(mutate(&mut with(own.clone()), Some(&sandboxed())).unwrap_err().contains("doesn't match"));
-        assert!(mutate(&mut with(own), None).unwrap_err().contains("without corresponding RuntimeClass"));
+        assert_eq!(violation(&with(own)), Some(OWN_OVERHEAD));
         let elsewhere =
             PodSpec { node_selector: [("runtime".to_owned(), "kata".to_owned())].into(), ..Default::default() };
         assert!(mutate(&mut with(elsewhere), Some(&sandboxed())).unwrap_err().starts_with("conflict: "));

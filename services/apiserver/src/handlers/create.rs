@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     admission::{
-        AdmissionCache,
+        AdmissionCache, default_toleration_seconds,
         dynamic::{Mutation, Subject},
         namespace_lifecycle, notes,
         request::{Caller, RequestOptions},
@@ -144,6 +144,7 @@ impl Api {
         meta::clear_system_fields(object.meta_mut());
         registered.strategy.set_defaults(&mut *object);
         record_create(registered, &mut *object, ownership)?;
+        default_toleration_seconds::mutate(&mut *object, self.options.lost_node_seconds);
         self.admission().mutate(info, &mut *object).await?;
         let subject = caller.map(|caller| Subject::of_resource(caller, registered));
         if let Some((caller, mutation)) = caller.zip(subject.and_then(|subject| self.mutation(subject))) {
@@ -161,13 +162,26 @@ impl Api {
         self.fill_token_secret(&mut *object).await?;
         registered.strategy.drop_gated_fields(&mut *object, None).into_iter().for_each(notes::warn);
         registered.strategy.prepare_create(&mut *object, now);
-        validate_new(registered, &*object)?;
+        self.validate_new(registered, &*object).await?;
         registered.strategy.warnings(&*object, None).into_iter().for_each(notes::warn);
         self.admission().validate(info, &*object, None)?;
         self.admission().check_pod_security(info, &*object, None).await?;
         self.admission().check_device_access(info, &*object).await?;
         let new = NewObject { object, has_generated_name, has_version };
         self.store_new(subject, registered, new, dry_run).await
+    }
+
+    async fn validate_new(&self, registered: &RegisteredResource, object: &dyn AnyObject) -> Result<()> {
+        let mut causes = Causes::default();
+        meta::validate(registered.info, object.meta(), |name| registered.strategy.validate_name(name), &mut causes);
+        registered.strategy.validate(object, &mut causes);
+        if !causes.is_empty() {
+            Box::pin(self.forgive_inherited(registered, object, &mut causes)).await?;
+        }
+        if causes.is_empty() {
+            return Ok(());
+        }
+        Err(StatusError::invalid(registered.info, &object.meta().name, causes.into_causes()))
     }
 
     /// Lets policies and webhooks change a new object. The built-in rules then look at it again.
@@ -298,14 +312,4 @@ fn name_taken(info: &ResourceInfo, name: &str, stored: Option<&Entry>) -> Status
     let meta = stored.and_then(|stored| proto::envelope::metadata(&stored.raw).ok());
     let is_terminating = meta.is_some_and(|meta| meta.deletion_timestamp.is_some());
     StatusError::already_exists(info, name).with_prefix(if is_terminating { "object is being deleted: " } else { "" })
-}
-
-fn validate_new(registered: &RegisteredResource, object: &dyn AnyObject) -> Result<()> {
-    let mut causes = Causes::default();
-    meta::validate(registered.info, object.meta(), |name| registered.strategy.validate_name(name), &mut causes);
-    registered.strategy.validate(object, &mut causes);
-    if causes.is_empty() {
-        return Ok(());
-    }
-    Err(StatusError::invalid(registered.info, &object.meta().name, causes.into_causes()))
 }

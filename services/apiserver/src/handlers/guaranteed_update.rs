@@ -18,7 +18,7 @@ use super::{
     scale::{scale_of, set_replicas},
 };
 use crate::{
-    admission::{QuotaCharge, dynamic::Subject, notes, request::Caller},
+    admission::{QuotaCharge, dynamic::Subject, notes, pod_status, request::Caller},
     api::{GroupVersionKind, StoredObject},
     auth::revocation,
     registry::{AnyObject, Causes, RegisteredResource, conversion, meta, replacement},
@@ -155,6 +155,7 @@ impl Api {
             check_preconditions(registered.info, new.meta(), old.meta())?;
             prepare(&request, &mut *new, &*old);
             record_update(registered, &mut *new, &*old, &entry.raw, ownership)?;
+            let user = caller.map(|caller| caller.user);
             let caller = caller.filter(|caller| self.has_dynamic_admission(caller.target.resource));
             if let Some(caller) = caller {
                 // Boxed, so that other writes have no room for it.
@@ -162,11 +163,15 @@ impl Api {
             }
             registered.strategy.set_times(&mut *new, &*old, self.now());
             validate(&request, &*new, &*old)?;
+            if let Some(user) = user.filter(|_| request.scope == UpdateScope::Status) {
+                pod_status::admit(user, registered.info, &mut *new, &*old)?;
+            }
             warnings(&request, &*new, &*old).into_iter().for_each(notes::warn);
             if request.scope == UpdateScope::Spec {
                 self.fill_token_secret(&mut *new).await?;
                 self.admission().validate(registered.info, &*new, Some(&*old))?;
                 self.admission().check_ephemeral_containers(registered.info, &*new, &*old).await?;
+                self.admission().check_resize(registered.info, &*new, &*old).await?;
                 self.admission().check_pod_security(registered.info, &*new, Some(&*old)).await?;
             }
             self.allocate(registered, &mut *new, Some(&*old), &mut allocation)?;

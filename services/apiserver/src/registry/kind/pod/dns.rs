@@ -12,13 +12,20 @@ const SEARCH_LIST_BYTES_MAX: usize = 2048;
 const DOMAIN_BYTES_MAX: usize = 253;
 const LABEL: &str = "_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?";
 
+/// Follows `validatePodDNSConfig`.
 pub(super) fn validate(spec: &PodSpec, field: &str, causes: &mut Causes) {
-    if spec.dns_policy == "None" && spec.dns_config.as_ref().is_none_or(|config| config.nameservers.is_empty()) {
-        let detail = "must provide at least one DNS nameserver when `dnsPolicy` is None";
-        causes.required(format!("{field}.dnsConfig.nameservers"), detail);
-    }
-    let Some(config) = &spec.dns_config else { return };
+    let needs_servers = spec.dns_policy == "None";
+    let Some(config) = &spec.dns_config else {
+        if needs_servers {
+            causes.required(format!("{field}.dnsConfig"), "must provide `dnsConfig` when `dnsPolicy` is None");
+        }
+        return;
+    };
     let field = format!("{field}.dnsConfig");
+    if needs_servers && config.nameservers.is_empty() {
+        let detail = "must provide at least one DNS nameserver when `dnsPolicy` is None";
+        return causes.required(format!("{field}.nameservers"), detail);
+    }
     if config.nameservers.len() > NAMESERVERS_MAX {
         let detail = format!("must not have more than {NAMESERVERS_MAX} nameservers");
         causes.invalid_json(format!("{field}.nameservers"), json!(config.nameservers), detail);

@@ -1,5 +1,5 @@
-//! Every field of a pod's spec has an effect or is refused. `fields.tsv` names for each the file below `services/` that
-//! reads it, or has a spec that is refused. The kubelet's tests with Docker try those that nodes refuse.
+//! Every field of a pod's spec has an effect, or is refused or dropped. `fields.tsv` names for each the file below `services/`
+//! that reads it, a spec that is refused, or its feature gate. The kubelet's tests with Docker try those that nodes refuse.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +15,10 @@ use proto::{
 use serde_json::{Value, json};
 
 use super::{EphemeralContainers, Pods};
-use crate::registry::{Causes, Strategy};
+use crate::registry::{
+    Causes,
+    strategy::{set_defaults, validate},
+};
 
 const FIELDS: &str = include_str!("fields.tsv");
 /// Types of other packages, such as label selectors, are not particular to pods.
@@ -59,6 +62,10 @@ fn is_so(what: &str, place: &str, name: &str, json_name: &str) -> bool {
         // "object": its fields are those of an object that is created from it.
         "honoured" | "object" => fs::read_to_string(services.join(place)).is_ok_and(|source| source.contains(name)),
         "refused by the API" => problems(place).contains(&format!(".{json_name}: ")),
+        "dropped with a warning" => {
+            let mut fields = schema().messages().flat_map(|(_, message)| &message.fields);
+            fields.any(|field| field.name == name && field.rules().is_some_and(|rules| rules.feature_gate == place))
+        }
         "refused by nodes" => place.contains(&format!("\"{json_name}\":")),
         _ => false,
     }
@@ -71,10 +78,10 @@ fn problems(example: &str) -> String {
     let message = schema().message(&format!("{PACKAGE}Pod")).unwrap();
     let mut pod = Pod::decode(value_to_proto(message, &json!({ "spec": spec })).unwrap().bytes.as_slice()).unwrap();
     let (pods, mut causes) = (Pods { lost_node_seconds: 300 }, Causes::default());
-    pods.set_defaults(&mut pod);
+    set_defaults(&pods, &mut pod);
     match spec.get("ephemeralContainers") {
-        Some(_) => EphemeralContainers.validate_update(&pod, &pod, &mut causes),
-        None => pods.validate(&pod, &mut causes),
+        Some(_) => validate(&EphemeralContainers, &pod, Some(&pod), &mut causes),
+        None => validate(&pods, &pod, None, &mut causes),
     }
     causes.lines()
 }

@@ -49,6 +49,7 @@ fn add(selector: Option<&mut LabelSelector>, keys: &[String], operator: &str, la
 }
 
 /// Validates the keys of a term or constraint. `selector` may have the values of `matches` already, but nothing else for them.
+/// Follows `ValidateMatchLabelKeysAndMismatchLabelKeys`.
 pub(super) fn validate(
     selector: Option<&LabelSelector>,
     matches: &[String],
@@ -67,14 +68,15 @@ pub(super) fn validate(
     }
     if let Some(selector) = selector {
         let mut selected: BTreeSet<&String> = selector.match_labels.keys().collect();
+        let indexes: BTreeMap<&String, usize> = matches.iter().zip(0..).collect();
         for requirement in &selector.match_expressions {
-            let index = matches.iter().position(|key| *key == requirement.key);
-            if let (false, Some(index)) = (selected.insert(&requirement.key), index) {
+            if let (false, Some(index)) = (selected.insert(&requirement.key), indexes.get(&requirement.key)) {
                 let detail = "exists in both matchLabelKeys and labelSelector";
                 causes.invalid(format!("{field}[{index}]"), &requirement.key, detail);
             }
         }
     }
+    let mismatches: BTreeSet<&String> = mismatches.iter().collect();
     for (index, key) in matches.iter().enumerate().filter(|(_, key)| mismatches.contains(key)) {
         let detail = "exists in both matchLabelKeys and mismatchLabelKeys";
         causes.invalid(format!("{field}.matchLabelKeys[{index}]"), key, detail);

@@ -1,47 +1,72 @@
-//! Pods: defaults, validation, allowed updates, and the deletion grace period.
+//! Pods: defaults, validation, allowed updates, and the deletion grace period. Follows `podStrategy`.
 
 mod annotations;
 mod container;
 mod defaults;
 mod dns;
+mod env;
 mod ephemeral;
 #[cfg(test)]
 mod fields_tests;
 mod gated;
 mod label_keys;
+mod mounts;
+mod os;
+mod overlap;
 mod placement;
+mod probe;
 mod resize;
+mod resources;
 mod security;
+mod status;
 mod sysctl;
-#[cfg(test)]
-mod tests;
 mod update;
 mod validation;
 mod volume;
+mod warnings;
 
-use proto::k8s::{
-    core::v1::{Pod, PodCondition, PodStatus},
-    meta::v1::Time,
+use proto::{
+    Kind,
+    k8s::{
+        core::v1::{Pod, PodCondition, PodStatus},
+        meta::v1::Time,
+    },
 };
 
 pub(crate) use annotations::validate_update as validate_pod_annotations;
-pub(super) use container::validate_resources;
 pub(super) use defaults::{default_spec, round_up};
 pub(super) use ephemeral::EphemeralContainers;
 pub(super) use placement::validate_node_selector;
 pub(super) use resize::Resize;
+pub(super) use resources::validate_resources;
 pub(super) use validation::{validate_template, validate_toleration};
-pub(super) use volume::{fields_set, has_parent_reference, validate_nfs};
+pub(super) use warnings::template_warnings;
 
-use crate::registry::{Causes, Strategy};
+use crate::{
+    admission::{MIRROR_POD, default_toleration_seconds},
+    registry::{Causes, Strategy, strategy::set_defaults},
+};
 
 /// For subresources, which change nothing of the metadata.
 fn keep_metadata(new: &mut Pod, old: &Pod) {
-    let (new, old) = (proto::Kind::meta_mut(new), proto::Kind::meta(old));
+    let (new, old) = (new.meta_mut(), old.meta());
     new.labels.clone_from(&old.labels);
     new.annotations.clone_from(&old.annotations);
     new.finalizers.clone_from(&old.finalizers);
     new.owner_references.clone_from(&old.owner_references);
+}
+
+fn is_mirror(pod: &Pod) -> bool {
+    pod.meta().annotations.contains_key(MIRROR_POD)
+}
+
+/// Both pods of an update with all defaults: a pod that an earlier version has stored stays without some.
+fn defaulted(strategy: &impl Strategy<Object = Pod>, pods: [&Pod; 2]) -> [Pod; 2] {
+    pods.map(|pod| {
+        let mut pod = pod.clone();
+        set_defaults(strategy, &mut pod);
+        pod
+    })
 }
 
 pub(super) struct Pods {
@@ -53,22 +78,22 @@ impl Strategy for Pods {
     type Object = Pod;
 
     fn set_defaults(&self, pod: &mut Pod) {
+        model::pod::defaults::remove_init_container_annotations(pod.meta_mut());
         default_spec(pod.spec.get_or_insert_default());
     }
 
     fn prepare_create(&self, pod: &mut Pod, now: Time) {
-        let is_gated = pod.spec.as_ref().is_some_and(|spec| !spec.scheduling_gates.is_empty());
-        if let Some(spec) = &mut pod.spec {
-            defaults::tolerate_lost_nodes(spec, self.lost_node_seconds);
-        }
+        // A webhook may have replaced the tolerations that admission gave it.
+        default_toleration_seconds::add(pod.spec.get_or_insert_default(), self.lost_node_seconds);
         label_keys::merge(pod);
         annotations::convert_app_armor(pod);
+        let spec = model::pod::spec(pod);
         let mut status = PodStatus {
             phase: "Pending".to_owned(),
-            qos_class: model::pod::qos(model::pod::spec(pod)).as_str().to_owned(),
+            qos_class: resources::qos(spec).as_str().to_owned(),
             ..PodStatus::default()
         };
-        if is_gated {
+        if !spec.scheduling_gates.is_empty() {
             status.conditions.push(PodCondition {
                 r#type: "PodScheduled".to_owned(),
                 status: "False".to_owned(),
@@ -82,40 +107,52 @@ impl Strategy for Pods {
     }
 
     fn prepare_update(&self, new: &mut Pod, old: &Pod) {
-        if let Some(spec) = &mut new.spec {
-            defaults::tolerate_lost_nodes(spec, self.lost_node_seconds);
-            // Admission has set these; a client that sends its manifest again leaves them out.
-            let old = model::pod::spec(old);
-            spec.priority = spec.priority.or(old.priority);
-            spec.preemption_policy = spec.preemption_policy.take().or_else(|| old.preemption_policy.clone());
-        }
+        let (spec, old) = (new.spec.get_or_insert_default(), model::pod::spec(old));
+        // Admission has set these; a client that sends its manifest again leaves them out.
+        default_toleration_seconds::add(spec, self.lost_node_seconds);
+        spec.priority = spec.priority.or(old.priority);
+        spec.preemption_policy = spec.preemption_policy.take().or_else(|| old.preemption_policy.clone());
+        defaults::keep_stored(spec, old);
     }
 
     fn prepare_status(&self, new: &mut Pod, old: &Pod) {
-        // The QoS class is set at creation and never changes.
-        let class = old.status.as_ref().map(|status| status.qos_class.clone()).unwrap_or_default();
-        new.status.get_or_insert_default().qos_class = class;
+        status::prepare(new.status.get_or_insert_default(), model::pod::status(old));
     }
 
+    /// Follows `ValidatePodCreate`.
     fn validate(&self, pod: &Pod, causes: &mut Causes) {
         let spec = model::pod::spec(pod);
-        annotations::validate(&proto::Kind::meta(pod).annotations, spec, "", causes);
-        validation::validate_spec(spec, "spec", causes);
+        validation::validate_pod(pod, causes);
+        annotations::validate_profiles_agree(&pod.meta().annotations, spec, "spec", causes);
         if !spec.ephemeral_containers.is_empty() {
             causes.forbidden("spec.ephemeralContainers", "cannot be set on create");
         }
-        if spec.scheduling_group.is_some() {
-            causes.forbidden("spec.schedulingGroup", "there are no PodGroups: remove it to schedule the pod alone");
+        if !spec.node_name.is_empty() && !spec.scheduling_gates.is_empty() {
+            causes.forbidden("spec.nodeName", "cannot be set until all schedulingGates have been cleared");
         }
     }
 
     fn validate_update(&self, new: &Pod, old: &Pod, causes: &mut Causes) {
-        update::validate(new, old, causes);
-        self.validate_status(new, old, causes);
+        let [new, old] = defaulted(self, [new, old]);
+        validation::validate_pod(&new, causes);
+        annotations::validate_update(&new.meta().annotations, &old.meta().annotations, causes);
+        update::validate(model::pod::spec(&new), model::pod::spec(&old), causes);
     }
 
+    /// The status itself is checked by `admission::pod_status`, which knows who writes it.
     fn validate_status(&self, new: &Pod, old: &Pod, causes: &mut Causes) {
-        annotations::validate_update(&proto::Kind::meta(new).annotations, &proto::Kind::meta(old).annotations, causes);
+        let annotations = &new.meta().annotations;
+        annotations::validate_update(annotations, &old.meta().annotations, causes);
+        annotations::validate(annotations, model::pod::spec(new), "metadata.annotations", causes);
+    }
+
+    /// Updates bring none: most of what they are about cannot be changed.
+    fn warnings(&self, new: &Pod, old: Option<&Pod>) -> Vec<String> {
+        if old.is_none() { warnings::of_pod(new) } else { Vec::new() }
+    }
+
+    fn status_warnings(&self, new: &Pod, _old: &Pod) -> Vec<String> {
+        warnings::of_status(new)
     }
 
     fn grace_seconds(&self, pod: &Pod, requested: Option<i64>) -> Option<i64> {

@@ -2,10 +2,12 @@
 
 use proto::k8s::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
 
-use super::{default_spec, keep_metadata, validation::validate_spec};
+use super::{
+    default_spec, defaulted, defaults, is_mirror, keep_metadata, os,
+    resources::{COMPUTE, qos},
+    validation::{NO_FIELD, validate_pod},
+};
 use crate::registry::{Causes, Strategy};
-
-const ONLY_RESOURCES: &str = "only cpu and memory resources are mutable";
 
 pub(in crate::registry::kind) struct Resize;
 
@@ -24,38 +26,35 @@ impl Strategy for Resize {
         let is_same = names(&wanted.containers) == names(&old_spec.containers)
             && names(&wanted.init_containers) == names(&old_spec.init_containers);
         // Otherwise validation says what is wrong.
-        new.spec = Some(if is_same { with_resources(old_spec, wanted) } else { wanted });
+        let spec = new.spec.insert(if is_same { with_resources(old_spec, wanted) } else { wanted });
+        defaults::keep_stored(spec, old_spec);
         keep_metadata(new, old);
     }
 
+    /// Follows `ValidatePodResize` (KEP-1287).
     fn validate_update(&self, new: &Pod, old: &Pod, causes: &mut Causes) {
-        let (new_spec, old_spec) = (model::pod::spec(new), model::pod::spec(old));
-        validate_spec(new_spec, "spec", causes);
-        if model::pod::qos(new_spec) != model::pod::qos(old_spec) {
-            let class = model::pod::status(old).qos_class.clone();
-            causes.invalid("spec", &class, "Pod QOS Class may not change as a result of resizing");
+        let [new, old] = defaulted(self, [new, old]);
+        let (new_spec, old_spec) = (model::pod::spec(&new), model::pod::spec(&old));
+        // What a pod that does not change has is forgiven.
+        if new_spec == old_spec {
+            return validate_pod(&new, causes);
         }
-        if !is_supported(old) {
+        if is_mirror(&old) || os::is_windows(old_spec) {
+            let kind = if is_mirror(&old) { "static" } else { "windows" };
+            return causes.forbidden(NO_FIELD, format!("{kind} pods cannot be resized"));
+        }
+        validate_pod(&new, causes);
+        // The second class is that of the pod's cgroup.
+        if qos(new_spec) != qos(old_spec) || model::pod::qos(new_spec) != model::pod::qos(old_spec) {
+            let class = &model::pod::status(&old).qos_class;
+            causes.invalid("spec", class, "Pod QOS Class may not change as a result of resizing");
+        }
+        if !is_supported(&old) {
             causes.forbidden("spec", "Pod running on node without support for resize");
         }
-        if !check_order(new_spec, old_spec, causes) {
-            return;
-        }
-        check_removed(new_spec.resources.as_ref(), old_spec.resources.as_ref(), "spec.resources", causes);
-        let mut unchanged = new_spec.clone();
-        unchanged.resources = with_old_cpu_and_memory(unchanged.resources.as_ref(), old_spec.resources.as_ref());
-        for (list, containers, old) in [
-            ("initContainers", &mut unchanged.init_containers, &old_spec.init_containers),
-            ("containers", &mut unchanged.containers, &old_spec.containers),
-        ] {
-            for (index, (new, old)) in containers.iter_mut().zip(old).enumerate() {
-                let field = format!("spec.{list}[{index}].resources");
-                check_removed(new.resources.as_ref(), old.resources.as_ref(), &field, causes);
-                new.resources = with_old_cpu_and_memory(new.resources.as_ref(), old.resources.as_ref());
-            }
-        }
-        if unchanged != *old_spec {
-            causes.forbidden("spec", ONLY_RESOURCES);
+        check_pod_level(new_spec.resources.as_ref(), old_spec.resources.as_ref(), causes);
+        if check_order(new_spec, old_spec, causes) {
+            check_containers(new_spec, old_spec, causes);
         }
     }
 }
@@ -98,10 +97,48 @@ fn check_order(new: &PodSpec, old: &PodSpec, causes: &mut Causes) -> bool {
     is_same
 }
 
+/// Follows `validatePodLevelResourcesResize` (KEP-5419).
+fn check_pod_level(new: Option<&ResourceRequirements>, old: Option<&ResourceRequirements>, causes: &mut Causes) {
+    if new.is_none() && old.is_some() {
+        return causes.forbidden("spec.resources", "pod-level resources cannot be removed");
+    }
+    check_removed(new, old, "spec.resources", "pod-level resource", causes);
+    if others(new) != others(old) {
+        causes.forbidden("spec", "only cpu and memory resources are mutable at pod-level");
+    }
+}
+
+/// Both specs have the same containers.
+fn check_containers(new: &PodSpec, old: &PodSpec, causes: &mut Causes) {
+    for (list, new, old) in [
+        ("initContainers", &new.init_containers, &old.init_containers),
+        ("containers", &new.containers, &old.containers),
+    ] {
+        for (index, (new, old)) in new.iter().zip(old).enumerate() {
+            let (field, is_init) = (format!("spec.{list}[{index}]"), list == "initContainers");
+            let (wanted, stored) = (new.resources.as_ref(), old.resources.as_ref());
+            check_removed(wanted, stored, &format!("{field}.resources"), "resource", causes);
+            if others(wanted) != others(stored) || new.resize_policy != old.resize_policy {
+                match is_init {
+                    true => causes
+                        .forbidden(&field, "only cpu and memory resources for init or sidecar containers are mutable"),
+                    false => causes.forbidden("spec", "only cpu and memory resources are mutable"),
+                }
+            }
+            let restarts = new.resize_policy.iter().any(|policy| policy.restart_policy == "RestartContainer");
+            if is_init && restarts && !model::pod::is_sidecar(new) && new != old {
+                let detail = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
+                causes.forbidden(field, detail);
+            }
+        }
+    }
+}
+
 fn check_removed(
     new: Option<&ResourceRequirements>,
     old: Option<&ResourceRequirements>,
     field: &str,
+    subject: &str,
     causes: &mut Causes,
 ) {
     let Some(old) = old else { return };
@@ -109,117 +146,17 @@ fn check_removed(
     let new = new.unwrap_or(&empty);
     for (list, new, old) in [("requests", &new.requests, &old.requests), ("limits", &new.limits, &old.limits)] {
         if old.keys().any(|name| !new.contains_key(name)) {
-            causes.forbidden(format!("{field}.{list}"), format!("resource {list} cannot be removed"));
+            causes.forbidden(format!("{field}.{list}"), format!("{subject} {list} cannot be removed"));
         }
     }
 }
 
-/// The new requirements with the old CPU and memory: equal to the old ones if nothing else has changed.
-fn with_old_cpu_and_memory(
-    new: Option<&ResourceRequirements>,
-    old: Option<&ResourceRequirements>,
-) -> Option<ResourceRequirements> {
-    let (mut merged, kept) = (new.cloned().unwrap_or_default(), old.cloned().unwrap_or_default());
-    for (list, kept) in [(&mut merged.requests, &kept.requests), (&mut merged.limits, &kept.limits)] {
-        for name in ["cpu", "memory"] {
-            match kept.get(name) {
-                Some(amount) => list.insert(name.to_owned(), amount.clone()),
-                None => list.remove(name),
-            };
-        }
+/// The requirements that no resize changes.
+fn others(all: Option<&ResourceRequirements>) -> ResourceRequirements {
+    let mut others = all.cloned().unwrap_or_default();
+    for name in COMPUTE {
+        others.requests.remove(name);
+        others.limits.remove(name);
     }
-    if old.is_none() && merged == ResourceRequirements::default() { None } else { Some(merged) }
-}
-
-#[cfg(test)]
-mod tests {
-    use expect_test::{Expect, expect};
-    use proto::k8s::{core::v1::ContainerResizePolicy, resource::Quantity};
-
-    use super::*;
-
-    fn requirements(cpu: &str, memory: &str) -> ResourceRequirements {
-        let amounts = [("cpu", cpu), ("memory", memory)].into_iter().filter(|(_, amount)| !amount.is_empty());
-        let requests =
-            amounts.map(|(name, amount)| (name.to_owned(), Quantity { string: amount.to_owned() })).collect();
-        ResourceRequirements { requests, ..Default::default() }
-    }
-
-    fn pod() -> Pod {
-        let mut pod = crate::tests::pod("web");
-        let spec = pod.spec.as_mut().unwrap();
-        spec.containers[0].resources = Some(requirements("100m", "64Mi"));
-        spec.containers.push(Container { name: "free".into(), ..spec.containers[0].clone() });
-        default_spec(spec);
-        pod
-    }
-
-    fn check(change: impl FnOnce(&mut PodSpec), expected: Expect) -> Pod {
-        let (mut new, old) = (pod(), pod());
-        change(new.spec.as_mut().unwrap());
-        Resize.set_defaults(&mut new);
-        Resize.prepare_update(&mut new, &old);
-        let mut causes = Causes::default();
-        Resize.validate_update(&new, &old, &mut causes);
-        expected.assert_eq(&causes.lines());
-        new
-    }
-
-    #[test]
-    fn only_resources_are_taken_over() {
-        let resized = check(
-            |spec| {
-                spec.containers[0].resources = Some(requirements("200m", "64Mi"));
-                spec.containers[0].image = "other".into();
-                spec.hostname = "other".into();
-            },
-            expect![""],
-        );
-        let mut expected = pod();
-        expected.spec.as_mut().unwrap().containers[0].resources = Some(requirements("200m", "64Mi"));
-        assert_eq!(resized, expected);
-    }
-
-    #[test]
-    fn other_changes_are_refused() {
-        check(
-            |spec| spec.containers[0].resources = Some(requirements("200m", "")),
-            expect![[r#"
-                spec.containers[0].resources.requests: Forbidden: resource requests cannot be removed
-            "#]],
-        );
-        check(
-            |spec| spec.containers.iter_mut().for_each(|container| container.resources = None),
-            expect![[r#"
-                spec: Invalid value: "": Pod QOS Class may not change as a result of resizing
-                spec.containers[0].resources.requests: Forbidden: resource requests cannot be removed
-                spec.containers[1].resources.requests: Forbidden: resource requests cannot be removed
-            "#]],
-        );
-        check(
-            |spec| {
-                let resources = spec.containers[0].resources.as_mut().unwrap();
-                resources.requests.insert("ephemeral-storage".into(), Quantity { string: "1Gi".into() });
-            },
-            expect![[r#"
-                spec: Forbidden: only cpu and memory resources are mutable
-            "#]],
-        );
-        check(
-            |spec| {
-                let policy =
-                    ContainerResizePolicy { resource_name: "cpu".into(), restart_policy: "NotRequired".into() };
-                spec.containers[0].resize_policy.push(policy);
-            },
-            expect![[r#"
-                spec: Forbidden: only cpu and memory resources are mutable
-            "#]],
-        );
-        check(
-            |spec| spec.containers.truncate(1),
-            expect![[r#"
-                spec.containers: Forbidden: containers may not be added or removed on resize
-            "#]],
-        );
-    }
+    others
 }

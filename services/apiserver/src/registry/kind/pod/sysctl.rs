@@ -7,9 +7,21 @@ use proto::k8s::core::v1::PodSpec;
 use crate::registry::Causes;
 
 const NAME_LENGTH_MAX: usize = 253;
-/// What names of parameters of the IPC namespace begin with.
-const OF_IPC: &[&str] = &["kernel.sem", "kernel.shm", "kernel.msg", "fs.mqueue."];
+/// The parameters of the IPC namespace, besides those below `fs.mqueue`.
+const OF_IPC: &[&str] = &[
+    "kernel.msg",
+    "kernel.msgmax",
+    "kernel.msgmnb",
+    "kernel.msgmni",
+    "kernel.sem",
+    "kernel.shm",
+    "kernel.shm_rmid_forced",
+    "kernel.shmall",
+    "kernel.shmmax",
+    "kernel.shmmni",
+];
 
+/// Follows `validateSysctls`.
 pub(super) fn validate(spec: &PodSpec, field: &str, causes: &mut Causes) {
     let sysctls = spec.security_context.as_ref().map(|context| context.sysctls.as_slice()).unwrap_or_default();
     let mut names = BTreeSet::new();
@@ -30,7 +42,7 @@ pub(super) fn validate(spec: &PodSpec, field: &str, causes: &mut Causes) {
         if spec.host_network && name.starts_with("net.") {
             causes.invalid(&field, &sysctl.name, "may not be specified when 'hostNetwork' is true");
         }
-        if spec.host_ipc && OF_IPC.iter().any(|prefix| name.starts_with(prefix)) {
+        if spec.host_ipc && (OF_IPC.contains(&name.as_str()) || name.starts_with("fs.mqueue.")) {
             causes.invalid(&field, &sysctl.name, "may not be specified when 'hostIPC' is true");
         }
     }

@@ -1,80 +1,183 @@
-//! Validation of pod specs and pod templates.
+//! Validation of pod specs and pod templates. Rules of single fields are options in `proto/k8s/api/core/v1.proto`.
 
-use std::collections::BTreeSet;
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use model::validate;
-use proto::k8s::core::v1::{PodSpec, PodTemplateSpec, Toleration};
-
-use super::{
-    annotations,
-    container::{self, Mounts},
-    dns, placement, security, sysctl, volume,
+use proto::{
+    Kind,
+    k8s::core::v1::{Container, Pod, PodSpec, PodTemplateSpec, Toleration, VolumeSource},
 };
-use crate::registry::{Causes, meta};
 
-const RESTART_POLICIES: &[&str] = &["Always", "OnFailure", "Never"];
-const DNS_POLICIES: &[&str] = &["ClusterFirst", "ClusterFirstWithHostNet", "Default", "None"];
+use super::{annotations, container, dns, env, os, placement, resources, security, sysctl, volume};
+use crate::{
+    admission::MIRROR_POD,
+    registry::{Causes, meta},
+};
+
 const EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
-const OPERATING_SYSTEMS: &[&str] = &["linux", "windows"];
 const PREEMPTION_POLICIES: &[&str] = &["PreemptLowerPriority", "Never"];
+/// How Kubernetes writes the path of a mistake that no field is blamed for.
+pub(super) const NO_FIELD: &str = "[]";
 
-/// Validates a pod template.
-pub(in crate::registry::kind) fn validate_template(template: &PodTemplateSpec, field: &str, causes: &mut Causes) {
-    let spec = template.spec.clone().unwrap_or_default();
-    if let Some(meta) = &template.metadata {
-        meta::validate_labels(&meta.labels, &format!("{field}.metadata.labels"), causes);
-        meta::validate_annotations(&meta.annotations, &format!("{field}.metadata.annotations"), causes);
-        annotations::validate(&meta.annotations, &spec, &format!("{field}."), causes);
+/// The valid volumes of a pod, by name.
+pub(super) type Volumes<'a> = BTreeMap<&'a str, &'a VolumeSource>;
+
+/// The list of a pod's spec that has a container.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    Init,
+    Main,
+    Ephemeral,
+}
+
+/// A container of any role, and its path.
+pub(super) struct Member<'a> {
+    pub role: Role,
+    pub field: String,
+    pub container: Cow<'a, Container>,
+}
+
+/// All containers of the spec at `field`, in the order in which they start.
+pub(super) fn members<'a>(spec: &'a PodSpec, field: &str) -> Vec<Member<'a>> {
+    let mut members = Vec::new();
+    for (role, list, containers) in
+        [(Role::Init, "initContainers", &spec.init_containers), (Role::Main, "containers", &spec.containers)]
+    {
+        for (index, container) in containers.iter().enumerate() {
+            members.push(Member {
+                role,
+                field: format!("{field}.{list}[{index}]"),
+                container: Cow::Borrowed(container),
+            });
+        }
     }
-    validate_spec(&spec, &format!("{field}.spec"), causes);
+    for (index, container) in spec.ephemeral_containers.iter().enumerate() {
+        let container = Cow::Owned(model::pod::ephemeral_container(container));
+        members.push(Member {
+            role: Role::Ephemeral,
+            field: format!("{field}.ephemeralContainers[{index}]"),
+            container,
+        });
+    }
+    members
+}
+
+/// Follows `ValidatePodTemplateSpec`, whose paths leave out `metadata`.
+pub(in crate::registry::kind) fn validate_template(template: &PodTemplateSpec, field: &str, causes: &mut Causes) {
+    let spec = template.spec.as_ref().map_or_else(Cow::default, Cow::Borrowed);
+    let spec_field = format!("{field}.spec");
+    let members = members(&spec, &spec_field);
+    if let Some(meta) = &template.metadata {
+        let annotations_field = format!("{field}.annotations");
+        meta::validate_labels(&meta.labels, &format!("{field}.labels"), causes);
+        meta::validate_annotations(&meta.annotations, &annotations_field, causes);
+        annotations::validate(&meta.annotations, &spec, &annotations_field, causes);
+        annotations::validate_profiles_agree(&meta.annotations, &spec, &spec_field, causes);
+    }
+    validate_spec(&spec, &members, &spec_field, causes);
+    resources::validate_pod_claims(&spec, &spec_field, causes);
     if !spec.ephemeral_containers.is_empty() {
-        causes.forbidden(format!("{field}.spec.ephemeralContainers"), "cannot be set in a pod template");
+        let detail = "ephemeral containers not allowed in pod template";
+        causes.forbidden(format!("{spec_field}.ephemeralContainers"), detail);
     }
 }
 
-pub(super) fn validate_spec(spec: &PodSpec, field: &str, causes: &mut Causes) {
-    let volumes = volume::validate(&spec.volumes, &format!("{field}.volumes"), causes);
-    if spec.containers.is_empty() {
-        causes.required(format!("{field}.containers"), "");
+/// What holds for a pod at any time. Follows `validatePodMetadataAndSpec`.
+pub(super) fn validate_pod(pod: &Pod, causes: &mut Causes) {
+    let (spec, meta) = (model::pod::spec(pod), pod.meta());
+    let members = members(spec, "spec");
+    annotations::validate(&meta.annotations, spec, "metadata.annotations", causes);
+    validate_volumes_of_pod(spec, &meta.name, causes);
+    validate_spec(spec, &members, "spec", causes);
+    validate_claims_in_volumes(spec, &meta.name, causes);
+    if !meta.annotations.contains_key(MIRROR_POD) {
+        resources::validate_pod_claims(spec, "spec", causes);
+    } else if !spec.resource_claims.is_empty() {
+        causes.forbidden(NO_FIELD, "static pods do not support resource claims");
     }
-    let mounts = Mounts { volumes: &volumes, is_host_network: spec.host_network };
-    let mut names = BTreeSet::new();
-    for (index, one) in spec.init_containers.iter().enumerate() {
-        let field = format!("{field}.initContainers[{index}]");
-        container::validate(one, &field, &mounts, causes);
-        volume::validate_env_files(one, &spec.volumes, &field, causes);
-        container::validate_restarts(one, &field, &spec.restart_policy, causes);
-        container::validate_init(one, &field, causes);
-        if !one.name.is_empty() && !names.insert(one.name.as_str()) {
-            causes.duplicate(format!("{field}.name"), &one.name);
+    // A template may have a blank for an image, which a webhook replaces.
+    for Member { field, container, .. } in &members {
+        if container.image.trim() != container.image {
+            causes.invalid(format!("{field}.image"), &container.image, "must not have leading or trailing whitespace");
         }
     }
-    for (index, one) in spec.containers.iter().enumerate() {
-        let field = format!("{field}.containers[{index}]");
-        container::validate(one, &field, &mounts, causes);
-        volume::validate_env_files(one, &spec.volumes, &field, causes);
-        container::validate_restarts(one, &field, &spec.restart_policy, causes);
-        if !one.name.is_empty() && !names.insert(one.name.as_str()) {
-            causes.duplicate(format!("{field}.name"), &one.name);
-        }
-    }
-    container::validate_host_ports(spec, field, causes);
-    causes.one_of(format!("{field}.restartPolicy"), &spec.restart_policy, RESTART_POLICIES);
-    causes.one_of(format!("{field}.dnsPolicy"), &spec.dns_policy, DNS_POLICIES);
+}
+
+/// Follows `ValidatePodSpec`.
+fn validate_spec(spec: &PodSpec, members: &[Member<'_>], field: &str, causes: &mut Causes) {
+    let volumes = validate_volumes(spec, &format!("{field}.volumes"), causes);
+    container::validate_all(spec, members, &volumes, field, causes);
+    env::validate_file_volumes(spec, members, causes);
+    resources::validate_pod_level(spec, &format!("{field}.resources"), causes);
+    resources::validate_overhead(spec, &format!("{field}.overhead"), causes);
+    meta::validate_labels(&spec.node_selector, &format!("{field}.nodeSelector"), causes);
     dns::validate(spec, field, causes);
-    validate_names(spec, field, causes);
-    validate_times(spec, field, causes);
     for (index, toleration) in spec.tolerations.iter().enumerate() {
         validate_toleration(toleration, &format!("{field}.tolerations[{index}]"), causes);
     }
     placement::validate(spec, field, causes);
     validate_gates(spec, field, causes);
-    validate_host(spec, field, causes);
-    security::validate(spec, field, causes);
+    if let Some(policy) = &spec.preemption_policy {
+        causes.one_of(format!("{field}.preemptionPolicy"), policy, PREEMPTION_POLICIES);
+    }
+    os::validate(spec, members, field, causes);
+    security::validate(spec, members, field, causes);
     sysctl::validate(spec, field, causes);
 }
 
-/// Scheduling gates and readiness gates.
+/// Returns the volumes without a mistake: as in Kubernetes, containers do not find the others.
+fn validate_volumes<'a>(spec: &'a PodSpec, field: &str, causes: &mut Causes) -> Volumes<'a> {
+    volume::validate(&spec.volumes, field, causes);
+    let index_of = |path: &str| path.strip_prefix(field)?.strip_prefix('[')?.split_once(']')?.0.parse::<usize>().ok();
+    let invalid: BTreeSet<usize> = causes.iter().filter_map(|cause| index_of(&cause.field)).collect();
+    let valid = spec.volumes.iter().enumerate().filter(|(index, _)| !invalid.contains(index));
+    valid.filter_map(|(_, volume)| Some((volume.name.as_str(), volume.volume_source.as_ref()?))).collect()
+}
+
+/// What a template may leave open.
+fn validate_volumes_of_pod(spec: &PodSpec, pod: &str, causes: &mut Causes) {
+    for (index, volume) in spec.volumes.iter().enumerate() {
+        let Some(source) = &volume.volume_source else { continue };
+        if source.image.as_ref().is_some_and(|image| image.reference.is_empty()) {
+            causes.required(format!("spec.volumes[{index}].image.reference"), "");
+        }
+        if source.ephemeral.is_some() && !pod.is_empty() && !volume.name.is_empty() {
+            let claim = format!("{pod}-{}", volume.name);
+            for problem in validate::dns_subdomain(&claim) {
+                let detail = format!("PVC name {claim:?}: {problem}");
+                causes.invalid(format!("spec.volumes[{index}].name"), &volume.name, detail);
+            }
+        }
+    }
+}
+
+/// Volumes that refer to what the pod has or lacks: the claims of its ephemeral volumes, its service account.
+fn validate_claims_in_volumes(spec: &PodSpec, pod: &str, causes: &mut Causes) {
+    let sources = || {
+        let volumes = spec.volumes.iter().enumerate();
+        volumes.filter_map(|(index, volume)| Some((index, &volume.name, volume.volume_source.as_ref()?)))
+    };
+    let ephemeral = sources().filter(|(.., source)| source.ephemeral.is_some());
+    let own_claims: BTreeSet<String> = ephemeral.map(|(_, name, _)| format!("{pod}-{name}")).collect();
+    for (index, _, source) in sources() {
+        if let Some(claim) = &source.persistent_volume_claim
+            && own_claims.contains(&claim.claim_name)
+        {
+            let detail = "must not reference a PVC that gets created for an ephemeral volume";
+            causes.invalid(format!("spec.volumes[{index}].persistentVolumeClaim.claimName"), &claim.claim_name, detail);
+        }
+        for (at, projection) in source.projected.iter().flat_map(|projected| &projected.sources).enumerate() {
+            if projection.service_account_token.is_some() && spec.service_account_name.is_empty() {
+                let field = format!("spec.volumes[{index}].projected.sources[{at}].serviceAccountToken");
+                causes.forbidden(field, "must not be specified when serviceAccountName is not set");
+            }
+        }
+    }
+}
+
 fn validate_gates(spec: &PodSpec, field: &str, causes: &mut Causes) {
     let mut names = BTreeSet::new();
     for (index, gate) in spec.scheduling_gates.iter().enumerate() {
@@ -84,98 +187,45 @@ fn validate_gates(spec: &PodSpec, field: &str, causes: &mut Causes) {
             causes.duplicate(field, &gate.name);
         }
     }
-    for (index, gate) in spec.readiness_gates.iter().enumerate() {
-        let problems = validate::qualified_name(&gate.condition_type);
-        causes.invalid_each(format!("{field}.readinessGates[{index}].conditionType"), &gate.condition_type, problems);
-    }
 }
 
-/// Host aliases, operating system, preemption policy, and user and group ids.
-fn validate_host(spec: &PodSpec, field: &str, causes: &mut Causes) {
-    for (index, alias) in spec.host_aliases.iter().enumerate() {
-        let field = format!("{field}.hostAliases[{index}]");
-        causes.invalid_each(format!("{field}.ip"), &alias.ip, validate::ip(&alias.ip));
-        for (at, name) in alias.hostnames.iter().enumerate() {
-            causes.invalid_each(format!("{field}.hostnames[{at}]"), name, validate::dns_subdomain(name));
-        }
-    }
-    if let Some(os) = &spec.os {
-        causes.one_of(format!("{field}.os.name"), &os.name, OPERATING_SYSTEMS);
-    }
-    if let Some(policy) = &spec.preemption_policy {
-        causes.one_of(format!("{field}.preemptionPolicy"), policy, PREEMPTION_POLICIES);
-    }
-    let context = spec.security_context.clone().unwrap_or_default();
-    for (name, id) in
-        [("runAsUser", context.run_as_user), ("runAsGroup", context.run_as_group), ("fsGroup", context.fs_group)]
-    {
-        container::validate_id(id, &format!("{field}.securityContext.{name}"), causes);
-    }
-    for (index, id) in context.supplemental_groups.iter().enumerate() {
-        container::validate_id(Some(*id), &format!("{field}.securityContext.supplementalGroups[{index}]"), causes);
-    }
-}
-
-fn validate_names(spec: &PodSpec, field: &str, causes: &mut Causes) {
-    for (key, value) in &spec.node_selector {
-        causes.invalid_each(format!("{field}.nodeSelector"), key, validate::qualified_name(key));
-        causes.invalid_each(format!("{field}.nodeSelector"), value, validate::label_value(value));
-    }
-    for (name, value, problems) in [
-        ("serviceAccountName", &spec.service_account_name, validate::dns_subdomain(&spec.service_account_name)),
-        ("nodeName", &spec.node_name, validate::dns_subdomain(&spec.node_name)),
-        ("hostname", &spec.hostname, validate::dns_label(&spec.hostname)),
-        ("subdomain", &spec.subdomain, validate::dns_label(&spec.subdomain)),
-        ("priorityClassName", &spec.priority_class_name, validate::dns_subdomain(&spec.priority_class_name)),
-    ] {
-        if !value.is_empty() {
-            causes.invalid_each(format!("{field}.{name}"), value, problems);
-        }
-    }
-    if !spec.node_name.is_empty() && !spec.scheduling_gates.is_empty() {
-        causes.forbidden(format!("{field}.nodeName"), "cannot be set until all schedulingGates have been cleared");
-    }
-}
-
-fn validate_times(spec: &PodSpec, field: &str, causes: &mut Causes) {
-    if let Some(seconds) = spec.active_deadline_seconds.filter(|seconds| !(1..=i64::from(i32::MAX)).contains(seconds)) {
-        let detail = "must be between 1 and 2147483647, inclusive";
-        causes.invalid_number(format!("{field}.activeDeadlineSeconds"), seconds, detail);
-    }
-    if let Some(seconds) = spec.termination_grace_period_seconds.filter(|seconds| *seconds < 0) {
-        let detail = "must be greater than or equal to 0";
-        causes.invalid_number(format!("{field}.terminationGracePeriodSeconds"), seconds, detail);
-    }
-}
-
+/// Follows `ValidateTolerations`, which blames the operator for a wrong value.
 pub(in crate::registry::kind) fn validate_toleration(toleration: &Toleration, field: &str, causes: &mut Causes) {
-    if toleration.key.is_empty() {
-        if toleration.operator != "Exists" {
-            let detail = "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
-            causes.invalid(format!("{field}.operator"), &toleration.operator, detail);
-        }
-    } else {
-        causes.invalid_each(format!("{field}.key"), &toleration.key, validate::qualified_name(&toleration.key));
+    let Toleration { key, operator, value, effect, toleration_seconds } = toleration;
+    let at_operator = format!("{field}.operator");
+    if !key.is_empty() {
+        causes.invalid_each(format!("{field}.key"), key, validate::qualified_name(key));
+    } else if operator != "Exists" {
+        let detail = "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
+        causes.invalid(&at_operator, operator, detail);
     }
-    match toleration.operator.as_str() {
-        "" | "Equal" => {
-            causes.invalid_each(format!("{field}.value"), &toleration.value, validate::label_value(&toleration.value));
-        }
-        "Exists" if !toleration.value.is_empty() => {
-            causes.invalid(
-                format!("{field}.value"),
-                &toleration.value,
-                "value must be empty when `operator` is 'Exists'",
-            );
-        }
-        "Exists" => {}
-        other => causes.not_supported(format!("{field}.operator"), other, &["Equal", "Exists"]),
+    if toleration_seconds.is_some() && effect != "NoExecute" {
+        causes.invalid(format!("{field}.effect"), effect, "effect must be 'NoExecute' when `tolerationSeconds` is set");
     }
-    if !toleration.effect.is_empty() {
-        causes.one_of(format!("{field}.effect"), &toleration.effect, EFFECTS);
+    match operator.as_str() {
+        "" | "Equal" => causes.invalid_each(at_operator, value, validate::label_value(value)),
+        "Exists" if value.is_empty() => {}
+        "Exists" => causes.invalid(at_operator, value, "value must be empty when `operator` is 'Exists'"),
+        other => causes.not_supported(at_operator, other, &["Equal", "Exists"]),
     }
-    if toleration.toleration_seconds.is_some() && toleration.effect != "NoExecute" {
-        let detail = "effect must be 'NoExecute' when `tolerationSeconds` is set";
-        causes.invalid(format!("{field}.effect"), &toleration.effect, detail);
+    if !effect.is_empty() {
+        causes.one_of(format!("{field}.effect"), effect, EFFECTS);
+    }
+}
+
+/// Unlike [`Causes::one_of`], this calls an empty value unsupported too.
+pub(super) fn validate_supported(value: &str, supported: &[&str], field: impl std::fmt::Display, causes: &mut Causes) {
+    if !supported.contains(&value) {
+        causes.not_supported(field, value, supported);
+    }
+}
+
+/// A path that stays below its directory. Follows `validateLocalDescendingPath`.
+pub(super) fn validate_descending(path: &str, field: &str, causes: &mut Causes) {
+    if path.starts_with('/') {
+        causes.invalid(field, path, "must be a relative path");
+    }
+    if path.split('/').any(|step| step == "..") {
+        causes.invalid(field, path, "must not contain '..'");
     }
 }

@@ -3,27 +3,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::validate;
-use prost::{
-    Message,
-    encoding::{DecodeContext, decode_key, skip_field},
-};
+use prost::Message;
 use proto::{
     k8s::core::v1::{
-        Container, CsiVolumeSource, DownwardApiVolumeFile, LocalObjectReference, ProjectedVolumeSource, Volume,
-        VolumeProjection, VolumeSource,
+        CsiVolumeSource, DownwardApiVolumeFile, LocalObjectReference, ProjectedVolumeSource, Volume, VolumeProjection,
+        VolumeSource,
     },
     quantity,
 };
 
-use super::container::{validate_field, validate_resource};
-pub(in crate::registry::kind) use crate::registry::kind::persistentvolume::source::validate_nfs;
+use super::env::{validate_field, validate_resource};
 use crate::registry::{
     Causes,
     field_rules::unreserved_path,
     kind::{
         persistentvolume::{
             cloud,
-            source::{is_below, require_one, sources, validate_token_seconds},
+            source::{is_below, require_one, sources, validate_nfs, validate_token_seconds},
         },
         persistentvolumeclaim::{validate_claim_spec, validate_template_metadata},
     },
@@ -41,8 +37,7 @@ const SOURCES: &[&str] = &[
 const FILE_FIELDS: &[&str] =
     &["metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid"];
 
-/// Validates the volumes, and returns their names.
-pub(super) fn validate<'a>(volumes: &'a [Volume], field: &str, causes: &mut Causes) -> BTreeSet<&'a str> {
+pub(super) fn validate(volumes: &[Volume], field: &str, causes: &mut Causes) {
     let (mut names, none) = (BTreeMap::<&str, String>::new(), VolumeSource::default());
     for (index, volume) in volumes.iter().enumerate() {
         let field = format!("{field}[{index}]");
@@ -60,7 +55,6 @@ pub(super) fn validate<'a>(volumes: &'a [Volume], field: &str, causes: &mut Caus
             names.insert(&volume.name, field);
         }
     }
-    names.into_keys().collect()
 }
 
 fn validate_source(source: &VolumeSource, field: &str, causes: &mut Causes) {
@@ -152,13 +146,7 @@ fn validate_files(files: &[DownwardApiVolumeFile], field: &str, causes: &mut Cau
                     );
                 }
             }
-            (None, Some(reference)) => {
-                let field = format!("{field}.resourceFieldRef");
-                if reference.container_name.is_empty() {
-                    causes.required(format!("{field}.containerName"), "");
-                }
-                validate_resource(reference, &field, causes);
-            }
+            (None, Some(reference)) => validate_resource(reference, true, &format!("{field}.resourceFieldRef"), causes),
             (None, None) => causes.required(field, "one of fieldRef and resourceFieldRef is required"),
         }
     }
@@ -168,47 +156,4 @@ fn require_name(reference: Option<&LocalObjectReference>, field: &str, causes: &
     if reference.is_none_or(|reference| reference.name.is_empty()) {
         causes.required(format!("{field}.name"), "");
     }
-}
-
-/// Variables come only from files in emptyDirs.
-pub(super) fn validate_env_files(container: &Container, volumes: &[Volume], field: &str, causes: &mut Causes) {
-    for (index, variable) in container.env.iter().enumerate() {
-        let Some(file) = variable.value_from.as_ref().and_then(|from| from.file_key_ref.as_ref()) else { continue };
-        let field = format!("{field}.env[{index}].valueFrom.fileKeyRef");
-        validate_path(file.path.trim_start_matches('/'), &format!("{field}.path"), causes);
-        let (field, name) = (format!("{field}.volumeName"), &file.volume_name);
-        match volumes.iter().find(|volume| volume.name == *name).map(|volume| &volume.volume_source) {
-            None => causes.not_found(field, name),
-            Some(Some(VolumeSource { empty_dir: Some(_), .. })) => {}
-            Some(_) => causes.invalid(field, name, "referenced volume must be of type emptyDir"),
-        }
-    }
-}
-
-fn validate_path(path: &str, field: &str, causes: &mut Causes) {
-    if path.is_empty() {
-        causes.required(field, "");
-    } else if path.starts_with('/') {
-        causes.invalid(field, path, "must be a relative path");
-    } else if has_parent_reference(path) {
-        causes.invalid(field, path, "must not contain '..'");
-    }
-}
-
-pub(in crate::registry::kind) fn has_parent_reference(path: &str) -> bool {
-    path.split('/').any(|part| part == "..")
-}
-
-/// The number of fields that are set in an encoded message.
-pub(in crate::registry::kind) fn fields_set(message: &[u8]) -> usize {
-    let mut rest = message;
-    let mut numbers = BTreeSet::new();
-    while !rest.is_empty() {
-        let Ok((number, wire_type)) = decode_key(&mut rest) else { break };
-        numbers.insert(number);
-        if skip_field(wire_type, number, &mut rest, DecodeContext::default()).is_err() {
-            break;
-        }
-    }
-    numbers.len()
 }

@@ -23,7 +23,6 @@ pub use filter::Filter;
 pub use kind::Settings;
 pub(crate) use kind::{
     certificate_request::{approve, complete_status},
-    custom_resource,
     priorityclass::SYSTEM_CLASSES,
     service::cluster_addresses,
     validate_pod_annotations,

@@ -4,15 +4,9 @@
 
 use std::{collections::HashMap, sync::LazyLock};
 
-use prost::Message;
-use proto::{
-    Kind,
-    codec::{Cardinality, Field, FieldType, MessageId, ResourceInfo, proto_to_value, schema},
-    k8s::apiextensions::v1::CustomResourceDefinition,
-};
+use proto::codec::{Cardinality, Field, FieldType, MessageId, ResourceInfo, proto_to_value, schema};
 use serde_json::Value;
 
-use super::custom_resource;
 use crate::{
     api::{RequestContext, StoredObject, Target},
     storage::protobuf_field,
@@ -21,7 +15,6 @@ use crate::{
 /// Ignored fields of other resources: group, resource, path, effect. `[]` means each element, `=` requires a value.
 const FIELDS: &[(&str, &str, &str, &str)] = &[
     ("", "persistentvolumes", "spec.persistentVolumeReclaimPolicy=Recycle", "is not done: delete the data by hand"),
-    ("", "services", "spec.trafficDistribution", "is ignored"),
     (
         "resource.k8s.io",
         "deviceclasses",
@@ -34,7 +27,6 @@ const FIELDS: &[(&str, &str, &str, &str)] = &[
 /// Ignored fields of a pod's spec, or of a workload's pod template.
 const POD_FIELDS: &[(&str, &str)] = &[
     ("hostUsers=false", "is refused by nodes: Docker has no user namespaces for single pods"),
-    ("schedulingGroup", "is refused in pods: there are no PodGroups"),
     ("securityContext.windowsOptions", WINDOWS_ONLY),
     ("containers[].securityContext.windowsOptions", WINDOWS_ONLY),
     ("initContainers[].securityContext.windowsOptions", WINDOWS_ONLY),
@@ -111,11 +103,6 @@ pub(crate) fn of_write(context: &RequestContext, target: &Target<'_>, written: &
     let is_component = context.user.starts_with("system:") && !context.user.starts_with("system:serviceaccount:");
     if is_component || !matches!(target.subresource, "" | "scale") {
         return Vec::new();
-    }
-    if written.gvk.arm == <CustomResourceDefinition as Kind>::ARM {
-        let definition = CustomResourceDefinition::decode(&*written.raw);
-        let warnings = definition.map(|definition| custom_resource::warnings(&definition)).unwrap_or_default();
-        return warnings.into_iter().take(WARNINGS_MAX).collect();
     }
     let Some(rules) = RULES.get(&target.resource.arm).filter(|_| target.subresource.is_empty()) else {
         return Vec::new();

@@ -2,6 +2,7 @@
 
 use model::validate;
 use proto::k8s::apiextensions::v1::{CustomResourceConversion, WebhookConversion};
+use rustls::pki_types::{CertificateDer, pem::PemObject};
 use serde_json::json;
 
 use super::super::webhook::{self, ServiceAddress};
@@ -50,5 +51,24 @@ pub(super) fn validate(conversion: &CustomResourceConversion, causes: &mut Cause
     } else if !versions.iter().any(|version| REVIEW_VERSIONS.contains(&version.as_str())) {
         let detail = format!("must include at least one of {}", REVIEW_VERSIONS.join(", "));
         causes.invalid_json(format!("{field}.conversionReviewVersions"), json!(versions), detail);
+    }
+}
+
+/// The certificate authorities of an established definition may be replaced by usable ones only. A new definition may have a
+/// placeholder, for an injector to fill. Follows `allowInvalidCABundle`.
+pub(super) fn validate_bundle(
+    new: Option<&CustomResourceConversion>,
+    old: Option<&CustomResourceConversion>,
+    causes: &mut Causes,
+) {
+    let is_usable = |conversion: Option<&CustomResourceConversion>| {
+        let config = conversion.and_then(|conversion| conversion.webhook.as_ref()?.client_config.as_ref());
+        let bundle = config.map_or(&[][..], |config| &config.ca_bundle);
+        let is_certificate = |der: CertificateDer<'_>| x509_parser::parse_x509_certificate(&der).is_ok();
+        bundle.is_empty() || CertificateDer::pem_slice_iter(bundle).flatten().any(is_certificate)
+    };
+    if is_usable(old) && !is_usable(new) {
+        let detail = "unable to load root certificates: unable to parse bytes as PEM block";
+        causes.inconsistent("spec.conversion.webhookClientConfig.caBundle", detail);
     }
 }

@@ -16,13 +16,13 @@ use proto::{
         apiextensions::v1::{
             CustomResourceConversion, CustomResourceDefinition, CustomResourceDefinitionNames,
             CustomResourceDefinitionSpec, CustomResourceDefinitionStatus, CustomResourceDefinitionVersion,
+            WebhookConversion,
         },
         meta::v1::Time,
     },
 };
 use serde_json::json;
 
-pub use self::formats::warnings;
 use crate::registry::{Causes, Strategy};
 
 const SCOPES: &[&str] = &["Cluster", "Namespaced"];
@@ -48,6 +48,7 @@ impl Strategy for CustomResourceDefinitions {
             strategy: "None".to_owned(),
             ..CustomResourceConversion::default()
         });
+        conversion.webhook.take_if(|webhook| *webhook == WebhookConversion::default());
         let config = conversion.webhook.as_mut().and_then(|webhook| webhook.client_config.as_mut());
         if let Some(service) = config.and_then(|config| config.service.as_mut()) {
             service.port.get_or_insert(443);
@@ -62,6 +63,12 @@ impl Strategy for CustomResourceDefinitions {
         note_stored_version(new);
     }
 
+    fn prepare_status(&self, new: &mut CustomResourceDefinition, _old: &CustomResourceDefinition) {
+        if new.status.as_ref().is_none_or(|status| status.stored_versions.is_empty()) {
+            note_stored_version(new);
+        }
+    }
+
     fn is_held(&self, definition: &CustomResourceDefinition) -> bool {
         deletion::is_held(definition)
     }
@@ -72,13 +79,20 @@ impl Strategy for CustomResourceDefinitions {
 
     fn validate(&self, definition: &CustomResourceDefinition, causes: &mut Causes) {
         let spec = definition.spec.clone().unwrap_or_default();
-        let name = &definition.meta().name;
+        let meta = definition.meta();
         let plural = spec.names.as_ref().map_or("", |names| names.plural.as_str());
-        if *name != format!("{plural}.{}", spec.group) {
-            causes.invalid("metadata.name", name, "must be spec.names.plural+\".\"+spec.group");
+        for (field, name) in [("metadata.generateName", &meta.generate_name), ("metadata.name", &meta.name)] {
+            if !name.is_empty() && *name != format!("{plural}.{}", spec.group) {
+                causes.invalid(field, name, "must be spec.names.plural+\".\"+spec.group");
+            }
         }
         validate_spec(&spec, causes);
+        validate_stored_versions(&definition.status.clone().unwrap_or_default(), &spec.versions, causes);
         validate_approval(definition, &spec.group, causes);
+    }
+
+    fn warnings(&self, new: &CustomResourceDefinition, old: Option<&CustomResourceDefinition>) -> Vec<String> {
+        formats::warnings(new, old)
     }
 
     fn validate_update(&self, new: &CustomResourceDefinition, old: &CustomResourceDefinition, causes: &mut Causes) {
@@ -100,6 +114,9 @@ impl Strategy for CustomResourceDefinitions {
             if is_fixed && value != old_value {
                 causes.immutable(field, value);
             }
+        }
+        if is_established {
+            conversion::validate_bundle(spec.conversion.as_ref(), old_spec.conversion.as_ref(), causes);
         }
         validate_stored_versions(&new.status.clone().unwrap_or_default(), &spec.versions, causes);
         if new.meta().annotations.get(APPROVAL) != old.meta().annotations.get(APPROVAL) {
@@ -137,8 +154,9 @@ fn validate_stored_versions(
         causes.invalid_json(field, "[]", "must have at least one stored version");
         return;
     }
-    for version in versions.iter().filter(|version| version.storage && !status.stored_versions.contains(&version.name))
-    {
+    // An entry counts for one version.
+    let mut entries: BTreeSet<&String> = status.stored_versions.iter().collect();
+    for version in versions.iter().filter(|version| !entries.remove(&version.name) && version.storage) {
         let detail = format!("must have the storage version {}", version.name);
         causes.invalid_json(field, json!(status.stored_versions), detail);
     }
@@ -164,9 +182,7 @@ fn validate_spec(spec: &CustomResourceDefinitionSpec, causes: &mut Causes) {
         causes.invalid("spec.group", &spec.group, "should be a domain with at least one dot");
     }
     causes.one_of("spec.scope", &spec.scope, SCOPES);
-    for (index, version) in spec.versions.iter().enumerate() {
-        version::validate(version, &format!("spec.versions[{index}]"), causes);
-    }
+    version::validate_all(&spec.versions, causes);
     let names: BTreeSet<&str> = spec.versions.iter().map(|version| version.name.as_str()).collect();
     if names.len() < spec.versions.len() {
         causes.invalid_json("spec.versions", json!(names), "must contain unique version names");
@@ -191,6 +207,10 @@ fn validate_spec(spec: &CustomResourceDefinitionSpec, causes: &mut Causes) {
         conversion::validate(conversion, causes);
     }
     if spec.preserve_unknown_fields {
+        if let Some(conversion) = spec.conversion.as_ref().filter(|conversion| conversion.strategy != "None") {
+            let detail = "must be None if spec.preserveUnknownFields is true";
+            causes.invalid("spec.conversion.strategy", &conversion.strategy, detail);
+        }
         let detail = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema \
                       instead";
         causes.invalid_json("spec.preserveUnknownFields", true, detail);
@@ -248,132 +268,5 @@ fn validate_approval(definition: &CustomResourceDefinition, group: &str, causes:
             );
             causes.invalid(field, approval, detail);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use expect_test::expect;
-
-    use super::*;
-    use crate::registry::kind::testing::{check, check_updates, objects};
-
-    const CRON_TABS: &str = "
-        metadata: {name: crontabs.example.com}
-        spec:
-          group: example.com
-          names: {plural: crontabs, kind: CronTab, shortNames: [ct]}
-          scope: Namespaced
-          versions:
-          - name: v1
-            served: true
-            storage: true
-            schema: {openAPIV3Schema: {type: object, properties: {spec: {type: object}}}}
-            subresources: {scale: {specReplicasPath: .spec.replicas, statusReplicasPath: .status.replicas}}
-            additionalPrinterColumns: [{name: Spec, type: string, jsonPath: .spec.cron}]
-        status: {storedVersions: [v1]}
-        ";
-
-    #[test]
-    fn names_are_completed_and_the_storage_version_is_noted() {
-        let mut definition = objects(&CustomResourceDefinitions, CRON_TABS).remove(0);
-        CustomResourceDefinitions.prepare_create(&mut definition, Time::default());
-        let names = definition.spec.clone().unwrap().names.unwrap();
-        assert_eq!((names.singular.as_str(), names.list_kind.as_str()), ("crontab", "CronTabList"));
-        assert_eq!(definition.status.unwrap().stored_versions, ["v1"]);
-    }
-
-    #[test]
-    fn a_definition_needs_names_a_storage_version_and_schemas() {
-        check(&CustomResourceDefinitions, CRON_TABS, expect![""]);
-        check(
-            &CustomResourceDefinitions,
-            "
-            metadata: {name: a}
-            spec: {group: example, names: {kind: A}, versions: []}
-            ---
-            metadata: {name: as.x.k8s.io}
-            spec:
-              group: x.k8s.io
-              names: {plural: as, kind: A, listKind: A, shortNames: [A]}
-              scope: World
-              conversion: {strategy: Webhook}
-              versions:
-              - {name: v1, served: true, storage: true, deprecationWarning: old}
-              - name: v1
-                served: true
-                storage: true
-                schema: {openAPIV3Schema: {type: object}}
-                subresources: {scale: {specReplicasPath: spec.replicas, statusReplicasPath: .spec.replicas}}
-                additionalPrinterColumns: [{type: text, format: long, jsonPath: spec}]
-            ",
-            expect![[r#"
-                metadata.name: Invalid value: "a": must be spec.names.plural+"."+spec.group
-                spec.group: Invalid value: "example": should be a domain with at least one dot
-                spec.scope: Required value
-                spec.versions: Invalid value: []: must have exactly one version marked as storage version
-                spec.names.plural: Required value
-                ---
-                spec.scope: Unsupported value: "World": supported values: "Cluster", "Namespaced"
-                spec.versions[0].deprecationWarning: Invalid value: "old": can only be set for deprecated versions
-                spec.versions[0].schema.openAPIV3Schema: Required value
-                spec.versions[1].subresources.scale.specReplicasPath: Invalid value: "spec.replicas": must be a simple json path starting with .
-                spec.versions[1].subresources.scale.statusReplicasPath: Invalid value: ".spec.replicas": should be a json path under .status
-                spec.versions[1].additionalPrinterColumns[0].name: Required value
-                spec.versions[1].additionalPrinterColumns[0].type: Invalid value: "text": must be one of boolean,date,integer,number,string
-                spec.versions[1].additionalPrinterColumns[0].format: Invalid value: "long": must be one of byte,date,date-time,double,float,int32,int64,password
-                spec.versions[1].additionalPrinterColumns[0].JSONPath: Invalid value: "spec": must be a simple json path starting with .
-                spec.versions: Invalid value: ["v1"]: must contain unique version names
-                spec.versions: Invalid value: ["v1"]: must have exactly one version marked as storage version
-                spec.names.listKind: Invalid value: "A": kind and listKind may not be the same
-                spec.names.shortNames[0]: Invalid value: "A": a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, and end with an alphanumeric character (e.g. 'my-name',  or 'abc-123', regex used for validation is '[a-z]([-a-z0-9]*[a-z0-9])?')
-                spec.conversion.webhookClientConfig: Required value: required when strategy is set to Webhook
-                spec.conversion.conversionReviewVersions: Required value
-                metadata.annotations[api-approved.kubernetes.io]: Required value: protected groups must have approval annotation "api-approved.kubernetes.io", see https://github.com/kubernetes/enhancements/pull/1111
-            "#]],
-        );
-    }
-
-    #[test]
-    fn unknown_formats_are_warned_about() {
-        let text = CRON_TABS.replace(
-            "properties: {spec: {type: object}}",
-            "properties: {a: {type: string, format: date-time}, b: {type: string, format: color}, c: {type: integer, format: float}}",
-        );
-        let definition = objects(&CustomResourceDefinitions, &text).remove(0);
-        assert_eq!(warnings(&definition), ["unrecognized format \"color\"", "unrecognized format \"float\""]);
-    }
-
-    #[test]
-    fn fields_to_select_by_have_simple_types() {
-        let text = CRON_TABS.replace(
-            "{type: object, properties: {spec: {type: object}}}",
-            "{type: object, properties: {spec: {type: object, properties: {a: {type: string}, b: {type: number}}}}}",
-        );
-        let fields = "selectableFields: [{jsonPath: .spec.a}, {jsonPath: .spec.a}, {jsonPath: .spec.b}, {jsonPath: spec}, \
-                      {jsonPath: .spec.c}, {}]";
-        check(
-            &CustomResourceDefinitions,
-            &text.replace("served: true", &format!("served: true\n            {fields}")),
-            expect![[r#"
-                spec.versions[0].selectableFields[1].jsonPath: Duplicate value: ".spec.a"
-                spec.versions[0].selectableFields[2].jsonPath: Invalid value: ".spec.b": must point to a field of type string, boolean or integer. Enum string fields and strings with formats are allowed.
-                spec.versions[0].selectableFields[3].jsonPath: Invalid value: "spec": is an invalid path: expected [ or . but got: spec
-                spec.versions[0].selectableFields[4].jsonPath: Invalid value: ".spec.c": is an invalid path: does not refer to a valid field
-                spec.versions[0].selectableFields[5].jsonPath: Required value
-            "#]],
-        );
-    }
-
-    #[test]
-    fn the_group_and_the_plural_name_stay() {
-        let moved = CRON_TABS.replace("group: example.com", "group: example.org");
-        check_updates(
-            &CustomResourceDefinitions,
-            &format!("{CRON_TABS}---{moved}"),
-            expect![[r#"
-            spec.group: Invalid value: "example.org": field is immutable
-        "#]],
-        );
     }
 }

@@ -1,6 +1,6 @@
 //! Schemas of custom resources: what OpenAPI and Kubernetes' extensions allow, part by part.
 
-use expressions::rules::check_rules;
+use expressions::rules::{check_defaults, check_rules};
 use model::structural::Structural;
 use proto::k8s::apiextensions::v1::JsonSchemaProps;
 use serde_json::json;
@@ -25,7 +25,8 @@ struct SchemaContext<'a> {
     forbids_default: Option<&'a str>,
 }
 
-/// Validates a whole schema. `has_status`: the status is a subresource.
+/// Validates a whole schema. `has_status`: the status is a subresource. Follows `validateCustomResourceDefinitionValidation`:
+/// structure, defaults and rules are each checked only if what comes before them is right.
 pub(super) fn validate(schema: &JsonSchemaProps, has_status: bool, field: &str, causes: &mut Causes) {
     if has_status {
         validate_root_fields(schema, field, causes);
@@ -33,52 +34,80 @@ pub(super) fn validate(schema: &JsonSchemaProps, has_status: bool, field: &str, 
     if schema.nullable {
         causes.forbidden(format!("{field}.nullable"), "nullable cannot be true at the root");
     }
-    let mut found = Causes::default();
-    structure::validate(schema, field, &mut found);
-    validate_part(schema, SchemaContext { is_root: true, ..SchemaContext::default() }, field, &mut found);
-    if found.is_empty() {
-        match Structural::compile(schema) {
-            Ok(structural) => {
-                found.extend(structural.validate_defaults(field).into_iter().map(Into::into));
+    let (mut found, mut of_parts) = (Causes::default(), Causes::default());
+    validate_part(schema, SchemaContext { is_root: true, ..SchemaContext::default() }, field, &mut of_parts);
+    match Structural::compile(schema) {
+        Ok(_) if parts(schema).any(|part| part.x_kubernetes_preserve_unknown_fields == Some(false)) => {}
+        Ok(structural) => {
+            structure::validate(schema, field, &mut found);
+            for check in [Structural::validate_defaults, check_defaults] {
                 if found.is_empty() {
-                    found.extend(check_rules(&structural, field).into_iter().map(Into::into));
+                    found.extend(check(&structural, field).into_iter().map(Into::into));
                 }
             }
-            Err(violations) => found.extend(violations.into_iter().map(|mut violation| {
-                violation.field = format!("{field}.{}", violation.field);
-                violation.into()
-            })),
+            if found.is_empty() && of_parts.is_empty() {
+                found.extend(check_rules(&structural, field).into_iter().map(Into::into));
+            }
+        }
+        Err(violations) => {
+            for violation in violations.iter().filter(|_| of_parts.is_empty()) {
+                found.invalid(field, "", format!("OpenAPIV3Schema {}: {}", violation.field, violation.message));
+            }
         }
     }
-    causes.extend(found.into_causes());
+    causes.extend(found.into_causes().into_iter().chain(of_parts.into_causes()));
+}
+
+/// A schema and all schemas within it.
+pub(super) fn parts(root: &JsonSchemaProps) -> impl Iterator<Item = &JsonSchemaProps> {
+    let mut open = vec![root];
+    std::iter::from_fn(move || {
+        let schema = open.pop()?;
+        open.extend(schema.properties.values().chain(&schema.all_of).chain(&schema.any_of).chain(&schema.one_of));
+        open.extend(schema.items.as_ref().and_then(|items| items.schema.as_deref()));
+        open.extend(schema.additional_properties.as_ref().and_then(|additional| additional.schema.as_deref()));
+        open.extend(schema.not.as_deref());
+        Some(schema)
+    })
 }
 
 fn validate_root_fields(schema: &JsonSchemaProps, field: &str, causes: &mut Causes) {
     if !matches!(schema.r#type.as_str(), "" | "object") {
         let detail =
             "only \"object\" is allowed as the type at the root of the schema if the status subresource is enabled";
-        causes.invalid(format!("{field}.type"), &schema.r#type, detail);
+        return causes.invalid(format!("{field}.type"), &schema.r#type, detail);
     }
-    let allowed = JsonSchemaProps {
-        default: None,
-        r#enum: Vec::new(),
-        max_properties: None,
-        min_properties: None,
-        all_of: Vec::new(),
-        any_of: Vec::new(),
-        one_of: Vec::new(),
-        not: None,
-        x_kubernetes_embedded_resource: false,
-        x_kubernetes_int_or_string: false,
-        x_kubernetes_map_type: None,
-        ..schema.clone()
-    };
-    if allowed != *schema {
+    let forbidden = [
+        schema.nullable,
+        schema.default.is_some(),
+        !schema.r#enum.is_empty(),
+        schema.max_properties.is_some() || schema.min_properties.is_some(),
+        !(schema.all_of.is_empty() && schema.any_of.is_empty() && schema.one_of.is_empty() && schema.not.is_none()),
+        schema.additional_properties.is_some(),
+        schema.x_kubernetes_embedded_resource || schema.x_kubernetes_int_or_string,
+        schema.x_kubernetes_list_type.is_some() || schema.x_kubernetes_map_type.is_some(),
+        !schema.x_kubernetes_list_map_keys.is_empty(),
+        !schema.schema.is_empty() || unsupported(schema).next().is_some(),
+    ];
+    if forbidden.contains(&true) {
         let detail = format!(
             "only {ROOT_FIELDS} fields are allowed at the root of the schema if the status subresource is enabled"
         );
         causes.inconsistent(field, detail);
     }
+}
+
+/// The keywords of JSON Schema in a schema that Kubernetes does not have.
+fn unsupported(schema: &JsonSchemaProps) -> impl Iterator<Item = &'static str> {
+    let keywords = [
+        ("id", !schema.id.is_empty()),
+        ("additionalItems", schema.additional_items.is_some()),
+        ("patternProperties", !schema.pattern_properties.is_empty()),
+        ("definitions", !schema.definitions.is_empty()),
+        ("dependencies", !schema.dependencies.is_empty()),
+        ("$ref", schema.r#ref.is_some()),
+    ];
+    keywords.into_iter().filter_map(|(name, is_set)| is_set.then_some(name))
 }
 
 fn validate_part(schema: &JsonSchemaProps, place: SchemaContext<'_>, field: &str, causes: &mut Causes) {
@@ -126,18 +155,8 @@ fn validate_supported(schema: &JsonSchemaProps, place: SchemaContext<'_>, field:
     if !schema.r#type.is_empty() && !TYPES.contains(&schema.r#type.as_str()) {
         causes.not_supported(format!("{field}.type"), &schema.r#type, TYPES);
     }
-    for (name, is_set) in [
-        ("id", !schema.id.is_empty()),
-        ("$schema", !schema.schema.is_empty()),
-        ("additionalItems", schema.additional_items.is_some()),
-        ("patternProperties", !schema.pattern_properties.is_empty()),
-        ("definitions", !schema.definitions.is_empty()),
-        ("dependencies", !schema.dependencies.is_empty()),
-        ("$ref", schema.r#ref.is_some()),
-    ] {
-        if is_set {
-            causes.forbidden(format!("{field}.{name}"), format!("{name} is not supported"));
-        }
+    for name in unsupported(schema) {
+        causes.forbidden(format!("{field}.{name}"), format!("{name} is not supported"));
     }
     if schema.r#type == "null" {
         let detail = "type cannot be set to null, use nullable as an alternative";
@@ -317,7 +336,6 @@ mod tests {
         check(
             "{type: object, $ref: x, uniqueItems: true, properties: {a: {type: object, anyOf: [{type: object}]}}}",
             expect![[r#"
-                schema.properties[a].anyOf[0].type: Forbidden: must be empty to be structural
                 schema.$ref: Forbidden: $ref is not supported
                 schema.uniqueItems: Forbidden: uniqueItems cannot be set to true since the runtime complexity becomes quadratic
             "#]],

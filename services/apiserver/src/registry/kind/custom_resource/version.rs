@@ -1,4 +1,4 @@
-//! One version of a custom resource: its schema, subresources, columns and selectable fields.
+//! The versions of a custom resource: their schemas, subresources, columns and selectable fields.
 
 use std::collections::BTreeSet;
 
@@ -18,8 +18,61 @@ const COLUMN_FORMATS: &[&str] = &["byte", "date", "date-time", "double", "float"
 const WARNING_BYTES_MAX: usize = 256;
 const SELECTABLE_FIELDS_MAX: usize = 8;
 
-/// Validates a version. `field` is its place in the definition.
-pub(super) fn validate(version: &CustomResourceDefinitionVersion, field: &str, causes: &mut Causes) {
+/// Validates the versions of a definition.
+///
+/// A part that is the same in all versions is checked once, and blamed directly below `spec`, where `v1beta1` had it. Follows
+/// `Convert_v1_CustomResourceDefinitionSpec_To_apiextensions_CustomResourceDefinitionSpec`.
+pub(super) fn validate_all(versions: &[CustomResourceDefinitionVersion], causes: &mut Causes) {
+    let Some(first) = versions.first() else { return };
+    let shares_schema = versions.iter().all(|version| version.schema == first.schema);
+    let shares_subresources = versions.iter().all(|version| version.subresources == first.subresources);
+    let shares_columns =
+        versions.iter().all(|version| version.additional_printer_columns == first.additional_printer_columns);
+    let shares_selectable =
+        shares_schema && versions.iter().all(|version| version.selectable_fields == first.selectable_fields);
+    let has_status = |version: &CustomResourceDefinitionVersion| {
+        version.subresources.as_ref().is_some_and(|subresources| subresources.status.is_some())
+    };
+    for (index, version) in versions.iter().enumerate() {
+        let own = format!("spec.versions[{index}]");
+        let parent = |is_shared: bool| if is_shared { (index == 0).then_some("spec") } else { Some(own.as_str()) };
+        validate_name_and_warning(version, &own, causes);
+        let root = version.schema.as_ref().and_then(|validation| validation.open_apiv3_schema.as_ref());
+        match root {
+            None => causes.required(format!("{own}.schema.openAPIV3Schema"), ""),
+            Some(root) if !shares_schema => {
+                schema::validate(root, has_status(version), &format!("{own}.schema.openAPIV3Schema"), causes);
+            }
+            Some(root) if index == 0 => {
+                schema::validate(root, versions.iter().any(has_status), "spec.validation.openAPIV3Schema", causes);
+            }
+            Some(_) => {}
+        }
+        if let Some(parent) = parent(shares_selectable).filter(|_| !version.selectable_fields.is_empty()) {
+            let field = format!("{parent}.selectableFields");
+            match root.map(Structural::compile) {
+                None => causes.invalid(field, "", "may only be set when validations.schema is included"),
+                Some(Ok(root)) => validate_selectable(&version.selectable_fields, &root, &field, causes),
+                Some(Err(_)) => {}
+            }
+        }
+        let scale = version.subresources.as_ref().and_then(|subresources| subresources.scale.as_ref());
+        if let (Some(parent), Some(scale)) = (parent(shares_subresources), scale) {
+            validate_scale(scale, &format!("{parent}.subresources.scale"), causes);
+        }
+        if let Some(parent) = parent(shares_columns) {
+            for (index, column) in version.additional_printer_columns.iter().enumerate() {
+                validate_column(column, &format!("{parent}.additionalPrinterColumns[{index}]"), causes);
+            }
+        }
+    }
+    let problems = validate::dns1035_label(&first.name);
+    if !first.name.is_empty() && !problems.is_empty() {
+        causes.invalid("spec.version", &first.name, problems.join(","));
+    }
+}
+
+fn validate_name_and_warning(version: &CustomResourceDefinitionVersion, field: &str, causes: &mut Causes) {
     let problems = validate::dns1035_label(&version.name);
     if !problems.is_empty() {
         causes.invalid(format!("{field}.name"), &version.name, problems.join(","));
@@ -37,23 +90,6 @@ pub(super) fn validate(version: &CustomResourceDefinitionVersion, field: &str, c
                 format!("must only contain printable UTF-8 characters; non-printable character found at index {at}");
             causes.invalid(&field, warning, detail);
         }
-    }
-    let schema = format!("{field}.schema.openAPIV3Schema");
-    let subresources = version.subresources.clone().unwrap_or_default();
-    match version.schema.as_ref().and_then(|validation| validation.open_apiv3_schema.as_ref()) {
-        Some(root) => {
-            schema::validate(root, subresources.status.is_some(), &schema, causes);
-            if let (false, Ok(root)) = (version.selectable_fields.is_empty(), Structural::compile(root)) {
-                validate_selectable(&version.selectable_fields, &root, &format!("{field}.selectableFields"), causes);
-            }
-        }
-        None => causes.required(schema, ""),
-    }
-    if let Some(scale) = &subresources.scale {
-        validate_scale(scale, &format!("{field}.subresources.scale"), causes);
-    }
-    for (index, column) in version.additional_printer_columns.iter().enumerate() {
-        validate_column(column, &format!("{field}.additionalPrinterColumns[{index}]"), causes);
     }
 }
 

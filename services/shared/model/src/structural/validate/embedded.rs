@@ -40,7 +40,7 @@ pub(super) fn validate(schema: &Structural, value: &Value, path: &Path<'_>, foun
     }
 }
 
-fn validate_object(fields: &Map<String, Value>, path: &Path<'_>, found: &mut Vec<Violation>) {
+pub(super) fn validate_object(fields: &Map<String, Value>, path: &Path<'_>, found: &mut Vec<Violation>) {
     for name in ["apiVersion", "kind"] {
         let field = path.field(name).to_string();
         let problems = match fields.get(name) {

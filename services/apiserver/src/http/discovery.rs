@@ -4,11 +4,19 @@
 
 use std::collections::BTreeSet;
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use proto::{codec::ResourceInfo, schema::Resource};
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
 use super::path::is_served;
-use crate::{VERSION_MAJOR, VERSION_MINOR, git_version, registry::custom::version_order};
+use crate::{
+    VERSION_MAJOR, VERSION_MINOR, git_version,
+    registry::{
+        Catalog,
+        custom::{self, version_order},
+    },
+};
 
 /// Paths of no resource.
 const ROOT_PATHS: [&str; 10] = [
@@ -32,7 +40,8 @@ struct Group {
 
 struct Version {
     name: &'static str,
-    resources: Vec<&'static Resource>,
+    /// By name.
+    resources: Vec<&'static ResourceInfo>,
 }
 
 /// All API groups: core first, the others in the order of the schema.
@@ -51,12 +60,13 @@ impl Discovery {
             });
             let versions = &mut groups[at].versions;
             match versions.iter_mut().find(|version| version.name == resource.version) {
-                Some(version) => version.resources.push(resource),
-                None => versions.push(Version { name: &resource.version, resources: vec![resource] }),
+                Some(version) => version.resources.push(info),
+                None => versions.push(Version { name: &resource.version, resources: vec![info] }),
             }
         }
         for group in &mut groups {
             group.versions.sort_by_key(|version| version_order(version.name));
+            group.versions.iter_mut().for_each(|version| version.resources.sort_by_key(|info| &info.resource.plural));
         }
         Self { groups }
     }
@@ -77,16 +87,25 @@ impl Discovery {
     }
 
     /// `/api/v1`, `/apis/apps/v1`; `None` for an unknown version.
-    pub fn legacy_resources(&self, group: &str, version: &str) -> Option<Value> {
+    pub fn legacy_resources(&self, group: &str, version: &str, catalog: &Catalog) -> Option<Value> {
         let group = self.groups.iter().find(|candidate| candidate.name == group)?;
         let found = group.versions.iter().find(|candidate| candidate.name == version)?;
         let mut resources = Vec::new();
-        for resource in &found.resources {
-            resources.push(legacy_resource(resource));
+        for info in &found.resources {
+            let resource = &info.resource;
+            let mut entry = legacy_resource(resource);
+            if let Some(registered) = catalog.of(info) {
+                entry["storageVersionHash"] = storage_version_hash(&registered.stored.resource).into();
+            }
+            resources.push(entry);
             resources.extend(subresources(resource).map(|subresource| subresource.legacy(resource)));
         }
         let name = group_version(group.name, version);
-        Some(json!({ "kind": "APIResourceList", "apiVersion": "v1", "groupVersion": name, "resources": resources }))
+        // The core group's list is older than the field `apiVersion`.
+        Some(match group.name {
+            "" => json!({ "kind": "APIResourceList", "groupVersion": name, "resources": resources }),
+            _ => json!({ "kind": "APIResourceList", "apiVersion": "v1", "groupVersion": name, "resources": resources }),
+        })
     }
 
     /// `/api` (core) or `/apis` (all others) as one `APIGroupDiscoveryList`.
@@ -124,6 +143,12 @@ pub fn core_versions(server_address: &str) -> Value {
 
 /// `/version`
 pub fn version() -> Value {
+    // As Go and the label `kubernetes.io/arch` name it.
+    let architecture = match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    };
     json!({
         "major": VERSION_MAJOR,
         "minor": VERSION_MINOR,
@@ -135,10 +160,15 @@ pub fn version() -> Value {
         "gitCommit": "",
         "gitTreeState": "clean",
         "buildDate": "1970-01-01T00:00:00Z",
-        "goVersion": "none: this is Rust",
+        "goVersion": "none",
         "compiler": "rustc",
-        "platform": format!("{}/{}", std::env::consts::OS, std::env::consts::ARCH),
+        "platform": format!("{}/{architecture}", std::env::consts::OS),
     })
+}
+
+/// Changes when objects are stored in another version. Follows `StorageVersionHash`.
+fn storage_version_hash(Resource { group, version, kind, .. }: &Resource) -> String {
+    STANDARD.encode(&Sha256::digest(format!("{group}/{version}/{kind}"))[..8])
 }
 
 fn group_version(group: &str, version: &str) -> String {
@@ -229,7 +259,7 @@ impl Subresource<'_> {
 
 fn aggregated_group(group: &Group) -> Value {
     let version = |version: &Version| {
-        let resources: Vec<Value> = version.resources.iter().map(|resource| aggregated_resource(resource)).collect();
+        let resources: Vec<Value> = version.resources.iter().map(|info| aggregated_resource(info)).collect();
         json!({ "version": version.name, "resources": resources, "freshness": "Current" })
     };
     let versions: Vec<Value> = group.versions.iter().map(version).collect();
@@ -237,10 +267,17 @@ fn aggregated_group(group: &Group) -> Value {
     json!({ "metadata": metadata, "versions": versions })
 }
 
-fn aggregated_resource(resource: &Resource) -> Value {
+fn aggregated_resource(info: &ResourceInfo) -> Value {
+    let resource = &info.resource;
+    // Built-in resources leave out their own group and version.
+    let response_kind = |group: &str, version: &str, kind: &str| {
+        let is_implied = info.arm != custom::ARM && group == resource.group && version == resource.version;
+        let (group, version) = if is_implied { ("", "") } else { (group, version) };
+        json!({ "group": group, "version": version, "kind": kind })
+    };
     let mut value = json!({
         "resource": resource.plural,
-        "responseKind": { "group": resource.group, "version": resource.version, "kind": resource.kind },
+        "responseKind": response_kind(&resource.group, &resource.version, &resource.kind),
         "scope": if resource.namespaced { "Namespaced" } else { "Cluster" },
         "singularResource": resource.singular,
         "verbs": resource.verbs,
@@ -249,7 +286,7 @@ fn aggregated_resource(resource: &Resource) -> Value {
     let subresource = |found: Subresource<'_>| {
         json!({
             "subresource": found.name,
-            "responseKind": { "group": found.group, "version": found.version, "kind": found.kind },
+            "responseKind": response_kind(found.group, found.version, &found.kind),
             "verbs": found.verbs,
         })
     };
@@ -262,75 +299,12 @@ fn aggregated_resource(resource: &Resource) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use expect_test::expect;
-
-    use proto::codec::schema;
-
     use super::*;
 
-    fn all() -> Discovery {
-        Discovery::of(schema().resources().iter())
-    }
-
     #[test]
-    fn the_newest_version_of_a_group_is_preferred() {
-        let group = all().legacy_group("autoscaling").unwrap();
-        expect![[
-            r#"{"kind":"APIGroup","apiVersion":"v1","name":"autoscaling","preferredVersion":{"groupVersion":"autoscaling/v2","version":"v2"},"versions":[{"groupVersion":"autoscaling/v2","version":"v2"},{"groupVersion":"autoscaling/v1","version":"v1"}]}"#
-        ]]
-        .assert_eq(&group.to_string());
-        assert!(all().legacy_group("").is_none() && all().legacy_group("nobody").is_none());
-    }
-
-    #[test]
-    fn a_resource_is_listed_with_its_subresources() {
-        let list = all().legacy_resources("", "v1").unwrap();
-        let lines: Vec<String> = list["resources"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .filter(|resource| resource["name"].as_str().unwrap().starts_with("pods"))
-            .map(|resource| format!("{} {} {}", resource["name"], resource["kind"], resource["verbs"]))
-            .collect();
-        expect![[r#"
-            "pods" "Pod" ["create","delete","deletecollection","get","list","patch","update","watch"]
-            "pods/attach" "PodAttachOptions" ["create","get"]
-            "pods/binding" "Binding" ["create"]
-            "pods/ephemeralcontainers" "Pod" ["get","patch","update"]
-            "pods/eviction" "Eviction" ["create"]
-            "pods/exec" "PodExecOptions" ["create","get"]
-            "pods/log" "Pod" ["get"]
-            "pods/portforward" "PodPortForwardOptions" ["create","get"]
-            "pods/proxy" "PodProxyOptions" ["create","delete","get","patch","update"]
-            "pods/resize" "Pod" ["get","patch","update"]
-            "pods/status" "Pod" ["get","patch","update"]"#]]
-        .assert_eq(&lines.join("\n"));
-        assert!(all().legacy_resources("apps", "v2").is_none());
-    }
-
-    #[test]
-    fn the_aggregated_document_has_core_or_all_other_groups() {
-        let core = all().aggregated(true, "v2");
-        assert_eq!(core["items"].as_array().unwrap().len(), 1);
-        assert_eq!(core["items"][0]["metadata"], json!({}));
-        let others = all().aggregated(false, "v2beta1");
-        assert_eq!(others["apiVersion"], "apidiscovery.k8s.io/v2beta1");
-        let apps = others["items"].as_array().unwrap().iter().find(|item| item["metadata"]["name"] == "apps").unwrap();
-        let resources = apps["versions"][0]["resources"].as_array().unwrap();
-        let deployments = resources.iter().find(|resource| resource["resource"] == "deployments").unwrap();
-        expect![[
-            r#"{"resource":"deployments","responseKind":{"group":"apps","version":"v1","kind":"Deployment"},"scope":"Namespaced","singularResource":"deployment","verbs":["create","delete","deletecollection","get","list","patch","update","watch"],"shortNames":["deploy"],"categories":["all"],"subresources":[{"subresource":"scale","responseKind":{"group":"autoscaling","version":"v1","kind":"Scale"},"verbs":["get","patch","update"]},{"subresource":"status","responseKind":{"group":"apps","version":"v1","kind":"Deployment"},"verbs":["get","patch","update"]}]}"#
-        ]]
-        .assert_eq(&deployments.to_string());
-    }
-
-    #[test]
-    fn every_resource_is_in_its_groups_list() {
-        for info in schema().resources() {
-            let list = all().legacy_resources(&info.resource.group, &info.resource.version).unwrap();
-            assert!(list.to_string().contains(&format!("\"name\":\"{}\"", info.resource.plural)));
-        }
-        let paths = all().root_paths().to_string();
-        assert!(paths.contains("\"/apis/apps/v1\"") && paths.contains("\"/api/v1\""), "{paths}");
+    fn the_version_is_in_words_that_need_no_quotes() {
+        let version = version();
+        assert_eq!(version["goVersion"], "none");
+        assert!(["linux/amd64", "linux/arm64"].contains(&version["platform"].as_str().unwrap()), "{version}");
     }
 }

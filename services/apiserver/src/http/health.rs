@@ -1,6 +1,6 @@
 //! Health checks: `/healthz`, `/livez`, `/readyz`, and their results as metrics at `/metrics/slis`.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use axum::response::Response;
 use http::{StatusCode, request::Parts};
@@ -11,53 +11,105 @@ use crate::{handlers::Api, status_error::StatusError};
 /// The server is not ready if the store takes longer than this to answer.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Single checks, such as `/readyz/store`. `etcd` is Kubernetes' name for the store's check.
-const CHECKS: &[&str] = &["ping", "store", "etcd", "kms-providers"];
+const ENDPOINTS: [&str; 3] = ["healthz", "livez", "readyz"];
 
-/// The server is live if it answers, and ready if its store and the KMS plugins do.
+/// What is checked. The server is live if it answers, and ready if it also can serve requests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Check {
+    Ping,
+    Store,
+    KmsProviders,
+    Shutdown,
+}
+
+impl Check {
+    const ALL: [Self; 4] = [Self::Ping, Self::Store, Self::KmsProviders, Self::Shutdown];
+
+    /// Kubernetes' name, then others that it is known by.
+    fn names(self) -> &'static [&'static str] {
+        match self {
+            Self::Ping => &["ping"],
+            Self::Store => &["etcd", "etcd-readiness", "store"],
+            Self::KmsProviders => &["kms-providers"],
+            Self::Shutdown => &["shutdown"],
+        }
+    }
+
+    fn of_endpoint(endpoint: &str) -> &'static [Self] {
+        if endpoint == "readyz" { &Self::ALL } else { &[Self::Ping] }
+    }
+
+    /// `None` if there is nothing to check.
+    async fn run(self, api: &Api) -> Option<Result<(), String>> {
+        match self {
+            Self::Ping => Some(Ok(())),
+            Self::Store => Some(check_store(api).await.map_err(|error| error.to_string())),
+            Self::KmsProviders => api.objects.store().plugin_health(),
+            Self::Shutdown if api.shutdown.is_triggered() => Some(Err("process is shutting down".to_owned())),
+            Self::Shutdown => Some(Ok(())),
+        }
+    }
+}
+
+/// All checks of an endpoint but those that `exclude` names, or one: `/readyz/etcd`. Follows `handleRootHealth`.
 ///
 /// # Errors
 /// 404 for an unknown check.
 pub async fn health(api: &Api, parts: &Parts) -> Result<Response, StatusError> {
     let path = parts.uri.path().trim_matches('/');
-    let (endpoint, check) = path.split_once('/').unwrap_or((path, ""));
-    if !check.is_empty() && !CHECKS.contains(&check) {
-        return Err(StatusError::unknown_resource());
+    let (endpoint, name) = path.split_once('/').unwrap_or((path, ""));
+    if !name.is_empty() {
+        let check = Check::ALL.into_iter().find(|check| check.names().contains(&name));
+        return Ok(match check.ok_or_else(StatusError::unknown_resource)?.run(api).await {
+            Some(Err(why)) => plain(StatusCode::INTERNAL_SERVER_ERROR, format!("internal server error: {why}\n")),
+            _ => plain(StatusCode::OK, "ok".to_owned()),
+        });
     }
-    let is_wanted = |names: &[&str]| if check.is_empty() { endpoint == "readyz" } else { names.contains(&check) };
-    let mut results = vec![("ping", Ok(()))];
-    if is_wanted(&["store", "etcd"]) {
-        results.push(("store", check_store(api).await.map_err(|error| error.to_string())));
+    let query = Query::of(&parts.uri)?;
+    let mut unmatched: BTreeSet<&str> = query.all("exclude").collect();
+    let (mut report, mut has_failed) = (String::new(), false);
+    for check in Check::of_endpoint(endpoint) {
+        let (name, before) = (check.names()[0], unmatched.len());
+        unmatched.retain(|excluded| !check.names().contains(excluded));
+        if unmatched.len() < before {
+            report += &format!("[+]{name} excluded: ok\n");
+            continue;
+        }
+        match check.run(api).await {
+            Some(Ok(())) => report += &format!("[+]{name} ok\n"),
+            Some(Err(why)) => {
+                report += &format!("[-]{name} failed: {why}\n");
+                has_failed = true;
+            }
+            None => {}
+        }
     }
-    if is_wanted(&["kms-providers"])
-        && let Some(health) = api.objects.store().plugin_health()
-    {
-        results.push(("kms-providers", health));
+    if !unmatched.is_empty() {
+        let names: Vec<String> = unmatched.iter().map(|name| format!("{name:?}")).collect();
+        report += &format!("warn: some health checks cannot be excluded: no matches for {}\n", names.join(","));
     }
-    let verbose = Query::of(&parts.uri).is_ok_and(|query| query.flag("verbose").ok().flatten() == Some(true));
-    let has_failed = results.iter().any(|(_, result)| result.is_err());
-    if !has_failed && !verbose {
-        return Ok(plain(StatusCode::OK, "ok".to_owned()));
-    }
-    let line = |(name, result): &(&str, Result<(), String>)| match result {
-        Ok(()) => format!("[+]{name} ok\n"),
-        Err(why) => format!("[-]{name} failed: {why}\n"),
-    };
-    let (code, end) =
-        if has_failed { (StatusCode::INTERNAL_SERVER_ERROR, "failed") } else { (StatusCode::OK, "passed") };
-    Ok(plain(code, results.iter().map(line).collect::<String>() + &format!("{endpoint} check {end}\n")))
+    Ok(if has_failed {
+        plain(StatusCode::INTERNAL_SERVER_ERROR, format!("{report}{endpoint} check failed\n"))
+    } else if query.all("verbose").next().is_some() {
+        plain(StatusCode::OK, format!("{report}{endpoint} check passed\n"))
+    } else {
+        plain(StatusCode::OK, "ok".to_owned())
+    })
 }
 
-/// The results of all checks, under Kubernetes' names.
+/// The results of all checks.
 pub async fn metrics(api: &Api) -> Response {
-    let mut results = ["healthz", "livez", "readyz"].map(|endpoint| ("ping", endpoint, true)).to_vec();
-    results.push(("etcd", "readyz", check_store(api).await.is_ok()));
-    results.extend(api.objects.store().plugin_health().map(|health| ("kms-providers", "readyz", health.is_ok())));
-    let line = |&(name, endpoint, passes): &(&str, &str, bool)| {
-        format!("kubernetes_healthcheck{{name=\"{name}\",type=\"{endpoint}\"}} {}\n", u8::from(passes))
-    };
-    let head = "# HELP kubernetes_healthcheck Whether a health check passes.\n# TYPE kubernetes_healthcheck gauge\n";
-    plain(StatusCode::OK, head.to_owned() + &results.iter().map(line).collect::<String>())
+    let mut text =
+        "# HELP kubernetes_healthcheck Whether a health check passes.\n# TYPE kubernetes_healthcheck gauge\n"
+            .to_owned();
+    for endpoint in ENDPOINTS {
+        for check in Check::of_endpoint(endpoint) {
+            let Some(result) = check.run(api).await else { continue };
+            let (name, passes) = (check.names()[0], u8::from(result.is_ok()));
+            text += &format!("kubernetes_healthcheck{{name=\"{name}\",type=\"{endpoint}\"}} {passes}\n");
+        }
+    }
+    plain(StatusCode::OK, text)
 }
 
 async fn check_store(api: &Api) -> Result<(), StatusError> {

@@ -39,10 +39,17 @@ use axum::{
     response::Response,
 };
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header, request::Parts};
+use proto::{codec, envelope};
 use serde_json::Value;
 
 pub(crate) use self::path::percent_decoded;
-use self::{accept::DiscoveryFormat, discovery::Discovery, path::Path, query::Query, response::ResponseFormat};
+use self::{
+    accept::{DiscoveryFormat, Encoding},
+    discovery::Discovery,
+    path::Path,
+    query::Query,
+    response::ResponseFormat,
+};
 use crate::{
     aggregation::discovery::Form,
     api::RequestContext,
@@ -172,11 +179,11 @@ async fn document(state: &HttpState, path: &Path, parts: &Parts) -> Result<Respo
     let served = || discovery(&state.api);
     let found = match (path, format) {
         (Path::CoreVersions, DiscoveryFormat::Aggregated(version)) => {
-            return aggregated(&served().aggregated(true, version), version);
+            return aggregated(&served().aggregated(true, version), version, &parts.headers);
         }
         (Path::Groups, DiscoveryFormat::Aggregated(version)) => {
             let document = groups(&state.api, served().aggregated(false, version), Form::Aggregated);
-            return aggregated(&document, version);
+            return aggregated(&document, version, &parts.headers);
         }
         (Path::CoreVersions, DiscoveryFormat::Legacy) => {
             let host = text(&parts.headers, header::HOST).or(parts.uri.authority().map(|authority| authority.as_str()));
@@ -184,7 +191,7 @@ async fn document(state: &HttpState, path: &Path, parts: &Parts) -> Result<Respo
         }
         (Path::Groups, DiscoveryFormat::Legacy) => Some(groups(&state.api, served().legacy_groups(), Form::Legacy)),
         (Path::Group(name), _) => group(&state.api, name),
-        (Path::Resources { group, version }, _) => served().legacy_resources(group, version),
+        (Path::Resources { group, version }, _) => served().legacy_resources(group, version, &state.api.catalog),
         (Path::OpenApiV2, _) => return openapi_v2(state, parts).await,
         (Path::OpenApiIndex, _) => {
             let mut index = state.openapi.index(&state.api).await?;
@@ -212,16 +219,25 @@ fn json(value: &Value, parts: &Parts, state: &HttpState) -> Result<Response> {
     let query = Query::of(&parts.uri)?;
     // Clients that accept no supported media type get JSON.
     match ResponseFormat::of(&parts.headers, &query, now(&state.api)) {
+        Ok(format) if format.encoding == Encoding::Protobuf && value["kind"].is_string() => protobuf(value),
         Ok(format) => response::document(StatusCode::OK, value, format),
         Err(_) => Ok(response::with_body(StatusCode::OK, accept::JSON, value.to_string())),
     }
 }
 
-fn aggregated(value: &Value, version: &str) -> Result<Response> {
+/// A document of legacy discovery in protobuf.
+fn protobuf(value: &Value) -> Result<Response> {
+    let kind = value["kind"].as_str().unwrap_or_default();
+    let message = codec::schema().message(&format!("k8s.api.meta.v1.{kind}"));
+    let encoded = codec::value_to_proto(message.ok_or_else(StatusError::unknown_resource)?, value);
+    let raw = encoded.map_err(StatusError::internal)?.bytes;
+    Ok(response::with_body(StatusCode::OK, accept::PROTOBUF, envelope::wrap("v1", kind, &raw)))
+}
+
+/// Clients keep the document, and ask by its ETag whether it has changed.
+fn aggregated(value: &Value, version: &str, request: &HeaderMap) -> Result<Response> {
     let media_type = format!("{};g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList", accept::JSON);
-    let mut response = response::with_body(StatusCode::OK, &media_type, value.to_string());
-    response.headers_mut().insert(header::VARY, HeaderValue::from_static("Accept"));
-    Ok(response)
+    Ok(openapi::tagged_response(value.to_string(), &media_type, request))
 }
 
 /// Generates documents at their first use, which takes too long for a thread that serves requests.

@@ -173,9 +173,10 @@ fn add_types(schema: &mut Map<String, Value>) {
     }
 }
 
-/// v2 has no alternatives and no null. Values that may be null, or have unknown fields, are of any type there.
+/// Kubernetes' v2 has no alternatives, no defaults and no null.
+/// Values that may be null, or have unknown fields, are of any type there.
 fn drop_unknown_to_v2(schema: &mut Map<String, Value>) {
-    for name in ["allOf", "anyOf", "oneOf", "not"] {
+    for name in ["allOf", "anyOf", "oneOf", "not", "default"] {
         schema.shift_remove(name);
     }
     let is_nullable = |schema: &Value| schema["nullable"] == true;
@@ -262,7 +263,7 @@ properties:
             any: {"x-kubernetes-preserve-unknown-fields":true}
             free: {"description":"May be null."}
             inner: {"type":"object","required":["b"],"properties":{"a":{},"b":{"type":"string"}}}
-            one: {"type":"object","properties":{"a":{"type":"string","default":"x"}}}
+            one: {"type":"object","properties":{"a":{"type":"string"}}}
             port: {"x-kubernetes-int-or-string":true}
             template: {"type":"object","properties":["spec","apiVersion","kind","metadata"],"x-kubernetes-embedded-resource":true,"required":["kind","apiVersion"]}
         "#]],

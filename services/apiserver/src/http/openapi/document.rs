@@ -64,6 +64,15 @@ pub fn not_modified(hash: &str, media_type: &str) -> Response {
     tagged(StatusCode::NOT_MODIFIED, hash, media_type, Body::empty())
 }
 
+/// The response with a document that is not kept: 304 if the client has it.
+pub fn tagged_response(text: String, media_type: &str, request: &HeaderMap) -> Response {
+    let hash = hexadecimal(&Sha256::digest(&text));
+    if is_known(&hash, request) {
+        return not_modified(&hash, media_type);
+    }
+    tagged(StatusCode::OK, &hash, media_type, text.into())
+}
+
 fn tagged(code: StatusCode, hash: &str, media_type: &str, body: Body) -> Response {
     let mut response = response::with_body(code, media_type, body);
     let headers = response.headers_mut();

@@ -12,7 +12,7 @@ use super::{
         discovery::{Subresource, subresources},
         objects::returns_deleted,
     },
-    parameters,
+    parameters::{self, DELETE, LIST, LOG, WATCH, WRITE},
     schemas::{self, PATCH, reference},
 };
 
@@ -24,6 +24,9 @@ const PATCHES: [&str; 4] = [
 ];
 /// Lists of custom resources have no patch strategies.
 const CUSTOM_PATCHES: [&str; 3] = [PATCHES[0], PATCHES[1], PATCHES[3]];
+
+/// The end of the names of operations across namespaces.
+const EVERYWHERE: &str = "ForAllNamespaces";
 
 /// The kind that is read and written at a path, and the parts of an operation's name.
 struct Endpoint<'a> {
@@ -50,9 +53,7 @@ impl SchemaNames {
     }
 }
 
-/// The path items of a resource: its collections, its objects and their subresources.
-///
-/// The older paths for watches, `/api/v1/watch/...`, are served, but not described.
+/// The path items of a resource: its collections, its objects, their older paths for watches, and their subresources.
 pub fn of_resource(info: &ResourceInfo, names: &SchemaNames) -> Vec<(String, Value)> {
     let resource = &info.resource;
     let base = match resource.group.as_str() {
@@ -78,6 +79,14 @@ pub fn of_resource(info: &ResourceInfo, names: &SchemaNames) -> Vec<(String, Val
     let one = [("get", "get"), ("put", "update"), ("patch", "patch"), ("delete", "delete")];
     items.push(endpoint.item(collection, &resource.verbs, &many));
     items.push(endpoint.item(object.clone(), &resource.verbs, &one));
+    if !is_custom(resource) {
+        let (plural, verbs) = (&resource.plural, &resource.verbs);
+        if resource.namespaced {
+            items.push(endpoint.item(format!("{base}/watch/{plural}"), verbs, &[("get", "watchlist")]));
+        }
+        items.push(endpoint.item(format!("{base}/watch{scope}/{plural}"), verbs, &[("get", "watchlist")]));
+        items.push(endpoint.item(format!("{base}/watch{scope}/{plural}/{{name}}"), verbs, &[("get", "watch")]));
+    }
     for found in subresources(resource) {
         let path = format!("{object}/{}", found.name);
         let endpoint = Endpoint {
@@ -85,7 +94,7 @@ pub fn of_resource(info: &ResourceInfo, names: &SchemaNames) -> Vec<(String, Val
             version: found.version,
             kind: &found.kind,
             names: subresource_message(resource, &found).map_or_else(|| names.clone(), SchemaNames::of),
-            subresource: capitalized(found.name),
+            subresource: identifier(found.name, true),
             ..endpoint
         };
         if found.kind.ends_with("Options") {
@@ -98,8 +107,7 @@ pub fn of_resource(info: &ResourceInfo, names: &SchemaNames) -> Vec<(String, Val
             items.push(endpoint.item(path, found.verbs, &methods));
         }
     }
-    items.retain(|(_, item)| item.as_object().is_some_and(|item| item.len() > 1));
-    items
+    items.into_iter().flatten().collect()
 }
 
 /// The message of a subresource that is no object of its resource.
@@ -115,7 +123,15 @@ pub fn messages(info: &ResourceInfo) -> Vec<MessageId> {
     let mut messages: Vec<MessageId> = own.into_iter().chain(own.and_then(list_of)).collect();
     let with_body = subresources(&info.resource).filter(|found| !found.kind.ends_with("Options"));
     messages.extend(with_body.filter_map(|found| subresource_message(&info.resource, &found)));
-    messages.extend(["DeleteOptions", "ListMeta", "ObjectMeta", "Status", "WatchEvent"].map(meta));
+    let has = |verb: &str| info.resource.verbs.iter().any(|served| served == verb);
+    let common = [
+        ("DeleteOptions", has("delete")),
+        ("Status", has("delete")),
+        ("WatchEvent", has("watch") && own.is_some()),
+        ("ListMeta", own.is_none()),
+        ("ObjectMeta", own.is_none()),
+    ];
+    messages.extend(common.into_iter().filter(|(_, is_used)| *is_used).map(|(name, _)| meta(name)));
     messages
 }
 
@@ -127,142 +143,120 @@ fn meta(name: &str) -> MessageId {
     schema().message(&format!("k8s.api.meta.v1.{name}")).expect("the schema has the messages of every API server")
 }
 
-/// The document that a client gets at `/apis/apps/v1/` and its like.
-pub fn discovery(path: &str, kind: &str) -> (String, Value) {
-    let parts: Vec<&str> = path.split('/').collect();
-    let (id, tag) = match parts.as_slice() {
-        ["api"] => ("getCoreAPIVersions".to_owned(), "core".to_owned()),
-        ["apis"] => ("getAPIVersions".to_owned(), "apis".to_owned()),
-        ["api", version] => (format!("get{}APIResources", group_version("", version)), tag("", version)),
-        ["apis", group, version] => (format!("get{}APIResources", group_version(group, version)), tag(group, version)),
-        ["apis", group] => (format!("get{}APIGroup", group_words(group)), uncapitalized(&group_words(group))),
-        _ => ("getCodeVersion".to_owned(), "version".to_owned()),
-    };
-    let schema = match schema().message(&format!("k8s.api.meta.v1.{kind}")) {
-        Some(message) => reference(&schemas::name(message)),
-        None => reference(kind),
-    };
-    let responses = responses(&["200"], &schema, &[JSON, YAML]);
-    let get =
-        json!({ "operationId": id, "tags": [tag], "description": "What this path offers.", "responses": responses });
-    (format!("/{path}/"), json!({ "get": get }))
-}
-
 impl Endpoint<'_> {
-    /// A path with those of the methods whose verb is served.
-    fn item(&self, path: String, verbs: &[String], methods: &[(&str, &str)]) -> (String, Value) {
-        let mut parameters: Vec<Value> = parameters::in_path(&path).collect();
-        parameters.push(parameters::query("pretty"));
-        let mut item = Map::from_iter([("parameters".to_owned(), Value::Array(parameters))]);
+    /// A path with those of the methods whose verb is served; `None` if none is.
+    fn item(&self, path: String, verbs: &[String], methods: &[(&str, &str)]) -> Option<(String, Value)> {
+        let is_served = |verb: &str| verbs.iter().any(|served| served == verb.replace("watchlist", "watch").as_str());
+        let methods: Vec<_> = methods.iter().filter(|(_, verb)| is_served(verb)).collect();
+        // What all operations have stands at the path.
+        let mut shared = self.parameters(methods.first()?.1);
+        shared.retain(|name| methods.iter().all(|(_, verb)| self.parameters(verb).contains(name)));
+        let mut item = Map::new();
         for (method, verb) in methods {
-            if verbs.iter().any(|served| served == verb) {
-                item.insert((*method).to_owned(), self.operation(verb, &path));
+            let mut operation = self.operation(verb, &path);
+            let own = self.parameters(verb).into_iter().filter(|name| !shared.contains(name));
+            let own: Vec<Value> = own.map(parameters::query).collect();
+            if !own.is_empty() {
+                operation["parameters"] = own.into();
             }
+            item.insert((*method).to_owned(), operation);
         }
-        (path, Value::Object(item))
+        item.insert("parameters".to_owned(), parameters::of_path(&path, &shared));
+        Some((path, Value::Object(item)))
+    }
+
+    /// The parameters in the query of an operation.
+    fn parameters(&self, verb: &str) -> Vec<&'static str> {
+        let is_custom = is_custom(self.resource);
+        let groups: &[&[&str]] = match verb {
+            "create" | "update" => &[WRITE],
+            "patch" => &[WRITE, &["force"]],
+            "delete" => &[DELETE],
+            "deletecollection" if is_custom => &[LIST, WATCH],
+            "deletecollection" => &[LIST, DELETE],
+            "list" | "watch" | "watchlist" => &[LIST, WATCH],
+            _ if self.subresource == "Log" => &[LOG],
+            _ if is_custom => &[&["resourceVersion"]],
+            _ => &[],
+        };
+        let mut names = groups.concat();
+        names.push("pretty");
+        names.sort_unstable();
+        names
     }
 
     fn operation(&self, verb: &str, path: &str) -> Value {
-        let is_log = self.subresource == "Log";
-        let parameters: &[&str] = match verb {
-            "create" | "update" => &["dryRun", "fieldManager", "fieldValidation"],
-            "patch" => &["dryRun", "fieldManager", "fieldValidation", "force"],
-            "delete" => &["dryRun", "gracePeriodSeconds", "orphanDependents", "propagationPolicy"],
-            "deletecollection" => &[
-                "dryRun",
-                "fieldSelector",
-                "gracePeriodSeconds",
-                "labelSelector",
-                "orphanDependents",
-                "propagationPolicy",
-            ],
-            "list" => &[
-                "allowWatchBookmarks",
-                "continue",
-                "fieldSelector",
-                "labelSelector",
-                "limit",
-                "resourceVersion",
-                "resourceVersionMatch",
-                "sendInitialEvents",
-                "timeoutSeconds",
-                "watch",
-            ],
-            _ if is_log => {
-                &["container", "follow", "limitBytes", "previous", "sinceSeconds", "tailLines", "timestamps"]
-            }
-            _ => &[],
-        };
-        let body = |media_types: &[&str], schema: Value, is_required: bool| json!({ "content": content(media_types, &schema), "required": is_required });
         let own = reference(&self.names.object);
+        let named = |name: &str| reference(&schemas::name(meta(name)));
         let is_custom = is_custom(self.resource);
-        let patches: &[&str] = if is_custom { &CUSTOM_PATCHES } else { &PATCHES };
-        let mut operation = self.described(verb, path, parameters);
-        match verb {
-            "create" | "update" => operation["requestBody"] = body(&["*/*"], own.clone(), true),
-            "patch" => operation["requestBody"] = body(patches, reference(PATCH), true),
-            "delete" | "deletecollection" => {
-                operation["requestBody"] = body(&["*/*"], reference(&schemas::name(meta("DeleteOptions"))), false);
-            }
-            _ => {}
+        let (patches, bodies): (&[&str], &[&str]) =
+            if is_custom { (&CUSTOM_PATCHES, &[JSON, YAML]) } else { (&PATCHES, &["*/*"]) };
+        let mut operation = self.described(verb, path);
+        let body = match verb {
+            "create" | "update" => json!({ "content": content(bodies, &own), "required": true }),
+            "patch" => json!({ "content": content(patches, &reference(PATCH)), "required": true }),
+            "deletecollection" if is_custom => Value::Null,
+            "delete" | "deletecollection" => json!({ "content": content(bodies, &named("DeleteOptions")) }),
+            _ => Value::Null,
+        };
+        if !body.is_null() {
+            operation["requestBody"] = body;
         }
         let codes: &[&str] = match verb {
             "create" => &["200", "201", "202"],
+            "patch" if is_custom => &["200"],
             "update" | "patch" => &["200", "201"],
             "delete" => &["200", "202"],
             _ => &["200"],
         };
         let watched = [JSON, PROTOBUF].map(|media_type| format!("{media_type};stream=watch"));
         // Custom objects have no protobuf for Kubernetes' clients.
-        let (all, listed) = ([JSON, YAML, PROTOBUF], [JSON, YAML, &watched[0], PROTOBUF, &watched[1]]);
-        let (formats, listed) = if is_custom { (&all[..2], &listed[..3]) } else { (&all[..], &listed[..]) };
+        let all = [JSON, YAML, PROTOBUF, &watched[0], &watched[1]];
+        let (formats, listed) = if is_custom { (&all[..2], &all[..2]) } else { (&all[..3], &all[..]) };
         operation["responses"] = match verb {
-            "list" => {
-                let list = reference(&self.names.list);
-                responses(codes, &list, listed)
+            "list" => responses(codes, &reference(&self.names.list), listed),
+            "watch" | "watchlist" => responses(codes, &named("WatchEvent"), listed),
+            "delete" if returns_deleted(self.resource) => responses(codes, &own, formats),
+            "delete" | "deletecollection" => responses(codes, &named("Status"), formats),
+            _ if self.subresource == "Log" => {
+                responses(codes, &json!({ "type": "string" }), &["text/plain", JSON, YAML, PROTOBUF])
             }
-            "delete" if !returns_deleted(self.resource) => {
-                responses(codes, &reference(&schemas::name(meta("Status"))), formats)
-            }
-            "deletecollection" => responses(codes, &reference(&schemas::name(meta("Status"))), formats),
-            _ if is_log => responses(codes, &json!({ "type": "string" }), &["text/plain"]),
             _ => responses(codes, &own, formats),
         };
         operation
     }
 
     /// A path whose connection goes to a container, pod, service or node.
-    fn connections(&self, path: String) -> (String, Value) {
-        let with_path = path.ends_with("{path}");
+    fn connections(&self, path: String) -> Option<(String, Value)> {
+        let suffix = if path.ends_with("{path}") { "WithPath" } else { "" };
         let (methods, parameters): (&[&str], &[&str]) = match self.subresource.as_str() {
             "Exec" => (&["get", "post"], &["command", "container", "stderr", "stdin", "stdout", "tty"]),
             "Attach" => (&["get", "post"], &["container", "stderr", "stdin", "stdout", "tty"]),
             "Portforward" => (&["get", "post"], &["ports"]),
-            _ => (&["get", "put", "post", "delete", "options", "head", "patch"], &[]),
+            _ => (&["get", "put", "post", "delete", "options", "head", "patch"], &["path"]),
         };
+        let api = group_version(&self.resource.group, &self.resource.version);
         let mut item = Map::new();
         for method in methods {
-            let mut operation = self.described("connect", &path, parameters);
-            let suffix = if with_path { "WithPath" } else { "" };
-            let named = format!(
-                "connect{}{}",
-                group_version(&self.resource.group, &self.resource.version),
-                capitalized(method)
-            );
-            operation["operationId"] = format!("{named}{}{suffix}", self.words(&path)).into();
+            let mut operation = self.described("connect", &path);
+            operation["operationId"] =
+                format!("connect{api}{}{}{suffix}", identifier(method, true), self.words(&path)).into();
             operation["responses"] = responses(&["200"], &json!({ "type": "string" }), &["*/*"]);
             item.insert((*method).to_owned(), operation);
         }
-        item.insert("parameters".to_owned(), parameters::in_path(&path).collect());
-        (path, Value::Object(item))
+        item.insert("parameters".to_owned(), parameters::of_path(&path, parameters));
+        Some((path, Value::Object(item)))
     }
 
-    /// An operation without its body and responses.
-    fn described(&self, verb: &str, path: &str, parameters: &[&str]) -> Value {
+    /// An operation without its parameters, body and responses.
+    fn described(&self, verb: &str, path: &str) -> Value {
         let (resource, kind) = (self.resource, self.kind);
+        let older = "Deprecated: use the parameter watch of a list.";
         let (action, name, description) = match verb {
             "get" => ("get", "read", format!("Reads one {kind}.")),
             "list" => ("list", "list", format!("Lists or watches objects of the kind {kind}.")),
+            "watch" => ("watch", "watch", format!("Watches one {kind}. {older}")),
+            "watchlist" => ("watchlist", "watch", format!("Watches objects of the kind {kind}. {older}")),
             "create" => ("post", "create", format!("Creates one {kind}.")),
             "update" => ("put", "replace", format!("Replaces one {kind}.")),
             "patch" => ("patch", "patch", format!("Changes fields of one {kind}.")),
@@ -272,15 +266,25 @@ impl Endpoint<'_> {
             }
             _ => ("connect", "connect", format!("Connects to one {}.", resource.kind)),
         };
-        let collection = if verb == "deletecollection" { "Collection" } else { "" };
-        let id = format!("{name}{}{collection}{}", group_version(&resource.group, &resource.version), self.words(path));
+        let words = match (verb, self.words(path)) {
+            ("deletecollection", words) => format!("Collection{words}"),
+            ("watchlist", words) => match words.strip_suffix(EVERYWHERE) {
+                Some(words) => format!("{words}List{EVERYWHERE}"),
+                None => format!("{words}List"),
+            },
+            (_, words) => words,
+        };
+        // Kubernetes gives the subresources of a custom resource its kind.
+        let kind = match is_custom(resource) {
+            true => json!({ "group": resource.group, "version": resource.version, "kind": resource.kind }),
+            false => json!({ "group": self.group, "version": self.version, "kind": kind }),
+        };
         json!({
-            "operationId": id,
+            "operationId": format!("{name}{}{}", group_version(&resource.group, &resource.version), identifier(&words, true)),
             "description": description,
             "tags": [tag(&resource.group, &resource.version)],
-            "parameters": parameters.iter().map(|name| parameters::query(name)).collect::<Vec<_>>(),
             "x-kubernetes-action": action,
-            "x-kubernetes-group-version-kind": { "group": self.group, "version": self.version, "kind": kind },
+            "x-kubernetes-group-version-kind": kind,
         })
     }
 
@@ -289,7 +293,7 @@ impl Endpoint<'_> {
         let Resource { kind, namespaced, .. } = self.resource;
         let is_in_namespace = path.contains("{namespace}");
         let before = if is_in_namespace { "Namespaced" } else { "" };
-        let after = if *namespaced && !is_in_namespace { "ForAllNamespaces" } else { "" };
+        let after = if *namespaced && !is_in_namespace { EVERYWHERE } else { "" };
         format!("{before}{kind}{}{after}", self.subresource)
     }
 }
@@ -307,7 +311,7 @@ fn content(media_types: &[&str], schema: &Value) -> Value {
         .into()
 }
 
-fn responses(codes: &[&str], schema: &Value, media_types: &[&str]) -> Value {
+pub fn responses(codes: &[&str], schema: &Value, media_types: &[&str]) -> Value {
     let description = |code: &str| match code {
         "201" => "Created",
         "202" => "Accepted",
@@ -322,24 +326,26 @@ fn responses(codes: &[&str], schema: &Value, media_types: &[&str]) -> Value {
 }
 
 /// "AppsV1", "RbacAuthorizationV1"
-fn group_version(group: &str, version: &str) -> String {
-    group_words(group) + &capitalized(version)
+pub fn group_version(group: &str, version: &str) -> String {
+    group_words(group, true) + &identifier(version, true)
 }
 
 /// "apps_v1", "rbacAuthorization_v1"
-fn tag(group: &str, version: &str) -> String {
-    format!("{}_{version}", uncapitalized(&group_words(group)))
+pub fn tag(group: &str, version: &str) -> String {
+    format!("{}_{}", group_words(group, false), identifier(version, false))
 }
 
-fn group_words(group: &str) -> String {
-    let group = if group.is_empty() { "core" } else { group.trim_end_matches(".k8s.io") };
-    group.split('.').map(capitalized).collect()
+pub fn group_words(group: &str, is_capital: bool) -> String {
+    identifier(if group.is_empty() { "core" } else { group.trim_end_matches(".k8s.io") }, is_capital)
 }
 
-fn capitalized(word: &str) -> String {
-    word[..1].to_ascii_uppercase() + &word[1..]
-}
-
-fn uncapitalized(word: &str) -> String {
-    word[..1].to_ascii_lowercase() + &word[1..]
+/// A name in camel case, of letters and digits. Follows `ToValidOperationID`.
+fn identifier(name: &str, is_capital: bool) -> String {
+    let name =
+        name.strip_prefix(|first: char| first.is_ascii_digit()).map_or(name.to_owned(), |rest| format!(".{rest}"));
+    let word = |(index, word): (usize, &str)| match word.split_at_checked(1) {
+        Some((first, rest)) if is_capital || index > 0 => first.to_ascii_uppercase() + rest,
+        _ => word.to_owned(),
+    };
+    name.split(['.', '-']).enumerate().map(word).collect()
 }

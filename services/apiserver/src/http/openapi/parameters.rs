@@ -2,6 +2,24 @@
 
 use serde_json::{Value, json};
 
+pub const WRITE: &[&str] = &["dryRun", "fieldManager", "fieldValidation"];
+pub const DELETE: &[&str] = &["dryRun", "gracePeriodSeconds", UNSAFE_DELETE, "orphanDependents", "propagationPolicy"];
+#[rustfmt::skip]
+pub const LIST: &[&str] = &[
+    "continue", "fieldSelector", "labelSelector", "limit", "resourceVersion", "resourceVersionMatch", "sendInitialEvents",
+    "shardSelector", "timeoutSeconds",
+];
+pub const WATCH: &[&str] = &["allowWatchBookmarks", "watch"];
+#[rustfmt::skip]
+pub const LOG: &[&str] = &[
+    "container", "follow", "insecureSkipTLSVerifyBackend", "limitBytes", "previous", "sinceSeconds", "stream", "tailLines",
+    "timestamps",
+];
+
+const UNSAFE_DELETE: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
+/// Generated clients have these parameters all the same.
+const ALPHA: &str = "Has no effect: Kubernetes has it behind a feature gate that is off.";
+
 /// Name, type and description.
 #[rustfmt::skip]
 const PARAMETERS: &[(&str, &str, &str)] = &[
@@ -16,10 +34,13 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     ("follow", "boolean", "Whether the response goes on with new lines."),
     ("force", "boolean", "Server-side apply: takes over fields that another manager owns."),
     ("gracePeriodSeconds", "integer", "Seconds until the object is removed; 0 removes it at once. By default the object decides."),
+    (UNSAFE_DELETE, "boolean", ALPHA),
+    ("insecureSkipTLSVerifyBackend", "boolean", "Has no effect: the kubelet's certificate is always verified."),
     ("labelSelector", "string", "Only objects with these labels: app=web,tier!=test."),
     ("limit", "integer", "Objects in a page. If there are more, the list's metadata has a continue value."),
     ("limitBytes", "integer", "Ends the log after this many bytes."),
     ("orphanDependents", "boolean", "Older form of propagationPolicy: true is Orphan."),
+    ("path", "string", "Has no effect: the rest of the URL's path is the path of the request."),
     ("ports", "integer", "Ports of the pod, for a WebSocket without SPDY."),
     ("pretty", "string", "true: the JSON has line breaks and indentation."),
     ("previous", "boolean", "Whether the log is that of the container before its last restart."),
@@ -27,10 +48,12 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     ("resourceVersion", "string", "The version to read or to watch from; 0 for any."),
     ("resourceVersionMatch", "string", "Whether a list has exactly that version (Exact), or it or a newer one (NotOlderThan)."),
     ("sendInitialEvents", "boolean", "Whether a watch begins with the objects that exist, followed by an annotated bookmark."),
+    ("shardSelector", "string", ALPHA),
     ("sinceSeconds", "integer", "Only lines of the last seconds."),
     ("stderr", "boolean", "Whether the client gets the standard error."),
     ("stdin", "boolean", "Whether the client sends standard input."),
     ("stdout", "boolean", "Whether the client gets the standard output."),
+    ("stream", "string", ALPHA),
     ("tailLines", "integer", "Only this many of the last lines."),
     ("timeoutSeconds", "integer", "Ends a watch after this time."),
     ("timestamps", "boolean", "Whether each line begins with its time."),
@@ -57,8 +80,15 @@ pub fn query(name: &str) -> Value {
     })
 }
 
+/// The parameters of all operations at a path, by name: those in it, and these of the query.
+pub fn of_path(path: &str, shared: &[&str]) -> Value {
+    let mut all: Vec<Value> = in_path(path).chain(shared.iter().copied().map(query)).collect();
+    all.sort_by(|a, b| a["name"].as_str().cmp(&b["name"].as_str()));
+    all.into()
+}
+
 /// The parameters in a path: `/api/v1/nodes/{name}`.
-pub fn in_path(path: &str) -> impl Iterator<Item = Value> {
+fn in_path(path: &str) -> impl Iterator<Item = Value> {
     IN_PATH.iter().filter(move |(name, _)| path.contains(&format!("{{{name}}}"))).map(|(name, description)| {
         json!({
             "name": name,

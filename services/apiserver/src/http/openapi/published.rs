@@ -100,9 +100,10 @@ impl Published {
         let path = path.to_owned();
         let mut document =
             generated(move || {
-                let mut section = sections().into_iter().find(|section| section.path == path).unwrap_or_else(|| {
-                    Section { path, discovery: "APIResourceList", resources: Vec::new(), custom: Vec::new() }
-                });
+                let mut section = sections()
+                    .into_iter()
+                    .find(|section| section.path == path)
+                    .unwrap_or_else(|| Section { path, discovery: None, resources: Vec::new(), custom: Vec::new() });
                 section.custom = kinds;
                 section.document()
             })
@@ -129,12 +130,7 @@ impl Published {
                 let mut custom = Vec::new();
                 for (path, served) in &served {
                     let kinds = stored_kinds(api, served).await?;
-                    custom.push(Section {
-                        path: path.clone(),
-                        discovery: "APIResourceList",
-                        resources: Vec::new(),
-                        custom: kinds,
-                    });
+                    custom.push(Section { path: path.clone(), discovery: None, resources: Vec::new(), custom: kinds });
                 }
                 let documents = generated(move || {
                     let mut sections = sections();

@@ -11,7 +11,7 @@ use proto::{
 };
 use serde_json::{Map, Value, json};
 
-use super::{super::discovery, required};
+use super::{super::discovery, defaults, required, unions};
 
 /// The body of a patch. It may be anything.
 pub const PATCH: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.Patch";
@@ -32,6 +32,7 @@ pub fn name(message: MessageId) -> String {
         "runtime" => format!("io.k8s.apimachinery.pkg.runtime.{}", message.name),
         "intstr" => format!("io.k8s.apimachinery.pkg.util.intstr.{}", message.name),
         "apiextensions.v1" => format!("io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.{}", message.name),
+        "apiregistration.v1" => format!("io.k8s.kube-aggregator.pkg.apis.apiregistration.v1.{}", message.name),
         "metrics.v1beta1" => format!("io.k8s.metrics.pkg.apis.metrics.v1beta1.{}", message.name),
         package => format!("io.k8s.api.{package}.{}", message.name),
     }
@@ -114,9 +115,15 @@ pub fn render(name: &str, definition: &Definition) -> Value {
         Definition::Custom(schema) => schema.clone(),
         Definition::Special if name == VERSION => {
             let fields = discovery::version();
-            let text = |name: &String| (name.clone(), json!({ "type": "string" }));
-            let properties: Map<String, Value> = fields.as_object().into_iter().flat_map(Map::keys).map(text).collect();
             let is_required = |name: &&String| !name.starts_with("emulation") && !name.starts_with("minCompatibility");
+            let text = |name: &String| {
+                let mut field = json!({ "type": "string", "description": version_field(name) });
+                if is_required(&name) {
+                    field["default"] = "".into();
+                }
+                (name.clone(), field)
+            };
+            let properties: Map<String, Value> = fields.as_object().into_iter().flat_map(Map::keys).map(text).collect();
             let required: Vec<&String> = properties.keys().filter(is_required).collect();
             let description = "The version of the server.";
             json!({ "type": "object", "description": description, "required": required, "properties": properties })
@@ -124,6 +131,18 @@ pub fn render(name: &str, definition: &Definition) -> Value {
         Definition::Special => {
             json!({ "type": "object", "description": "Changes, in the form that the Content-Type names." })
         }
+    }
+}
+
+fn version_field(name: &str) -> String {
+    let part = if name.to_lowercase().ends_with("major") { "first" } else { "second" };
+    match name {
+        "major" | "minor" => format!("The {part} number of the version of Kubernetes' API."),
+        "emulationMajor" | "emulationMinor" => format!("The {part} number of the version that the server behaves as."),
+        "minCompatibilityMajor" | "minCompatibilityMinor" => {
+            format!("The {part} number of the oldest version that the server is compatible with.")
+        }
+        _ => "How the server was built.".to_owned(),
     }
 }
 
@@ -144,6 +163,8 @@ fn of_message(id: MessageId) -> Value {
     };
     if !message.comment.is_empty() {
         value["description"] = message.comment.into();
+    } else if let Some(kind) = message.name.strip_suffix("List") {
+        value["description"] = format!("A list of objects of the kind {kind}.").into();
     }
     if message.form != Form::Plain {
         return value;
@@ -154,7 +175,23 @@ fn of_message(id: MessageId) -> Value {
     }
     let fields = schema().json_fields(id);
     properties.extend(fields.iter().map(|field| (field.json_name.to_owned(), field_schema(field))));
-    value["properties"] = Value::Object(properties);
+    for (name, default) in defaults::of(message.full_name) {
+        if let Some(property) = properties.get_mut(name) {
+            property["default"] = default;
+        }
+    }
+    if let Some(items) = properties.get_mut("items").filter(|_| message.is_object)
+        && let Some(info) =
+            schema().resources().iter().find(|info| message.name == format!("{}List", info.resource.kind))
+    {
+        items["description"] = format!("List of {}.", info.resource.plural).into();
+    }
+    if !properties.is_empty() {
+        value["properties"] = Value::Object(properties);
+    }
+    if let Some(unions) = unions::of(message.full_name) {
+        value["x-kubernetes-unions"] = unions;
+    }
     let required = required::fields(id);
     if !required.is_empty() {
         value["required"] = json!(required);
@@ -198,6 +235,9 @@ fn field_schema(field: &Field) -> Value {
     if !field.comment.is_empty() {
         value["description"] = field.comment.into();
     }
+    if let Some(default) = implied_default(field) {
+        value["default"] = default;
+    }
     if let Some(rules) = field.rules() {
         add_rules(field, rules, &mut value);
     }
@@ -219,12 +259,35 @@ fn field_schema(field: &Field) -> Value {
     value
 }
 
+/// What a field is to Go's clients when JSON leaves it out: the zero of a value that is always written.
+fn implied_default(field: &Field) -> Option<Value> {
+    if let Some(default) = &field.schema.key_default {
+        return Some(default.as_str().into());
+    }
+    match (field.cardinality, field.field_type) {
+        (Cardinality::Single, FieldType::Message(message)) => {
+            (field.schema.object && schema()[message].form == Form::Plain).then(|| json!({}))
+        }
+        (Cardinality::Single, FieldType::Scalar(scalar)) if field.schema.required => match scalar {
+            Scalar::String => Some("".into()),
+            Scalar::Bool => Some(false.into()),
+            Scalar::Int32 | Scalar::Int64 | Scalar::Double => Some(0.into()),
+            Scalar::Bytes => None,
+        },
+        _ => None,
+    }
+}
+
 /// Kubernetes publishes a field's values and its default, and no other rule.
 fn add_rules(field: &Field, rules: FieldRules, value: &mut Value) {
     let mut values = if rules.known_values.is_empty() { rules.one_of } else { rules.known_values };
     values.sort();
     if !values.is_empty() {
-        let element = if field.cardinality == Cardinality::List { &mut value["items"] } else { &mut *value };
+        let element = match field.cardinality {
+            Cardinality::List => &mut value["items"],
+            Cardinality::Map => &mut value["additionalProperties"],
+            Cardinality::Single | Cardinality::Optional => &mut *value,
+        };
         element["enum"] = json!(values);
     }
     if let Some(default) = rules.default {

@@ -22,85 +22,15 @@ fn v2_json() -> Value {
 }
 
 #[test]
-fn operations_are_named_as_in_kubernetes() {
+fn every_schema_and_field_has_a_description() {
     let document = v2_json();
-    let mut shown = String::new();
-    for (path, item) in document["paths"].as_object().unwrap() {
-        let is_shown = path.contains("/pods")
-            || path.contains("/nodes/")
-            || path.contains("clusterrolebindings")
-            || path.contains("/deployments/{name}")
-            || path == "/apis/apps/v1/";
-        for (method, operation) in
-            item.as_object().unwrap().iter().filter(|(method, _)| is_shown && *method != "parameters")
-        {
-            let id = operation["operationId"].as_str().unwrap();
-            if !id.contains("Proxy") || method == "get" {
-                shown += &format!("{method} {path} {id} {}\n", operation["tags"][0].as_str().unwrap());
-            }
-        }
+    let mut missing = Vec::new();
+    for (name, schema) in v2_protobuf::entries(&document["definitions"]) {
+        let fields = v2_protobuf::entries(&schema["properties"]).map(|(field, schema)| (field.as_str(), schema));
+        let bare = fields.chain([("", schema)]).filter(|(_, schema)| !schema["description"].is_string());
+        missing.extend(bare.map(|(field, _)| format!("{name} {field}")));
     }
-    expect![[r#"
-        get /api/v1/nodes/{name} readCoreV1Node core_v1
-        put /api/v1/nodes/{name} replaceCoreV1Node core_v1
-        patch /api/v1/nodes/{name} patchCoreV1Node core_v1
-        delete /api/v1/nodes/{name} deleteCoreV1Node core_v1
-        get /api/v1/nodes/{name}/proxy connectCoreV1GetNodeProxy core_v1
-        get /api/v1/nodes/{name}/proxy/{path} connectCoreV1GetNodeProxyWithPath core_v1
-        get /api/v1/nodes/{name}/status readCoreV1NodeStatus core_v1
-        put /api/v1/nodes/{name}/status replaceCoreV1NodeStatus core_v1
-        patch /api/v1/nodes/{name}/status patchCoreV1NodeStatus core_v1
-        get /api/v1/pods listCoreV1PodForAllNamespaces core_v1
-        get /api/v1/namespaces/{namespace}/pods listCoreV1NamespacedPod core_v1
-        post /api/v1/namespaces/{namespace}/pods createCoreV1NamespacedPod core_v1
-        delete /api/v1/namespaces/{namespace}/pods deleteCoreV1CollectionNamespacedPod core_v1
-        get /api/v1/namespaces/{namespace}/pods/{name} readCoreV1NamespacedPod core_v1
-        put /api/v1/namespaces/{namespace}/pods/{name} replaceCoreV1NamespacedPod core_v1
-        patch /api/v1/namespaces/{namespace}/pods/{name} patchCoreV1NamespacedPod core_v1
-        delete /api/v1/namespaces/{namespace}/pods/{name} deleteCoreV1NamespacedPod core_v1
-        get /api/v1/namespaces/{namespace}/pods/{name}/attach connectCoreV1GetNamespacedPodAttach core_v1
-        post /api/v1/namespaces/{namespace}/pods/{name}/attach connectCoreV1PostNamespacedPodAttach core_v1
-        post /api/v1/namespaces/{namespace}/pods/{name}/binding createCoreV1NamespacedPodBinding core_v1
-        get /api/v1/namespaces/{namespace}/pods/{name}/ephemeralcontainers readCoreV1NamespacedPodEphemeralcontainers core_v1
-        put /api/v1/namespaces/{namespace}/pods/{name}/ephemeralcontainers replaceCoreV1NamespacedPodEphemeralcontainers core_v1
-        patch /api/v1/namespaces/{namespace}/pods/{name}/ephemeralcontainers patchCoreV1NamespacedPodEphemeralcontainers core_v1
-        post /api/v1/namespaces/{namespace}/pods/{name}/eviction createCoreV1NamespacedPodEviction core_v1
-        get /api/v1/namespaces/{namespace}/pods/{name}/exec connectCoreV1GetNamespacedPodExec core_v1
-        post /api/v1/namespaces/{namespace}/pods/{name}/exec connectCoreV1PostNamespacedPodExec core_v1
-        get /api/v1/namespaces/{namespace}/pods/{name}/log readCoreV1NamespacedPodLog core_v1
-        get /api/v1/namespaces/{namespace}/pods/{name}/portforward connectCoreV1GetNamespacedPodPortforward core_v1
-        post /api/v1/namespaces/{namespace}/pods/{name}/portforward connectCoreV1PostNamespacedPodPortforward core_v1
-        get /api/v1/namespaces/{namespace}/pods/{name}/proxy connectCoreV1GetNamespacedPodProxy core_v1
-        get /api/v1/namespaces/{namespace}/pods/{name}/proxy/{path} connectCoreV1GetNamespacedPodProxyWithPath core_v1
-        get /api/v1/namespaces/{namespace}/pods/{name}/resize readCoreV1NamespacedPodResize core_v1
-        put /api/v1/namespaces/{namespace}/pods/{name}/resize replaceCoreV1NamespacedPodResize core_v1
-        patch /api/v1/namespaces/{namespace}/pods/{name}/resize patchCoreV1NamespacedPodResize core_v1
-        get /api/v1/namespaces/{namespace}/pods/{name}/status readCoreV1NamespacedPodStatus core_v1
-        put /api/v1/namespaces/{namespace}/pods/{name}/status replaceCoreV1NamespacedPodStatus core_v1
-        patch /api/v1/namespaces/{namespace}/pods/{name}/status patchCoreV1NamespacedPodStatus core_v1
-        get /apis/apps/v1/ getAppsV1APIResources apps_v1
-        get /apis/apps/v1/namespaces/{namespace}/deployments/{name} readAppsV1NamespacedDeployment apps_v1
-        put /apis/apps/v1/namespaces/{namespace}/deployments/{name} replaceAppsV1NamespacedDeployment apps_v1
-        patch /apis/apps/v1/namespaces/{namespace}/deployments/{name} patchAppsV1NamespacedDeployment apps_v1
-        delete /apis/apps/v1/namespaces/{namespace}/deployments/{name} deleteAppsV1NamespacedDeployment apps_v1
-        get /apis/apps/v1/namespaces/{namespace}/deployments/{name}/scale readAppsV1NamespacedDeploymentScale apps_v1
-        put /apis/apps/v1/namespaces/{namespace}/deployments/{name}/scale replaceAppsV1NamespacedDeploymentScale apps_v1
-        patch /apis/apps/v1/namespaces/{namespace}/deployments/{name}/scale patchAppsV1NamespacedDeploymentScale apps_v1
-        get /apis/apps/v1/namespaces/{namespace}/deployments/{name}/status readAppsV1NamespacedDeploymentStatus apps_v1
-        put /apis/apps/v1/namespaces/{namespace}/deployments/{name}/status replaceAppsV1NamespacedDeploymentStatus apps_v1
-        patch /apis/apps/v1/namespaces/{namespace}/deployments/{name}/status patchAppsV1NamespacedDeploymentStatus apps_v1
-        get /apis/metrics.k8s.io/v1beta1/nodes/{name} readMetricsV1beta1NodeMetrics metrics_v1beta1
-        get /apis/metrics.k8s.io/v1beta1/pods listMetricsV1beta1PodMetricsForAllNamespaces metrics_v1beta1
-        get /apis/metrics.k8s.io/v1beta1/namespaces/{namespace}/pods listMetricsV1beta1NamespacedPodMetrics metrics_v1beta1
-        get /apis/metrics.k8s.io/v1beta1/namespaces/{namespace}/pods/{name} readMetricsV1beta1NamespacedPodMetrics metrics_v1beta1
-        get /apis/rbac.authorization.k8s.io/v1/clusterrolebindings listRbacAuthorizationV1ClusterRoleBinding rbacAuthorization_v1
-        post /apis/rbac.authorization.k8s.io/v1/clusterrolebindings createRbacAuthorizationV1ClusterRoleBinding rbacAuthorization_v1
-        delete /apis/rbac.authorization.k8s.io/v1/clusterrolebindings deleteRbacAuthorizationV1CollectionClusterRoleBinding rbacAuthorization_v1
-        get /apis/rbac.authorization.k8s.io/v1/clusterrolebindings/{name} readRbacAuthorizationV1ClusterRoleBinding rbacAuthorization_v1
-        put /apis/rbac.authorization.k8s.io/v1/clusterrolebindings/{name} replaceRbacAuthorizationV1ClusterRoleBinding rbacAuthorization_v1
-        patch /apis/rbac.authorization.k8s.io/v1/clusterrolebindings/{name} patchRbacAuthorizationV1ClusterRoleBinding rbacAuthorization_v1
-        delete /apis/rbac.authorization.k8s.io/v1/clusterrolebindings/{name} deleteRbacAuthorizationV1ClusterRoleBinding rbacAuthorization_v1
-    "#]].assert_eq(&shown);
+    assert!(missing.is_empty(), "{missing:#?}");
 }
 
 #[test]

@@ -5,8 +5,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde_json::{Map, Value, json};
 
 use super::{
+    super::accept::{JSON, YAML},
     Section,
     custom::Version,
+    discovery,
     document::{Document, Writer},
     info,
     schemas::{self, Definition},
@@ -111,12 +113,20 @@ fn path_item(item: &Value, shared: &mut BTreeMap<String, Value>) -> Value {
 
 fn operation(operation: &Value, shared: &mut BTreeMap<String, Value>) -> Value {
     let mut converted = Map::new();
-    let (mut parameters, mut consumes) = (Vec::new(), vec!["*/*"]);
+    let mut parameters = Vec::new();
+    let produces: Vec<&str> =
+        entries(&operation["responses"]["200"]["content"]).map(|(name, _)| name.as_str()).collect();
+    // Without a body, operations on built-in resources accept anything, and the others what they answer with.
+    let is_built_in = operation.get("x-kubernetes-action").is_some() && produces != [JSON, YAML];
+    let mut consumes = if is_built_in { vec!["*/*"] } else { produces.clone() };
     if let Some(content) = operation["requestBody"]["content"].as_object() {
         consumes = content.keys().map(String::as_str).collect();
         let body = content.values().next().map(|content| schema(&content["schema"]));
-        let is_required = &operation["requestBody"]["required"];
-        parameters.push(json!({ "name": "body", "in": "body", "required": is_required, "schema": body }));
+        let mut body = json!({ "name": "body", "in": "body", "schema": body });
+        if operation["requestBody"]["required"] == true {
+            body["required"] = true.into();
+        }
+        parameters.push(body);
     }
     parameters.extend(self::parameters(&operation["parameters"], shared));
     for (key, value) in operation.as_object().into_iter().flatten() {
@@ -124,14 +134,14 @@ fn operation(operation: &Value, shared: &mut BTreeMap<String, Value>) -> Value {
             converted.insert(key.clone(), value.clone());
         }
     }
-    converted.insert("consumes".to_owned(), json!(consumes));
-    let content = &operation["responses"]["200"]["content"];
-    converted.insert(
-        "produces".to_owned(),
-        content.as_object().into_iter().flatten().map(|(name, _)| name.as_str()).collect(),
-    );
+    if !discovery::ISSUER.iter().any(|(_, id, ..)| operation["operationId"] == *id) {
+        converted.insert("consumes".to_owned(), json!(consumes));
+    }
+    converted.insert("produces".to_owned(), json!(produces));
     converted.insert("schemes".to_owned(), json!(["https"]));
-    converted.insert("parameters".to_owned(), parameters.into());
+    if !parameters.is_empty() {
+        converted.insert("parameters".to_owned(), parameters.into());
+    }
     let response = |(code, response): (&String, &Value)| {
         let mut converted = json!({ "description": response["description"] });
         let content = response["content"].as_object().and_then(|content| content.values().next());
@@ -155,6 +165,8 @@ fn parameters(parameters: &Value, shared: &mut BTreeMap<String, Value>) -> Vec<V
         if WRITTEN_IN_FULL.contains(&name.as_str()) {
             return converted.into();
         }
+        // `path` is in the query, too.
+        let name = if name == "path" && parameter["in"] == "query" { "pathInQuery".to_owned() } else { name };
         let reference = json!({ "$ref": format!("#/parameters/{name}") });
         shared.insert(name, converted.into());
         reference
@@ -196,6 +208,8 @@ fn schema(value: &Value) -> Value {
             ("allOf", Value::Array(parts)) => {
                 converted.extend(parts.iter().map(schema).filter_map(|part| part.as_object().cloned()).flatten());
             }
+            // Kubernetes publishes defaults in v3 alone. A field of this name has a schema, which is no default.
+            ("default", value) if value.as_object().is_none_or(Map::is_empty) => {}
             ("oneOf", Value::Array(_)) => {
                 converted.insert("type".to_owned(), "string".into());
             }

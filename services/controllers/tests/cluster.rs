@@ -362,6 +362,31 @@ async fn a_quota_is_counted_off_when_pods_go() {
     cluster.stop().await;
 }
 
+#[tokio::test]
+async fn a_quota_counts_the_devices_of_resource_claims() {
+    use proto::k8s::resource::v1::{DeviceRequest, ExactDeviceRequest, ResourceClaim};
+    const DEVICES: &str = "gold.deviceclass.resource.k8s.io/devices";
+    let cluster = Cluster::start().await;
+    let mut quota = ResourceQuota::default();
+    (quota.meta_mut().namespace, quota.meta_mut().name) = ("default".into(), "limit".into());
+    quota.spec.get_or_insert_default().hard.insert(DEVICES.to_owned(), Quantity { string: "3".into() });
+    cluster.client.create(&quota).await.unwrap();
+    let mut claim = ResourceClaim::default();
+    (claim.meta_mut().namespace, claim.meta_mut().name) = ("default".into(), "two".into());
+    let exactly = Some(ExactDeviceRequest { device_class_name: "gold".into(), count: 2, ..Default::default() });
+    let requests = &mut claim.spec.get_or_insert_default().devices.get_or_insert_default().requests;
+    requests.push(DeviceRequest { exactly, ..Default::default() });
+    cluster.client.create(&claim).await.unwrap();
+    let uses = |fake: &FakeApi, count: &str| {
+        let status = fake.get::<ResourceQuota>("default", "limit").unwrap().status.unwrap_or_default();
+        status.used.get(DEVICES).is_some_and(|used| used.string == count)
+    };
+    cluster.fake.until("two devices are used", |fake| uses(fake, "2")).await;
+    cluster.client.delete::<ResourceClaim>("default", "two", DeleteOptions::default()).await.unwrap();
+    cluster.fake.until("no device is used", |fake| uses(fake, "0")).await;
+    cluster.stop().await;
+}
+
 /// A machine that has only its token knows by the signature that it may trust the authority in there.
 #[tokio::test]
 async fn cluster_info_is_signed_with_bootstrap_tokens() {

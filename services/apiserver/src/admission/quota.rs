@@ -16,7 +16,10 @@ use model::{
 use prost::Message;
 use proto::{
     codec::ResourceInfo,
-    k8s::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, ResourceQuotaStatus, Service},
+    k8s::{
+        core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, ResourceQuotaStatus, Service},
+        resource::v1::ResourceClaim,
+    },
 };
 use tokio::sync::OwnedMutexGuard;
 
@@ -221,6 +224,8 @@ fn used(info: &ResourceInfo, object: &dyn AnyObject, now: i64) -> Resources {
         usage::of_claim(claim)
     } else if let Some(service) = object.as_kind::<Service>() {
         usage::of_service(service)
+    } else if let Some(claim) = object.as_kind::<ResourceClaim>() {
+        usage::of_resource_claim(claim)
     } else {
         usage::of_objects(&info.resource.group, &info.resource.plural, 1)
     }

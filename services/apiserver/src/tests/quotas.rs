@@ -6,7 +6,7 @@ use proto::{
             PersistentVolumeClaim, PersistentVolumeClaimSpec, Pod, ResourceQuota, ResourceQuotaSpec, Service,
             ServicePort, ServiceSpec, VolumeResourceRequirements,
         },
-        resource::Quantity,
+        resource::{Quantity, v1::ResourceClaim},
     },
 };
 
@@ -187,4 +187,21 @@ async fn objects_of_every_kind_but_events_can_be_limited() {
     event.involved_object =
         Some(proto::k8s::core::v1::ObjectReference { namespace: "default".into(), ..Default::default() });
     cluster.create(&event).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_resource_claim_counts_the_most_devices_that_it_may_get() {
+    const DEVICES: &str = "gold.deviceclass.resource.k8s.io/devices";
+    let cluster = cluster().await;
+    cluster.create(&quota("q", &[(DEVICES, "10")])).await.unwrap();
+    let claim = |name: &str, requests: &str| {
+        let claim: ResourceClaim = from_yaml(&format!("spec: {{devices: {{requests: [{requests}]}}}}"));
+        named("default", name, claim)
+    };
+    let requests = "{name: a, exactly: {deviceClassName: gold}}, {name: b, firstAvailable: [{name: a, \
+                    deviceClassName: gold, count: 3}, {name: b, deviceClassName: gold, count: 2}]}";
+    cluster.create(&claim("some", requests)).await.unwrap();
+    assert_eq!(used(&cluster, "q", DEVICES).await, "4");
+    let all = claim("all", "{name: a, exactly: {deviceClassName: gold, allocationMode: All}}");
+    assert_eq!(cluster.create(&all).await.unwrap_err().code(), 403);
 }

@@ -15,14 +15,18 @@ use model::{
 };
 use proto::{
     Kind,
-    k8s::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, Service},
+    k8s::{
+        core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, Service},
+        resource::v1::ResourceClaim,
+    },
     schema::Resource,
 };
 
 use crate::catalog::Catalog;
 
-/// Core resources whose objects use more than their number says.
-const MEASURED: [&str; 3] = ["pods", "services", "persistentvolumeclaims"];
+/// Resources whose objects use more than their number says.
+const MEASURED: [(&str, &str); 4] =
+    [("", "pods"), ("", "services"), ("", "persistentvolumeclaims"), usage::RESOURCE_CLAIMS];
 
 pub struct ResourceQuotas {
     pub catalog: Arc<Catalog>,
@@ -41,7 +45,7 @@ pub struct Snapshot {
 
 /// Whether only the number of a resource's objects counts.
 fn is_counted(group: &str, plural: &str) -> bool {
-    usage::is_countable(group, plural) && !(group.is_empty() && MEASURED.contains(&plural))
+    usage::is_countable(group, plural) && !MEASURED.contains(&(group, plural))
 }
 
 impl Controller for ResourceQuotas {
@@ -54,6 +58,7 @@ impl Controller for ResourceQuotas {
             .map::<Pod>(|caches, pod| of_namespace(caches, &pod.meta().namespace))
             .map::<Service>(|caches, service| of_namespace(caches, &service.meta().namespace))
             .map::<PersistentVolumeClaim>(|caches, claim| of_namespace(caches, &claim.meta().namespace))
+            .map::<ResourceClaim>(|caches, claim| of_namespace(caches, &claim.meta().namespace))
     }
 
     fn watches_of(&self, watches: Watches, Resource { group, plural, namespaced, .. }: &Resource) -> Watches {
@@ -90,6 +95,9 @@ impl Controller for ResourceQuotas {
         if quota::covers_all(&quota) {
             for service in caches.cache::<Service>().list_in(&key.namespace) {
                 used.add(&usage::of_service(&service));
+            }
+            for claim in caches.cache::<ResourceClaim>().list_in(&key.namespace) {
+                used.add(&usage::of_resource_claim(&claim));
             }
             for (group, plural) in known.iter().filter(|(group, plural)| is_counted(group, plural)) {
                 used.add(&usage::of_objects(group, plural, caches.count_in(group, plural, &key.namespace)));

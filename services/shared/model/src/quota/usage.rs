@@ -1,6 +1,9 @@
 //! What objects use, under every name that a quota may have for it.
 
-use proto::k8s::core::v1::{PersistentVolumeClaim, Pod, Service};
+use proto::k8s::{
+    core::v1::{PersistentVolumeClaim, Pod, Service},
+    resource::v1::ResourceClaim,
+};
 
 use crate::{
     meta::is_deleting,
@@ -14,6 +17,12 @@ const STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
 const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 const CLAIMS: &str = "persistentvolumeclaims";
 const STORAGE: &str = "requests.storage";
+/// After the device class: `gpu.deviceclass.resource.k8s.io/devices`.
+const DEVICES: &str = ".deviceclass.resource.k8s.io/devices";
+/// Group and plural.
+pub const RESOURCE_CLAIMS: (&str, &str) = ("resource.k8s.io", "resourceclaims");
+/// The devices that one claim can get.
+const DEVICES_MAX: i64 = 32;
 
 /// Group and plural of resources that quotas never count.
 const UNCOUNTED: [(&str, &str); 2] = [("", "events"), ("events.k8s.io", "events")];
@@ -31,6 +40,9 @@ pub fn counted_resource(limit: &str) -> Option<(&str, &str)> {
     }
     if let Some((_, of_class)) = limit.split_once(STORAGE_CLASS) {
         return [STORAGE, CLAIMS].contains(&of_class).then_some(("", CLAIMS));
+    }
+    if limit.ends_with(DEVICES) {
+        return Some(RESOURCE_CLAIMS);
     }
     match limit {
         "pods" | "services" | "replicationcontrollers" | "resourcequotas" | "secrets" | "configmaps" | CLAIMS => {
@@ -135,6 +147,25 @@ pub fn of_claim(claim: &PersistentVolumeClaim) -> Resources {
     used.set(STORAGE, storage);
     if let Some(class) = &class {
         used.set(&format!("{class}{STORAGE_CLASS}{STORAGE}"), storage);
+    }
+    used
+}
+
+/// The devices that a claim may get at most, by device class. Follows `claimEvaluator.Usage`.
+pub fn of_resource_claim(claim: &ResourceClaim) -> Resources {
+    let devices = |class: &str, mode: &str, count: i64| {
+        let count = if mode == "All" { DEVICES_MAX } else { count.max(0) };
+        Resources([(format!("{class}{DEVICES}"), Amount::count(count))].into())
+    };
+    let mut used = of_objects(RESOURCE_CLAIMS.0, RESOURCE_CLAIMS.1, 1);
+    for request in claim.spec.iter().flat_map(|spec| &spec.devices).flat_map(|devices| &devices.requests) {
+        let exactly = request.exactly.iter().map(|it| devices(&it.device_class_name, &it.allocation_mode, it.count));
+        let choices = request.first_available.iter();
+        let mut most = Resources::default();
+        for choice in exactly.chain(choices.map(|it| devices(&it.device_class_name, &it.allocation_mode, it.count))) {
+            most.raise_to(&choice);
+        }
+        used.add(&most);
     }
     used
 }

@@ -129,8 +129,12 @@ pub fn plan(Snapshot { ended, ended_pods_max, abandoned, targets, now }: &Snapsh
 /// The pod without the claim that it will be deleted.
 fn spared(pod: &Pod, now: Timestamp) -> Action {
     let mut spared = pod.clone();
-    let wanted =
-        PodCondition { r#type: DISRUPTION_TARGET.to_owned(), status: "False".to_owned(), ..PodCondition::default() };
+    let wanted = PodCondition {
+        r#type: DISRUPTION_TARGET.to_owned(),
+        status: "False".to_owned(),
+        observed_generation: pod.meta().generation,
+        ..PodCondition::default()
+    };
     condition::set(&mut spared.status.get_or_insert_default().conditions, wanted, api_time(now));
     Action::update_status(&spared).remark("DisruptionTarget=False")
 }

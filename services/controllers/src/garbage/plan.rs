@@ -34,6 +34,7 @@ pub enum Owner {
     /// Its kind is not watched here, or the reference does not match it: nothing is done.
     Unknown,
     /// It is in a namespace where the object cannot have an owner: nothing is done, and an event says so.
+    /// Kubernetes counts such an owner as gone; here an upgrade would then delete objects that earlier versions kept.
     InvalidNamespace,
 }
 

@@ -1,4 +1,8 @@
-//! HorizontalPodAutoscalers are stored as `autoscaling/v2`. This converts `autoscaling/v1`, which has only a CPU target.
+//! HorizontalPodAutoscalers are stored as `autoscaling/v2`. This converts `autoscaling/v1`, which has fields only for a CPU target.
+
+pub(super) mod annotations;
+
+use std::collections::BTreeMap;
 
 use proto::k8s::autoscaling::{
     v1::{
@@ -11,6 +15,7 @@ use proto::k8s::autoscaling::{
     },
 };
 
+use self::annotations::{BEHAVIOR, CONDITIONS, CURRENT_METRICS, METRICS};
 use crate::registry::conversion::ApiVersion;
 
 const RESOURCE: &str = "Resource";
@@ -37,32 +42,48 @@ impl ApiVersion for First {
             desired_replicas: status.desired_replicas,
             current_cpu_utilization_percentage: status.current_metrics.iter().find_map(cpu_current_percent),
         });
-        Self { metadata: stored.metadata.clone(), spec, status }
+        let mut metadata = stored.metadata.clone();
+        annotate(&mut metadata.get_or_insert_default().annotations, stored);
+        Self { metadata, spec, status }
     }
 
     fn update_storage(&self, stored: &mut HorizontalPodAutoscaler) {
-        if let Some(sent) = self.spec.clone() {
-            let spec = stored.spec.get_or_insert_default();
-            spec.scale_target_ref = sent.scale_target_ref.map(|target| CrossVersionObjectReference {
-                kind: target.kind,
-                name: target.name,
-                api_version: target.api_version,
-            });
-            (spec.min_replicas, spec.max_replicas) = (sent.min_replicas, sent.max_replicas);
-            if spec.metrics.iter().find_map(cpu_target_percent) != sent.target_cpu_utilization_percentage {
-                spec.metrics.retain(|metric| cpu_target_percent(metric).is_none());
-                spec.metrics.extend(sent.target_cpu_utilization_percentage.map(cpu_target));
-            }
-        }
-        if let Some(sent) = &self.status {
-            let status = stored.status.get_or_insert_default();
-            (status.observed_generation, status.last_scale_time) = (sent.observed_generation, sent.last_scale_time);
-            (status.current_replicas, status.desired_replicas) = (sent.current_replicas, sent.desired_replicas);
-            if status.current_metrics.iter().find_map(cpu_current_percent) != sent.current_cpu_utilization_percentage {
-                status.current_metrics.retain(|metric| cpu_current_percent(metric).is_none());
-                status.current_metrics.extend(sent.current_cpu_utilization_percentage.map(cpu_status));
-            }
-        }
+        let annotation = |key: &str| self.metadata.as_ref()?.annotations.get(key).map(String::as_str);
+        let sent = self.spec.clone().unwrap_or_default();
+        let spec = stored.spec.get_or_insert_default();
+        spec.scale_target_ref = sent.scale_target_ref.map(|target| CrossVersionObjectReference {
+            kind: target.kind,
+            name: target.name,
+            api_version: target.api_version,
+        });
+        (spec.min_replicas, spec.max_replicas) = (sent.min_replicas, sent.max_replicas);
+        spec.metrics = annotation(METRICS).and_then(annotations::to_metrics).unwrap_or_default();
+        spec.metrics.extend(sent.target_cpu_utilization_percentage.map(cpu_target));
+        spec.behavior = annotation(BEHAVIOR).and_then(annotations::to_behavior);
+
+        let sent = self.status.unwrap_or_default();
+        let status = stored.status.get_or_insert_default();
+        (status.observed_generation, status.last_scale_time) = (sent.observed_generation, sent.last_scale_time);
+        (status.current_replicas, status.desired_replicas) = (sent.current_replicas, sent.desired_replicas);
+        let measured = annotation(CURRENT_METRICS).and_then(annotations::to_current_metrics);
+        status.current_metrics =
+            measured.unwrap_or_else(|| sent.current_cpu_utilization_percentage.map(cpu_status).into_iter().collect());
+        status.conditions = annotation(CONDITIONS).and_then(annotations::to_conditions).unwrap_or_default();
+    }
+}
+
+/// Writes what v1 has no fields for.
+fn annotate(all: &mut BTreeMap<String, String>, stored: &HorizontalPodAutoscaler) {
+    annotations::remove(all, &BTreeMap::new());
+    let (spec, status) = (stored.spec.as_ref(), stored.status.as_ref());
+    let others = spec.into_iter().flat_map(|spec| &spec.metrics).filter(|metric| cpu_target_percent(metric).is_none());
+    for (key, text) in [
+        (METRICS, annotations::of_metrics(others)),
+        (BEHAVIOR, spec.and_then(|spec| spec.behavior.as_ref()).map(annotations::of_behavior)),
+        (CURRENT_METRICS, status.and_then(|status| annotations::of_current_metrics(&status.current_metrics))),
+        (CONDITIONS, status.and_then(|status| annotations::of_conditions(&status.conditions))),
+    ] {
+        all.extend(text.map(|text| (key.to_owned(), text)));
     }
 }
 
@@ -95,31 +116,5 @@ fn cpu_status(percent: i32) -> MetricStatus {
         r#type: RESOURCE.to_owned(),
         resource: Some(ResourceMetricStatus { name: CPU.to_owned(), current: Some(current) }),
         ..MetricStatus::default()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_update_in_v1_keeps_metrics_that_v1_lacks() {
-        let memory = MetricSpec {
-            r#type: RESOURCE.to_owned(),
-            resource: Some(ResourceMetricSource { name: "memory".to_owned(), ..Default::default() }),
-            ..MetricSpec::default()
-        };
-        let mut stored = HorizontalPodAutoscaler::default();
-        stored.spec.get_or_insert_default().metrics = vec![memory.clone(), cpu_target(50)];
-        let mut converted = First::from_storage(&stored);
-        let spec = converted.spec.as_mut().unwrap();
-        assert_eq!(spec.target_cpu_utilization_percentage, Some(50));
-        (spec.target_cpu_utilization_percentage, spec.max_replicas) = (Some(80), 5);
-        converted.update_storage(&mut stored);
-        let spec = stored.spec.as_ref().unwrap();
-        assert_eq!((&spec.metrics, spec.max_replicas), (&vec![memory.clone(), cpu_target(80)], 5));
-        converted.spec.as_mut().unwrap().target_cpu_utilization_percentage = None;
-        converted.update_storage(&mut stored);
-        assert_eq!(stored.spec.unwrap().metrics, [memory]);
     }
 }

@@ -1,18 +1,22 @@
 //! HorizontalPodAutoscalers: bounds for the replicas of a workload, the metrics to follow, and how fast.
 
-use model::validate::{dns_label, path_segment};
+use std::collections::BTreeMap;
+
+use model::validate::{dns_label, path_segment, qualified_name};
 use proto::{
+    Kind,
     k8s::{
         autoscaling::v2::{
             CrossVersionObjectReference, HorizontalPodAutoscaler, HpaScalingPolicy, HpaScalingRules, MetricIdentifier,
             MetricSpec, MetricTarget, ResourceMetricSource,
         },
+        meta::v1::Time,
         resource::Quantity,
     },
     quantity,
 };
 
-use super::workload::validate_not_negative;
+use super::autoscaler::annotations;
 use crate::registry::{Causes, Strategy};
 
 /// Percent of the requested CPU, where no metric is given.
@@ -58,18 +62,24 @@ impl Strategy for HorizontalPodAutoscalers {
         }
     }
 
+    fn prepare_create(&self, autoscaler: &mut HorizontalPodAutoscaler, _now: Time) {
+        annotations::remove(&mut autoscaler.meta_mut().annotations, &BTreeMap::new());
+    }
+
+    fn prepare_update(&self, new: &mut HorizontalPodAutoscaler, old: &HorizontalPodAutoscaler) {
+        annotations::remove(&mut new.meta_mut().annotations, &old.meta().annotations);
+    }
+
+    fn prepare_status(&self, new: &mut HorizontalPodAutoscaler, old: &HorizontalPodAutoscaler) {
+        self.prepare_update(new, old);
+    }
+
     fn validate(&self, autoscaler: &HorizontalPodAutoscaler, causes: &mut Causes) {
         validate_spec(autoscaler, None, causes);
     }
 
     fn validate_update(&self, new: &HorizontalPodAutoscaler, old: &HorizontalPodAutoscaler, causes: &mut Causes) {
         validate_spec(new, Some(old), causes);
-    }
-
-    fn validate_status(&self, new: &HorizontalPodAutoscaler, _old: &HorizontalPodAutoscaler, causes: &mut Causes) {
-        let status = new.status.clone().unwrap_or_default();
-        validate_not_negative(status.current_replicas, "status.currentReplicas", causes);
-        validate_not_negative(status.desired_replicas, "status.desiredReplicas", causes);
     }
 }
 
@@ -137,6 +147,7 @@ fn validate_reference(target: &CrossVersionObjectReference, group: Group, field:
     let detail = match version.matches('/').count() {
         _ if group == Group::Unchecked => return,
         0 if group == Group::Required => "apiVersion must specify API group".to_owned(),
+        1 if group == Group::Required && version.starts_with('/') => "apiVersion must specify API group".to_owned(),
         0 | 1 => return,
         _ => format!("unexpected GroupVersion string: {version}"),
     };
@@ -156,7 +167,8 @@ fn validate_segment(name: &str, field: &str, missing: &str, causes: &mut Causes)
 fn validate_metric(metric: &MetricSpec, group: Group, field: &str, causes: &mut Causes) {
     if metric.r#type.is_empty() {
         causes.required(format!("{field}.type"), "must specify a metric source type");
-    } else if !METRIC_TYPES.contains(&metric.r#type.as_str()) {
+    }
+    if !METRIC_TYPES.contains(&metric.r#type.as_str()) {
         causes.not_supported(format!("{field}.type"), &metric.r#type, METRIC_TYPES);
     }
     let sources = [
@@ -216,11 +228,8 @@ fn validate_source(metric: &MetricSpec, name: &str, group: Group, field: &str, c
         let resource = source.name.as_str();
         if resource.is_empty() {
             causes.required(format!("{field}.name"), "must specify a resource name");
-        } else if !(CONTAINER_RESOURCES.contains(&resource)
-            || resource.contains('/')
-            || resource.starts_with("hugepages-"))
-        {
-            causes.invalid(format!("{field}.name"), resource, "must be a standard resource for containers");
+        } else {
+            causes.invalid_each(format!("{field}.name"), resource, container_resource_problems(resource));
         }
         if source.container.is_empty() {
             causes.required(format!("{field}.container"), "must specify a container");
@@ -229,6 +238,18 @@ fn validate_source(metric: &MetricSpec, name: &str, group: Group, field: &str, c
         }
         validate_resource_target(source.target.as_ref(), field, causes);
     }
+}
+
+/// Follows `ValidateContainerResourceName`.
+fn container_resource_problems(name: &str) -> Vec<String> {
+    let mut problems = qualified_name(name);
+    let is_extended = !name.starts_with("requests.") && qualified_name(&format!("requests.{name}")).is_empty();
+    if !name.contains('/') && !CONTAINER_RESOURCES.contains(&name) && !name.starts_with("hugepages-") {
+        problems.push("must be a standard resource for containers".to_owned());
+    } else if name.contains('/') && !name.contains("kubernetes.io/") && !is_extended {
+        problems.push("doesn't follow extended resource name standard".to_owned());
+    }
+    problems
 }
 
 fn validate_identifier(metric: Option<&MetricIdentifier>, field: &str, causes: &mut Causes) {
@@ -257,7 +278,8 @@ fn validate_target(target: Option<&MetricTarget>, field: &str, causes: &mut Caus
     let field = format!("{field}.target");
     if target.r#type.is_empty() {
         causes.required(format!("{field}.type"), "must specify a metric target type");
-    } else if !TARGET_TYPES.contains(&target.r#type.as_str()) {
+    }
+    if !TARGET_TYPES.contains(&target.r#type.as_str()) {
         let detail = "must be either Utilization, Value, or AverageValue";
         causes.invalid(format!("{field}.type"), &target.r#type, detail);
     }

@@ -29,6 +29,9 @@ use tonic::{Code, Status, transport::Channel};
 /// The commits of the releases, which name their folders.
 const RELEASE_0_1: &str = "386a39a";
 const RELEASE_0_2: &str = "076877c";
+/// Those of 0.2 that have pods.
+const WORKLOADS: [(&str, &str); 3] =
+    [("shop", "deployment/web"), ("shop", "statefulset/db"), ("default", "daemonset/agent")];
 
 fn released(release: &str, name: &str) -> PathBuf {
     tests::package().join("tests/data/released").join(release).join(name)
@@ -177,7 +180,7 @@ impl Cluster {
         let (process, client) = self.start().await;
         self.check_contents();
         self.check_signing_key(&client).await;
-        self.check_workloads_keep_their_pods().await;
+        self.check_workloads_keep_their_pods(1).await;
         self.stop(process);
         self.check_continues().await;
     }
@@ -214,15 +217,14 @@ impl Cluster {
 
     /// Changes each workload beside its template: once its controller has observed that, it has also compared the
     /// template with the revisions and pods of the release.
-    async fn check_workloads_keep_their_pods(&self) {
-        for (namespace, workload) in
-            [("shop", "deployment/web"), ("shop", "statefulset/db"), ("default", "daemonset/agent")]
-        {
-            self.stay(&["patch", "-n", namespace, workload, "--type=merge", "-p", r#"{"spec":{"minReadySeconds":1}}"#]);
+    async fn check_workloads_keep_their_pods(&self, min_ready_seconds: i32) {
+        let patch = json!({"spec": {"minReadySeconds": min_ready_seconds}}).to_string();
+        for (namespace, workload) in WORKLOADS {
+            self.stay(&["patch", "-n", namespace, workload, "--type=merge", "-p", &patch]);
         }
         eventually("the controllers have observed their workloads", || async {
             let is_observed = |workload: &Value| {
-                workload["spec"]["minReadySeconds"] == 1
+                workload["spec"]["minReadySeconds"] == min_ready_seconds
                     && workload["status"]["observedGeneration"] == workload["metadata"]["generation"]
             };
             self.objects("deployment,replicaset,statefulset,daemonset").iter().all(is_observed).then_some(())
@@ -235,6 +237,23 @@ impl Cluster {
             BTreeSet::from_iter(self.objects("pod,replicaset,controllerrevision").iter().map(identity)),
             expected
         );
+    }
+
+    /// Sends each workload's manifest of the release, after a change of its text. Returns the templates that are stored then.
+    fn send_workloads(&self, command: &[&str], change: impl Fn(&str) -> String) -> Vec<Value> {
+        let input = fs::read_to_string(released(self.release, "input.yaml")).unwrap();
+        let file = self.folder.path().join("workload.yaml");
+        let send = |manifest: &str| {
+            fs::write(&file, change(manifest)).unwrap();
+            self.stay(&[command, &["-f", file.to_str().unwrap()]].concat())["spec"]["template"].take()
+        };
+        input.split("---\n").filter(|manifest| manifest.starts_with("apiVersion: apps/v1")).map(send).collect()
+    }
+
+    fn templates(&self) -> Vec<Value> {
+        let template =
+            |(namespace, workload)| self.stay(&["get", "-n", namespace, workload])["spec"]["template"].take();
+        WORKLOADS.map(template).into()
     }
 
     /// The status of an administrator's GET of a URL from `routes.txt`.
@@ -278,6 +297,31 @@ async fn a_cluster_of_0_2_keeps_its_objects_pods_and_tokens() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_of_0_2_is_restored_with_its_objects_pods_and_tokens() {
     Cluster::of_backup(RELEASE_0_2).check_is_whole().await;
+}
+
+/// 0.2 gave templates the defaults of Pods.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_manifests_of_0_2_replace_no_pod() {
+    let cluster = Cluster::of_data_directory(RELEASE_0_2);
+    let (process, _) = cluster.start().await;
+    let stored = cluster.templates();
+    for command in [&["apply"][..], &["apply", "--server-side", "--force-conflicts"], &["replace"]] {
+        assert_eq!(cluster.send_workloads(command, str::to_owned), stored, "{command:?}");
+    }
+    cluster.check_workloads_keep_their_pods(2).await;
+    cluster.stop(process);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn defaults_of_0_2_go_with_what_they_were_derived_from() {
+    let cluster = Cluster::of_data_directory(RELEASE_0_2);
+    let (process, _) = cluster.start().await;
+    let changed =
+        cluster.send_workloads(&["apply"], |text| text.replace("64Mi", "32Mi").replace("hostNetwork: true, ", ""));
+    let [web, db, agent] = [0, 1, 2].map(|at| &changed[at]["spec"]["containers"][0]);
+    assert_eq!([&web["resources"], &db["resources"]], [&json!({"limits": {"memory": "32Mi"}}); 2]);
+    assert_eq!(agent["ports"], json!([{"containerPort": 9100, "protocol": "TCP"}]));
+    cluster.stop(process);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

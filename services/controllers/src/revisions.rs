@@ -7,6 +7,7 @@ use api_client::Reflector;
 use controller_runtime::{Action, Key, Watches};
 use model::{
     meta::{controlled_by, controller_of, is_deleting},
+    pod::defaults::legacy::make_same_pods,
     selector::Labels,
 };
 use prost::Message;
@@ -131,7 +132,9 @@ pub fn observe<O: HasRevisions>(caches: &Reflector, owner: &O) -> Revisions {
 /// The owner's history, or the writes that come before there is one.
 pub fn history<O: HasRevisions>(owner: &O, revisions: &Revisions) -> ControlFlow<Vec<Action>, History> {
     let selector = owner.selector();
-    let Some(data) = owner.template().and_then(data) else { return ControlFlow::Break(Vec::new()) };
+    let Some((wanted, data)) = owner.template().and_then(|template| Some((template, data(template)?))) else {
+        return ControlFlow::Break(Vec::new());
+    };
     let ClaimedObjects { mut members, adoptable, strays } =
         claim(owner, &revisions.seen, |labels| selector.matches(labels));
     if !adoptable.is_empty() || !strays.is_empty() {
@@ -144,7 +147,7 @@ pub fn history<O: HasRevisions>(owner: &O, revisions: &Revisions) -> ControlFlow
     });
     // Users can set the number, also to the highest one.
     let next = members.last().map_or(0, |revision| revision.revision).saturating_add(1);
-    if let Some(present) = find(&members, &data) {
+    if let Some(present) = find(&members, &data).or_else(|| find_same_pods(&members, wanted)) {
         let is_newest = members.last().is_some_and(|last| last.meta().name == present.meta().name);
         let renumbered = ControllerRevision { revision: next, ..ControllerRevision::clone(&present) };
         let renumbering = (!is_newest && present.revision != next)
@@ -191,6 +194,11 @@ fn find(revisions: &[Arc<ControllerRevision>], wanted: &[u8]) -> Option<Arc<Cont
     let is_same =
         |revision: &&Arc<ControllerRevision>| template(revision).and_then(|it| data(&it)).as_deref() == Some(wanted);
     revisions.iter().rev().find(is_equal).or_else(|| revisions.last().filter(is_same)).cloned()
+}
+
+/// The latest revision whose template differs from this one only in the defaults of another version.
+fn find_same_pods(revisions: &[Arc<ControllerRevision>], wanted: &PodTemplateSpec) -> Option<Arc<ControllerRevision>> {
+    revisions.iter().rev().find(|revision| template(revision).is_some_and(|it| make_same_pods(&it, wanted))).cloned()
 }
 
 fn raw(revision: &ControllerRevision) -> &[u8] {
@@ -335,6 +343,20 @@ mod tests {
         written_elsewhere.data = Some(RawExtension { raw: data.into() });
         let revisions = seen(&[Arc::new(written_elsewhere)]);
         assert_eq!(ready(history(&web("a"), &revisions)).renumbering, None);
+    }
+
+    #[test]
+    fn a_template_gets_its_revision_of_0_2_back() {
+        let (mut stored, mut sent) = (web("a"), web("a"));
+        let template = |set: &StatefulSet| set.template().unwrap().spec.clone().unwrap();
+        let (mut old, mut new) = (template(&stored), template(&sent));
+        model::pod::defaults::set(&mut old);
+        model::pod::defaults::set_in_template(&mut new);
+        for (set, spec) in [(&mut stored, old), (&mut sent, new)] {
+            set.spec.as_mut().unwrap().template.as_mut().unwrap().spec = Some(spec);
+        }
+        let first = made(&stored, 1);
+        assert_eq!(ready(history(&sent, &seen(&[first.clone(), made(&web("b"), 2)]))).present, first);
     }
 
     #[test]

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use model::meta::{controlled_by, is_controlled_by};
+use model::{
+    meta::{controlled_by, is_controlled_by},
+    pod::defaults::legacy::make_same_pods,
+};
 use prost::Message;
 use proto::{
     Kind,
@@ -41,6 +44,12 @@ pub fn revision(set: &ReplicaSet) -> i64 {
 pub fn has_template(set: &ReplicaSet, template: &PodTemplateSpec) -> bool {
     let made_from = set.spec.as_ref().and_then(|spec| spec.template.clone()).unwrap_or_default();
     without_hash(made_from) == without_hash(template.clone())
+}
+
+/// Whether a ReplicaSet's template differs from this one only in the defaults of another version.
+pub fn has_same_pods(set: &ReplicaSet, template: &PodTemplateSpec) -> bool {
+    let made_from = set.spec.as_ref().and_then(|spec| spec.template.clone()).unwrap_or_default();
+    make_same_pods(&without_hash(made_from), &without_hash(template.clone()))
 }
 
 fn without_hash(mut template: PodTemplateSpec) -> PodTemplateSpec {

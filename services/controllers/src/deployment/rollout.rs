@@ -9,7 +9,7 @@ use proto::{
 };
 
 use super::{
-    revision::{has_template, is_own, name_of_new_set, revision},
+    revision::{has_same_pods, has_template, is_own, name_of_new_set, revision},
     size::{self, Resized, available, is_recreate, present, size, total, wanted},
 };
 
@@ -46,7 +46,8 @@ impl<'a> Rollout<'a> {
             .iter()
             .position(|set| has_template(set, template))
             // Defaults that came since differ in the templates, not in what they were made from.
-            .or_else(|| old.iter().position(|set| set.meta().name == name && is_own(set, deployment)));
+            .or_else(|| old.iter().position(|set| set.meta().name == name && is_own(set, deployment)))
+            .or_else(|| old.iter().rposition(|set| has_same_pods(set, template)));
         Self { new: at.map(|at| old.remove(at)), old }
     }
 

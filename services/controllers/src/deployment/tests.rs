@@ -320,3 +320,15 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_template_gets_its_replica_set_of_0_2_back() {
+    let with = |set_defaults: fn(&mut proto::k8s::core::v1::PodSpec)| {
+        let mut deployment = web(2, "a");
+        set_defaults(deployment.spec.as_mut().unwrap().template.as_mut().unwrap().spec.as_mut().unwrap());
+        deployment
+    };
+    let sets = [made(&with(model::pod::defaults::set), 2, 1), made(&web(2, "b"), 1, 2)];
+    let rollout = rollout::Rollout::of(&with(model::pod::defaults::set_in_template), &sets);
+    assert_eq!(rollout.new, Some(&sets[0]));
+}

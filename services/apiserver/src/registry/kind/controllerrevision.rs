@@ -10,7 +10,6 @@ impl Strategy for ControllerRevisions {
     type Object = ControllerRevision;
 
     fn validate(&self, revision: &ControllerRevision, causes: &mut Causes) {
-        validate_number(revision, causes);
         match revision.data.as_ref().map_or(&[][..], |data| &data.raw) {
             b"" | b"null" => causes.required("data", "data is mandatory"),
             // It is stored without white space.
@@ -20,17 +19,10 @@ impl Strategy for ControllerRevisions {
     }
 
     fn validate_update(&self, new: &ControllerRevision, old: &ControllerRevision, causes: &mut Causes) {
-        validate_number(new, causes);
         if new.data != old.data {
             let data = new.data.as_ref().map(|data| String::from_utf8_lossy(&data.raw).into_owned());
             causes.immutable("data", &data.unwrap_or_default());
         }
-    }
-}
-
-fn validate_number(revision: &ControllerRevision, causes: &mut Causes) {
-    if revision.revision < 0 {
-        causes.invalid_number("revision", revision.revision, "must be greater than or equal to 0");
     }
 }
 

@@ -6,13 +6,15 @@ use proto::{
     k8s::batch::v1::{CronJob, CronJobSpec},
 };
 
-use super::job;
+use super::{job, workload};
 use crate::registry::{Causes, Strategy};
 
 /// The names of its Jobs are longer by 11 letters, and the pods' labels have 63 at most.
 const NAME_MAX: usize = 52;
 const ZONE_PART_MAX: usize = 14;
-const CONCURRENCY: &[&str] = &["Allow", "Forbid", "Replace"];
+/// For schedules that were stored before this was refused.
+const ZONE_IN_SCHEDULE: &str = "cannot use TZ or CRON_TZ in spec.spec.schedule, use timeZone instead, see \
+                                https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/ for more details";
 
 pub(super) struct CronJobs;
 
@@ -30,6 +32,10 @@ impl Strategy for CronJobs {
         job::default_template(spec.job_template.get_or_insert_default().spec.get_or_insert_default());
     }
 
+    fn prepare_update(&self, new: &mut CronJob, old: &CronJob) {
+        workload::prepare_update(new, old);
+    }
+
     fn validate(&self, cron: &CronJob, causes: &mut Causes) {
         validate_spec(&cron.spec.clone().unwrap_or_default(), None, causes);
         if cron.meta().name.len() > NAME_MAX {
@@ -42,6 +48,18 @@ impl Strategy for CronJobs {
         let old = old.spec.clone().unwrap_or_default();
         validate_spec(&new.spec.clone().unwrap_or_default(), Some(&old), causes);
     }
+
+    fn warnings(&self, new: &CronJob, old: Option<&CronJob>) -> Vec<String> {
+        let mut warnings = workload::warnings(new, old);
+        let Some(spec) = &new.spec else { return warnings };
+        let job = spec.job_template.as_ref().and_then(|template| template.spec.as_ref());
+        let job = job.filter(|_| workload::is_new_generation(new, old));
+        warnings.extend(job.and_then(|job| job::spec_warning(job, "spec.jobTemplate.spec")));
+        if spec.schedule.contains("TZ") {
+            warnings.push(ZONE_IN_SCHEDULE.to_owned());
+        }
+        warnings
+    }
 }
 
 fn validate_spec(spec: &CronJobSpec, old: Option<&CronJobSpec>, causes: &mut Causes) {
@@ -51,16 +69,6 @@ fn validate_spec(spec: &CronJobSpec, old: Option<&CronJobSpec>, causes: &mut Cau
     {
         validate_time_zone(zone, causes);
     }
-    for (field, number) in [
-        ("startingDeadlineSeconds", spec.starting_deadline_seconds),
-        ("successfulJobsHistoryLimit", spec.successful_jobs_history_limit.map(i64::from)),
-        ("failedJobsHistoryLimit", spec.failed_jobs_history_limit.map(i64::from)),
-    ] {
-        if let Some(number) = number.filter(|number| *number < 0) {
-            causes.invalid_number(format!("spec.{field}"), number, "must be greater than or equal to 0");
-        }
-    }
-    causes.one_of("spec.concurrencyPolicy", &spec.concurrency_policy, CONCURRENCY);
     let template = spec.job_template.clone().unwrap_or_default().spec.unwrap_or_default();
     job::validate_spec(&template, "spec.jobTemplate.spec", causes);
     if template.selector.is_some() {

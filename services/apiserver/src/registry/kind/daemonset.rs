@@ -3,7 +3,7 @@
 use proto::{
     Kind,
     k8s::{
-        apps::v1::{DaemonSet, DaemonSetSpec, DaemonSetStatus},
+        apps::v1::{DaemonSet, DaemonSetSpec},
         intstr::IntOrString,
         meta::v1::Time,
     },
@@ -25,7 +25,7 @@ impl Strategy for DaemonSets {
     fn set_defaults(&self, set: &mut DaemonSet) {
         let spec = set.spec.get_or_insert_default();
         spec.revision_history_limit.get_or_insert(10);
-        workload::default_template(&mut spec.template);
+        workload::default_template(spec.template.get_or_insert_default());
         let strategy = spec.update_strategy.get_or_insert_default();
         if strategy.r#type.is_empty() {
             ROLLING_UPDATE.clone_into(&mut strategy.r#type);
@@ -43,19 +43,23 @@ impl Strategy for DaemonSets {
     }
 
     fn prepare_update(&self, new: &mut DaemonSet, old: &DaemonSet) {
+        workload::prepare_update(new, old);
         let template = |set: &DaemonSet| set.spec.as_ref().and_then(|spec| spec.template.clone());
         let before = template_generation(old);
         let generation = if template(new) == template(old) { before.max(1) } else { before.saturating_add(1) };
         set_template_generation(new, generation);
     }
 
+    fn prepare_status(&self, new: &mut DaemonSet, old: &DaemonSet) {
+        set_template_generation(new, template_generation(old).max(1));
+    }
+
     fn validate(&self, set: &DaemonSet, causes: &mut Causes) {
         let spec = set.spec.clone().unwrap_or_default();
-        workload::validate_template("DaemonSet", spec.selector.as_ref(), spec.template.as_ref(), causes);
-        workload::validate_not_negative(spec.min_ready_seconds, "spec.minReadySeconds", causes);
+        workload::validate_selector("daemonset", spec.selector.as_ref(), spec.template.as_ref(), causes);
+        workload::validate_template(spec.template.as_ref(), "spec.template", causes);
+        workload::validate_endless("DaemonSet", spec.template.as_ref(), causes);
         validate_strategy(&spec, causes);
-        let history = spec.revision_history_limit.unwrap_or(0);
-        workload::validate_not_negative(history, "spec.revisionHistoryLimit", causes);
     }
 
     fn validate_update(&self, new: &DaemonSet, old: &DaemonSet, causes: &mut Causes) {
@@ -66,11 +70,12 @@ impl Strategy for DaemonSets {
 
     fn validate_status(&self, new: &DaemonSet, old: &DaemonSet, causes: &mut Causes) {
         let collisions = |set: &DaemonSet| set.status.as_ref().and_then(|status| status.collision_count);
-        validate_counts(&new.status.clone().unwrap_or_default(), causes);
-        if collisions(new) < collisions(old) {
-            let count = i64::from(collisions(new).unwrap_or(0));
-            causes.invalid_number("status.collisionCount", count, "cannot be decremented");
-        }
+        workload::validate_collisions(collisions(new), collisions(old), causes);
+    }
+
+    fn warnings(&self, new: &DaemonSet, old: Option<&DaemonSet>) -> Vec<String> {
+        let is_same = old.is_some_and(|old| template_generation(old) == template_generation(new));
+        if is_same { Vec::new() } else { workload::template_warnings(new, old) }
     }
 }
 
@@ -107,20 +112,6 @@ fn validate_strategy(spec: &DaemonSetSpec, causes: &mut Causes) {
             }
         }
         _ => {}
-    }
-}
-
-fn validate_counts(status: &DaemonSetStatus, causes: &mut Causes) {
-    for (name, count) in [
-        ("currentNumberScheduled", status.current_number_scheduled),
-        ("numberMisscheduled", status.number_misscheduled),
-        ("desiredNumberScheduled", status.desired_number_scheduled),
-        ("numberReady", status.number_ready),
-        ("updatedNumberScheduled", status.updated_number_scheduled),
-        ("numberAvailable", status.number_available),
-        ("numberUnavailable", status.number_unavailable),
-    ] {
-        workload::validate_not_negative(count, &format!("status.{name}"), causes);
     }
 }
 

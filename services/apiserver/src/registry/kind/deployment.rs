@@ -5,7 +5,7 @@ use proto::{
     k8s::apps::v1::{Deployment, DeploymentStrategy},
 };
 
-use super::workload;
+use super::workload::{self, Counts};
 use crate::registry::{Causes, Strategy};
 
 const RECREATE: &str = "Recreate";
@@ -21,7 +21,7 @@ impl Strategy for Deployments {
         spec.replicas.get_or_insert(1);
         spec.revision_history_limit.get_or_insert(10);
         spec.progress_deadline_seconds.get_or_insert(600);
-        workload::default_template(&mut spec.template);
+        workload::default_template(spec.template.get_or_insert_default());
         let strategy = spec.strategy.get_or_insert_default();
         if strategy.r#type.is_empty() {
             strategy.r#type = ROLLING_UPDATE.to_owned();
@@ -35,25 +35,23 @@ impl Strategy for Deployments {
 
     /// ReplicaSets take over the annotations, so that a change of them is something to observe, too.
     fn prepare_update(&self, new: &mut Deployment, old: &Deployment) {
+        workload::prepare_update(new, old);
         if new.spec == old.spec && new.meta().annotations != old.meta().annotations {
             new.meta_mut().generation += 1;
         }
     }
 
+    fn prepare_status(&self, new: &mut Deployment, old: &Deployment) {
+        new.meta_mut().labels.clone_from(&old.meta().labels);
+    }
+
     fn validate(&self, deployment: &Deployment, causes: &mut Causes) {
         let spec = deployment.spec.clone().unwrap_or_default();
-        workload::validate_not_negative(spec.replicas.unwrap_or(0), "spec.replicas", causes);
-        workload::validate_template("Deployment", spec.selector.as_ref(), spec.template.as_ref(), causes);
+        workload::validate_replicated(spec.selector.as_ref(), spec.template.as_ref(), causes);
         validate_strategy(&spec.strategy.clone().unwrap_or_default(), causes);
-        workload::validate_not_negative(spec.min_ready_seconds, "spec.minReadySeconds", causes);
-        let history = spec.revision_history_limit.unwrap_or(0);
-        workload::validate_not_negative(history, "spec.revisionHistoryLimit", causes);
-        if let Some(deadline) = spec.progress_deadline_seconds {
-            workload::validate_not_negative(deadline, "spec.progressDeadlineSeconds", causes);
-            if deadline <= spec.min_ready_seconds {
-                let detail = "must be greater than minReadySeconds";
-                causes.invalid_number("spec.progressDeadlineSeconds", i64::from(deadline), detail);
-            }
+        if let Some(deadline) = spec.progress_deadline_seconds.filter(|deadline| *deadline <= spec.min_ready_seconds) {
+            let detail = "must be greater than minReadySeconds";
+            causes.invalid_number("spec.progressDeadlineSeconds", i64::from(deadline), detail);
         }
     }
 
@@ -64,11 +62,23 @@ impl Strategy for Deployments {
     }
 
     fn validate_status(&self, new: &Deployment, old: &Deployment, causes: &mut Causes) {
-        let collisions = |deployment: &Deployment| deployment.status.as_ref().and_then(|status| status.collision_count);
-        if collisions(new) < collisions(old) {
-            let count = i64::from(collisions(new).unwrap_or(0));
-            causes.invalid_number("status.collisionCount", count, "cannot be decremented");
-        }
+        let status = new.status.clone().unwrap_or_default();
+        let counts = Counts {
+            replicas: status.replicas,
+            ready: status.ready_replicas,
+            available: status.available_replicas,
+            parts: &[("updatedReplicas", status.updated_replicas)],
+        };
+        counts.validate("readyReplicas", causes);
+        workload::validate_collisions(
+            status.collision_count,
+            old.status.as_ref().and_then(|it| it.collision_count),
+            causes,
+        );
+    }
+
+    fn warnings(&self, new: &Deployment, old: Option<&Deployment>) -> Vec<String> {
+        workload::warnings(new, old)
     }
 }
 
@@ -89,7 +99,7 @@ fn validate_strategy(strategy: &DeploymentStrategy, causes: &mut Causes) {
                 causes.invalid_number(unavailable, 0, "may not be 0 when `maxSurge` is 0");
             }
         }
-        (other, _) => causes.not_supported("spec.strategy.type", other, &[RECREATE, ROLLING_UPDATE]),
+        (other, _) => causes.not_supported("spec.strategy", other, &[RECREATE, ROLLING_UPDATE]),
     }
 }
 
@@ -113,7 +123,7 @@ mod tests {
 
     fn check(more: Value, expected: Expect) {
         let mut causes = Causes::default();
-        Deployments.validate(&deployment(spec(more)), &mut causes);
+        crate::registry::strategy::validate(&Deployments, &deployment(spec(more)), None, &mut causes);
         expected.assert_eq(&causes.lines());
     }
 

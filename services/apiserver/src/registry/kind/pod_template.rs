@@ -1,8 +1,8 @@
-//! PodTemplates: a pod template by itself, with the defaults and rules of pods.
+//! PodTemplates: a pod template by itself.
 
 use proto::k8s::core::v1::PodTemplate;
 
-use super::pod;
+use super::workload;
 use crate::registry::{Causes, Strategy};
 
 pub(super) struct PodTemplates;
@@ -11,11 +11,19 @@ impl Strategy for PodTemplates {
     type Object = PodTemplate;
 
     fn set_defaults(&self, object: &mut PodTemplate) {
-        pod::default_spec(object.template.get_or_insert_default().spec.get_or_insert_default());
+        workload::default_template(object.template.get_or_insert_default());
+    }
+
+    fn prepare_update(&self, new: &mut PodTemplate, old: &PodTemplate) {
+        workload::prepare_update(new, old);
     }
 
     fn validate(&self, object: &PodTemplate, causes: &mut Causes) {
-        pod::validate_template(&object.template.clone().unwrap_or_default(), "template", causes);
+        workload::validate_template(object.template.as_ref(), "template", causes);
+    }
+
+    fn warnings(&self, new: &PodTemplate, old: Option<&PodTemplate>) -> Vec<String> {
+        workload::template_warnings(new, old)
     }
 }
 

@@ -4,14 +4,16 @@
 use proto::k8s::policy::v1::PodDisruptionBudget;
 
 use super::workload;
-use crate::registry::{Causes, Strategy, meta};
-
-const POLICIES: &[&str] = &["AlwaysAllow", "IfHealthyBudget"];
+use crate::registry::{Causes, Strategy, conditions, meta};
 
 pub(super) struct PodDisruptionBudgets;
 
 impl Strategy for PodDisruptionBudgets {
     type Object = PodDisruptionBudget;
+
+    fn validate_name(&self, name: &str) -> Vec<String> {
+        model::validate::path_segment(name)
+    }
 
     fn validate(&self, budget: &PodDisruptionBudget, causes: &mut Causes) {
         let spec = budget.spec.clone().unwrap_or_default();
@@ -21,21 +23,11 @@ impl Strategy for PodDisruptionBudgets {
         workload::validate_part(spec.min_available.as_ref(), "spec.minAvailable", causes);
         workload::validate_part(spec.max_unavailable.as_ref(), "spec.maxUnavailable", causes);
         meta::validate_selector(spec.selector.as_ref(), "spec.selector", causes);
-        if let Some(policy) = spec.unhealthy_pod_eviction_policy.filter(|policy| !POLICIES.contains(&policy.as_str())) {
-            causes.not_supported("spec.unhealthyPodEvictionPolicy", &policy, POLICIES);
-        }
     }
 
     fn validate_status(&self, new: &PodDisruptionBudget, _old: &PodDisruptionBudget, causes: &mut Causes) {
-        let status = new.status.clone().unwrap_or_default();
-        for (name, count) in [
-            ("disruptionsAllowed", status.disruptions_allowed),
-            ("currentHealthy", status.current_healthy),
-            ("desiredHealthy", status.desired_healthy),
-            ("expectedPods", status.expected_pods),
-        ] {
-            workload::validate_not_negative(count, &format!("status.{name}"), causes);
-        }
+        let found = new.status.as_ref().map_or(&[][..], |status| &status.conditions);
+        conditions::validate(found, "status.conditions", causes);
     }
 }
 
@@ -45,7 +37,7 @@ mod tests {
     use proto::k8s::{
         intstr::IntOrString,
         meta::v1::{LabelSelector, LabelSelectorRequirement},
-        policy::v1::{PodDisruptionBudgetSpec, PodDisruptionBudgetStatus},
+        policy::v1::PodDisruptionBudgetSpec,
     };
 
     use super::*;
@@ -53,7 +45,7 @@ mod tests {
     fn check(spec: PodDisruptionBudgetSpec, expected: Expect) {
         let mut causes = Causes::default();
         let budget = PodDisruptionBudget { spec: Some(spec), ..Default::default() };
-        PodDisruptionBudgets.validate(&budget, &mut causes);
+        crate::registry::strategy::validate(&PodDisruptionBudgets, &budget, None, &mut causes);
         expected.assert_eq(&causes.lines());
     }
 
@@ -81,17 +73,5 @@ mod tests {
                 spec.unhealthyPodEvictionPolicy: Unsupported value: "Never": supported values: "AlwaysAllow", "IfHealthyBudget"
             "#]],
         );
-    }
-
-    #[test]
-    fn no_count_of_a_status_is_negative() {
-        let status = PodDisruptionBudgetStatus { disruptions_allowed: -1, ..Default::default() };
-        let budget = PodDisruptionBudget { status: Some(status), ..Default::default() };
-        let mut causes = Causes::default();
-        PodDisruptionBudgets.validate_status(&budget, &budget, &mut causes);
-        expect![[r#"
-            status.disruptionsAllowed: Invalid value: -1: must be greater than or equal to 0
-        "#]]
-        .assert_eq(&causes.lines());
     }
 }

@@ -3,7 +3,7 @@
 use model::selector::Labels;
 use proto::k8s::core::v1::ReplicationController;
 
-use super::pod;
+use super::workload::{self, Counts};
 use crate::registry::{Causes, Strategy};
 
 pub(super) struct ReplicationControllers;
@@ -16,7 +16,7 @@ impl Strategy for ReplicationControllers {
         spec.replicas.get_or_insert(1);
         let mut labels = Default::default();
         if let Some(template) = &mut spec.template {
-            pod::default_spec(template.spec.get_or_insert_default());
+            workload::default_template(template);
             labels = template.metadata.as_ref().map(|meta| meta.labels.clone()).unwrap_or_default();
             if spec.selector.is_empty() {
                 spec.selector.clone_from(&labels);
@@ -28,35 +28,39 @@ impl Strategy for ReplicationControllers {
         }
     }
 
+    fn prepare_update(&self, new: &mut ReplicationController, old: &ReplicationController) {
+        workload::prepare_update(new, old);
+    }
+
+    /// Follows `ValidateReplicationControllerSpec`.
     fn validate(&self, controller: &ReplicationController, causes: &mut Causes) {
         let spec = controller.spec.clone().unwrap_or_default();
-        for (field, number) in [("replicas", spec.replicas.unwrap_or(0)), ("minReadySeconds", spec.min_ready_seconds)] {
-            if number < 0 {
-                let detail = "must be greater than or equal to 0";
-                causes.invalid_number(format!("spec.{field}"), i64::from(number), detail);
-            }
-        }
         if spec.selector.is_empty() {
             causes.required("spec.selector", "");
         }
-        let Some(template) = &spec.template else {
+        let template = spec.template.as_ref();
+        if template.is_none() {
             causes.required("spec.template", "");
             return;
+        }
+        workload::validate_selected(&Labels::exactly(&spec.selector), template, causes);
+        workload::validate_template(template, "spec.template", causes);
+        workload::validate_endless("ReplicationController", template, causes);
+    }
+
+    fn validate_status(&self, new: &ReplicationController, _old: &ReplicationController, causes: &mut Causes) {
+        let status = new.status.clone().unwrap_or_default();
+        let counts = Counts {
+            replicas: status.replicas,
+            ready: status.ready_replicas,
+            available: status.available_replicas,
+            parts: &[("fullyLabeledReplicas", status.fully_labeled_replicas)],
         };
-        let labels = template.metadata.as_ref().map(|meta| meta.labels.clone()).unwrap_or_default();
-        if !spec.selector.is_empty() && !Labels::exactly(&spec.selector).matches(&labels) {
-            let shown = labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",");
-            causes.invalid("spec.template.metadata.labels", &shown, "`selector` does not match template `labels`");
-        }
-        pod::validate_template(template, "spec.template", causes);
-        let pod_spec = template.spec.clone().unwrap_or_default();
-        if pod_spec.restart_policy != "Always" {
-            causes.not_supported("spec.template.spec.restartPolicy", &pod_spec.restart_policy, &["Always"]);
-        }
-        if pod_spec.active_deadline_seconds.is_some() {
-            let detail = "activeDeadlineSeconds in ReplicationController is not Supported";
-            causes.forbidden("spec.template.spec.activeDeadlineSeconds", detail);
-        }
+        counts.validate("readyReplicas", causes);
+    }
+
+    fn warnings(&self, new: &ReplicationController, old: Option<&ReplicationController>) -> Vec<String> {
+        workload::warnings(new, old)
     }
 }
 
@@ -80,7 +84,7 @@ mod tests {
         let mut controller = ReplicationController::decode(decoded.bytes.as_slice()).unwrap();
         ReplicationControllers.set_defaults(&mut controller);
         let mut causes = Causes::default();
-        ReplicationControllers.validate(&controller, &mut causes);
+        crate::registry::strategy::validate(&ReplicationControllers, &controller, None, &mut causes);
         expected.assert_eq(&causes.lines());
     }
 

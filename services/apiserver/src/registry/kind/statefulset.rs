@@ -1,25 +1,30 @@
 //! StatefulSets: pods with names of their own, which come and go in order and keep their claims.
 
+use std::collections::BTreeSet;
+
+use model::pod::defaults::{legacy::pair_data_sources, round_up, set_in_claim_template};
 use proto::{
     Kind,
     k8s::{
-        apps::v1::{StatefulSet, StatefulSetSpec, StatefulSetStatus},
+        apps::v1::{StatefulSet, StatefulSetSpec},
         core::v1::{PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, PodTemplateSpec, Volume, VolumeSource},
     },
 };
 
 use super::{
-    persistentvolumeclaim::{default_claim_spec, validate_claim_spec},
-    workload,
+    persistentvolumeclaim::{claim_spec_warnings, validate_claim_spec},
+    workload::{self, Counts},
 };
-use crate::registry::{Causes, Strategy};
+use crate::registry::{
+    Causes, Strategy,
+    field_rules::{self, Part},
+};
 
 const ORDERED_READY: &str = "OrderedReady";
 const PARALLEL: &str = "Parallel";
 const ROLLING_UPDATE: &str = "RollingUpdate";
 const ON_DELETE: &str = "OnDelete";
 const RETAIN: &str = "Retain";
-const DELETE: &str = "Delete";
 const FIXED: &str = "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', \
                      'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden";
 
@@ -44,10 +49,20 @@ impl Strategy for StatefulSets {
         let policy = spec.persistent_volume_claim_retention_policy.get_or_insert_default();
         default_text(&mut policy.when_deleted, RETAIN);
         default_text(&mut policy.when_scaled, RETAIN);
-        workload::default_template(&mut spec.template);
+        workload::default_template(spec.template.get_or_insert_default());
         for claim in &mut spec.volume_claim_templates {
-            default_claim_spec(claim.spec.get_or_insert_default());
-            default_text(&mut claim.status.get_or_insert_default().phase, "Pending");
+            set_in_claim_template(claim.spec.get_or_insert_default());
+            let status = claim.status.get_or_insert_default();
+            default_text(&mut status.phase, "Pending");
+            round_up(&mut status.capacity);
+            round_up(&mut status.allocated_resources);
+        }
+    }
+
+    fn prepare_update(&self, new: &mut StatefulSet, old: &StatefulSet) {
+        workload::prepare_update(new, old);
+        if let Some((new, old)) = new.spec.as_mut().zip(old.spec.as_ref()) {
+            keep_data_sources(&mut new.volume_claim_templates, &old.volume_claim_templates);
         }
     }
 
@@ -91,11 +106,43 @@ impl Strategy for StatefulSets {
     }
 
     fn validate_status(&self, new: &StatefulSet, old: &StatefulSet, causes: &mut Causes) {
-        let collisions = |set: &StatefulSet| set.status.as_ref().and_then(|status| status.collision_count);
-        validate_counts(&new.status.clone().unwrap_or_default(), causes);
-        if collisions(new) < collisions(old) {
-            let count = i64::from(collisions(new).unwrap_or(0));
-            causes.invalid_number("status.collisionCount", count, "cannot be decremented");
+        let status = new.status.clone().unwrap_or_default();
+        let counts = Counts {
+            replicas: status.replicas,
+            ready: status.ready_replicas,
+            available: status.available_replicas,
+            parts: &[("currentReplicas", status.current_replicas), ("updatedReplicas", status.updated_replicas)],
+        };
+        counts.validate("status.readyReplicas", causes);
+        workload::validate_collisions(
+            status.collision_count,
+            old.status.as_ref().and_then(|it| it.collision_count),
+            causes,
+        );
+    }
+
+    fn warnings(&self, new: &StatefulSet, old: Option<&StatefulSet>) -> Vec<String> {
+        let mut warnings = workload::template_warnings(new, old);
+        let Some(spec) = &new.spec else { return warnings };
+        // Kubernetes has this other path for updates.
+        let suffix = if old.is_some() { ".Spec" } else { "" };
+        for (index, claim) in spec.volume_claim_templates.iter().enumerate() {
+            let field = format!("spec.volumeClaimTemplates[{index}]{suffix}");
+            warnings.extend(claim.spec.iter().flat_map(|claim| claim_spec_warnings(claim, &field)));
+        }
+        if spec.revision_history_limit.is_some_and(|limit| limit < 0) {
+            let warning = "a negative value retains all historical revisions; a value >= 0 is recommended";
+            warnings.push(format!("spec.revisionHistoryLimit: {warning}"));
+        }
+        warnings
+    }
+}
+
+/// 0.2 stored both `dataSource` and `dataSourceRef` for a manifest with one of them. That manifest changes nothing.
+fn keep_data_sources(new: &mut [PersistentVolumeClaim], old: &[PersistentVolumeClaim]) {
+    for (new, old) in new.iter_mut().zip(old).filter_map(|(new, old)| new.spec.as_mut().zip(old.spec.as_ref())) {
+        if old.data_source.is_some() && old.data_source_ref.is_some() {
+            pair_data_sources(new);
         }
     }
 }
@@ -113,19 +160,18 @@ fn validate_spec(spec: &StatefulSetSpec, causes: &mut Causes) {
         causes.invalid("spec.podManagementPolicy", &spec.pod_management_policy, detail);
     }
     validate_strategy(spec, causes);
-    let policy = spec.persistent_volume_claim_retention_policy.clone().unwrap_or_default();
-    for (name, value) in [("whenDeleted", &policy.when_deleted), ("whenScaled", &policy.when_scaled)] {
-        if ![RETAIN, DELETE].contains(&value.as_str()) {
-            let field = format!("spec.persistentVolumeClaimRetentionPolicy.{name}");
-            causes.not_supported(field, value, &[RETAIN, DELETE]);
-        }
-    }
-    workload::validate_not_negative(spec.replicas.unwrap_or(0), "spec.replicas", causes);
-    workload::validate_not_negative(spec.min_ready_seconds, "spec.minReadySeconds", causes);
-    let start = spec.ordinals.as_ref().map_or(0, |ordinals| ordinals.start);
-    workload::validate_not_negative(start, "spec.ordinals.start", causes);
     let template = spec.template.as_ref().map(|template| with_claims(template, &spec.volume_claim_templates));
-    workload::validate_template("StatefulSet", spec.selector.as_ref(), template.as_ref(), causes);
+    // The rules of fields have seen the template as it is written.
+    causes.retain(|cause| !cause.field.starts_with("spec.template."));
+    if workload::validate_required_selector("statefulset", spec.selector.as_ref(), template.as_ref(), causes) {
+        let spec = Some(StatefulSetSpec { template: template.clone(), ..StatefulSetSpec::default() });
+        let mut of_fields = Causes::default();
+        let set = StatefulSet { spec, ..StatefulSet::default() };
+        field_rules::check(StatefulSet::MESSAGE, &set, Part::AllButStatus, &mut of_fields);
+        causes.extend(of_fields.into_causes().into_iter().filter(|cause| cause.field.starts_with("spec.template.")));
+        workload::validate_template(template.as_ref(), "spec.template", causes);
+    }
+    workload::validate_endless("StatefulSet", template.as_ref(), causes);
 }
 
 fn validate_strategy(spec: &StatefulSetSpec, causes: &mut Causes) {
@@ -156,40 +202,21 @@ fn with_claims(template: &PodTemplateSpec, claims: &[PersistentVolumeClaim]) -> 
     let spec = template.spec.get_or_insert_default();
     spec.hostname.clear();
     spec.subdomain.clear();
-    let volume = |claim: &PersistentVolumeClaim| {
-        let claim_name = claim.meta().name.clone();
-        let source = PersistentVolumeClaimVolumeSource { claim_name, read_only: false };
+    let volume = |name: &&str| {
+        let source = PersistentVolumeClaimVolumeSource { claim_name: (*name).to_owned(), read_only: false };
         let source = VolumeSource { persistent_volume_claim: Some(source), ..VolumeSource::default() };
-        Volume { name: claim.meta().name.clone(), volume_source: Some(source) }
+        Volume { name: (*name).to_owned(), volume_source: Some(source) }
     };
-    spec.volumes.retain(|volume| claims.iter().all(|claim| claim.meta().name != volume.name));
-    spec.volumes.splice(0..0, claims.iter().map(volume));
+    let names: BTreeSet<&str> = claims.iter().map(|claim| claim.meta().name.as_str()).collect();
+    spec.volumes.retain(|volume| !names.contains(volume.name.as_str()));
+    spec.volumes.splice(0..0, names.iter().map(volume));
     template
-}
-
-fn validate_counts(status: &StatefulSetStatus, causes: &mut Causes) {
-    let counts = [
-        ("replicas", status.replicas),
-        ("readyReplicas", status.ready_replicas),
-        ("currentReplicas", status.current_replicas),
-        ("updatedReplicas", status.updated_replicas),
-        ("availableReplicas", status.available_replicas),
-    ];
-    for (name, count) in counts {
-        workload::validate_not_negative(count, &format!("status.{name}"), causes);
-        if count > status.replicas {
-            causes.invalid_number(format!("status.{name}"), count.into(), "cannot be greater than status.replicas");
-        }
-    }
-    if status.available_replicas > status.ready_replicas {
-        let detail = "cannot be greater than status.readyReplicas";
-        causes.invalid_number("status.availableReplicas", status.available_replicas.into(), detail);
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
+    use proto::k8s::apps::v1::StatefulSetStatus;
 
     use super::*;
     use crate::registry::kind::testing::{check, check_defaults, check_updates};

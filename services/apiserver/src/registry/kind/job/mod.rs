@@ -16,8 +16,9 @@ use proto::{
     },
 };
 
-pub(super) use spec::{default_template, validate as validate_spec};
+pub(super) use spec::{default_template, validate as validate_spec, warning as spec_warning};
 
+use super::workload;
 use crate::registry::{Causes, Strategy};
 
 pub(super) struct Jobs;
@@ -42,8 +43,12 @@ impl Strategy for Jobs {
     }
 
     fn prepare_create(&self, job: &mut Job, _now: Time) {
+        let has_own_labels = !update::template_labels(job).is_empty();
         generate_selector(job);
-        default_labels(job);
+        // A name that is no label's value is blamed in the template alone.
+        if has_own_labels || model::validate::label_value(&job.meta().name).is_empty() {
+            default_labels(job);
+        }
     }
 
     fn rename(&self, job: &mut Job, name: String) {
@@ -59,6 +64,7 @@ impl Strategy for Jobs {
     }
 
     fn prepare_update(&self, new: &mut Job, old: &Job) {
+        workload::prepare_update(new, old);
         if model::job::spec(old).selector.is_none() {
             // Stored before Jobs had selectors.
             generate_selector(new);
@@ -79,6 +85,7 @@ impl Strategy for Jobs {
     fn validate_update(&self, new: &Job, old: &Job, causes: &mut Causes) {
         let (mut new, mut old) = (new.clone(), old.clone());
         self.set_defaults(&mut old);
+        self.set_defaults(&mut new);
         if model::job::spec(&old).selector.is_none() {
             generate_selector(&mut old);
             generate_selector(&mut new);
@@ -94,6 +101,12 @@ impl Strategy for Jobs {
 
     fn validate_status(&self, new: &Job, old: &Job, causes: &mut Causes) {
         status::validate(new, old, causes);
+    }
+
+    fn warnings(&self, new: &Job, old: Option<&Job>) -> Vec<String> {
+        let mut warnings = workload::warnings(new, old);
+        warnings.extend(spec_warning(model::job::spec(new), "spec").filter(|_| workload::is_new_generation(new, old)));
+        warnings
     }
 }
 
@@ -138,7 +151,7 @@ fn validate_generated_selector(job: &Job, uid_labels: &[&str], name_labels: &[&s
             Some(_) => {}
         }
     }
-    if let Ok(selector) = model::selector::Labels::of(Some(selector))
+    if let Some(selector) = workload::parse_selector(Some(selector), &mut Causes::default())
         && !selector.matches(&expected)
     {
         causes.invalid("spec.selector", &selector.to_string(), "`selector` not auto-generated");

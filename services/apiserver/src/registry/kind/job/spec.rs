@@ -1,10 +1,10 @@
 //! The rules of a Job's spec, which CronJobs have in their template, too.
 
-use model::{selector::Labels, validate};
+use model::validate;
 use proto::k8s::batch::v1::JobSpec;
 
 use super::policy;
-use crate::registry::{Causes, kind::pod, meta};
+use crate::registry::{Causes, kind::workload};
 
 /// The status lists indexes as text, which must not grow too long.
 const INDEXED_PARALLELISM_MAX: i32 = 100_000;
@@ -17,7 +17,7 @@ const PATH: &str = r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+";
 
 /// Fills in what the user left out of the pods' template and of the failure policy.
 pub(in crate::registry::kind) fn default_template(spec: &mut JobSpec) {
-    pod::default_spec(spec.template.get_or_insert_default().spec.get_or_insert_default());
+    workload::default_template(spec.template.get_or_insert_default());
     let rules = spec.pod_failure_policy.iter_mut().flat_map(|policy| &mut policy.rules);
     for pattern in rules.flat_map(|rule| &mut rule.on_pod_conditions).filter(|pattern| pattern.status.is_empty()) {
         pattern.status = "True".to_owned();
@@ -25,19 +25,6 @@ pub(in crate::registry::kind) fn default_template(spec: &mut JobSpec) {
 }
 
 pub(in crate::registry::kind) fn validate(spec: &JobSpec, field: &str, causes: &mut Causes) {
-    for (name, number) in [
-        ("parallelism", spec.parallelism.map(i64::from)),
-        ("completions", spec.completions.map(i64::from)),
-        ("activeDeadlineSeconds", spec.active_deadline_seconds),
-        ("backoffLimit", spec.backoff_limit.map(i64::from)),
-        ("ttlSecondsAfterFinished", spec.ttl_seconds_after_finished.map(i64::from)),
-        ("backoffLimitPerIndex", spec.backoff_limit_per_index.map(i64::from)),
-        ("maxFailedIndexes", spec.max_failed_indexes.map(i64::from)),
-    ] {
-        if let Some(number) = number.filter(|number| *number < 0) {
-            causes.invalid_number(format!("{field}.{name}"), number, "must be greater than or equal to 0");
-        }
-    }
     if spec.max_failed_indexes.is_some() && spec.backoff_limit_per_index.is_none() {
         causes.required(format!("{field}.backoffLimitPerIndex"), "when maxFailedIndexes is specified");
     }
@@ -89,7 +76,7 @@ fn validate_mode(spec: &JobSpec, field: &str, causes: &mut Causes) {
                 }
             }
         }
-        Some(other) => causes.not_supported(format!("{field}.completionMode"), other, &["NonIndexed", "Indexed"]),
+        Some(_) => {}
     }
 }
 
@@ -131,7 +118,7 @@ fn validate_indexed(spec: &JobSpec, field: &str, causes: &mut Causes) {
 /// A Job's pods end, so they are not always restarted.
 fn validate_template(spec: &JobSpec, field: &str, causes: &mut Causes) {
     let template = spec.template.clone().unwrap_or_default();
-    pod::validate_template(&template, &format!("{field}.template"), causes);
+    workload::validate_template(Some(&template), &format!("{field}.template"), causes);
     let field = format!("{field}.template.spec.restartPolicy");
     match template.spec.unwrap_or_default().restart_policy.as_str() {
         "" | "Always" => causes.required(field, "valid values: \"OnFailure\", \"Never\""),
@@ -146,14 +133,19 @@ fn validate_template(spec: &JobSpec, field: &str, causes: &mut Causes) {
 pub(super) fn validate_selector(spec: &JobSpec, causes: &mut Causes) {
     if spec.selector.is_none() {
         causes.required("spec.selector", "");
-        return;
     }
-    meta::validate_selector(spec.selector.as_ref(), "spec.selector", causes);
-    let labels = spec.template.as_ref().and_then(|template| template.metadata.as_ref()).map(|meta| meta.labels.clone());
-    let labels = labels.unwrap_or_default();
-    if Labels::of(spec.selector.as_ref()).is_ok_and(|selector| !selector.matches(&labels)) {
-        let shown = labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",");
-        let detail = "`selector` does not match template `labels`";
-        causes.invalid("spec.template.metadata.labels", &shown, detail);
+    if let Some(selector) = workload::parse_selector(spec.selector.as_ref(), causes) {
+        workload::validate_selected(&selector, spec.template.as_ref(), causes);
     }
+}
+
+/// Follows `WarningsForJobSpec`, but for the template.
+pub(in crate::registry::kind) fn warning(spec: &JobSpec, field: &str) -> Option<String> {
+    let is_large = spec.completions > Some(MANY_COMPLETIONS) && spec.parallelism > Some(FOR_MANY_COMPLETIONS_MAX);
+    (is_large && model::job::is_indexed(spec)).then(|| {
+        format!(
+            "{field}: In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than 10^4, \
+             Kubernetes might not be able to track completedIndexes when a big number of indexes fail"
+        )
+    })
 }

@@ -13,7 +13,7 @@ use proto::k8s::batch::v1::{Job, JobStatus};
 use crate::registry::Causes;
 
 pub(super) fn validate(new: &Job, old: &Job, causes: &mut Causes) {
-    validate_counts(status(new), causes);
+    validate_uncounted(status(new), causes);
     validate_conditions(new, old, causes);
     validate_times(new, old, causes);
     validate_end(new, old, causes);
@@ -21,19 +21,7 @@ pub(super) fn validate(new: &Job, old: &Job, causes: &mut Causes) {
     validate_counters(new, old, causes);
 }
 
-fn validate_counts(status: &JobStatus, causes: &mut Causes) {
-    for (field, count) in [
-        ("active", status.active),
-        ("succeeded", status.succeeded),
-        ("failed", status.failed),
-        ("ready", status.ready()),
-        ("terminating", status.terminating()),
-    ] {
-        if count < 0 {
-            let detail = "must be greater than or equal to 0";
-            causes.invalid_number(format!("status.{field}"), count.into(), detail);
-        }
-    }
+fn validate_uncounted(status: &JobStatus, causes: &mut Causes) {
     let uncounted = status.uncounted_terminated_pods.clone().unwrap_or_default();
     let mut seen = std::collections::BTreeSet::new();
     for (list, uids) in [("succeeded", &uncounted.succeeded), ("failed", &uncounted.failed)] {
@@ -118,7 +106,7 @@ fn validate_times(new: &Job, old: &Job, causes: &mut Causes) {
 /// A Job that has ended has no pods left, and has counted all.
 fn validate_end(new: &Job, old: &Job, causes: &mut Causes) {
     let (now, before) = (status(new), status(old));
-    if now.ready() > now.active && (now.ready != before.ready || now.active != before.active) {
+    if now.ready > Some(now.active) && (now.ready != before.ready || now.active != before.active) {
         causes.invalid_number("status.ready", now.ready().into(), "cannot set more ready pods than active");
     }
     if end(new).is_none() {

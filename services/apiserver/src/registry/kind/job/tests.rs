@@ -19,7 +19,7 @@ fn jobs(manifest: &str) -> Vec<Job> {
 fn check(manifest: &str, expected: Expect) {
     let causes = |job: &Job| {
         let mut causes = Causes::default();
-        Jobs.validate(job, &mut causes);
+        crate::registry::strategy::validate(&Jobs, job, None, &mut causes);
         causes.lines()
     };
     expected.assert_eq(&jobs(manifest).iter().map(causes).collect::<Vec<_>>().join("---\n"));
@@ -27,7 +27,7 @@ fn check(manifest: &str, expected: Expect) {
 
 fn update(old: &Job, new: &Job) -> String {
     let mut causes = Causes::default();
-    Jobs.validate_update(new, old, &mut causes);
+    crate::registry::strategy::validate(&Jobs, new, Some(old), &mut causes);
     causes.lines()
 }
 

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use model::job::{conditions, is_indexed, is_true, spec, status};
+use model::{
+    job::{conditions, is_indexed, is_true, spec, status},
+    pod::defaults::legacy,
+};
 use proto::k8s::{
     batch::v1::{Job, JobSpec},
     core::v1::{Affinity, PodSpec, PodTemplateSpec},
@@ -12,7 +15,7 @@ use crate::registry::{Causes, kind::workload};
 
 const IMMUTABLE: &str = "field is immutable";
 
-/// `old` has the present defaults.
+/// Both have the present defaults.
 pub(super) fn validate(new: &Job, old: &Job, causes: &mut Causes) {
     let (new_spec, old_spec) = (spec(new), spec(old));
     validate_completions(new_spec, old_spec, causes);
@@ -54,7 +57,11 @@ fn validate_template(new: &JobSpec, old: &Job, causes: &mut Causes) {
         }
         return;
     }
-    let (wanted, old) = (new.spec.clone().unwrap_or_default(), old_template.spec.clone().unwrap_or_default());
+    // A template of 0.2 has defaults that the same manifest no longer gets.
+    let is_legacy = legacy::may_be_legacy(old_template);
+    let comparable =
+        |template: &PodTemplateSpec| if is_legacy { legacy::with_all_defaults(template) } else { template.clone() };
+    let (wanted, old) = (comparable(new).spec.unwrap_or_default(), comparable(old_template).spec.unwrap_or_default());
     if with_allowed_changes(old, &wanted) != wanted {
         causes.inconsistent("spec.template.spec", IMMUTABLE);
     }
@@ -84,6 +91,5 @@ fn with_allowed_changes(mut old: PodSpec, new: &PodSpec) -> PodSpec {
 
 /// The labels of a Job's pods.
 pub(super) fn template_labels(job: &Job) -> BTreeMap<String, String> {
-    let meta = |template: &PodTemplateSpec| template.metadata.as_ref().map(|meta| meta.labels.clone());
-    spec(job).template.as_ref().and_then(meta).unwrap_or_default()
+    workload::template_labels(spec(job).template.as_ref())
 }

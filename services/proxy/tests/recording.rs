@@ -13,7 +13,7 @@ use proto::{
     forestay::proxy::v1::{RulesRequest, proxy_client::ProxyClient},
     k8s::{
         core::v1::{Node, NodeSpec, Service, ServicePort, ServiceSpec, Taint},
-        discovery::v1::{Endpoint, EndpointPort, EndpointSlice},
+        discovery::v1::{Endpoint, EndpointHints, EndpointPort, EndpointSlice, ForZone},
     },
 };
 use proxy::{Mode, Options, Recording, rules::RuleSet};
@@ -73,6 +73,32 @@ async fn rules_follow_services_and_slices_even_when_those_go() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn rules_follow_the_zone_of_the_node() {
+    let (client, api) = FakeApi::start().await;
+    let mut endpoints = slice("web", &["10.244.0.1", "10.244.0.2"]);
+    for (endpoint, zone) in endpoints.endpoints.iter_mut().zip(["north", "south"]) {
+        let for_zones = vec![ForZone { name: zone.to_owned() }];
+        endpoint.hints = Some(EndpointHints { for_zones, ..EndpointHints::default() });
+    }
+    let move_to = |zone: &str| {
+        let mut node = Node::default();
+        node.meta_mut().name = "n1".to_owned();
+        node.meta_mut().labels.insert("topology.kubernetes.io/zone".to_owned(), zone.to_owned());
+        api.put(&node);
+    };
+    api.put(&service("web", "10.96.0.10"));
+    api.put(&endpoints);
+    move_to("north");
+    let (recording, shutdown) = (Recording::default(), Shutdown::new());
+    let running = tokio::spawn(proxy::run(options(&recording), client, shutdown.clone()));
+    recording.until(|rules| backends(rules) == ["10.244.0.1:8080"]).await;
+    move_to("south");
+    recording.until(|rules| backends(rules) == ["10.244.0.2:8080"]).await;
+    shutdown.trigger();
+    running.await.unwrap().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn pods_find_the_masters_by_the_nodes_own_way() {
     let (client, api) = FakeApi::start().await;
     api.put(&service("kubernetes", "10.96.0.1"));
@@ -106,7 +132,7 @@ async fn get(address: SocketAddr, path: &str) -> Option<(u16, Value)> {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.ok()?;
     let (head, body) = answer.split_once("\r\n\r\n")?;
-    Some((head.split(' ').nth(1)?.parse().ok()?, serde_json::from_str(body).unwrap_or_default()))
+    Some((head.split(' ').nth(1)?.parse().ok()?, serde_json::from_str(body).unwrap_or_else(|_| json!(body))))
 }
 
 async fn until_code(address: SocketAddr, path: &str, code: Option<u16>) -> Option<Value> {
@@ -196,6 +222,9 @@ async fn administrators_see_the_rules_in_force() {
     assert_eq!(answer.counters.unwrap().rebuilds, 1);
     assert_eq!(answer.rules[0].backends, ["10.244.0.1:8080"]);
     assert_eq!(ask("system:nodes").await.unwrap_err().code(), tonic::Code::PermissionDenied);
+    // Without TLS the port tells the mode, and nothing else.
+    assert_eq!(get(address, "/proxyMode").await, Some((200, json!("recording"))));
+    assert_eq!(get(address, "/forestay.proxy.v1.Proxy/Rules").await, Some((404, json!(""))));
     shutdown.trigger();
     running.await.unwrap().unwrap();
 }

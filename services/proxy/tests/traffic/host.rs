@@ -4,6 +4,7 @@ use std::{
     fs,
     io::{ErrorKind, Read as _, Write as _},
     net::{TcpListener, UdpSocket},
+    process::Command,
     time::Duration,
 };
 
@@ -296,6 +297,34 @@ fn pods_find_names_on_a_machine_that_lets_nothing_in() {
         assert_eq!(refused, ErrorKind::ConnectionRefused);
         firewall::remove(pods).await.unwrap();
         assert!(found().is_err());
+    });
+}
+
+/// Such as a pod with `hostNetwork` on another node. Docker lets the machine forward nothing by default.
+#[test]
+fn services_lead_from_outside_to_an_endpoint_that_is_no_pod() {
+    if !testbed::has_firewall() {
+        return;
+    }
+    in_namespace(async |testbed: &mut Testbed| {
+        // The endpoint is the client's own machine.
+        testbed.outside();
+        testbed.service("web", VIP, &[], |spec| spec.ports[0].node_port = 30080);
+        testbed.endpoints_on("n2", "web", &[OUTSIDE]);
+        testbed.start().await;
+        let from_outside = |address: &'static str| testbed.pod(OUTSIDE).run(move || ask(address));
+        until("the node port answers", || from_outside("192.168.77.1:30080").is_ok());
+        assert!(Command::new("iptables").args(["-w", "-P", "FORWARD", "DROP"]).status().unwrap().success());
+        let before = testbed::packet_filter();
+
+        let pods = "10.244.0.0/16".parse().unwrap();
+        let rules = NatRules { pod_cidr: pods, service_cidr: "10.96.0.0/16".parse().ok(), ports: HostPorts::default() };
+        firewall::add_accept_rules(&rules).await;
+        for address in ["192.168.77.1:30080", "10.96.0.10:80"] {
+            assert_eq!(from_outside(address).unwrap().client, NODE, "{address}");
+        }
+        firewall::remove(pods).await.unwrap();
+        assert_eq!(testbed::packet_filter(), before);
     });
 }
 

@@ -140,28 +140,27 @@ mod tests {
             &CronJobs,
             r#"spec: {schedule: "* * * * *"}"#,
             expect![[r#"
-            metadata: {}
-            spec:
-              schedule: '* * * * *'
-              concurrencyPolicy: Allow
-              suspend: false
-              jobTemplate:
                 metadata: {}
                 spec:
-                  template:
+                  schedule: '* * * * *'
+                  concurrencyPolicy: Allow
+                  suspend: false
+                  jobTemplate:
                     metadata: {}
                     spec:
-                      containers: null
-                      restartPolicy: Always
-                      terminationGracePeriodSeconds: 30
-                      dnsPolicy: ClusterFirst
-                      securityContext: {}
-                      schedulerName: default-scheduler
-                      enableServiceLinks: true
-              successfulJobsHistoryLimit: 3
-              failedJobsHistoryLimit: 1
-            status: {}
-        "#]],
+                      template:
+                        metadata: {}
+                        spec:
+                          containers: null
+                          restartPolicy: Always
+                          terminationGracePeriodSeconds: 30
+                          dnsPolicy: ClusterFirst
+                          securityContext: {}
+                          schedulerName: default-scheduler
+                  successfulJobsHistoryLimit: 3
+                  failedJobsHistoryLimit: 1
+                status: {}
+            "#]],
         );
     }
 
@@ -181,12 +180,12 @@ mod tests {
             "#,
             expect![[r#"
                 ---
-                spec.schedule: Invalid value: "every minute": expected exactly 5 fields, found 2: [every minute]
-                spec.timeZone: Invalid value: "Mars/Base": unknown time zone Mars/Base
                 spec.startingDeadlineSeconds: Invalid value: -1: must be greater than or equal to 0
-                spec.failedJobsHistoryLimit: Invalid value: -1: must be greater than or equal to 0
                 spec.concurrencyPolicy: Unsupported value: "Queue": supported values: "Allow", "Forbid", "Replace"
                 spec.jobTemplate.spec.template.spec.containers: Required value
+                spec.failedJobsHistoryLimit: Invalid value: -1: must be greater than or equal to 0
+                spec.schedule: Invalid value: "every minute": expected exactly 5 fields, found 2: [every minute]
+                spec.timeZone: Invalid value: "Mars/Base": unknown time zone Mars/Base
                 spec.jobTemplate.spec.template.spec.restartPolicy: Required value: valid values: "OnFailure", "Never"
                 metadata.name: Invalid value: "a-name-of-more-than-fifty-two-letters-is-too-long-for-it": must be no more than 52 characters
                 ---

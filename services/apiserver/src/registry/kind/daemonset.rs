@@ -128,27 +128,32 @@ mod tests {
             &DaemonSets,
             "spec: {selector: {matchLabels: {app: agent}}}",
             expect![[r#"
-            metadata: {}
-            spec:
-              selector:
-                matchLabels:
-                  app: agent
-              template:
                 metadata: {}
                 spec:
-                  containers: null
-              updateStrategy:
-                type: RollingUpdate
-                rollingUpdate:
-                  maxUnavailable: 1
-                  maxSurge: 0
-              revisionHistoryLimit: 10
-            status:
-              currentNumberScheduled: 0
-              numberMisscheduled: 0
-              desiredNumberScheduled: 0
-              numberReady: 0
-        "#]],
+                  selector:
+                    matchLabels:
+                      app: agent
+                  template:
+                    metadata: {}
+                    spec:
+                      containers: null
+                      restartPolicy: Always
+                      terminationGracePeriodSeconds: 30
+                      dnsPolicy: ClusterFirst
+                      securityContext: {}
+                      schedulerName: default-scheduler
+                  updateStrategy:
+                    type: RollingUpdate
+                    rollingUpdate:
+                      maxUnavailable: 1
+                      maxSurge: 0
+                  revisionHistoryLimit: 10
+                status:
+                  currentNumberScheduled: 0
+                  numberMisscheduled: 0
+                  desiredNumberScheduled: 0
+                  numberReady: 0
+            "#]],
         );
     }
 
@@ -180,12 +185,12 @@ mod tests {
             ",
             expect![[r#"
                 ---
-                spec.template.metadata.labels: Invalid value: "app=web": `selector` does not match template `labels`
-                spec.template.spec.restartPolicy: Unsupported value: "Never": supported values: "Always"
                 spec.minReadySeconds: Invalid value: -1: must be greater than or equal to 0
+                spec.revisionHistoryLimit: Invalid value: -1: must be greater than or equal to 0
+                spec.template.metadata.labels: Invalid value: {"app":"web"}: `selector` does not match template `labels`
+                spec.template.spec.restartPolicy: Unsupported value: "Never": supported values: "Always"
                 spec.updateStrategy.rollingUpdate.maxSurge: Invalid value: "200%": must not be greater than 100%
                 spec.updateStrategy.rollingUpdate.maxSurge: Invalid value: "200%": may not be set when maxUnavailable is non-zero
-                spec.revisionHistoryLimit: Invalid value: -1: must be greater than or equal to 0
                 ---
                 spec.updateStrategy.rollingUpdate.maxUnavailable: Required value: cannot be 0 when maxSurge is 0
                 ---

@@ -162,10 +162,11 @@ mod tests {
         check(
             json!({ "selector": null, "replicas": -1, "strategy": { "type": "BlueGreen" } }),
             expect![[r#"
-            spec.replicas: Invalid value: -1: must be greater than or equal to 0
-            spec.selector: Required value
-            spec.strategy.type: Unsupported value: "BlueGreen": supported values: "Recreate", "RollingUpdate"
-        "#]],
+                spec.replicas: Invalid value: -1: must be greater than or equal to 0
+                spec.selector: Required value
+                spec.template.metadata.labels: Invalid value: {"app":"web"}: `selector` does not match template `labels`
+                spec.strategy: Unsupported value: "BlueGreen": supported values: "Recreate", "RollingUpdate"
+            "#]],
         );
         check(
             json!({
@@ -174,7 +175,7 @@ mod tests {
                 "minReadySeconds": 600,
             }),
             expect![[r#"
-                spec.template.metadata.labels: Invalid value: "app=web": `selector` does not match template `labels`
+                spec.template.metadata.labels: Invalid value: {"app":"web"}: `selector` does not match template `labels`
                 spec.strategy.rollingUpdate.maxUnavailable: Invalid value: 0: may not be 0 when `maxSurge` is 0
                 spec.progressDeadlineSeconds: Invalid value: 600: must be greater than minReadySeconds
             "#]],
@@ -185,7 +186,7 @@ mod tests {
                 "strategy": { "type": "Recreate", "rollingUpdate": {} },
             }),
             expect![[r#"
-                spec.selector: Invalid value: "{}": empty selector is invalid for deployment
+                spec.selector: Invalid value: {}: empty selector is invalid for deployment
                 spec.strategy.rollingUpdate: Forbidden: may not be specified when strategy `type` is 'Recreate'
             "#]],
         );

@@ -443,6 +443,7 @@ mod tests {
                 ---
                 spec.maxReplicas: Invalid value: 2: must be greater than or equal to `minReplicas`
                 spec.metrics[0].type: Required value: must specify a metric source type
+                spec.metrics[0].type: Unsupported value: "": supported values: "ContainerResource", "External", "Object", "Pods", "Resource"
                 spec.metrics[1].pods.metric.name: Invalid value: "a/b": may not contain '/'
                 spec.metrics[1].pods.target.averageValue: Required value: must specify a positive target averageValue
                 spec.metrics[1].resource: Required value: must populate information for the given metric source
@@ -451,6 +452,7 @@ mod tests {
                 spec.metrics[2].resource.target.averageValue: Forbidden: may not set both a target raw value and a target utilization
                 spec.metrics[3].resource.name: Required value: must specify a resource name
                 spec.metrics[3].resource.target.type: Required value: must specify a metric target type
+                spec.metrics[3].resource.target.type: Invalid value: "": must be either Utilization, Value, or AverageValue
                 spec.metrics[3].resource.target.averageUtilization: Required value: must set either a target raw value or a target utilization
                 spec.metrics[3].resource: Forbidden: must populate the given metric source only
             "#]],

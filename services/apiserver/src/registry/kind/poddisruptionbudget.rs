@@ -66,11 +66,11 @@ mod tests {
                 unhealthy_pod_eviction_policy: Some("Never".into()),
             },
             expect![[r#"
+                spec.unhealthyPodEvictionPolicy: Unsupported value: "Never": supported values: "AlwaysAllow", "IfHealthyBudget"
                 spec: Invalid value: "": minAvailable and maxUnavailable cannot be both set
                 spec.minAvailable: Invalid value: -1: must be greater than or equal to 0
                 spec.maxUnavailable: Invalid value: "120%": must not be greater than 100%
                 spec.selector.matchExpressions[0].operator: Invalid value: "Is": not a valid selector operator
-                spec.unhealthyPodEvictionPolicy: Unsupported value: "Never": supported values: "AlwaysAllow", "IfHealthyBudget"
             "#]],
         );
     }

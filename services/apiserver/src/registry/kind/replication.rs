@@ -101,8 +101,8 @@ mod tests {
         check(
             json!({ "selector": { "app": "shop" } }),
             expect![[r#"
-            spec.template.metadata.labels: Invalid value: "app=web": `selector` does not match template `labels`
-        "#]],
+                spec.template.metadata.labels: Invalid value: {"app":"web"}: `selector` does not match template `labels`
+            "#]],
         );
         check(
             json!({ "template": null }),

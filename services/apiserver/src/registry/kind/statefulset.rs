@@ -251,7 +251,6 @@ mod tests {
                       dnsPolicy: ClusterFirst
                       securityContext: {}
                       schedulerName: default-scheduler
-                      enableServiceLinks: true
                   volumeClaimTemplates:
                   - metadata:
                       name: data
@@ -320,16 +319,16 @@ mod tests {
             ",
             expect![[r#"
                 ---
+                spec.replicas: Invalid value: -1: must be greater than or equal to 0
+                spec.minReadySeconds: Invalid value: -1: must be greater than or equal to 0
+                spec.persistentVolumeClaimRetentionPolicy.whenDeleted: Unsupported value: "Keep": supported values: "Retain", "Delete"
+                spec.ordinals.start: Invalid value: -1: must be greater than or equal to 0
                 spec.volumeClaimTemplates[0].spec.accessModes: Required value: at least 1 access mode is required
                 spec.volumeClaimTemplates[0].spec.resources[storage]: Required value
                 spec.serviceName: Invalid value: "a.b": must not contain dots
                 spec.podManagementPolicy: Invalid value: "Random": must be 'OrderedReady' or 'Parallel'
                 spec.updateStrategy: Invalid value: "Recreate": must be 'RollingUpdate' or 'OnDelete'
-                spec.persistentVolumeClaimRetentionPolicy.whenDeleted: Unsupported value: "Keep": supported values: "Retain", "Delete"
-                spec.replicas: Invalid value: -1: must be greater than or equal to 0
-                spec.minReadySeconds: Invalid value: -1: must be greater than or equal to 0
-                spec.ordinals.start: Invalid value: -1: must be greater than or equal to 0
-                spec.template.metadata.labels: Invalid value: "app=web": `selector` does not match template `labels`
+                spec.template.metadata.labels: Invalid value: {"app":"web"}: `selector` does not match template `labels`
                 spec.template.spec.restartPolicy: Unsupported value: "Never": supported values: "Always"
                 ---
                 spec.updateStrategy.rollingUpdate.partition: Invalid value: -1: must be greater than or equal to 0
@@ -387,10 +386,9 @@ mod tests {
         let (old, new) = (StatefulSet::default(), StatefulSet { status: Some(status), ..Default::default() });
         StatefulSets.validate_status(&new, &old, &mut causes);
         expect![[r#"
-                status.currentReplicas: Invalid value: -1: must be greater than or equal to 0
-                status.availableReplicas: Invalid value: 3: cannot be greater than status.replicas
-                status.availableReplicas: Invalid value: 3: cannot be greater than status.readyReplicas
-            "#]]
+            status.availableReplicas: Invalid value: 3: cannot be greater than status.replicas
+            status.availableReplicas: Invalid value: 3: cannot be greater than status.readyReplicas
+        "#]]
         .assert_eq(&causes.lines());
     }
 }

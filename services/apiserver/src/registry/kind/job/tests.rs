@@ -79,12 +79,12 @@ fn mistakes_are_named_all_at_once() {
             ---
             spec.template.metadata.labels[job-name]: Invalid value: "other": must be 'labels'
             spec.selector: Invalid value: "app=x,batch.kubernetes.io/controller-uid=u1": `selector` not auto-generated
-            spec.template.metadata.labels: Invalid value: "batch.kubernetes.io/controller-uid=u1,batch.kubernetes.io/job-name=labels,controller-uid=u1,job-name=other": `selector` does not match template `labels`
+            spec.template.metadata.labels: Invalid value: {"batch.kubernetes.io/controller-uid":"u1","batch.kubernetes.io/job-name":"labels","controller-uid":"u1","job-name":"other"}: `selector` does not match template `labels`
             ---
-            spec.template.metadata.labels: Invalid value: "": `selector` does not match template `labels`
+            spec.template.metadata.labels: Invalid value: {}: `selector` does not match template `labels`
             ---
-            spec.managedBy: Invalid value: "me": must be a domain-prefixed path (such as "acme.io/foo")
             spec.completionMode: Unsupported value: "Random": supported values: "NonIndexed", "Indexed"
+            spec.managedBy: Invalid value: "me": must be a domain-prefixed path (such as "acme.io/foo")
             spec.podReplacementPolicy: Unsupported value: "Never": supported values: "Failed", "TerminatingOrFailed"
         "#]],
     );

@@ -129,16 +129,33 @@ fn the_same_manifest_leaves_the_stored_template() {
 #[test]
 fn a_derived_request_goes_with_its_limit() {
     let manifest = with_resources(&json!({"limits": {"memory": "64Mi"}}));
-    expect![[""]].assert_eq(&with_limit(&manifest, "32Mi"));
-    expect![[""]].assert_eq(&with_limit(&manifest, "128Mi"));
+    expect![[r#"
+        ClientSide: null []
+        ServerSide: null []
+        Update: null ["template.spec.containers[0].resources.requests[memory]: 64Mi may be a default of Forestay 0.2, and no longer fits and is removed; set another if you chose it"]
+    "#]].assert_eq(&with_limit(&manifest, "32Mi"));
+    expect![[r#"
+        ClientSide: null []
+        ServerSide: null []
+        Update: {"memory":"64Mi"} ["template.spec.containers[0].resources.requests[memory]: 64Mi may be a default of Forestay 0.2, and stays; remove it unless you chose it"]
+    "#]].assert_eq(&with_limit(&manifest, "128Mi"));
 }
 
 #[test]
 fn a_request_of_the_user_stays() {
     let equal = with_resources(&json!({"limits": {"memory": "64Mi"}, "requests": {"memory": "64Mi"}}));
-    expect![[""]].assert_eq(&with_limit(&equal, "128Mi"));
+    expect![[r#"
+        ClientSide: {"memory":"64Mi"} []
+        ServerSide: {"memory":"64Mi"} []
+        Update: {"memory":"64Mi"} ["template.spec.containers[0].resources.requests[memory]: 64Mi may be a default of Forestay 0.2, and stays; remove it unless you chose it"]
+    "#]].assert_eq(&with_limit(&equal, "128Mi"));
     let lower = with_resources(&json!({"limits": {"memory": "64Mi"}, "requests": {"memory": "48Mi"}}));
-    expect![[""]].assert_eq(&with_limit(&lower, "32Mi"));
+    expect![[r#"
+        ClientSide: {"memory":"48Mi"} []
+        ServerSide: {"memory":"48Mi"} []
+        Update: {"memory":"48Mi"} []
+    "#]]
+    .assert_eq(&with_limit(&lower, "32Mi"));
 }
 
 #[test]
@@ -156,6 +173,14 @@ fn a_derived_host_port_goes_with_the_host_network() {
         let manifest = json!({"hostNetwork": true, "containers": [{"name": "c", "image": "i:1", "ports": [port]}]});
         patched(&manifest, |spec| spec["hostNetwork"] = false.into(), "/ports/0/hostPort")
     };
-    expect![[""]].assert_eq(&without_network(json!({"containerPort": 80})));
-    expect![[""]].assert_eq(&without_network(json!({"containerPort": 80, "hostPort": 80})));
+    expect![[r#"
+        ClientSide: null []
+        ServerSide: null []
+        Update: 80 ["template.spec.containers[0].ports[0].hostPort: 80 may be a default of Forestay 0.2, and stays; remove it unless you chose it"]
+    "#]].assert_eq(&without_network(json!({"containerPort": 80})));
+    expect![[r#"
+        ClientSide: 80 []
+        ServerSide: 80 []
+        Update: 80 ["template.spec.containers[0].ports[0].hostPort: 80 may be a default of Forestay 0.2, and stays; remove it unless you chose it"]
+    "#]].assert_eq(&without_network(json!({"containerPort": 80, "hostPort": 80})));
 }

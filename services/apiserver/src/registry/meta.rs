@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use model::validate;
 use proto::{
     codec::ResourceInfo,
-    k8s::meta::v1::{LabelSelector, ObjectMeta, Time},
+    k8s::meta::v1::{LabelSelector, ObjectMeta, OwnerReference, Time},
 };
 use uuid::Uuid;
 
@@ -18,9 +18,16 @@ use crate::{
 /// Keys and values of an object's annotations together.
 const ANNOTATIONS_BYTES_MAX: usize = 256 << 10;
 const FINALIZERS: &[&str] = &["kubernetes", "orphan", "foregroundDeletion"];
-/// Groups whose finalizers need no path, such as "customresourcecleanup.apiextensions.k8s.io". Those of custom resources need
-/// none either.
-const PLAIN_FINALIZERS: &[&str] = &["apiextensions.k8s.io", "apiregistration.k8s.io"];
+/// Groups whose finalizers need no path, such as "customresourcecleanup.apiextensions.k8s.io". Those of custom resources and of
+/// core's events need none either.
+const PLAIN_FINALIZERS: &[&str] = &[
+    "admissionregistration.k8s.io",
+    "apiextensions.k8s.io",
+    "apiregistration.k8s.io",
+    "coordination.k8s.io",
+    "node.k8s.io",
+    "policy",
+];
 /// Letters of generated names. Without vowels and 0, 1, 3 they do not form words.
 const SUFFIX_LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
 const SUFFIX_LENGTH: usize = 5;
@@ -71,20 +78,35 @@ pub fn fill_system_fields(meta: &mut ObjectMeta, has_generation: bool, now: Time
     clear_system_fields(meta);
     meta.uid = Uuid::new_v4().to_string();
     meta.creation_timestamp = Some(now);
-    meta.generation = i64::from(has_generation);
+    if has_generation {
+        meta.generation = 1;
+    }
 }
 
-/// Copies the fields that no update may change.
+/// Copies the fields that no update may change. An attempt to start or shorten a deletion stays, for [`validate_update`] to
+/// refuse. Follows `BeforeUpdate`.
 pub fn keep_system_fields(new: &mut ObjectMeta, old: &ObjectMeta) {
     new.name.clone_from(&old.name);
     new.namespace.clone_from(&old.namespace);
-    new.generate_name.clone_from(&old.generate_name);
     new.uid.clone_from(&old.uid);
     new.creation_timestamp = old.creation_timestamp;
-    new.deletion_timestamp = old.deletion_timestamp;
-    new.deletion_grace_period_seconds = old.deletion_grace_period_seconds;
+    new.deletion_timestamp = old.deletion_timestamp.or(new.deletion_timestamp);
+    // An unconditional update may be based on an earlier grace period.
+    let may_be_stale = old.deletion_timestamp.is_some() && new.resource_version.is_empty();
+    if may_be_stale || new.deletion_grace_period_seconds.is_none() {
+        new.deletion_grace_period_seconds = old.deletion_grace_period_seconds;
+    }
     new.generation = old.generation;
     clear_unstored(new);
+}
+
+/// For kinds whose status updates change no metadata. Follows `ResetObjectMetaForStatus`.
+pub fn reset_for_status(new: &mut ObjectMeta, old: &ObjectMeta) {
+    new.labels.clone_from(&old.labels);
+    new.annotations.clone_from(&old.annotations);
+    new.finalizers.clone_from(&old.finalizers);
+    new.owner_references.clone_from(&old.owner_references);
+    new.deletion_timestamp = old.deletion_timestamp;
 }
 
 /// The resourceVersion is the store's revision.
@@ -100,13 +122,14 @@ pub fn generate_name(base: &str) -> String {
     model::meta::generated_name(base, &suffix)
 }
 
-/// Validates the metadata of any kind.
+/// Validates the metadata of any kind. Follows `ValidateObjectMeta`.
 pub fn validate(
     resource: &ResourceInfo,
     meta: &ObjectMeta,
     name_problems: impl Fn(&str) -> Vec<String>,
     causes: &mut Causes,
 ) {
+    validate_generate_name(&meta.generate_name, &name_problems, causes);
     if meta.name.is_empty() {
         causes.required("metadata.name", "name or generateName is required");
     } else {
@@ -115,43 +138,99 @@ pub fn validate(
     if !meta.namespace.is_empty() {
         causes.invalid_each("metadata.namespace", &meta.namespace, validate::dns_label(&meta.namespace));
     }
+    if meta.generation < 0 {
+        causes.invalid_number("metadata.generation", meta.generation, "must be greater than or equal to 0");
+    }
     validate_labels(&meta.labels, "metadata.labels", causes);
     validate_annotations(&meta.annotations, "metadata.annotations", causes);
-    for (index, owner) in meta.owner_references.iter().enumerate() {
-        let field = format!("metadata.ownerReferences[{index}]");
-        for (name, value) in
-            [("apiVersion", &owner.api_version), ("kind", &owner.kind), ("name", &owner.name), ("uid", &owner.uid)]
-        {
-            if value.is_empty() {
-                causes.required(format!("{field}.{name}"), "must not be empty");
-            }
-        }
+    validate_owners(&meta.owner_references, causes);
+    for finalizer in &meta.finalizers {
+        causes.invalid_each("metadata.finalizers", finalizer, validate::qualified_name(finalizer));
     }
-    if meta.owner_references.iter().filter(|owner| owner.controller == Some(true)).count() > 1 {
-        causes.invalid("metadata.ownerReferences", "", "only one reference can have controller set to true");
+    if ["orphan", "foregroundDeletion"].iter().all(|name| meta.finalizers.iter().any(|set| set == name)) {
+        let detail = "finalizer orphan and foregroundDeletion cannot be both set";
+        causes.invalid_json("metadata.finalizers", serde_json::json!(meta.finalizers), detail);
     }
-    if resource.arm != custom::ARM && !PLAIN_FINALIZERS.contains(&resource.resource.group.as_str()) {
-        return validate_finalizers(&meta.finalizers, "metadata.finalizers", causes);
-    }
-    for (index, finalizer) in meta.finalizers.iter().enumerate() {
-        causes.invalid_each(format!("metadata.finalizers[{index}]"), finalizer, validate::qualified_name(finalizer));
+    let (group, plural) = (resource.resource.group.as_str(), resource.resource.plural.as_str());
+    if resource.arm != custom::ARM && !PLAIN_FINALIZERS.contains(&group) && plural != "events" {
+        validate_finalizer_paths(&meta.finalizers, "metadata.finalizers", causes);
     }
 }
 
-/// A finalizer is a standard one or has a domain: `example.com/name`.
-pub fn validate_finalizers(finalizers: &[String], field: &str, causes: &mut Causes) {
-    for (index, finalizer) in finalizers.iter().enumerate() {
-        let field = format!("{field}[{index}]");
-        causes.invalid_each(&field, finalizer, validate::qualified_name(finalizer));
-        if !finalizer.contains('/') && !FINALIZERS.contains(&finalizer.as_str()) {
-            let detail = "name is neither a standard finalizer name nor is it fully qualified";
-            causes.invalid(&field, finalizer, detail);
+/// A prefix follows the rule of names, but may end with a dash.
+pub fn validate_generate_name(prefix: &str, name_problems: &dyn Fn(&str) -> Vec<String>, causes: &mut Causes) {
+    if prefix.is_empty() {
+        return;
+    }
+    let mut letters = prefix.chars();
+    let masked = match (letters.next_back(), letters.next_back()) {
+        // As `maskTrailingDash`, which also replaces the letter before the dash.
+        (Some('-'), Some(_)) => format!("{}a", letters.as_str()),
+        _ => prefix.to_owned(),
+    };
+    let mut problems = name_problems(&masked);
+    if problems.is_empty() {
+        problems = validate::path_segment(prefix);
+    }
+    // No generated name is "." or "..".
+    problems.retain(|problem| !problem.starts_with("may not be '"));
+    causes.invalid_each("metadata.generateName", prefix, problems);
+}
+
+/// Follows `ValidateOwnerReferences`, which names no index.
+fn validate_owners(owners: &[OwnerReference], causes: &mut Causes) {
+    let field = "metadata.ownerReferences";
+    for owner in owners {
+        let version = owner.api_version.split_once('/').map_or(owner.api_version.as_str(), |(_, version)| version);
+        if version.is_empty() || version.contains('/') {
+            causes.invalid(format!("{field}.apiVersion"), &owner.api_version, "version must not be empty");
         }
+        for (name, value) in [("kind", &owner.kind), ("name", &owner.name), ("uid", &owner.uid)] {
+            if value.is_empty() {
+                causes.invalid(format!("{field}.{name}"), "", "must not be empty");
+            }
+        }
+        if matches!(owner.api_version.as_str(), "v1" | "/v1") && owner.kind == "Event" {
+            causes.invalid(field, &owner.name, "/v1, Kind=Event is disallowed from being an owner");
+        }
+    }
+    let mut controllers = owners.iter().filter(|owner| owner.controller == Some(true));
+    if let Some((first, second)) = controllers.next().zip(controllers.next()) {
+        let both = format!("{}/{} and {}/{}", first.kind, first.name, second.kind, second.name);
+        let detail =
+            format!("Only one reference can have Controller set to true. Found \"true\" in references for {both}");
+        causes.inconsistent(field, detail);
+    }
+}
+
+/// A finalizer is a standard one or has a domain: `example.com/name`. Follows `validateFinalizerName`.
+pub fn validate_finalizer(finalizer: &str, field: &str, causes: &mut Causes) {
+    causes.invalid_each(field, finalizer, validate::qualified_name(finalizer));
+    validate_finalizer_path(finalizer, field, causes);
+}
+
+/// Follows `validateKubeFinalizerName`.
+pub fn validate_finalizer_paths(finalizers: &[String], field: &str, causes: &mut Causes) {
+    for (index, finalizer) in finalizers.iter().enumerate() {
+        validate_finalizer_path(finalizer, &format!("{field}[{index}]"), causes);
+    }
+}
+
+fn validate_finalizer_path(finalizer: &str, field: &str, causes: &mut Causes) {
+    if !finalizer.contains('/') && !FINALIZERS.contains(&finalizer) {
+        causes.invalid(field, finalizer, "name is neither a standard finalizer name nor is it fully qualified");
     }
 }
 
 /// Validates an update of the metadata.
 pub fn validate_update(new: &ObjectMeta, old: &ObjectMeta, causes: &mut Causes) {
+    if new.deletion_timestamp != old.deletion_timestamp {
+        causes.inconsistent("metadata.deletionTimestamp", "field is immutable");
+    }
+    if new.deletion_grace_period_seconds != old.deletion_grace_period_seconds {
+        let seconds = new.deletion_grace_period_seconds.unwrap_or_default();
+        causes.invalid_number("metadata.deletionGracePeriodSeconds", seconds, "field is immutable");
+    }
     if old.deletion_timestamp.is_some() {
         let added: Vec<&str> =
             new.finalizers.iter().filter(|name| !old.finalizers.contains(name)).map(String::as_str).collect();

@@ -47,6 +47,8 @@ const DECISIONS: &[&str] = &["Approved", "Denied"];
 /// Conditions that are never taken back.
 const FINAL: &[&str] = &["Approved", "Denied", "Failed"];
 const LIFETIME_SECONDS_MIN: i32 = 600;
+const SIGNER_DOMAIN_BYTES_MAX: usize = 253;
+const SIGNER_BYTES_MAX: usize = 571;
 
 type Problems = fn(&str) -> Vec<String>;
 
@@ -201,6 +203,11 @@ fn validate_signer(name: &str, causes: &mut Causes) {
         causes.invalid(field, name, detail);
         return;
     };
+    for (text, bytes_max) in [(domain, SIGNER_DOMAIN_BYTES_MAX), (name, SIGNER_BYTES_MAX)] {
+        if text.len() > bytes_max {
+            causes.too_long(field, bytes_max);
+        }
+    }
     let rules: [(_, Problems); 2] = [(domain, validate::dns_label), (path, validate::dns_subdomain)];
     for (part, problems) in rules {
         let wrong = part.split('.').map(|label| (label, problems(label))).find(|(_, problems)| !problems.is_empty());

@@ -6,7 +6,7 @@ use proto::k8s::{
     events::v1::{Event as Renamed, EventSeries as RenamedSeries},
 };
 
-use crate::registry::{Causes, Strategy, conversion::ApiVersion};
+use crate::registry::{Causes, Strategy, conversion::ApiVersion, meta};
 
 const TTL_SECONDS: i64 = 3600;
 const WORD_BYTES_MAX: usize = 128;
@@ -18,20 +18,7 @@ impl Strategy for Events {
     type Object = Event;
 
     fn validate(&self, event: &Event, causes: &mut Causes) {
-        let about = event.involved_object.as_ref().map(|about| about.namespace.as_str()).unwrap_or_default();
-        let own = proto::Kind::meta(event).namespace.as_str();
-        let is_valid = match about {
-            // Cluster-scoped objects.
-            "" => matches!(own, "default" | "kube-system"),
-            // Events of the newer API may be in another namespace than their object.
-            _ => about == own || event.event_time.is_some_and(|time| time.seconds != 0),
-        };
-        if !is_valid {
-            causes.invalid("involvedObject.namespace", about, "does not match event.namespace");
-        }
-        if event.event_time.is_some_and(|time| time.seconds != 0) {
-            validate_series_event(event, causes);
-        }
+        validate_shared(event, "reportingComponent", causes);
     }
 
     fn validate_name(&self, name: &str) -> Vec<String> {
@@ -43,13 +30,32 @@ impl Strategy for Events {
     }
 }
 
+/// The rules of both groups, which have different names for `controller_field`. Follows `legacyValidateEvent`.
+fn validate_shared(event: &Event, controller_field: &str, causes: &mut Causes) {
+    let about = event.involved_object.as_ref().map(|about| about.namespace.as_str()).unwrap_or_default();
+    let own = proto::Kind::meta(event).namespace.as_str();
+    let has_time = event.event_time.is_some_and(|time| time.seconds != 0);
+    let is_valid = match about {
+        // Cluster-scoped objects.
+        "" => own == "default" || (own == "kube-system" && has_time),
+        // Events of the newer API may be in another namespace than their object.
+        _ => about == own || has_time,
+    };
+    if !is_valid {
+        causes.invalid("involvedObject.namespace", about, "does not match event.namespace");
+    }
+    if has_time {
+        validate_series_event(event, controller_field, causes);
+    }
+}
+
 /// Events with an `eventTime` say who reports them, and what was done.
-fn validate_series_event(event: &Event, causes: &mut Causes) {
+fn validate_series_event(event: &Event, controller_field: &str, causes: &mut Causes) {
     let controller = &event.reporting_component;
     if controller.is_empty() {
-        causes.required("reportingComponent", "");
+        causes.required(controller_field, "");
     }
-    causes.invalid_each("reportingComponent", controller, validate::qualified_name(controller));
+    causes.invalid_each(controller_field, controller, validate::qualified_name(controller));
     for (field, text) in
         [("reportingInstance", &event.reporting_instance), ("action", &event.action), ("reason", &event.reason)]
     {
@@ -122,6 +128,14 @@ impl ApiVersion for Renamed {
             Some(old) => validate_unchanged(new, old, causes),
             None => validate_renamed(new, causes),
         }
+        let finalizers = &proto::Kind::meta(new).finalizers;
+        if old.is_none_or(|old| proto::Kind::meta(old).finalizers != *finalizers) {
+            meta::validate_finalizer_paths(finalizers, "metadata.finalizers", causes);
+        }
+        // An update that changes none of their fields is not refused for mistakes of the stored event.
+        if old.is_none() || !causes.is_empty() {
+            validate_shared(new, "reportingController", causes);
+        }
     }
 }
 
@@ -137,6 +151,11 @@ fn validate_series(series: Option<&EventSeries>, causes: &mut Causes) {
 
 /// New events of `events.k8s.io` have its time and type, and no fields of core's events.
 fn validate_renamed(event: &Event, causes: &mut Causes) {
+    let metadata = proto::Kind::meta(event);
+    meta::validate_generate_name(&metadata.generate_name, &validate::dns_subdomain, causes);
+    if !metadata.name.is_empty() {
+        causes.invalid_each("metadata.name", &metadata.name, validate::dns_subdomain(&metadata.name));
+    }
     if event.event_time.is_none() {
         causes.required("eventTime", "");
     }
@@ -173,11 +192,12 @@ fn validate_unchanged(new: &Event, old: &Event, causes: &mut Causes) {
     if new.count != old.count {
         causes.invalid_number("count", new.count.into(), "field is immutable");
     }
+    let regarding = |event: &Event| event.involved_object.clone().unwrap_or_default();
     // Clients may send fewer digits than they got.
     let microseconds = |event: &Event| event.event_time.map(|time| (time.seconds, time.nanos / 1000));
     for (field, is_same) in [
-        ("involvedObject", new.involved_object == old.involved_object),
-        ("source", new.source == old.source),
+        ("involvedObject", regarding(new) == regarding(old)),
+        ("source", new.source.clone().unwrap_or_default() == old.source.clone().unwrap_or_default()),
         ("firstTimestamp", new.first_timestamp == old.first_timestamp),
         ("lastTimestamp", new.last_timestamp == old.last_timestamp),
         ("eventTime", microseconds(new) == microseconds(old)),
@@ -203,7 +223,8 @@ mod tests {
             Renamed::validate(new, old, &mut causes);
             causes.lines()
         };
-        let made = objects(&Events, "{type: Odd, count: 2, source: {component: a}, series: {count: 1}}").remove(0);
+        let made = "{metadata: {namespace: default}, type: Odd, count: 2, source: {component: a}, series: {count: 1}}";
+        let made = objects(&Events, made).remove(0);
         expect![[r#"
             series.count: Invalid value: "": should be at least 2
             series.lastObservedTime: Required value

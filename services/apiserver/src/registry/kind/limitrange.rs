@@ -7,11 +7,18 @@ use model::{
     validate,
 };
 use proto::{
-    k8s::core::v1::{LimitRange, LimitRangeItem},
+    Kind,
+    k8s::{
+        core::v1::{LimitRange, LimitRangeItem},
+        meta::v1::Time,
+    },
     quantity,
 };
 
-use super::pod::round_up;
+use super::{
+    pod::round_up,
+    quota::{is_extended, is_native, is_standard},
+};
 use crate::registry::{Causes, Strategy};
 
 const CONTAINER: &str = "Container";
@@ -34,6 +41,13 @@ impl Strategy for LimitRanges {
                 fill_in(&mut item.default_request, &item.default);
                 fill_in(&mut item.default_request, &item.min);
             }
+        }
+    }
+
+    /// A range needs no name.
+    fn prepare_create(&self, range: &mut LimitRange, _now: Time) {
+        if range.meta().name.is_empty() {
+            range.meta_mut().name = range.meta().uid.clone();
         }
     }
 
@@ -102,14 +116,15 @@ fn lists_of(item: &LimitRangeItem) -> [&Quantities; 5] {
 }
 
 fn validate_resource(kind: &str, name: &str, field: &str, causes: &mut Causes) {
-    let problems = validate::qualified_name(name);
-    let is_known = OF_CONTAINERS.contains(&name) || name.starts_with("hugepages-") || name.contains('/');
-    if problems.is_empty() && !is_known {
-        if [CONTAINER, POD].contains(&kind) {
-            causes.invalid(field, name, "must be a standard resource for containers");
-        } else if name != "storage" {
-            causes.invalid(field, name, "must be a standard resource type or fully qualified");
+    let mut problems = validate::qualified_name(name);
+    if [CONTAINER, POD].contains(&kind) {
+        if !name.contains('/') && !OF_CONTAINERS.contains(&name) && !name.starts_with("hugepages-") {
+            problems.push("must be a standard resource for containers".to_owned());
+        } else if !is_native(name) && !is_extended(name) {
+            problems.push("doesn't follow extended resource name standard".to_owned());
         }
+    } else if problems.is_empty() && !name.contains('/') && !is_standard(name) && name != "storage" {
+        problems.push("must be a standard resource type or fully qualified".to_owned());
     }
     causes.invalid_each(field, name, problems);
 }
@@ -134,7 +149,7 @@ fn validate_order(item: &LimitRangeItem, name: &str, field: &str, causes: &mut C
         check("defaultRequest", shown, ("default request", request), ("default limit", default));
         check("default", min.unwrap_or(zero), ("min", min), ("default", default));
         check("default", max.unwrap_or(zero), ("default", default), ("max", max));
-        let is_exclusive = name.contains('/') || name.starts_with("hugepages-");
+        let is_exclusive = !is_native(name) || name.starts_with("hugepages-");
         if let (true, Some(default), Some(request)) = (is_exclusive, default, request)
             && default != request
         {

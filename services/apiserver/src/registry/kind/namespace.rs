@@ -22,15 +22,29 @@ impl Strategy for Namespaces {
         label(namespace);
     }
 
+    fn rename(&self, namespace: &mut Namespace, name: String) {
+        proto::Kind::meta_mut(namespace).name = name;
+        label(namespace);
+    }
+
     fn prepare_update(&self, new: &mut Namespace, old: &Namespace) {
         // Only the subresource finalize changes the finalizers.
         new.spec.clone_from(&old.spec);
         label(new);
     }
 
+    fn prepare_status(&self, new: &mut Namespace, _old: &Namespace) {
+        let status = new.status.get_or_insert_default();
+        if status.phase.is_empty() {
+            status.phase = "Active".to_owned();
+        }
+        label(new);
+    }
+
     fn validate(&self, namespace: &Namespace, causes: &mut Causes) {
-        let finalizers = namespace.spec.as_ref().map(|spec| spec.finalizers.as_slice()).unwrap_or_default();
-        meta::validate_finalizers(finalizers, "spec.finalizers", causes);
+        for finalizer in namespace.spec.iter().flat_map(|spec| &spec.finalizers) {
+            meta::validate_finalizer(finalizer, "spec.finalizers", causes);
+        }
     }
 
     fn validate_status(&self, new: &Namespace, _old: &Namespace, causes: &mut Causes) {

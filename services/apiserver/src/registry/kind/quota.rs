@@ -2,9 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use model::resources::Quantities;
+use model::{
+    resources::{Amount, Quantities},
+    validate,
+};
 use proto::{
-    k8s::core::v1::{ResourceQuota, ResourceQuotaSpec, ScopedResourceSelectorRequirement},
+    k8s::{
+        core::v1::{ResourceQuota, ResourceQuotaSpec, ScopedResourceSelectorRequirement},
+        resource::Quantity,
+    },
     quantity,
 };
 
@@ -22,7 +28,6 @@ const SCOPES: &[&str] = &[
 ];
 /// Scopes that select objects by a name.
 const NAMED_SCOPES: &[&str] = &["PriorityClass", "VolumeAttributesClass"];
-const OPERATORS: &[&str] = &["In", "NotIn", "Exists", "DoesNotExist"];
 /// Scopes that exclude each other.
 const OPPOSITES: &[(&str, &str)] = &[("BestEffort", "NotBestEffort"), ("Terminating", "NotTerminating")];
 /// Standard resources of which there are whole numbers.
@@ -51,6 +56,8 @@ const MEASURED: &[&str] = &[
     "limits.ephemeral-storage",
 ];
 
+const SELECTOR: &str = "spec.scopeSelector.matchExpressions";
+
 pub(super) struct ResourceQuotas;
 
 impl Strategy for ResourceQuotas {
@@ -62,16 +69,22 @@ impl Strategy for ResourceQuotas {
         }
     }
 
+    fn prepare_status(&self, new: &mut ResourceQuota, _old: &ResourceQuota) {
+        if let Some(status) = &mut new.status {
+            round_up(&mut status.hard);
+            round_up(&mut status.used);
+        }
+    }
+
+    /// Follows `ValidateResourceQuotaSpec`, which names no indexes.
     fn validate(&self, object: &ResourceQuota, causes: &mut Causes) {
         let Some(spec) = &object.spec else { return };
         validate_amounts(&spec.hard, "spec.hard", causes);
-        for (index, scope) in spec.scopes.iter().enumerate() {
-            causes.one_of(format!("spec.scopes[{index}]"), scope, SCOPES);
-        }
-        for (index, rule) in spec.scope_selector.iter().flat_map(|selector| &selector.match_expressions).enumerate() {
-            validate_rule(rule, &format!("spec.scopeSelector.matchExpressions[{index}]"), causes);
-        }
-        validate_scopes(spec, causes);
+        validate_scopes(spec, &spec.scopes.iter().map(String::as_str).collect(), "spec.scopes", "spec.scopes", causes);
+        let rules = || spec.scope_selector.iter().flat_map(|selector| &selector.match_expressions);
+        let selected = rules().map(|rule| rule.scope_name.as_str()).collect();
+        validate_scopes(spec, &selected, SELECTOR, &format!("{SELECTOR}.scopeName"), causes);
+        rules().for_each(|rule| validate_rule(rule, causes));
     }
 
     fn validate_update(&self, new: &ResourceQuota, old: &ResourceQuota, causes: &mut Causes) {
@@ -89,69 +102,106 @@ impl Strategy for ResourceQuotas {
         validate_amounts(&status.hard, "status.hard", causes);
         validate_amounts(&status.used, "status.used", causes);
     }
+
+    /// A new quota that allows more requests than limits.
+    fn warnings(&self, new: &ResourceQuota, old: Option<&ResourceQuota>) -> Vec<String> {
+        let Some(spec) = new.spec.as_ref().filter(|_| old.is_none()) else { return Vec::new() };
+        let warning = |resource: &str| {
+            let plain = || spec.hard.get_key_value(resource).filter(|_| matches!(resource, "cpu" | "memory"));
+            let (requests, requested) = spec.hard.get_key_value(&format!("requests.{resource}")).or_else(plain)?;
+            let (limits, limit) = spec.hard.get_key_value(&format!("limits.{resource}"))?;
+            (Amount::of(requested)? > Amount::of(limit)?).then(|| {
+                format!(
+                    "ResourceQuota {requests} ({}) should be less than {limits} ({})",
+                    requested.string, limit.string
+                )
+            })
+        };
+        ["cpu", "memory", "ephemeral-storage"].into_iter().filter_map(warning).collect()
+    }
 }
 
 fn validate_amounts(amounts: &Quantities, list: &str, causes: &mut Causes) {
     for (name, amount) in amounts {
         let field = format!("{list}[{name}]");
-        causes.invalid_each(&field, name, model::validate::qualified_name(name));
+        causes.invalid_each(&field, name, validate::qualified_name(name));
         if !name.contains('/') && !is_standard(name) {
             causes.invalid(&field, name, "must be a standard resource for quota");
         }
-        let Ok(parsed) = quantity::parse(&amount.string) else {
-            causes.invalid(&field, &amount.string, "must be a quantity, such as 4, 500m or 1Gi");
-            continue;
-        };
-        if parsed.is_negative() {
-            causes.invalid(&field, &amount.string, "must be greater than or equal to 0");
-        }
-        if (COUNTED.contains(&name.as_str()) || name.starts_with("count/")) && parsed.milli() % 1000 != 0 {
-            causes.invalid(&field, &amount.string, "must be an integer");
-        }
+        validate_amount(name, amount, &field, causes);
     }
 }
 
-fn validate_rule(rule: &ScopedResourceSelectorRequirement, field: &str, causes: &mut Causes) {
-    causes.one_of(format!("{field}.scopeName"), &rule.scope_name, SCOPES);
-    causes.one_of(format!("{field}.operator"), &rule.operator, OPERATORS);
-    let values = format!("{field}.values");
-    match rule.operator.as_str() {
-        "In" | "NotIn" | "DoesNotExist" if !NAMED_SCOPES.contains(&rule.scope_name.as_str()) => {
-            let detail = "must be 'Exists' for every scope but PriorityClass and VolumeAttributesClass";
-            causes.invalid(format!("{field}.operator"), &rule.operator, detail);
-        }
-        "In" | "NotIn" if rule.values.is_empty() => {
+/// Follows `ValidateResourceQuantityValue`.
+pub(super) fn validate_amount(name: &str, amount: &Quantity, field: &str, causes: &mut Causes) {
+    let Ok(parsed) = quantity::parse(&amount.string) else {
+        return causes.invalid(field, &amount.string, "must be a quantity, such as 4, 500m or 1Gi");
+    };
+    if parsed.is_negative() {
+        causes.invalid(field, &amount.string, "must be greater than or equal to 0");
+    }
+    if (COUNTED.contains(&name) || is_extended(name)) && parsed.milli() % 1000 != 0 {
+        causes.invalid(field, &amount.string, "must be an integer");
+    }
+}
+
+/// Whether Kubernetes itself defines the resource.
+pub(super) fn is_native(name: &str) -> bool {
+    !name.contains('/') || name.contains("kubernetes.io/")
+}
+
+/// A device, for example. Quotas put `requests.` before its name.
+pub(super) fn is_extended(name: &str) -> bool {
+    !is_native(name)
+        && !name.starts_with("requests.")
+        && validate::qualified_name(&format!("requests.{name}")).is_empty()
+}
+
+fn validate_rule(rule: &ScopedResourceSelectorRequirement, causes: &mut Causes) {
+    let (operator, values) = (format!("{SELECTOR}.operator"), format!("{SELECTOR}.values"));
+    let scope = rule.scope_name.as_str();
+    if SCOPES.contains(&scope) && !NAMED_SCOPES.contains(&scope) && rule.operator != "Exists" {
+        let detail = "must be 'Exists' for every scope but PriorityClass and VolumeAttributesClass";
+        causes.invalid(&operator, &rule.operator, detail);
+    }
+    match (rule.operator.as_str(), rule.values.is_empty()) {
+        ("In" | "NotIn", true) => {
             causes.required(values, "must be at least one value when `operator` is 'In' or 'NotIn' for scope selector");
         }
-        "Exists" | "DoesNotExist" if !rule.values.is_empty() => {
-            causes.invalid(
-                values,
-                &rule.values.join(","),
-                "must be no value when `operator` is 'Exists' or 'DoesNotExist'",
-            );
+        ("Exists" | "DoesNotExist", false) => {
+            let detail = "must be no value when `operator` is 'Exists' or 'DoesNotExist'";
+            causes.invalid(values, &rule.values.join(","), detail);
         }
-        _ => {}
+        ("In" | "NotIn" | "Exists" | "DoesNotExist", _) => {}
+        (other, _) => causes.invalid(operator, other, "not a valid selector operator"),
     }
 }
 
 /// Scopes apply only to some resources, and must not exclude each other.
-fn validate_scopes(spec: &ResourceQuotaSpec, causes: &mut Causes) {
-    let selected = spec.scope_selector.iter().flat_map(|selector| &selector.match_expressions);
-    let scopes: BTreeSet<&str> =
-        spec.scopes.iter().chain(selected.map(|rule| &rule.scope_name)).map(String::as_str).collect();
-    for scope in scopes.iter().filter(|scope| SCOPES.contains(*scope)) {
+fn validate_scopes(
+    spec: &ResourceQuotaSpec,
+    scopes: &BTreeSet<&str>,
+    field: &str,
+    name_field: &str,
+    causes: &mut Causes,
+) {
+    for scope in scopes {
+        if !SCOPES.contains(scope) {
+            causes.invalid(name_field, scope, "unsupported scope");
+            continue;
+        }
         for name in spec.hard.keys().filter(|name| is_standard(name) && !applies_to(scope, name)) {
-            causes.invalid("spec.scopes", scope, format!("unsupported scope applied to resource {name}"));
+            causes.invalid(field, scope, format!("unsupported scope applied to resource {name}"));
         }
     }
     for (one, other) in OPPOSITES {
         if scopes.contains(one) && scopes.contains(other) {
-            causes.invalid("spec.scopes", &format!("{one},{other}"), "conflicting scopes");
+            causes.invalid(field, &format!("{one},{other}"), "conflicting scopes");
         }
     }
 }
 
-fn is_standard(name: &str) -> bool {
+pub(super) fn is_standard(name: &str) -> bool {
     let is_huge_pages = name.strip_prefix("requests.").unwrap_or(name).starts_with("hugepages-");
     COUNTED.contains(&name) || MEASURED.contains(&name) || is_huge_pages
 }
@@ -171,7 +221,7 @@ fn applies_to(scope: &str, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use expect_test::{Expect, expect};
-    use proto::k8s::{core::v1::ScopeSelector, resource::Quantity};
+    use proto::k8s::core::v1::ScopeSelector;
 
     use super::*;
 
@@ -227,10 +277,10 @@ mod tests {
             &[],
             rules,
             expect![[r#"
-            spec.scopeSelector.matchExpressions[0].values: Required value: must be at least one value when `operator` is 'In' or 'NotIn' for scope selector
-            spec.scopeSelector.matchExpressions[1].operator: Invalid value: "In": must be 'Exists' for every scope but PriorityClass and VolumeAttributesClass
-            spec.scopeSelector.matchExpressions[2].scopeName: Unsupported value: "Class": supported values: "Terminating", "NotTerminating", "BestEffort", "NotBestEffort", "PriorityClass", "CrossNamespacePodAffinity", "VolumeAttributesClass"
-            spec.scopeSelector.matchExpressions[2].operator: Unsupported value: "Is": supported values: "In", "NotIn", "Exists", "DoesNotExist"
+            spec.scopeSelector.matchExpressions.scopeName: Invalid value: "Class": unsupported scope
+            spec.scopeSelector.matchExpressions.values: Required value: must be at least one value when `operator` is 'In' or 'NotIn' for scope selector
+            spec.scopeSelector.matchExpressions.operator: Invalid value: "In": must be 'Exists' for every scope but PriorityClass and VolumeAttributesClass
+            spec.scopeSelector.matchExpressions.operator: Invalid value: "Is": not a valid selector operator
         "#]],
         );
     }

@@ -37,7 +37,12 @@ impl Strategy for ClusterRoles {
             causes.required(field, "at least one clusterRoleSelector required if aggregationRule is non-nil");
         }
         for (index, selector) in aggregation.cluster_role_selectors.iter().enumerate() {
-            meta::validate_selector(Some(selector), &format!("{field}[{index}]"), causes);
+            let (field, mut own) = (format!("{field}[{index}]"), Causes::default());
+            meta::validate_selector(Some(selector), &field, &mut own);
+            if !own.is_empty() {
+                own.inconsistent(&field, "invalid label selector.");
+            }
+            causes.extend(own.into_causes());
         }
     }
 
@@ -219,6 +224,7 @@ mod tests {
                 aggregationRule.clusterRoleSelectors: Required value: at least one clusterRoleSelector required if aggregationRule is non-nil
                 ---
                 aggregationRule.clusterRoleSelectors[0].matchExpressions[0].operator: Invalid value: "Is": not a valid selector operator
+                aggregationRule.clusterRoleSelectors[0]: Invalid value: invalid label selector.
             "#]],
         );
     }

@@ -6,18 +6,12 @@ use model::validate;
 use proto::k8s::{core::v1::ResourceRequirements, node::v1::RuntimeClass};
 
 use super::pod;
-use crate::registry::{Causes, Strategy, meta};
+use crate::registry::{Causes, Strategy, deprecated_labels, meta};
 
 pub(super) struct RuntimeClasses;
 
 impl Strategy for RuntimeClasses {
     type Object = RuntimeClass;
-
-    fn set_defaults(&self, class: &mut RuntimeClass) {
-        if let Some(overhead) = &mut class.overhead {
-            pod::round_up(&mut overhead.pod_fixed);
-        }
-    }
 
     fn validate(&self, class: &RuntimeClass, causes: &mut Causes) {
         if class.handler.is_empty() {
@@ -42,9 +36,16 @@ impl Strategy for RuntimeClasses {
     }
 
     fn validate_update(&self, new: &RuntimeClass, old: &RuntimeClass, causes: &mut Causes) {
+        self.validate(new, causes);
         if new.handler != old.handler {
             causes.immutable("handler", &new.handler);
         }
+    }
+
+    fn warnings(&self, new: &RuntimeClass, _old: Option<&RuntimeClass>) -> Vec<String> {
+        let keys = new.scheduling.iter().flat_map(|scheduling| scheduling.node_selector.keys());
+        let advice = keys.filter_map(|key| deprecated_labels::advice(key));
+        advice.map(|advice| format!("scheduling.nodeSelector: {advice}")).collect()
     }
 }
 

@@ -7,6 +7,8 @@ use proto::k8s::{
 
 use crate::registry::Strategy;
 
+const MOUNTABLE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
+
 pub(super) struct ServiceAccounts;
 
 impl Strategy for ServiceAccounts {
@@ -18,6 +20,15 @@ impl Strategy for ServiceAccounts {
 
     fn prepare_update(&self, new: &mut ServiceAccount, _old: &ServiceAccount) {
         keep_names(new);
+    }
+
+    fn warnings(&self, new: &ServiceAccount, old: Option<&ServiceAccount>) -> Vec<String> {
+        let has_it = |account: &ServiceAccount| proto::Kind::meta(account).annotations.contains_key(MOUNTABLE_SECRETS);
+        if !has_it(new) || old.is_some_and(has_it) {
+            return Vec::new();
+        }
+        let advice = "deprecated in v1.32+; prefer separate namespaces to isolate access to mounted secrets";
+        vec![format!("metadata.annotations[{MOUNTABLE_SECRETS}]: {advice}")]
     }
 }
 

@@ -1,5 +1,7 @@
 //! ConfigMaps and Secrets: validation of keys, size and immutability.
 
+mod key_pair;
+
 use std::collections::BTreeMap;
 
 use model::validate;
@@ -93,6 +95,14 @@ impl Strategy for Secrets {
             }
         }
         self.validate(new, causes);
+    }
+
+    fn warnings(&self, new: &Secret, _old: Option<&Secret>) -> Vec<String> {
+        if new.r#type != "kubernetes.io/tls" {
+            return Vec::new();
+        }
+        let value = |key: &str| new.data.get(key).map(Vec::as_slice).unwrap_or_default();
+        key_pair::problem(value("tls.crt"), value("tls.key")).into_iter().collect()
     }
 }
 

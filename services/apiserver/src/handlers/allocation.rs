@@ -223,8 +223,32 @@ fn addresses(range: IpNet) -> Range<u128> {
 }
 
 /// A value of the pool that is not known to be allocated; `None` if there is none.
+///
+/// The lowest values of each range come last, so that Services can ask for them by name (KEP-3070, KEP-3668).
 fn pick_free(pool: Pool, ranges: &[Range<u128>], unavailable: &BTreeSet<String>) -> Option<String> {
-    let length = |range: &Range<u128>| range.end.saturating_sub(range.start);
+    let split = |range: &Range<u128>| {
+        let middle = range.start + static_band(pool, length(range));
+        (range.start..middle, middle..range.end)
+    };
+    let (lower, upper): (Vec<_>, Vec<_>) = ranges.iter().map(split).unzip();
+    pick_among(pool, &upper, unavailable).or_else(|| pick_among(pool, &lower, unavailable))
+}
+
+/// How many of the `count` values of a range are picked last. Follows `calculateRangeOffset`.
+fn static_band(pool: Pool, count: u128) -> u128 {
+    let band = match pool {
+        Pool::NodePorts => (count / 32).clamp(16, 128),
+        // Kubernetes counts the first and the last address, too.
+        Pool::ServiceAddresses(_) => (count.saturating_add(2) / 16).clamp(16, 256),
+    };
+    band.min(count)
+}
+
+fn length(range: &Range<u128>) -> u128 {
+    range.end.saturating_sub(range.start)
+}
+
+fn pick_among(pool: Pool, ranges: &[Range<u128>], unavailable: &BTreeSet<String>) -> Option<String> {
     let size: u128 = ranges.iter().map(length).sum();
     if size == 0 {
         return None;
@@ -249,6 +273,16 @@ fn pick_free(pool: Pool, ranges: &[Range<u128>], unavailable: &BTreeSet<String>)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_lowest_values_are_picked_last() {
+        let (ports, network) = (30000..32768, addresses("10.96.0.0/24".parse().unwrap()));
+        let upper_ports = (30087..32768).map(|port| port.to_string()).collect();
+        assert_eq!(pick_free(Pool::NodePorts, &[ports], &upper_ports).as_deref(), Some("30086"));
+        let upper_addresses = (18..255).map(|host| format!("10.96.0.{host}")).collect();
+        let picked = pick_free(Pool::ServiceAddresses(Family::IPv4), &[network], &upper_addresses);
+        assert_eq!(picked.as_deref(), Some("10.96.0.17"));
+    }
 
     #[test]
     fn the_last_free_value_is_found() {

@@ -166,8 +166,9 @@ object: {apiVersion: networking.k8s.io/v1, kind: IPAddress, metadata: {name: 192
 seed: basic
 object: {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, spec: {podSelector: {matchLabels: {app: one}}}}
 ---
+# Of IPv6, so that the Services of other suites get none of its addresses.
 seed: basic
-object: {apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, spec: {cidrs: [198.51.100.0/24]}}
+object: {apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, spec: {cidrs: ['2001:db8:1::/112']}}
 ---
 seed: basic
 object: {apiVersion: node.k8s.io/v1, kind: RuntimeClass, handler: one}

@@ -6,20 +6,21 @@ use model::validate;
 use proto::{
     Kind,
     k8s::{
-        core::v1::{EndpointAddress, EndpointPort, EndpointSubset, Endpoints},
-        discovery::v1::{Endpoint, EndpointHints, EndpointPort as SlicePort, EndpointSlice},
+        core::v1::{EndpointAddress, EndpointSubset, Endpoints},
+        discovery::v1::{Endpoint, EndpointHints, EndpointSlice},
+        meta::v1::Time,
     },
 };
 
-use crate::registry::{Causes, Strategy, meta};
+use crate::registry::{Causes, Strategy};
 
-const PROTOCOLS: &[&str] = &["SCTP", "TCP", "UDP"];
-const ADDRESS_TYPES: &[&str] = &["FQDN", "IPv4", "IPv6"];
+/// The rules of these fields refuse longer lists, whose elements are not looked at.
 const ENDPOINTS_MAX: usize = 1000;
-const ADDRESSES_MAX: usize = 100;
 const PORTS_MAX: usize = 20_000;
-const TOPOLOGY_LABELS_MAX: usize = 16;
+
 const HINTS_MAX: usize = 8;
+const HOSTNAME: &str = "kubernetes.io/hostname";
+const SLICE_CONTROLLERS: &[&str] = &["endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"];
 
 type Problems = fn(&str) -> Vec<String>;
 
@@ -27,14 +28,6 @@ pub(super) struct AllEndpoints;
 
 impl Strategy for AllEndpoints {
     type Object = Endpoints;
-
-    fn set_defaults(&self, endpoints: &mut Endpoints) {
-        for port in endpoints.subsets.iter_mut().flat_map(|subset| &mut subset.ports) {
-            if port.protocol.is_empty() {
-                port.protocol = "TCP".to_owned();
-            }
-        }
-    }
 
     fn validate(&self, endpoints: &Endpoints, causes: &mut Causes) {
         for (index, subset) in endpoints.subsets.iter().enumerate() {
@@ -48,59 +41,61 @@ impl Strategy for AllEndpoints {
             self.validate(new, causes);
         }
     }
+
+    /// Follows `endpointsWarnings`.
+    fn warnings(&self, new: &Endpoints, _old: Option<&Endpoints>) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if is_managed_by(new, "endpoints.kubernetes.io/managed-by", &["endpoint-controller"]) {
+            return warnings;
+        }
+        for (index, subset) in new.subsets.iter().enumerate() {
+            for (name, addresses) in address_lists(subset) {
+                for (at, address) in addresses.iter().enumerate() {
+                    warnings
+                        .extend(validate::ip_warnings(format_args!("subsets[{index}].{name}[{at}].ip"), &address.ip));
+                }
+            }
+        }
+        warnings
+    }
+}
+
+fn is_managed_by(object: &impl Kind, label: &str, controllers: &[&str]) -> bool {
+    object.meta().labels.get(label).is_some_and(|manager| controllers.contains(&manager.as_str()))
+}
+
+fn address_lists(subset: &EndpointSubset) -> [(&'static str, &[EndpointAddress]); 2] {
+    [("addresses", &subset.addresses), ("notReadyAddresses", &subset.not_ready_addresses)]
 }
 
 fn validate_subset(subset: &EndpointSubset, field: &str, causes: &mut Causes) {
     if subset.addresses.is_empty() && subset.not_ready_addresses.is_empty() {
         causes.required(field, "must specify `addresses` or `notReadyAddresses`");
     }
-    for (name, addresses) in [("addresses", &subset.addresses), ("notReadyAddresses", &subset.not_ready_addresses)] {
+    for (name, addresses) in address_lists(subset) {
         for (at, address) in addresses.iter().enumerate() {
             validate_address(address, &format!("{field}.{name}[{at}]"), causes);
         }
     }
     for (at, port) in subset.ports.iter().enumerate() {
-        validate_port(port, subset.ports.len() > 1, &format!("{field}.ports[{at}]"), causes);
+        if port.name.is_empty() && subset.ports.len() > 1 {
+            causes.required(format!("{field}.ports[{at}].name"), "");
+        }
     }
 }
 
 fn validate_address(address: &EndpointAddress, field: &str, causes: &mut Causes) {
     let ip = format!("{field}.ip");
     causes.invalid_each(&ip, &address.ip, validate::ip(&address.ip));
-    if !address.hostname.is_empty() {
-        causes.invalid_each(format!("{field}.hostname"), &address.hostname, validate::dns_label(&address.hostname));
-    }
-    if let Some(node) = &address.node_name {
-        causes.invalid_each(format!("{field}.nodeName"), node, validate::dns_subdomain(node));
-    }
-    match address.ip.parse::<IpAddr>() {
-        Ok(_) => validate_reachable(&address.ip, &ip, causes),
-        Err(_) => causes.invalid(&ip, &address.ip, "must be a valid IP address"),
-    }
-}
-
-fn validate_port(port: &EndpointPort, needs_name: bool, field: &str, causes: &mut Causes) {
-    if !port.name.is_empty() {
-        causes.invalid_each(format!("{field}.name"), &port.name, validate::dns_label(&port.name));
-    } else if needs_name {
-        causes.required(format!("{field}.name"), "");
-    }
-    for problem in validate::port(i64::from(port.port)) {
-        causes.invalid_number(format!("{field}.port"), i64::from(port.port), problem);
-    }
-    causes.one_of(format!("{field}.protocol"), &port.protocol, PROTOCOLS);
-    validate_app_protocol(port.app_protocol.as_deref(), field, causes);
-}
-
-fn validate_app_protocol(protocol: Option<&str>, field: &str, causes: &mut Causes) {
-    if let Some(protocol) = protocol {
-        causes.invalid_each(format!("{field}.appProtocol"), protocol, validate::qualified_name(protocol));
+    match validate::sloppy_ip(&address.ip) {
+        Some(_) => validate_reachable(&address.ip, &ip, causes),
+        None => causes.invalid(&ip, &address.ip, "must be a valid IP address"),
     }
 }
 
 /// Rejects addresses that each node has itself, and unspecified ones.
 pub(super) fn validate_reachable(address: &str, field: &str, causes: &mut Causes) {
-    let Ok(parsed) = address.parse::<IpAddr>() else { return };
+    let Some(parsed) = validate::sloppy_ip(address) else { return };
     let (is_link_local, is_multicast) = match parsed {
         IpAddr::V4(v4) => (v4.is_link_local(), v4.octets()[..3] == [224, 0, 0]),
         IpAddr::V6(v6) => (v6.segments()[0] & 0xffc0 == 0xfe80, v6.segments()[0] & 0xff0f == 0xff02),
@@ -124,26 +119,33 @@ impl Strategy for EndpointSlices {
     fn set_defaults(&self, slice: &mut EndpointSlice) {
         for port in &mut slice.ports {
             port.name.get_or_insert_default();
-            port.protocol.get_or_insert_with(|| "TCP".to_owned());
         }
     }
 
-    /// The labels say which Service a slice belongs to, so that they count as its content.
+    fn prepare_create(&self, slice: &mut EndpointSlice, _now: Time) {
+        drop_topology(slice, &[]);
+    }
+
+    /// The labels say which Service a slice belongs to, so that they count as its content. So does what is dropped.
     fn prepare_update(&self, new: &mut EndpointSlice, old: &EndpointSlice) {
+        let has_other_endpoints = new.endpoints != old.endpoints;
+        if has_other_endpoints {
+            drop_topology(new, &old.endpoints);
+        }
         let has_same_content =
             new.endpoints == old.endpoints && new.ports == old.ports && new.address_type == old.address_type;
-        if has_same_content && new.meta().labels != old.meta().labels {
+        if has_same_content && (has_other_endpoints || new.meta().labels != old.meta().labels) {
             new.meta_mut().generation += 1;
         }
     }
 
     fn validate(&self, slice: &EndpointSlice, causes: &mut Causes) {
-        validate_ports(slice, causes);
+        validate_port_names(slice, causes);
         validate_endpoints(slice, causes);
     }
 
     fn validate_update(&self, new: &EndpointSlice, old: &EndpointSlice, causes: &mut Causes) {
-        validate_ports(new, causes);
+        validate_port_names(new, causes);
         // Earlier versions took more for valid.
         if new.endpoints != old.endpoints {
             validate_endpoints(new, causes);
@@ -152,53 +154,60 @@ impl Strategy for EndpointSlices {
             causes.immutable("addressType", &new.address_type);
         }
     }
+
+    /// Follows `warnOnDeprecatedAddressType` and `warnOnBadIPs`.
+    fn warnings(&self, new: &EndpointSlice, old: Option<&EndpointSlice>) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if old.is_none() && new.address_type == "FQDN" {
+            warnings.push("spec.addressType: FQDN endpoints are deprecated".to_owned());
+        }
+        if is_managed_by(new, "endpointslice.kubernetes.io/managed-by", SLICE_CONTROLLERS) {
+            return warnings;
+        }
+        for (index, endpoint) in new.endpoints.iter().enumerate() {
+            for (at, address) in endpoint.addresses.iter().enumerate() {
+                warnings.extend(validate::ip_warnings(format_args!("endpoints[{index}].addresses[{at}]"), address));
+            }
+        }
+        warnings
+    }
 }
 
-fn validate_ports(slice: &EndpointSlice, causes: &mut Causes) {
-    causes.one_of("addressType", &slice.address_type, ADDRESS_TYPES);
+/// `deprecatedTopology` cannot be written. A node that the stored endpoints name only there becomes `nodeName`. Follows
+/// `dropTopologyOnV1`.
+fn drop_topology(slice: &mut EndpointSlice, stored: &[Endpoint]) {
+    let nodes: BTreeSet<&String> = stored.iter().filter_map(|old| old.deprecated_topology.get(HOSTNAME)).collect();
+    for endpoint in &mut slice.endpoints {
+        let node = std::mem::take(&mut endpoint.deprecated_topology).remove(HOSTNAME);
+        if endpoint.node_name.is_none() {
+            endpoint.node_name = node.filter(|node| nodes.contains(node) && validate::dns_subdomain(node).is_empty());
+        }
+    }
+}
+
+fn validate_port_names(slice: &EndpointSlice, causes: &mut Causes) {
     if slice.ports.len() > PORTS_MAX {
-        causes.too_many("ports", slice.ports.len(), PORTS_MAX);
         return;
     }
     let mut names = BTreeSet::new();
-    for (index, SlicePort { name, protocol, app_protocol, .. }) in slice.ports.iter().enumerate() {
-        let (field, name) = (format!("ports[{index}]"), name.as_deref().unwrap_or_default());
+    for (index, port) in slice.ports.iter().enumerate() {
+        let (field, name) = (format!("ports[{index}].name"), port.name.as_deref().unwrap_or_default());
         if !name.is_empty() {
-            causes.invalid_each(format!("{field}.name"), name, validate::dns_label(name));
+            causes.invalid_each(&field, name, validate::dns_label(name));
         }
         if !names.insert(name) {
-            causes.duplicate(format!("{field}.name"), name);
+            causes.duplicate(field, name);
         }
-        match protocol.as_deref() {
-            None => causes.required(format!("{field}.protocol"), ""),
-            Some(protocol) if !PROTOCOLS.contains(&protocol) => {
-                causes.not_supported(format!("{field}.protocol"), protocol, PROTOCOLS);
-            }
-            Some(_) => {}
-        }
-        validate_app_protocol(app_protocol.as_deref(), &field, causes);
     }
 }
 
 fn validate_endpoints(slice: &EndpointSlice, causes: &mut Causes) {
     if slice.endpoints.len() > ENDPOINTS_MAX {
-        causes.too_many("endpoints", slice.endpoints.len(), ENDPOINTS_MAX);
         return;
     }
     for (index, endpoint) in slice.endpoints.iter().enumerate() {
         let field = format!("endpoints[{index}]");
         validate_addresses(endpoint, &slice.address_type, &format!("{field}.addresses"), causes);
-        if let Some(node) = &endpoint.node_name {
-            causes.invalid_each(format!("{field}.nodeName"), node, validate::dns_subdomain(node));
-        }
-        let topology = format!("{field}.deprecatedTopology");
-        if endpoint.deprecated_topology.len() > TOPOLOGY_LABELS_MAX {
-            causes.too_many(&topology, endpoint.deprecated_topology.len(), TOPOLOGY_LABELS_MAX);
-        }
-        meta::validate_labels(&endpoint.deprecated_topology, &topology, causes);
-        if let Some(hostname) = &endpoint.hostname {
-            causes.invalid_each(format!("{field}.hostname"), hostname, validate::dns_label(hostname));
-        }
         if let Some(hints) = &endpoint.hints {
             validate_hints(hints, &format!("{field}.hints"), causes);
         }
@@ -206,23 +215,22 @@ fn validate_endpoints(slice: &EndpointSlice, causes: &mut Causes) {
 }
 
 fn validate_addresses(endpoint: &Endpoint, address_type: &str, field: &str, causes: &mut Causes) {
-    match endpoint.addresses.len() {
-        0 => causes.required(field, "must contain at least 1 address"),
-        1..=ADDRESSES_MAX => {}
-        count => causes.too_many(field, count, ADDRESSES_MAX),
-    }
     for (index, address) in endpoint.addresses.iter().enumerate() {
         let at = format!("{field}[{index}]");
         let is_v4 = match address_type {
             "IPv4" => true,
             "IPv6" => false,
+            "FQDN" if address.is_empty() => {
+                causes.required(&at, "");
+                continue;
+            }
             "FQDN" => {
                 causes.invalid_each(&at, address, domain_problems(address));
                 continue;
             }
             _ => continue,
         };
-        let problems = validate::ip(address);
+        let problems = if is_v4 { validate::ip(address) } else { validate::canonical_ip(address) };
         if !problems.is_empty() {
             causes.invalid_each(&at, address, problems);
             continue;
@@ -291,20 +299,20 @@ mod tests {
             ",
             expect![[r#"
                 ---
+                subsets[1].addresses[3].nodeName: Invalid value: "A": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')
+                subsets[1].notReadyAddresses[0].hostname: Invalid value: "a.b": must not contain dots
+                subsets[1].ports[0].port: Invalid value: 0: must be between 1 and 65535, inclusive
+                subsets[1].ports[1].name: Invalid value: "B": a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with an alphanumeric character (e.g. 'my-name',  or '123-abc', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?')
+                subsets[1].ports[1].protocol: Unsupported value: "ICMP": supported values: "SCTP", "TCP", "UDP"
+                subsets[1].ports[1].appProtocol: Invalid value: "a/b/c": a qualified name must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]') with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')
                 subsets[0]: Required value: must specify `addresses` or `notReadyAddresses`
                 subsets[1].addresses[0].ip: Invalid value: "localhost": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)
                 subsets[1].addresses[0].ip: Invalid value: "localhost": must be a valid IP address
                 subsets[1].addresses[1].ip: Invalid value: "127.0.0.1": may not be in the loopback range (127.0.0.0/8, ::1/128)
                 subsets[1].addresses[2].ip: Invalid value: "0.0.0.0": may not be unspecified (0.0.0.0)
-                subsets[1].addresses[3].nodeName: Invalid value: "A": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')
                 subsets[1].addresses[3].ip: Invalid value: "169.254.1.1": may not be in the link-local range (169.254.0.0/16, fe80::/10)
-                subsets[1].notReadyAddresses[0].hostname: Invalid value: "a.b": must not contain dots
                 subsets[1].notReadyAddresses[0].ip: Invalid value: "224.0.0.1": may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)
                 subsets[1].ports[0].name: Required value
-                subsets[1].ports[0].port: Invalid value: 0: must be between 1 and 65535, inclusive
-                subsets[1].ports[1].name: Invalid value: "B": a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with an alphanumeric character (e.g. 'my-name',  or '123-abc', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?')
-                subsets[1].ports[1].protocol: Unsupported value: "ICMP": supported values: "SCTP", "TCP", "UDP"
-                subsets[1].ports[1].appProtocol: Invalid value: "a/b/c": a qualified name must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]') with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')
             "#]],
         );
         check_updates(
@@ -346,9 +354,9 @@ mod tests {
             ",
             expect![[r#"
                 ---
-                ports[1].name: Duplicate value: ""
-                ports[1].protocol: Unsupported value: "ICMP": supported values: "SCTP", "TCP", "UDP"
                 endpoints[0].addresses: Required value: must contain at least 1 address
+                ports[1].protocol: Unsupported value: "ICMP": supported values: "SCTP", "TCP", "UDP"
+                ports[1].name: Duplicate value: ""
                 endpoints[1].addresses: Invalid value: "fd00::1": must be an IPv4 address
                 endpoints[1].addresses[1]: Invalid value: "x": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)
                 endpoints[1].addresses: Invalid value: "::1": must be an IPv4 address

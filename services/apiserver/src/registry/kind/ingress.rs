@@ -1,16 +1,18 @@
 //! Ingresses and their classes: validation of hosts, paths, backends and TLS.
 
-use std::net::IpAddr;
-
 use model::validate;
 use proto::{
     Kind,
-    k8s::networking::v1::{
-        HttpIngressPath, Ingress, IngressBackend, IngressClass, IngressClassParametersReference, IngressServiceBackend,
-        IngressSpec,
+    k8s::{
+        core::v1::TypedLocalObjectReference,
+        networking::v1::{
+            HttpIngressPath, Ingress, IngressBackend, IngressClass, IngressClassParametersReference,
+            IngressLoadBalancerIngress, IngressServiceBackend, IngressSpec,
+        },
     },
 };
 
+use super::service::{ingress_warnings, validate_ingress_point};
 use crate::registry::{Causes, Strategy};
 
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
@@ -20,7 +22,6 @@ const AMBIGUOUS: &[&str] = &["//", "/./", "/../", "%2f", "%2F"];
 const AMBIGUOUS_ENDS: &[&str] = &["/..", "/."];
 const SCOPES: &[&str] = &["Cluster", "Namespace"];
 const CONTROLLER_BYTES_MAX: usize = 250;
-const NOT_AN_IP: &str = "must be a DNS name, not an IP address";
 
 pub(super) struct Ingresses;
 
@@ -43,24 +44,31 @@ impl Strategy for Ingresses {
         validate_spec(&new.spec.clone().unwrap_or_default(), causes);
     }
 
-    fn validate_status(&self, new: &Ingress, _old: &Ingress, causes: &mut Causes) {
-        let balancer = new.status.as_ref().and_then(|status| status.load_balancer.as_ref());
-        for (index, point) in balancer.iter().flat_map(|balancer| &balancer.ingress).enumerate() {
-            let field = format!("status.loadBalancer.ingress[{index}]");
-            if !point.ip.is_empty() {
-                causes.invalid_each(format!("{field}.ip"), &point.ip, validate::ip(&point.ip));
-            }
-            if !point.hostname.is_empty() {
-                let field = format!("{field}.hostname");
-                causes.invalid_each(&field, &point.hostname, validate::dns_subdomain(&point.hostname));
-                if point.hostname.parse::<IpAddr>().is_ok() {
-                    causes.invalid(&field, &point.hostname, NOT_AN_IP);
-                }
-            }
+    fn validate_status(&self, new: &Ingress, old: &Ingress, causes: &mut Causes) {
+        let stored: Vec<&str> = ingress_points(old).map(|point| point.ip.as_str()).collect();
+        for (index, point) in ingress_points(new).enumerate() {
+            validate_ingress_point(index, &point.ip, &point.hostname, &stored, causes);
         }
+    }
+
+    fn warnings(&self, new: &Ingress, old: Option<&Ingress>) -> Vec<String> {
+        let has_class = new.spec.as_ref().is_some_and(|spec| spec.ingress_class_name.is_some());
+        if old.is_some() || has_class || !new.meta().annotations.contains_key(CLASS_ANNOTATION) {
+            return Vec::new();
+        }
+        vec![format!("annotation {CLASS_ANNOTATION:?} is deprecated, please use 'spec.ingressClassName' instead")]
+    }
+
+    fn status_warnings(&self, new: &Ingress, _old: &Ingress) -> Vec<String> {
+        ingress_warnings(ingress_points(new).map(|point| point.ip.as_str()))
     }
 }
 
+fn ingress_points(ingress: &Ingress) -> impl Iterator<Item = &IngressLoadBalancerIngress> {
+    ingress.status.iter().flat_map(|status| &status.load_balancer).flat_map(|balancer| &balancer.ingress)
+}
+
+/// Follows `ValidateIngressSpec`.
 fn validate_spec(spec: &IngressSpec, causes: &mut Causes) {
     if spec.rules.is_empty() && spec.default_backend.is_none() {
         causes.invalid_json("spec", "null", "either `defaultBackend` or `rules` must be specified");
@@ -70,16 +78,13 @@ fn validate_spec(spec: &IngressSpec, causes: &mut Causes) {
     }
     for (index, rule) in spec.rules.iter().enumerate() {
         let field = format!("spec.rules[{index}]");
-        if rule.host.parse::<IpAddr>().is_ok() {
-            causes.invalid(format!("{field}.host"), &rule.host, NOT_AN_IP);
+        if validate::sloppy_ip(&rule.host).is_some() {
+            causes.invalid(format!("{field}.host"), &rule.host, "must be a DNS name, not an IP address");
         }
         if !rule.host.is_empty() {
             causes.invalid_each(format!("{field}.host"), &rule.host, host_problems(&rule.host));
         }
         let Some(http) = rule.ingress_rule_value.as_ref().and_then(|value| value.http.as_ref()) else { continue };
-        if http.paths.is_empty() {
-            causes.required(format!("{field}.http.paths"), "");
-        }
         for (at, path) in http.paths.iter().enumerate() {
             validate_path(path, &format!("{field}.http.paths[{at}]"), causes);
         }
@@ -89,13 +94,6 @@ fn validate_spec(spec: &IngressSpec, causes: &mut Causes) {
         for (at, host) in tls.hosts.iter().enumerate() {
             causes.invalid_each(format!("{field}.hosts[{at}]"), host, host_problems(host));
         }
-        if !tls.secret_name.is_empty() {
-            let problems = validate::dns_subdomain(&tls.secret_name);
-            causes.invalid_each(format!("{field}.secretName"), &tls.secret_name, problems);
-        }
-    }
-    if let Some(class) = &spec.ingress_class_name {
-        causes.invalid_each("spec.ingressClassName", class, validate::dns_subdomain(class));
     }
 }
 
@@ -134,10 +132,7 @@ fn validate_path(path: &HttpIngressPath, field: &str, causes: &mut Causes) {
 fn validate_backend(backend: &IngressBackend, field: &str, causes: &mut Causes) {
     match (&backend.resource, &backend.service) {
         (Some(_), Some(_)) => causes.invalid(field, "", "cannot set both resource and service backends"),
-        (Some(resource), None) => {
-            let field = format!("{field}.resource");
-            validate_reference(resource.api_group.as_deref(), &resource.kind, &resource.name, &field, causes);
-        }
+        (Some(resource), None) => validate_reference(resource, &format!("{field}.resource"), causes),
         (None, Some(service)) => validate_service(service, field, causes),
         (None, None) => causes.invalid(field, "", "resource or service backend is required"),
     }
@@ -163,11 +158,11 @@ fn validate_service(service: &IngressServiceBackend, field: &str, causes: &mut C
 }
 
 /// A reference to an object of any kind.
-fn validate_reference(group: Option<&str>, kind: &str, name: &str, field: &str, causes: &mut Causes) {
-    if let Some(group) = group {
+fn validate_reference(reference: &TypedLocalObjectReference, field: &str, causes: &mut Causes) {
+    if let Some(group) = &reference.api_group {
         causes.invalid_each(format!("{field}.apiGroup"), group, validate::dns_subdomain(group));
     }
-    for (part, value) in [("kind", kind), ("name", name)] {
+    for (part, value) in [("kind", &reference.kind), ("name", &reference.name)] {
         if value.is_empty() {
             causes.required(format!("{field}.{part}"), "");
         } else {
@@ -180,12 +175,6 @@ pub(super) struct IngressClasses;
 
 impl Strategy for IngressClasses {
     type Object = IngressClass;
-
-    fn set_defaults(&self, class: &mut IngressClass) {
-        if let Some(parameters) = class.spec.as_mut().and_then(|spec| spec.parameters.as_mut()) {
-            parameters.scope.get_or_insert_with(|| "Cluster".to_owned());
-        }
-    }
 
     fn validate(&self, class: &IngressClass, causes: &mut Causes) {
         let spec = class.spec.clone().unwrap_or_default();
@@ -225,7 +214,6 @@ fn validate_controller(controller: &str, causes: &mut Causes) {
 
 fn validate_parameters(parameters: &IngressClassParametersReference, causes: &mut Causes) {
     let field = "spec.parameters";
-    validate_reference(parameters.api_group.as_deref(), &parameters.kind, &parameters.name, field, causes);
     match (parameters.scope.as_deref().unwrap_or_default(), &parameters.namespace) {
         ("Namespace", None) => {
             causes.required(format!("{field}.namespace"), "`parameters.scope` is set to 'Namespace'");
@@ -283,8 +271,10 @@ mod tests {
                 ---
                 spec: Invalid value: null: either `defaultBackend` or `rules` must be specified
                 ---
-                spec.rules[0].host: Invalid value: "10.0.0.1": must be a DNS name, not an IP address
+                spec.ingressClassName: Invalid value: "a/b": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')
+                spec.tls[0].secretName: Invalid value: "a_b": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')
                 spec.rules[0].http.paths: Required value
+                spec.rules[0].host: Invalid value: "10.0.0.1": must be a DNS name, not an IP address
                 spec.rules[1].host: Invalid value: "*.*.com": a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must consist of lower case alphanumeric characters, '-' or '.' and end with an alphanumeric character (e.g. '*.example.com', regex used for validation is '\*\.[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')
                 spec.rules[1].http.paths[0].pathType: Required value: pathType must be specified
                 spec.rules[1].http.paths[1].path: Invalid value: "a//b/..": must be an absolute path
@@ -298,8 +288,6 @@ mod tests {
                 spec.rules[1].http.paths[3].backend.resource.name: Required value
                 spec.rules[1].http.paths[4].backend: Invalid value: "": resource or service backend is required
                 spec.tls[0].hosts[0]: Invalid value: "Shop": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')
-                spec.tls[0].secretName: Invalid value: "a_b": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')
-                spec.ingressClassName: Invalid value: "a/b": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')
                 ---
                 spec.defaultBackend.service.port.number: Invalid value: 70000: must be between 1 and 65535, inclusive
                 annotations.kubernetes.io/ingress.class: Invalid value: "nginx": must match `ingressClassName` when both are specified
@@ -327,15 +315,15 @@ mod tests {
                 ---
                 spec.controller: Required value
                 ---
-                spec.controller: Invalid value: "nginx": must be a domain-prefixed path (such as "acme.io/foo")
                 spec.parameters.kind: Required value
                 spec.parameters.name: Required value
+                spec.controller: Invalid value: "nginx": must be a domain-prefixed path (such as "acme.io/foo")
                 spec.parameters.namespace: Required value: `parameters.scope` is set to 'Namespace'
                 ---
-                spec.controller: Invalid value: "Example": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')
-                spec.controller: Invalid value: "a b": Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')
                 spec.parameters.apiGroup: Invalid value: "": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')
                 spec.parameters.kind: Invalid value: "a/b": may not contain '/'
+                spec.controller: Invalid value: "Example": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')
+                spec.controller: Invalid value: "a b": Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')
                 spec.parameters.namespace: Forbidden: `parameters.scope` is set to 'Cluster'
             "#]],
         );

@@ -20,28 +20,6 @@ pub(super) struct IpAddresses;
 impl Strategy for IpAddresses {
     type Object = IpAddress;
 
-    fn validate(&self, address: &IpAddress, causes: &mut Causes) {
-        let Some(parent) = parent(address) else {
-            causes.required(PARENT, "");
-            return;
-        };
-        if !parent.group.is_empty() {
-            causes.invalid_each(format!("{PARENT}.group"), &parent.group, validate::dns_subdomain(&parent.group));
-        }
-        for (name, value, is_required) in [
-            ("resource", &parent.resource, true),
-            ("name", &parent.name, true),
-            ("namespace", &parent.namespace, false),
-        ] {
-            let field = format!("{PARENT}.{name}");
-            match (value.is_empty(), is_required) {
-                (true, true) => causes.required(field, ""),
-                (true, false) => {}
-                (false, _) => causes.invalid_each(field, value, validate::path_segment(value)),
-            }
-        }
-    }
-
     fn validate_update(&self, new: &IpAddress, old: &IpAddress, causes: &mut Causes) {
         if parent(new) != parent(old) {
             let name = parent(new).map(|parent| parent.name.as_str()).unwrap_or_default();
@@ -50,7 +28,7 @@ impl Strategy for IpAddresses {
     }
 
     fn validate_name(&self, name: &str) -> Vec<String> {
-        validate::ip(name)
+        validate::canonical_ip(name)
     }
 
     fn has_allocations(&self) -> bool {

@@ -1,6 +1,5 @@
 //! NetworkPolicies: defaults and validation of peers, ports and policy types.
 
-use ipnet::IpNet;
 use model::validate;
 use proto::k8s::networking::v1::{IpBlock, NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec};
 
@@ -8,7 +7,6 @@ use crate::registry::{Causes, Strategy, meta};
 
 const INGRESS: &str = "Ingress";
 const EGRESS: &str = "Egress";
-const PROTOCOLS: &[&str] = &["TCP", "UDP", "SCTP"];
 
 pub(super) struct NetworkPolicies;
 
@@ -17,10 +15,6 @@ impl Strategy for NetworkPolicies {
 
     fn set_defaults(&self, policy: &mut NetworkPolicy) {
         let spec = policy.spec.get_or_insert_default();
-        let ingress = spec.ingress.iter_mut().flat_map(|rule| &mut rule.ports);
-        for port in ingress.chain(spec.egress.iter_mut().flat_map(|rule| &mut rule.ports)) {
-            port.protocol.get_or_insert_with(|| "TCP".to_owned());
-        }
         if spec.policy_types.is_empty() {
             spec.policy_types.push(INGRESS.to_owned());
             if !spec.egress.is_empty() {
@@ -39,6 +33,22 @@ impl Strategy for NetworkPolicies {
         let stored: Vec<&str> =
             blocks.flat_map(|block| std::iter::once(&block.cidr).chain(&block.except)).map(String::as_str).collect();
         validate_spec(&new.spec.clone().unwrap_or_default(), &stored, causes);
+    }
+
+    /// Follows `networkPolicyWarnings`.
+    fn warnings(&self, new: &NetworkPolicy, _old: Option<&NetworkPolicy>) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for Rule { field, peers_field, peers, .. } in new.spec.iter().flat_map(rules) {
+            for (index, peer) in peers.iter().enumerate() {
+                let Some(block) = &peer.ip_block else { continue };
+                let field = format!("{field}.{peers_field}[{index}].ipBlock");
+                warnings.extend(validate::cidr_warnings(format_args!("{field}.cidr"), &block.cidr));
+                for (at, except) in block.except.iter().enumerate() {
+                    warnings.extend(validate::cidr_warnings(format_args!("{field}.except[{at}]"), except));
+                }
+            }
+        }
+        warnings
     }
 }
 
@@ -91,9 +101,6 @@ fn validate_spec(spec: &NetworkPolicySpec, stored: &[&str], causes: &mut Causes)
 }
 
 fn validate_port(port: &NetworkPolicyPort, field: &str, causes: &mut Causes) {
-    if let Some(protocol) = port.protocol.as_deref().filter(|protocol| !PROTOCOLS.contains(protocol)) {
-        causes.not_supported(format!("{field}.protocol"), protocol, PROTOCOLS);
-    }
     let end_field = format!("{field}.endPort");
     let end = port.end_port.map(i64::from);
     match &port.port {
@@ -146,11 +153,11 @@ fn validate_block(block: &IpBlock, field: &str, stored: &[&str], causes: &mut Ca
         return;
     }
     validate_range(&block.cidr, &format!("{field}.cidr"), stored, causes);
-    let Ok(whole) = block.cidr.parse::<IpNet>() else { return };
+    let Some(whole) = validate::sloppy_cidr(&block.cidr) else { return };
     for (index, text) in block.except.iter().enumerate() {
         let field = format!("{field}.except[{index}]");
         validate_range(text, &field, stored, causes);
-        let Ok(except) = text.parse::<IpNet>() else { continue };
+        let Some(except) = validate::sloppy_cidr(text) else { continue };
         if !whole.contains(&except.network()) || whole.prefix_len() >= except.prefix_len() {
             causes.invalid(&field, text, "must be a strict subset of `cidr`");
         }
@@ -224,11 +231,11 @@ mod tests {
             ",
             expect![[r#"
                 ---
+                spec.ingress[0].ports[3].protocol: Unsupported value: "ICMP": supported values: "TCP", "UDP", "SCTP"
                 spec.podSelector.matchExpressions[0].values: Required value: must be specified when `operator` is 'In' or 'NotIn'
                 spec.ingress[0].ports[0].endPort: Invalid value: 80: must be greater than or equal to `port`
                 spec.ingress[0].ports[1].endPort: Invalid value: 80: may not be specified when `port` is non-numeric
                 spec.ingress[0].ports[2].endPort: Invalid value: 5: may not be specified when `port` is not specified
-                spec.ingress[0].ports[3].protocol: Unsupported value: "ICMP": supported values: "TCP", "UDP", "SCTP"
                 spec.ingress[0].ports[3].port: Invalid value: 0: must be between 1 and 65535, inclusive
                 spec.ingress[0].from[0]: Required value: must specify a peer
                 spec.ingress[0].from[1].ipBlock.cidr: Invalid value: "10.0.0.1/8": must not have bits set beyond the prefix length

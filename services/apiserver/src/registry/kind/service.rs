@@ -1,56 +1,51 @@
-//! Services: defaults, validation, and allocation of cluster IPs and node ports.
+//! Services: defaults, changes of the type, and allocation of cluster IPs and node ports.
 
 mod families;
+mod node_ports;
+mod status;
+mod validation;
+mod warnings;
 
-use std::{collections::BTreeSet, net::IpAddr, slice};
+use std::{net::IpAddr, slice};
 
-use ipnet::IpNet;
 use model::{ip_family::Family, validate};
 use proto::k8s::{
-    core::v1::{ClientIpConfig, Service, ServicePort, ServiceSpec, SessionAffinityConfig},
+    core::v1::{Service, ServicePort, ServiceSpec},
     intstr::IntOrString,
     meta::v1::Time,
 };
 
+pub(super) use self::status::{ingress_warnings, validate_ingress_point};
 use super::Settings;
 use crate::registry::{Allocation, Causes, Pool, Strategy};
 
-const PROTOCOLS: &[&str] = &["TCP", "UDP", "SCTP"];
-const TYPES: &[&str] = &["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
-const AFFINITIES: &[&str] = &["ClientIP", "None"];
-const POLICIES: &[&str] = &["Cluster", "Local"];
 const HEADLESS: &str = "None";
+const TRAFFIC_POLICIES: &[&str] = &["Cluster", "Local"];
 /// Three hours.
 const AFFINITY_SECONDS: i32 = 10_800;
-const AFFINITY_SECONDS_MAX: i32 = 86_400;
 
 pub(super) struct Services(pub Settings);
 
 impl Strategy for Services {
     type Object = Service;
 
+    /// Follows `SetDefaults_Service`.
     fn set_defaults(&self, service: &mut Service) {
         let spec = service.spec.get_or_insert_default();
-        if spec.r#type.is_empty() {
-            spec.r#type = "ClusterIP".to_owned();
-        }
-        if spec.session_affinity.is_empty() {
-            spec.session_affinity = "None".to_owned();
-        }
         default_affinity(spec);
-        for port in &mut spec.ports {
-            default_port(port);
-        }
-        let is_external = matches!(spec.r#type.as_str(), "NodePort" | "LoadBalancer");
-        if is_external && spec.external_traffic_policy.is_empty() {
+        spec.ports.iter_mut().for_each(default_target);
+        if is_external(spec) && spec.external_traffic_policy.is_empty() {
             spec.external_traffic_policy = "Cluster".to_owned();
         }
-        if spec.r#type == "LoadBalancer" {
+        if is_balanced(spec) {
             spec.allocate_load_balancer_node_ports.get_or_insert(true);
         }
-        if has_address(spec) {
+        if spec.r#type == "ClusterIP" || has_node_ports(spec) {
             spec.internal_traffic_policy.get_or_insert_with(|| "Cluster".to_owned());
         }
+        // A wrong value stays for the validation.
+        spec.internal_traffic_policy
+            .take_if(|policy| spec.r#type == "ExternalName" && TRAFFIC_POLICIES.contains(&policy.as_str()));
     }
 
     fn prepare_create(&self, service: &mut Service, _now: Time) {
@@ -58,44 +53,43 @@ impl Strategy for Services {
         families::match_cluster_ips(spec, None);
         // What is wrong is found again by the validation.
         let _ = families::decide(spec, None, &self.0.families);
+        node_ports::share_requested(spec);
     }
 
-    fn prepare_update(&self, new: &mut Service, old: &Service) {
-        let (Some(new), Some(old)) = (new.spec.as_mut(), old.spec.as_ref()) else { return };
-        clear_unused_fields(new, old);
-        // Allocated values stay unless the update changes them.
-        if needs_health_port(new) && new.health_check_node_port == 0 {
-            new.health_check_node_port = old.health_check_node_port;
-        }
+    fn prepare_update(&self, service: &mut Service, old: &Service) {
+        let (Some(new), Some(old)) = (service.spec.as_mut(), old.spec.as_ref()) else { return };
+        node_ports::keep_allocated(new, old);
         families::match_cluster_ips(new, Some(old));
         let _ = families::decide(new, Some(old), &self.0.families);
-        if !needs_node_ports(new) {
-            // The new type has no node ports: release them. One that the update adds stays, and fails validation.
-            for port in &mut new.ports {
-                if old.ports.iter().any(|known| known.node_port == port.node_port) {
-                    port.node_port = 0;
-                }
-            }
-            return;
+        clear_unused_fields(new, old);
+        let balancer = service.status.as_mut().and_then(|status| status.load_balancer.as_mut());
+        if let Some(balancer) = balancer.filter(|_| !is_balanced(new)) {
+            balancer.ingress.clear();
         }
-        for port in new.ports.iter_mut().filter(|port| port.node_port == 0) {
-            let known = old.ports.iter().find(|known| known.port == port.port && known.protocol == port.protocol);
-            port.node_port = known.map_or(0, |known| known.node_port);
-        }
+    }
+
+    fn prepare_status(&self, new: &mut Service, _old: &Service) {
+        status::set_defaults(new);
     }
 
     fn validate(&self, service: &Service, causes: &mut Causes) {
-        self.validate_spec(service, None, causes);
+        validation::validate_service(service, None, &self.0, causes);
     }
 
     fn validate_update(&self, new: &Service, old: &Service, causes: &mut Causes) {
-        self.validate_spec(new, Some(old), causes);
-        let (new, old) = (new.spec.clone().unwrap_or_default(), old.spec.clone().unwrap_or_default());
-        families::validate_change(&new, &old, causes);
-        let (health_port, given) = (new.health_check_node_port, old.health_check_node_port);
-        if needs_health_port(&new) && given != 0 && health_port != given {
-            causes.invalid_number("spec.healthCheckNodePort", health_port.into(), "field is immutable");
-        }
+        validation::validate_service(new, Some(old), &self.0, causes);
+    }
+
+    fn validate_status(&self, new: &Service, old: &Service, causes: &mut Causes) {
+        status::validate_status(new, old, causes);
+    }
+
+    fn warnings(&self, new: &Service, _old: Option<&Service>) -> Vec<String> {
+        warnings::of_service(new)
+    }
+
+    fn status_warnings(&self, new: &Service, _old: &Service) -> Vec<String> {
+        ingress_warnings(model::load_balancer::ingress(new).iter().map(|point| point.ip.as_str()))
     }
 
     fn validate_name(&self, name: &str) -> Vec<String> {
@@ -113,20 +107,13 @@ impl Strategy for Services {
             value: address.to_string(),
             field: "spec.clusterIPs".to_owned(),
         });
-        let mut seen = BTreeSet::new();
-        let ports =
-            spec.ports.iter().enumerate().filter(|(_, port)| port.node_port != 0 && seen.insert(port.node_port));
-        let ports = ports.map(|(index, port)| (port.node_port, format!("spec.ports[{index}].nodePort")));
-        let health = Some((spec.health_check_node_port, "spec.healthCheckNodePort".to_owned()));
-        let ports = ports.chain(health.filter(|(port, _)| *port != 0));
-        let ports = ports.map(|(port, field)| Allocation { pool: Pool::NodePorts, value: port.to_string(), field });
-        addresses.chain(ports).collect()
+        addresses.chain(node_ports::allocations(spec)).collect()
     }
 
     fn allocate(
         &self,
         service: &mut Service,
-        _old: Option<&Service>,
+        old: Option<&Service>,
         pick: &mut dyn FnMut(Pool) -> Option<String>,
     ) -> Result<(), Pool> {
         let Some(spec) = &mut service.spec else { return Ok(()) };
@@ -137,173 +124,32 @@ impl Strategy for Services {
             }
             spec.cluster_ip = spec.cluster_ips.first().cloned().unwrap_or_default();
         }
-        let mut own: BTreeSet<i32> = spec.ports.iter().map(|port| port.node_port).collect();
-        own.insert(spec.health_check_node_port);
-        let mut pick_port = || -> Result<i32, Pool> {
-            loop {
-                let port = pick(Pool::NodePorts).and_then(|port| port.parse().ok()).ok_or(Pool::NodePorts)?;
-                // The Service may name this port itself; that is not stored yet.
-                if own.insert(port) {
-                    return Ok(port);
-                }
-            }
-        };
-        if needs_node_ports(spec) {
-            for port in spec.ports.iter_mut().filter(|port| port.node_port == 0) {
-                port.node_port = pick_port()?;
-            }
-        }
-        if needs_health_port(spec) && spec.health_check_node_port == 0 {
-            spec.health_check_node_port = pick_port()?;
-        }
-        Ok(())
-    }
-}
-
-impl Services {
-    fn validate_spec(&self, service: &Service, old: Option<&Service>, causes: &mut Causes) {
-        let spec = service.spec.clone().unwrap_or_default();
-        causes.one_of("spec.type", &spec.r#type, TYPES);
-        causes.one_of("spec.sessionAffinity", &spec.session_affinity, AFFINITIES);
-        let old = old.and_then(|old| old.spec.as_ref());
-        if let Err(wrong) = families::decide(&mut spec.clone(), old, &self.0.families) {
-            causes.extend(wrong.into_causes());
-        }
-        validate_addresses(&spec, causes);
-        self.validate_ports(&spec, causes);
-        for (key, value) in &spec.selector {
-            causes.invalid_each("spec.selector", key, validate::qualified_name(key));
-            causes.invalid_each("spec.selector", value, validate::label_value(value));
-        }
-        if let Some(policy) = &spec.internal_traffic_policy {
-            causes.one_of("spec.internalTrafficPolicy", policy, POLICIES);
-        }
-        if !spec.external_traffic_policy.is_empty() {
-            causes.one_of("spec.externalTrafficPolicy", &spec.external_traffic_policy, POLICIES);
-            if !matches!(spec.r#type.as_str(), "NodePort" | "LoadBalancer") {
-                let detail = "may only be set for externally-accessible services";
-                causes.invalid("spec.externalTrafficPolicy", &spec.external_traffic_policy, detail);
-            }
-        }
-        validate_load_balancer(&spec, causes);
-        self.validate_health_port(&spec, causes);
-        let timeout =
-            spec.session_affinity_config.as_ref().and_then(|config| config.client_ip.as_ref()?.timeout_seconds);
-        if let Some(seconds) = timeout.filter(|seconds| !(1..=AFFINITY_SECONDS_MAX).contains(seconds)) {
-            let field = "spec.sessionAffinityConfig.clientIP.timeoutSeconds";
-            let detail = format!("must be greater than 0 and less than {AFFINITY_SECONDS_MAX}");
-            causes.invalid_number(field, i64::from(seconds), detail);
-        }
-    }
-
-    fn validate_ports(&self, spec: &ServiceSpec, causes: &mut Causes) {
-        let may_lack_ports = spec.cluster_ip == HEADLESS || spec.r#type == "ExternalName";
-        if spec.ports.is_empty() && !may_lack_ports {
-            causes.required("spec.ports", "");
-        }
-        let (mut names, mut ports, mut node_ports) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-        for (index, port) in spec.ports.iter().enumerate() {
-            let field = format!("spec.ports[{index}]");
-            if port.name.is_empty() {
-                if spec.ports.len() > 1 {
-                    causes.required(format!("{field}.name"), "");
-                }
-            } else {
-                causes.invalid_each(format!("{field}.name"), &port.name, validate::dns_label(&port.name));
-                if !names.insert(&port.name) {
-                    causes.duplicate(format!("{field}.name"), &port.name);
-                }
-            }
-            for problem in validate::port(i64::from(port.port)) {
-                causes.invalid_number(format!("{field}.port"), i64::from(port.port), problem);
-            }
-            causes.one_of(format!("{field}.protocol"), &port.protocol, PROTOCOLS);
-            validate_target(port.target_port.as_ref(), &format!("{field}.targetPort"), causes);
-            if !ports.insert((port.port, &port.protocol)) {
-                causes.duplicate(&field, &format!("{}/{}", port.port, port.protocol));
-            }
-            if port.node_port != 0 {
-                self.validate_node_port(spec, port, &format!("{field}.nodePort"), causes);
-                if !node_ports.insert((port.node_port, &port.protocol)) {
-                    causes.duplicate(format!("{field}.nodePort"), &port.node_port.to_string());
-                }
-            }
-        }
-    }
-
-    fn validate_node_port(&self, spec: &ServiceSpec, port: &ServicePort, field: &str, causes: &mut Causes) {
-        if !matches!(spec.r#type.as_str(), "NodePort" | "LoadBalancer") {
-            causes.forbidden(field, "may not be used when `type` is 'ClusterIP'");
-        } else {
-            self.validate_range(port.node_port, field, causes);
-        }
-    }
-
-    fn validate_health_port(&self, spec: &ServiceSpec, causes: &mut Causes) {
-        let (port, field) = (spec.health_check_node_port, "spec.healthCheckNodePort");
-        if port == 0 {
-            return;
-        }
-        if !needs_health_port(spec) {
-            let detail = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'";
-            causes.invalid_number(field, port.into(), detail);
-        } else if spec.ports.iter().any(|other| other.node_port == port) {
-            causes.duplicate(field, &port.to_string());
-        } else {
-            self.validate_range(port, field, causes);
-        }
-    }
-
-    fn validate_range(&self, port: i32, field: &str, causes: &mut Causes) {
-        if !u16::try_from(port).is_ok_and(|number| self.0.node_ports.contains(&number)) {
-            let (first, last) = (self.0.node_ports.start(), self.0.node_ports.end());
-            let detail = format!("provided port is not in the valid range. The range of valid ports is {first}-{last}");
-            causes.invalid_number(field, port.into(), detail);
-        }
-    }
-}
-
-/// Validates what the Service's type allows, and its external addresses.
-fn validate_addresses(spec: &ServiceSpec, causes: &mut Causes) {
-    if !has_address(spec) {
-        if spec.external_name.is_empty() {
-            causes.required("spec.externalName", "");
-        } else {
-            let name = spec.external_name.trim_end_matches('.');
-            causes.invalid_each("spec.externalName", &spec.external_name, validate::dns_subdomain(name));
-        }
-        for (name, is_set) in [
-            ("clusterIPs", !spec.cluster_ip.is_empty() || !spec.cluster_ips.is_empty()),
-            ("ipFamilies", !spec.ip_families.is_empty()),
-            ("ipFamilyPolicy", spec.ip_family_policy.is_some()),
-        ] {
-            if is_set {
-                causes.forbidden(format!("spec.{name}"), "may not be set for ExternalName services");
-            }
-        }
-        return;
-    }
-    if spec.cluster_ip == HEADLESS && matches!(spec.r#type.as_str(), "NodePort" | "LoadBalancer") {
-        let detail = format!("may not be set to 'None' for {} services", spec.r#type);
-        causes.invalid("spec.clusterIPs[0]", HEADLESS, detail);
-    }
-    for (index, address) in spec.external_ips.iter().enumerate() {
-        let field = format!("spec.externalIPs[{index}]");
-        let mut found = Causes::default();
-        found.invalid_each(&field, address, validate::ip(address));
-        if found.is_empty() {
-            super::endpoints::validate_reachable(address, &field, &mut found);
-        }
-        if found.is_empty() && address.parse().is_ok_and(|parsed: IpAddr| parsed.is_multicast()) {
-            found.invalid(field, address, "must be an address that reaches a node from outside");
-        }
-        causes.extend(found.into_causes());
+        node_ports::allocate(spec, old.is_none(), pick)
     }
 }
 
 /// Whether the Service has addresses of its own, or "None" in their place.
 fn has_address(spec: &ServiceSpec) -> bool {
     spec.r#type != "ExternalName"
+}
+
+/// Whether the type of the Service gives its node ports an effect.
+fn has_node_ports(spec: &ServiceSpec) -> bool {
+    spec.r#type == "NodePort" || is_balanced(spec)
+}
+
+fn is_balanced(spec: &ServiceSpec) -> bool {
+    spec.r#type == "LoadBalancer"
+}
+
+/// Whether clients outside of the cluster can reach the Service. Follows `ExternallyAccessible`.
+fn is_external(spec: &ServiceSpec) -> bool {
+    has_node_ports(spec) || spec.r#type == "ClusterIP" && !spec.external_ips.is_empty()
+}
+
+/// Whether a load balancer has to check which nodes have an endpoint.
+fn needs_health_port(spec: &ServiceSpec) -> bool {
+    is_balanced(spec) && spec.external_traffic_policy == "Local"
 }
 
 /// The cluster IPs of a Service; none for a headless one. Whether they are in a range of the cluster is checked when they are
@@ -313,13 +159,14 @@ pub(crate) fn cluster_addresses(spec: &ServiceSpec) -> impl Iterator<Item = IpAd
     all.iter().filter_map(|address| address.parse().ok())
 }
 
-/// After a change of the type: clears fields that the new type does not have and the update did not change.
+/// After a change of the type: clears fields that the new type does not have and the update did not change. Follows
+/// `dropTypeDependentFields`.
 fn clear_unused_fields(new: &mut ServiceSpec, old: &ServiceSpec) {
-    if !has_address(new) && has_address(old) {
-        if new.cluster_ip == old.cluster_ip && (new.cluster_ips.is_empty() || new.cluster_ips == old.cluster_ips) {
+    if has_address(old) && !has_address(new) {
+        // Version 0.1 stored some Services without `clusterIPs`.
+        if new.cluster_ip == old.cluster_ip && (new.cluster_ips == old.cluster_ips || old.cluster_ips.is_empty()) {
             new.cluster_ip.clear();
             new.cluster_ips.clear();
-            new.internal_traffic_policy = None;
         }
         if new.ip_families == old.ip_families {
             new.ip_families.clear();
@@ -328,11 +175,15 @@ fn clear_unused_fields(new: &mut ServiceSpec, old: &ServiceSpec) {
             new.ip_family_policy = None;
         }
     }
-    let is_external = matches!(new.r#type.as_str(), "NodePort" | "LoadBalancer");
-    if !is_external && new.external_traffic_policy == old.external_traffic_policy {
-        new.external_traffic_policy.clear();
+    let is_known = |port: &ServicePort| old.ports.iter().any(|known| known.node_port == port.node_port);
+    if has_node_ports(old) && !has_node_ports(new) && new.ports.iter().all(|port| port.node_port == 0 || is_known(port))
+    {
+        new.ports.iter_mut().for_each(|port| port.node_port = 0);
     }
-    if new.r#type != "LoadBalancer" {
+    if needs_health_port(old) && !needs_health_port(new) && new.health_check_node_port == old.health_check_node_port {
+        new.health_check_node_port = 0;
+    }
+    if is_balanced(old) && !is_balanced(new) {
         if new.allocate_load_balancer_node_ports == old.allocate_load_balancer_node_ports {
             new.allocate_load_balancer_node_ports = None;
         }
@@ -340,76 +191,26 @@ fn clear_unused_fields(new: &mut ServiceSpec, old: &ServiceSpec) {
             new.load_balancer_class = None;
         }
     }
-    if !needs_health_port(new) && new.health_check_node_port == old.health_check_node_port {
-        new.health_check_node_port = 0;
-    }
-}
-
-/// Fields of Services with the type LoadBalancer.
-fn validate_load_balancer(spec: &ServiceSpec, causes: &mut Causes) {
-    let is_balanced = spec.r#type == "LoadBalancer";
-    for (index, range) in spec.load_balancer_source_ranges.iter().enumerate() {
-        let field = format!("spec.loadBalancerSourceRanges[{index}]");
-        if range.trim().parse::<IpNet>().is_err() {
-            causes.invalid(field, range, "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)");
-        }
-    }
-    for (name, is_set) in [
-        ("loadBalancerSourceRanges", !spec.load_balancer_source_ranges.is_empty()),
-        ("loadBalancerClass", spec.load_balancer_class.is_some()),
-        ("allocateLoadBalancerNodePorts", spec.allocate_load_balancer_node_ports.is_some()),
-    ] {
-        if is_set && !is_balanced {
-            causes.forbidden(format!("spec.{name}"), "may only be used when `type` is 'LoadBalancer'");
-        }
-    }
-}
-
-/// Whether a load balancer has to check which nodes have an endpoint.
-fn needs_health_port(spec: &ServiceSpec) -> bool {
-    spec.r#type == "LoadBalancer" && spec.external_traffic_policy == "Local"
-}
-
-fn needs_node_ports(spec: &ServiceSpec) -> bool {
-    match spec.r#type.as_str() {
-        "NodePort" => true,
-        "LoadBalancer" => spec.allocate_load_balancer_node_ports != Some(false),
-        _ => false,
+    if is_external(old) && !is_external(new) && new.external_traffic_policy == old.external_traffic_policy {
+        new.external_traffic_policy.clear();
     }
 }
 
 fn default_affinity(spec: &mut ServiceSpec) {
-    if spec.session_affinity != "ClientIP" {
-        if spec.session_affinity == "None" {
-            spec.session_affinity_config = None;
+    match spec.session_affinity.as_str() {
+        "None" => spec.session_affinity_config = None,
+        "ClientIP" => {
+            let client = spec.session_affinity_config.get_or_insert_default().client_ip.get_or_insert_default();
+            client.timeout_seconds.get_or_insert(AFFINITY_SECONDS);
         }
-        return;
-    }
-    let config = spec.session_affinity_config.get_or_insert_with(SessionAffinityConfig::default);
-    config.client_ip.get_or_insert_with(ClientIpConfig::default).timeout_seconds.get_or_insert(AFFINITY_SECONDS);
-}
-
-fn default_port(port: &mut ServicePort) {
-    if port.protocol.is_empty() {
-        port.protocol = "TCP".to_owned();
-    }
-    let target = port.target_port.get_or_insert_default();
-    if *target == IntOrString::default() {
-        target.int_val = port.port;
+        _ => {}
     }
 }
 
-fn validate_target(target: Option<&IntOrString>, field: &str, causes: &mut Causes) {
-    match target {
-        Some(IntOrString { r#type: 1, str_val, .. }) => {
-            causes.invalid_each(field, str_val, validate::port_name(str_val));
-        }
-        Some(target) => {
-            for problem in validate::port(i64::from(target.int_val)) {
-                causes.invalid_number(field, i64::from(target.int_val), problem);
-            }
-        }
-        None => {}
+/// Both 0 and "" stand for the Service's own port.
+fn default_target(port: &mut ServicePort) {
+    if port.target_port.as_ref().is_none_or(|target| target.int_val == 0 && target.str_val.is_empty()) {
+        port.target_port = Some(IntOrString { int_val: port.port, ..IntOrString::default() });
     }
 }
 
@@ -421,7 +222,7 @@ mod tests {
     #[test]
     fn a_port_is_not_allocated_twice_within_a_service() {
         let settings = Settings { node_ports: 30000..=30003, lost_node_seconds: 0, families: vec![Family::IPv4] };
-        let port = |node_port| ServicePort { node_port, ..ServicePort::default() };
+        let port = |node_port| ServicePort { port: node_port, node_port, ..ServicePort::default() };
         let spec = ServiceSpec {
             r#type: "LoadBalancer".to_owned(),
             cluster_ip: "10.96.0.9".to_owned(),

@@ -1,11 +1,9 @@
 //! ServiceCIDRs: ranges from which Services get their cluster IPs.
 
-use std::net::IpAddr;
-
 use model::validate;
-use proto::k8s::networking::v1::ServiceCidr;
+use proto::{Kind, k8s::networking::v1::ServiceCidr};
 
-use crate::registry::{Causes, Strategy};
+use crate::registry::{Causes, Strategy, meta};
 
 const FIELD: &str = "spec.cidrs";
 
@@ -13,6 +11,10 @@ pub(super) struct ServiceCidrs;
 
 impl Strategy for ServiceCidrs {
     type Object = ServiceCidr;
+
+    fn prepare_status(&self, new: &mut ServiceCidr, old: &ServiceCidr) {
+        meta::reset_for_status(new.meta_mut(), old.meta());
+    }
 
     fn validate(&self, range: &ServiceCidr, causes: &mut Causes) {
         let cidrs = cidrs(range);
@@ -23,7 +25,7 @@ impl Strategy for ServiceCidrs {
             return causes.invalid(FIELD, &cidrs.join(","), "may only hold up to 2 values");
         }
         for (index, cidr) in cidrs.iter().enumerate() {
-            causes.invalid_each(format!("{FIELD}[{index}]"), cidr, validate::cidr(cidr));
+            causes.invalid_each(format!("{FIELD}[{index}]"), cidr, validate::canonical_cidr(cidr));
         }
         if let [first, second] = cidrs
             && is_v6(first).zip(is_v6(second)).is_some_and(|(first, second)| first == second)
@@ -33,15 +35,20 @@ impl Strategy for ServiceCidrs {
         }
     }
 
-    /// A range may only get one of the other IP family.
+    /// A range may only get one of the other IP family. Follows `ValidateServiceCIDRUpdate`.
     fn validate_update(&self, new: &ServiceCidr, old: &ServiceCidr, causes: &mut Causes) {
         let (new_cidrs, old_cidrs) = (cidrs(new), cidrs(old));
-        if new_cidrs == old_cidrs {
-            return;
+        let is_extended = (old_cidrs.len(), new_cidrs.len()) == (1, 2);
+        if new_cidrs.len() != old_cidrs.len() && !is_extended {
+            return causes.invalid_json(FIELD, serde_json::json!(new_cidrs), "field is immutable");
         }
-        match (new_cidrs, old_cidrs) {
-            ([first, _], [only]) if first == only => self.validate(new, causes),
-            _ => causes.immutable(FIELD, &new_cidrs.join(",")),
+        for (index, (cidr, former)) in new_cidrs.iter().zip(old_cidrs).enumerate() {
+            if cidr != former {
+                causes.immutable(format!("{FIELD}[{index}]"), cidr);
+            }
+        }
+        if is_extended {
+            self.validate(new, causes);
         }
     }
 }
@@ -51,8 +58,7 @@ fn cidrs(range: &ServiceCidr) -> &[String] {
 }
 
 fn is_v6(cidr: &str) -> Option<bool> {
-    let address: IpAddr = cidr.split_once('/')?.0.parse().ok()?;
-    Some(address.is_ipv6())
+    validate::sloppy_cidr(cidr).map(|range| range.addr().is_ipv6())
 }
 
 #[cfg(test)]
@@ -98,7 +104,7 @@ mod tests {
             ",
             expect![[r#"
                 ---
-                spec.cidrs: Invalid value: "10.0.0.0/15": field is immutable
+                spec.cidrs[0]: Invalid value: "10.0.0.0/15": field is immutable
             "#]],
         );
     }

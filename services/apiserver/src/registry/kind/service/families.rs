@@ -21,29 +21,27 @@ const REQUIRE: &str = "RequireDualStack";
 const POLICY: &str = "spec.ipFamilyPolicy";
 
 /// Brings `clusterIP` and `clusterIPs` in line: a client may know the first only, or leave out what the Service has already.
+/// Follows `patchAllocatedValues` and `normalizeClusterIPs`.
 pub fn match_cluster_ips(new: &mut ServiceSpec, old: Option<&ServiceSpec>) {
     if let Some(old) = old {
-        if has_address(old) && has_address(new) {
-            if new.cluster_ip.is_empty() {
-                new.cluster_ip.clone_from(&old.cluster_ip);
-            }
-            if new.cluster_ips.is_empty() {
-                new.cluster_ips.clone_from(&old.cluster_ips);
-            }
+        let keeps_addresses = has_address(old) && has_address(new);
+        if keeps_addresses && new.cluster_ip.is_empty() {
+            new.cluster_ip.clone_from(&old.cluster_ip);
+        }
+        if new.cluster_ips.is_empty() && new.cluster_ip == old.cluster_ip {
+            new.cluster_ips.clone_from(&old.cluster_ips);
         }
         if new.cluster_ip != old.cluster_ip && new.cluster_ips == old.cluster_ips {
             new.cluster_ips.clear();
         }
     }
-    match (new.cluster_ip.is_empty(), new.cluster_ips.first()) {
-        (false, None) => new.cluster_ips = vec![new.cluster_ip.clone()],
-        (true, Some(first)) => new.cluster_ip.clone_from(first),
-        _ => {}
+    if !new.cluster_ip.is_empty() && new.cluster_ips.is_empty() {
+        new.cluster_ips = vec![new.cluster_ip.clone()];
     }
 }
 
 /// Decides the policy and the families that a Service leaves open. `cluster` has the families of the cluster, the default
-/// one first.
+/// one first. Follows `initIPFamilyFields`.
 ///
 /// # Errors
 /// What does not go together, or is not configured on this cluster. The Service has not changed then.
@@ -142,7 +140,8 @@ fn prefers_as_before(new: &ServiceSpec, old: &ServiceSpec) -> bool {
         && new.ip_families == old.ip_families
 }
 
-/// Validates the fields by themselves and with each other. What the cluster has does not matter here.
+/// Validates the fields by themselves and with each other. What the cluster has does not matter here. Follows
+/// `ValidateServiceClusterIPsRelatedFields`.
 fn validate_fields(spec: &ServiceSpec, causes: &mut Causes) {
     const CLUSTER_IPS: &str = "spec.clusterIPs";
     let ips = &spec.cluster_ips;
@@ -159,33 +158,33 @@ fn validate_fields(spec: &ServiceSpec, causes: &mut Causes) {
     let mut seen = BTreeSet::new();
     for (index, family) in spec.ip_families.iter().enumerate() {
         let field = format!("spec.ipFamilies[{index}]");
-        causes.one_of(&field, family, FAMILIES);
+        if !FAMILIES.contains(&family.as_str()) {
+            causes.not_supported(&field, family, FAMILIES);
+        }
         if !seen.insert(family) {
             causes.duplicate(field, family);
         }
     }
-    if let Some(policy) = &spec.ip_family_policy {
-        causes.one_of(POLICY, policy, POLICIES);
+    if let Some(policy) = spec.ip_family_policy.as_deref().filter(|policy| !POLICIES.contains(policy)) {
+        causes.not_supported(POLICY, policy, POLICIES);
     }
     let mut addresses = Vec::new();
     for (index, ip) in ips.iter().enumerate() {
         if index == 0 && ip == HEADLESS {
             if ips.len() > 1 {
                 causes.invalid_json(CLUSTER_IPS, json!(ips), "'None' must be the first and only value");
-                return;
             }
             continue;
         }
-        match ip.parse::<IpAddr>() {
-            Ok(address) => addresses.push(Family::of(address)),
-            Err(_) => causes.invalid_each(format!("{CLUSTER_IPS}[{index}]"), ip, validate::ip(ip)),
-        }
+        let problems = validate::ip(ip);
+        addresses.extend(ip.parse::<IpAddr>().ok().filter(|_| problems.is_empty()).map(Family::of));
+        causes.invalid_each(format!("{CLUSTER_IPS}[{index}]"), ip, problems);
     }
     if ips.len() > 2 {
         causes.invalid_json(CLUSTER_IPS, json!(ips), "may only hold up to 2 values");
     }
     if addresses.len() == ips.len() {
-        if addresses.len() > 1 && addresses.iter().collect::<BTreeSet<_>>().len() != addresses.len() {
+        if addresses.len() > 1 && addresses.iter().all(|family| *family == addresses[0]) {
             causes.invalid_json(CLUSTER_IPS, json!(ips), "may specify no more than one IP for each IP family");
         }
         let pairs = ips.iter().zip(addresses).zip(&spec.ip_families).enumerate();

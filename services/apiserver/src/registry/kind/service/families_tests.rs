@@ -228,7 +228,6 @@ fn a_service_gets_a_second_address_and_releases_it_by_its_policy() {
             PreferDualStack [IPv4 IPv6] [10.96.0.9 fd00::1]
             RequireDualStack [IPv4 IPv6] [10.96.0.9 fd00::9]
             spec.clusterIPs[0]: Invalid value: "10.96.0.9": expected an IPv6 value as indicated by `ipFamilies[0]`
-            spec.ipFamilies[0]: Invalid value: ["IPv6"]: may not change once set
             spec.clusterIPs[0]: Invalid value: ["10.96.0.8"]: may not change once set
             spec.clusterIPs[0]: Invalid value: ["None"]: may not change once set
              [] []

@@ -1,6 +1,9 @@
 //! Built-in rules about who writes: nodes, and users who give rights or certificates to others.
 
-use super::{certificate_requester, certificate_signer, deny_external_ips, node_restriction, role_escalation};
+use super::{
+    certificate_requester, certificate_signer, deny_external_ips, node_restriction, policy::param_access,
+    role_escalation,
+};
 use crate::{
     api::{RequestContext, Target},
     handlers::Api,
@@ -21,6 +24,7 @@ impl Api {
     ) -> Result<()> {
         node_restriction::validate_create(&self.objects, context, object, target.resource).await?;
         role_escalation::validate_create(self, context, target, object)?;
+        param_access::validate(self, context, target, object, None)?;
         if self.options.denies_external_ips {
             deny_external_ips::validate(target, object, None)?;
         }
@@ -41,6 +45,7 @@ impl Api {
     ) -> Result<()> {
         node_restriction::validate_update(context, target, new, old)?;
         role_escalation::validate_update(self, context, target, new, old)?;
+        param_access::validate(self, context, target, new, Some(old))?;
         if self.options.denies_external_ips {
             deny_external_ips::validate(target, new, Some(old))?;
         }

@@ -64,7 +64,7 @@ pub struct Catalog {
 impl Catalog {
     pub fn new(settings: Settings) -> Self {
         let custom = SharedCustomResources::default();
-        let mut strategies = kind::all(settings);
+        let mut strategies = kind::all(settings, &custom);
         let (mut resources, mut by_plural) = (Vec::new(), HashMap::<&'static str, Vec<usize>>::new());
         let mut by_arm = HashMap::new();
         for info in schema().resources() {

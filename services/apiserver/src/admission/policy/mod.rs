@@ -10,6 +10,7 @@ mod inputs;
 mod merge;
 mod mutating;
 mod mutation;
+pub(crate) mod param_access;
 mod params;
 pub(crate) mod type_checking;
 mod validating;

@@ -51,10 +51,19 @@ impl Mutations {
 
     /// The expressions of a policy that are none.
     pub fn mistakes(spec: &MutatingAdmissionPolicySpec) -> Vec<Mistake> {
-        let compiled = Self::compile(spec);
+        // Only the expression that the type of a mutation names counts.
+        let mut spec = spec.clone();
+        for mutation in &mut spec.mutations {
+            mutation.apply_configuration.take_if(|_| mutation.patch_type != "ApplyConfiguration");
+            mutation.json_patch.take_if(|_| mutation.patch_type != "JSONPatch");
+        }
+        let compiled = Self::compile(&spec);
         let mut mistakes = compiled.conditions.mistakes("spec.matchConditions");
         mistakes.extend(compiled.composition.mistakes(&spec.variables));
-        for (index, mutation) in compiled.mutations.iter().enumerate() {
+        let has_expression =
+            |mutation: &Mutation| mutation.apply_configuration.is_some() || mutation.json_patch.is_some();
+        let indexes = (0..spec.mutations.len()).filter(|index| has_expression(&spec.mutations[*index]));
+        for (index, mutation) in indexes.zip(&compiled.mutations) {
             let (expression, name) = match mutation {
                 Compiled::Apply(expression) => (expression, "applyConfiguration"),
                 Compiled::Patch(expression) => (expression, "jsonPatch"),

@@ -17,12 +17,8 @@ use crate::registry::custom::{self, CustomResources};
 /// Kinds that a policy is checked with.
 const KINDS_MAX: usize = 10;
 
-pub(crate) fn check(spec: &ValidatingAdmissionPolicySpec) -> TypeChecking {
-    check_with(spec, &CustomResources::default())
-}
-
 /// Checks the validations of a policy with all kinds that its rules name. Follows `TypeChecker`.
-pub(crate) fn check_with(spec: &ValidatingAdmissionPolicySpec, custom: &CustomResources) -> TypeChecking {
+pub(crate) fn check(spec: &ValidatingAdmissionPolicySpec, custom: &CustomResources) -> TypeChecking {
     let rules = spec.match_constraints.iter().flat_map(|constraints| &constraints.resource_rules);
     let rules = rules.filter_map(|rule| rule.rule_with_operations.as_ref()?.rule.as_ref());
     let named: BTreeMap<_, _> = rules.flat_map(|rule| kinds(rule, custom)).map(|info| (key(info), info)).collect();
@@ -182,7 +178,7 @@ mod tests {
             ],
             ..Default::default()
         };
-        let lines: String = check_with(&spec, &CustomResources::default())
+        let lines: String = check(&spec, &CustomResources::default())
             .expression_warnings
             .iter()
             .map(|warning| format!("{}\n{}", warning.field_ref, warning.warning))

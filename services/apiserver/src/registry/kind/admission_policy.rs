@@ -8,79 +8,54 @@ use proto::{
     k8s::{
         admissionregistration::v1::{
             AuditAnnotation, MatchResources, MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, Mutation,
-            NamedRuleWithOperations, ParamKind, ParamRef, ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding,
-            Validation, Variable,
+            ParamKind, ParamRef, ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding, Validation, Variable,
         },
         meta::v1::Time,
     },
 };
 use serde_json::json;
 
-use super::admission_rule::{
-    FAILURE_POLICIES, MATCH_POLICIES, REINVOCATION_POLICIES, set_default_scope, validate_choice, validate_conditions,
-    validate_rule,
-};
+use super::admission_rule::{name_warnings, validate_choice, validate_conditions, validate_rule};
 use crate::{
     admission::policy::{self, Mistake},
-    registry::{Causes, Strategy, meta},
+    registry::{Causes, Strategy, conditions, custom::SharedCustomResources, meta},
 };
 
 const MUTATING_OPERATIONS: &[&str] = &["*", "CONNECT", "CREATE", "UPDATE"];
 const REASONS: &[&str] = &["Forbidden", "Invalid", "RequestEntityTooLarge"];
-const ACTIONS: &[&str] = &["Audit", "Deny", "Warn"];
-const PATCH_TYPES: &[&str] = &["ApplyConfiguration", "JSONPatch"];
 const NOT_FOUND_ACTIONS: &[&str] = &["Deny", "Allow"];
 const ANNOTATIONS_MAX: usize = 20;
 const ANNOTATION_BYTES_MAX: usize = 5 << 10;
 /// Words of the expression language that are no names.
-const RESERVED: &[&str] = &[
-    "true",
-    "false",
-    "null",
-    "in",
-    "as",
-    "break",
-    "const",
-    "continue",
-    "else",
-    "for",
-    "function",
-    "if",
-    "import",
-    "let",
-    "loop",
-    "package",
-    "namespace",
-    "return",
-    "var",
-    "void",
-    "while",
-];
+const RESERVED: &str = "true false null in as break const continue else for function if import let loop package namespace return var void while";
 
-pub(super) struct ValidatingPolicies;
+#[derive(Default)]
+pub(super) struct ValidatingPolicies(pub SharedCustomResources);
 
 impl Strategy for ValidatingPolicies {
     type Object = ValidatingAdmissionPolicy;
 
     fn set_defaults(&self, policy: &mut ValidatingAdmissionPolicy) {
         let spec = policy.spec.get_or_insert_default();
-        spec.failure_policy.get_or_insert_with(|| "Fail".to_owned());
         spec.match_constraints.as_mut().into_iter().for_each(default_resources);
     }
 
     fn prepare_create(&self, policy: &mut ValidatingAdmissionPolicy, _now: Time) {
-        check_types(policy, 1);
+        check_types(policy, 1, &self.0);
     }
 
     fn prepare_update(&self, new: &mut ValidatingAdmissionPolicy, old: &ValidatingAdmissionPolicy) {
         if new.spec != old.spec {
-            check_types(new, old.meta().generation + 1);
+            check_types(new, old.meta().generation + 1, &self.0);
         }
+    }
+
+    fn prepare_status(&self, new: &mut ValidatingAdmissionPolicy, old: &ValidatingAdmissionPolicy) {
+        meta::reset_for_status(new.meta_mut(), old.meta());
     }
 
     fn validate(&self, policy: &ValidatingAdmissionPolicy, causes: &mut Causes) {
         let spec = policy.spec.clone().unwrap_or_default();
-        validate_choice(spec.failure_policy.as_deref(), FAILURE_POLICIES, "spec.failurePolicy".to_owned(), causes);
         validate_constraints(spec.param_kind.as_ref(), spec.match_constraints.as_ref(), causes);
         validate_conditions(&spec.match_conditions, "spec.matchConditions", causes);
         validate_variables(&spec.variables, causes);
@@ -93,9 +68,28 @@ impl Strategy for ValidatingPolicies {
             validate_validation(validation, &format!("spec.validations[{index}]"), causes);
         }
         validate_annotations(&policy.meta().name, &spec.audit_annotations, causes);
-        if causes.is_empty() {
-            refuse_mistakes(policy::mistakes_of_validating(&spec), causes);
+        refuse_mistakes(policy::mistakes_of_validating(&spec), causes);
+    }
+
+    /// Follows `validateValidatingAdmissionPolicyStatus`.
+    fn validate_status(&self, new: &ValidatingAdmissionPolicy, _old: &ValidatingAdmissionPolicy, causes: &mut Causes) {
+        let Some(status) = &new.status else { return };
+        conditions::validate(&status.conditions, "status.conditions", causes);
+        for (index, warning) in status.type_checking.iter().flat_map(|checked| &checked.expression_warnings).enumerate()
+        {
+            let field = format!("status.typeChecking.expressionWarnings[{index}].fieldRef");
+            let path = warning.field_ref.trim();
+            if path.is_empty() {
+                causes.required(field, "");
+            } else if path.rfind('[') > path.rfind(']') {
+                // Go's parser takes nearly any other text for a path.
+                causes.invalid(field, path, "invalid JSONPath: unterminated array");
+            }
         }
+    }
+
+    fn warnings(&self, new: &ValidatingAdmissionPolicy, _old: Option<&ValidatingAdmissionPolicy>) -> Vec<String> {
+        name_warnings(new)
     }
 }
 
@@ -106,13 +100,11 @@ impl Strategy for MutatingPolicies {
 
     fn set_defaults(&self, policy: &mut MutatingAdmissionPolicy) {
         let spec = policy.spec.get_or_insert_default();
-        spec.failure_policy.get_or_insert_with(|| "Fail".to_owned());
         spec.match_constraints.as_mut().into_iter().for_each(default_resources);
     }
 
     fn validate(&self, policy: &MutatingAdmissionPolicy, causes: &mut Causes) {
         let spec = policy.spec.clone().unwrap_or_default();
-        validate_choice(spec.failure_policy.as_deref(), FAILURE_POLICIES, "spec.failurePolicy".to_owned(), causes);
         validate_constraints(spec.param_kind.as_ref(), spec.match_constraints.as_ref(), causes);
         validate_mutated(spec.match_constraints.as_ref(), "spec.matchConstraints", causes);
         validate_conditions(&spec.match_conditions, "spec.matchConditions", causes);
@@ -123,10 +115,11 @@ impl Strategy for MutatingPolicies {
         for (index, mutation) in spec.mutations.iter().enumerate() {
             validate_mutation(mutation, &format!("spec.mutations[{index}]"), causes);
         }
-        causes.one_of("spec.reinvocationPolicy", &spec.reinvocation_policy, REINVOCATION_POLICIES);
-        if causes.is_empty() {
-            refuse_mistakes(policy::mistakes_of_mutating(&spec), causes);
-        }
+        refuse_mistakes(policy::mistakes_of_mutating(&spec), causes);
+    }
+
+    fn warnings(&self, new: &MutatingAdmissionPolicy, _old: Option<&MutatingAdmissionPolicy>) -> Vec<String> {
+        name_warnings(new)
     }
 }
 
@@ -142,23 +135,21 @@ impl Strategy for ValidatingPolicyBindings {
 
     fn validate(&self, binding: &ValidatingAdmissionPolicyBinding, causes: &mut Causes) {
         let spec = binding.spec.clone().unwrap_or_default();
-        validate_binding(&spec.policy_name, spec.param_ref.as_ref(), spec.match_resources.as_ref(), causes);
-        let field = "spec.validationActions";
-        let mut known = BTreeSet::new();
-        for (index, action) in spec.validation_actions.iter().enumerate() {
-            validate_choice(Some(action), ACTIONS, format!("{field}[{index}]"), causes);
-            if !known.insert(action.as_str()) {
-                causes.duplicate(format!("{field}[{index}]"), action);
-            }
-        }
-        if known.contains("Deny") && known.contains("Warn") {
+        validate_binding(spec.param_ref.as_ref(), spec.match_resources.as_ref(), causes);
+        let has = |wanted: &str| spec.validation_actions.iter().any(|action| action == wanted);
+        if has("Deny") && has("Warn") {
             let detail = "must not contain both Deny and Warn (repeating the same validation failure information in \
                           the API response and headers serves no purpose)";
-            causes.invalid_json(field, json!(spec.validation_actions), detail);
+            causes.invalid_json("spec.validationActions", json!(spec.validation_actions), detail);
         }
-        if known.is_empty() {
-            causes.required(field, "at least one validation action is required");
-        }
+    }
+
+    fn warnings(
+        &self,
+        new: &ValidatingAdmissionPolicyBinding,
+        _old: Option<&ValidatingAdmissionPolicyBinding>,
+    ) -> Vec<String> {
+        name_warnings(new)
     }
 }
 
@@ -174,32 +165,39 @@ impl Strategy for MutatingPolicyBindings {
 
     fn validate(&self, binding: &MutatingAdmissionPolicyBinding, causes: &mut Causes) {
         let spec = binding.spec.clone().unwrap_or_default();
-        validate_binding(&spec.policy_name, spec.param_ref.as_ref(), spec.match_resources.as_ref(), causes);
+        validate_binding(spec.param_ref.as_ref(), spec.match_resources.as_ref(), causes);
         validate_mutated(spec.match_resources.as_ref(), "spec.matchResources", causes);
+    }
+
+    fn warnings(
+        &self,
+        new: &MutatingAdmissionPolicyBinding,
+        _old: Option<&MutatingAdmissionPolicyBinding>,
+    ) -> Vec<String> {
+        name_warnings(new)
     }
 }
 
 /// Notes in the status which types of objects do not fit the expressions. In Kubernetes a controller does.
-fn check_types(policy: &mut ValidatingAdmissionPolicy, generation: i64) {
-    let type_checking = policy.spec.as_ref().map(policy::type_checking::check);
+fn check_types(policy: &mut ValidatingAdmissionPolicy, generation: i64, custom: &SharedCustomResources) {
+    let custom = custom.read().clone();
+    let type_checking = policy.spec.as_ref().map(|spec| policy::type_checking::check(spec, &custom));
     let status = policy.status.get_or_insert_default();
     (status.observed_generation, status.type_checking) = (generation, type_checking);
 }
 
-/// Refuses expressions that cannot be compiled.
+/// Refuses expressions that cannot be compiled, unless they are refused already.
 pub(super) fn refuse_mistakes(mistakes: Vec<Mistake>, causes: &mut Causes) {
     for Mistake { field, text, why } in mistakes {
-        causes.invalid(field, &text, why);
+        if !causes.iter().any(|cause| cause.field == field) {
+            causes.invalid(field, &text, why);
+        }
     }
 }
 
 fn default_resources(resources: &mut MatchResources) {
-    resources.match_policy.get_or_insert_with(|| "Equivalent".to_owned());
     resources.namespace_selector.get_or_insert_default();
     resources.object_selector.get_or_insert_default();
-    for rule in resources.resource_rules.iter_mut().chain(&mut resources.exclude_resource_rules) {
-        set_default_scope(rule.rule_with_operations.get_or_insert_default());
-    }
 }
 
 fn validate_constraints(params: Option<&ParamKind>, constraints: Option<&MatchResources>, causes: &mut Causes) {
@@ -245,28 +243,16 @@ fn validate_param_kind(params: &ParamKind, causes: &mut Causes) {
 }
 
 fn validate_match(resources: &MatchResources, field: &str, causes: &mut Causes) {
-    validate_choice(resources.match_policy.as_deref(), MATCH_POLICIES, format!("{field}.matchPolicy"), causes);
     meta::validate_selector(resources.namespace_selector.as_ref(), &format!("{field}.namespaceSelector"), causes);
     meta::validate_selector(resources.object_selector.as_ref(), &format!("{field}.objectSelector"), causes);
     for (list, rules) in
         [("resourceRules", &resources.resource_rules), ("excludeResourceRules", &resources.exclude_resource_rules)]
     {
         for (index, rule) in rules.iter().enumerate() {
-            validate_named_rule(rule, &format!("{field}.{list}[{index}]"), causes);
+            let rule = rule.rule_with_operations.clone().unwrap_or_default();
+            validate_rule(&rule, &format!("{field}.{list}[{index}]"), causes);
         }
     }
-}
-
-fn validate_named_rule(rule: &NamedRuleWithOperations, field: &str, causes: &mut Causes) {
-    let mut names = BTreeSet::new();
-    for (index, name) in rule.resource_names.iter().enumerate() {
-        let field = format!("{field}.resourceNames[{index}]");
-        causes.invalid_each(&field, name, validate::path_segment(name));
-        if !names.insert(name) {
-            causes.duplicate(field, name);
-        }
-    }
-    validate_rule(&rule.rule_with_operations.clone().unwrap_or_default(), field, causes);
 }
 
 /// What is deleted cannot be changed.
@@ -285,7 +271,7 @@ fn validate_variables(variables: &[Variable], causes: &mut Causes) {
             && !name.starts_with(|c: char| c.is_ascii_digit());
         if name.trim().is_empty() {
             causes.required(format!("{field}.name"), "name is not specified");
-        } else if !is_word || RESERVED.contains(&name.as_str()) {
+        } else if !is_word || RESERVED.split(' ').any(|word| word == name) {
             causes.invalid(format!("{field}.name"), name, "must be a valid CEL identifier");
         }
         if expression.trim().is_empty() {
@@ -343,10 +329,7 @@ fn validate_mutation(mutation: &Mutation, field: &str, causes: &mut Causes) {
     let (wanted, other) = match patch_type {
         "JSONPatch" => (("jsonPatch", json), ("applyConfiguration", apply)),
         "ApplyConfiguration" => (("applyConfiguration", apply), ("jsonPatch", json)),
-        _ => {
-            causes.one_of(format!("{field}.patchType"), patch_type, PATCH_TYPES);
-            return;
-        }
+        _ => return,
     };
     match wanted {
         (name, None) => {
@@ -363,12 +346,7 @@ fn validate_mutation(mutation: &Mutation, field: &str, causes: &mut Causes) {
     }
 }
 
-fn validate_binding(policy: &str, params: Option<&ParamRef>, resources: Option<&MatchResources>, causes: &mut Causes) {
-    if policy.is_empty() {
-        causes.required("spec.policyName", "");
-    } else {
-        causes.invalid_each("spec.policyName", policy, validate::dns_subdomain(policy));
-    }
+fn validate_binding(params: Option<&ParamRef>, resources: Option<&MatchResources>, causes: &mut Causes) {
     if let Some(params) = params {
         validate_param_ref(params, causes);
     }
@@ -379,7 +357,6 @@ fn validate_binding(policy: &str, params: Option<&ParamRef>, resources: Option<&
 
 fn validate_param_ref(params: &ParamRef, causes: &mut Causes) {
     let field = "spec.paramRef";
-    causes.invalid_each(format!("{field}.name"), &params.name, validate::path_segment(&params.name));
     meta::validate_selector(params.selector.as_ref(), &format!("{field}.selector"), causes);
     match (params.name.is_empty(), &params.selector) {
         (false, Some(_)) => {
@@ -404,7 +381,7 @@ mod tests {
     #[test]
     fn a_policy_says_what_it_applies_to_and_checks() {
         check(
-            &ValidatingPolicies,
+            &ValidatingPolicies::default(),
             "
             metadata: {name: a}
             spec:
@@ -429,10 +406,10 @@ mod tests {
                 spec.validations: Required value: validations or auditAnnotations must contain at least one item
                 spec.auditAnnotations: Required value: validations or auditAnnotations must contain at least one item
                 ---
+                spec.matchConstraints.resourceRules[0].resourceNames[1]: Duplicate value: "a"
                 spec.failurePolicy: Unsupported value: "Retry": supported values: "Fail", "Ignore"
                 spec.paramKind.apiVersion: Invalid value: "a/b/c": unexpected GroupVersion string: a/b/c
                 spec.paramKind.kind: Required value
-                spec.matchConstraints.resourceRules[0].resourceNames[1]: Duplicate value: "a"
                 spec.matchConstraints.resourceRules[0].operations: Required value
                 spec.matchConstraints.resourceRules[0].apiGroups: Required value
                 spec.matchConstraints.resourceRules[0].apiVersions: Required value
@@ -443,6 +420,12 @@ mod tests {
                 spec.validations[0].message: Invalid value: " ": must be non-empty if specified
                 spec.validations[0].reason: Unsupported value: "Odd": supported values: "Forbidden", "Invalid", "RequestEntityTooLarge"
                 spec.auditAnnotations[0].key: Invalid value: "a/a b": name part must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')
+                spec.variables[0].expression: Invalid value: "a": compilation failed: ERROR: <input>:1:1: undeclared reference to 'a' (in container '')
+                 | a
+                 | ^
+                spec.auditAnnotations[0].valueExpression: Invalid value: "x": compilation failed: ERROR: <input>:1:1: undeclared reference to 'x' (in container '')
+                 | x
+                 | ^
             "#]],
         );
         check(
@@ -454,11 +437,11 @@ mod tests {
               mutations: [{patchType: JSONPatch, applyConfiguration: {expression: x}}, {patchType: Merge}]
             ",
             expect![[r#"
+                spec.mutations[1].patchType: Unsupported value: "Merge": supported values: "ApplyConfiguration", "JSONPatch"
+                spec.reinvocationPolicy: Required value
                 spec.matchConstraints.resourceRules.operations: Unsupported value: "DELETE": supported values: "*", "CONNECT", "CREATE", "UPDATE"
                 spec.mutations[0].jsonPatch: Required value: must be specified when patchType is JSONPatch
                 spec.mutations[0].applyConfiguration: Invalid value: "{applyConfiguration}": must not be specified when patchType is JSONPatch
-                spec.mutations[1].patchType: Unsupported value: "Merge": supported values: "ApplyConfiguration", "JSONPatch"
-                spec.reinvocationPolicy: Required value
             "#]],
         );
     }
@@ -477,16 +460,16 @@ mod tests {
             expect![[r#"
                 ---
                 spec.policyName: Required value
+                spec.validationActions[2]: Duplicate value: "Warn"
+                spec.validationActions[3]: Unsupported value: "Log": supported values: "Audit", "Deny", "Warn"
                 spec.paramRef.name: Forbidden: name and selector are mutually exclusive
                 spec.paramRef.selector: Forbidden: name and selector are mutually exclusive
                 spec.paramRef.parameterNotFoundAction: Required value
-                spec.validationActions[2]: Duplicate value: "Warn"
-                spec.validationActions[3]: Unsupported value: "Log": supported values: "Audit", "Deny", "Warn"
                 spec.validationActions: Invalid value: ["Deny","Warn","Warn","Log"]: must not contain both Deny and Warn (repeating the same validation failure information in the API response and headers serves no purpose)
                 ---
                 spec.policyName: Invalid value: "A": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')
-                spec.paramRef: Required value: one of name or selector must be specified
                 spec.validationActions: Required value: at least one validation action is required
+                spec.paramRef: Required value: one of name or selector must be specified
             "#]],
         );
         check(

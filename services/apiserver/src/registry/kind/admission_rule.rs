@@ -3,20 +3,27 @@
 use std::collections::BTreeSet;
 
 use model::validate;
-use proto::k8s::admissionregistration::v1::{MatchCondition, Rule, RuleWithOperations};
+use proto::{
+    Kind,
+    k8s::admissionregistration::v1::{MatchCondition, Rule, RuleWithOperations},
+};
 use serde_json::json;
 
 use crate::registry::Causes;
 
-pub(super) const FAILURE_POLICIES: &[&str] = &["Fail", "Ignore"];
-pub(super) const MATCH_POLICIES: &[&str] = &["Equivalent", "Exact"];
-pub(super) const REINVOCATION_POLICIES: &[&str] = &["IfNeeded", "Never"];
-const OPERATIONS: &[&str] = &["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
-const SCOPES: &[&str] = &["*", "Cluster", "Namespaced"];
 const CONDITIONS_MAX: usize = 64;
+/// Of configurations that Kubernetes can read from files.
+const STATIC_SUFFIX: &str = ".static.k8s.io";
 
-pub(super) fn set_default_scope(rule: &mut RuleWithOperations) {
-    rule.rule.get_or_insert_default().scope.get_or_insert_with(|| "*".to_owned());
+/// Follows `WarningsForStaticSuffix`.
+pub(super) fn name_warnings(object: &impl Kind) -> Vec<String> {
+    if !object.meta().name.ends_with(STATIC_SUFFIX) {
+        return Vec::new();
+    }
+    vec![format!(
+        "metadata.name: names ending with {STATIC_SUFFIX:?} are reserved for static manifest-based configurations and \
+         cannot be managed via the API"
+    )]
 }
 
 /// Refuses a value that is set and not one of these.
@@ -28,17 +35,13 @@ pub(super) fn validate_choice(value: Option<&str>, supported: &[&str], field: St
 
 pub(super) fn validate_rule(rule: &RuleWithOperations, field: &str, causes: &mut Causes) {
     validate_list(&rule.operations, &format!("{field}.operations"), "operations", causes);
-    for (index, operation) in rule.operations.iter().enumerate() {
-        validate_choice(Some(operation), OPERATIONS, format!("{field}.operations[{index}]"), causes);
-    }
-    let Rule { api_groups, api_versions, resources, scope } = rule.rule.clone().unwrap_or_default();
+    let Rule { api_groups, api_versions, resources, .. } = rule.rule.clone().unwrap_or_default();
     validate_list(&api_groups, &format!("{field}.apiGroups"), "API groups", causes);
     validate_list(&api_versions, &format!("{field}.apiVersions"), "API versions", causes);
     for index in (0..api_versions.len()).filter(|index| api_versions[*index].is_empty()) {
         causes.required(format!("{field}.apiVersions[{index}]"), "");
     }
     validate_resources(&resources, &format!("{field}.resources"), causes);
-    validate_choice(scope.as_deref(), SCOPES, format!("{field}.scope"), causes);
 }
 
 /// A list that is not empty, in which `*` stands alone.
@@ -80,7 +83,9 @@ fn validate_resources(resources: &[String], field: &str, causes: &mut Causes) {
     if resources.len() > 1 && has("*/*") {
         causes.invalid_json(field, json!(resources), "if '*/*' is present, must not specify other resources");
     }
-    if has("*") && resources.iter().any(|resource| resource != "*" && !resource.is_empty() && !resource.contains('/')) {
+    // Kubernetes looks at the last one only.
+    let last = resources.iter().rfind(|resource| !resource.is_empty() && !resource.contains('/'));
+    if has("*") && last.is_some_and(|resource| resource != "*") {
         let detail = "if '*' is present, must not specify other resources without subresources";
         causes.invalid_json(field, json!(resources), detail);
     }

@@ -1,12 +1,15 @@
 //! APIServices: who serves a version of an API group. The API server itself serves those without a Service.
 
 use model::validate;
-use proto::k8s::{
-    apiregistration::v1::{ApiService, ApiServiceCondition},
-    meta::v1::Time,
+use proto::{
+    Kind,
+    k8s::{
+        apiregistration::v1::{ApiService, ApiServiceCondition},
+        meta::v1::Time,
+    },
 };
 
-use crate::registry::{Causes, Strategy};
+use crate::registry::{Causes, Strategy, meta};
 
 const GROUP_PRIORITY_MAX: i32 = 20_000;
 const VERSION_PRIORITY_MAX: i32 = 1000;
@@ -31,19 +34,16 @@ impl Strategy for ApiServices {
     }
 
     fn prepare_status(&self, new: &mut ApiService, old: &ApiService) {
-        let (new, Some(old)) = (new.metadata.get_or_insert_default(), &old.metadata) else { return };
-        new.labels.clone_from(&old.labels);
-        new.annotations.clone_from(&old.annotations);
-        new.finalizers.clone_from(&old.finalizers);
-        new.owner_references.clone_from(&old.owner_references);
+        meta::reset_for_status(new.meta_mut(), old.meta());
     }
 
     fn validate(&self, object: &ApiService, causes: &mut Causes) {
         let spec = object.spec.clone().unwrap_or_default();
-        let (name, required) = (&proto::Kind::meta(object).name, format!("{}.{}", spec.version, spec.group));
-        if *name != required {
-            let detail = format!("must be `spec.version+\".\"+spec.group`: {required:?}");
-            causes.invalid("metadata.name", name, detail);
+        let (meta, required) = (object.meta(), format!("{}.{}", spec.version, spec.group));
+        for (field, name) in [("metadata.generateName", &meta.generate_name), ("metadata.name", &meta.name)] {
+            if !name.is_empty() && *name != required {
+                causes.invalid(field, name, format!("must be `spec.version+\".\"+spec.group`: {required:?}"));
+            }
         }
         if spec.group.is_empty() && spec.version != "v1" {
             causes.required("spec.group", "only v1 may have an empty group and it better be legacy kube");

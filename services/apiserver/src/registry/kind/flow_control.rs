@@ -12,9 +12,14 @@ use proto::{
 };
 use serde_json::json;
 
-use crate::registry::{Causes, Strategy};
+use crate::{
+    flow_control::defaults::{self, MANDATORY},
+    registry::{Causes, Strategy, meta},
+};
 
 const EXEMPT: &str = "exempt";
+/// Only the conversion from v1beta3 sets it.
+const KEEP_ZERO_SHARES: &str = "flowcontrol.k8s.io/v1beta3-preserve-zero-concurrency-shares";
 const PRECEDENCE_MAX: i32 = 10_000;
 const QUEUES_MAX: i32 = 10_000_000;
 /// Bits of the hash that deals a hand of queues.
@@ -35,14 +40,27 @@ impl Strategy for FlowSchemas {
         }
     }
 
+    fn prepare_status(&self, new: &mut FlowSchema, old: &FlowSchema) {
+        meta::reset_for_status(new.meta_mut(), old.meta());
+    }
+
     fn validate(&self, schema: &FlowSchema, causes: &mut Causes) {
         validate_schema(&schema.spec.clone().unwrap_or_default(), &schema.meta().name, causes);
+        let name = &schema.meta().name;
+        if mandatory(name, defaults::flow_schemas).is_some_and(|fixed| fixed.spec != schema.spec) {
+            causes.inconsistent("spec", format!("spec of '{name}' must equal the fixed value"));
+        }
     }
 
     fn validate_status(&self, new: &FlowSchema, _old: &FlowSchema, causes: &mut Causes) {
         let conditions = new.status.iter().flat_map(|status| &status.conditions);
         validate_conditions(conditions.map(|condition| condition.r#type.as_str()), causes);
     }
+}
+
+/// The default of this name, if it is one that cannot be changed.
+fn mandatory<K: Kind>(name: &str, defaults: fn() -> Vec<K>) -> Option<K> {
+    MANDATORY.contains(&name).then(defaults)?.into_iter().find(|object| object.meta().name == name)
 }
 
 fn validate_conditions<'a>(types: impl Iterator<Item = &'a str>, causes: &mut Causes) {
@@ -233,9 +251,26 @@ impl Strategy for PriorityLevels {
         }
     }
 
+    fn prepare_status(&self, new: &mut PriorityLevelConfiguration, old: &PriorityLevelConfiguration) {
+        meta::reset_for_status(new.meta_mut(), old.meta());
+    }
+
     fn validate(&self, level: &PriorityLevelConfiguration, causes: &mut Causes) {
         let spec = level.spec.clone().unwrap_or_default();
-        if (level.meta().name == EXEMPT) != (spec.r#type == "Exempt") {
+        if level.meta().annotations.contains_key(KEEP_ZERO_SHARES) {
+            causes.forbidden("metadata.annotations", format!("annotation '{KEEP_ZERO_SHARES}' is forbidden"));
+        }
+        let name = &level.meta().name;
+        if let Some(mut fixed) = mandatory(name, defaults::priority_levels).and_then(|fixed| fixed.spec) {
+            let except = if name == EXEMPT { " except the 'spec.exempt' field" } else { "" };
+            if name == EXEMPT {
+                fixed.exempt = spec.exempt;
+            }
+            if fixed != spec {
+                causes.inconsistent("spec", format!("spec of '{name}'{except} must equal the fixed value"));
+            }
+        }
+        if (name == EXEMPT) != (spec.r#type == "Exempt") {
             let detail = "must be 'Exempt' if and only if `name` is 'exempt'";
             causes.invalid("spec.type", &spec.r#type, detail);
         }
@@ -413,6 +448,7 @@ mod tests {
             ",
             expect![[r#"
                 ---
+                spec: Invalid value: spec of 'exempt' except the 'spec.exempt' field must equal the fixed value
                 spec.type: Invalid value: "Limited": must be 'Exempt' if and only if `name` is 'exempt'
                 spec.limited: Required value: must not be empty when type is Limited
                 ---

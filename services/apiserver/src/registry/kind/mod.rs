@@ -160,7 +160,7 @@ fn add<S: Strategy>(kinds: &mut ByArm, strategy: S) {
 }
 
 /// The strategy of every stored kind, by its arm in `forestay.api.v1.Object`.
-pub(super) fn all(settings: Settings) -> ByArm {
+pub(super) fn all(settings: Settings, custom: &super::custom::SharedCustomResources) -> ByArm {
     let mut kinds = ByArm::new();
     let k = &mut kinds;
     add(k, pod::Pods { lost_node_seconds: settings.lost_node_seconds });
@@ -209,7 +209,7 @@ pub(super) fn all(settings: Settings) -> ByArm {
     add(k, admission_policy::MutatingPolicies);
     add(k, admission_policy::MutatingPolicyBindings);
     add(k, webhook_configuration::MutatingWebhooks);
-    add(k, admission_policy::ValidatingPolicies);
+    add(k, admission_policy::ValidatingPolicies(custom.clone()));
     add(k, admission_policy::ValidatingPolicyBindings);
     add(k, webhook_configuration::ValidatingWebhooks);
     add(k, custom_resource::CustomResourceDefinitions);

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use model::validate;
 use proto::k8s::{
     admissionregistration::v1::{
-        MatchCondition, MutatingWebhook, MutatingWebhookConfiguration, RuleWithOperations, ValidatingWebhook,
-        ValidatingWebhookConfiguration, WebhookClientConfig,
+        MatchCondition, MutatingWebhookConfiguration, RuleWithOperations, ValidatingWebhookConfiguration,
+        WebhookClientConfig,
     },
     meta::v1::LabelSelector,
 };
@@ -14,10 +14,7 @@ use serde_json::json;
 
 use super::{
     admission_policy::refuse_mistakes,
-    admission_rule::{
-        FAILURE_POLICIES, MATCH_POLICIES, REINVOCATION_POLICIES, set_default_scope, validate_choice,
-        validate_conditions, validate_rule,
-    },
+    admission_rule::{name_warnings, validate_choice, validate_conditions, validate_rule},
     webhook::{self, ServiceAddress},
 };
 use crate::{
@@ -28,27 +25,22 @@ use crate::{
 /// Webhooks with other side effects would have them in dry runs, too.
 const SIDE_EFFECTS: &[&str] = &["None", "NoneOnDryRun"];
 const REVIEW_VERSIONS: &[&str] = &["v1", "v1beta1"];
-const PORT: i32 = 443;
 
 /// What the webhooks of both kinds have.
 struct Webhook<'a> {
     name: &'a str,
     client_config: Option<&'a WebhookClientConfig>,
     rules: &'a [RuleWithOperations],
-    failure_policy: Option<&'a str>,
-    match_policy: Option<&'a str>,
     namespace_selector: Option<&'a LabelSelector>,
     object_selector: Option<&'a LabelSelector>,
     side_effects: Option<&'a str>,
-    timeout_seconds: Option<i32>,
     review_versions: &'a [String],
-    reinvocation_policy: Option<&'a str>,
     match_conditions: &'a [MatchCondition],
 }
 
 /// Implements [`Strategy`] for both kinds of configurations.
 macro_rules! configuration {
-    ($strategy:ident, $kind:ty, $webhook:ty, $set_own_defaults:expr, $reinvocation_policy:expr) => {
+    ($strategy:ident, $kind:ty) => {
         pub(super) struct $strategy;
 
         impl Strategy for $strategy {
@@ -56,52 +48,34 @@ macro_rules! configuration {
 
             fn set_defaults(&self, configuration: &mut $kind) {
                 for hook in &mut configuration.webhooks {
-                    hook.failure_policy.get_or_insert_with(|| "Fail".to_owned());
-                    hook.match_policy.get_or_insert_with(|| "Equivalent".to_owned());
                     hook.namespace_selector.get_or_insert_default();
                     hook.object_selector.get_or_insert_default();
-                    hook.timeout_seconds.get_or_insert(10);
-                    hook.rules.iter_mut().for_each(set_default_scope);
-                    if let Some(service) = hook.client_config.as_mut().and_then(|config| config.service.as_mut()) {
-                        service.port.get_or_insert(PORT);
-                    }
-                    let set_own_defaults: fn(&mut $webhook) = $set_own_defaults;
-                    set_own_defaults(hook);
                 }
             }
 
             fn validate(&self, configuration: &$kind, causes: &mut Causes) {
-                let reinvocation_policy: fn(&$webhook) -> Option<&str> = $reinvocation_policy;
                 let hooks = configuration.webhooks.iter().map(|hook| Webhook {
                     name: &hook.name,
                     client_config: hook.client_config.as_ref(),
                     rules: &hook.rules,
-                    failure_policy: hook.failure_policy.as_deref(),
-                    match_policy: hook.match_policy.as_deref(),
                     namespace_selector: hook.namespace_selector.as_ref(),
                     object_selector: hook.object_selector.as_ref(),
                     side_effects: hook.side_effects.as_deref(),
-                    timeout_seconds: hook.timeout_seconds,
                     review_versions: &hook.admission_review_versions,
-                    reinvocation_policy: reinvocation_policy(hook),
                     match_conditions: &hook.match_conditions,
                 });
                 validate_webhooks(hooks, causes);
+            }
+
+            fn warnings(&self, new: &$kind, _old: Option<&$kind>) -> Vec<String> {
+                name_warnings(new)
             }
         }
     };
 }
 
-configuration!(
-    MutatingWebhooks,
-    MutatingWebhookConfiguration,
-    MutatingWebhook,
-    |hook| {
-        hook.reinvocation_policy.get_or_insert_with(|| "Never".to_owned());
-    },
-    |hook| hook.reinvocation_policy.as_deref()
-);
-configuration!(ValidatingWebhooks, ValidatingWebhookConfiguration, ValidatingWebhook, |_| {}, |_| None);
+configuration!(MutatingWebhooks, MutatingWebhookConfiguration);
+configuration!(ValidatingWebhooks, ValidatingWebhookConfiguration);
 
 fn validate_webhooks<'a>(hooks: impl Iterator<Item = Webhook<'a>>, causes: &mut Causes) {
     let mut names = BTreeSet::new();
@@ -132,21 +106,13 @@ fn validate_webhook(hook: &Webhook<'_>, field: &str, causes: &mut Causes) {
     for (index, rule) in hook.rules.iter().enumerate() {
         validate_rule(rule, &format!("{field}.rules[{index}]"), causes);
     }
-    validate_choice(hook.failure_policy, FAILURE_POLICIES, format!("{field}.failurePolicy"), causes);
-    validate_choice(hook.match_policy, MATCH_POLICIES, format!("{field}.matchPolicy"), causes);
     if hook.side_effects.is_none() {
         let detail = format!("must specify one of {}", SIDE_EFFECTS.join(", "));
         causes.required(format!("{field}.sideEffects"), &detail);
     }
     validate_choice(hook.side_effects, SIDE_EFFECTS, format!("{field}.sideEffects"), causes);
-    if let Some(seconds) = hook.timeout_seconds.filter(|seconds| !(1..=30).contains(seconds)) {
-        let detail = "the timeout value must be between 1 and 30 seconds";
-        causes.invalid_number(format!("{field}.timeoutSeconds"), i64::from(seconds), detail);
-    }
     meta::validate_selector(hook.namespace_selector, &format!("{field}.namespaceSelector"), causes);
     meta::validate_selector(hook.object_selector, &format!("{field}.objectSelector"), causes);
-    let policy = format!("{field}.reinvocationPolicy");
-    validate_choice(hook.reinvocation_policy, REINVOCATION_POLICIES, policy, causes);
     let config = hook.client_config.cloned().unwrap_or_default();
     let service = config.service.as_ref().map(|service| ServiceAddress {
         namespace: &service.namespace,
@@ -157,9 +123,7 @@ fn validate_webhook(hook: &Webhook<'_>, field: &str, causes: &mut Causes) {
     webhook::validate(config.url.as_deref(), service, &format!("{field}.clientConfig"), causes);
     let conditions = format!("{field}.matchConditions");
     validate_conditions(hook.match_conditions, &conditions, causes);
-    if causes.is_empty() {
-        refuse_mistakes(Conditions::of_webhook(hook.match_conditions).mistakes(&conditions), causes);
-    }
+    refuse_mistakes(Conditions::of_webhook(hook.match_conditions).mistakes(&conditions), causes);
 }
 
 fn validate_versions(versions: &[String], field: &str, causes: &mut Causes) {
@@ -264,12 +228,14 @@ mod tests {
             ",
             expect![[r#"
                 ---
+                webhooks[1].rules[0].operations[1]: Unsupported value: "READ": supported values: "*", "CONNECT", "CREATE", "DELETE", "UPDATE"
+                webhooks[1].failurePolicy: Unsupported value: "Retry": supported values: "Fail", "Ignore"
+                webhooks[1].timeoutSeconds: Invalid value: 31: the timeout value must be between 1 and 30 seconds
                 webhooks[0].name: Invalid value: "short": should be a domain with at least three segments separated by dots
                 webhooks[0].sideEffects: Required value: must specify one of None, NoneOnDryRun
                 webhooks[0].clientConfig: Required value: exactly one of url or service is required
                 webhooks[0].admissionReviewVersions: Required value: must specify one of v1, v1beta1
                 webhooks[1].rules[0].operations: Invalid value: ["*","READ"]: if '*' is present, must not specify other operations
-                webhooks[1].rules[0].operations[1]: Unsupported value: "READ": supported values: "*", "CONNECT", "CREATE", "DELETE", "UPDATE"
                 webhooks[1].rules[0].apiGroups: Invalid value: ["*","a"]: if '*' is present, must not specify other API groups
                 webhooks[1].rules[0].apiVersions[0]: Required value
                 webhooks[1].rules[0].resources[3]: Invalid value: "pods/log": if 'pods/*' is present, must not specify pods/log
@@ -278,9 +244,7 @@ mod tests {
                 webhooks[1].rules[1].apiGroups: Required value
                 webhooks[1].rules[1].apiVersions: Required value
                 webhooks[1].rules[1].resources: Required value
-                webhooks[1].failurePolicy: Unsupported value: "Retry": supported values: "Fail", "Ignore"
                 webhooks[1].sideEffects: Unsupported value: "Some": supported values: "None", "NoneOnDryRun"
-                webhooks[1].timeoutSeconds: Invalid value: 31: the timeout value must be between 1 and 30 seconds
                 webhooks[1].clientConfig.url: Invalid value: "http": 'https' is the only allowed URL scheme; desired format: https://host[/path]
                 webhooks[1].clientConfig.url: Invalid value: "": host must be specified; desired format: https://host[/path]
                 webhooks[1].clientConfig.url: Invalid value: "jane": user information is not permitted in the URL

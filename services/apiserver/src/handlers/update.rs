@@ -6,6 +6,7 @@ use proto::k8s::{certificates::v1::CertificateSigningRequest, core::v1::Namespac
 use super::{
     Api,
     guaranteed_update::{UpdateRequest, UpdateScope, is_missing},
+    owner_references::{Origin, remove_duplicates},
     ownership::{self, Ownership},
     unknown_fields::drop_unknown_fields,
 };
@@ -13,7 +14,7 @@ use crate::{
     admission::request::{Caller, RequestOptions},
     api::{RequestContext, Target, WriteOptions, WriteResult},
     auth::authorization::Verb,
-    registry::{AnyObject, approve, complete_status, conversion, custom, meta, replacement, warnings},
+    registry::{AnyObject, Causes, approve, complete_status, conversion, meta, replacement, warnings},
     status_error::{Result, StatusError},
 };
 
@@ -42,6 +43,7 @@ impl Api {
         let mut sent = self.decode_sent(target.resource, registered, &raw)?;
         let unknown = drop_unknown_fields(registered, &mut *sent, options.field_validation)?;
         meta::set_namespace_and_name(sent.meta_mut(), &target)?;
+        remove_duplicates(sent.meta_mut(), Origin::Body);
         let request = UpdateRequest {
             registered,
             namespace: target.namespace,
@@ -58,9 +60,7 @@ impl Api {
         let updated = self
             .guaranteed_update_by(Some(caller), ownership, request, |old, entry| {
                 decision.check(target.resource, target.name, &entry.raw)?;
-                if target.subresource.is_empty() || registered.info.arm == custom::ARM {
-                    replacement::check_version(registered.info, sent.meta())?;
-                }
+                replacement::check_version(registered.info, target.subresource, sent.meta(), options.is_rest)?;
                 self.check_updater(context, &target, &*sent, old)?;
                 self.check_claim_status(context, Verb::Update, &target, &*sent, old)?;
                 match conversion::of(target.resource) {
@@ -72,11 +72,21 @@ impl Api {
             })
             .await;
         let is_created = |error: &StatusError| {
-            let creates = replacement::creates_missing(registered.info, sent.meta());
+            let is_unconditional = options.is_rest || replacement::lacks_version(sent.meta());
+            let creates = is_unconditional && replacement::creates_missing(registered.info);
             creates && target.subresource.is_empty() && is_missing(error, registered, &sent.meta().name)
         };
         if updated.as_ref().is_err_and(is_created) {
-            return self.create(context, target, raw, options).await;
+            if options.is_rest && !sent.meta().uid.is_empty() {
+                let why =
+                    format!("Precondition failed: UID in precondition: {}, UID in object meta: ", sent.meta().uid);
+                return Err(StatusError::conflict(target.resource, target.name, &why));
+            }
+            self.authorize(context, Verb::Create, &target).await?;
+            sent.meta_mut().resource_version.clear();
+            let mut written = self.create_sent(context, target, sent, options, ownership).await?;
+            written.warnings.extend(unknown);
+            return Ok(written);
         }
         let object = updated?.converted_to(target.resource)?;
         let mut warnings = warnings::of_write(context, &target, &object);
@@ -106,7 +116,7 @@ impl Api {
         old: &dyn AnyObject,
     ) -> Result<Box<dyn AnyObject>> {
         match target.subresource {
-            "finalize" => with_finalizers_of(sent, old),
+            "finalize" => with_finalizers_of(target, sent, old),
             "approval" => with_approval_of(target, sent, old, self.now()),
             "status" => {
                 let mut new = sent.duplicate();
@@ -137,13 +147,21 @@ fn with_approval_of(
 
 /// The subresource finalize: the stored namespace with the sent `spec.finalizers`. Without finalizers a terminating
 /// namespace is removed.
-fn with_finalizers_of(sent: &dyn AnyObject, old: &dyn AnyObject) -> Result<Box<dyn AnyObject>> {
+fn with_finalizers_of(target: &Target<'_>, sent: &dyn AnyObject, old: &dyn AnyObject) -> Result<Box<dyn AnyObject>> {
     let sent: &Namespace =
         sent.as_kind().ok_or_else(|| StatusError::bad_request("only a Namespace has the subresource finalize"))?;
     let mut new = old.duplicate();
     if let Some(namespace) = new.as_kind_mut::<Namespace>() {
         let finalizers = sent.spec.as_ref().map(|spec| spec.finalizers.clone()).unwrap_or_default();
-        namespace.spec.get_or_insert_default().finalizers = finalizers;
+        let stored = &mut namespace.spec.get_or_insert_default().finalizers;
+        let mut causes = Causes::default();
+        for (at, added) in finalizers.iter().enumerate().filter(|(_, name)| !stored.contains(name)) {
+            meta::validate_finalizer(added, &format!("spec.finalizers[{at}]"), &mut causes);
+        }
+        if !causes.is_empty() {
+            return Err(StatusError::invalid(target.resource, target.name, causes.into_causes()));
+        }
+        *stored = finalizers;
         let meta = proto::Kind::meta_mut(namespace);
         let sent_meta = proto::Kind::meta(sent);
         meta.resource_version.clone_from(&sent_meta.resource_version);

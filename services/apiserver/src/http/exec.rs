@@ -80,14 +80,14 @@ pub async fn serve(
     mut parts: Parts,
     query: &Query,
 ) -> Result<Response> {
-    let start = start(query)?;
+    let start = start(query);
     let is_exec = path.subresource == "exec";
-    if is_exec && start.command.is_empty() {
-        return Err(StatusError::bad_request("you must specify at least one command for the container"));
-    }
     // Before the upgrade: after a failed WebSocket upgrade kubectl tries SPDY, and shows only the second error.
     let wanted = if is_exec { Wanted::Exec(&start) } else { Wanted::Attach(&start) };
     let container = api.connect(context, path.target(), &query.text("container"), wanted).await?;
+    if is_exec && start.command.is_empty() {
+        return Err(StatusError::bad_request("you must specify at least one command for the container"));
+    }
     let session = Session { container, start, is_exec, shutdown: api.shutdown.clone() };
     // The server waits for these sessions when it stops.
     let sessions = api.exec_sessions.clone();
@@ -118,18 +118,18 @@ pub async fn serve(
 }
 
 /// Reads the command and the requested streams from the query.
-fn start(query: &Query) -> Result<StreamStart> {
-    let flag = |name: &str| query.flag(name).map(Option::unwrap_or_default);
-    let tty = flag("tty")?;
-    Ok(StreamStart {
+fn start(query: &Query) -> StreamStart {
+    let flag = |name: &str| query.boolean(name).unwrap_or_default();
+    let tty = flag("tty");
+    StreamStart {
         target: None,
         command: query.all("command").map(str::to_owned).collect(),
-        stdin: flag("stdin")?,
-        stdout: flag("stdout")?,
+        stdin: flag("stdin"),
+        stdout: flag("stdout"),
         // A terminal has one output stream.
-        stderr: flag("stderr")? && !tty,
+        stderr: flag("stderr") && !tty,
         tty,
-    })
+    }
 }
 
 impl Streams {
@@ -310,7 +310,7 @@ mod tests {
     fn the_query_has_the_command_and_the_streams() {
         let uri = "/api/v1/namespaces/a/pods/web/exec?command=sh&command=-c&command=echo%20hi&container=c&stdin=true&stdout=true\
                    &stderr=true&tty=true";
-        let start = start(&Query::of(&uri.parse().unwrap()).unwrap()).unwrap();
+        let start = start(&Query::of(&uri.parse().unwrap()).unwrap());
         assert_eq!(start.command, ["sh", "-c", "echo hi"]);
         assert!(start.stdin && start.stdout && start.tty && !start.stderr);
     }

@@ -5,15 +5,16 @@ use std::sync::Arc;
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use http::{Method, StatusCode, header, request::Parts};
+use model::selector::Fields;
 use prost::Message;
 use proto::{
+    envelope,
     k8s::meta::v1::{DeleteOptions, Status, StatusDetails},
     schema::Resource,
 };
 
 use super::{
-    accept::{self, Accepted, View},
-    body, exec, list, logs,
+    accept, body, exec, list, logs,
     path::ObjectPath,
     port_forward, proxy,
     query::{self, ListOrWatch, Query},
@@ -24,12 +25,12 @@ use super::{
 use crate::{
     admission::notes,
     api::{
-        DeleteResult, GroupVersionKind, ObjectList, Patch, PatchKind, RequestContext, Target, WatchSet, WriteOptions,
-        WriteResult,
+        DeleteResult, GroupVersionKind, Patch, PatchKind, RequestContext, Target, WatchSet, WriteOptions, WriteResult,
+        verbs::{CONNECTIONS, is_resource},
     },
     auth::authorization::Verb,
-    handlers::Api,
-    registry::custom,
+    handlers::{Api, patch::check_name},
+    registry::{Causes, custom},
     request_info::RequestInfo,
     status_error::{Result, StatusError},
 };
@@ -54,6 +55,10 @@ pub async fn serve(
     mut parts: Parts,
     body: &mut Body,
 ) -> Result<Response> {
+    let is_connection = CONNECTIONS.contains(&path.subresource.as_str()) && path.subresource != "log";
+    if is_connection && Query::of(&parts.uri).is_ok_and(|query| !query.dry_run().is_empty()) {
+        return Err(StatusError::bad_request("dryRun is not supported"));
+    }
     if path.subresource == "proxy" && !path.is_watch {
         return proxy::serve(api, context, path, parts, body).await;
     }
@@ -75,34 +80,43 @@ pub async fn serve(
         Verb::DeleteCollection => api.authorize_selection(context, verb, &path.target(), &query.selection()).await?,
         _ => api.authorize_early(context, verb, &path.target()).await?,
     }
-    let mut format = ResponseFormat::of(&parts.headers, &query, super::now(api))?;
-    if format.view == View::Table && !path.resource.resource.verbs.iter().any(|verb| verb == "get") {
-        let Accepted { encoding, view } = accept::negotiate_without_table(text(&parts.headers, header::ACCEPT))?;
-        (format.encoding, format.view) = (encoding, view);
+    if is_resource(path.resource, "", "endpoints") {
+        notes::warn("v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice");
     }
     let gvk = api.kind_of(path.resource, &path.subresource).ok_or_else(StatusError::unknown_resource)?;
-    if gvk.arm == custom::ARM {
-        let Accepted { encoding, view } = accept::negotiate_for_custom(text(&parts.headers, header::ACCEPT))?;
-        (format.encoding, format.view) = (encoding, view);
-    }
+    let negotiate = match path.resource.resource.verbs.iter().any(|verb| verb == "get") {
+        _ if gvk.arm == custom::ARM => accept::negotiate_for_custom,
+        true => accept::negotiate,
+        false => accept::negotiate_without_table,
+    };
+    let accepted = negotiate(text(&parts.headers, header::ACCEPT))?;
+    let mut format = ResponseFormat::accepted(accepted, &parts.headers, &query, super::now(api))?;
     let registered = if path.resource.arm == custom::ARM { api.catalog.of(path.resource) } else { None };
     let definition = registered.as_ref().and_then(|registered| registered.strategy.custom());
     if gvk.arm == custom::ARM {
         format.printer = definition.map(|definition| definition.printer);
     }
     let request = ObjectRequest { api, context, path, parts, query, format, gvk };
-    let mut response = match verb {
+    let response = match verb {
         Verb::Get => request.get().await,
-        Verb::List | Verb::Watch => request.read_collection().await,
+        Verb::List | Verb::Watch => {
+            let selection = request.query.selection();
+            let response = request.read_collection().await;
+            // The options are read before the request is authorized, but a lack of rights is told first.
+            if response.as_ref().is_err_and(|error| matches!(error.code(), 400 | 406 | 422)) {
+                api.authorize_selection(context, verb, &path.target(), &selection).await?;
+            }
+            response
+        }
         Verb::Create => request.create(body).await,
         Verb::Update => request.update(body).await,
         Verb::Patch => request.patch(body).await,
         Verb::Delete => request.delete(body).await,
         Verb::DeleteCollection => request.delete_collection(body).await,
-    }?;
-    if let Some(deprecation) = definition.and_then(|definition| definition.deprecation.as_ref()) {
-        response::add_warnings(&mut response, std::slice::from_ref(deprecation));
-    }
+    };
+    let deprecation = definition.and_then(|definition| definition.deprecation.as_ref());
+    let mut response = response.inspect_err(|_| deprecation.into_iter().for_each(notes::warn))?;
+    response::add_warnings(&mut response, deprecation.map(std::slice::from_ref).unwrap_or_default());
     Ok(response)
 }
 
@@ -110,6 +124,10 @@ pub async fn serve(
 /// 405 if the resource does not support the verb, or not at this path.
 fn verb(method: &Method, info: &RequestInfo, path: &ObjectPath) -> Result<Verb> {
     let is_object = !path.name.is_empty();
+    // Reviews and bindings have no paths with names.
+    if is_object && path.resource.resource.verbs == ["create"] {
+        return Err(StatusError::unknown_resource());
+    }
     let fits = |verb: &Verb| match verb {
         _ if method == Method::HEAD => false,
         Verb::Create => !is_object || !path.subresource.is_empty(),
@@ -123,7 +141,21 @@ fn verb(method: &Method, info: &RequestInfo, path: &ObjectPath) -> Result<Verb> 
     if path.resource.resource.namespaced && path.namespace.is_empty() && !matches!(verb, Verb::List | Verb::Watch) {
         return Err(StatusError::method_not_supported(path.resource, verb.as_str()));
     }
+    check_path_segment(&path.name)?;
     Ok(verb)
+}
+
+/// Follows `NamespaceKeyFunc`.
+///
+/// # Errors
+/// 400 for a name that no object can have.
+fn check_path_segment(name: &str) -> Result<()> {
+    let why = match name.chars().find(|c| ['/', '%'].contains(c)) {
+        Some(c) => format!("may not contain '{c}'"),
+        None if matches!(name, "." | "..") => format!("may not be '{name}'"),
+        None => return Ok(()),
+    };
+    Err(StatusError::bad_request(format!("Name parameter invalid: {name:?}: {why}")))
 }
 
 impl ObjectPath {
@@ -134,7 +166,16 @@ impl ObjectPath {
 
 impl ObjectRequest<'_> {
     async fn get(self) -> Result<Response> {
+        if self.query.boolean("export") == Some(true) {
+            let why = "the export parameter, deprecated since v1.14, is no longer supported";
+            return Err(StatusError::bad_request(why));
+        }
+        let revision = self.query.revision()?.unwrap_or_default();
         let stored = self.api.get(self.context, self.path.target()).await?;
+        if revision > stored.revision {
+            self.api.check_revision(revision).await?;
+        }
+        self.format.check_metadata_kind(false)?;
         response::object(StatusCode::OK, &stored, self.format)
     }
 
@@ -144,13 +185,17 @@ impl ObjectRequest<'_> {
                 "shardSelector is not supported: the objects of all shards are sent; filter them in the client",
             );
         }
-        // `?watch=maybe` is taken for a watch, and refused here.
-        self.query.flag("watch")?;
         match query::list_or_watch(&self.query, self.path.is_watch)? {
             ListOrWatch::List(options) => {
+                self.format.check_metadata_kind(true)?;
                 list::answer(self.api, self.context, self.path.target(), options, self.gvk, self.format).await
             }
             ListOrWatch::Watch(watch) => {
+                let fields = Fields::parse(&watch.selection.fields).unwrap_or_default();
+                let name = self.path.name.as_str();
+                if !name.is_empty() && !fields.is_everything() && fields.required("metadata.name") != Some(name) {
+                    return Err(StatusError::bad_request("fieldSelector metadata.name doesn't match requested name"));
+                }
                 let set = WatchSet {
                     resource: self.path.resource,
                     namespace: self.path.namespace.clone(),
@@ -169,22 +214,37 @@ impl ObjectRequest<'_> {
     }
 
     async fn create(self, body: &mut Body) -> Result<Response> {
-        let options = self.write_options()?;
+        let options = self.write_options("CreateOptions", Causes::default())?;
         let received = self.read_object(body, &options).await?;
-        let written = self.api.create(self.context, self.path.target(), received.raw, &options).await?;
-        self.write_response(&written, received.warnings)
+        let is_action = self.gvk.arm != custom::ARM && matches!(self.gvk.kind, "Binding" | "Eviction");
+        if is_action && !self.path.name.is_empty() && sent_name(&received.raw) != self.path.name {
+            let why = format!("name in URL does not match name in {} object", self.gvk.kind);
+            return Err(StatusError::bad_request(why));
+        }
+        let written = self.api.create(self.context, self.path.target(), received.raw, &options).await;
+        let mut response = self.write_response(written, received.warnings)?;
+        if is_action {
+            let status = Status { status: "Success".to_owned(), code: 201, ..Status::default() };
+            let (parts, body) = response::status(StatusCode::CREATED, &status, self.format.encoding).into_parts();
+            response.headers_mut().extend(parts.headers);
+            *response.body_mut() = body;
+        }
+        Ok(response)
     }
 
     async fn update(self, body: &mut Body) -> Result<Response> {
-        let options = self.write_options()?;
+        let options = self.write_options("UpdateOptions", Causes::default())?;
         let received = self.read_object(body, &options).await?;
-        let written = self.api.update(self.context, self.path.target(), received.raw, &options).await?;
-        self.write_response(&written, received.warnings)
+        let written = match check_name(&sent_name(&received.raw), &self.path.name) {
+            Ok(()) => self.api.update(self.context, self.path.target(), received.raw, &options).await,
+            Err(error) => Err(error),
+        };
+        self.write_response(written, received.warnings)
     }
 
-    fn write_options(&self) -> Result<WriteOptions> {
+    fn write_options(&self, kind: &str, causes: Causes) -> Result<WriteOptions> {
         let user_agent = text(&self.parts.headers, header::USER_AGENT).unwrap_or_default().to_owned();
-        Ok(WriteOptions { user_agent, ..self.query.write_options()? })
+        Ok(WriteOptions { user_agent, ..self.query.write_options(kind, causes)? })
     }
 
     async fn read_object(&self, body: &mut Body, options: &WriteOptions) -> Result<body::Received> {
@@ -195,15 +255,19 @@ impl ObjectRequest<'_> {
 
     async fn patch(self, body: &mut Body) -> Result<Response> {
         let kind = patch_kind(text(&self.parts.headers, header::CONTENT_TYPE))?;
-        let options = self.write_options()?;
-        let force = self.query.flag("force")?.unwrap_or_default();
+        let (force, mut causes) = (self.query.boolean("force"), Causes::default());
+        if kind != PatchKind::Apply && force.is_some() {
+            causes.forbidden("force", "may not be specified for non-apply patch");
+        }
+        let options = self.write_options("PatchOptions", causes)?;
         let bytes = body::read(&self.parts.headers, body).await?;
-        let patch = Patch { kind, body: &bytes, force };
-        let written = self.api.patch(self.context, self.path.target(), patch, &options).await?;
-        self.write_response(&written, Vec::new())
+        let patch = Patch { kind, body: &bytes, force: force.unwrap_or_default() };
+        self.write_response(self.api.patch(self.context, self.path.target(), patch, &options).await, Vec::new())
     }
 
-    fn write_response(&self, written: &WriteResult, mut warnings: Vec<String>) -> Result<Response> {
+    /// `warnings` are those of the body; a refusal has them, too.
+    fn write_response(&self, written: Result<WriteResult>, mut warnings: Vec<String>) -> Result<Response> {
+        let written = written.inspect_err(|_| warnings.iter().for_each(notes::warn))?;
         let code = if written.created { StatusCode::CREATED } else { StatusCode::OK };
         let mut response = response::object(code, &written.object, self.format)?;
         warnings.extend(written.warnings.iter().cloned());
@@ -215,7 +279,9 @@ impl ObjectRequest<'_> {
         let options = self.delete_options(body).await?;
         let deleted = self.api.delete(self.context, self.path.target(), &options).await?;
         if !deleted.gone || returns_deleted(&self.path.resource.resource) {
-            return response::object(StatusCode::OK, &deleted.object, self.format);
+            let is_accepted = !deleted.gone && options.orphan_dependents == Some(false);
+            let code = if is_accepted { StatusCode::ACCEPTED } else { StatusCode::OK };
+            return response::object(code, &deleted.object, self.format);
         }
         Ok(response::status(StatusCode::OK, &self.deleted_status(&deleted)?, self.format.encoding))
     }
@@ -240,10 +306,9 @@ impl ObjectRequest<'_> {
             let why = format!("shardSelector {shard:?} is not supported: use labelSelector or fieldSelector");
             return Err(StatusError::bad_request(why));
         }
-        let selection = self.query.selection();
-        let items = self.api.delete_collection(self.context, self.path.target(), &selection, &options).await?;
-        let revision = items.iter().map(|item| item.revision).max().unwrap_or_default();
-        list::whole(self.gvk, &ObjectList { revision, items, ..ObjectList::default() }, self.format)
+        let selected = query::list(&self.query)?;
+        let deleted = self.api.delete_collection(self.context, self.path.target(), selected, &options).await?;
+        list::whole(self.gvk, &deleted, self.format)
     }
 
     /// Reads DeleteOptions from the body or, if that is empty, from the query.
@@ -255,11 +320,16 @@ impl ObjectRequest<'_> {
         let raw: Bytes = body::options(text(&self.parts.headers, header::CONTENT_TYPE), &bytes, "DeleteOptions")?;
         let mut options = DeleteOptions::decode(raw)
             .map_err(|error| StatusError::bad_request(format!("read the DeleteOptions: {error}")))?;
-        if self.query.dry_run()? && options.dry_run.is_empty() {
-            options.dry_run.push("All".to_owned());
+        // Kubernetes ignores the query then, and deletes for real.
+        if options.dry_run.is_empty() {
+            options.dry_run = self.query.dry_run();
         }
         Ok(options)
     }
+}
+
+fn sent_name(raw: &[u8]) -> String {
+    envelope::metadata(raw).map(|meta| meta.name).unwrap_or_default()
 }
 
 /// Whether the response to a deletion is the object. For other resources it is a Status once the object is gone; typed
@@ -292,10 +362,10 @@ fn patch_kind(content_type: Option<&str>) -> Result<PatchKind> {
         "application/merge-patch+json" => Ok(PatchKind::Merge),
         "application/strategic-merge-patch+json" => Ok(PatchKind::Strategic),
         "application/apply-patch+yaml" => Ok(PatchKind::Apply),
-        other => Err(StatusError::unsupported_media_type(format!(
-            "the body of the request was in an unknown format {other:?} - accepted media types include: \
+        _ => Err(StatusError::unsupported_media_type(
+            "the body of the request was in an unknown format - accepted media types include: \
              application/json-patch+json, application/merge-patch+json, application/strategic-merge-patch+json, \
-             application/apply-patch+yaml"
-        ))),
+             application/apply-patch+yaml",
+        )),
     }
 }

@@ -39,6 +39,9 @@ const VERSIONED: &[(&str, &str)] = &[
     ("storage.k8s.io", "csistoragecapacities"),
     ("storage.k8s.io", "volumeattachments"),
 ];
+/// As [`VERSIONED`], over REST only.
+const VERSIONED_IN_REST: &[(&str, &str)] =
+    &[("apiextensions.k8s.io", "customresourcedefinitions"), ("apiregistration.k8s.io", "apiservices")];
 
 fn is_in(resources: &[(&str, &str)], info: &ResourceInfo) -> bool {
     resources.contains(&(info.resource.group.as_str(), info.resource.plural.as_str()))
@@ -55,14 +58,19 @@ pub(crate) fn is_outdated(sent: &ObjectMeta, stored: &ObjectMeta) -> bool {
 }
 
 /// Whether a PUT creates an object that is missing.
-pub(crate) fn creates_missing(info: &ResourceInfo, sent: &ObjectMeta) -> bool {
-    is_in(CREATED, info) && lacks_version(sent)
+pub(crate) fn creates_missing(info: &ResourceInfo) -> bool {
+    is_in(CREATED, info)
 }
 
 /// # Errors
 /// 422 if the object must name the resourceVersion that it replaces.
-pub(crate) fn check_version(info: &ResourceInfo, sent: &ObjectMeta) -> Result<()> {
-    if !(info.arm == ARM || is_in(VERSIONED, info)) || !lacks_version(sent) {
+pub(crate) fn check_version(info: &ResourceInfo, subresource: &str, sent: &ObjectMeta, is_rest: bool) -> Result<()> {
+    let is_versioned = match is_rest {
+        _ if info.arm == ARM => true,
+        true => is_in(VERSIONED, info) || is_in(VERSIONED_IN_REST, info),
+        false => is_in(VERSIONED, info) && subresource.is_empty(),
+    };
+    if !is_versioned || !lacks_version(sent) {
         return Ok(());
     }
     let cause = StatusCause {
@@ -85,7 +93,7 @@ mod tests {
 
     #[test]
     fn the_tables_name_existing_resources() {
-        for (group, plural) in CREATED.iter().chain(VERSIONED) {
+        for (group, plural) in CREATED.iter().chain(VERSIONED).chain(VERSIONED_IN_REST) {
             assert!(proto::codec::schema().resource(group, plural).is_some(), "{group}/{plural}");
         }
     }

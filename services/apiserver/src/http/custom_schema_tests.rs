@@ -160,3 +160,23 @@ async fn an_update_makes_its_writer_the_owner() {
     assert_eq!(fields("other"), Some(json!({ "f:replicas": {} })));
     assert_eq!(fields("maker"), Some(json!({})), "the spec itself");
 }
+
+#[tokio::test]
+async fn policies_are_type_checked_with_the_schema() {
+    let api = TestApi::start().await;
+    establish(&api, definition()).await;
+    let rule =
+        json!({ "operations": ["*"], "apiGroups": ["example.org"], "apiVersions": ["v1"], "resources": ["gadgets"] });
+    let expressions =
+        ["object.spec.replicas > size(object.metadata.labels)", "object.spec.replicas > '1'", "object.spec.none > 1"];
+    let policy = json!({ "metadata": { "name": "a" }, "spec": {
+        "matchConstraints": { "resourceRules": [rule] },
+        "validations": expressions.map(|expression| json!({ "expression": expression })),
+    } });
+    let (_, stored) =
+        api.json("POST", "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies", policy).await;
+    let warnings = &stored["status"]["typeChecking"]["expressionWarnings"];
+    assert_eq!(warnings[0]["fieldRef"], "spec.validations[1].expression", "{stored}");
+    assert!(warnings[0]["warning"].to_string().contains("'_>_' applied to '(int, string)'"), "{warnings}");
+    assert!(warnings[1]["warning"].to_string().contains("undefined field 'none'"), "{warnings}");
+}

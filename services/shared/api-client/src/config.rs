@@ -76,6 +76,11 @@ impl Config {
     /// # Errors
     /// An address or a certificate is invalid.
     pub fn channel(&self) -> Result<Channel, Error> {
+        let has_path = |server: &&String| server.parse::<http::Uri>().is_ok_and(|uri| uri.path().len() > 1);
+        if let Some(server) = self.servers.iter().find(has_path) {
+            let message = format!("the server {server} has a path, which gRPC cannot use: name the API server itself");
+            return Err(Error::from_status(failure(400, "BadRequest", message)));
+        }
         let tls = process_runtime::tls::ClientTls { ca_pem: self.ca_pem.clone(), identity: self.identity.clone() };
         process_runtime::tls::channel(&self.servers, &tls)
             .map_err(|error| Error::from_status(failure(400, "BadRequest", format!("configure the client: {error}"))))
@@ -182,6 +187,12 @@ users:
         });
         assert_eq!(servers_of(&cluster), ["https://127.0.0.1:6444", "https://m1:6443"]);
         assert!(servers_of(&Value::Null).is_empty());
+    }
+
+    #[test]
+    fn the_path_of_a_server_is_not_dropped() {
+        let config = Config { servers: vec!["https://m1:443/clusters/a".into()], ..Config::default() };
+        assert!(config.channel().unwrap_err().to_string().contains("has a path"));
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! kubeconfig files: merged as kubectl merges them, certificates inline or in files.
 
+mod cluster;
+
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -8,7 +10,7 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use parking_lot::Mutex;
-use process_runtime::tls::{Identity, RequestCredentials};
+use process_runtime::tls::{Identity, RequestCredentials, Transport};
 use serde_json::Value;
 
 use crate::{
@@ -17,6 +19,8 @@ use crate::{
     exec_plugin::ExecPlugin,
     servers_of,
 };
+
+pub use cluster::TransportOverrides;
 
 /// One or several merged kubeconfig files. Earlier files take precedence.
 pub struct Kubeconfig {
@@ -94,6 +98,14 @@ impl Kubeconfig {
     /// # Errors
     /// Names the file and what it lacks.
     pub fn config(&self, overrides: &Overrides) -> Result<Config, ConfigError> {
+        self.config_with(overrides, &TransportOverrides::default())
+    }
+
+    /// As [`Self::config`], with overrides for the connection too.
+    ///
+    /// # Errors
+    /// Names the file and what it lacks, or the setting that is not supported.
+    pub fn config_with(&self, overrides: &Overrides, flags: &TransportOverrides) -> Result<Config, ConfigError> {
         let context = match overrides.context.as_deref().or_else(|| self.current_context()) {
             Some(name) => self.named("contexts", "context", name)?.value,
             None => &Value::Null,
@@ -114,10 +126,24 @@ impl Kubeconfig {
         if servers.is_empty() {
             return Err(self.problem("it names no server: choose a context whose cluster has one"));
         }
-        let ca_pem = self.pem(overrides.certificate_authority.as_deref(), cluster, "certificate-authority")?;
-        let identity = self.identity(overrides, user, cluster)?;
+        let settings = cluster.map_or(&Value::Null, |cluster| cluster.value);
+        let transport = cluster::transport(settings, overrides, flags).map_err(|problem| self.problem(&problem))?;
+        let with_authority = cluster.filter(|_| !flags.insecure_skip_tls_verify);
+        let ca_pem = self.pem(overrides.certificate_authority.as_deref(), with_authority, "certificate-authority")?;
+        if transport.is_unverified && ca_pem.is_some() {
+            return Err(
+                self.problem("insecure-skip-tls-verify and certificate-authority exclude each other: remove one")
+            );
+        }
+        let ca_pem = ca_pem.unwrap_or_default();
+        let for_plugin = cluster::for_plugin(settings, &servers[0], &ca_pem, &transport);
+        let mut identity = self.identity(overrides, user, &for_plugin)?;
+        if transport != Transport::default() {
+            let client = identity.unwrap_or_else(|| Identity::new(String::new(), String::new()));
+            identity = Some(client.with_transport(transport));
+        }
         let namespace = text(context, "namespace").to_owned();
-        Ok(Config { servers, ca_pem: ca_pem.unwrap_or_default(), identity, namespace })
+        Ok(Config { servers, ca_pem, identity, namespace })
     }
 
     /// The user's credentials: a certificate, a token, or what a plugin prints.
@@ -125,14 +151,17 @@ impl Kubeconfig {
         &self,
         overrides: &Overrides,
         user: Option<Entry<'_>>,
-        cluster: Option<Entry<'_>>,
+        cluster: &Value,
     ) -> Result<Option<Identity>, ConfigError> {
         let problem = |problem: String| self.problem(&problem);
         let impersonation = match user {
             Some(user) if overrides.impersonation.user.is_empty() => &impersonation_of(user.value),
             _ => &overrides.impersonation,
         };
-        let impersonation = impersonation.headers().map_err(problem)?;
+        let mut headers = impersonation.headers().map_err(problem)?;
+        if impersonation.user.is_empty() && !headers.is_empty() {
+            return Err(self.problem("as-groups, as-uid and as-user-extra need as, the user to act as"));
+        }
         let mut certificate = None;
         let token = match (&overrides.token, user) {
             (Some(token), _) => Some(Token::Text(token.clone())),
@@ -144,13 +173,26 @@ impl Kubeconfig {
                     (None, None) => None,
                     _ => return Err(self.problem("the user has a client certificate or a key, but not both")),
                 };
-                user.and_then(token_of)
+                let token = user.and_then(token_of);
+                let entry = user.map_or(&Value::Null, |user| user.value);
+                if let Some(name) = entry["auth-provider"]["name"].as_str() {
+                    return Err(problem(format!(
+                        "the auth-provider {name:?} is not supported: use a credential plugin (exec) such as kubelogin, or a token"
+                    )));
+                }
+                let (username, password) = (text(entry, "username"), text(entry, "password"));
+                if !username.is_empty() || !password.is_empty() {
+                    if token.is_some() {
+                        return Err(self.problem("the user has both a token and a username or password: remove one"));
+                    }
+                    headers.insert(http::header::AUTHORIZATION, cluster::basic(username, password));
+                }
+                token
             }
         };
         let exec = user.filter(|user| !user.value["exec"].is_null() && token.is_none() && certificate.is_none());
         let token = match exec {
             Some(user) => {
-                let cluster = cluster.map_or(&Value::Null, |cluster| cluster.value);
                 let plugin = ExecPlugin::read(&user.value["exec"], cluster, user.folder).map_err(problem)?;
                 let printed = plugin.run().map_err(problem)?;
                 certificate.clone_from(&printed.certificate);
@@ -160,10 +202,10 @@ impl Kubeconfig {
             None => token,
         };
         let identity = certificate.map(|(cert_pem, key_pem)| Identity::new(cert_pem, key_pem));
-        if token.is_none() && impersonation.is_empty() {
+        if token.is_none() && headers.is_empty() {
             return Ok(identity);
         }
-        let credentials = RequestCredentials::new(Credentials { token: token.map(Arc::new), impersonation });
+        let credentials = RequestCredentials::new(Credentials { token: token.map(Arc::new), impersonation: headers });
         Ok(Some(match identity {
             Some(identity) => identity.with_credentials(credentials),
             None => Identity::from_credentials(credentials),
@@ -317,9 +359,18 @@ users:
         for entry in [
             serde_json::json!({ "token": "abc" }),
             serde_json::json!({ "tokenFile": "token" }),
+            serde_json::json!({ "username": "ann", "password": "x" }),
             serde_json::json!({ "as": "jane", "as-groups": ["a"] }),
         ] {
             assert!(identity(&user(entry), &none).unwrap().cert_pem.is_empty());
+        }
+        for (entry, named) in [
+            (serde_json::json!({ "auth-provider": { "name": "oidc" } }), "auth-provider \"oidc\""),
+            (serde_json::json!({ "as-groups": ["a"] }), "as-groups"),
+            (serde_json::json!({ "token": "a", "username": "b" }), "username"),
+        ] {
+            let problem = user(entry).config(&none).unwrap_err().to_string();
+            assert!(problem.contains(named), "{problem}");
         }
         let printed = "{\"apiVersion\":\"client.authentication.k8s.io/v1\",\"status\":{\"clientCertificateData\":\"C\",\"clientKeyData\":\"K\"}}";
         let exec = serde_json::json!({ "exec": {

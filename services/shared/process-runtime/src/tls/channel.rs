@@ -14,7 +14,7 @@ use std::{
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
-use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, pki_types::ServerName};
 use socket2::SockRef;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -25,7 +25,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::Service;
 
-use super::{Error, Identity, Pinned, client_config};
+use super::{Error, Identity, Pinned, Transport, Trust, client_config};
 
 /// Timeout for connecting to one server, including the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -41,6 +41,20 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 pub struct ClientTls {
     pub ca_pem: String,
     pub identity: Option<Identity>,
+}
+
+impl ClientTls {
+    fn transport(&self) -> Arc<Transport> {
+        self.identity.as_ref().and_then(|identity| identity.transport.clone()).unwrap_or_default()
+    }
+
+    fn config(&self) -> Result<Arc<ClientConfig>, Error> {
+        let certificate = self.identity.as_ref().filter(|identity| !identity.cert_pem.is_empty());
+        match self.transport().is_unverified {
+            true => Trust::Anyone.client_config(certificate, &["h2"]),
+            false => client_config(&self.ca_pem, certificate),
+        }
+    }
 }
 
 /// The servers of a service, by host and port. Clones share the list.
@@ -121,14 +135,14 @@ pub fn channel_to(servers: &Servers, tls: &ClientTls) -> Result<Channel, Error> 
 /// An address is invalid.
 pub fn channel_pinned(addresses: &[String], pinned: Pinned) -> Result<Channel, Error> {
     let (servers, tls) = (Servers::new(addresses)?, TlsConnector::from(pinned.config()?));
-    connect_lazy(Connector { servers, next: Arc::default(), tls })
+    connect_lazy(Connector { servers, next: Arc::default(), tls, transport: Arc::default() })
 }
 
 fn connect_lazy(connector: Connector) -> Result<Channel, Error> {
     // Only for the authority of requests; the connector selects the server.
     let first = connector.servers.all().first().map(|(host, port)| authority(host, *port)).unwrap_or_default();
     let first = format!("https://{first}");
-    let endpoint = Endpoint::from_shared(first.clone())
+    let mut endpoint = Endpoint::from_shared(first.clone())
         .map_err(|_| Error::Address { address: first })?
         .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEP_ALIVE)
@@ -137,6 +151,9 @@ fn connect_lazy(connector: Connector) -> Result<Channel, Error> {
         // Large windows, so that lists and watches do not wait for window updates.
         .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(4 << 20);
+    if let Some(timeout) = connector.transport.request_timeout {
+        endpoint = endpoint.timeout(timeout);
+    }
     Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
         let connector = connector.clone();
         async move {
@@ -227,6 +244,7 @@ pub struct Connector {
     /// Index of the server to start with.
     next: Arc<AtomicUsize>,
     tls: TlsConnector,
+    transport: Arc<Transport>,
 }
 
 impl Connector {
@@ -239,8 +257,7 @@ impl Connector {
     /// # Errors
     /// A certificate is invalid.
     pub fn of(servers: Servers, tls: &ClientTls) -> Result<Self, Error> {
-        let config = client_config(&tls.ca_pem, tls.identity.as_ref())?;
-        Ok(Self { servers, next: Arc::default(), tls: TlsConnector::from(config) })
+        Ok(Self { servers, next: Arc::default(), tls: TlsConnector::from(tls.config()?), transport: tls.transport() })
     }
 
     /// Like [`Connector::new`], for connections with HTTP/1.1, which WebSockets need.
@@ -248,9 +265,10 @@ impl Connector {
     /// # Errors
     /// An address or a certificate is invalid.
     pub fn http1(addresses: &[String], tls: &ClientTls) -> Result<Self, Error> {
-        let mut config = Arc::unwrap_or_clone(client_config(&tls.ca_pem, tls.identity.as_ref())?);
+        let mut config = Arc::unwrap_or_clone(tls.config()?);
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
-        Ok(Self { servers: Servers::new(addresses)?, next: Arc::default(), tls: TlsConnector::from(Arc::new(config)) })
+        let (servers, transport) = (Servers::new(addresses)?, tls.transport());
+        Ok(Self { servers, next: Arc::default(), tls: TlsConnector::from(Arc::new(config)), transport })
     }
 
     async fn connect_any(self) -> std::io::Result<((String, u16), TlsStream<TcpStream>)> {
@@ -282,10 +300,10 @@ impl Connector {
 
     /// Connects to one server, including the TLS handshake, within [`CONNECT_TIMEOUT`].
     pub(crate) async fn connect_to(&self, host: &str, port: u16) -> std::io::Result<TlsStream<TcpStream>> {
-        let name = ServerName::try_from(host.to_owned())
+        let name = ServerName::try_from(self.transport.server_name.as_deref().unwrap_or(host).to_owned())
             .map_err(|error| std::io::Error::new(std::io::ErrorKind::InvalidInput, error))?;
         let connect = async {
-            let stream = TcpStream::connect((host, port)).await?;
+            let stream = self.transport.connect(host, port).await?;
             stream.set_nodelay(true)?;
             SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_TIMEOUT))?;
             self.tls.connect(name, stream).await

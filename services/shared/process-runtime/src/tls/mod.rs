@@ -9,6 +9,7 @@ mod pinned;
 mod reload;
 mod request;
 mod signing;
+mod transport;
 mod trust;
 mod unverified;
 
@@ -29,6 +30,7 @@ pub use channel::{ClientTls, Connector, Servers, authority, channel, channel_pin
 pub use credentials::{CredentialSource, RequestCredentials};
 pub use pinned::{Fingerprint, Pinned, fingerprint};
 pub use request::{AlternativeName, CertificateRequest, RequestError};
+pub use transport::{Proxy, ProxyProtocol, Transport};
 pub use trust::Trust;
 pub use unverified::connect_unverified;
 
@@ -64,6 +66,7 @@ pub struct Identity {
     /// The files it was read from, which certificate rotation replaces.
     files: Option<Files>,
     credentials: Option<RequestCredentials>,
+    transport: Option<Arc<Transport>>,
 }
 
 impl std::fmt::Debug for Identity {
@@ -74,7 +77,7 @@ impl std::fmt::Debug for Identity {
 
 impl Identity {
     pub fn new(cert_pem: String, key_pem: String) -> Self {
-        Self { cert_pem, key_pem, files: None, credentials: None }
+        Self { cert_pem, key_pem, files: None, credentials: None, transport: None }
     }
 
     /// A client without a certificate, which sends credentials with each request.
@@ -86,6 +89,17 @@ impl Identity {
     #[must_use]
     pub fn with_credentials(self, credentials: RequestCredentials) -> Self {
         Self { credentials: Some(credentials), ..self }
+    }
+
+    /// Has the channels of this client connect in another way than directly.
+    #[must_use]
+    pub fn with_transport(self, transport: Transport) -> Self {
+        Self { transport: Some(Arc::new(transport)), ..self }
+    }
+
+    /// What [`Self::with_transport`] has set.
+    pub fn transport(&self) -> Option<&Transport> {
+        self.transport.as_deref()
     }
 
     /// The headers that authenticate a request which is sent now. There are none for a certificate, which the connection has.
@@ -115,7 +129,7 @@ impl Identity {
             Some(at) => cert_pem.split_off(at),
             None => text(key)?,
         };
-        Ok(Self { cert_pem, key_pem, files, credentials: None })
+        Ok(Self { cert_pem, key_pem, files, credentials: None, transport: None })
     }
 
     /// The present content of its files, or itself if it has no files or they cannot be read.

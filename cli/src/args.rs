@@ -1,10 +1,13 @@
 //! Command line grammar, compatible with kubectl: one struct per verb, and shared flags.
 
-use std::ffi::OsString;
+mod refused;
+mod templates;
+
+use std::{ffi::OsString, time::Duration};
 
 use clap::{Arg, Args as ClapArgs, Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 
-use crate::verb;
+use crate::{duration, verb};
 
 /// Controls a Forestay (Kubernetes) cluster.
 #[derive(Debug, Parser)]
@@ -21,7 +24,9 @@ pub struct Args {
 /// # Errors
 /// For invalid command lines and requests for help; the error prints itself.
 pub fn parse(words: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Result<Args, clap::Error> {
-    let mut args = Args::from_arg_matches(&grammar().try_get_matches_from(words)?)?;
+    let words: Vec<OsString> = words.into_iter().map(Into::into).collect();
+    let matches = templates::with_values(grammar(), &words).try_get_matches_from(&words);
+    let mut args = Args::from_arg_matches(&matches.map_err(|error| refused::explain(error, &grammar(), &words))?)?;
     if matches!(&args.verb, Verb::Create(create) if create.binds_users()) {
         // Here `--user` is a subject of the binding, not a user of the kubeconfig.
         args.connection.user = None;
@@ -31,7 +36,7 @@ pub fn parse(words: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Re
 
 /// The whole grammar, as help and completion show it.
 pub fn grammar() -> Command {
-    quiet_switches(Args::command())
+    quiet_switches(templates::add_flags(Args::command()))
 }
 
 /// The help of a verb.
@@ -96,6 +101,7 @@ pub enum Verb {
     ClusterInfo(verb::cluster_info::ClusterInfo),
     Explain(verb::explain::Explain),
     ApiResources(verb::api_resources::ApiResources),
+    ApiVersions(verb::api_versions::ApiVersions),
     Version(verb::version::Version),
     Ui(verb::ui::Ui),
     Status(verb::status::Status),
@@ -146,6 +152,24 @@ pub struct Connection {
     /// Act as the user with this uid
     #[arg(long, global = true, value_name = "UID")]
     pub as_uid: Option<String>,
+    /// Act as a user with this extra attribute; can be repeated
+    #[arg(long, global = true, value_name = "KEY=VALUE")]
+    pub as_user_extra: Vec<String>,
+    /// The name that the server's certificate must have, in place of its host
+    #[arg(long, global = true, value_name = "NAME")]
+    pub tls_server_name: Option<String>,
+    /// Accept any certificate of the server; whoever answers can then read and change all requests
+    #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    pub insecure_skip_tls_verify: bool,
+    /// How long the server may take to begin an answer: 500ms, 5s; 0 sets no limit
+    #[arg(long, global = true, value_name = "SPAN", default_value = "0", value_parser = duration::limit)]
+    pub request_timeout: Duration,
+    /// From 6 on, requests for objects are printed to standard error
+    #[arg(short = 'v', long = "v", global = true, value_name = "LEVEL", default_value_t = 0)]
+    pub verbosity: u32,
+    /// Exit with 1 if the server has sent a warning
+    #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    pub warnings_as_errors: bool,
 }
 
 /// Manifests to read.
@@ -157,6 +181,15 @@ pub struct Filenames {
     /// Process directories recursively
     #[arg(short = 'R', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub recursive: bool,
+    /// The manifests that kustomize builds from this directory; needs kustomize or kubectl
+    #[arg(short = 'k', long, value_name = "DIR")]
+    pub kustomize: Option<String>,
+}
+
+impl Filenames {
+    pub fn is_empty(&self) -> bool {
+        self.filenames.is_empty() && self.kustomize.is_none()
+    }
 }
 
 /// Selectors of objects.
@@ -228,7 +261,8 @@ pub enum Validate {
 /// Output flags.
 #[derive(Clone, Debug, Default, ClapArgs)]
 pub struct PrintFlags {
-    /// Output format: wide, yaml, json, name, jsonpath=TEMPLATE or custom-columns=TITLE:PATH,...
+    /// Output format: wide, yaml, kyaml, json, name, jsonpath=TEMPLATE, jsonpath-as-json=TEMPLATE, go-template=TEMPLATE,
+    /// custom-columns=TITLE:PATH,...; jsonpath-file=, go-template-file= and custom-columns-file= read a file
     #[arg(short = 'o', long = "output", global = true, value_name = "FORMAT")]
     pub output: Option<crate::output::Format>,
     /// Show managedFields in YAML and JSON

@@ -5,20 +5,42 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use api_client::{
     Config, Impersonation,
-    kubeconfig::{Kubeconfig, Overrides},
+    kubeconfig::{Kubeconfig, Overrides, TransportOverrides},
 };
-use process_runtime::ports_and_paths::{self, Directories};
+use process_runtime::{
+    ports_and_paths::{self, Directories},
+    tls::{Identity, Transport},
+};
 
 use crate::args::Connection;
+
+/// The lists of a kubeconfig, each with the key of an entry's settings and all settings that it may have.
+const SETTINGS: [(&str, &str, &str); 3] = [
+    (
+        "clusters",
+        "cluster",
+        "server tls-server-name insecure-skip-tls-verify certificate-authority certificate-authority-data proxy-url \
+         disable-compression extensions",
+    ),
+    (
+        "users",
+        "user",
+        "client-certificate client-certificate-data client-key client-key-data token tokenFile as as-uid as-groups \
+         as-user-extra username password auth-provider exec extensions",
+    ),
+    ("contexts", "context", "cluster user namespace extensions"),
+];
 
 /// The connection settings and default namespace of the chosen context.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
     pub config: Config,
     pub namespace: Option<String>,
+    /// About settings that no kubeconfig has.
+    pub warnings: Vec<String>,
 }
 
 /// Finds and reads the kubeconfig; command line flags take precedence.
@@ -33,7 +55,7 @@ pub fn load(connection: &Connection) -> anyhow::Result<Access> {
         // In a pod, as its service account.
         let config = Config::in_cluster()?;
         let namespace = Some(config.namespace.clone()).filter(|namespace| !namespace.is_empty());
-        return Ok(Access { config, namespace });
+        return Ok(Access { config: with_timeout(config, connection), namespace, warnings: Vec::new() });
     }
     if present.is_empty() && connection.server.is_none() {
         let looked: Vec<String> = paths.iter().map(|path| path.display().to_string()).collect();
@@ -42,15 +64,47 @@ pub fn load(connection: &Connection) -> anyhow::Result<Access> {
             looked.join(", ")
         );
     }
-    if connection.as_user.is_none() && (connection.as_uid.is_some() || !connection.as_group.is_empty()) {
+    let has_details = connection.as_uid.is_some() || !connection.as_group.is_empty();
+    if connection.as_user.is_none() && !connection.as_user_extra.is_empty() {
+        bail!("--as-user-extra needs --as, the user to act as");
+    }
+    if connection.as_user.is_none() && has_details {
         bail!("--as-group and --as-uid need --as, the user to act as");
     }
-    let config = Kubeconfig::read(&present)?.config(&overrides(connection))?;
-    if config.ca_pem.is_empty() {
+    let files = Kubeconfig::read(&present)?;
+    let mut transport = TransportOverrides::default();
+    transport.tls_server_name.clone_from(&connection.tls_server_name);
+    transport.insecure_skip_tls_verify = connection.insecure_skip_tls_verify;
+    let config = files.config_with(&overrides(connection)?, &transport)?;
+    let transport = config.identity.as_ref().and_then(Identity::transport);
+    if config.ca_pem.is_empty() && !transport.is_some_and(|transport| transport.is_unverified) {
         bail!("the kubeconfig names no certificate-authority for {}", config.servers.join(", "));
     }
     let namespace = Some(config.namespace.clone()).filter(|namespace| !namespace.is_empty());
-    Ok(Access { config, namespace })
+    Ok(Access { config: with_timeout(config, connection), namespace, warnings: unknown_settings(&files) })
+}
+
+fn with_timeout(mut config: Config, connection: &Connection) -> Config {
+    if !connection.request_timeout.is_zero() {
+        let identity = config.identity.take().unwrap_or_else(|| Identity::new(String::new(), String::new()));
+        let transport = identity.transport().cloned().unwrap_or_default();
+        let request_timeout = Some(connection.request_timeout);
+        config.identity = Some(identity.with_transport(Transport { request_timeout, ..transport }));
+    }
+    config
+}
+
+fn unknown_settings(files: &Kubeconfig) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (list, field, known) in SETTINGS {
+        for (name, (path, entry)) in files.entries(list) {
+            let keys = entry[field].as_object().into_iter().flat_map(|settings| settings.keys());
+            for key in keys.filter(|key| !known.split(' ').any(|known| known == *key)) {
+                warnings.push(format!("{}: the {field} {name:?} has the unknown setting {key:?}", path.display()));
+            }
+        }
+    }
+    warnings
 }
 
 /// The kubeconfig files of a command, whether they exist or not.
@@ -61,11 +115,16 @@ pub fn paths(connection: &Connection) -> Vec<PathBuf> {
 /// Whether the command line says nothing about the cluster or the user.
 fn has_no_overrides(connection: &Connection) -> bool {
     let namespace = connection.namespace.clone();
-    *connection == Connection { namespace, ..Connection::default() }
+    let Connection { request_timeout, verbosity, warnings_as_errors, .. } = *connection;
+    *connection == Connection { namespace, request_timeout, verbosity, warnings_as_errors, ..Connection::default() }
 }
 
-fn overrides(connection: &Connection) -> Overrides {
-    Overrides {
+fn overrides(connection: &Connection) -> anyhow::Result<Overrides> {
+    let pair = |text: &String| {
+        let pair = text.split_once('=').with_context(|| format!("--as-user-extra takes KEY=VALUE, not {text:?}"));
+        pair.map(|(key, value)| (key.to_owned(), value.to_owned()))
+    };
+    Ok(Overrides {
         context: connection.context.clone(),
         cluster: connection.cluster.clone(),
         user: connection.user.clone(),
@@ -78,9 +137,9 @@ fn overrides(connection: &Connection) -> Overrides {
             user: connection.as_user.clone().unwrap_or_default(),
             groups: connection.as_group.clone(),
             uid: connection.as_uid.clone().unwrap_or_default(),
-            extra: Vec::new(),
+            extra: connection.as_user_extra.iter().map(pair).collect::<anyhow::Result<_>>()?,
         },
-    }
+    })
 }
 
 /// Candidate files, in order of precedence: the flag, `$KUBECONFIG`, the default files.
@@ -104,6 +163,19 @@ fn places(flag: Option<&str>, variable: Option<&str>, home: Option<&str>) -> Vec
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn settings_reach_the_connection_or_bring_a_warning() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let cluster =
+            "{server: 'https://m.test:1', insecure-skip-tls-verify: true, proxy-url: 'http://p.test', proxy_url: x}";
+        std::fs::write(file.path(), format!("clusters: [{{name: c, cluster: {cluster}}}]")).unwrap();
+        let line = format!("stay version --kubeconfig={} --cluster=c --request-timeout=2s", file.path().display());
+        let access = load(&crate::args::parse(line.split(' ')).unwrap().connection).unwrap();
+        let transport = access.config.identity.as_ref().unwrap().transport().unwrap();
+        assert!(transport.is_unverified && transport.proxy.is_some() && transport.request_timeout.is_some());
+        assert!(matches!(&access.warnings[..], [one] if one.ends_with("unknown setting \"proxy_url\"")));
+    }
 
     #[test]
     fn the_first_place_that_applies_wins() {

@@ -3,6 +3,8 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod args;
+mod deletion;
+mod duration;
 mod failure;
 mod health;
 mod kubeconfig;
@@ -14,6 +16,7 @@ mod output;
 mod pairs;
 mod paths;
 mod resource;
+mod rest;
 mod selection;
 mod session;
 mod verb;
@@ -32,21 +35,27 @@ use output::{
 use session::Session;
 
 fn main() -> ExitCode {
-    manual::exit_if_asked(args::grammar);
+    manual::exit_if_asked_with(args::grammar, &verb::completion::SCRIPTS);
     process_runtime::name_service::configure(cfg!(target_feature = "crt-static"));
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            eprintln!("error: start the runtime: {error}");
+            return ExitCode::FAILURE;
+        }
+    };
+    if std::env::args_os().nth(1).is_some_and(|word| word == verb::completion::COMPLETE) {
+        let words: Vec<String> = std::env::args_os().skip(2).map(|word| word.to_string_lossy().into_owned()).collect();
+        let candidates = runtime.block_on(verb::completion::complete(&words));
+        runtime.shutdown_background();
+        return ExitCode::from(u8::from(candidates.iter().any(|word| writeln!(io::stdout(), "{word}").is_err())));
+    }
     let args = match args::parse(std::env::args_os()) {
         Ok(args) => args,
         Err(error) => {
             error.print().ok();
             // As kubectl: 1 for an invalid command line, 0 for requested help.
             return ExitCode::from(u8::from(error.use_stderr()));
-        }
-    };
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => {
-            eprintln!("error: start the runtime: {error}");
-            return ExitCode::FAILURE;
         }
     };
     let (mut out, mut err) = (Escaping(io::BufWriter::new(io::stdout())), Escaping(io::stderr()));
@@ -83,8 +92,12 @@ async fn run(args: Args, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
 
 async fn run_verb(verb: Verb, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
     let outcome = run_in(verb, session, streams).await;
-    for warning in session.warnings() {
+    let warnings = session.warnings();
+    for warning in &warnings {
         writeln!(streams.err, "Warning: {warning}")?;
+    }
+    if outcome.is_ok() && session.connection().warnings_as_errors && !warnings.is_empty() {
+        anyhow::bail!("{} warning{} received", warnings.len(), if warnings.len() == 1 { "" } else { "s" });
     }
     outcome
 }
@@ -130,6 +143,7 @@ async fn run_in(verb: Verb, session: &Session, streams: &mut Streams<'_>) -> any
         Verb::ClusterInfo(info) => info.run(session, streams).await?,
         Verb::Explain(explain) => explain.run(session, streams).await?,
         Verb::ApiResources(resources) => resources.run(session, streams).await?,
+        Verb::ApiVersions(versions) => versions.run(session, streams).await?,
         Verb::Version(version) => version.run(session, streams).await?,
         Verb::Ui(ui) => ui.run(session, streams).await?,
         Verb::Status(status) => return status.run(session, streams).await,

@@ -1,16 +1,14 @@
 //! Reads manifests from files, folders and standard input, and validates all of them before anything is written.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    fs,
-    io::Read,
-    path::{Path, PathBuf},
-};
+mod files;
+
+use std::collections::{BTreeSet, HashMap};
 
 use anyhow::{Context as _, bail};
 use api_client::CUSTOM_ARM;
 use model::{
     custom_resource::requested,
+    selector::Labels,
     yaml::{self, Document, Position},
 };
 use prost::Message as _;
@@ -26,6 +24,8 @@ use crate::{
     resource::{self, Resources, line_name},
     session::{Session, target},
 };
+
+pub use files::content;
 
 /// One object declared by a file.
 pub struct Manifest {
@@ -154,16 +154,18 @@ async fn read_all(
     names: Names,
     warnings: &mut dyn std::io::Write,
 ) -> anyhow::Result<Vec<Manifest>> {
-    if filenames.filenames.is_empty() {
+    if filenames.is_empty() {
         bail!("must specify one of -f and -k");
     }
-    let mut documents = Vec::new();
-    for name in &filenames.filenames {
-        documents_of(name, filenames.recursive, &mut documents)?;
-    }
-    let manifests = check_all(documents, session, validate, names, warnings).await?;
+    let documents = match validate {
+        Validate::Ignore => files::documents(filenames, &mut std::io::sink())?,
+        Validate::Strict | Validate::Warn => files::documents(filenames, warnings)?,
+    };
+    let resources = resources(&documents, session).await?;
+    let manifests = check_all(documents, &resources, session, validate, names, warnings)?;
     if manifests.is_empty() {
-        bail!("no objects passed to the command: {} holds none", filenames.filenames.join(", "));
+        let sources = filenames.kustomize.clone().unwrap_or_else(|| filenames.filenames.join(", "));
+        bail!("no objects passed to the command: {sources} holds none");
     }
     Ok(manifests)
 }
@@ -174,20 +176,35 @@ async fn read_all(
 /// Lists all problems with line and column.
 pub async fn parse(text: &str, source: &str, session: &Session) -> anyhow::Result<Vec<Manifest>> {
     let documents = yaml::parse(text, source)?;
-    check_all(documents, session, Validate::Strict, Names::Given, &mut std::io::sink()).await
+    let resources = resources(&documents, session).await?.with_scale();
+    check_all(documents, &resources, session, Validate::Strict, Names::Given, &mut std::io::sink())
 }
 
-async fn check_all(
+/// Keeps the manifests that a label selector selects.
+///
+/// # Errors
+/// If the selector is invalid.
+pub fn select(manifests: &mut Vec<Manifest>, selector: &str) -> anyhow::Result<()> {
+    let selector =
+        Labels::parse(selector).with_context(|| format!("the provided selector {selector:?} is not valid"))?;
+    manifests.retain(|manifest| {
+        let labels = manifest.value["metadata"]["labels"].as_object().into_iter().flatten();
+        selector.matches(&labels.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect())
+    });
+    Ok(())
+}
+
+fn check_all(
     documents: Vec<Document>,
+    resources: &Resources,
     session: &Session,
     validate: Validate,
     names: Names,
     warnings: &mut dyn std::io::Write,
 ) -> anyhow::Result<Vec<Manifest>> {
-    let resources = resources(&documents, session).await?;
     let (mut manifests, mut problems) = (Vec::new(), Vec::new());
-    for document in documents.into_iter().flat_map(|document| elements(document, &resources)) {
-        match checked(&document, &resources, session, validate, names) {
+    for document in documents.into_iter().flat_map(|document| elements(document, resources)) {
+        match checked(&document, resources, session, validate, names) {
             Ok((manifest, found)) => {
                 for warning in found {
                     writeln!(warnings, "Warning: {warning}")?;
@@ -255,52 +272,6 @@ fn definitions_first(manifests: Vec<Manifest>) -> Vec<Manifest> {
     }
     ordered.extend(early);
     ordered
-}
-
-fn documents_of(name: &str, is_recursive: bool, documents: &mut Vec<Document>) -> anyhow::Result<()> {
-    if name == "-" {
-        let mut text = String::new();
-        std::io::stdin().read_to_string(&mut text).context("read standard input")?;
-        documents.extend(yaml::parse(&text, "STDIN")?);
-        return Ok(());
-    }
-    if name.starts_with("http://") || name.starts_with("https://") {
-        bail!("{name} is a URL: fetch it first, for example `curl -sL {name} | stay apply -f -`");
-    }
-    let path = Path::new(name);
-    let kind = fs::metadata(path).with_context(|| format!("the path {name:?} cannot be read"))?;
-    let mut files = Vec::new();
-    if kind.is_dir() {
-        files_in(path, is_recursive, &mut files)?;
-        if files.is_empty() {
-            bail!("error reading {name:?}: recognized file extensions are [.json .yaml .yml]");
-        }
-    } else {
-        files.push(path.to_owned());
-    }
-    for file in files {
-        let bytes = fs::read(&file).with_context(|| format!("read {}", file.display()))?;
-        let text = String::from_utf8(bytes).map_err(|_| anyhow::anyhow!("{} is not UTF-8 text", file.display()))?;
-        documents.extend(yaml::parse(&text, &file.display().to_string())?);
-    }
-    Ok(())
-}
-
-/// The manifests of a folder, by name; folders in it after its files.
-fn files_in(folder: &Path, is_recursive: bool, files: &mut Vec<PathBuf>) -> anyhow::Result<()> {
-    let entries = fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))?;
-    let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
-    paths.sort();
-    let (folders, plain): (Vec<_>, Vec<_>) = paths.into_iter().partition(|path| path.is_dir());
-    let is_manifest =
-        |path: &PathBuf| path.extension().is_some_and(|end| end == "yaml" || end == "yml" || end == "json");
-    files.extend(plain.into_iter().filter(is_manifest));
-    if is_recursive {
-        for folder in folders {
-            files_in(&folder, true, files)?;
-        }
-    }
-    Ok(())
 }
 
 /// Expands a `List` into its items; items of a typed list such as `PodList` may omit apiVersion and kind.
@@ -449,8 +420,8 @@ mod tests {
         let session = Session::new(Connection { namespace, kubeconfig, ..Default::default() });
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("web.yaml");
-        fs::write(&path, text).unwrap();
-        let filenames = Filenames { filenames: vec![path.display().to_string()], recursive: false };
+        std::fs::write(&path, text).unwrap();
+        let filenames = Filenames { filenames: vec![path.display().to_string()], ..Filenames::default() };
         let mut warnings = Vec::new();
         let text = match read(&filenames, &session, Validate::Strict, &mut warnings).await {
             Ok(manifests) => {

@@ -1,11 +1,13 @@
 //! Parses resource arguments: `po`, `pods`, `Pod`, `deployments.apps`, `pods,svc`, `rc/web`, `all`.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, sync::LazyLock};
 
 use anyhow::{Context as _, anyhow, bail};
 use api_client::CUSTOM_ARM;
 use proto::{
+    Kind as _,
     codec::{ResourceInfo, schema, value_to_proto},
+    k8s::autoscaling::v1::Scale,
     schema::Resource,
 };
 use serde_json::Value;
@@ -76,7 +78,34 @@ pub fn of_kind(api_version: &str, kind: &str) -> Option<&'static ResourceInfo> {
     Resources::default().of_kind(api_version, kind)
 }
 
+/// The kind of the subresource `scale`, as if it were a resource.
+pub fn scale() -> &'static ResourceInfo {
+    static SCALE: LazyLock<ResourceInfo> = LazyLock::new(|| {
+        let (group, version, kind) = ("autoscaling".to_owned(), "v1".to_owned(), Scale::KIND.to_owned());
+        ResourceInfo {
+            resource: Resource {
+                group,
+                version,
+                kind,
+                plural: "scales".to_owned(),
+                namespaced: true,
+                ..Default::default()
+            },
+            message: schema().message(Scale::MESSAGE).expect("the schema has all built-in kinds"),
+            arm: Scale::ARM,
+        }
+    });
+    &SCALE
+}
+
 impl Resources {
+    /// Knows the kind of the subresource `scale` too.
+    #[must_use]
+    pub fn with_scale(mut self) -> Self {
+        self.custom.push(scale());
+        self
+    }
+
     /// Adds custom resources. They live as long as the process, as the built-in ones do.
     pub fn add(&mut self, resources: impl IntoIterator<Item = Resource>) {
         for resource in resources {

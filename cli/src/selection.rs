@@ -52,7 +52,7 @@ enum Selected {
 
 impl Selection {
     pub fn is_empty(&self) -> bool {
-        self.words.is_empty() && self.files.filenames.is_empty()
+        self.words.is_empty() && self.files.is_empty()
     }
 
     /// The selected objects, without reading those that are named.
@@ -122,7 +122,7 @@ impl Selection {
         if !self.words.is_empty() {
             bail!("can only use local files by -f pod.yaml or --filename=pod.json when --local=true is set");
         }
-        if self.files.filenames.is_empty() {
+        if self.files.is_empty() {
             bail!("one or more files must be specified as -f pod.yaml or --filename=pod.json");
         }
         let manifests = manifest::read(&self.files, session, Validate::Strict, streams.err).await?;
@@ -130,7 +130,7 @@ impl Selection {
     }
 
     async fn selected(&self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<Vec<Selected>> {
-        if !self.files.filenames.is_empty() {
+        if !self.files.is_empty() {
             if !self.words.is_empty() {
                 bail!(
                     "when paths, URLs, or stdin is provided as resource input, you may not specify resource arguments as well"

@@ -1,20 +1,22 @@
 //! The connection of one command, opened on first use: some commands need no server.
 
+mod aggregated;
+mod verbs;
+
 use std::{
     cell::{OnceCell, RefCell},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, bail};
 use api_client::{Client, Config, Error, Target};
 use proto::{
-    Object,
     codec::{ResourceInfo, schema},
     forestay::{
         api::v1 as api,
         node::v1::{images_client::ImagesClient, network_client::NetworkClient, node_client::NodeClient},
     },
-    k8s::{apiextensions::v1::CustomResourceDefinition, meta::v1::DeleteOptions},
+    k8s::apiextensions::v1::CustomResourceDefinition,
     schema::Resource,
 };
 use tonic::transport::Channel;
@@ -28,6 +30,8 @@ use crate::{
 /// How long a new definition may take until its resource is served.
 const SERVED_MAX: Duration = Duration::from_secs(30);
 const SERVED_INTERVAL: Duration = Duration::from_millis(50);
+/// The level of `-v` from which kubectl prints its requests.
+const REQUESTS_VERBOSITY: u32 = 6;
 
 pub struct Session {
     connection: Connection,
@@ -35,9 +39,13 @@ pub struct Session {
     channel: OnceCell<Channel>,
     /// For logs and exec, in tests; otherwise the API server forwards them to the nodes.
     node_channel: OnceCell<Channel>,
+    /// For REST, in tests; otherwise the API server answers that too.
+    rest_channel: OnceCell<Channel>,
+    /// The resources of other API servers.
+    aggregated: OnceCell<Vec<Resource>>,
     /// Asked for once.
     resources: tokio::sync::OnceCell<Resources>,
-    /// Warnings of the server about writes, without duplicates.
+    /// Warnings of the server and about the kubeconfig, without duplicates.
     warnings: RefCell<Vec<String>>,
     /// Tests do not wait between retries.
     skips_delays: bool,
@@ -50,26 +58,49 @@ impl Session {
             access: OnceCell::new(),
             channel: OnceCell::new(),
             node_channel: OnceCell::new(),
+            rest_channel: OnceCell::new(),
+            aggregated: OnceCell::new(),
             resources: tokio::sync::OnceCell::new(),
             warnings: RefCell::default(),
             skips_delays: false,
         }
     }
 
-    /// The server's warnings about all writes so far.
+    /// The warnings so far.
     pub fn warnings(&self) -> Vec<String> {
         self.warnings.borrow().clone()
     }
 
-    /// Unwraps the answer to a write and collects its warnings.
-    fn written(&self, response: tonic::Response<Object>) -> Object {
+    /// Keeps a warning for the end of the command.
+    pub fn warn(&self, warning: String) {
         let mut warnings = self.warnings.borrow_mut();
-        for warning in response.metadata().get_all("warning").iter().filter_map(|text| text.to_str().ok()) {
-            if !warnings.iter().any(|known| known == warning) {
-                warnings.push(warning.to_owned());
-            }
+        if !warnings.contains(&warning) {
+            warnings.push(warning);
         }
-        response.into_inner()
+    }
+
+    /// Prints a request that has been answered, if `-v` asks for that.
+    pub fn log(&self, verb: &str, path: &str, code: i32, began: Instant) {
+        if self.connection.verbosity >= REQUESTS_VERBOSITY {
+            eprintln!("{verb} {path} {code} in {} ms", began.elapsed().as_millis());
+        }
+    }
+
+    /// All resources that the server has: its own, and those of other API servers.
+    ///
+    /// # Errors
+    /// If the server does not answer.
+    pub async fn served(&self) -> anyhow::Result<Vec<Resource>> {
+        let mut resources = self.client()?.resources().await?;
+        let others = Box::pin(aggregated::discover(self, &resources)).await;
+        resources.extend(self.aggregated.get_or_init(|| others).iter().cloned());
+        Ok(resources)
+    }
+
+    /// Whether another API server has the resource. Its name can only have come from [`Self::served`].
+    pub fn is_aggregated(&self, target: &Target) -> bool {
+        let mut others = self.aggregated.get().into_iter().flatten();
+        others.any(|other| other.group == target.group && other.version == target.version)
     }
 
     /// The built-in resources, and the custom ones of the server. Without a kubeconfig there is no server to ask.
@@ -79,8 +110,8 @@ impl Session {
     pub async fn resources(&self) -> anyhow::Result<Resources> {
         let ask = || async {
             let mut resources = Resources::default();
-            if let Ok(client) = self.client() {
-                resources.add(client.resources().await?.into_iter().filter(is_custom));
+            if self.client().is_ok() {
+                resources.add(self.served().await?.into_iter().filter(is_custom));
             }
             anyhow::Ok(resources)
         };
@@ -157,6 +188,14 @@ impl Session {
         self.node_channel.get().map_or_else(|| self.channel(), Ok)
     }
 
+    /// The connection for requests of the REST API.
+    ///
+    /// # Errors
+    /// As [`Self::client`].
+    pub fn rest_channel(&self) -> anyhow::Result<&Channel> {
+        self.rest_channel.get().map_or_else(|| self.channel(), Ok)
+    }
+
     /// The connection, which also carries requests of the REST API.
     ///
     /// # Errors
@@ -182,6 +221,7 @@ impl Session {
             return Ok(access);
         }
         let access = kubeconfig::load(&self.connection)?;
+        access.warnings.iter().for_each(|warning| self.warn(warning.clone()));
         Ok(self.access.get_or_init(|| access))
     }
 
@@ -208,54 +248,11 @@ impl Session {
         target(info, &self.namespace(), name)
     }
 
-    pub async fn create(&self, target: Target, object: Object, options: api::WriteOptions) -> anyhow::Result<Object> {
-        let request = api::CreateRequest { target: Some(target), object: Some(object), options: Some(options) };
-        Ok(self.written(self.client()?.raw().create(request).await.map_err(Error::from)?))
-    }
-
-    pub async fn patch(
-        &self,
-        target: Target,
-        kind: api::patch_request::Type,
-        patch: Vec<u8>,
-        options: api::WriteOptions,
-    ) -> anyhow::Result<Object> {
-        let (patch, options) = (patch.into(), Some(options));
-        let request = api::PatchRequest { target: Some(target), r#type: kind.into(), patch, options, force: false };
-        Ok(self.written(self.client()?.raw().patch(request).await.map_err(Error::from)?))
-    }
-
-    /// Server-side apply of a configuration in JSON or YAML.
-    pub async fn apply(
-        &self,
-        target: Target,
-        config: Vec<u8>,
-        options: api::WriteOptions,
-        force: bool,
-    ) -> anyhow::Result<Object> {
-        let (patch, options, kind) = (config.into(), Some(options), api::patch_request::Type::Apply);
-        let request = api::PatchRequest { target: Some(target), r#type: kind.into(), patch, options, force };
-        Ok(self.written(self.client()?.raw().patch(request).await.map_err(Error::from)?))
-    }
-
-    pub async fn update(&self, target: Target, object: Object, options: api::WriteOptions) -> anyhow::Result<Object> {
-        let request = api::UpdateRequest { target: Some(target), object: Some(object), options: Some(options) };
-        Ok(self.written(self.client()?.raw().update(request).await.map_err(Error::from)?))
-    }
-
     /// Waits before a retry.
     pub async fn delay(&self, delay: Duration) {
         if !self.skips_delays {
             tokio::time::sleep(delay).await;
         }
-    }
-
-    pub async fn get(&self, target: Target) -> Result<Object, anyhow::Error> {
-        Ok(self.client()?.get_object(target, api::View::Full).await?)
-    }
-
-    pub async fn delete(&self, target: Target, options: DeleteOptions) -> anyhow::Result<api::DeleteResponse> {
-        Ok(self.client()?.delete_object(target, options).await?)
     }
 }
 
@@ -295,25 +292,17 @@ impl Session {
         session
     }
 
+    pub fn with_rest(self, address: Option<&String>) -> Self {
+        if let Some(address) = address {
+            let endpoint = tonic::transport::Endpoint::from_shared(address.clone()).unwrap();
+            self.rest_channel.get_or_init(|| endpoint.connect_lazy());
+        }
+        self
+    }
+
     pub fn with_node(self, address: &str) -> Self {
         let endpoint = tonic::transport::Endpoint::from_shared(address.to_owned()).unwrap();
         self.node_channel.get_or_init(|| endpoint.connect_lazy());
         self
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn warnings_of_writes_are_kept_once() {
-        let session = Session::new(Connection::default());
-        for text in ["Job is only stored", "other", "other"] {
-            let mut response = tonic::Response::new(Object::default());
-            response.metadata_mut().append("warning", text.parse().unwrap());
-            session.written(response);
-        }
-        assert_eq!(session.warnings(), ["Job is only stored", "other"]);
     }
 }

@@ -6,7 +6,7 @@ use api_client::{Error, Target};
 use futures::{StreamExt as _, stream::BoxStream};
 use proto::{
     Object,
-    forestay::api::v1::{View, WatchRequest, WatchResponse, WatchSet, watch_event::Type},
+    forestay::api::v1::{View, WatchResponse, WatchSet, watch_event::Type},
 };
 
 use crate::session::Session;
@@ -50,7 +50,7 @@ impl<'a> ObjectWatch<'a> {
     async fn open(&self) -> anyhow::Result<BoxStream<'static, Result<WatchResponse, Error>>> {
         let target = Some(self.target.clone());
         let set = WatchSet { target, selection: None, from_revision: 0, view: View::Full.into() };
-        Ok(self.session.client()?.watch(WatchRequest { sets: vec![set] }).await?.boxed())
+        self.session.watch(set).await
     }
 
     fn take(&mut self, message: WatchResponse) {

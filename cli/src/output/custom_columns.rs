@@ -1,8 +1,10 @@
 //! `-o custom-columns=NAME:.metadata.name,IMAGE:.spec.containers[*].image`
 
 use anyhow::{Context as _, bail};
-use model::jsonpath::{JsonPath, shown};
+use model::jsonpath::JsonPath;
 use serde_json::Value;
+
+use super::go_template;
 
 /// Columns by title and path.
 #[derive(Clone, Debug, PartialEq)]
@@ -27,15 +29,35 @@ impl CustomColumns {
         Ok(Self { columns: split(spec).into_iter().map(column).collect::<anyhow::Result<_>>()? })
     }
 
+    /// Reads a file with a line of titles and a line of paths.
+    ///
+    /// # Errors
+    /// If it cannot be read, or is not of this form.
+    pub fn read(file: &str) -> anyhow::Result<Self> {
+        let text = std::fs::read_to_string(file).with_context(|| format!("error reading template {file}"))?;
+        let mut lines = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+        let (titles, paths) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default());
+        if titles.is_empty() || titles.len() != paths.len() {
+            bail!(
+                "{file} needs a line of headers and a line with as many paths: it has {} and {}",
+                titles.len(),
+                paths.len()
+            );
+        }
+        let column = |(title, path): (&str, &str)| Ok((title.to_owned(), JsonPath::parse_path(path)?));
+        Ok(Self { columns: titles.into_iter().zip(paths).map(column).collect::<anyhow::Result<_>>()? })
+    }
+
     pub fn header(&self) -> Vec<String> {
         self.columns.iter().map(|(title, _)| title.clone()).collect()
     }
 
     /// Several values of a column are separated by commas; missing ones are `<none>`.
-    pub fn row(&self, object: &Value) -> Vec<String> {
+    pub fn row(&self, object: &Value) -> anyhow::Result<Vec<String>> {
+        let shown = |value: &Value| String::from_utf8_lossy(&go_template::Value::of(value).plain()).into_owned();
         let cell = |path: &JsonPath| {
-            let values: Vec<String> = path.values(object).into_iter().map(shown).collect();
-            if values.is_empty() { "<none>".to_owned() } else { values.join(",") }
+            let values: Vec<String> = path.try_values(object)?.into_iter().map(shown).collect();
+            Ok(if values.is_empty() { "<none>".to_owned() } else { values.join(",") })
         };
         self.columns.iter().map(|(_, path)| cell(path)).collect()
     }
@@ -69,7 +91,11 @@ mod tests {
     fn columns_are_paths_with_titles() {
         let columns = CustomColumns::parse("NAME:.metadata.name,SOME:.list[0,1],NONE:{.x}").unwrap();
         assert_eq!(columns.header(), ["NAME", "SOME", "NONE"]);
-        assert_eq!(columns.row(&json!({"metadata": {"name": "a"}, "list": [1, 2, 3]})), ["a", "1,2", "<none>"]);
+        assert_eq!(
+            columns.row(&json!({"metadata": {"name": "a"}, "list": [1, {"b": [2]}]})).unwrap(),
+            ["a", "1,map[b:[2]]", "<none>"]
+        );
+        assert!(columns.row(&json!({"list": []})).unwrap_err().to_string().contains("out of bounds"));
         for invalid in ["", "NAME", "A:.b,"] {
             assert!(CustomColumns::parse(invalid).is_err(), "{invalid}");
         }

@@ -4,6 +4,9 @@ pub mod columns;
 mod custom_columns;
 pub mod description;
 pub mod escaping;
+mod go_template;
+mod kyaml;
+mod template;
 
 use std::{io::Write, str::FromStr};
 
@@ -18,7 +21,7 @@ use serde_json::Value;
 
 use crate::{
     args::{DryRun, PrintFlags},
-    resource::line_name,
+    resource::{self, line_name},
 };
 pub use custom_columns::CustomColumns;
 use escaping::Output;
@@ -27,6 +30,7 @@ pub use model::{
     json::{compact, sorted},
     jsonpath::JsonPath,
 };
+pub use template::{Template, TemplateFlags};
 
 /// Standard output and standard error.
 pub struct Streams<'a> {
@@ -39,34 +43,43 @@ pub struct Streams<'a> {
 pub enum Format {
     Wide,
     Yaml,
+    Kyaml,
     Json,
     Name,
-    JsonPath(JsonPath),
+    Template(Template),
     CustomColumns(CustomColumns),
+}
+
+/// All formats; those with `=` take a template or a file.
+pub const FORMATS: &str = "custom-columns=,custom-columns-file=,go-template=,go-template-file=,json,jsonpath=,\
+                           jsonpath-as-json=,jsonpath-file=,kyaml,name,template=,templatefile=,wide,yaml";
+
+impl Format {
+    /// # Errors
+    /// The format is unknown, or its template is wrong.
+    pub fn parse(text: &str, flags: &TemplateFlags) -> Result<Self, String> {
+        let (name, argument) = text.split_once('=').unwrap_or((text, ""));
+        let parsed = match (text, name) {
+            ("wide", _) => Ok(Some(Self::Wide)),
+            ("yaml", _) => Ok(Some(Self::Yaml)),
+            ("kyaml", _) => Ok(Some(Self::Kyaml)),
+            ("json", _) => Ok(Some(Self::Json)),
+            ("name", _) => Ok(Some(Self::Name)),
+            (_, "custom-columns") => CustomColumns::parse(argument).map(Self::CustomColumns).map(Some),
+            (_, "custom-columns-file") => CustomColumns::read(argument).map(Self::CustomColumns).map(Some),
+            _ => Template::parse(name, argument, flags).map(|template| template.map(Self::Template)),
+        };
+        parsed.map_err(|problem| format!("{problem:#}"))?.ok_or_else(|| {
+            format!("unable to match a printer suitable for the output format {text:?}, allowed formats are: {FORMATS}")
+        })
+    }
 }
 
 impl FromStr for Format {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        match text {
-            "wide" => Ok(Self::Wide),
-            "yaml" => Ok(Self::Yaml),
-            "json" => Ok(Self::Json),
-            "name" => Ok(Self::Name),
-            template if template.starts_with("jsonpath=") => {
-                let path = JsonPath::parse(&template["jsonpath=".len()..]);
-                path.map(Self::JsonPath).map_err(|problem| problem.to_string())
-            }
-            spec if spec.starts_with("custom-columns=") => {
-                let columns = CustomColumns::parse(&spec["custom-columns=".len()..]);
-                columns.map(Self::CustomColumns).map_err(|problem| format!("{problem:#}"))
-            }
-            other => Err(format!(
-                "unable to match a printer suitable for the output format {other:?}, allowed formats are: \
-                 custom-columns=,json,jsonpath=,name,wide,yaml"
-            )),
-        }
+        Self::parse(text, &TemplateFlags::default())
     }
 }
 
@@ -78,6 +91,11 @@ pub struct ResourceObject {
 }
 
 impl ResourceObject {
+    /// The answer for an object of a resource, or for one of its subresources.
+    pub fn of_answer(info: &'static ResourceInfo, object: Object) -> Self {
+        Self { info: if object.arm == resource::scale().arm { resource::scale() } else { info }, object }
+    }
+
     /// Encodes an object.
     ///
     /// # Errors
@@ -150,8 +168,8 @@ pub fn print_one(
             out.raw().write_all(model::yaml::to_string(&found.shown_value(with_managed_fields)?).as_bytes())?
         }
         Format::Json => writeln!(out.raw(), "{}", json(&found.shown_value(with_managed_fields)?))?,
-        Format::JsonPath(path) => write!(out.raw(), "{}", path.text(&found.shown_value(true)?))?,
-        Format::CustomColumns(_) => print_value(out, format, &found.shown_value(true)?)?,
+        Format::Kyaml => print_value(out, format, &found.shown_value(with_managed_fields)?)?,
+        Format::Template(_) | Format::CustomColumns(_) => print_value(out, format, &found.shown_value(true)?)?,
     }
     Ok(())
 }
@@ -167,7 +185,7 @@ pub fn print_list(
         return found.iter().try_for_each(|one| print_one(out, format, one, with_managed_fields));
     }
     // Templates see the whole object.
-    let is_whole = with_managed_fields || !matches!(format, Format::Yaml | Format::Json);
+    let is_whole = with_managed_fields || !matches!(format, Format::Yaml | Format::Kyaml | Format::Json);
     let items = found.iter().map(|one| one.shown_value(is_whole)).collect::<anyhow::Result<Vec<_>>>()?;
     print_value(out, format, &list(items))
 }
@@ -186,13 +204,13 @@ pub fn separate(out: &mut dyn Write, format: &Format, is_first: bool) -> std::io
 pub fn print_value(out: &mut dyn Output, format: &Format, value: &Value) -> anyhow::Result<()> {
     match format {
         Format::Json => writeln!(out.raw(), "{}", json(value))?,
-        Format::JsonPath(path) => write!(out.raw(), "{}", path.text(value))?,
+        Format::Kyaml => out.raw().write_all(kyaml::to_string(&sorted(value.clone())).as_bytes())?,
+        Format::Template(template) => template.print(out.raw(), value)?,
         Format::CustomColumns(custom) => {
             let items = value["items"].as_array().filter(|_| value["kind"] == "List");
             let objects = items.map_or(std::slice::from_ref(value), Vec::as_slice);
-            let rows: Vec<_> =
-                std::iter::once(custom.header()).chain(objects.iter().map(|one| custom.row(one))).collect();
-            columns::print(out, &rows)?;
+            let rows = std::iter::once(Ok(custom.header())).chain(objects.iter().map(|one| custom.row(one)));
+            columns::print(out, &rows.collect::<anyhow::Result<Vec<_>>>()?)?;
         }
         _ => out.raw().write_all(model::yaml::to_string(value).as_bytes())?,
     }

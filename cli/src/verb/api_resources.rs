@@ -2,8 +2,10 @@
 
 use std::cmp::Reverse;
 
+use serde_json::{Value, json};
+
 use crate::{
-    output::{Format, Streams, columns},
+    output::{self, Format, Streams, columns},
     resource::priority,
     session::Session,
 };
@@ -29,14 +31,14 @@ pub struct ApiResources {
     /// Sort by name or kind [default: group and name]
     #[arg(long, value_name = "COLUMN", value_parser = ["name", "kind"])]
     pub sort_by: Option<String>,
-    /// Output format: wide or name
+    /// Output format: wide, name, json or yaml
     #[arg(short = 'o', long)]
     pub output: Option<Format>,
 }
 
 impl ApiResources {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
-        let mut resources = session.client()?.resources().await?;
+        let mut resources = session.served().await?;
         resources.retain(|resource| {
             self.namespaced.is_none_or(|wanted| resource.namespaced == wanted)
                 && self.api_group.as_ref().is_none_or(|group| *group == resource.group)
@@ -59,6 +61,11 @@ impl ApiResources {
                 writeln!(streams.out, "{}{group}", resource.plural)?;
             }
             return Ok(());
+        }
+        if let Some(format) = self.output.as_ref().filter(|format| **format != Format::Wide) {
+            let entries: Vec<Value> = resources.iter().map(entry).collect();
+            let list = json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": "", "resources": entries});
+            return output::print_value(streams.out, format, &list);
         }
         let is_wide = self.output == Some(Format::Wide);
         let mut rows = Vec::new();
@@ -88,4 +95,23 @@ impl ApiResources {
         }
         Ok(columns::print(streams.out, &rows)?)
     }
+}
+
+/// As an APIResource, without empty lists and group.
+fn entry(resource: &proto::schema::Resource) -> Value {
+    let mut entry = json!({
+        "name": resource.plural,
+        "singularName": resource.singular,
+        "namespaced": resource.namespaced,
+        "group": resource.group,
+        "version": resource.version,
+        "kind": resource.kind,
+        "verbs": resource.verbs,
+        "shortNames": resource.short_names,
+        "categories": resource.categories,
+    });
+    if let Some(fields) = entry.as_object_mut() {
+        fields.retain(|name, value| *value != json!([]) && (name != "group" || *value != ""));
+    }
+    entry
 }

@@ -1,27 +1,39 @@
 //! `stay apply`: creates or patches objects by three-way merge; fields set by others are kept.
 
+pub mod prune;
+#[cfg(test)]
+mod prune_tests;
 mod server_side;
+#[cfg(test)]
+mod tests;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
+use api_client::Error;
 use model::patch;
 use proto::{
     Object,
     codec::{ResourceInfo, value_to_proto},
     envelope,
     forestay::api::v1::WriteOptions,
+    k8s::meta::v1::{DeleteOptions, Preconditions},
 };
 use serde_json::{Value, json};
 
 use crate::{
     args::{DryRun, Filenames, PrintFlags, Validate, WriteFlags},
+    deletion::DeletionFlags,
+    duration,
     failure::Failures,
     last_applied,
     manifest::{self, Manifest, NewDefinitions},
     modification::{merge_message, merge_type},
-    output::{self, Format, ResourceObject, Streams},
+    output::{self, Format, ResourceObject, ResultPrinter, Streams},
+    selection::ObjectRef,
     session::{Session, is_not_found, write_options},
+    watch::wait_until_deleted,
 };
 
+use prune::{PruneFlags, Visited};
 pub use server_side::ServerSideFlags;
 
 /// Retries after a conflicting write.
@@ -38,6 +50,19 @@ pub struct Apply {
     pub print_flags: PrintFlags,
     #[command(flatten)]
     pub server_side_flags: ServerSideFlags,
+    /// Apply to a subresource, such as status or scale; needs --server-side
+    #[arg(long)]
+    pub subresource: Option<String>,
+    /// Overwrite fields that others have changed; false is not supported: --server-side reports such conflicts
+    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
+    pub overwrite: bool,
+    #[command(flatten)]
+    pub prune_flags: PruneFlags,
+    /// Let --prune choose among all objects, without a selector
+    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    pub all: bool,
+    #[command(flatten)]
+    pub deletion_flags: DeletionFlags,
 }
 
 /// The result for one object.
@@ -50,8 +75,16 @@ struct Applied {
 
 impl Apply {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
-        self.server_side_flags.check(self.write_flags.dry_run)?;
-        let manifests = manifest::read(&self.files, session, self.write_flags.validate, streams.err).await?;
+        self.check()?;
+        let pruned = self.prune_flags.resources(session).await?;
+        let mut manifests = manifest::read(&self.files, session, self.write_flags.validate, streams.err).await?;
+        manifest::select(&mut manifests, self.prune_flags.labels())?;
+        if manifests.is_empty() {
+            bail!("no objects passed to apply");
+        }
+        let namespaces =
+            manifests.iter().map(|manifest| manifest.namespace.as_str()).chain(session.explicit_namespace());
+        let mut visited = Visited { namespaces: namespaces.map(str::to_owned).collect(), ..Visited::default() };
         let (mut failures, mut printed) = (Failures::default(), Vec::new());
         let mut definitions = NewDefinitions::default();
         for manifest in &manifests {
@@ -61,7 +94,11 @@ impl Apply {
                 failures.report(streams, &error)?;
                 continue;
             }
-            match self.apply(session, manifest, streams).await {
+            let applied = self.apply(session, manifest, streams).await;
+            if let Ok(applied) = &applied {
+                visited.uids.insert(envelope::metadata(&applied.object.raw)?.uid);
+            }
+            match applied {
                 Ok(applied) if self.print_flags.output.is_some() => printed.push((manifest.info, applied)),
                 Ok(applied) => {
                     let suffix = self.write_flags.dry_run.suffix();
@@ -74,7 +111,74 @@ impl Apply {
         if let Some(format) = &self.print_flags.output {
             self.print(format, printed, streams)?;
         }
-        failures.into_result()
+        // An object that could not be applied is not visited: after a failure nothing is pruned.
+        failures.into_result()?;
+        self.prune(session, &pruned, &visited, streams).await
+    }
+
+    /// Follows `ApplyOptions.Validate`.
+    fn check(&self) -> anyhow::Result<()> {
+        self.server_side_flags.check(self.write_flags.dry_run)?;
+        let (force, prune, server_side) =
+            (self.deletion_flags.force, self.prune_flags.prune, self.server_side_flags.server_side);
+        let has_selector = !self.prune_flags.labels().is_empty();
+        let rules = [
+            (force && server_side, "--force cannot be used with --server-side"),
+            (force && self.write_flags.dry_run == DryRun::Server, "--dry-run=server cannot be used with --force"),
+            (self.all && has_selector, "cannot set --all and --selector at the same time"),
+            (force && prune, "--force cannot be used with --prune"),
+            (
+                prune && !self.all && !has_selector,
+                "all resources selected for prune without explicitly passing --all. To prune all resources, pass the --all \
+                 flag. If you did not mean to prune all resources, specify a label selector",
+            ),
+            (
+                prune && server_side,
+                "--prune is in alpha and doesn't currently work on objects created by server-side apply",
+            ),
+            (self.subresource.is_some() && !server_side, "--subresource can only be specified for --server-side"),
+            (
+                !self.overwrite,
+                "--overwrite=false of kubectl is not supported: use --server-side, which reports conflicts",
+            ),
+        ];
+        rules.into_iter().find(|(is_broken, _)| *is_broken).map_or(Ok(()), |(_, problem)| bail!(problem))
+    }
+
+    async fn prune(
+        &self,
+        session: &Session,
+        resources: &[&'static ResourceInfo],
+        visited: &Visited,
+        streams: &mut Streams<'_>,
+    ) -> anyhow::Result<()> {
+        let (dry_run, flags) = (self.write_flags.dry_run, &self.deletion_flags);
+        let (mut printer, mut leaving) = (ResultPrinter::new(&self.print_flags, dry_run), Vec::new());
+        for place in visited.places(resources) {
+            for found in self.prune_flags.surplus(session, place, visited).await? {
+                let (one, uid) = (ObjectRef::of(&found)?, found.meta()?.uid);
+                let options = DeleteOptions {
+                    dry_run: Vec::from_iter((dry_run == DryRun::Server).then(|| "All".to_owned())),
+                    // Not another object that has taken the name since the list.
+                    preconditions: Some(Preconditions { uid: Some(uid.clone()), ..Default::default() }),
+                    ..flags.options()
+                };
+                if dry_run != DryRun::Client {
+                    let deleted = session.delete(one.target.clone(), options).await;
+                    deleted.with_context(|| format!("error pruning {}", one.line_name()))?;
+                }
+                if self.print_flags.output == Some(Format::Yaml) && leaving.is_empty() {
+                    // The applied objects are printed before.
+                    writeln!(streams.out, "---")?;
+                }
+                printer.print(streams, &found, "pruned")?;
+                leaving.push((one.target, uid));
+            }
+        }
+        for (target, uid) in leaving.into_iter().filter(|_| flags.wait && dry_run == DryRun::None) {
+            duration::within(flags.timeout, wait_until_deleted(session, target, &uid)).await?;
+        }
+        Ok(())
     }
 
     fn print(
@@ -85,7 +189,7 @@ impl Apply {
     ) -> anyhow::Result<()> {
         let mut values = Vec::new();
         for (info, applied) in printed {
-            let found = ResourceObject { info, object: applied.object };
+            let found = ResourceObject::of_answer(info, applied.object);
             match (format, applied.declared) {
                 (Format::Name | Format::Wide, _) => output::print_one(streams.out, format, &found, false)?,
                 (_, Some(declared)) => values.push(output::sorted(declared)),
@@ -103,7 +207,19 @@ impl Apply {
     pub fn dry_run(files: Filenames, field_manager: &str, server_side_flags: ServerSideFlags) -> Self {
         let (dry_run, field_manager) = (DryRun::Server, field_manager.to_owned());
         let write_flags = WriteFlags { dry_run, field_manager, validate: Validate::Strict };
-        Self { files, write_flags, print_flags: PrintFlags::default(), server_side_flags }
+        let (print_flags, prune_flags, deletion_flags) = Default::default();
+        let (subresource, overwrite, all) = (None, true, false);
+        Self {
+            files,
+            write_flags,
+            print_flags,
+            server_side_flags,
+            subresource,
+            overwrite,
+            prune_flags,
+            all,
+            deletion_flags,
+        }
     }
 
     /// Applies one manifest. Returns the resulting object, and "created", "configured" or "unchanged".
@@ -145,8 +261,13 @@ impl Apply {
                     );
                 }
             };
-            match self.change(session, manifest, &modified, current, streams).await {
+            match self.change(session, manifest, &modified, current.clone(), streams).await {
                 Err(error) if is_conflict(&error) && conflicts < CONFLICTS_MAX => conflicts += 1,
+                Err(error) if self.deletion_flags.force && is_refused_change(&error) => {
+                    let current = ResourceObject { info: manifest.info, object: current };
+                    let replaced = self.create_anew(session, manifest, &modified, &current).await;
+                    return replaced.with_context(|| format!("error when replacing {name} from {source:?}"));
+                }
                 changed => {
                     return changed.with_context(|| format!("error when applying patch to {name} from {source:?}"));
                 }
@@ -155,12 +276,33 @@ impl Apply {
     }
 
     async fn create(&self, session: &Session, manifest: &Manifest, modified: &Value) -> anyhow::Result<Applied> {
-        let object = manifest.new_object(modified)?;
+        let mut modified = modified.clone();
+        remove_nulls(&mut modified);
+        let object = manifest.new_object(&modified)?;
         let (object, declared) = match self.write_flags.dry_run {
-            DryRun::Client => (object, Some(modified.clone())),
+            DryRun::Client => (object, Some(modified)),
             _ => (session.create(manifest.target(), object, self.options()).await?, None),
         };
         Ok(Applied { object, declared, done: "created" })
+    }
+
+    /// Deletes an object and creates the declared one; if the server refuses that, the former one again.
+    async fn create_anew(
+        &self,
+        session: &Session,
+        manifest: &Manifest,
+        modified: &Value,
+        current: &ResourceObject,
+    ) -> anyhow::Result<Applied> {
+        let former = manifest.new_object(&current.value()?)?;
+        self.deletion_flags.remove(session, manifest.target()).await?;
+        match self.create(session, manifest, modified).await {
+            Ok(created) => Ok(Applied { done: "configured", ..created }),
+            Err(error) => Err(match session.create(manifest.target(), former, self.options()).await {
+                Ok(_) => error.context("the former object is created again"),
+                Err(lost) => error.context(format!("the former object is deleted and cannot be restored ({lost:#})")),
+            }),
+        }
     }
 
     async fn change(
@@ -209,157 +351,23 @@ impl Apply {
     }
 }
 
-fn is_conflict(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<api_client::Error>().is_some_and(api_client::Error::is_conflict)
+/// A null in a manifest leaves its key out, as it does in a patch. Follows `pruneNulls`.
+fn remove_nulls(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|_, value| !value.is_null());
+            fields.values_mut().for_each(remove_nulls);
+        }
+        Value::Array(list) => list.iter_mut().for_each(remove_nulls),
+        _ => {}
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use expect_test::expect;
+/// Whether `--force` creates the object anew after this answer to its patch.
+fn is_refused_change(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<Error>().is_some_and(|error| error.is_conflict() || error.reason() == "Invalid")
+}
 
-    use crate::verb::fixture::Fixture;
-
-    const WEB: &str = "apiVersion: v1\nkind: Service\nmetadata:\n  name: web\nspec:\n  selector: {app: web}\n  ports:\n  - port: 80\n---\napiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: web\ndata: {a: '1', b: '2'}\n";
-
-    #[tokio::test]
-    async fn what_is_missing_is_created_and_a_second_apply_changes_nothing() {
-        let fixture = Fixture::new().await;
-        let file = fixture.file("web.yaml", WEB);
-        fixture
-            .check(
-                &format!("apply -f {file}"),
-                expect![[r#"
-            service/web created
-            configmap/web created
-        "#]],
-            )
-            .await;
-        fixture
-            .check(
-                &format!("apply -f {file}"),
-                expect![[r#"
-            service/web unchanged
-            configmap/web unchanged
-        "#]],
-            )
-            .await;
-    }
-
-    /// A merge key alone does not tell a port's two protocols apart, nor a variable that is declared twice.
-    #[tokio::test]
-    async fn lists_whose_merge_key_occurs_twice_stay_as_they_are_declared() {
-        let fixture = Fixture::new().await;
-        let service = |ports: &str| {
-            format!("apiVersion: v1\nkind: Service\nmetadata: {{name: dns}}\nspec: {{ports: [{ports}]}}\n")
-        };
-        let (udp, tcp) = ("{name: u, port: 53, protocol: UDP}", "{name: t, port: 53, protocol: TCP}");
-        let (one, two) =
-            (fixture.file("one.yaml", &service(udp)), fixture.file("two.yaml", &service(&format!("{udp}, {tcp}"))));
-        let pod = fixture.file(
-            "pod.yaml",
-            "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec: {containers: [{name: c, \
-            image: x, env: [{name: A, value: '1'}, {name: A, value: '2'}]}]}\n",
-        );
-        for (file, outcome) in [
-            (&one, "service/dns created"),
-            (&two, "service/dns configured"),
-            (&two, "service/dns unchanged"),
-            (&one, "service/dns configured"),
-            (&two, "service/dns configured"),
-            (&pod, "pod/a created"),
-            (&pod, "pod/a unchanged"),
-        ] {
-            assert_eq!(fixture.run(&format!("apply -f {file}")).await, format!("{outcome}\n"), "{file}");
-        }
-        let service: proto::k8s::core::v1::Service = fixture.fake.get("default", "dns").unwrap();
-        let ports = service.spec.unwrap().ports;
-        let ports: Vec<_> = ports.iter().map(|port| (port.name.as_str(), port.protocol.as_str())).collect();
-        assert_eq!(ports, [("u", "UDP"), ("t", "TCP")]);
-    }
-
-    #[tokio::test]
-    async fn a_changed_file_is_configured_and_what_it_dropped_is_gone() {
-        let fixture = Fixture::new().await;
-        fixture.run(&format!("apply -f {}", fixture.file("web.yaml", WEB))).await;
-        let changed = WEB.replace("{a: '1', b: '2'}", "{a: '3'}");
-        fixture
-            .check(
-                &format!("apply -f {}", fixture.file("web.yaml", &changed)),
-                expect![[r#"
-            service/web unchanged
-            configmap/web configured
-        "#]],
-            )
-            .await;
-        let map: proto::k8s::core::v1::ConfigMap = fixture.fake.get("default", "web").unwrap();
-        assert_eq!(map.data.into_iter().collect::<Vec<_>>(), [("a".to_owned(), "3".to_owned())]);
-    }
-
-    #[tokio::test]
-    async fn nothing_is_written_where_a_file_has_an_error() {
-        let fixture = Fixture::new().await;
-        let file = fixture
-            .file("web.yaml", &format!("{WEB}---\napiVersion: v1\nkind: Pod\nmetadata: {{name: a}}\nspecs: {{}}\n"));
-        fixture
-            .check(
-                &format!("apply -f {file}"),
-                expect![[r#"
-            stderr: error: web.yaml:19:1: unknown field "specs": did you mean "spec"?
-            exit code 1
-        "#]],
-            )
-            .await;
-        assert!(fixture.fake.get::<proto::k8s::core::v1::Service>("default", "web").is_none());
-    }
-
-    #[tokio::test]
-    async fn what_a_dry_run_would_create_is_shown_as_declared() {
-        let fixture = Fixture::new().await;
-        let text = "apiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: {ports: [{port: 80}]}\n";
-        let shown = fixture.run(&format!("apply --dry-run=client -o yaml -f {}", fixture.file("a.yaml", text))).await;
-        assert!(shown.ends_with("  name: a\n  namespace: default\nspec:\n  ports:\n  - port: 80\n"), "{shown}");
-    }
-
-    #[tokio::test]
-    async fn server_side_apply_creates_and_changes_objects() {
-        let fixture = Fixture::new().await;
-        for text in [WEB.to_owned(), WEB.replace("a: '1'", "a: '3'")] {
-            fixture
-                .check(
-                    &format!("apply --server-side -f {}", fixture.file("web.yaml", &text)),
-                    expect![[r#"
-                        service/web serverside-applied
-                        configmap/web serverside-applied
-                    "#]],
-                )
-                .await;
-        }
-        let map: proto::k8s::core::v1::ConfigMap = fixture.fake.get("default", "web").unwrap();
-        assert_eq!(map.data["a"], "3");
-        fixture
-            .check(
-                "apply --force-conflicts -f a.yaml",
-                expect![[r#"
-                    stderr: error: --force-conflicts only works with --server-side
-                    exit code 1
-                "#]],
-            )
-            .await;
-    }
-
-    #[tokio::test]
-    async fn a_dry_run_writes_nothing() {
-        let fixture = Fixture::new().await;
-        let file = fixture.file("web.yaml", WEB);
-        fixture
-            .check(
-                &format!("apply --dry-run=client -f {file}"),
-                expect![[r#"
-            service/web created (dry run)
-            configmap/web created (dry run)
-        "#]],
-            )
-            .await;
-        assert!(fixture.fake.get::<proto::k8s::core::v1::Service>("default", "web").is_none());
-    }
+fn is_conflict(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<Error>().is_some_and(Error::is_conflict)
 }

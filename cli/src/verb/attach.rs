@@ -4,7 +4,7 @@ use anyhow::bail;
 
 use super::{
     exec::{StreamFlags, connect},
-    logs::{address, container_of, pod_of},
+    logs::{PodFlags, address, container_of, pod_of},
 };
 use crate::{output::Streams, session::Session};
 
@@ -26,11 +26,13 @@ pub struct Attach {
     /// Print only the output of the container
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub quiet: bool,
+    #[command(flatten)]
+    pub pod_flags: PodFlags,
 }
 
 impl Attach {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
-        let pod = pod_of(session, &self.target).await?;
+        let pod = pod_of(session, &self.target, self.pod_flags).await?;
         if model::pod::is_terminal(&pod) {
             bail!("cannot attach a container in a completed pod; current phase is {}", model::pod::phase(&pod));
         }

@@ -9,6 +9,7 @@ use proto::{
             NonResourceAttributes, ResourceAttributes, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec,
             SelfSubjectRulesReview, SelfSubjectRulesReviewSpec,
         },
+        rbac::v1::PolicyRule,
     },
 };
 
@@ -144,22 +145,24 @@ impl CanI {
         if status.incomplete {
             writeln!(streams.err, "Warning: the list may be incomplete: {}", status.evaluation_error)?;
         }
-        let list = |values: &[String]| format!("[{}]", values.join(" "));
         let mut rows = Vec::new();
         if !self.no_headers {
             rows.push(["Resources", "Non-Resource URLs", "Resource Names", "Verbs"].map(str::to_owned).to_vec());
         }
-        for rule in &status.resource_rules {
-            for (group, plural) in
-                rule.api_groups.iter().flat_map(|group| rule.resources.iter().map(move |it| (group, it)))
-            {
-                let shown = if group.is_empty() { plural.clone() } else { format!("{plural}.{group}") };
-                rows.push(vec![shown, "[]".to_owned(), list(&rule.resource_names), list(&rule.verbs)]);
-            }
-        }
-        for rule in &status.non_resource_rules {
-            rows.push(vec![String::new(), list(&rule.non_resource_urls), "[]".to_owned(), list(&rule.verbs)]);
-        }
+        let of_resources = status.resource_rules.into_iter().map(|rule| PolicyRule {
+            verbs: rule.verbs,
+            api_groups: rule.api_groups,
+            resources: rule.resources,
+            resource_names: rule.resource_names,
+            ..Default::default()
+        });
+        let of_urls = status.non_resource_rules.into_iter().map(|rule| PolicyRule {
+            verbs: rule.verbs,
+            non_resource_urls: rule.non_resource_urls,
+            ..Default::default()
+        });
+        let rules: Vec<PolicyRule> = of_resources.chain(of_urls).collect();
+        rows.extend(super::describe::rule_rows(&rules).into_iter().map(Vec::from));
         Ok(columns::print(streams.out, &rows)?)
     }
 }

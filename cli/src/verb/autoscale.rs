@@ -77,7 +77,7 @@ impl Autoscale {
         session: &Session,
         streams: &mut Streams<'_>,
     ) -> anyhow::Result<Vec<(&'static ResourceInfo, String, String)>> {
-        if !self.files.filenames.is_empty() {
+        if !self.files.is_empty() {
             let manifests = manifest::read(&self.files, session, Validate::Ignore, streams.err).await?;
             return Ok(manifests.into_iter().map(|found| (found.info, found.namespace, found.name)).collect());
         }
@@ -151,7 +151,7 @@ impl Autoscale {
         output::separate(streams.out, format, is_first)?;
         match (format, self.dry_run) {
             // A client dry run has no defaults: print the object as declared.
-            (Format::Yaml | Format::Json | Format::JsonPath(_), DryRun::Client) => {
+            (Format::Yaml | Format::Kyaml | Format::Json | Format::Template(_), DryRun::Client) => {
                 output::print_value(streams.out, format, &sorted(declared))
             }
             _ => output::print_one(streams.out, format, found, self.print_flags.show_managed_fields),

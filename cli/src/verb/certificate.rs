@@ -8,9 +8,9 @@ use proto::{
 };
 
 use crate::{
-    args::{DryRun, Filenames},
+    args::{DryRun, Filenames, PrintFlags},
     failure::Failures,
-    output::Streams,
+    output::{ResourceObject, ResultPrinter, Streams},
     selection::Selection,
     session::{Session, write_options},
 };
@@ -44,6 +44,8 @@ pub struct Requests {
     /// Write the decision again, even if it is made already
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub force: bool,
+    #[command(flatten)]
+    pub print_flags: PrintFlags,
 }
 
 /// A condition that decides on a request, and what is printed then.
@@ -65,7 +67,7 @@ impl Certificate {
             Action::Approve(requests) => (requests, APPROVAL),
             Action::Deny(requests) => (requests, DENIAL),
         };
-        if requests.names.is_empty() && requests.files.filenames.is_empty() {
+        if requests.names.is_empty() && requests.files.is_empty() {
             bail!("one or more CSRs must be specified as <name> or -f <filename>");
         }
         let names = requests.names.iter().map(|name| name.split_once('/').map_or(name.as_str(), |(_, name)| name));
@@ -75,9 +77,10 @@ impl Certificate {
         }
         let selection = Selection { words, files: requests.files.clone(), ..Selection::default() };
         let mut failures = Failures::default();
+        let mut printer = ResultPrinter::new(&requests.print_flags, DryRun::None);
         for request in selection.references(session, streams).await? {
             match decision.write(session, &request.target, requests.force).await {
-                Ok(()) => writeln!(streams.out, "{} {}", request.line_name(), decision.done)?,
+                Ok(object) => printer.print(streams, &ResourceObject { info: request.info, object }, decision.done)?,
                 Err(error) => failures.report(streams, &error)?,
             }
         }
@@ -86,18 +89,18 @@ impl Certificate {
 }
 
 impl Decision {
-    async fn write(&self, session: &Session, target: &Target, force: bool) -> anyhow::Result<()> {
+    async fn write(&self, session: &Session, target: &Target, force: bool) -> anyhow::Result<Object> {
         let approval = Target { subresource: "approval".to_owned(), ..target.clone() };
         for _ in 0..ATTEMPTS {
             let stored = session.get(target.clone()).await?;
             let mut request: CertificateSigningRequest = stored.decode_as().context("read the request")?;
             if !self.apply(&mut request) && !force {
-                return Ok(());
+                return Ok(stored);
             }
             let options = write_options(DryRun::None, "stay");
             match session.update(approval.clone(), Object::of(&request), options).await {
                 Err(error) if error.downcast_ref::<Error>().is_some_and(Error::is_conflict) => {}
-                written => return written.map(drop),
+                written => return written,
             }
         }
         bail!("the request changes all the time: try again")

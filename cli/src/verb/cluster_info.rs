@@ -14,7 +14,7 @@ impl ClusterInfo {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
         let namespace = session.explicit_namespace().unwrap_or("kube-system");
         let selection = api_client::Selection { labels: CLUSTER_SERVICE.to_owned(), ..Default::default() };
-        let (services, _) = session.client()?.list::<Service>(namespace, selection).await?;
+        let services = session.list_as::<Service>(namespace, selection).await?;
         let servers = session.config()?.servers;
         for server in &servers {
             writeln!(streams.out, "Kubernetes control plane is running at {server}")?;

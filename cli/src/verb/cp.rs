@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 
 use super::{
     exec::open,
-    logs::{container_of, pod_of},
+    logs::{PodFlags, container_of, pod_of},
     tar_entries,
 };
 use crate::{output::Streams, session::Session};
@@ -92,8 +92,8 @@ impl Cp {
     ) -> anyhow::Result<Container> {
         let namespace = namespace.map_or_else(|| session.namespace(), str::to_owned);
         let pod = match namespace == session.namespace() {
-            true => pod_of(session, name).await?,
-            false => session.client()?.get(&namespace, name).await?,
+            true => pod_of(session, name, PodFlags::default()).await?,
+            false => session.get_as(&namespace, name).await?,
         };
         let container = container_of(&pod, self.container.as_ref(), streams)?;
         let uid = pod.metadata.clone().unwrap_or_default().uid;

@@ -33,6 +33,12 @@ pub struct Create {
     pub files: Filenames,
     #[command(flatten)]
     pub flags: CreateFlags,
+    /// Only the objects of the files with these labels: key1=value1,key2!=value2
+    #[arg(short = 'l', long, value_name = "LABELS")]
+    pub selector: Option<String>,
+    /// Send the file as it is with POST to a path of the REST API, and print the answer
+    #[arg(long, value_name = "PATH")]
+    pub raw: Option<String>,
     #[command(subcommand)]
     pub kind: Option<Kind>,
 }
@@ -95,8 +101,21 @@ impl Create {
     }
 
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
+        let has_kind = self.kind.is_some() || !self.words.is_empty();
+        if let Some(path) = &self.raw {
+            let others = [
+                ("arguments", has_kind),
+                ("--selector", self.selector.is_some()),
+                ("--output", self.flags.print_flags.output.is_some()),
+                ("--dry-run", self.flags.write_flags.dry_run != DryRun::None),
+            ];
+            return super::raw::run(http::Method::POST, path, &self.files, &others, session, streams).await;
+        }
+        if has_kind && self.selector.is_some() {
+            bail!("--selector before a kind has no meaning: it chooses among the objects of files");
+        }
         if let Some(kind) = &self.kind {
-            if !self.files.filenames.is_empty() {
+            if !self.files.is_empty() {
                 bail!("a file and a kind cannot be given together: use stay create -f FILE");
             }
             if let Kind::Token(token) = kind {
@@ -104,10 +123,14 @@ impl Create {
             }
             return self.flags.run(kind.object(session, streams).await?, session, streams).await;
         }
-        let manifests = match &self.words[..] {
+        let mut manifests = match &self.words[..] {
             [] => manifest::read_new(&self.files, session, self.flags.write_flags.validate, streams.err).await?,
             words => vec![named(words, session)?],
         };
+        manifest::select(&mut manifests, self.selector.as_deref().unwrap_or_default())?;
+        if manifests.is_empty() {
+            bail!("no objects passed to create");
+        }
         let (mut failures, mut is_first) = (Failures::default(), true);
         let mut definitions = NewDefinitions::default();
         for manifest in &manifests {
@@ -197,7 +220,7 @@ impl CreateFlags {
         output::separate(streams.out, format, is_first)?;
         match (format, self.write_flags.dry_run) {
             // A client dry run has no defaults: print the object as declared.
-            (Format::Yaml | Format::Json | Format::JsonPath(_), DryRun::Client) => {
+            (Format::Yaml | Format::Kyaml | Format::Json | Format::Template(_), DryRun::Client) => {
                 output::print_value(streams.out, format, &sorted(declared.clone()))
             }
             _ => output::print_one(streams.out, format, found, self.print_flags.show_managed_fields),

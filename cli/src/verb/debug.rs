@@ -118,7 +118,7 @@ impl Debug {
     }
 
     fn check(&self) -> anyhow::Result<()> {
-        if self.targets.is_empty() && self.files.filenames.is_empty() {
+        if self.targets.is_empty() && self.files.is_empty() {
             bail!("NAME or filename is required for debug");
         }
         if self.attach == Some(true) && self.image.is_none() && self.container.is_none() {
@@ -139,7 +139,7 @@ impl Debug {
 
     /// The pods and nodes that the command names.
     async fn objects(&self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<Vec<ResourceObject>> {
-        if !self.files.filenames.is_empty() {
+        if !self.files.is_empty() {
             let selection = Selection { words: self.targets.clone(), files: self.files.clone(), ..Default::default() };
             let mut failures = Failures::default();
             let objects = selection.objects(session, streams, &mut failures).await?;

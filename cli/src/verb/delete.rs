@@ -1,13 +1,13 @@
 //! `stay delete`: by name, label or file; waits until the objects are gone.
 
-use std::time::Duration;
+use std::{io::BufRead, time::Duration};
 
-use anyhow::{anyhow, bail};
+use anyhow::bail;
 use proto::k8s::meta::v1::DeleteOptions;
 
-use super::logs::seconds;
 use crate::{
     args::{DryRun, Filenames, SelectorFlags},
+    deletion, duration,
     failure::Failures,
     output::{ResourceObject, Streams},
     resource::line_name,
@@ -35,8 +35,8 @@ pub struct Delete {
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
     pub wait: bool,
     /// How long to wait: 30s, 5m; 0s for as long as it takes
-    #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = seconds)]
-    pub timeout: i64,
+    #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
+    pub timeout: Duration,
     /// Seconds for pods to terminate; -1 uses the grace period of each pod; 0 needs --force, else it means 1
     #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
     pub grace_period: i64,
@@ -55,10 +55,26 @@ pub struct Delete {
     /// Print what would be done: "client" sends no request, "server" runs all checks without storing
     #[arg(long, value_enum, num_args = 0..=1, require_equals = true, default_value = "none", default_missing_value = "client")]
     pub dry_run: DryRun,
+    /// List the objects, and ask before deleting them
+    #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    pub interactive: bool,
+    /// Send DELETE to a path of the REST API, with the file of -f as it is, and print the answer
+    #[arg(long, value_name = "PATH")]
+    pub raw: Option<String>,
 }
 
 impl Delete {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
+        if let Some(path) = &self.raw {
+            let others = [
+                ("arguments", !self.words.is_empty()),
+                ("selectors", self.selector_flags.selector.is_some() || self.selector_flags.field_selector.is_some()),
+                ("--output", self.output.is_some()),
+                ("--dry-run", self.dry_run != DryRun::None),
+                ("--interactive", self.interactive),
+            ];
+            return super::raw::run(http::Method::DELETE, path, &self.files, &others, session, streams).await;
+        }
         let options = self.options()?;
         if self.force {
             writeln!(
@@ -77,6 +93,8 @@ impl Delete {
         let objects = selection.references(session, streams).await?;
         if objects.is_empty() {
             writeln!(streams.err, "No resources found")?;
+        } else if self.interactive && !is_confirmed(&objects, &mut std::io::stdin().lock(), streams)? {
+            return Ok(writeln!(streams.out, "deletion is cancelled")?);
         }
         let (mut failures, mut leaving) = (Failures::default(), Vec::new());
         for one in objects {
@@ -96,14 +114,7 @@ impl Delete {
                 }
                 anyhow::Ok(())
             };
-            match self.timeout {
-                0 => gone.await?,
-                seconds => {
-                    tokio::time::timeout(Duration::from_secs(seconds.unsigned_abs()), gone).await.map_err(|_| {
-                        anyhow!("timed out waiting for the condition: the objects are still there after {seconds}s")
-                    })??
-                }
-            }
+            duration::within(self.timeout, gone).await?;
         }
         failures.into_result()
     }
@@ -113,12 +124,7 @@ impl Delete {
     }
 
     fn options(&self) -> anyhow::Result<DeleteOptions> {
-        let propagation = match self.cascade.as_str() {
-            "background" | "true" => "Background",
-            "foreground" => "Foreground",
-            "orphan" | "false" => "Orphan",
-            other => bail!("invalid cascade value ({other}). Must be \"background\", \"foreground\", or \"orphan\""),
-        };
+        let propagation = deletion::propagation(&self.cascade)?;
         let grace = match (self.grace_period, self.now, self.force) {
             // A grace period of 0 needs --force.
             (0, false, false) => Some(1),
@@ -132,7 +138,7 @@ impl Delete {
         let dry_run = if self.dry_run == DryRun::Server { vec!["All".to_owned()] } else { Vec::new() };
         Ok(DeleteOptions {
             grace_period_seconds: grace,
-            propagation_policy: Some(propagation.to_owned()),
+            propagation_policy: Some(propagation),
             dry_run,
             ..Default::default()
         })
@@ -172,6 +178,16 @@ impl Delete {
         }
         Ok(streams.out.flush()?)
     }
+}
+
+fn is_confirmed(objects: &[ObjectRef], input: &mut dyn BufRead, streams: &mut Streams<'_>) -> anyhow::Result<bool> {
+    writeln!(streams.out, "You are about to delete the following {} resource(s):", objects.len())?;
+    objects.iter().try_for_each(|one| writeln!(streams.out, "{}", one.line_name()))?;
+    write!(streams.out, "Do you want to continue? (y/N): ")?;
+    streams.out.flush()?;
+    let mut answer = String::new();
+    input.read_line(&mut answer)?;
+    Ok(answer.trim().eq_ignore_ascii_case("y"))
 }
 
 #[cfg(test)]
@@ -247,5 +263,13 @@ mod tests {
         };
         let (text, ()) = tokio::join!(fixture.run("delete pod slow"), its_node);
         assert_eq!(text, "pod \"slow\" deleted from default namespace\n");
+    }
+
+    #[test]
+    fn only_a_y_confirms() {
+        for (answer, expected) in [("y\n", true), ("Y\n", true), ("n\n", false), ("\n", false), ("", false)] {
+            let mut streams = super::Streams { out: &mut Vec::new(), err: &mut Vec::new() };
+            assert_eq!(super::is_confirmed(&[], &mut answer.as_bytes(), &mut streams).unwrap(), expected, "{answer}");
+        }
     }
 }

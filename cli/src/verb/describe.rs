@@ -32,6 +32,7 @@ mod scaling;
 mod storage;
 mod workload;
 
+pub use access::rule_rows;
 pub use pod::template as pod_template;
 
 /// Show objects in full, with their events: `stay describe pod web`
@@ -72,7 +73,7 @@ impl Describe {
         failures: &mut Failures,
     ) -> anyhow::Result<Vec<ResourceObject>> {
         let mut found = Vec::new();
-        if !self.files.filenames.is_empty() {
+        if !self.files.is_empty() {
             for manifest in manifest::read(&self.files, session, Validate::Ignore, streams.err).await? {
                 match session.get(manifest.target()).await {
                     Ok(object) => found.push(ResourceObject { info: manifest.info, object }),

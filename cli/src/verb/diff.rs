@@ -3,13 +3,16 @@
 use std::{fs, path::Path, process::Command};
 
 use anyhow::{Context as _, bail};
+use proto::codec::ResourceInfo;
 use serde_json::Value;
 
-use super::apply::{Apply, ServerSideFlags};
+use super::apply::{
+    Apply, ServerSideFlags,
+    prune::{PruneFlags, Visited},
+};
 use crate::{
     args::{DryRun, Filenames, Validate},
-    last_applied,
-    manifest::{self, Manifest},
+    last_applied, manifest,
     output::{ResourceObject, Streams, sorted, without_managed_fields},
     session::{Session, is_not_found},
 };
@@ -35,13 +38,18 @@ pub struct Diff {
     pub show_secrets: bool,
     #[command(flatten)]
     pub server_side_flags: ServerSideFlags,
+    #[command(flatten)]
+    pub prune_flags: PruneFlags,
 }
 
 impl Diff {
     /// Returns 1 if there are differences.
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
         self.server_side_flags.check(DryRun::Server)?;
-        let manifests = manifest::read(&self.files, session, Validate::Strict, streams.err).await?;
+        let pruned = self.prune_flags.resources(session).await?;
+        let mut manifests = manifest::read(&self.files, session, Validate::Strict, streams.err).await?;
+        manifest::select(&mut manifests, self.prune_flags.labels())?;
+        let mut visited = Visited::default();
         let apply = Apply::dry_run(self.files.clone(), &self.field_manager, self.server_side_flags.clone());
         let folder = tempfile::tempdir().context("create a temporary folder")?;
         let (live, merged) = (folder.path().join("LIVE"), folder.path().join("MERGED"));
@@ -53,27 +61,38 @@ impl Diff {
                 Err(error) if is_not_found(&error) => None,
                 Err(error) => return Err(error),
             };
+            visited.namespaces.insert(manifest.namespace.clone());
+            visited.uids.extend(before.as_ref().and_then(|value| value["metadata"]["uid"].as_str()).map(str::to_owned));
             let (mut before, mut after) = (before, Some(apply.result(session, manifest, streams).await?.0.value()?));
             if manifest.info.resource.kind == "Secret" && !self.show_secrets {
                 mask(before.as_mut(), after.as_mut());
             }
             for (folder, value) in [(&live, before), (&merged, after)] {
                 if let Some(value) = value {
-                    self.write(folder, manifest, value)?;
+                    self.write(folder, manifest.info, value)?;
                 }
+            }
+        }
+        for place in visited.places(&pruned) {
+            for found in self.prune_flags.surplus(session, place, &visited).await? {
+                let mut value = found.value()?;
+                if found.info.resource.kind == "Secret" && !self.show_secrets {
+                    mask(Some(&mut value), None);
+                }
+                self.write(&live, found.info, value)?;
             }
         }
         compare(&live, &merged, streams)
     }
 
-    fn write(&self, folder: &Path, manifest: &Manifest, mut value: Value) -> anyhow::Result<()> {
+    fn write(&self, folder: &Path, info: &ResourceInfo, mut value: Value) -> anyhow::Result<()> {
         if !self.show_managed_fields {
             without_managed_fields(&mut value);
         }
         without_last_applied(&mut value);
-        let resource = &manifest.info.resource;
+        let (resource, meta) = (&info.resource, |field: &str| value["metadata"][field].as_str().unwrap_or_default());
         let group = if resource.group.is_empty() { String::new() } else { format!("{}.", resource.group) };
-        let name = format!("{group}{}.{}.{}.{}", resource.version, resource.kind, manifest.namespace, manifest.name);
+        let name = format!("{group}{}.{}.{}.{}", resource.version, resource.kind, meta("namespace"), meta("name"));
         fs::write(folder.join(name), model::yaml::to_string(&sorted(value))).context("write a temporary file")
     }
 }

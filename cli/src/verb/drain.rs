@@ -19,12 +19,10 @@ use proto::{
 };
 use tokio::{sync::mpsc, time::Instant};
 
-use super::{
-    cordon::{Nodes, set_unschedulable},
-    logs::seconds,
-};
+use super::cordon::{Nodes, set_unschedulable};
 use crate::{
     args::{DryRun, PatchFlags},
+    duration,
     failure::Failures,
     output::{ResourceObject, Streams},
     resource,
@@ -50,8 +48,8 @@ pub struct Drain {
     #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
     pub grace_period: i64,
     /// How long to wait: 30s, 5m; 0s for as long as it takes
-    #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = seconds)]
-    pub timeout: i64,
+    #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
+    pub timeout: Duration,
     /// Label selector of the pods to evict
     #[arg(long, default_value = "", value_name = "LABELS")]
     pub pod_selector: String,
@@ -139,7 +137,7 @@ impl Drain {
     async fn plan(&self, session: &Session, node: &str) -> anyhow::Result<Plan> {
         let selection =
             api_client::Selection { labels: self.pod_selector.clone(), fields: format!("spec.nodeName={node}") };
-        let (pods, _) = session.client()?.list::<Pod>("", selection).await?;
+        let pods = session.list_as::<Pod>("", selection).await?;
         let mut missing = BTreeSet::new();
         let sets: BTreeSet<(String, String)> = pods.iter().filter_map(daemon_set_of).collect();
         for (namespace, name) in sets {
@@ -155,7 +153,7 @@ impl Drain {
 
     /// Evicts pods concurrently, and prints what happens.
     async fn evict_all(&self, session: &Session, pods: &[Pod], streams: &mut Streams<'_>) -> anyhow::Result<()> {
-        let deadline = (self.timeout > 0).then(|| Instant::now() + Duration::from_secs(self.timeout.unsigned_abs()));
+        let deadline = (!self.timeout.is_zero()).then(|| Instant::now() + self.timeout);
         let (lines, mut printed) = mpsc::channel(LINES_QUEUED_MAX);
         let evictions = pods.iter().map(|pod| {
             let lines = lines.clone();
@@ -163,7 +161,7 @@ impl Drain {
                 let evicted = self.evict(session, pod, &lines);
                 let Some(deadline) = deadline else { return evicted.await };
                 let timeout =
-                    || anyhow!("error when evicting {}: global timeout reached: {}s", quoted(pod), self.timeout);
+                    || anyhow!("error when evicting {}: global timeout reached: {:?}", quoted(pod), self.timeout);
                 tokio::time::timeout_at(deadline, evicted).await.unwrap_or_else(|_| Err(timeout()))
             }
         });

@@ -3,20 +3,21 @@
 use std::{env, fs, path::Path, process::Command};
 
 use anyhow::{Context as _, bail};
-use api_client::Error;
+use api_client::{Error, Target};
 use model::yaml;
+use proto::forestay::api::v1::patch_request::Type;
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
 use crate::{
-    args::{DryRun, Filenames, PatchFlags, PrintFlags, SelectorFlags},
+    args::{DryRun, Filenames, PrintFlags, SelectorFlags},
     failure::Failures,
     manifest::{self, Manifest},
-    modification::{Modifier, difference},
+    modification::{difference, merge_type},
     output::{self, ResourceObject, ResultPrinter, Streams},
-    resource::is_same,
-    selection::Selection,
-    session::Session,
+    resource::{self, is_same},
+    selection::{ObjectRef, Selection},
+    session::{Session, write_options},
 };
 
 const HEADER: &str = "\
@@ -39,12 +40,16 @@ pub struct Edit {
     /// Name of the field manager
     #[arg(long, default_value = "stay")]
     pub field_manager: String,
+    /// Edit a subresource, such as status or scale
+    #[arg(long)]
+    pub subresource: Option<String>,
     #[command(flatten)]
     pub print_flags: PrintFlags,
 }
 
 /// An object in the editor.
 struct EditedObject {
+    target: Target,
     current: ResourceObject,
     /// What the file said about it when the server accepted a change. Only what differs from it is sent again: the server
     /// has changed other fields since, such as resourceVersion.
@@ -63,9 +68,16 @@ impl Edit {
         streams: &mut Streams<'_>,
         mut editor: impl FnMut(&Path) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let objects = self.objects(session, streams).await?;
+        let mut objects = Vec::new();
+        for mut current in self.objects(session, streams).await? {
+            let mut target = ObjectRef::of(&current)?.target;
+            if let Some(subresource) = &self.subresource {
+                target.subresource.clone_from(subresource);
+                current = ResourceObject::of_answer(current.info, session.get(target.clone()).await?);
+            }
+            objects.push(EditedObject { target, current, sent: None });
+        }
         let original = text(&objects)?;
-        let mut objects: Vec<_> = objects.into_iter().map(|current| EditedObject { current, sent: None }).collect();
         let file = tempfile::Builder::new().prefix("stay-edit-").suffix(".yaml").tempfile();
         let file = file.context("create a temporary file")?;
         let (mut edited, mut problems) = (original.clone(), Vec::new());
@@ -130,8 +142,6 @@ impl Edit {
         session: &Session,
         streams: &mut Streams<'_>,
     ) -> anyhow::Result<Vec<String>> {
-        let flags = PatchFlags { dry_run: DryRun::None, field_manager: self.field_manager.clone() };
-        let modifier = Modifier { session, flags: &flags, is_local: false };
         let mut printer = ResultPrinter::new(&self.print_flags, DryRun::None);
         let mut problems = Vec::new();
         for manifest in manifests {
@@ -145,10 +155,14 @@ impl Edit {
                 None => object.current.shown_value(false)?,
             };
             let Some(patch) = difference(&object.current, &before, &manifest.value)? else { continue };
-            match modifier.send(&object.current, &patch).await {
-                Ok(current) => {
-                    printer.print(streams, &current, "edited")?;
-                    *object = EditedObject { current, sent: Some(manifest.value.clone()) };
+            let (info, options) = (object.current.info, write_options(DryRun::None, &self.field_manager));
+            // The Scale of a custom resource takes no strategic patch, and no Scale has a list.
+            let kind = if info.arm == resource::scale().arm { Type::Merge } else { merge_type(info) };
+            match session.patch(object.target.clone(), kind, patch.to_string().into_bytes(), options).await {
+                Ok(patched) => {
+                    object.current.object = patched;
+                    object.sent = Some(manifest.value.clone());
+                    printer.print(streams, &object.current, "edited")?;
                 }
                 Err(error) if matches!(error.downcast_ref(), Some(Error::Invalid(_))) => {
                     problems.push(crate::failure::describe(&error));
@@ -172,8 +186,9 @@ fn is_declared(object: &ResourceObject, manifest: &Manifest) -> bool {
 }
 
 /// One object, or a List of several.
-fn text(objects: &[ResourceObject]) -> anyhow::Result<String> {
-    let mut values = objects.iter().map(|object| object.shown_value(false)).collect::<anyhow::Result<Vec<Value>>>()?;
+fn text(objects: &[EditedObject]) -> anyhow::Result<String> {
+    let mut values =
+        objects.iter().map(|object| object.current.shown_value(false)).collect::<anyhow::Result<Vec<Value>>>()?;
     let value = if values.len() == 1 { values.remove(0) } else { output::list(values) };
     Ok(yaml::to_string(&value))
 }
@@ -235,6 +250,7 @@ mod tests {
         let session =
             Session::of_fake(&fixture.fake, Connection { namespace: Some("default".into()), ..Default::default() });
         let edit = Edit {
+            subresource: None,
             words: words.iter().map(|word| (*word).to_owned()).collect(),
             files: Filenames::default(),
             selector: None,

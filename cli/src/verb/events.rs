@@ -5,7 +5,7 @@ use futures::StreamExt as _;
 use model::table::since;
 use proto::{
     Kind as _, Object,
-    forestay::api::v1::{View, WatchRequest, WatchSet, watch_event::Type},
+    forestay::api::v1::{View, WatchSet, watch_event::Type},
     k8s::core::v1::Event,
 };
 
@@ -66,7 +66,7 @@ impl Events {
                 from_revision: revision,
                 view: View::Full.into(),
             };
-            let mut stream = session.client()?.watch(WatchRequest { sets: vec![set] }).await?;
+            let mut stream = session.watch(set).await?;
             while let Some(message) = stream.next().await {
                 let message = match message {
                     Ok(message) => message,

@@ -14,7 +14,7 @@ use tokio::{
 };
 use tonic::Streaming;
 
-use super::logs::{address, container_of, pod_of};
+use super::logs::{PodFlags, address, container_of, pod_of};
 use crate::{output::Streams, session::Session};
 
 /// Run a command in a container: `stay exec -it web -- sh`
@@ -35,6 +35,8 @@ pub struct Exec {
     /// Print only the output of the remote command
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub quiet: bool,
+    #[command(flatten)]
+    pub pod_flags: PodFlags,
     /// The command and its arguments, after --
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub command: Vec<String>,
@@ -54,7 +56,7 @@ pub struct StreamFlags {
 impl Exec {
     /// Returns the exit code of the remote command.
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
-        let pod = pod_of(session, &self.target).await?;
+        let pod = pod_of(session, &self.target, self.pod_flags).await?;
         let meta = pod.metadata.clone().unwrap_or_default();
         if model::pod::is_terminal(&pod) {
             bail!("cannot exec into a container in a completed pod; current phase is {}", model::pod::phase(&pod));

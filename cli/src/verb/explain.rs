@@ -22,7 +22,7 @@ pub struct Explain {
     #[arg(value_name = "TYPE[.FIELD]...")]
     pub path: String,
     /// Print fields recursively, without descriptions
-    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    #[arg(short = 'R', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub recursive: bool,
     /// Use this API version: apps/v1
     #[arg(long)]

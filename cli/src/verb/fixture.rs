@@ -38,6 +38,8 @@ pub struct Fixture {
     pub fake: FakeApi,
     folder: tempfile::TempDir,
     node: String,
+    /// The address of a server for REST requests.
+    pub rest: Option<String>,
 }
 
 impl Fixture {
@@ -50,7 +52,7 @@ impl Fixture {
             .add_service(ImagesServer::new(FakeNode))
             .add_service(NetworkServer::new(FakeNode));
         tokio::spawn(server.serve_with_incoming(tokio_stream::wrappers::TcpListenerStream::new(listener)));
-        Self { client, fake, folder: tempfile::tempdir().unwrap(), node }
+        Self { client, fake, folder: tempfile::tempdir().unwrap(), node, rest: None }
     }
 
     /// Writes a file and returns its path.
@@ -126,7 +128,7 @@ impl Fixture {
 
     /// A session with the fake API server and the fake node.
     pub fn session(&self, connection: args::Connection) -> Session {
-        Session::of_fake(&self.fake, connection).with_node(&self.node)
+        Session::of_fake(&self.fake, connection).with_node(&self.node).with_rest(self.rest.as_ref())
     }
 }
 

@@ -1,12 +1,12 @@
 //! `stay get`: prints or watches objects, as tables, YAML, JSON or names.
 
 use anyhow::bail;
-use api_client::Selection;
+use api_client::{Selection, Target};
 use futures::StreamExt as _;
 use proto::{
     Object,
     codec::ResourceInfo,
-    forestay::api::v1::{self as api, WatchRequest, WatchSet, watch_event::Type},
+    forestay::api::v1::{self as api, WatchSet, watch_event::Type},
 };
 
 use crate::{
@@ -20,6 +20,7 @@ use crate::{
 
 mod printer;
 mod rows;
+mod served;
 
 use printer::Printer;
 use rows::Rows;
@@ -62,6 +63,15 @@ pub struct Get {
     /// Ignore objects that do not exist
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub ignore_not_found: bool,
+    /// Show a subresource of the named objects: status, scale, resize
+    #[arg(long)]
+    pub subresource: Option<String>,
+    /// Ask for lists in pages of this many objects; 0 for all at once
+    #[arg(long, value_name = "COUNT", default_value_t = 0)]
+    pub chunk_size: u32,
+    /// Print the server's answer for a path of the REST API: /readyz
+    #[arg(long, value_name = "PATH")]
+    pub raw: Option<String>,
 }
 
 /// One get or list request.
@@ -80,7 +90,25 @@ struct Table {
 
 impl Get {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
+        if let Some(path) = &self.raw {
+            let selectors = &self.selector_flags;
+            let others = [
+                ("arguments", !self.words.is_empty()),
+                ("--filename", !self.files.is_empty()),
+                ("--watch", self.watch || self.watch_only),
+                ("selectors", selectors.selector.is_some() || selectors.field_selector.is_some()),
+                ("--output", self.print_flags.output.is_some()),
+                ("--subresource", self.subresource.is_some()),
+            ];
+            return super::raw::run(http::Method::GET, path, &self.files, &others, session, streams).await.map(|()| 0);
+        }
         let (requests, is_mixed) = self.requests(session, streams).await?;
+        if self.subresource.is_some() && requests.iter().any(|request| request.name.is_none()) {
+            bail!("subresource cannot be used when bulk resources are specified: name the objects");
+        }
+        if self.subresource.is_some() && (self.watch || self.watch_only) {
+            bail!("subresources cannot be watched: watch the object");
+        }
         if self.watch || self.watch_only {
             self.watch(session, &requests, streams).await?;
             return Ok(0);
@@ -89,7 +117,7 @@ impl Get {
         for request in &requests {
             match self.fetch(session, request).await {
                 Ok((objects, _)) => {
-                    found.extend(objects.into_iter().map(|object| ResourceObject { info: request.info, object }))
+                    found.extend(objects.into_iter().map(|object| ResourceObject::of_answer(request.info, object)))
                 }
                 Err(error) if is_not_found(&error) && self.ignore_not_found && request.name.is_some() => {}
                 Err(error) => refused.push(error),
@@ -105,7 +133,7 @@ impl Get {
     }
 
     async fn requests(&self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<(Vec<Request>, bool)> {
-        if !self.files.filenames.is_empty() {
+        if !self.files.is_empty() {
             let manifests = manifest::read(&self.files, session, Validate::Ignore, streams.err).await?;
             let is_mixed = manifests.iter().any(|manifest| !is_same(manifest.info, &manifests[0].info.resource));
             let request = |manifest: manifest::Manifest| Request {
@@ -131,9 +159,11 @@ impl Get {
 
     /// The objects, and the revision of the list; 0 for a single object.
     async fn fetch(&self, session: &Session, request: &Request) -> anyhow::Result<(Vec<Object>, u64)> {
+        let target = target(request.info, &request.namespace, request.name.as_deref().unwrap_or_default());
+        let subresource = self.subresource.clone().unwrap_or_default();
         match &request.name {
-            Some(name) => Ok((vec![session.get(target(request.info, &request.namespace, name)).await?], 0)),
-            None => list(session, request.info, &self.selector_flags).await,
+            Some(_) => Ok((vec![session.get(Target { subresource, ..target }).await?], 0)),
+            None => session.list_in_pages(target, selection(&self.selector_flags), self.chunk_size).await,
         }
     }
 
@@ -146,7 +176,7 @@ impl Get {
         streams: &mut Streams<'_>,
         is_whole: bool,
     ) -> anyhow::Result<()> {
-        if let Some(format @ (Format::Yaml | Format::Json | Format::Name | Format::JsonPath(_))) =
+        if let Some(format @ (Format::Yaml | Format::Kyaml | Format::Json | Format::Name | Format::Template(_))) =
             &self.print_flags.output
         {
             return match (requests, found) {
@@ -175,7 +205,10 @@ impl Get {
             if at > 0 {
                 writeln!(streams.out)?;
             }
-            let printer = Printer::of(session, group[0].info).await?;
+            let mut printer = Printer::of(session, group[0].info).await?;
+            if rows.custom.is_none() {
+                printer.load(session, group).await?;
+            }
             let mut lines = Vec::new();
             if !self.no_headers {
                 lines.push(rows.header(group[0].info, &printer));
@@ -220,11 +253,16 @@ impl Get {
                 let revision = model::meta::revision(&ResourceObject { info, object: object.clone() }.meta()?);
                 (vec![object], revision)
             }
-            None => list(session, info, &self.selector_flags).await?,
+            None => self.fetch(session, request).await?,
         };
+        let is_table = matches!(self.print_flags.output, None | Some(Format::Wide));
         if !self.watch_only {
-            for object in objects {
-                self.print_change(Type::Added, ResourceObject { info, object }, &mut table, streams)?;
+            let found: Vec<_> = objects.into_iter().map(|object| ResourceObject { info, object }).collect();
+            if is_table {
+                table.printer.load(session, &found).await?;
+            }
+            for one in found {
+                self.print_change(Type::Added, one, &mut table, streams)?;
             }
         }
         loop {
@@ -234,7 +272,7 @@ impl Get {
                 from_revision: revision,
                 view: api::View::Full.into(),
             };
-            let mut stream = session.client()?.watch(WatchRequest { sets: vec![set] }).await?;
+            let mut stream = session.watch(set).await?;
             while let Some(message) = stream.next().await {
                 let message = match message {
                     Ok(message) => message,
@@ -243,8 +281,12 @@ impl Get {
                     Err(error) => return Err(error.into()),
                 };
                 for event in message.events {
-                    let (kind, object) = (event.r#type(), event.object.unwrap_or_default());
-                    self.print_change(kind, ResourceObject { info, object }, &mut table, streams)?;
+                    let (kind, found) =
+                        (event.r#type(), ResourceObject { info, object: event.object.unwrap_or_default() });
+                    if is_table {
+                        table.printer.load(session, std::slice::from_ref(&found)).await?;
+                    }
+                    self.print_change(kind, found, &mut table, streams)?;
                 }
                 revision = revision.max(message.revision);
             }
@@ -264,7 +306,7 @@ impl Get {
             _ => "ADDED",
         };
         match &self.print_flags.output {
-            Some(format @ (Format::Yaml | Format::Json | Format::Name | Format::JsonPath(_))) => {
+            Some(format @ (Format::Yaml | Format::Kyaml | Format::Json | Format::Name | Format::Template(_))) => {
                 output::separate(streams.out, format, !std::mem::replace(&mut table.is_headed, true))?;
                 output::print_one(streams.out, format, &found, self.print_flags.show_managed_fields)?;
             }
@@ -293,7 +335,7 @@ pub async fn list(
     selector_flags: &SelectorFlags,
 ) -> anyhow::Result<(Vec<Object>, u64)> {
     let namespace = if selector_flags.all_namespaces { String::new() } else { session.namespace() };
-    Ok(session.client()?.list_objects(target(info, &namespace, ""), selection(selector_flags), api::View::Full).await?)
+    session.list(target(info, &namespace, ""), selection(selector_flags)).await
 }
 
 fn selection(selector_flags: &SelectorFlags) -> Selection {

@@ -43,7 +43,7 @@ pub struct MetadataFlags {
     /// Allow changing keys that have another value
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub overwrite: bool,
-    /// Print the pairs, and change nothing
+    /// Print the pairs as they would be, and change nothing
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub list: bool,
     /// Change the manifests given with -f and print them; the server is not contacted
@@ -118,11 +118,8 @@ impl MetadataFlags {
         }
         let mut printer = ResultPrinter::new(&self.print_flags, self.patch_flags.dry_run);
         for object in &objects {
-            if self.list {
-                print_pairs(object, field, objects.len() > 1, streams)?;
-                continue;
-            }
             match self.change(object, field, &pairs, session, streams).await {
+                Ok((changed, _)) if self.list => print_pairs(&changed, field, objects.len() > 1, streams)?,
                 Ok((changed, operation)) => printer.print(streams, &changed, operation)?,
                 Err(error) => failures.report(streams, &error)?,
             }
@@ -168,7 +165,7 @@ impl MetadataFlags {
         for key in &pairs.remove {
             if present.contains_key(key) {
                 changes.insert(key.clone(), Value::Null);
-            } else if field == Field::Labels {
+            } else if field == Field::Labels && !self.list {
                 writeln!(streams.out, "label {key:?} not found.")?;
             }
         }
@@ -181,7 +178,7 @@ impl MetadataFlags {
             patch["metadata"]["resourceVersion"] = revision.as_str().into();
         }
         let patch = patch.to_string().into_bytes();
-        if self.local || self.patch_flags.dry_run == DryRun::Client {
+        if self.local || self.list || self.patch_flags.dry_run == DryRun::Client {
             return Ok((ResourceObject::of_value(object.info, &patch::merge(&value, &patch)?)?, operation));
         }
         let options = write_options(self.patch_flags.dry_run, &self.patch_flags.field_manager);
@@ -254,6 +251,7 @@ mod tests {
         fixture
             .check("label cm --all tier=back app- --overwrite", expect!["configmap/a modified\nconfigmap/b modified\n"])
             .await;
+        fixture.check("label cm/a a=b --list", expect!["a=b\ntier=back\n"]).await;
         fixture.check("label cm/a --list", expect!["tier=back\n"]).await;
         fixture
             .check(

@@ -1,5 +1,7 @@
 //! `stay logs`: logs of containers.
 
+use std::time::Duration;
+
 use anyhow::{anyhow, bail};
 use api_client::Error;
 use model::{pod, selector::Labels};
@@ -12,10 +14,23 @@ use proto::{
 };
 
 use crate::{
+    duration::{self, seconds},
+    failure,
     output::{ResourceObject, Streams},
     resource,
     session::Session,
 };
+
+/// Time between two looks for the pods of a workload.
+const POLL_DELAY: Duration = Duration::from_millis(500);
+
+/// Flags of commands that choose a pod of a workload.
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
+pub struct PodFlags {
+    /// How long to wait until a workload has a pod: 5s, 2m
+    #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
+    pub pod_running_timeout: Duration,
+}
 
 /// Print logs of containers: `stay logs web`, `stay logs -f deploy/web -c app`
 #[derive(Debug, clap::Args)]
@@ -59,12 +74,25 @@ pub struct Logs {
     /// Label selector of the pods: key1=value1,key2!=value2,key3 in (a,b)
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
+    /// Logs of all pods of a workload; implies --prefix
+    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    pub all_pods: bool,
+    /// Go on with the other containers where the log of one cannot be read
+    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    pub ignore_errors: bool,
+    /// Refuse to follow more logs than this [default: no limit]
+    #[arg(long, value_name = "COUNT")]
+    pub max_log_requests: Option<usize>,
+    #[command(flatten)]
+    pub pod_flags: PodFlags,
 }
 
 impl Logs {
-    pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
+    pub async fn run(mut self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
+        self.prefix |= self.all_pods;
         let pods = match (&self.target, &self.selector) {
             (Some(_), Some(_)) => bail!("only a selector (-l) or a POD name is allowed"),
+            (Some(target), None) if self.all_pods => pods_of(session, target, self.pod_flags).await?,
             (Some(target), None) => vec![self.pod(session, target, streams).await?],
             (None, Some(labels)) => pods_with(session, &session.namespace(), labels).await?,
             (None, None) => bail!("expected 'logs [-f] [-p] (POD | TYPE/NAME) [-c CONTAINER]'"),
@@ -78,18 +106,35 @@ impl Logs {
                 requests.push(self.request(session, pod, &container));
             }
         }
+        if let Some(limit) = self.max_log_requests.filter(|limit| self.follow && requests.len() > *limit) {
+            bail!(
+                "you are attempting to follow {} log streams, but maximum allowed concurrency is {limit}, use \
+                 --max-log-requests to increase the limit",
+                requests.len()
+            );
+        }
         // Lines of several containers are interleaved as they arrive.
         if self.follow && requests.len() > 1 {
             return self.follow_all(session, requests, streams).await;
         }
         for request in requests {
-            self.print(session, request, streams).await?;
+            if let Err(error) = self.print(session, request, streams).await {
+                self.failed(error, streams)?;
+            }
         }
         Ok(())
     }
 
+    /// The log of one container cannot be read: that ends the command, unless it is to go on.
+    fn failed(&self, error: anyhow::Error, streams: &mut Streams<'_>) -> anyhow::Result<()> {
+        if !self.ignore_errors || failure::is_closed_pipe(&error) {
+            return Err(error);
+        }
+        Ok(writeln!(streams.out, "error: {error:#}")?)
+    }
+
     async fn pod(&self, session: &Session, target: &str, streams: &mut Streams<'_>) -> anyhow::Result<Pod> {
-        let mut pods = pods_of(session, target).await?;
+        let mut pods = pods_of(session, target, self.pod_flags).await?;
         if pods.len() > 1 {
             let name = pods[0].metadata.as_ref().map_or("", |meta| meta.name.as_str());
             writeln!(streams.err, "Found {} pods, using pod/{name}", pods.len())?;
@@ -149,11 +194,16 @@ impl Logs {
             if self.prefix {
                 writers[at] = Prefixed::of(Some(&request));
             }
-            let stream = session.node_client()?.logs(request).await.map_err(Error::from)?.into_inner();
-            all.push(stream.map(move |message| (at, message)));
+            match session.node_client()?.logs(request).await {
+                Ok(stream) => all.push(stream.into_inner().map(move |message| (at, message))),
+                Err(status) => self.failed(Error::from(status).into(), streams)?,
+            }
         }
         while let Some((at, message)) = all.next().await {
-            writers[at].write(&message.map_err(Error::from)?.chunk, streams.out.raw())?;
+            match message {
+                Ok(message) => writers[at].write(&message.chunk, streams.out.raw())?,
+                Err(status) => self.failed(Error::from(status).into(), streams)?,
+            }
             streams.out.flush()?;
         }
         writers.into_iter().try_for_each(|mut writer| writer.finish(streams.out.raw()))
@@ -232,12 +282,12 @@ pub fn container_of(pod: &Pod, asked: Option<&String>, streams: &mut Streams<'_>
 }
 
 /// Resolves `web`, `pod/web` or a workload such as `rc/web` to a pod.
-pub async fn pod_of(session: &Session, word: &str) -> anyhow::Result<Pod> {
-    Ok(pods_of(session, word).await?.swap_remove(0))
+pub async fn pod_of(session: &Session, word: &str, flags: PodFlags) -> anyhow::Result<Pod> {
+    Ok(pods_of(session, word, flags).await?.swap_remove(0))
 }
 
 /// All matching pods, ready ones first. Never empty.
-pub async fn pods_of(session: &Session, word: &str) -> anyhow::Result<Vec<Pod>> {
+pub async fn pods_of(session: &Session, word: &str, flags: PodFlags) -> anyhow::Result<Vec<Pod>> {
     let (info, name) = match word.split_once('/') {
         Some((kind, name)) => (resource::lookup(kind)?, name),
         None => (resource::lookup("pods")?, word),
@@ -250,7 +300,12 @@ pub async fn pods_of(session: &Session, word: &str) -> anyhow::Result<Vec<Pod>> 
     if selector.is_empty() {
         bail!("{word} selects no pods");
     }
+    let deadline = tokio::time::Instant::now() + flags.pod_running_timeout;
     let mut pods = pods_with(session, &session.namespace(), &selector).await?;
+    while pods.is_empty() && tokio::time::Instant::now() < deadline {
+        session.delay(POLL_DELAY).await;
+        pods = pods_with(session, &session.namespace(), &selector).await?;
+    }
     pods.sort_by_key(|pod| (!pod::is_ready(pod), pod.metadata.as_ref().map(|meta| meta.name.clone())));
     if pods.is_empty() {
         bail!("{word} has no pods now (selector {selector})");
@@ -274,7 +329,7 @@ pub fn selector_of(object: &ResourceObject) -> anyhow::Result<String> {
 
 pub async fn pods_with(session: &Session, namespace: &str, labels: &str) -> anyhow::Result<Vec<Pod>> {
     let selection = api_client::Selection { labels: labels.to_owned(), fields: String::new() };
-    Ok(session.client()?.list::<Pod>(namespace, selection).await?.0)
+    session.list_as(namespace, selection).await
 }
 
 pub fn address(session: &Session, pod: &str, uid: &str, container: &str) -> Address {
@@ -293,46 +348,12 @@ fn timestamp(text: &str) -> anyhow::Result<Time> {
     Ok(Time { seconds: time.as_second(), nanos: 0 })
 }
 
-/// Parses a duration such as 90s, 5m or 1h30m into seconds; a bare number is seconds.
-pub fn seconds(text: &str) -> anyhow::Result<i64> {
-    let wrong = || anyhow!("{text:?} is not a span of time such as 30s, 5m or 2h");
-    if let Ok(seconds) = text.parse::<i64>() {
-        return Ok(seconds);
-    }
-    let (mut total, mut digits) = (0f64, String::new());
-    for c in text.chars() {
-        if c.is_ascii_digit() || c == '.' {
-            digits.push(c);
-            continue;
-        }
-        let scale = match c {
-            's' => 1.0,
-            'm' => 60.0,
-            'h' => 3600.0,
-            _ => return Err(wrong()),
-        };
-        total += digits.parse::<f64>().map_err(|_| wrong())? * scale;
-        digits.clear();
-    }
-    if digits.is_empty() && !text.is_empty() { Ok(total.ceil() as i64) } else { Err(wrong()) }
-}
-
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
 
     use super::*;
     use crate::verb::fixture::Fixture;
-
-    #[test]
-    fn spans_are_read() {
-        assert_eq!(seconds("90").unwrap(), 90);
-        assert_eq!(seconds("1h30m").unwrap(), 5400);
-        assert_eq!(seconds("1.5m").unwrap(), 90);
-        for text in ["", "m", "5x", "1h5"] {
-            assert!(seconds(text).is_err(), "{text}");
-        }
-    }
 
     #[test]
     fn prefixed_lines_are_whole() {

@@ -2,6 +2,7 @@
 
 pub mod annotate;
 pub mod api_resources;
+pub mod api_versions;
 pub mod apply;
 pub mod attach;
 pub mod auth;
@@ -31,6 +32,7 @@ pub mod logs;
 pub mod patch;
 pub mod plan;
 pub mod port_forward;
+pub mod raw;
 pub mod replace;
 pub mod rollout;
 pub mod run;
@@ -48,4 +50,6 @@ pub mod why;
 mod custom_resources;
 #[cfg(test)]
 pub mod fixture;
+#[cfg(test)]
+mod rest_tests;
 mod tar_entries;

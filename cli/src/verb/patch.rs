@@ -86,11 +86,13 @@ impl Patch {
 
     async fn apply(&self, object: &ResourceObject, patch: &[u8], session: &Session) -> anyhow::Result<ResourceObject> {
         let info = object.info;
-        if self.kind.eq_ignore_ascii_case("strategic") && merge_message(info).is_none() {
+        let is_local = self.local || self.patch_flags.dry_run == DryRun::Client;
+        let is_for_other_server = !is_local && session.is_aggregated(&ObjectRef::of(object)?.target);
+        if self.kind.eq_ignore_ascii_case("strategic") && merge_message(info).is_none() && !is_for_other_server {
             let name = crate::resource::line_name(info);
             bail!("strategic merge patches are not supported for custom resources such as {name}: use --type=merge");
         }
-        if self.local || self.patch_flags.dry_run == DryRun::Client {
+        if is_local {
             let value = object.value()?;
             let patched = match self.kind.to_lowercase().as_str() {
                 "json" => patch::json(&value, patch)?,

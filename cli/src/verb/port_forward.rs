@@ -19,7 +19,7 @@ use tokio::{
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::transport::Channel;
 
-use super::logs::{address, pods_of};
+use super::logs::{PodFlags, address, pods_of};
 use crate::{output::Streams, resource, session::Session};
 
 /// Bound of each connection's request queue: backpressure on the local client.
@@ -37,6 +37,8 @@ pub struct PortForward {
     /// Local addresses to listen on
     #[arg(long, value_delimiter = ',', default_value = "localhost")]
     pub address: Vec<String>,
+    #[command(flatten)]
+    pub pod_flags: PodFlags,
 }
 
 /// A local port, 0 for any, and the port of the pod.
@@ -51,11 +53,11 @@ impl PortForward {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
         let service = match self.target.split_once('/') {
             Some((kind, name)) if resource::lookup(kind)?.resource.kind == "Service" => {
-                Some(session.client()?.get::<Service>(&session.namespace(), name).await?)
+                Some(session.get_as::<Service>(&session.namespace(), name).await?)
             }
             _ => None,
         };
-        let pod = pods_of(session, &self.target).await?.swap_remove(0);
+        let pod = pods_of(session, &self.target, self.pod_flags).await?.swap_remove(0);
         if pod::phase(&pod) != "Running" {
             bail!("unable to forward port because pod is not running. Current status={}", pod::phase(&pod));
         }

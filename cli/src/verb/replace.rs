@@ -1,16 +1,17 @@
 //! `stay replace`: replaces objects by what files declare.
 
 use anyhow::{Context as _, bail};
+use api_client::Target;
 use serde_json::Value;
 
 use crate::{
     args::{DryRun, Filenames, PrintFlags, WriteFlags},
+    deletion::DeletionFlags,
     failure::Failures,
     last_applied,
     manifest::{self, Manifest},
     output::{ResourceObject, ResultPrinter, Streams},
-    session::{Session, is_not_found, write_options},
-    watch::wait_until_deleted,
+    session::{Session, write_options},
 };
 
 /// Replace objects by those of files; fields that the files lack are removed
@@ -18,9 +19,14 @@ use crate::{
 pub struct Replace {
     #[command(flatten)]
     pub files: Filenames,
-    /// Delete the objects and create them anew
-    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
-    pub force: bool,
+    #[command(flatten)]
+    pub deletion_flags: DeletionFlags,
+    /// Replace a subresource, such as status
+    #[arg(long)]
+    pub subresource: Option<String>,
+    /// Send the file as it is with PUT to a path of the REST API, and print the answer
+    #[arg(long, value_name = "PATH")]
+    pub raw: Option<String>,
     /// Save the configuration in an annotation, for a later `stay apply`
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub save_config: bool,
@@ -32,7 +38,23 @@ pub struct Replace {
 
 impl Replace {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
-        if self.force && self.write_flags.dry_run != DryRun::None {
+        let deletion = &self.deletion_flags;
+        if let Some(path) = &self.raw {
+            let others = [
+                ("--output", self.print_flags.output.is_some()),
+                ("--dry-run", self.write_flags.dry_run != DryRun::None),
+                ("--force", deletion.force),
+                ("--subresource", self.subresource.is_some()),
+            ];
+            return super::raw::run(http::Method::PUT, path, &self.files, &others, session, streams).await;
+        }
+        if !deletion.force && (deletion.options().grace_period_seconds.is_some() || !deletion.timeout.is_zero()) {
+            bail!("--grace-period and --timeout must have --force specified");
+        }
+        if deletion.force && self.subresource.is_some() {
+            bail!("--force deletes the whole object: it cannot be used with --subresource");
+        }
+        if deletion.force && self.write_flags.dry_run != DryRun::None {
             bail!("--dry-run can not be used when --force is set");
         }
         let mut failures = Failures::default();
@@ -51,21 +73,29 @@ impl Replace {
 
     async fn replace(&self, session: &Session, manifest: &Manifest) -> anyhow::Result<ResourceObject> {
         let mut declared = last_applied::saved(&manifest.value, self.save_config);
-        if !self.force && self.write_flags.dry_run != DryRun::Client {
+        if !self.deletion_flags.force && self.write_flags.dry_run != DryRun::Client {
             set_version(session, manifest, &mut declared).await?;
         }
         let info = manifest.info;
-        let object = if self.force { manifest.new_object(&declared)? } else { manifest.object(&declared)? };
+        let object =
+            if self.deletion_flags.force { manifest.new_object(&declared)? } else { manifest.object(&declared)? };
         if self.write_flags.dry_run == DryRun::Client {
             return Ok(ResourceObject { info, object });
         }
         let options = write_options(self.write_flags.dry_run, &self.write_flags.field_manager);
-        let object = match self.force {
+        let object = match self.deletion_flags.force {
             true => {
-                delete(session, manifest).await.context("delete the present object")?;
+                // As in kubectl, a pod is never removed before its node has stopped it.
+                let grace_period =
+                    self.deletion_flags.grace_period.map(|seconds| if seconds == 0 { 1 } else { seconds });
+                let deletion = DeletionFlags { grace_period, ..self.deletion_flags.clone() };
+                deletion.remove(session, manifest.target()).await.context("delete the present object")?;
                 session.create(manifest.target(), object, options).await?
             }
-            false => session.update(manifest.target(), object, options).await?,
+            false => {
+                let subresource = self.subresource.clone().unwrap_or_default();
+                session.update(Target { subresource, ..manifest.target() }, object, options).await?
+            }
         };
         Ok(ResourceObject { info, object })
     }
@@ -81,19 +111,6 @@ async fn set_version(session: &Session, manifest: &Manifest, declared: &mut Valu
         declared["metadata"]["resourceVersion"] = proto::envelope::metadata(&present.raw)?.resource_version.into();
     }
     Ok(())
-}
-
-/// Deletes an object, and waits until it is gone.
-async fn delete(session: &Session, manifest: &Manifest) -> anyhow::Result<()> {
-    let deleted = match session.delete(manifest.target(), Default::default()).await {
-        Err(error) if is_not_found(&error) => return Ok(()),
-        deleted => deleted?,
-    };
-    if deleted.gone {
-        return Ok(());
-    }
-    let uid = proto::envelope::metadata(&deleted.object.unwrap_or_default().raw)?.uid;
-    wait_until_deleted(session, manifest.target(), &uid).await
 }
 
 #[cfg(test)]

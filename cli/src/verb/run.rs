@@ -10,10 +10,11 @@ use serde_json::{Value, json};
 use super::{
     create::CreateFlags,
     exec::{StreamFlags, connect},
-    logs::{address, print_present, seconds},
+    logs::{address, print_present},
 };
 use crate::{
     args::DryRun,
+    duration::seconds,
     manifest::Manifest,
     output::Streams,
     pairs,

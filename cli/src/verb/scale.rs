@@ -1,17 +1,23 @@
 //! `stay scale`: sets the number of replicas.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, bail};
 use api_client::Target;
-use proto::forestay::api::v1::patch_request::Type;
+use proto::{forestay::api::v1::patch_request::Type, k8s::autoscaling::v1 as autoscaling};
 use serde_json::json;
 
 use crate::{
     args::{DryRun, Filenames, PrintFlags, SelectorFlags},
+    duration,
     failure::Failures,
     output::{self, ResourceObject, Streams},
     selection::{ObjectRef, Selection},
     session::{Session, write_options},
 };
+
+/// Time between two looks at the number of replicas.
+const POLL_DELAY: Duration = Duration::from_millis(250);
 
 /// Set how many replicas run: `stay scale rc/web --replicas=5`
 #[derive(Debug, clap::Args)]
@@ -30,6 +36,9 @@ pub struct Scale {
     /// Print what would be done: "client" sends no request, "server" runs all checks without storing
     #[arg(long, value_enum, num_args = 0..=1, require_equals = true, default_value = "none", default_missing_value = "client")]
     pub dry_run: DryRun,
+    /// How long to wait until there are that many replicas: 30s, 5m; 0s does not wait
+    #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
+    pub timeout: Duration,
     /// All objects of the type
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
@@ -80,7 +89,7 @@ impl Scale {
         let scale = Target { subresource: "scale".to_owned(), ..target.clone() };
         if let Some(expected) = self.current_replicas {
             let current = session.get(scale.clone()).await?;
-            let found: proto::k8s::autoscaling::v1::Scale = current.decode_as().context("read the scale")?;
+            let found: autoscaling::Scale = current.decode_as().context("read the scale")?;
             let replicas = found.spec.map_or(0, |spec| spec.replicas);
             if i64::from(replicas) != i64::from(expected) {
                 bail!("Expected replicas to be {expected}, was {replicas}");
@@ -95,8 +104,24 @@ impl Scale {
             patch["metadata"] = json!({"resourceVersion": revision});
         }
         let options = write_options(self.dry_run, "stay");
-        session.patch(scale, Type::Merge, patch.to_string().into_bytes(), options).await?;
-        Ok(())
+        session.patch(scale.clone(), Type::Merge, patch.to_string().into_bytes(), options).await?;
+        if self.timeout.is_zero() || self.dry_run != DryRun::None {
+            return Ok(());
+        }
+        duration::within(self.timeout, self.wait(session, scale)).await
+    }
+
+    /// Follows `scaleHasDesiredReplicas`: ends too when somebody else wants another number.
+    async fn wait(&self, session: &Session, scale: Target) -> anyhow::Result<()> {
+        loop {
+            let found: autoscaling::Scale = session.get(scale.clone()).await?.decode_as().context("read the scale")?;
+            let (wanted, present) =
+                (found.spec.unwrap_or_default().replicas, found.status.unwrap_or_default().replicas);
+            if wanted == present || i64::from(wanted) != i64::from(self.replicas) {
+                return Ok(());
+            }
+            session.delay(POLL_DELAY).await;
+        }
     }
 }
 

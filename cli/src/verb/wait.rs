@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
+use jiff::SignedDuration;
 use serde_json::Value;
 
-use super::logs;
 use crate::{
     args::{DryRun, Filenames, PrintFlags, SelectorFlags},
+    duration,
     failure::Failures,
     output::{JsonPath, ResourceObject, ResultPrinter, Streams},
     selection::{ObjectRef, Selection},
@@ -37,8 +38,8 @@ pub struct Wait {
     #[arg(long = "for", value_name = "CONDITION", required = true, value_parser = Condition::parse)]
     pub conditions: Vec<Condition>,
     /// How long to wait: 30s, 5m; 0s checks once, a negative span waits for a week
-    #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = span, allow_hyphen_values = true)]
-    pub timeout: i64,
+    #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = duration::signed, allow_hyphen_values = true)]
+    pub timeout: SignedDuration,
     #[command(flatten)]
     pub print_flags: PrintFlags,
 }
@@ -52,13 +53,6 @@ pub enum Condition {
     Status(String, String),
     /// A field that is present, or has a value.
     Field(JsonPath, Option<String>),
-}
-
-fn span(text: &str) -> anyhow::Result<i64> {
-    match text.strip_prefix('-') {
-        Some(span) => Ok(-logs::seconds(span)?.max(1)),
-        None => logs::seconds(text),
-    }
 }
 
 impl Condition {
@@ -96,7 +90,7 @@ impl Condition {
             Self::Create => Ok(true),
             Self::Delete => Ok(false),
             Self::Status(name, status) => Ok(has_condition(object, name, status)),
-            Self::Field(path, value) => match (path.values(object).as_slice(), value) {
+            Self::Field(path, value) => match (path.try_values(object).or_else(pending)?.as_slice(), value) {
                 ([], _) => Ok(false),
                 ([_], None) => Ok(true),
                 ([Value::Object(_) | Value::Array(_)], _) => {
@@ -113,6 +107,11 @@ impl Condition {
     }
 }
 
+/// An element that a list does not have yet is waited for. Other errors would last.
+fn pending<'a>(error: model::jsonpath::Error) -> anyhow::Result<Vec<&'a Value>> {
+    if error.to_string().starts_with("array index out of bounds") { Ok(Vec::new()) } else { Err(error.into()) }
+}
+
 /// Conditions of an older generation do not count.
 fn has_condition(object: &Value, name: &str, status: &str) -> bool {
     let conditions = object.pointer("/status/conditions").and_then(Value::as_array);
@@ -127,10 +126,7 @@ fn has_condition(object: &Value, name: &str, status: &str) -> bool {
 
 impl Wait {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
-        let timeout = match self.timeout {
-            ..0 => WEEK,
-            seconds => Duration::from_secs(seconds.unsigned_abs()),
-        };
+        let timeout = Duration::try_from(self.timeout).unwrap_or(WEEK);
         let deadline = tokio::time::Instant::now() + timeout;
         let mut objects = self.objects(session, streams).await?;
         if self.conditions.contains(&Condition::Create) {
@@ -151,8 +147,8 @@ impl Wait {
             for condition in &self.conditions {
                 let reference = ObjectRef::of(&object)?;
                 let shown = format!("{}/{}", reference.info.resource.plural, reference.target.name);
-                let met = match self.timeout {
-                    0 => check(session, &object, condition)
+                let met = match timeout {
+                    Duration::ZERO => check(session, &object, condition)
                         .await?
                         .with_context(|| format!("condition not met for {shown}")),
                     _ => match tokio::time::timeout_at(deadline, wait(session, &object, condition)).await {

@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::Context as _;
 use clap::Command;
-use clap_complete::Shell;
+use clap_complete::{Generator as _, Shell};
 
 /// Where shells look below a folder such as `/usr/local/share`.
 const COMPLETIONS: [(Shell, &str); 3] = [
@@ -24,24 +24,32 @@ const COMPLETIONS: [(Shell, &str); 3] = [
 
 /// Writes the manual and ends the process, if that is what it was started for.
 pub fn exit_if_asked(grammar: impl FnOnce() -> Command) {
+    exit_if_asked_with(grammar, &[]);
+}
+
+/// As [`exit_if_asked`], for a program that has completion scripts of its own.
+pub fn exit_if_asked_with(grammar: impl FnOnce() -> Command, scripts: &[(Shell, &str)]) {
     let words: Vec<_> = env::args_os().skip(1).collect();
     let [command, share] = &words[..] else { return };
     if command != OsStr::new("manual") {
         return;
     }
-    if let Err(error) = write(grammar(), Path::new(share)) {
+    if let Err(error) = write(grammar(), scripts, Path::new(share)) {
         eprintln!("error: {error:#}");
         process::exit(1);
     }
     process::exit(0)
 }
 
-fn write(mut grammar: Command, share: &Path) -> anyhow::Result<()> {
+fn write(mut grammar: Command, scripts: &[(Shell, &str)], share: &Path) -> anyhow::Result<()> {
     let name = grammar.get_name().to_owned();
     for (shell, folder) in COMPLETIONS {
         let folder = create(share.join(folder))?;
-        clap_complete::generate_to(shell, &mut grammar, &name, &folder)
-            .with_context(|| format!("write into {}", folder.display()))?;
+        let written = match scripts.iter().find(|(of, _)| *of == shell) {
+            Some((_, script)) => fs::write(folder.join(shell.file_name(&name)), script),
+            None => clap_complete::generate_to(shell, &mut grammar, &name, &folder).map(drop),
+        };
+        written.with_context(|| format!("write into {}", folder.display()))?;
     }
     let folder = create(share.join("man/man1"))?;
     clap_mangen::generate_to(grammar, &folder).with_context(|| format!("write into {}", folder.display()))
@@ -63,7 +71,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let knots = Arg::new("knots").long("knots").help("How fast");
         let grammar = Command::new("sail").about("Sails").subcommand(Command::new("tack").about("Turns").arg(knots));
-        write(grammar, folder.path()).unwrap();
+        write(grammar, &[], folder.path()).unwrap();
 
         let read = |path: &str| fs::read_to_string(folder.path().join(path)).unwrap();
         assert!(read("man/man1/sail.1").contains("Sails"));

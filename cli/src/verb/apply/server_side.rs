@@ -66,14 +66,16 @@ impl Apply {
     async fn send(&self, session: &Session, manifest: &Manifest) -> anyhow::Result<ResourceObject> {
         let options = write_options(self.write_flags.dry_run, self.manager());
         let body = manifest.value.to_string().into_bytes();
-        let sent = session.apply(manifest.target(), body, options, self.server_side_flags.force_conflicts).await;
+        let target =
+            api_client::Target { subresource: self.subresource.clone().unwrap_or_default(), ..manifest.target() };
+        let sent = session.apply(target, body, options, self.server_side_flags.force_conflicts).await;
         let object = sent.map_err(|error| if is_conflict(&error) { explained(error) } else { error });
-        Ok(ResourceObject { info: manifest.info, object: object? })
+        Ok(ResourceObject::of_answer(manifest.info, object?))
     }
 
     /// Takes over the fields of client-side apply. Returns whether there were any.
     async fn migrate(&self, session: &Session, manifest: &Manifest, applied: &ResourceObject) -> anyhow::Result<bool> {
-        if self.manager() != MANAGER {
+        if self.manager() != MANAGER || self.subresource.is_some() {
             return Ok(false);
         }
         let (api_version, mut found) = (applied.info.api_version(), applied.clone());

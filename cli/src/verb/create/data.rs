@@ -6,6 +6,9 @@ use anyhow::{Context as _, bail};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use model::validate;
 use serde_json::{Map, Value, json};
+use sha2::{Digest as _, Sha256};
+
+use crate::output::{compact, sorted};
 
 /// Create a ConfigMap: `stay create configmap settings --from-literal=level=info --from-file=app.conf`
 #[derive(Debug, clap::Args)]
@@ -14,6 +17,9 @@ pub struct ConfigMap {
     pub name: String,
     #[command(flatten)]
     pub sources: Sources,
+    /// Append a hash of the content to the name
+    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    pub append_hash: bool,
 }
 
 /// Create a Secret: generic, tls or docker-registry
@@ -21,6 +27,9 @@ pub struct ConfigMap {
 pub struct Secret {
     #[command(subcommand)]
     pub kind: SecretKind,
+    /// Append a hash of the content to the name
+    #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    pub append_hash: bool,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -173,7 +182,7 @@ impl ConfigMap {
                 object[field] = values.into();
             }
         }
-        Ok(object)
+        Ok(if self.append_hash { with_hash(object) } else { object })
     }
 }
 
@@ -209,8 +218,26 @@ impl Secret {
             let encoded = pairs.into_iter().map(|(key, value)| (key, STANDARD.encode(value).into()));
             object["data"] = Value::Object(encoded.collect());
         }
-        Ok(object)
+        Ok(if self.append_hash { with_hash(object) } else { object })
     }
+}
+
+/// Appends kubectl's hash to the name. Follows `ConfigMapHash` and `SecretHash`.
+fn with_hash(mut object: Value) -> Value {
+    let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
+    let data = object.get("data").cloned().unwrap_or_else(|| json!({}));
+    let mut hashed = json!({"kind": object["kind"], "name": name, "data": data});
+    if object["kind"] == "Secret" {
+        hashed["type"] = object["type"].as_str().unwrap_or_default().into();
+    }
+    if let Some(binary) = object.get("binaryData") {
+        hashed["binaryData"] = binary.clone();
+    }
+    // Hexadecimal digits, but none that could spell a word.
+    let digits = Sha256::digest(compact(&sorted(hashed))).into_iter().take(5).flat_map(|byte| [byte >> 4, byte & 15]);
+    let hash: String = digits.map(|digit| char::from(b"gh2k456789mbcdtf"[usize::from(digit)])).collect();
+    object["metadata"]["name"] = format!("{name}-{hash}").into();
+    object
 }
 
 fn tls(certificate: &str, key: &str) -> anyhow::Result<Vec<Pair>> {

@@ -12,9 +12,9 @@ use proto::{
 use super::CreateFlags;
 use crate::{
     args::DryRun,
+    duration,
     output::{self, Streams},
     session::{Session, write_options},
-    verb::logs,
 };
 
 /// Request a token of a service account, and print it
@@ -77,7 +77,7 @@ impl Token {
             }),
             None => None,
         };
-        let expiration_seconds = self.duration.as_deref().map(logs::seconds).transpose()?;
+        let expiration_seconds = self.duration.as_deref().map(duration::seconds).transpose()?;
         Ok(TokenRequestSpec { audiences: self.audience.clone(), expiration_seconds, bound_object_ref })
     }
 }

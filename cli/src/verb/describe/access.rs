@@ -36,16 +36,23 @@ fn rules(description: &mut Description, meta: &ObjectMeta, rules: &[PolicyRule])
     description.heading(0, "PolicyRule");
     description.line(1, ["Resources", "Non-Resource URLs", "Resource Names", "Verbs"]);
     description.line(1, ["---------", "-----------------", "--------------", "-----"]);
+    for row in rule_rows(rules) {
+        description.line(1, row);
+    }
+}
+
+/// Resource, URL, name and verbs of all that the rules allow.
+pub fn rule_rows(rules: &[PolicyRule]) -> Vec<[String; 4]> {
     let mut grants = grants(rules);
     // kubectl's order: by verbs first.
     grants.sort_by_cached_key(|grant| {
         let Grant { group, resource, url, name, verbs } = grant;
         format!("[{}],[{group}],[{resource}],[{name}],[{url}]", verbs.join(" "))
     });
-    for grant in grants {
-        let verbs = format!("[{}]", grant.verbs.join(" "));
-        description.line(1, [grant.place(), format!("[{}]", grant.url), format!("[{}]", grant.name), verbs]);
-    }
+    let row = |grant: &Grant<'_>| {
+        [grant.place(), format!("[{}]", grant.url), format!("[{}]", grant.name), format!("[{}]", grant.verbs.join(" "))]
+    };
+    grants.iter().map(row).collect()
 }
 
 /// What is allowed with one resource or URL.
@@ -79,7 +86,9 @@ fn grants(rules: &[PolicyRule]) -> Vec<Grant<'_>> {
         for group in &rule.api_groups {
             for resource in &rule.resources {
                 for name in &names {
-                    resources.entry((group, resource, name)).or_default().extend(texts(&rule.verbs));
+                    let verbs = resources.entry((group, resource, name)).or_default();
+                    let new: Vec<&str> = texts(&rule.verbs).into_iter().filter(|verb| !verbs.contains(verb)).collect();
+                    verbs.extend(new);
                 }
             }
         }

@@ -310,13 +310,27 @@ fn volumes(description: &mut Description, level: usize, volumes: &[Volume]) {
             );
             description.field(2, "ClaimName", claim.claim_name);
             description.field(2, "ReadOnly", claim.read_only.to_string());
-        } else if source.projected.is_some() {
+        } else if let Some(projected) = source.projected {
             description.field(2, "Type", "Projected (a volume that contains injected data from multiple sources)");
+            projected.sources.into_iter().for_each(|source| projection(description, source));
         } else if source.downward_api.is_some() {
             description.field(2, "Type", "DownwardAPI (a volume populated by information about the pod)");
         } else {
             description.field(2, "Type", "see `stay get -o yaml`");
         }
+    }
+}
+
+fn projection(description: &mut Description, source: proto::k8s::core::v1::VolumeProjection) {
+    let secret = source.secret.map(|secret| ("SecretName", secret.local_object_reference, secret.optional));
+    let map = source.config_map.map(|map| ("ConfigMapName", map.local_object_reference, map.optional));
+    if let Some((title, reference, optional)) = secret.or(map) {
+        description.field(2, title, reference.unwrap_or_default().name);
+        description.field(2, "Optional", optional.unwrap_or(false).to_string());
+    } else if source.downward_api.is_some() {
+        description.field(2, "DownwardAPI", "true");
+    } else if let Some(token) = source.service_account_token {
+        description.field(2, "TokenExpirationSeconds", token.expiration_seconds.unwrap_or_default().to_string());
     }
 }
 

@@ -27,7 +27,13 @@ pub async fn explain(
     streams: &mut Streams<'_>,
 ) -> anyhow::Result<()> {
     let name = format!("{}.{}", info.resource.plural, info.resource.group);
-    let definition: CustomResourceDefinition = session.client()?.get("", &name).await?;
+    if session.is_aggregated(&session.target(info, "")) {
+        anyhow::bail!(
+            "another API server has {name}: its schema is in `stay get --raw /openapi/v3/apis/{}`",
+            info.api_version()
+        );
+    }
+    let definition: CustomResourceDefinition = session.get_as("", &name).await?;
     let versions = definition.spec.unwrap_or_default().versions;
     let version = versions.into_iter().find(|version| version.name == info.resource.version);
     let version = version.with_context(|| format!("{name} has no version {} any more", info.resource.version))?;

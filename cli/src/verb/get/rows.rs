@@ -2,13 +2,13 @@
 
 use std::cmp::Ordering;
 
-use anyhow::bail;
-use proto::codec::ResourceInfo;
+use anyhow::{Context as _, bail};
+use proto::{codec::ResourceInfo, quantity};
 use serde_json::Value;
 
 use super::Printer;
 use crate::{
-    output::{CustomColumns, ResourceObject},
+    output::{CustomColumns, JsonPath, ResourceObject},
     resource::line_name,
 };
 
@@ -48,7 +48,7 @@ impl Rows {
 
     pub fn row(&self, found: &ResourceObject, printer: &Printer) -> anyhow::Result<Vec<String>> {
         if let Some(custom) = &self.custom {
-            return Ok(custom.row(&found.value()?));
+            return custom.row(&found.value()?);
         }
         let (info, meta) = (found.info, found.meta()?);
         let mut cells = Vec::new();
@@ -73,23 +73,25 @@ impl Rows {
 
 /// Sorts objects by a field, named as `.metadata.name` or `{.metadata.name}`; objects without it come first.
 pub fn sort(found: &mut Vec<ResourceObject>, path: &str) -> anyhow::Result<()> {
-    let inner = path.trim().trim_start_matches('{').trim_end_matches('}').trim_start_matches('.');
-    if inner.is_empty() || inner.contains(['[', '*', '?', '(']) {
-        bail!("--sort-by takes the path of one field, such as .metadata.creationTimestamp, not {path:?}");
-    }
-    let pointer = format!("/{}", inner.replace('.', "/"));
+    let path = JsonPath::parse_path(path).context("read --sort-by")?;
     let mut keyed = Vec::with_capacity(found.len());
     for one in found.drain(..) {
-        keyed.push((one.value()?.pointer(&pointer).cloned().unwrap_or_default(), one));
+        let key = path.try_values(&one.value()?)?.first().copied().cloned().unwrap_or_default();
+        if key.is_object() || key.is_array() {
+            bail!("--sort-by takes the path of a text or a number, such as .metadata.creationTimestamp");
+        }
+        keyed.push((key, one));
     }
-    keyed.sort_by(|a, b| compare(&a.0, &b.0));
+    let amount = |key: &Value| quantity::parse(key.as_str()?).ok().map(|amount| amount.as_f64());
+    let are_amounts = keyed.iter().all(|(key, _)| key.is_null() || amount(key).is_some());
+    let number = |key: &Value| match are_amounts {
+        true => amount(key),
+        false => key.as_f64().or(key.as_bool().map(f64::from)),
+    };
+    keyed.sort_by(|(a, _), (b, _)| {
+        let by_number = number(a).partial_cmp(&number(b)).unwrap_or(Ordering::Equal);
+        by_number.then_with(|| if are_amounts { Ordering::Equal } else { a.as_str().cmp(&b.as_str()) })
+    });
     found.extend(keyed.into_iter().map(|(_, one)| one));
     Ok(())
-}
-
-fn compare(a: &Value, b: &Value) -> Ordering {
-    match (a.as_f64(), b.as_f64()) {
-        (Some(a), Some(b)) => a.total_cmp(&b),
-        _ => a.as_str().unwrap_or_default().cmp(b.as_str().unwrap_or_default()),
-    }
 }

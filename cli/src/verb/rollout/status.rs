@@ -11,12 +11,12 @@ use proto::k8s::{
 
 use super::{Workloads, history::revision_number};
 use crate::{
+    duration,
     failure::Failures,
     output::{ResourceObject, Streams},
     resource::qualified_kind,
     selection::ObjectRef,
     session::Session,
-    verb::logs::seconds,
     watch::ObjectWatch,
 };
 
@@ -32,21 +32,15 @@ pub struct RolloutStatus {
     #[arg(long, default_value_t = 0)]
     pub revision: u32,
     /// How long to wait: 30s, 5m; 0s for as long as it takes
-    #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = seconds)]
-    pub timeout: i64,
+    #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
+    pub timeout: Duration,
 }
 
 impl RolloutStatus {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
         let mut failures = Failures::default();
         for object in self.workloads.read(session, streams, &mut failures).await? {
-            let followed = self.follow(session, &object, streams);
-            match self.timeout {
-                ..=0 => followed.await?,
-                seconds => tokio::time::timeout(Duration::from_secs(seconds.unsigned_abs()), followed)
-                    .await
-                    .map_err(|_| anyhow!("timed out waiting for the condition"))??,
-            }
+            duration::within(self.timeout, self.follow(session, &object, streams)).await?;
         }
         failures.into_result()
     }

@@ -1,0 +1,148 @@
+//! Commands and flags of kubectl that `stay` does not have, each with the way round.
+
+use std::ffi::OsString;
+
+use clap::{
+    Command,
+    error::{ContextKind, ContextValue, ErrorKind},
+};
+
+const NO_CACHE: &str = "stay keeps no cache and asks the server each time: leave it out";
+const NO_MANAGED_FIELDS: &str = "this output has no managedFields: leave it out";
+const LAST_APPLIED: &str = "the annotation kubectl.kubernetes.io/last-applied-configuration has the text: use `stay get`, \
+                            `stay edit` or `stay apply`";
+
+/// Commands, separated by commas, or none for all; their flags or subcommands; what to do in their place.
+const REFUSED: &[(&str, &str, &str)] = &[
+    ("", "proxy", "use `stay get --raw PATH` for single requests, or `stay ui`"),
+    ("", "kustomize", "run `kustomize build DIR`, or give -k DIR to a command"),
+    ("", "plugin", "run the program kubectl-NAME itself"),
+    ("", "kuberc --kuberc", "stay reads no kuberc: use aliases of the shell"),
+    ("", "alpha", "use kubectl for its experimental commands"),
+    ("", "options", "`stay --help` lists the flags of all commands"),
+    ("", "--cache-dir", NO_CACHE),
+    ("", "--disable-compression", "stay never asks for compression: leave it out"),
+    ("", "--match-server-version", "compare the versions that `stay version` prints"),
+    ("", "--username --password", "the API server has no passwords: use --token or a client certificate"),
+    ("", "--profile --profile-output", "they profile Go programs: use perf"),
+    ("", "--log-flush-frequency --vmodule", "use -v=6, which prints each request at once"),
+    ("", "--record", "set the annotation kubernetes.io/change-cause"),
+    ("api-resources", "--cached", NO_CACHE),
+    ("api-resources, auth whoami, config view", "--show-managed-fields", NO_MANAGED_FIELDS),
+    ("apply", "view-last-applied set-last-applied edit-last-applied", LAST_APPLIED),
+    ("apply", "--openapi-patch", "stay has the merge keys of all built-in kinds: leave it out"),
+    ("apply", "--applyset", "use --prune with -l"),
+    ("attach, run", "--detach-keys", "end stay from another terminal to detach: the container goes on"),
+    ("cluster-info", "dump", "use `stay get all -A -o yaml`, `stay logs` and `stay doctor`"),
+    ("config", "set unset set-cluster set-credentials", "edit the kubeconfig file"),
+    ("config", "delete-cluster delete-user rename-context", "edit the kubeconfig file"),
+    ("config view", "--merge", "give --kubeconfig to see one file alone"),
+    ("cp", "--retries", "run the command again"),
+    ("create", "--edit", "write the object into a file with --dry-run=client -o yaml, and edit that"),
+    ("create, edit", "--windows-line-endings", "let the editor convert line ends: both kinds are read"),
+    ("describe, drain, events", "--chunk-size", "the server sends long lists in parts: leave it out"),
+    ("diff", "--concurrency", "objects are compared one after the other: leave it out"),
+    ("edit", "--output-patch", "edit a file, and see the change with `stay diff -f FILE`"),
+    ("edit", "--save-config", "edit a file, and use `stay apply -f FILE`"),
+    ("edit, taint", "--validate", "the change is always validated: leave it out"),
+    ("exec", "--filename -f", "name the pod, or TYPE/NAME"),
+    ("explain", "--output -o", "there is one format; `stay get --raw /openapi/v3` leads to the schemas"),
+    ("expose", "--overrides --override-type", "pipe --dry-run=client -o yaml into `stay patch --local -f -`"),
+    ("get", "--server-print", "choose columns with -o custom-columns"),
+    ("logs", "--insecure-skip-tls-verify-backend", "`stay doctor` tells what is wrong with a node's certificate"),
+    ("run", "--filename -f --kustomize -k --recursive -R", "use `stay create` for manifests"),
+    ("run", "--cascade --force --grace-period --timeout --wait", "leave out --rm, and give it to `stay delete pod`"),
+    ("set", "selector subject", "use `stay edit` or `stay patch`"),
+    ("top node, top nodes, top pod, top pods", "--show-swap", "read /proc/swaps on the node"),
+    ("top node, top nodes, top pod, top pods", "--use-protocol-buffers", "stay always does: leave it out"),
+    ("wait", "--local", "read the file with `stay patch --local -f FILE -p '{}' -o jsonpath=...`"),
+];
+
+/// Replaces the error about an unknown word by the way round, if kubectl knows the word.
+pub fn explain(error: clap::Error, grammar: &Command, words: &[OsString]) -> clap::Error {
+    let unknown = match error.kind() {
+        ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg),
+        ErrorKind::InvalidSubcommand => error.get(ContextKind::InvalidSubcommand),
+        _ => None,
+    };
+    let Some(ContextValue::String(unknown)) = unknown else { return error };
+    let (mut command, mut path) = (grammar, Vec::new());
+    for word in words.iter().skip(1) {
+        if let Some(inner) = command.find_subcommand(word) {
+            path.push(inner.get_name());
+            command = inner;
+        }
+    }
+    let (path, unknown) = (path.join(" "), unknown.split('=').next().unwrap_or_default());
+    let is_meant = |commands: &str| match commands {
+        "" => path.is_empty() || unknown.starts_with('-'),
+        _ => commands.split(", ").any(|name| name == path),
+    };
+    match REFUSED.iter().find(|(commands, names, _)| is_meant(commands) && names.split(' ').any(|name| name == unknown))
+    {
+        Some((.., remedy)) => {
+            clap::Error::raw(error.kind(), format!("{unknown} of kubectl is not supported: {remedy}\n"))
+        }
+        None => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::args;
+
+    fn is_refused(words: &[&str], name: &str) -> bool {
+        let error = args::parse(["stay"].iter().chain(words).copied()).err().map(|error| error.to_string());
+        error.is_some_and(|error| error.contains(&format!("{name} of kubectl is not supported: ")))
+    }
+
+    /// Whether a flag is read as kubectl reads it: a switch takes no value from the next word.
+    fn has_flag(command: &Command, spellings: &str, is_switch: bool) -> bool {
+        let (long, short) =
+            spellings.split_once(',').map_or((spellings, None), |(long, short)| (long, short.chars().nth(1)));
+        command.get_arguments().any(|arg| {
+            let mut longs = arg.get_long().into_iter().chain(arg.get_all_aliases().unwrap_or_default());
+            let is_alone = arg.get_num_args().is_some_and(|count| count.min_values() == 0);
+            longs.any(|name| name == &long[2..])
+                && (short.is_none() || arg.get_short() == short)
+                && (is_alone || !is_switch)
+        })
+    }
+
+    /// `testdata/record.py` writes a line for each command of kubectl, with its flags; `=` marks those with a value.
+    #[test]
+    fn each_command_and_flag_of_kubectl_is_there_or_refused_by_name() {
+        let mut grammar = args::grammar();
+        grammar.build();
+        let mut missing = Vec::new();
+        'lines: for line in include_str!("../../testdata/flags.txt").lines().filter(|line| !line.starts_with('#')) {
+            let (path, flags) = line.split_once(':').unwrap();
+            let (mut command, path) = (&grammar, path.split(' ').skip(1).collect::<Vec<_>>());
+            for (at, name) in path.iter().enumerate() {
+                let Some(inner) = command.find_subcommand(name) else {
+                    missing.extend((!is_refused(&path[..=at], name)).then(|| path.join(" ")));
+                    continue 'lines;
+                };
+                command = inner;
+            }
+            for flag in flags.split_whitespace() {
+                let spellings = flag.trim_end_matches('=');
+                let is_told = |name: &str| is_refused(&[&path[..], &[name]].concat(), name);
+                if !has_flag(command, spellings, !flag.ends_with('=')) && !spellings.split(',').all(is_told) {
+                    missing.push(format!("{} {flag}", path.join(" ")));
+                }
+            }
+        }
+        assert!(missing.is_empty(), "{missing:#?}");
+    }
+
+    #[test]
+    fn a_refusal_names_the_way_round() {
+        let error = args::parse("stay -n a describe pods --chunk-size=5".split(' ')).unwrap_err().to_string();
+        assert_eq!(
+            error,
+            "error: --chunk-size of kubectl is not supported: the server sends long lists in parts: leave it out\n"
+        );
+    }
+}

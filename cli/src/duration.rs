@@ -1,0 +1,55 @@
+//! Spans of time on the command line, as Go reads them: `500ms`, `1.5h`, `2m30s`. A bare number is seconds.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow};
+use jiff::SignedDuration;
+use proto::k8s::meta::v1 as meta;
+
+use crate::resource::decode_part;
+
+/// A span that may be negative.
+pub fn signed(text: &str) -> anyhow::Result<SignedDuration> {
+    let with_unit = if text.parse::<i64>().is_ok() { format!("{text}s") } else { text.to_owned() };
+    let span: anyhow::Result<meta::Duration> = decode_part("k8s.api.meta.v1.Duration", &with_unit.into());
+    let span = span.map_err(|_| anyhow!("{text:?} is not a span of time such as 500ms, 30s, 5m or 2h"))?;
+    Ok(SignedDuration::from_nanos(span.duration))
+}
+
+/// A time limit. Zero, which a negative span gives too, stands for none.
+pub fn limit(text: &str) -> anyhow::Result<Duration> {
+    Ok(signed(text)?.try_into().unwrap_or_default())
+}
+
+/// Whole seconds, rounded up.
+pub fn seconds(text: &str) -> anyhow::Result<i64> {
+    let span = signed(text)?;
+    Ok(span.as_secs() + i64::from(span.subsec_nanos() > 0))
+}
+
+/// Runs something within a [`limit`].
+///
+/// # Errors
+/// Its own error, or kubectl's words for a timeout.
+pub async fn within<T>(limit: Duration, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    if limit.is_zero() {
+        return work.await;
+    }
+    tokio::time::timeout(limit, work).await.ok().context("timed out waiting for the condition")?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spans_are_read_as_in_go() {
+        for (text, millis) in [("500ms", 500), ("1.5h30m", 7_200_000), ("-1s", -1000), ("90", 90_000), ("2000us", 2)] {
+            assert_eq!(signed(text).unwrap().as_millis(), millis, "{text}");
+        }
+        assert_eq!(seconds("500ms").unwrap(), 1);
+        for text in ["", "s", "1d", "1m5", "1 s"] {
+            assert!(signed(text).is_err(), "{text}");
+        }
+    }
+}

@@ -136,7 +136,9 @@ async fn appliers_own_fields_and_elements_of_lists() {
     let wrong = api.patch(&uri("one"), APPLY, gadget(json!({ "weight": 2 }))).await;
     assert!(error_text(wrong).contains(".spec.weight: field not declared in schema"));
 
-    let owners: Vec<&Value> = left["metadata"]["managedFields"].as_array().unwrap().iter().collect();
+    // Entries are ordered by their time, in seconds.
+    let mut owners: Vec<&Value> = left["metadata"]["managedFields"].as_array().unwrap().iter().collect();
+    owners.sort_by_key(|owner| owner["manager"].to_string());
     assert_eq!(owners[0]["fieldsV1"], json!({ "f:spec": { "f:replicas": {} } }));
     assert_eq!(
         owners[1]["fieldsV1"],

@@ -43,7 +43,10 @@ impl Cluster {
 
     async fn owners<K: Resource>(&self, name: &str) -> String {
         let object: K = self.get("default", name).await.unwrap();
-        object.meta().managed_fields.iter().map(line).collect()
+        // Their own order depends on the second of each write.
+        let mut entries: Vec<&ManagedFieldsEntry> = object.meta().managed_fields.iter().collect();
+        entries.sort_by_key(|entry| (&entry.operation, &entry.manager, &entry.api_version, &entry.subresource));
+        entries.into_iter().map(line).collect()
     }
 }
 

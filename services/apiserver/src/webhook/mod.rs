@@ -88,7 +88,9 @@ impl Webhook {
             .body(Body::from(review))
             .map_err(|error| failed(error.to_string()))?;
         // The client's own limit would have another message: Kubernetes' users know this one.
-        let answer = tokio::time::timeout(timeout, client.call(request, 2 * timeout, ANSWER_BYTES_MAX)).await;
+        let answer =
+            tokio::time::timeout(timeout, client.call(request, timeout + Duration::from_secs(60), ANSWER_BYTES_MAX))
+                .await;
         let answer = answer.map_err(|_| failed("context deadline exceeded".to_owned()))?;
         let answer = answer.map_err(|error| failed(format!("{error:#}")))?;
         let code = answer.status();

@@ -110,7 +110,9 @@ impl Api {
             ..Binding::default()
         };
         let Some(bound) = bound else { return Ok((binding, None)) };
-        match (bound.api_version.as_str(), bound.kind.as_str()) {
+        // Only the group counts, and that of core has no name.
+        let version = if bound.api_version.contains('/') { bound.api_version.as_str() } else { "v1" };
+        match (version, bound.kind.as_str()) {
             ("v1", "Pod") => {
                 let pod = self.bound::<Pod>(&namespace, bound).await?;
                 if model::pod::spec(&pod).service_account_name != name {

@@ -383,7 +383,11 @@ async fn both_tools_have_the_same_output_and_exit_code() {
 fn assert_same(fixture: &Fixture, lines: &[&str]) {
     let mut differ = Vec::new();
     for line in lines {
-        let (mut ours, theirs) = (fixture.run("stay", line), fixture.run("kubectl", line));
+        let (mut ours, mut theirs) = (fixture.run("stay", line), fixture.run("kubectl", line));
+        // Only answers over REST have this warning.
+        let stderr = String::from_utf8_lossy(&theirs.stderr).into_owned();
+        let lines = stderr.split_inclusive('\n').filter(|line| !line.contains("v1 Endpoints is deprecated"));
+        theirs.stderr = lines.collect::<String>().into_bytes();
         // kubectl before 1.34 does not say what was deleted from where.
         const PLACE: &str = " from default namespace";
         if !String::from_utf8_lossy(&theirs.stdout).contains(PLACE) {
@@ -536,4 +540,34 @@ async fn kubectl_runs_commands_and_forwards_ports_over_websockets_and_spdy() {
             assert_eq!(answer, "hello");
         });
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_name_and_the_verification_of_the_server_are_those_that_are_asked_for() {
+    let Some(fixture) = Fixture::set_up().await else { return };
+    let line = "get namespace default -o name --tls-server-name=other.test";
+    for tool in ["kubectl", "stay"] {
+        assert_eq!(fixture.run(tool, line).status.code(), Some(1), "{tool}");
+        assert_eq!(
+            fixture.run_ok(tool, &format!("{line} --insecure-skip-tls-verify")),
+            "namespace/default\n",
+            "{tool}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn both_tools_would_prune_the_same_and_a_dry_run_of_the_server_prunes_nothing() {
+    let Some(fixture) = Fixture::set_up().await else { return };
+    let map =
+        |name: &str| format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}, labels: {{app: web}}}}\n");
+    fixture.file("old.yaml", &map("old"));
+    fixture.file("new.yaml", &map("new"));
+    fixture.run_ok("kubectl", "apply -f old.yaml");
+    let line = "apply -f new.yaml --prune -l app=web";
+    for tool in ["stay", "kubectl"] {
+        let output = fixture.run_ok(tool, &format!("{line} --dry-run=server"));
+        assert_eq!(output, "configmap/new created (server dry run)\nconfigmap/old pruned (server dry run)\n", "{tool}");
+    }
+    assert_eq!(fixture.run_ok("stay", line), "configmap/new created\nconfigmap/old pruned\n");
 }

@@ -177,11 +177,11 @@ fn fields_of_others_with_other_values_are_conflicts_until_they_are_forced() {
             b!= {"data":{"w":"3","x":"3","y":"3"}}
               Apply b at 5: {"f:data":{"f:w":{},"f:x":{},"f:y":{}}}
             a= {"data":{"x":"3"}}
+              Apply a at 0: {"f:data":{"f:x":{}}}
               Apply b at 5: {"f:data":{"f:w":{},"f:x":{},"f:y":{}}}
-              Apply a at 6: {"f:data":{"f:x":{}}}
             kubectl-edit: {"data":{"w":null}}
+              Apply a at 0: {"f:data":{"f:x":{}}}
               Apply b at 5: {"f:data":{"f:x":{},"f:y":{}}}
-              Apply a at 6: {"f:data":{"f:x":{}}}
             {"metadata":{},"data":{"x":"3","y":"3"}}
         "#]],
     );

@@ -163,9 +163,9 @@ async fn a_small_object_of_many_empty_elements_is_refused_before_it_is_decoded()
 #[tokio::test]
 async fn selectors_have_few_requirements() {
     let api = TestApi::start().await;
-    for (name, requirement) in [("labelSelector", "!a,"), ("fieldSelector", "metadata.name!%3Da,")] {
-        assert_eq!(api.get(&format!("{MAPS}?{name}={}", requirement.repeat(256))).await.0, 200);
-        let answer = error_text(api.get(&format!("{MAPS}?{name}={}", requirement.repeat(257))).await);
+    for (name, requirement) in [("labelSelector", "!a"), ("fieldSelector", "metadata.name!%3Da")] {
+        assert_eq!(api.get(&format!("{MAPS}?{name}={}", [requirement; 256].join(","))).await.0, 200);
+        let answer = error_text(api.get(&format!("{MAPS}?{name}={}", [requirement; 257].join(","))).await);
         assert_eq!(answer, format!("400 BadRequest: the {name} has 257 requirements, at most 256 are allowed"));
     }
 }

@@ -196,7 +196,7 @@ async fn no_write_changes_the_mirror_and_app_armor_annotations() {
     text += &outcome(cluster.api().create(&cluster.context, target, raw(&binding), &WriteOptions::default()).await);
     expect![[r#"
         422 Pod "annotated" is invalid: [metadata.annotations[container.apparmor.security.beta.kubernetes.io/c]: Forbidden: may not remove or update AppArmor annotations, metadata.annotations[kubernetes.io/config.mirror]: Forbidden: may not remove or update mirror pod annotation]
-        422 Pod "plain" is invalid: [metadata.annotations[container.apparmor.security.beta.kubernetes.io/c]: Forbidden: may not add AppArmor annotations, metadata.annotations[kubernetes.io/config.mirror]: Forbidden: may not add mirror pod annotation]
+        422 Pod "plain" is invalid: [metadata.annotations[container.apparmor.security.beta.kubernetes.io/c]: Forbidden: may not add AppArmor annotations, metadata.annotations[kubernetes.io/config.mirror]: Forbidden: may not add mirror pod annotation, metadata.annotations[kubernetes.io/config.mirror]: Invalid value: "x": must set spec.nodeName if mirror pod annotation is set]
         422 Pod "plain" is invalid: [metadata.annotations[container.apparmor.security.beta.kubernetes.io/c]: Forbidden: may not add AppArmor annotations, metadata.annotations[kubernetes.io/config.mirror]: Forbidden: may not add mirror pod annotation]
     "#]].assert_eq(&text);
 }
@@ -322,7 +322,8 @@ async fn each_part_of_a_claims_status_needs_its_own_right() {
                   verbs: ['associated-node:update']}";
     let (binder, driver) =
         (account_with(&cluster, "binder", binding).await, account_with(&cluster, "driver", driver).await);
-    cluster.create(&named("default", "c", ResourceClaim::default())).await.unwrap();
+    let claim: ResourceClaim = from_yaml("{spec: {devices: {requests: [{name: r, exactly: {deviceClassName: gpu}}]}}}");
+    cluster.create(&named("default", "c", claim)).await.unwrap();
     let target = Target { subresource: "status", ..cluster.target::<ResourceClaim>("default", "c") };
     let device = "driver: gpu.example.com, pool: p, device: d";
     let allocation = |node: &str, is_admin: bool| {
@@ -338,6 +339,7 @@ async fn each_part_of_a_claims_status_needs_its_own_right() {
         (&binder, allocation("n1", true)),
         (&binder, there.clone()),
         (&driver, format!("{there}, devices: [{{{device}}}]")),
+        (&binder, String::new()),
         (&binder, here.clone()),
         (&driver, format!("{here}, devices: [{{driver: other.example.com, pool: p, device: d}}]")),
         (&driver, format!("{here}, devices: [{{{device}}}]")),
@@ -353,6 +355,7 @@ async fn each_part_of_a_claims_status_needs_its_own_right() {
         422 ResourceClaim.resource.k8s.io "c" is invalid: status.allocation.devices.results[0].adminAccess: Forbidden: admin access to devices requires the `resource.kubernetes.io/admin-access: true` label on the containing namespace
         ok
         422 ResourceClaim.resource.k8s.io "c" is invalid: status.devices: Forbidden: changing status.devices requires resource="resourceclaims/driver", verb="[arbitrary-node:update]" permission: resourceclaims.resource.k8s.io "gpu.example.com" is forbidden: User "system:serviceaccount:default:driver" cannot arbitrary-node:update resource "resourceclaims/driver" in API group "resource.k8s.io" in the namespace "default"
+        ok
         ok
         422 ResourceClaim.resource.k8s.io "c" is invalid: status.devices: Forbidden: changing status.devices requires resource="resourceclaims/driver", verb="[associated-node:update arbitrary-node:update]" permission: resourceclaims.resource.k8s.io "other.example.com" is forbidden: User "system:serviceaccount:default:driver" cannot associated-node:update resource "resourceclaims/driver" in API group "resource.k8s.io" in the namespace "default"
         ok

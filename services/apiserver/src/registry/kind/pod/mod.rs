@@ -134,8 +134,8 @@ impl Strategy for Pods {
 
     fn validate_update(&self, new: &Pod, old: &Pod, causes: &mut Causes) {
         let [new, old] = defaulted(self, [new, old]);
-        validation::validate_pod(&new, causes);
         annotations::validate_update(&new.meta().annotations, &old.meta().annotations, causes);
+        validation::validate_pod(&new, causes);
         update::validate(model::pod::spec(&new), model::pod::spec(&old), causes);
     }
 

@@ -19,24 +19,24 @@ use crate::{
 /// The parameters that an object names.
 #[derive(PartialEq)]
 enum Params<'a> {
-    OfPolicy(&'a ParamKind),
-    OfValidatingBinding(&'a str, &'a ParamRef),
-    OfMutatingBinding(&'a str, &'a ParamRef),
+    Policy(&'a ParamKind),
+    ValidatingBinding(&'a str, &'a ParamRef),
+    MutatingBinding(&'a str, &'a ParamRef),
 }
 
 fn params_of(object: &dyn AnyObject) -> Option<Params<'_>> {
     if let Some(policy) = object.as_kind::<ValidatingAdmissionPolicy>() {
-        return Some(Params::OfPolicy(policy.spec.as_ref()?.param_kind.as_ref()?));
+        return Some(Params::Policy(policy.spec.as_ref()?.param_kind.as_ref()?));
     }
     if let Some(policy) = object.as_kind::<MutatingAdmissionPolicy>() {
-        return Some(Params::OfPolicy(policy.spec.as_ref()?.param_kind.as_ref()?));
+        return Some(Params::Policy(policy.spec.as_ref()?.param_kind.as_ref()?));
     }
     if let Some(binding) = object.as_kind::<ValidatingAdmissionPolicyBinding>() {
         let spec = binding.spec.as_ref()?;
-        return Some(Params::OfValidatingBinding(&spec.policy_name, spec.param_ref.as_ref()?));
+        return Some(Params::ValidatingBinding(&spec.policy_name, spec.param_ref.as_ref()?));
     }
     let spec = object.as_kind::<MutatingAdmissionPolicyBinding>()?.spec.as_ref()?;
-    Some(Params::OfMutatingBinding(&spec.policy_name, spec.param_ref.as_ref()?))
+    Some(Params::MutatingBinding(&spec.policy_name, spec.param_ref.as_ref()?))
 }
 
 /// Checks a written object; `old` is the stored one.
@@ -56,12 +56,12 @@ pub(crate) fn validate(
     }
     let cache = &api.admission_cache;
     let (kind, reference) = match named {
-        Params::OfPolicy(kind) => (Some(kind.clone()), None),
-        Params::OfValidatingBinding(policy, reference) => {
+        Params::Policy(kind) => (Some(kind.clone()), None),
+        Params::ValidatingBinding(policy, reference) => {
             let policy = cache.get::<ValidatingAdmissionPolicy>("", policy);
             (policy.and_then(|policy| policy.spec.as_ref()?.param_kind.clone()), Some(reference))
         }
-        Params::OfMutatingBinding(policy, reference) => {
+        Params::MutatingBinding(policy, reference) => {
             let policy = cache.get::<MutatingAdmissionPolicy>("", policy);
             (policy.and_then(|policy| policy.spec.as_ref()?.param_kind.clone()), Some(reference))
         }

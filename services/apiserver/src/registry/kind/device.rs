@@ -17,7 +17,7 @@ use proto::k8s::resource::v1::{
 };
 
 pub(super) use self::slice::ResourceSlices;
-use super::persistentvolumeclaim::validate_template_metadata;
+use super::{persistentvolumeclaim::validate_template_metadata, quota::is_extended};
 use crate::registry::{Causes, Strategy, meta, strategy::set_defaults};
 
 /// Longer lists and expressions are refused by the rules of their fields, and are not compiled.
@@ -37,18 +37,10 @@ impl Strategy for DeviceClasses {
         for (index, config) in short(&spec.config) {
             validate_configuration(config.device_configuration.as_ref(), &format!("spec.config[{index}]"), causes);
         }
-        if let Some(name) = spec.extended_resource_name.as_deref().filter(|name| !is_extended_resource(name)) {
+        if let Some(name) = spec.extended_resource_name.as_deref().filter(|name| !is_extended(name)) {
             causes.invalid("spec.extendedResourceName", name, "must be a valid extended resource name");
         }
     }
-}
-
-/// Follows `IsExtendedResourceName`.
-fn is_extended_resource(name: &str) -> bool {
-    name.contains('/')
-        && !name.contains("kubernetes.io/")
-        && !name.starts_with("requests.")
-        && validate::qualified_name(&format!("requests.{name}")).is_empty()
 }
 
 pub(super) struct ResourceClaims;

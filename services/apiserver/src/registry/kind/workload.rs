@@ -38,11 +38,13 @@ macro_rules! workloads {
             const TEMPLATE: &'static str = $path;
 
             fn template(&self) -> Option<&PodTemplateSpec> {
-                Some(self$(.$field.as_ref()?)+)
+                let template = self$(.$field.as_ref()?)+;
+                Some(template)
             }
 
             fn template_mut(&mut self) -> Option<&mut PodTemplateSpec> {
-                Some(self$(.$field.as_mut()?)+)
+                let template = self$(.$field.as_mut()?)+;
+                Some(template)
             }
         }
     )*};

@@ -17,6 +17,7 @@ use proto::{
 
 use super::os;
 use crate::registry::Causes;
+use crate::registry::kind::quota::{is_extended, is_native};
 
 const HUGE_PAGES: &str = "hugepages-";
 /// The resources that decide the QoS class.
@@ -171,18 +172,6 @@ fn validate_amounts(own: &ResourceRequirements, level: Level, field: &str, cause
     if names().any(|name| name.starts_with(HUGE_PAGES)) && !names().any(|name| COMPUTE.contains(&name.as_str())) {
         causes.forbidden(field, "HugePages require cpu or memory");
     }
-}
-
-/// Whether Kubernetes itself defines the resource.
-fn is_native(name: &str) -> bool {
-    !name.contains('/') || name.contains("kubernetes.io/")
-}
-
-/// A device, for example. Quotas put `requests.` before its name.
-fn is_extended(name: &str) -> bool {
-    !is_native(name)
-        && !name.starts_with("requests.")
-        && validate::qualified_name(&format!("requests.{name}")).is_empty()
 }
 
 fn validate_name(name: &str, level: Level, field: &str, causes: &mut Causes) {

@@ -13,14 +13,14 @@ use super::*;
 
 /// How a client wrote a template.
 #[derive(Clone, Copy, Debug)]
-enum Client {
+enum Writer {
     ClientSide,
     ServerSide,
     /// `kubectl create`, Helm 3, Terraform.
     Update,
 }
 
-const CLIENTS: [Client; 3] = [Client::ClientSide, Client::ServerSide, Client::Update];
+const CLIENTS: [Writer; 3] = [Writer::ClientSide, Writer::ServerSide, Writer::Update];
 
 fn message() -> codec::MessageId {
     codec::schema().message(PodTemplate::MESSAGE).unwrap()
@@ -49,19 +49,19 @@ fn field_set(value: &Value) -> Value {
 }
 
 /// What 0.2 stored for a manifest.
-fn stored(manifest: &Value, client: Client) -> PodTemplate {
+fn stored(manifest: &Value, client: Writer) -> PodTemplate {
     let mut stored = object(manifest);
     defaults::set(stored.template_mut().unwrap().spec.as_mut().unwrap());
     let mut owned = json!({"template": {"spec": spec_of(&stored)}});
     let mut operation = "Update";
     match client {
-        Client::ClientSide => {
+        Writer::ClientSide => {
             owned["metadata"]["annotations"][LAST_APPLIED] = "".into();
             let applied = json!({"template": {"spec": manifest}}).to_string();
             stored.meta_mut().annotations.insert(LAST_APPLIED.to_owned(), applied);
         }
-        Client::ServerSide => (operation, owned["template"]["spec"]) = ("Apply", manifest.clone()),
-        Client::Update => {}
+        Writer::ServerSide => (operation, owned["template"]["spec"]) = ("Apply", manifest.clone()),
+        Writer::Update => {}
     }
     let fields_v1 = Some(FieldsV1 { raw: field_set(&owned).to_string().into() });
     let entry = ManagedFieldsEntry { operation: operation.to_owned(), fields_v1, ..Default::default() };
@@ -161,7 +161,7 @@ fn a_request_of_the_user_stays() {
 #[test]
 fn a_request_of_the_user_can_be_removed() {
     let both = with_resources(&json!({"limits": {"memory": "64Mi"}, "requests": {"memory": "64Mi"}}));
-    for client in [Client::ClientSide, Client::ServerSide] {
+    for client in [Writer::ClientSide, Writer::ServerSide] {
         let new = updated(&stored(&both, client), &with_resources(&json!({"limits": {"memory": "64Mi"}})));
         assert_eq!(spec_of(&new)["containers"][0]["resources"], json!({"limits": {"memory": "64Mi"}}), "{client:?}");
     }

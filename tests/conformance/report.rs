@@ -12,7 +12,7 @@ use crate::known::{self, Known};
 const PASSED: &str = "passed";
 const FAILED: &str = "failed";
 /// The spec found that it lacks something, such as a cloud or SSH.
-const SKIPPED: &str = "skipped";
+const LEFT_OUT: &str = "skipped";
 
 /// Failure messages are cut to this length in the table.
 const MESSAGE_CHARS_MAX: usize = 200;
@@ -97,7 +97,7 @@ impl Results {
     /// How many of some specs passed, failed and skipped themselves.
     fn counts(&self, is_meant: impl Fn(&str, &Outcome) -> bool) -> [usize; 3] {
         let count = |result| self.0.iter().filter(|(name, it)| it.result == result && is_meant(name, it)).count();
-        [PASSED, FAILED, SKIPPED].map(count)
+        [PASSED, FAILED, LEFT_OUT].map(count)
     }
 
     /// The numbers by group, and the names of the specs that failed.
@@ -143,7 +143,7 @@ fn specs(report: &Value) -> impl Iterator<Item = &Value> {
 /// One that was not selected is "skipped", too, but gives no reason.
 fn was_tried(spec: &Value) -> bool {
     let has_reason = spec["Failure"]["Message"].as_str().is_some_and(|message| !message.is_empty());
-    spec["LeafNodeType"] == "It" && spec["State"] != "pending" && (spec["State"] != SKIPPED || has_reason)
+    spec["LeafNodeType"] == "It" && spec["State"] != "pending" && (spec["State"] != LEFT_OUT || has_reason)
 }
 
 fn outcome(spec: &Value) -> (String, Outcome) {
@@ -151,7 +151,7 @@ fn outcome(spec: &Value) -> (String, Outcome) {
     let words: Vec<&str> = containers.chain([&spec["LeafNodeText"]]).filter_map(Value::as_str).collect();
     let place = spec["LeafNodeLocation"]["FileName"].as_str().unwrap_or_default();
     let file = place.split_once("test/e2e/").map_or(place, |(_, file)| file);
-    let result = [PASSED, SKIPPED].into_iter().find(|result| spec["State"] == *result).unwrap_or(FAILED);
+    let result = [PASSED, LEFT_OUT].into_iter().find(|result| spec["State"] == *result).unwrap_or(FAILED);
     let message =
         spec["Failure"]["Message"].as_str().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
     let outcome = Outcome {

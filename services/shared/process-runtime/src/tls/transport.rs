@@ -112,7 +112,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_proxy_gets_the_name_of_the_server_and_the_login() {
-        let connect = b"CONNECT m.test:6443 HTTP/1.1\r\nHost: m.test:6443\r\nproxy-authorization: Basic YTpi\r\n\r\n";
+        let connect = b"CONNECT m.test:6443 HTTP/1.1\r\nHost: m.test:6443\r\nProxy-Authorization: Basic YTpi\r\n\r\n";
         let protocol = ProxyProtocol::Connect(Some(HeaderValue::from_static("Basic YTpi")));
         through(protocol, &[(connect, b"HTTP/1.1 200 OK\r\n\r\n")]).await;
         let socks: [(&[u8], &[u8]); 3] = [

@@ -124,6 +124,7 @@ async fn the_api_server_holds_websites_to_their_schema() {
     let apply = Patch::Apply(json!({
         "apiVersion": "forestay.example/v1",
         "kind": "Website",
+        "metadata": { "name": "one" },
         "spec": { "domain": "one.example", "text": "Hello" },
         "status": { "replicas": 7 }
     }));

@@ -33,7 +33,7 @@ pub async fn discover(session: &Session, own: &[Resource]) -> Vec<Resource> {
             Vec::new()
         }
     };
-    join_all(others.map(|name| ask(name))).await.concat()
+    join_all(others.map(ask)).await.concat()
 }
 
 fn elements(list: &Value) -> impl Iterator<Item = &Value> {

@@ -76,6 +76,7 @@ async fn a_dry_run_and_diff_prune_nothing() {
 }
 
 #[tokio::test]
+#[allow(clippy::result_large_err, reason = "the hook's signature")]
 async fn nothing_is_pruned_after_a_mistake() {
     let fixture = fixture().await;
     let kept = manifests("ConfigMap/kept");
@@ -100,6 +101,7 @@ async fn nothing_is_pruned_after_a_mistake() {
 }
 
 #[tokio::test]
+#[allow(clippy::result_large_err, reason = "the hook's signature")]
 async fn force_creates_anew_what_cannot_be_patched_or_else_restores_it() {
     let fixture = Fixture::new().await;
     let map = |value: &str| format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: a}}, data: {{k: {value}}}}}");

@@ -26,6 +26,9 @@ use selection::Selection;
 
 const MASTER: &str = "master";
 const NODES: [&str; 2] = ["node-1", "node-2"];
+/// IPv4 comes first, so that only the specs on dual stack notice.
+const DUAL_STACK: [&str; 2] =
+    ["--service-cidr=10.96.0.0/16,fd00:10:96::/112", "--pod-cidr=10.244.0.0/16,fd00:10:244::/56"];
 
 /// Run Kubernetes' conformance specs, or others of its end-to-end specs, against this build
 #[derive(Parser)]
@@ -74,7 +77,7 @@ fn main() {
     in_testbed(async |testbed| {
         testbed.start(&[(MASTER, 0), (NODES[0], 0), (NODES[1], 0)]);
         registry::start(testbed, &NODES);
-        let cluster = Cluster::start(testbed, &[MASTER], &NODES, &[]).await;
+        let cluster = Cluster::start(testbed, &[MASTER], &NODES, &DUAL_STACK).await;
         registry::fill(cluster.testbed, NODES[0], &flags.images);
         let version = cluster.testbed.machine(NODES[0]).run("docker", &["version", "--format", "{{.Server.Version}}"]);
         docker = version.trim().to_owned();

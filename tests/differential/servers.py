@@ -17,6 +17,15 @@ TOKEN = "admin"
 START_SECONDS_MAX = 300
 # What both servers create by themselves, shortly after they have started.
 BOOTSTRAPPED = ("/readyz", "/api/v1/namespaces/kube-node-lease", "/api/v1/namespaces/default/services/kubernetes")
+# What Kubernetes 1.37 has turned on, and 1.36 has behind gates.
+FEATURE_GATES = (
+    "ClusterTrustBundle",
+    "ClusterTrustBundleProjection",
+    "HPAScaleToZero",
+    "PodCertificateRequest",
+    "StorageVersionMigrator",
+)
+BETA_APIS = ("certificates.k8s.io/v1beta1", "storagemigration.k8s.io/v1beta1")
 
 Command = list[str]
 
@@ -66,6 +75,8 @@ class Kubernetes:
             # As kubeadm sets it up.
             "--allow-privileged",
             "--enable-admission-plugins=NodeRestriction",
+            f"--feature-gates={','.join(f'{gate}=true' for gate in FEATURE_GATES)}",
+            f"--runtime-config={','.join(f'{api}=true' for api in BETA_APIS)}",
         ]
         return [etcd, apiserver]
 

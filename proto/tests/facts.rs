@@ -44,7 +44,7 @@ fn facts() -> Vec<Fact> {
             }
         })
         .collect();
-    assert_eq!(facts.len(), 2390);
+    assert_eq!(facts.len(), 2448);
     facts
 }
 

@@ -165,6 +165,10 @@ impl Encoder {
                     field.schema.required || (field.cardinality == Cardinality::Optional && !present.is_empty());
                 let value = match present.last() {
                     Some((_, value)) => *value,
+                    // Go's nil.
+                    None if keep_zero && field.cardinality == Cardinality::Optional => {
+                        return self.no_elements(field, first, out);
+                    }
                     None if keep_zero => zero(scalar),
                     None => return Ok(()),
                 };

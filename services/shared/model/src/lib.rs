@@ -6,6 +6,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod certificates;
 pub mod condition;
 pub mod cron;
 pub mod custom_resource;
@@ -21,6 +22,7 @@ pub mod managed_fields;
 pub mod meta;
 pub mod node;
 pub mod patch;
+pub mod pem;
 pub mod pod;
 pub mod quota;
 pub mod rbac;

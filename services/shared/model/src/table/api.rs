@@ -11,6 +11,7 @@ use proto::{
         apiregistration::v1::ApiService,
         flowcontrol::v1::{FlowSchema, PriorityLevelConfiguration},
         meta::v1::ObjectMeta,
+        storagemigration::v1::StorageVersionMigration,
     },
 };
 
@@ -173,6 +174,27 @@ pub static PRIORITY_LEVELS: Printer = printer!(
             number(queuing.map(|queuing| queuing.queue_length_limit)),
             age(level.meta().creation_timestamp.as_ref(), now).into(),
         ])
+    }
+);
+
+/// Of both versions, which have the same fields.
+pub static STORAGE_MIGRATIONS: Printer = printer!(
+    &[
+        Column::text("Name", NAME.description),
+        Column::text("Resource", "The resource whose objects are written again."),
+        Column::text("Status", "Running, Succeeded or Failed."),
+    ],
+    StorageVersionMigration,
+    |migration: &StorageVersionMigration, _now| {
+        let named = migration.spec.clone().and_then(|spec| spec.resource).unwrap_or_default();
+        let resource =
+            if named.group.is_empty() { named.resource } else { format!("{}.{}", named.resource, named.group) };
+        let conditions = migration.status.as_ref().map_or(&[][..], |status| &status.conditions);
+        let last = conditions.iter().rfind(|condition| {
+            condition.status == "True" && matches!(condition.r#type.as_str(), "Running" | "Succeeded" | "Failed")
+        });
+        let status = text(last.map_or("Unknown", |condition| &condition.r#type));
+        Row::of([text(&migration.meta().name), resource.into(), status])
     }
 );
 

@@ -15,6 +15,7 @@ mod age;
 mod api;
 mod autoscaling;
 mod batch;
+mod certificates;
 mod core;
 pub mod custom;
 mod devices;
@@ -122,8 +123,8 @@ pub fn printer(api_version: &str, kind: &str) -> &'static Printer {
         ("autoscaling/v2", "HorizontalPodAutoscaler") => &autoscaling::AUTOSCALERS,
         ("autoscaling/v1", "HorizontalPodAutoscaler") => &autoscaling::FIRST_AUTOSCALERS,
         ("autoscaling/v1", "Scale") => &autoscaling::SCALES,
-        ("metrics.k8s.io/v1beta1", "NodeMetrics") => &autoscaling::NODE_METRICS,
-        ("metrics.k8s.io/v1beta1", "PodMetrics") => &autoscaling::POD_METRICS,
+        ("metrics.k8s.io/v1" | "metrics.k8s.io/v1beta1", "NodeMetrics") => &autoscaling::NODE_METRICS,
+        ("metrics.k8s.io/v1" | "metrics.k8s.io/v1beta1", "PodMetrics") => &autoscaling::POD_METRICS,
         ("v1", "PersistentVolume") => &storage::VOLUMES,
         ("v1", "PersistentVolumeClaim") => &storage::CLAIMS,
         ("storage.k8s.io/v1", "StorageClass") => &storage::CLASSES,
@@ -151,12 +152,21 @@ pub fn printer(api_version: &str, kind: &str) -> &'static Printer {
         ("rbac.authorization.k8s.io/v1", "RoleBinding") => &access::ROLE_BINDINGS,
         ("rbac.authorization.k8s.io/v1", "ClusterRoleBinding") => &access::CLUSTER_ROLE_BINDINGS,
         ("certificates.k8s.io/v1", "CertificateSigningRequest") => &access::CERTIFICATE_REQUESTS,
+        ("certificates.k8s.io/v1" | "certificates.k8s.io/v1beta1", "ClusterTrustBundle") => {
+            &certificates::TRUST_BUNDLES
+        }
+        ("certificates.k8s.io/v1" | "certificates.k8s.io/v1beta1", "PodCertificateRequest") => {
+            &certificates::POD_REQUESTS
+        }
         ("admissionregistration.k8s.io/v1", kind) => api::admission(kind),
         ("apiregistration.k8s.io/v1", "APIService") => &api::API_SERVICES,
         ("flowcontrol.apiserver.k8s.io/v1", "FlowSchema") => &api::FLOW_SCHEMAS,
         ("flowcontrol.apiserver.k8s.io/v1", "PriorityLevelConfiguration") => &api::PRIORITY_LEVELS,
         ("resource.k8s.io/v1", "ResourceClaim") => &devices::RESOURCE_CLAIMS,
         ("resource.k8s.io/v1", "ResourceSlice") => &devices::RESOURCE_SLICES,
+        ("storagemigration.k8s.io/v1" | "storagemigration.k8s.io/v1beta1", "StorageVersionMigration") => {
+            &api::STORAGE_MIGRATIONS
+        }
         (_, "ClusterRole" | "CSIStorageCapacity" | "CustomResourceDefinition" | "LimitRange" | "Role") => {
             &NAME_AND_CREATION
         }

@@ -99,7 +99,10 @@ async fn reconcile(
             ensure(api, class, |_, _| false).await?;
         }
     }
-    api.objects.rewrite_if_stale(keys::SIGNING_KEYS).await?;
+    // No migration reaches these, and the old encryption key may go as soon as one has succeeded.
+    for key in [keys::SIGNING_KEYS, keys::FRONT_PROXY] {
+        api.objects.rewrite_if_stale(key).await?;
+    }
     default_storage_class::create_once(api).await?;
     service_addresses::ensure_default_range(api).await?;
     // Other machines cannot reach a loopback address.

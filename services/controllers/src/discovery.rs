@@ -15,6 +15,8 @@ use crate::catalog::Catalog;
 /// know the change yet.
 const READS: [Duration; 4] =
     [Duration::ZERO, Duration::from_millis(100), Duration::from_millis(900), Duration::from_secs(4)];
+/// And this often without a change: in an upgrade, masters with more built-in resources take the place of older ones.
+const INTERVAL: Duration = Duration::from_secs(60);
 
 /// Tells that the server may have other resources than before. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -36,13 +38,12 @@ pub async fn follow(
 ) {
     let mut reads = READS.len();
     loop {
-        let is_due = reads < READS.len();
-        let wait = READS.get(reads).copied().unwrap_or_default();
+        let wait = READS.get(reads).copied().unwrap_or(INTERVAL);
         tokio::select! {
             () = shutdown.triggered() => return,
             () = changes.0.notified() => reads = 0,
-            () = tokio::time::sleep(wait), if is_due => {
-                reads += 1;
+            () = tokio::time::sleep(wait) => {
+                reads = READS.len().min(reads + 1);
                 match client.resources().await {
                     Ok(resources) => {
                         catalog.replace(resources);

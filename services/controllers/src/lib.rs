@@ -33,6 +33,7 @@ mod run;
 mod serviceaccount;
 mod servicecidr;
 mod statefulset;
+mod storageversionmigrator;
 #[cfg(test)]
 mod testing;
 mod time;
@@ -67,5 +68,6 @@ pub use run::{Options, run};
 use serviceaccount::ServiceAccounts;
 use servicecidr::ServiceCidrs;
 use statefulset::StatefulSets;
+use storageversionmigrator::StorageMigrations;
 use tokens::TokenSecrets;
 use volumes::{AttributesClasses, Claims, EphemeralClaims, Volumes};

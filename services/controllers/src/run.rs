@@ -23,7 +23,7 @@ use crate::{
     CertificateRequests, Claims, CronJobs, CustomResources, DaemonSets, Deployments, DisruptionBudgets,
     EndpointsOfServices, EphemeralClaims, Garbage, Jobs, LoadBalancers, Namespaces, Nodes, OrphanedJobPods, PodCidrs,
     PodGarbage, PodResourceClaims, Replicas, ResourceClaims, ResourceQuotas, ServiceAccounts, ServiceCidrs,
-    StatefulSets, TokenSecrets, Volumes,
+    StatefulSets, StorageMigrations, TokenSecrets, Volumes,
     catalog::Catalog,
     discovery::{self, ResourceChanges},
     explain_service, podgc,
@@ -147,6 +147,7 @@ fn start(
     let (autoscaler, certificates) = (account("horizontal-pod-autoscaler")?, account("certificate-controller")?);
     let (disruption, namespaces) = (account("disruption-controller")?, account("namespace-controller")?);
     let (tokens, signer) = (account("tokens-controller")?, account("bootstrap-signer")?);
+    let migrator = account("storage-version-migrator-controller")?;
     let resources = catalog.all();
     let manager = || {
         let manager = Manager::new(client.clone(), options.clock.clone()).not_older_than(term.revision());
@@ -197,6 +198,7 @@ fn start(
             namespaces.clone(),
             Namespaces::new(namespaces, catalog.clone(), changes.clone(), options.namespace_deletion_grace),
         )
+        .with_client(migrator.clone(), StorageMigrations::new(migrator))
         .with_client(account("generic-garbage-collector")?, Garbage::new(catalog.clone()));
     Ok([objects, metadata].map(|manager| manager.start(COMPONENT, tasks, term.over().clone())).into())
 }

@@ -102,7 +102,6 @@ pub(super) async fn publish(api: &Api) -> Result<()> {
         let loaded = FrontProxy::load(&api.objects).await?;
         aggregation.front_proxy.get_or_init(|| loaded);
     }
-    api.objects.rewrite_if_stale(keys::FRONT_PROXY).await?;
     let Some(front_proxy) = aggregation.front_proxy.get() else { return Ok(()) };
     let data = published(api.options.client_ca_pem.as_deref(), front_proxy);
     let mut desired = ConfigMap { data, ..ConfigMap::default() };

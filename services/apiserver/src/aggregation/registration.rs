@@ -48,6 +48,7 @@ const GROUPS: &[(&str, i32)] = &[
     ("discovery.k8s.io", 16_200),
     ("resource.k8s.io", 16_200),
     ("flowcontrol.apiserver.k8s.io", 16_100),
+    ("storagemigration.k8s.io", 15_800),
 ];
 const CUSTOM_GROUP: i32 = 1000;
 const CUSTOM_VERSION: i32 = 100;
@@ -112,6 +113,7 @@ pub(super) fn priorities(group: &str, version: &str) -> Option<(i32, i32)> {
         ("", _) => 1,
         ("autoscaling", "v2") => 30,
         ("flowcontrol.apiserver.k8s.io" | "resource.k8s.io", "v1") => 21,
+        (_, "v1beta1") => 9,
         _ => 15,
     };
     Some((*priority, of_version))

@@ -89,6 +89,7 @@ use server::{
 use static_pods::{NodePods, StaticPods, folder::ManifestFolder, manifest::is_mirror, mirrors::MirrorPods};
 use volume::{
     Volumes,
+    certificates::{self, PodCertificates},
     claims::ClaimedVolumes,
     csi::{self, CsiVolumes},
     local_folder,
@@ -265,6 +266,15 @@ async fn start(options: &Options, client: Client, tasks: &Tasks, shutdown: Shutd
     let config_watcher = ConfigWatcher::new(client.clone());
     tasks.spawn("configMaps and secrets", config_watcher.clone().run(config_sender.clone(), shutdown.clone()));
     tasks.spawn("service account tokens", tokens.clone().run(config_sender.clone(), shutdown.clone()));
+    let setup = certificates::Setup {
+        client: client.clone(),
+        node_name: options.node_name.clone(),
+        nodes: reflector.cache(),
+        events: events.clone(),
+        clock: clock::system(),
+    };
+    let certificates = Arc::new(PodCertificates::new(setup, tasks, &shutdown));
+    tasks.spawn("pod certificates", certificates.clone().run(config_sender.clone(), shutdown.clone()));
 
     let claimed_volumes = ClaimedVolumes::new(client.clone(), options.node_name.clone(), options.volume_folders());
     let claimed_volumes = Arc::new(claimed_volumes.with_drivers(csi_volumes));
@@ -311,6 +321,7 @@ async fn start(options: &Options, client: Client, tasks: &Tasks, shutdown: Shutd
         network,
         config_watcher,
         tokens,
+        certificates,
         events,
         start_slots: StartSlots::new(options.starts_max.max(1)),
         image_pulls: ImagePulls {

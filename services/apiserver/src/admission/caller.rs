@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl Api {
-    /// Checks a new object, and notes its user where the object has a field for that.
+    /// Checks a new object in its stored version, and notes its user where the object has a field for that.
     ///
     /// # Errors
     /// 403.
@@ -29,10 +29,11 @@ impl Api {
             deny_external_ips::validate(target, object, None)?;
         }
         certificate_requester::set(context, object);
+        certificate_signer::validate_bundle(self, context, target, object, None)?;
         certificate_signer::validate_create(object, target.resource)
     }
 
-    /// Checks a changed object.
+    /// Checks a changed object in its stored version.
     ///
     /// # Errors
     /// 403.
@@ -49,6 +50,7 @@ impl Api {
         if self.options.denies_external_ips {
             deny_external_ips::validate(target, new, Some(old))?;
         }
+        certificate_signer::validate_bundle(self, context, target, new, Some(old))?;
         certificate_signer::validate_update(self, context, target, new, old)
     }
 }

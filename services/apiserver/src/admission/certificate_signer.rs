@@ -1,15 +1,19 @@
-//! Who may use a signer of CertificateSigningRequests: the verbs `approve` and `sign` on `signers`, by the signer's name.
+//! Who may use a signer: the verbs `approve`, `sign` and `attest` on `signers`, by the signer's name.
 //!
-//! Kubernetes has a plugin for each: CertificateApproval, CertificateSigning and CertificateSubjectRestriction.
+//! Kubernetes has a plugin for each: CertificateApproval, CertificateSigning, ClusterTrustBundleAttest, and
+//! CertificateSubjectRestriction.
 
 use process_runtime::tls::CertificateRequest;
-use proto::{codec::ResourceInfo, k8s::certificates::v1::CertificateSigningRequest};
+use proto::{
+    codec::ResourceInfo,
+    k8s::certificates::v1::{CertificateSigningRequest, ClusterTrustBundle, PodCertificateRequest},
+};
 
 use crate::{
     api::{RequestContext, Target},
     auth::authorization::Attributes,
     handlers::Api,
-    registry::AnyObject,
+    registry::{AnyObject, Causes, validate_issue_time},
     status_error::{Result, StatusError},
 };
 
@@ -41,17 +45,73 @@ pub(crate) fn validate_update(
 ) -> Result<()> {
     let (Some(new), Some(old)) = (new.as_kind::<CertificateSigningRequest>(), old.as_kind()) else { return Ok(()) };
     let (Some(verb), Some(spec)) = (needed_verb(target.subresource, new, old), &old.spec) else { return Ok(()) };
-    let any_of_domain = spec.signer_name.split('/').next().map(|domain| format!("{domain}/*")).unwrap_or_default();
-    let may_use = [&spec.signer_name, &any_of_domain].into_iter().any(|name| {
-        let attributes =
-            Attributes { verb, group: "certificates.k8s.io", resource: "signers", name, ..Attributes::default() };
-        api.authorizer.authorize_now(context, &attributes).is_ok()
-    });
-    if may_use {
+    if may_use(api, context, verb, &spec.signer_name) {
         return Ok(());
     }
     let why = format!("user not permitted to {verb} requests with signerName {:?}", spec.signer_name);
     Err(StatusError::forbidden(target.resource, target.name, &why))
+}
+
+/// Checks a new or changed ClusterTrustBundle. The garbage collector changes owners and finalizers without the verb.
+///
+/// # Errors
+/// 403 if the user may not attest for the bundle's signer.
+pub(crate) fn validate_bundle(
+    api: &Api,
+    context: &RequestContext,
+    target: &Target<'_>,
+    new: &dyn AnyObject,
+    old: Option<&dyn AnyObject>,
+) -> Result<()> {
+    let Some(ClusterTrustBundle { spec: Some(spec), .. }) = new.as_kind() else { return Ok(()) };
+    let is_same = old.is_some_and(|old| {
+        old.as_kind::<ClusterTrustBundle>().is_some_and(|old| old.spec.as_ref() == Some(spec))
+            && old.meta().labels == new.meta().labels
+            && old.meta().annotations == new.meta().annotations
+    });
+    if is_same || spec.signer_name.is_empty() || may_use(api, context, "attest", &spec.signer_name) {
+        return Ok(());
+    }
+    let why = format!("user not permitted to attest for signerName {:?}", spec.signer_name);
+    Err(StatusError::forbidden(target.resource, &new.meta().name, &why))
+}
+
+/// Checks the status of a PodCertificateRequest that has passed validation.
+///
+/// # Errors
+/// 422, as in Kubernetes, if the certificate is not of now, or the user may not sign for the signer.
+pub(crate) fn validate_answer(
+    api: &Api,
+    context: &RequestContext,
+    resource: &ResourceInfo,
+    new: &dyn AnyObject,
+    old: &dyn AnyObject,
+) -> Result<()> {
+    let (Some(request), Some(stored)) =
+        (new.as_kind::<PodCertificateRequest>(), old.as_kind::<PodCertificateRequest>())
+    else {
+        return Ok(());
+    };
+    if request.status.clone().unwrap_or_default() == stored.status.clone().unwrap_or_default() {
+        return Ok(());
+    }
+    let (signer, mut causes) = (stored.spec.as_ref().map_or("", |spec| &spec.signer_name), Causes::default());
+    validate_issue_time(request, api.now(), &mut causes);
+    if causes.is_empty() && !may_use(api, context, "sign", signer) {
+        let detail = format!("User {:?} is not permitted to \"sign\" for signer {signer:?}", context.user);
+        causes.forbidden("spec.signerName", detail);
+    }
+    if causes.is_empty() { Ok(()) } else { Err(StatusError::invalid(resource, &old.meta().name, causes.into_causes())) }
+}
+
+/// Follows `IsAuthorizedForSignerName`.
+fn may_use(api: &Api, context: &RequestContext, verb: &str, signer: &str) -> bool {
+    let any_of_domain = format!("{}/*", signer.split('/').next().unwrap_or_default());
+    [signer, &any_of_domain].into_iter().any(|name| {
+        let attributes =
+            Attributes { verb, group: "certificates.k8s.io", resource: "signers", name, ..Attributes::default() };
+        api.authorizer.authorize_now(context, &attributes).is_ok()
+    })
 }
 
 /// What an update needs beyond the permission to write the subresource.

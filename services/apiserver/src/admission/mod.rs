@@ -20,6 +20,7 @@ mod limit_ranger;
 mod matching;
 pub(crate) mod namespace_lifecycle;
 mod namespace_locks;
+mod node_certificates;
 pub(crate) mod node_restriction;
 mod node_taint;
 pub(crate) mod notes;

@@ -9,14 +9,14 @@ use proto::{
     Resource,
     codec::{ResourceInfo, schema},
     k8s::{
-        certificates::v1::CertificateSigningRequest,
+        certificates::v1::{CertificateSigningRequest, PodCertificateRequest},
         core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod},
         meta::v1::{ObjectMeta, OwnerReference},
         resource::v1::ResourceSlice,
     },
 };
 
-use super::{MIRROR_POD, storage};
+use super::{MIRROR_POD, node_certificates, storage};
 use crate::{
     api::{RequestContext, Target},
     auth::{authorization::node_of, node},
@@ -62,10 +62,13 @@ pub(crate) async fn validate_create(
         }
         return Ok(());
     }
+    if let Some(request) = object.as_kind::<PodCertificateRequest>() {
+        return Box::pin(node_certificates::validate(objects, node, request, resource)).await;
+    }
     check_create(node, object, resource).map_err(forbid)
 }
 
-/// The rules for everything but pods.
+/// The rules for everything but pods and their certificates.
 fn check_create(node: &str, object: &dyn AnyObject, resource: &ResourceInfo) -> Result<(), String> {
     let name = &object.meta().name;
     if let Some(created) = object.as_kind::<Node>() {
@@ -166,6 +169,8 @@ pub(crate) fn validate_update(
         && !storage::reports_folder(new, old, node)
     {
         Err(format!("node {node:?} may only report whether the folders of its own volumes exist"))
+    } else if old.as_kind::<PodCertificateRequest>().is_some() {
+        Err("unexpected operation UPDATE".to_owned())
     } else {
         Ok(())
     };

@@ -152,6 +152,7 @@ const CONTROLLERS: &[(&str, &[(&str, &str)])] = &[
         "deployment-controller",
         &[("create update delete", "replicasets.apps"), ("update", "deployments.apps deployments.apps/status")],
     ),
+    ("device-taint-eviction-controller", &[("delete", "pods"), ("update", "pods/status")]),
     (
         "disruption-controller",
         &[("update", "poddisruptionbudgets.policy/status"), ("get", "widgets.example.com/scale")],
@@ -170,6 +171,10 @@ const CONTROLLERS: &[(&str, &[(&str, &str)])] = &[
     ),
     ("job-controller", &[("create update delete", "pods"), ("update", "jobs.batch/status"), ("delete", "jobs.batch")]),
     (
+        "kube-apiserver-serving-clustertrustbundle-publisher",
+        &[("list create update delete", "clustertrustbundles.certificates.k8s.io")],
+    ),
+    (
         "namespace-controller",
         &[("delete deletecollection", "widgets.example.com"), ("update", "namespaces/status namespaces/finalize")],
     ),
@@ -182,6 +187,7 @@ const CONTROLLERS: &[(&str, &[(&str, &str)])] = &[
         ],
     ),
     ("pod-garbage-collector", &[("delete", "pods"), ("update", "pods/status")]),
+    ("podcertificaterequestcleaner", &[("delete", "podcertificaterequests.certificates.k8s.io")]),
     ("replicaset-controller", &[("create update delete", "pods"), ("update", "replicasets.apps/status")]),
     ("replication-controller", &[("create update delete", "pods"), ("update", "replicationcontrollers/status")]),
     (
@@ -201,6 +207,15 @@ const CONTROLLERS: &[(&str, &[(&str, &str)])] = &[
             ("create update delete", "pods controllerrevisions.apps"),
             ("create update", "persistentvolumeclaims"),
             ("update", "statefulsets.apps/status"),
+        ],
+    ),
+    (
+        "storage-version-migrator-controller",
+        &[
+            ("patch", "secrets widgets.example.com customresourcedefinitions.apiextensions.k8s.io/status"),
+            ("get", "customresourcedefinitions.apiextensions.k8s.io"),
+            ("get list", "storageversionmigrations.storagemigration.k8s.io"),
+            ("update", "storageversionmigrations.storagemigration.k8s.io/status"),
         ],
     ),
     ("tokens-controller", &[("get update delete", "secrets")]),

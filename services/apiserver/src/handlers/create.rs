@@ -100,12 +100,12 @@ impl Api {
             let why = "create not allowed while custom resource definition is terminating";
             return Err(StatusError::forbidden(registered.info, &object.meta().name, why));
         }
-        self.check_creator(context, &target, &mut *object).await?;
         if let Some(conversion) = conversion::of(target.resource) {
             object = conversion
                 .to_storage(&*object, None)
                 .map_err(|causes| StatusError::invalid(target.resource, &object.meta().name, causes.into_causes()))?;
         }
+        self.check_creator(context, &target, &mut *object).await?;
         let name = object.meta().name.clone();
         let named = Target { name: &name, ..target };
         let caller = Caller { user: context, target: named, options: RequestOptions::Write(options) };

@@ -18,7 +18,7 @@ use super::{
     scale::{scale_of, set_replicas},
 };
 use crate::{
-    admission::{QuotaCharge, dynamic::Subject, notes, pod_status, request::Caller},
+    admission::{QuotaCharge, certificate_signer, dynamic::Subject, notes, pod_status, request::Caller},
     api::{GroupVersionKind, StoredObject},
     auth::revocation,
     registry::{AnyObject, Causes, RegisteredResource, conversion, meta, replacement},
@@ -165,6 +165,7 @@ impl Api {
             validate(&request, &*new, &*old)?;
             if let Some(user) = user.filter(|_| request.scope == UpdateScope::Status) {
                 pod_status::admit(user, registered.info, &mut *new, &*old)?;
+                certificate_signer::validate_answer(self, user, registered.info, &*new, &*old)?;
             }
             warnings(&request, &*new, &*old).into_iter().for_each(notes::warn);
             if request.scope == UpdateScope::Spec {

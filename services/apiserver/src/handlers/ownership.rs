@@ -14,7 +14,7 @@ use proto::{
 use super::guaranteed_update::OBJECT_BYTES_MAX;
 use crate::{
     api::{GroupVersionKind, Target, WriteOptions},
-    registry::{AnyObject, Causes, RegisteredResource},
+    registry::{AnyObject, Causes, RegisteredResource, conversion},
     status_error::{Result, StatusError},
 };
 
@@ -29,6 +29,7 @@ const STATUS_ALONE: &[&str] = &[
     "PriorityLevelConfiguration",
     "ResourceClaim",
     "ServiceCIDR",
+    "StorageVersionMigration",
     "ValidatingAdmissionPolicy",
     "VolumeAttachment",
 ];
@@ -114,7 +115,9 @@ pub(super) fn writer<'a>(
     manager: &'a str,
     now: Time,
 ) -> Writer<'a> {
-    let api_version = GroupVersionKind::of(registered.info).api_version;
+    // The fields are recorded as the stored version names them.
+    let is_same = conversion::of(target.resource).is_some_and(|conversion| conversion.has_same_fields());
+    let api_version = GroupVersionKind::of(if is_same { target.resource } else { registered.info }).api_version;
     Writer { manager, api_version, subresource: target.subresource, now }
 }
 

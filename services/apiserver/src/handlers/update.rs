@@ -61,14 +61,14 @@ impl Api {
             .guaranteed_update_by(Some(caller), ownership, request, |old, entry| {
                 decision.check(target.resource, target.name, &entry.raw)?;
                 replacement::check_version(registered.info, target.subresource, sent.meta(), options.is_rest)?;
-                self.check_updater(context, &target, &*sent, old)?;
-                self.check_claim_status(context, Verb::Update, &target, &*sent, old)?;
-                match conversion::of(target.resource) {
-                    Some(conversion) => conversion
-                        .to_storage(&*sent, Some(old))
-                        .map_err(|causes| StatusError::invalid(target.resource, target.name, causes.into_causes())),
-                    None => self.with_subresource_of(&target, &*sent, old),
-                }
+                let converted = conversion::of(target.resource)
+                    .map(|conversion| conversion.to_storage(&*sent, Some(old)))
+                    .transpose()
+                    .map_err(|causes| StatusError::invalid(target.resource, target.name, causes.into_causes()))?;
+                let new = converted.as_deref().unwrap_or(&*sent);
+                self.check_updater(context, &target, new, old)?;
+                self.check_claim_status(context, Verb::Update, &target, new, old)?;
+                self.with_subresource_of(&target, new, old)
             })
             .await;
         let is_created = |error: &StatusError| {

@@ -70,6 +70,8 @@ const SELECTABLE: &[(&str, &str, &[&str])] = &[
     ("apps", "replicasets", &["status.replicas"]),
     ("batch", "jobs", &["status.successful"]),
     ("certificates.k8s.io", "certificatesigningrequests", &["spec.signerName"]),
+    ("certificates.k8s.io", "clustertrustbundles", &["spec.signerName"]),
+    ("certificates.k8s.io", "podcertificaterequests", &["spec.nodeName", "spec.podName", "spec.signerName"]),
     ("resource.k8s.io", "resourceslices", &["spec.driver", "spec.nodeName"]),
 ];
 

@@ -23,6 +23,7 @@ pub use filter::Filter;
 pub use kind::Settings;
 pub(crate) use kind::{
     certificate_request::{approve, complete_status},
+    pod_certificate::validate_issue_time,
     priorityclass::SYSTEM_CLASSES,
     service::cluster_addresses,
     validate_pod_annotations,

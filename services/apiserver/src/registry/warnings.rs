@@ -15,12 +15,6 @@ use crate::{
 /// Ignored fields of other resources: group, resource, path, effect. `[]` means each element, `=` requires a value.
 const FIELDS: &[(&str, &str, &str, &str)] = &[
     ("", "persistentvolumes", "spec.persistentVolumeReclaimPolicy=Recycle", "is not done: delete the data by hand"),
-    (
-        "resource.k8s.io",
-        "deviceclasses",
-        "spec.extendedResourceName",
-        "is ignored: ask for the devices by a ResourceClaim",
-    ),
     ("storage.k8s.io", "csidrivers", "spec.seLinuxMount=true", "is ignored: volumes are relabelled file by file"),
 ];
 
@@ -30,7 +24,11 @@ const POD_FIELDS: &[(&str, &str)] = &[
     ("securityContext.windowsOptions", WINDOWS_ONLY),
     ("containers[].securityContext.windowsOptions", WINDOWS_ONLY),
     ("initContainers[].securityContext.windowsOptions", WINDOWS_ONLY),
+    ("volumes[].projected.sources[].podCertificate.keyType=ECDSAP521", NO_SUCH_KEYS),
+    ("volumes[].projected.sources[].podCertificate.keyType=RSA3072", NO_SUCH_KEYS),
+    ("volumes[].projected.sources[].podCertificate.keyType=RSA4096", NO_SUCH_KEYS),
 ];
+const NO_SUCH_KEYS: &str = "is refused by nodes: use ED25519, ECDSAP256 or ECDSAP384";
 const WINDOWS_ONLY: &str = "is for Windows, and all nodes are Linux";
 
 /// Warnings per response; a pod may have many containers.
@@ -176,7 +174,7 @@ mod tests {
         Object,
         codec::{Scalar, value_to_proto},
         forestay::api::v1::{self as wire, objects_client::ObjectsClient},
-        k8s::resource::v1::{DeviceClass, DeviceClassSpec},
+        k8s::storage::v1::{CsiDriver, CsiDriverSpec},
     };
     use serde_json::json;
 
@@ -254,9 +252,9 @@ mod tests {
     #[tokio::test]
     async fn users_are_warned_of_fields_without_effect() {
         let cluster = cluster().await;
-        let spec = DeviceClassSpec { extended_resource_name: Some("example.com/gpu".into()), ..Default::default() };
-        let class = DeviceClass { spec: Some(spec), ..Default::default() };
-        let object = |name: &str| Some(Object::of(&named("", name, class.clone())));
+        let spec = CsiDriverSpec { se_linux_mount: Some(true), ..Default::default() };
+        let driver = CsiDriver { spec: Some(spec), ..Default::default() };
+        let object = |name: &str| Some(Object::of(&named("", name, driver.clone())));
         let create = |name: &str| wire::CreateRequest { object: object(name), ..Default::default() };
         let mut user = ObjectsClient::new(cluster.server.channel_as(RequestContext {
             user: "jane".into(),
@@ -264,11 +262,11 @@ mod tests {
             ..Default::default()
         }));
         let answer = user.create(create("a")).await.unwrap();
-        let expected = "spec.extendedResourceName: is ignored: ask for the devices by a ResourceClaim";
+        let expected = "spec.seLinuxMount: is ignored: volumes are relabelled file by file";
         assert_eq!(answer.metadata().get("warning").unwrap(), expected);
         let target = wire::Target {
-            group: "resource.k8s.io".into(),
-            resource: "deviceclasses".into(),
+            group: "storage.k8s.io".into(),
+            resource: "csidrivers".into(),
             name: "a".into(),
             ..Default::default()
         };

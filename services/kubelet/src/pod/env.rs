@@ -21,6 +21,7 @@ use super::{
     snapshot::{NodeIdentity, container as container_named, spec},
 };
 use crate::volume::{
+    certificates::CertificateFiles,
     env_files::{self, EnvFiles},
     tokens::Tokens,
 };
@@ -36,6 +37,8 @@ pub struct ValueSources<'a> {
     pub secrets: &'a BTreeMap<String, Secret>,
     /// Service-account tokens for the pod's volumes.
     pub tokens: &'a Tokens,
+    /// Trust bundles, certificates and keys for the pod's volumes.
+    pub certificates: &'a CertificateFiles,
     /// Services of the pod's namespace, and `default/kubernetes`.
     pub services: &'a [std::sync::Arc<Service>],
     /// The node's allocatable resources: the limits of containers that have none.
@@ -397,6 +400,7 @@ mod tests {
             config_maps: &fixture.config_maps,
             secrets: &BTreeMap::new(),
             tokens: &Tokens::new(),
+            certificates: &CertificateFiles::new(),
             services: &fixture.services,
             allocatable: &BTreeMap::new(),
             env_files: None,

@@ -390,6 +390,7 @@ mod tests {
                 config_maps: &BTreeMap::new(),
                 secrets: &BTreeMap::new(),
                 tokens: &Default::default(),
+                certificates: &Default::default(),
                 services: &[],
                 allocatable: &BTreeMap::new(),
                 env_files: None,

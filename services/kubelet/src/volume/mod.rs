@@ -4,6 +4,7 @@
 //! and when a ConfigMap, Secret or pod field changes.
 
 pub mod atomic_writer;
+pub mod certificates;
 pub mod claims;
 pub mod csi;
 mod discarded;
@@ -187,7 +188,7 @@ impl Volumes {
         if let Some(host_path) = &source.host_path {
             return self::host_path(host_path).map(|path| PodVolume { path, ..Default::default() }).map_err(refuse);
         }
-        if let Some(payload) = payload::of_volume(sources, &source, allowance).map_err(&refuse)? {
+        if let Some(payload) = payload::of_volume(sources, &volume.name, &source, allowance).map_err(&refuse)? {
             let path = volume_dir(payload.kind);
             create_dir(&path, 0o755)?;
             if payload.is_secret {

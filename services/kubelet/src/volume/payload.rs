@@ -20,6 +20,8 @@ use crate::pod::{
     snapshot::{ephemeral_containers, spec},
 };
 
+/// The folder of projected volumes.
+pub const PROJECTED: &str = "projected";
 const DEFAULT_MODE: i32 = 0o644;
 /// For all these volumes of a pod: it can name one large key any number of times.
 pub const POD_BYTES_MAX: usize = 256 << 20;
@@ -67,6 +69,7 @@ pub struct Payload {
 /// Names a missing object or key that is not optional. The files do not fit the allowance.
 pub fn of_volume(
     sources: &ValueSources,
+    volume_name: &str,
     source: &VolumeSource,
     allowance: &mut Allowance,
 ) -> Result<Option<Payload>, String> {
@@ -85,7 +88,7 @@ pub fn of_volume(
         payload.kind = "downward-api";
         downward_api(sources, &volume.items, volume.default_mode.unwrap_or(DEFAULT_MODE), files)?;
     } else if let Some(volume) = &source.projected {
-        payload.kind = "projected";
+        payload.kind = PROJECTED;
         let mode = volume.default_mode.unwrap_or(DEFAULT_MODE);
         for part in &volume.sources {
             if let Some(part) = &part.config_map {
@@ -104,11 +107,11 @@ pub fn of_volume(
                 payload.is_secret = true;
                 files.insert(checked(&part.path)?, token(sources, part, mode)?)?;
             }
-            if part.cluster_trust_bundle.is_some() || part.pod_certificate.is_some() {
-                return Err("projected clusterTrustBundle and podCertificate are not supported: mount a configMap or \
-                            secret"
-                    .to_owned());
-            }
+            payload.is_secret |= part.pod_certificate.is_some();
+        }
+        let certificates = sources.certificates.range((volume_name.to_owned(), String::new())..);
+        for ((_, path), content) in certificates.take_while(|((name, _), _)| name == volume_name) {
+            files.insert(checked(path)?, private_file(sources.pod, content.clone(), mode))?;
         }
     } else {
         return Ok(None);
@@ -199,14 +202,18 @@ fn downward_api(
     Ok(())
 }
 
-/// A service-account token. If the pod says who will read it, nobody else may.
 fn token(sources: &ValueSources, part: &ServiceAccountTokenProjection, mode: i32) -> Result<File, String> {
     let token = sources.tokens.get(&TokenUse::from(part)).ok_or("the token has not been requested")?;
-    let owner = common_user(sources.pod);
-    let context = spec(sources.pod).security_context.as_ref();
+    Ok(private_file(sources.pod, token.clone().into_bytes(), mode))
+}
+
+/// A token, a key or certificates. If the pod says who will read them, nobody else may.
+fn private_file(pod: &Pod, content: Vec<u8>, mode: i32) -> File {
+    let owner = common_user(pod);
+    let context = spec(pod).security_context.as_ref();
     let has_group = context.is_some_and(|context| context.fs_group.is_some());
     let mode = if owner.is_some() || has_group { 0o600 } else { permissions(mode) };
-    Ok(File { content: token.clone().into_bytes(), mode, owner })
+    File { content, mode, owner }
 }
 
 /// The user whose id the pod gives to all its containers.
@@ -296,6 +303,7 @@ pub(super) mod tests {
             config_maps: &BTreeMap::new(),
             secrets: &BTreeMap::new(),
             tokens,
+            certificates: &BTreeMap::new(),
             services: &[],
             allocatable: &BTreeMap::new(),
             env_files: None,
@@ -305,7 +313,7 @@ pub(super) mod tests {
     /// The files of a pod's first volume, with these tokens.
     pub(in crate::volume) fn files(pod: &Pod, tokens: &Tokens) -> BTreeMap<String, File> {
         let source = spec(pod).volumes[0].volume_source.as_ref().unwrap();
-        with_sources(pod, tokens, |sources| of_volume(sources, source, &mut Allowance::new(POD_BYTES_MAX)))
+        with_sources(pod, tokens, |sources| of_volume(sources, "", source, &mut Allowance::new(POD_BYTES_MAX)))
             .unwrap()
             .unwrap()
             .files
@@ -350,7 +358,7 @@ pub(super) mod tests {
         let source = VolumeSource { downward_api: Some(volume), ..Default::default() };
         let mut allowance = Allowance::new(1 << 20);
         let mut made =
-            || with_sources(&pod, &Tokens::new(), |sources| of_volume(sources, &source, &mut allowance)).map(drop);
+            || with_sources(&pod, &Tokens::new(), |sources| of_volume(sources, "", &source, &mut allowance)).map(drop);
         assert_eq!(made(), Ok(()));
         assert!(made().unwrap_err().ends_with("mount fewer keys"));
     }

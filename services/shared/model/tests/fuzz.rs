@@ -10,7 +10,7 @@ use model::{
     job::Indexes,
     jsonpath::JsonPath,
     managed_fields::{Application, FieldSet, Writer, apply},
-    patch, re2,
+    patch, pem, re2,
     schema::Protobuf,
     selector::{Fields, Labels},
     structural::Structural,
@@ -290,4 +290,15 @@ fn paths_are_bounded_in_depth_and_in_what_they_visit() {
 #[test]
 fn a_pattern_has_a_longest_text() {
     assert!(re2::compile(&"{".repeat(40_000)).unwrap_err().ends_with("40000 bytes, at most 32768 are allowed"));
+}
+
+#[test]
+fn blocks_of_pem_are_read_as_they_are_written() {
+    let samples = [pem::encode("A", &[7; 100]) + &pem::encode("B", b"b")];
+    fuzz(&samples, &["-----BEGIN ", "-----END ", "-----", "\n", "\r\n", ": ", "="], |bytes| {
+        for block in pem::blocks(text(bytes)) {
+            assert_eq!(pem::blocks(&pem::encode("A", &block.der))[0].der, block.der);
+        }
+        !pem::blocks(text(bytes)).is_empty()
+    });
 }

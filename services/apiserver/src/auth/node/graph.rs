@@ -25,16 +25,19 @@ use crate::{
 const KINDS: &[(&str, &str)] = &[
     ("", "persistentvolumes"),
     ("", "pods"),
+    ("certificates.k8s.io", POD_CERTIFICATE_REQUESTS),
     ("resource.k8s.io", "resourceslices"),
     ("storage.k8s.io", "volumeattachments"),
 ];
+const POD_CERTIFICATE_REQUESTS: &str = "podcertificaterequests";
 const POD_UID: &[u32] = &[1, 5];
 const POD_NODE_NAME: &[u32] = &[2, 10];
 /// Fields that may add references to a running pod: ephemeral containers, and statuses of ResourceClaims.
 const LATE_REFERENCES: &[&[u32]] = &[&[2, 34], &[3, 15], &[3, 18]];
-/// `spec.nodeName` of a VolumeAttachment and of a ResourceSlice.
+/// `spec.nodeName` of a VolumeAttachment, a ResourceSlice and a PodCertificateRequest.
 const ATTACHMENT_NODE: &[u32] = &[2, 3];
 const SLICE_NODE: &[u32] = &[2, 3];
+const REQUEST_NODE: &[u32] = &[2, 6];
 
 #[derive(Default)]
 pub struct NodeGraph {
@@ -56,7 +59,7 @@ struct Relations {
     volumes: HashMap<String, Volume>,
     /// Secrets by namespace and name, with the volumes that need them.
     secrets_of_volumes: HashMap<(String, String), BTreeSet<String>>,
-    /// The nodes of VolumeAttachments and ResourceSlices, by plural and name.
+    /// The nodes of VolumeAttachments and ResourceSlices by plural and name, of PodCertificateRequests by `namespace/name`.
     of_nodes: HashMap<(&'static str, String), String>,
 }
 
@@ -194,6 +197,9 @@ impl Relations {
             "pods" => self.set_pod(namespace, name, raw),
             "persistentvolumes" => self.set_volume(name, raw),
             "resourceslices" => self.set_node("resourceslices", name, raw, SLICE_NODE),
+            POD_CERTIFICATE_REQUESTS => {
+                self.set_node(POD_CERTIFICATE_REQUESTS, &format!("{namespace}/{name}"), raw, REQUEST_NODE);
+            }
             _ => self.set_node("volumeattachments", name, raw, ATTACHMENT_NODE),
         }
     }

@@ -47,6 +47,7 @@ pub fn authorize(graph: &NodeGraph, node: &str, request: &Attributes<'_>) -> Res
         ("coordination.k8s.io", "leases") => lease(node, request),
         ("storage.k8s.io", "csinodes") => csi_node(node, request),
         ("resource.k8s.io", "resourceslices") => resource_slice(graph, node, request),
+        ("certificates.k8s.io", "podcertificaterequests") => certificate_request(graph, node, request),
         ("", "nodes") => own_node(node, request),
         ("", "pods") => own_pods(graph, node, request),
         _ if RULES.iter().any(|rule| rbac::allows(rule, &request.as_rule_request())) => Ok(Decision::Allow),
@@ -162,6 +163,23 @@ fn resource_slice(graph: &NodeGraph, node: &str, request: &Attributes<'_>) -> Re
             "only the following verbs are allowed for a ResourceSlice: get, watch, list, create, update, patch, \
              delete, deletecollection",
         ),
+    }
+}
+
+fn certificate_request(graph: &NodeGraph, node: &str, request: &Attributes<'_>) -> Result<Decision, String> {
+    if !request.subresource.is_empty() {
+        return refuse("nodes may not access the status subresource of PodCertificateRequests");
+    }
+    match request.verb {
+        // NodeRestriction compares node, pod and service account.
+        "create" => Ok(Decision::Allow),
+        "get" => {
+            let name = format!("{}/{}", request.namespace, request.name);
+            related(node, graph.is_of_node(node, request.resource, &name))
+        }
+        "list" | "watch" if request.selects_field("spec.nodeName", node) => Ok(Decision::Allow),
+        "list" | "watch" => refuse("can only list/watch podcertificaterequests with nodeName field selector"),
+        verb => Err(format!("nodes may not {verb} podcertificaterequests")),
     }
 }
 

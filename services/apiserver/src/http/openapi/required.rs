@@ -24,6 +24,9 @@ const EXCEPTIONS: &[(&str, &[&str])] = &[
     ("autoscaling.v2.HorizontalPodAutoscalerStatus", &["desiredReplicas"]),
     ("batch.v1.CronJob", &["spec"]),
     ("batch.v1.PodFailurePolicyOnPodConditionsPattern", &["type"]),
+    ("certificates.v1beta1.PodCertificateRequestSpec", &[
+        "signerName", "podName", "podUID", "serviceAccountName", "serviceAccountUID", "nodeName", "nodeUID", "stubPKCS10Request",
+    ]),
     ("core.v1.ContainerImage", &[]),
     ("core.v1.ContainerRestartRule", &["action"]),
     ("core.v1.ContainerRestartRuleOnExitCodes", &["operator"]),

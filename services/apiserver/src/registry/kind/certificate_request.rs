@@ -13,7 +13,7 @@ use proto::k8s::{
     },
     meta::v1::Time,
 };
-use x509_parser::{parse_x509_certificate, pem::Pem};
+use x509_parser::{certificate::X509Certificate, parse_x509_certificate, pem::Pem};
 
 use crate::registry::{Causes, Strategy};
 
@@ -164,7 +164,11 @@ fn validate_spec(spec: &CertificateSigningRequestSpec, causes: &mut Causes) {
             causes.duplicate(format!("spec.usages[{index}]"), usage);
         }
     }
-    validate_signer(&spec.signer_name, causes);
+    if spec.signer_name == "kubernetes.io/legacy-unknown" {
+        let detail = "the legacy signerName is not allowed via this API version";
+        causes.invalid("spec.signerName", &spec.signer_name, detail);
+    }
+    validate_signer(&spec.signer_name, "spec.signerName", causes);
     if let Some(seconds) = spec.expiration_seconds.filter(|seconds| *seconds < LIFETIME_SECONDS_MIN) {
         let detail = "may not specify a duration less than 600 seconds (10 minutes)";
         causes.invalid_number("spec.expirationSeconds", i64::from(seconds), detail);
@@ -187,15 +191,15 @@ fn check_certificate(pem: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-/// A domain and a name: `kubernetes.io/kube-apiserver-client`.
-fn validate_signer(name: &str, causes: &mut Causes) {
-    let field = "spec.signerName";
+/// One certificate in DER, with nothing behind it.
+pub(super) fn parse_certificate(der: &[u8]) -> Option<X509Certificate<'_>> {
+    parse_x509_certificate(der).ok().filter(|(rest, _)| rest.is_empty()).map(|(_, certificate)| certificate)
+}
+
+/// A domain and a name: `kubernetes.io/kube-apiserver-client`. Follows `ValidateSignerName`.
+pub(super) fn validate_signer(name: &str, field: &str, causes: &mut Causes) {
     if name.is_empty() {
         causes.required(field, "");
-        return;
-    }
-    if name == "kubernetes.io/legacy-unknown" {
-        causes.invalid(field, name, "the legacy signerName is not allowed via this API version");
         return;
     }
     let Some((domain, path)) = name.split_once('/').filter(|(_, path)| !path.contains('/')) else {

@@ -28,6 +28,7 @@ mod node;
 mod persistentvolume;
 mod persistentvolumeclaim;
 mod pod;
+pub(crate) mod pod_certificate;
 mod pod_template;
 mod poddisruptionbudget;
 pub(crate) mod priorityclass;
@@ -40,9 +41,11 @@ pub(crate) mod service;
 mod service_account;
 mod servicecidr;
 mod statefulset;
+mod storage_migration;
 mod storageclass;
 #[cfg(test)]
 mod testing;
+mod trust_bundle;
 mod webhook;
 mod webhook_configuration;
 mod workload;
@@ -56,6 +59,7 @@ use proto::k8s::{
     certificates::v1 as certificates, coordination::v1 as coordination, core::v1 as core, discovery::v1 as discovery,
     flowcontrol::v1 as flowcontrol, networking::v1 as networking, node::v1 as runtime, policy::v1 as policy,
     rbac::v1 as rbac, resource::v1 as resource, scheduling::v1 as scheduling, storage::v1 as storage,
+    storagemigration::v1 as storagemigration,
 };
 
 pub(crate) use self::pod::validate_pod_annotations;
@@ -97,6 +101,8 @@ shape! {
     batch::CronJob: both,
     batch::Job: both,
     certificates::CertificateSigningRequest: status,
+    certificates::ClusterTrustBundle: whole,
+    certificates::PodCertificateRequest: status,
     coordination::Lease: whole,
     discovery::EndpointSlice: generation of address_type endpoints ports,
     flowcontrol::FlowSchema: both,
@@ -123,6 +129,7 @@ shape! {
     storage::StorageClass: whole,
     storage::VolumeAttachment: status,
     storage::VolumeAttributesClass: whole,
+    storagemigration::StorageVersionMigration: status,
 }
 
 /// Cluster settings that strategies need.
@@ -215,11 +222,14 @@ pub(super) fn all(settings: Settings, custom: &super::custom::SharedCustomResour
     add(k, custom_resource::CustomResourceDefinitions);
     add(k, api_service::ApiServices);
     add(k, certificate_request::CertificateRequests);
+    add(k, trust_bundle::ClusterTrustBundles);
+    add(k, pod_certificate::PodCertificateRequests);
     add(k, device::DeviceClasses);
     add(k, device::ResourceClaims);
     add(k, device::ResourceClaimTemplates);
     add(k, device::ResourceSlices);
     add(k, service_account::ServiceAccounts);
+    add(k, storage_migration::StorageMigrations);
 
     add(k, priorityclass::PriorityClasses);
     kinds

@@ -49,6 +49,7 @@ use crate::{
     static_pods::NodePods,
     volume::{
         self, PodFiles, PodVolume, Volumes,
+        certificates::{CertificateFiles, PodCertificates},
         claims::ClaimedVolumes,
         env_files, payload,
         tokens::{PodTokens, Tokens},
@@ -70,6 +71,7 @@ pub struct PodExecutor {
     pub claimed_volumes: Arc<ClaimedVolumes>,
     pub config_watcher: ConfigWatcher,
     pub tokens: Arc<PodTokens>,
+    pub certificates: Arc<PodCertificates>,
     /// None on hollow nodes.
     pub services: Option<Cache<Service>>,
     pub pods: NodePods,
@@ -198,9 +200,12 @@ impl PodExecutor {
         let objects = self.config_watcher.read_for_pod(pod, references).await;
         let objects = objects.map_err(action_error(FailureReason::Config))?;
         let services = self.services.as_ref().map(Cache::list).unwrap_or_default();
-        let referenced = ReferencedObjects { objects, tokens, services };
+        let mut referenced = ReferencedObjects { objects, tokens, certificates: CertificateFiles::new(), services };
         let Some(volumes) = &self.volumes else { return Ok((referenced, BTreeMap::new())) };
-        let mounted = self.claimed_volumes.prepare(pod, &volumes.pod_dir(&key(pod).uid)).await.map_err(failed)?;
+        let pod_dir = volumes.pod_dir(&key(pod).uid);
+        let mounted = self.claimed_volumes.prepare(pod, &pod_dir).await.map_err(failed)?;
+        // Boxed, so that other pods have no room for it.
+        referenced.certificates = Box::pin(self.certificates.for_pod(pod, &pod_dir)).await.map_err(failed)?;
         let mounted = volumes.prepare(&self.sources(pod, ips, &referenced), mounted).map_err(failed)?;
         Ok((referenced, mounted))
     }
@@ -224,13 +229,14 @@ impl PodExecutor {
             config_maps: &referenced.objects.config_maps,
             secrets: &referenced.objects.secrets,
             tokens: &referenced.tokens,
+            certificates: &referenced.certificates,
             services: &referenced.services,
             allocatable: &self.allocatable,
             env_files: None,
         }
     }
 
-    /// Updates the volumes of a running pod: a ConfigMap, Secret or pod field changed, or a token is due.
+    /// Updates the volumes of a running pod: a ConfigMap, Secret, trust bundle or pod field changed, or a token or certificate is due.
     pub async fn refresh_files(&self, pod: &Pod, ips: &[IpAddr]) {
         if self.volumes.is_some()
             && let Err(failed) = self.prepare_volumes(pod, ips).await
@@ -429,5 +435,6 @@ impl PodExecutor {
 struct ReferencedObjects {
     objects: Arc<ConfigObjects>,
     tokens: Tokens,
+    certificates: CertificateFiles,
     services: Vec<Arc<Service>>,
 }

@@ -161,6 +161,7 @@ impl PodExecutor {
             volumes.remove(&key.uid).await.map_err(|error| failed(format!("remove the pod's files: {error}")))?;
             self.claimed_volumes.forget(&key.uid);
             self.tokens.forget(&key.uid);
+            self.certificates.forget(&key.uid);
         }
         if !orphaned {
             let options = DeleteOptions {

@@ -4,7 +4,12 @@ use api_client::{Selection, Target};
 use model::selector::{Fields, Labels};
 use proto::{
     Kind,
-    k8s::{core::v1 as core, meta::v1::Status},
+    k8s::{
+        certificates::v1::{ClusterTrustBundle, PodCertificateRequest},
+        core::v1 as core,
+        meta::v1::Status,
+        resource::v1::ResourceSlice,
+    },
 };
 
 use super::{errors, store::Stored};
@@ -55,9 +60,33 @@ fn field(stored: &Stored, path: &str) -> String {
         core::Node::ARM => {
             stored.object.decode_as().map(|node: core::Node| node.spec.unwrap_or_default().unschedulable.to_string())
         }
+        ResourceSlice::ARM => stored.object.decode_as().map(|slice| slice_field(slice, path)),
+        ClusterTrustBundle::ARM => {
+            stored.object.decode_as().map(|bundle: ClusterTrustBundle| bundle.spec.unwrap_or_default().signer_name)
+        }
+        PodCertificateRequest::ARM => stored.object.decode_as().map(|request| request_field(request, path)),
         _ => Ok(String::new()),
     }
     .unwrap_or_default()
+}
+
+fn request_field(request: PodCertificateRequest, path: &str) -> String {
+    let spec = request.spec.unwrap_or_default();
+    match path {
+        "spec.nodeName" => spec.node_name,
+        "spec.podName" => spec.pod_name,
+        "spec.signerName" => spec.signer_name,
+        _ => String::new(),
+    }
+}
+
+fn slice_field(slice: ResourceSlice, path: &str) -> String {
+    let spec = slice.spec.unwrap_or_default();
+    match path {
+        "spec.driver" => spec.driver,
+        "spec.nodeName" => spec.node_name.unwrap_or_default(),
+        _ => String::new(),
+    }
 }
 
 fn pod_field(pod: &core::Pod, path: &str) -> String {

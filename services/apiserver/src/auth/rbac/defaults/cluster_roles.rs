@@ -124,6 +124,7 @@ pub(super) const CLUSTER_ROLES: &[DefaultRole] = &[
         "system:certificates.k8s.io:legacy-unknown-approver",
         &[named("approve", "certificates.k8s.io", "signers", "kubernetes.io/legacy-unknown")],
     ),
+    role("system:cluster-trust-bundle-discovery", &[on(READ, "certificates.k8s.io", "clustertrustbundles")]),
     role(
         "system:discovery",
         &[paths("get", "/api /api/* /apis /apis/* /healthz /livez /openapi /openapi/* /readyz /version /version/")],
@@ -225,7 +226,9 @@ pub(super) const CLUSTER_ROLES: &[DefaultRole] = &[
             on(READ, "node.k8s.io", "runtimeclasses"),
             on("get", "resource.k8s.io", "resourceclaims"),
             on("deletecollection", "resource.k8s.io", "resourceslices"),
+            on(READ, "certificates.k8s.io", "clustertrustbundles"),
             on("get", "core", "serviceaccounts"),
+            on("create get list watch", "certificates.k8s.io", "podcertificaterequests"),
         ],
     ),
     role(

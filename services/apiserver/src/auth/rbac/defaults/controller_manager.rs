@@ -19,12 +19,14 @@ use super::{
 
 /// The service accounts in `kube-system` that controllers act as. They need not exist.
 pub(super) const ACCOUNTS: &str = "attachdetach-controller bootstrap-signer certificate-controller \
-    clusterrole-aggregation-controller cronjob-controller customresourcedefinition-controller daemon-set-controller \
-    deployment-controller disruption-controller endpointslice-controller ephemeral-volume-controller \
-    generic-garbage-collector horizontal-pod-autoscaler job-controller namespace-controller node-controller \
-    persistent-volume-binder pod-garbage-collector replicaset-controller replication-controller \
-    resource-claim-controller resourcequota-controller service-account-controller service-cidrs-controller \
-    service-controller statefulset-controller tokens-controller volumeattributesclass-protection-controller";
+    clusterrole-aggregation-controller cronjob-controller customresourcedefinition-controller \
+    daemon-set-controller deployment-controller device-taint-eviction-controller disruption-controller \
+    endpointslice-controller ephemeral-volume-controller generic-garbage-collector horizontal-pod-autoscaler \
+    job-controller kube-apiserver-serving-clustertrustbundle-publisher namespace-controller node-controller \
+    persistent-volume-binder pod-garbage-collector podcertificaterequestcleaner replicaset-controller \
+    replication-controller resource-claim-controller resourcequota-controller service-account-controller \
+    service-cidrs-controller service-controller statefulset-controller storage-version-migrator-controller \
+    tokens-controller volumeattributesclass-protection-controller";
 
 const OWN_ROLE: DefaultRole = role(CONTROLLER_MANAGER_ROLE, &[on("list watch", "*", "*")]);
 
@@ -122,6 +124,7 @@ mod tests {
             {APIGroups:["apps"], Resources:["controllerrevisions" "replicasets"], Verbs:["create"]}
             {APIGroups:["authorization.k8s.io"], Resources:["subjectaccessreviews"], Verbs:["create"]}
             {APIGroups:["batch"], Resources:["jobs"], Verbs:["create"]}
+            {APIGroups:["certificates.k8s.io"], Resources:["clustertrustbundles"], Verbs:["create"]}
             {APIGroups:["discovery.k8s.io"], Resources:["endpointslices" "endpointslices/restricted"], Verbs:["create"]}
             {APIGroups:["events.k8s.io"], Resources:["events"], Verbs:["create"]}
             {APIGroups:["extensions"], Resources:["replicasets"], Verbs:["create"]}

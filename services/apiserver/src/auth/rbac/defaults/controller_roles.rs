@@ -174,6 +174,14 @@ pub(super) const CONTROLLER_ROLES: &[DefaultRole] = &[
         ],
     ),
     role(
+        "kube-apiserver-serving-clustertrustbundle-publisher",
+        &[
+            named("attest", "certificates.k8s.io", "signers", "kubernetes.io/kube-apiserver-serving"),
+            on("create delete list update watch", "certificates.k8s.io", "clustertrustbundles"),
+            EVENTS,
+        ],
+    ),
+    role(
         "legacy-service-account-token-cleaner",
         &[
             named("get", "core", "configmaps", "kube-apiserver-legacy-service-account-token-tracking"),
@@ -215,6 +223,10 @@ pub(super) const CONTROLLER_ROLES: &[DefaultRole] = &[
     role(
         "pod-garbage-collector",
         &[on("delete list watch", "core", "pods"), on(READ, "core", "nodes"), on("patch", "core", "pods/status")],
+    ),
+    role(
+        "podcertificaterequestcleaner",
+        &[on("delete get list watch", "certificates.k8s.io", "podcertificaterequests")],
     ),
     role("pv-protection-controller", &[on("get list update watch", "core", "persistentvolumes"), EVENTS]),
     role(
@@ -352,6 +364,17 @@ pub(super) const OWN_CONTROLLER_ROLES: &[DefaultRole] = &[
     role(
         "service-account-controller",
         &[on("create", "core", "configmaps"), named("update", "core", "configmaps", "kube-root-ca.crt")],
+    ),
+    // Kubernetes' role for it may also create any object, since it applies where this one patches.
+    role(
+        "storage-version-migrator-controller",
+        &[
+            on("patch", "*", "*"),
+            on("get", "apiextensions.k8s.io", "customresourcedefinitions"),
+            on("get list", "storagemigration.k8s.io", "storageversionmigrations"),
+            on("update", "storagemigration.k8s.io", "storageversionmigrations/status"),
+            EVENTS,
+        ],
     ),
     // It has the Secrets of service accounts filled, and deletes those and bootstrap tokens that have ended.
     role("tokens-controller", &[on("delete get update", "core", "secrets")]),

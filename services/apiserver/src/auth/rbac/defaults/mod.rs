@@ -99,6 +99,11 @@ const CLUSTER_ROLE_BINDINGS: &[(&str, &str, &[Grantee])] = &[
         &[Group("system:nodes"), Group("forestay:nodes-without-kubelet")],
     ),
     ("system:basic-user", "system:basic-user", &[AUTHENTICATED]),
+    (
+        "system:cluster-trust-bundle-discovery",
+        "system:cluster-trust-bundle-discovery",
+        &[Group("system:serviceaccounts")],
+    ),
     ("system:discovery", "system:discovery", &[AUTHENTICATED]),
     // With this role it could get a token of any service account.
     (CONTROLLER_MANAGER, CONTROLLER_MANAGER, &[]),

@@ -1,6 +1,7 @@
 //! Pods: defaults, validation, allowed updates, and the deletion grace period. Follows `podStrategy`.
 
 mod annotations;
+mod certificates;
 mod container;
 mod defaults;
 mod dns;

@@ -12,7 +12,10 @@ use proto::{
     quantity,
 };
 
-use super::env::{validate_field, validate_resource};
+use super::{
+    certificates::{validate_bundle, validate_certificate},
+    env::{validate_field, validate_resource},
+};
 use crate::registry::{
     Causes,
     field_rules::unreserved_path,
@@ -108,6 +111,12 @@ fn validate_projected(projected: &ProjectedVolumeSource, volume: &str, causes: &
             }
             causes.invalid_each(format!("{volume}.path"), &token.path, unreserved_path(&token.path));
         }
+        if let Some(bundle) = &projection.cluster_trust_bundle {
+            validate_bundle(bundle, &format!("{field}.clusterTrustBundle"), causes);
+        }
+        if let Some(certificate) = &projection.pod_certificate {
+            validate_certificate(certificate, &format!("{field}.podCertificate"), causes);
+        }
         for path in paths_of(projection).filter(|path| !path.is_empty()) {
             if !paths.insert(path) {
                 causes.invalid(volume, path, "conflicting duplicate paths");
@@ -118,11 +127,15 @@ fn validate_projected(projected: &ProjectedVolumeSource, volume: &str, causes: &
 
 /// The files that a source names. Those of a ConfigMap or Secret without items are unknown here, and tokens do not count.
 fn paths_of(projection: &VolumeProjection) -> impl Iterator<Item = &str> {
-    let VolumeProjection { secret, config_map, downward_api, .. } = projection;
+    let VolumeProjection { secret, config_map, downward_api, cluster_trust_bundle, pod_certificate, .. } = projection;
     let secret = secret.iter().flat_map(|secret| &secret.items).map(|item| &item.path);
     let config_map = config_map.iter().flat_map(|map| &map.items).map(|item| &item.path);
     let fields = downward_api.iter().flat_map(|fields| &fields.items).map(|item| &item.path);
-    secret.chain(config_map).chain(fields).map(String::as_str)
+    let bundle = cluster_trust_bundle.iter().map(|bundle| &bundle.path);
+    let certificate = pod_certificate
+        .iter()
+        .flat_map(|source| [&source.credential_bundle_path, &source.key_path, &source.certificate_chain_path]);
+    secret.chain(config_map).chain(fields).chain(bundle).chain(certificate).map(String::as_str)
 }
 
 /// Kubernetes blames these files without `items` and their index.

@@ -1,0 +1,30 @@
+# Trust bundles and certificates of pods. The private keys were thrown away.
+---
+seed: basic
+object: {apiVersion: certificates.k8s.io/v1beta1, kind: ClusterTrustBundle, spec: {trustBundle: "-----BEGIN CERTIFICATE-----\nMIHAMHSgAwIBAgIBATAFBgMrZXAwADAeFw0yMDAxMDEwMDAwMDBaFw0yMDAxMDIwMDAwMDBaMAAwKjAFBgMrZXADIQDCham9L1opY4k+2H58qnb41zPpFfpeyscLJrx9DrbVb6MTMBEwDwYDVR0TAQH/BAUwAwEB/zAFBgMrZXADQQCbIBNazl3cGYGNGoE8EBArFo+dj4F/USTwJkXrlHcuuQFoHdCFB3gxC40zY90of8ktFO7Y3ccSr0HpC6NNc9sK\n-----END CERTIFICATE-----\n"}}
+---
+seed: basic
+object:
+  apiVersion: certificates.k8s.io/v1beta1
+  kind: PodCertificateRequest
+  spec: {signerName: example.com/a, podName: web, podUID: p, serviceAccountName: default, serviceAccountUID: s, nodeName: n1, nodeUID: node,
+    stubPKCS10Request: MH8wMwIBADAAMCowBQYDK2VwAyEAjsCQ0rd4mpQFQ6j6g8QyZHf3LJD8dJNtV/XD/BLmlr+gADAFBgMrZXADQQBg/y8LRJs+I9nuXKncud8t3C83LoHjVNB8Kij2bCCKwrdSqN4Dc0MCSszo67xz8E6ugTTcd9eIuT/LLAxz5IUC}
+values:
+  spec.maxExpirationSeconds: [3599, 3600, 7862400, 7862401]
+cases:
+  a day for Kubernetes: {spec: {signerName: kubernetes.io/a, maxExpirationSeconds: 86400}}
+  more than a day for Kubernetes: {spec: {signerName: a.kubernetes.io/a, maxExpirationSeconds: 86401}}
+  annotation with a domain: {spec: {unverifiedUserAnnotations: {Example.com/A: b}}}
+  wrong signature: {spec: {stubPKCS10Request: MH8wMwIBADAAMCowBQYDK2VwAyEAjsCQ0rd4mpQFQ6j6g8QyZHf3LJD8dJNtV/XD/BLmlr+gADAFBgMrZXADQQBg/y8LRJs+I9nuXKncud8t3C83LoHjVNB8Kij2bCCKwrdSqN4Dc0MCSszo67xz8E6ugTTcd9eIuT/LLAxz5IUD}}
+  P224: {spec: {stubPKCS10Request: MIGmMFcCAQAwADBOMBAGByqGSM49AgEGBSuBBAAhAzoABAVZaUZrZotX5V8K74n4Z6+FlLifbsd2opkTHpulpmYBu1gi5ach5VKTh9ovt94EC/ndCeygGNZWoAAwCgYIKoZIzj0EAwIDPwAwPAIcSwQvN9NuIIHC4WtNDI6Xs+hZMcZA3UeI1M4oFwIcaG6Q6BojOET1G7Mxanw2Wab3Zr2y8mjmYr9ZiQ==}}
+  P256: {spec: {stubPKCS10Request: MIG5MGICAQAwADBZMBMGByqGSM49AgEGCCqGSM49AwEHA0IABEBqJZLUwNxYStgJzkJbcQfn3dFai7En3Jr9G8Htjvslzcz62zcXhLgYJfKN4ekIhbBy8Nhr6SVMfqiRqcvCrt+gADAKBggqhkjOPQQDAgNHADBEAiAXht5zDces9pQ5fzgT1lJdcbXACVVg0Oc99ub6atKIqAIgZr2IYDcX0NWxT1CTdsAHV+DmkOYVlLWBL0KaPgv2mmo=}}
+  P384: {spec: {stubPKCS10Request: MIH4MH8CAQAwADB2MBAGByqGSM49AgEGBSuBBAAiA2IABOZMhkDfpK6ox8fQZ14E12KmmDNaPYSe6ujYp3QZujvSElwd/vvNv/2iYLwA9Zrjlxdt3SiX1dywY+ERGfWUOQb5Zfme0vooV0vlmMwGJcIpjffuUgzilXY9zxNfcHcXXaAAMAoGCCqGSM49BAMDA2kAMGYCMQDvGbDFqjpjwcFDQsj3aN8pYAyldruaovOW6rsxH4b5IaZChLxBWlROGis1hH4z5hcCMQDudKqSGhElpy50EKnQ1wlxLHjPULn9px3Q3YGyRpCGr3sQMnp3omHLBuSZRt0nhVw=}}
+  P521: {spec: {stubPKCS10Request: MIIBQzCBpQIBADAAMIGbMBAGByqGSM49AgEGBSuBBAAjA4GGAAQA4wy9YFspFGW+czmzVXGdojk03LrNoIjkPBlGkZ62Q6MvCr0vu549BPHsW9fPqWg2R1KitJ7fc3PIWKpZpnc9IxcBerwC0VLp8Y3aGTOJw8T8HjEZdlte7wyC3xy8OE6G2Mgg5xAdOnJSRD4OAIs0a1J5OKzjF+nfx04vbTDYT9CiMeugADAKBggqhkjOPQQDBAOBjAAwgYgCQgGru46RQuXu6Dh3T0DbR00C8WvpCwVlzLcUX4pJf1NMUjEIPJv6jSaI2hCqpQ3KSrvi3b4g+C4+t7SySnjeU1FffAJCAOmBzH8EOe+zSpvvKo5OtIqj6KfxFIkr6kR+thMWq5AXm/Mu5m2VugkNWYppFQYb2igZMSImswRtt6S1tHFk4Lh1}}
+  RSA2048: {spec: {stubPKCS10Request: MIICRTCCAS0CAQAwADCCASIwDQYJKoZIhvcNAQEBBQADggEPADCCAQoCggEBAMRHG+3scNHcnmIl7vxo8KXoyl08AI1XAJtId7WZ2GfO5rVvbtiBo1B2Q5cSfgAxc/r7UO9YYD/hOYIBL5WxEK21+PGgQnlUbO2S1EahlHwt/yC84HQQ2xC8QFcNa6aitkaMxC44Y7GWwviKRC+3uL16j45xQ9gt3gA6AEd1cEq6o/pscEIfH3sZpfdMbR90DvCHJNBAEOfDV4NyAjHaK2htf51KNB7Jh7KxrWy6d+RmPoDkBIPyVOTMdmKLHBZEAUKPe5Ix1N0M3t+hhUhelAN9Z5MLAupGm9MU7D2AUZu+s4wHZT9vLvXYSeo29e/r5CMVRx4NwMHROJP7uaZPy/8CAwEAAaAAMA0GCSqGSIb3DQEBCwUAA4IBAQAyzSKs/WtfIpaUn2gKjMbDfHYsubSzsNY60OD2a/LhqOwAwwObY3jxzEWgqTpPzkGCsyzjVWLXfI/CvORWLzALrlD+t6a1ctkEC2B6580rtdS6djLOd7j2WV1zThR/l1rsLhbhhEcfhYgQj22geSddRxsaWu4XT6C9HliqBcdlkLd4GstoQTVkVyQUtvyuVxApcdJ7efPkoSSFQj+tdFAg3g/kbva1ibxsPbsapM5nqBDAa/hZx+hv9/GbxD35bng7Y8MOmrxoRSNaFOK4kQuVZ3kK0VaLe8Yb+UJVDDa5JsktGM352h1MueEP7CohblTgP7IseKhUShgwf3TkY9QM}}
+  RSA3072: {spec: {stubPKCS10Request: MIIDRTCCAa0CAQAwADCCAaIwDQYJKoZIhvcNAQEBBQADggGPADCCAYoCggGBANSWuhvwBt1pGwk6yrJ9QOy2iwmp1M0R8pK6XA8diyM7dppzE7jwNis9Dwh68/NUt8GIEaIJ99Ejhj5dzWVDvtbST4HFxl314ezO5mQEU1kWxPK8UD3KQ3Mb0VGy8b0ZFU78e2EDe/XP4DiGV2r1UTnCpKkf31UZ0wIlUTNAFlx0FJHoQ/Z+rTuQM3LRkJI/lL/dOb82/VXwMwwjJdrf4CzATRj4nE0njGQCEiRIaKDl5Y2rdyrhu3s1qIRywLSm0YaWIJaev0Bi7T7AFi8NO4r2LzuW3MEcIJndQmLZrmHnZiFXLND+by4qPYmkFdU2UXm7JNPUlXZPYnBBXVXFJu77f/7e6uvZ3IQu1LdjSjoWohhaDG3b+duJ/kbX11F3aQ3d8GNfocdSisDRlNyZikUmyOYVnQ93cgxhc7ZWPHyFRB7yZrT+/y2dzWC8+/HTQPbgAB+48cScLLuQSx1g3fFV1hnSqe9HPCZaJSIxaSP/fRS4gaBPftjoajAT4AIvPQIDAQABoAAwDQYJKoZIhvcNAQELBQADggGBAMqSvyze2cQHTho6e3AjN857pKMv30gOyAwzfpBhRflO4+h2kap445zIet11L2uVwC07sqmbBY15kF3sYOpPuvzy6Gc6xWj13QJ6nX/UQIu9Y7qmqrfIld6XvcqfcqHWpELADQ5Mdhkzw8QmpWJFFoapVwJjuQBrfOHn5VOwoeQgSgzDHVf9qD+7wiMVKp5bnFQVZQpcbeCcAFMTtll4iX1huo8xFlhpJlF5PwRj4vQz6nNnULr4+2mLCgW1zFx3B2LCB/Ire6sVuqBHkE7XQfCI9B8tcTMytdvWmUDem5yzPXUGv6zATyeh5TBFwxxPqUWxX7u9ynIX9AuEnJcKTbj9j8seoRCFvdcGl005iw9G4IQmSbFDO5xthEbA5AZ/w3V6DdNietV8mM3kH5lVjwSx/hioG+qFW8uTUrtas4/L4dIE6czKkmWdri0QsLmiXuypRif6zmGDHCPeB7u7gtEKjIBTx1qZBaH9bfJUtRswRNO6rRcJONpN6dU3t3YRGA==}}
+  proof by ED25519: {spec: {stubPKCS10Request: null, pkixPublicKey: &key MCowBQYDK2VwAyEAjsCQ0rd4mpQFQ6j6g8QyZHf3LJD8dJNtV/XD/BLmlr8=,
+    proofOfPossession: &proof RUePTU5iuXIrcAkMyyzZF4wuTTLuBsx/FTmpGTtx/KFZPAQ4KzxZO60WzhRM+TXlNRuyHcfOpTfPRm2e/tqGAA==}}
+  proof for another pod: {spec: {podUID: q, stubPKCS10Request: null, pkixPublicKey: *key, proofOfPossession: *proof}}
+  proof without a key: {spec: {stubPKCS10Request: null, pkixPublicKey: eA==, proofOfPossession: *proof}}
+  proof by P384: {spec: {stubPKCS10Request: null, pkixPublicKey: MHYwEAYHKoZIzj0CAQYFK4EEACIDYgAE5kyGQN+krqjHx9BnXgTXYqaYM1o9hJ7q6NindBm6O9ISXB3++82//aJgvAD1muOXF23dKJfV3LBj4REZ9ZQ5Bvll+Z7S+ihXS+WYzAYlwimN9+5SDOKVdj3PE19wdxdd,
+    proofOfPossession: MGQCMDnACjbPQV+Aqd+1ZpMtyAGbOixd7KBngh0OhFMw/D2FH7/q0Bxwag1RjbTOBKwAXAIwXK3WdJCep3rDCuz5nNELjkGoJDfu8jZpb7nE+lakBMvwpnxDBhRFh0zuuyFgvqrt}}

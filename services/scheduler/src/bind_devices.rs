@@ -5,13 +5,13 @@ use std::{sync::Arc, time::Duration};
 use api_client::{Cache, Client};
 use model::{
     meta::is_deleting,
-    resource_claim::{FINALIZER, is_pod},
+    resource_claim::{FINALIZER, extended_claim_name, is_pod},
 };
 use process_runtime::clock::Clock;
 use proto::{
     Kind,
     k8s::{
-        core::v1::Pod,
+        core::v1::{Pod, PodExtendedResourceClaimStatus},
         meta::v1::Time,
         resource::v1::{ResourceClaim, ResourceClaimConsumerReference},
     },
@@ -20,6 +20,7 @@ use tokio::{sync::Notify, time::timeout};
 use tracing::{info, warn};
 
 use crate::{
+    bind_extended::{Found, discard, name_claim},
     cache::{DeviceBinding, allocation_of, version},
     devices::readiness::Readiness,
     filter::devices::is_unused,
@@ -56,9 +57,25 @@ impl DeviceReserver {
     pub async fn reserve(&self, pod: &PodInfo, bindings: &mut [DeviceBinding], changed: &Notify) -> Result<(), String> {
         let mut is_ready = true;
         for binding in bindings.iter_mut() {
+            if let Some(extended) = binding.extended.clone() {
+                let created = self.client.create(&extended.claim).await;
+                let created = created.map_err(|error| format!("create claim for extended resources: {error}"))?;
+                binding.uid.clone_from(&created.meta().uid);
+            }
             let claim = self.write(binding, |claim| reserved(claim, pod, binding, self.now())).await?;
             binding.written = Some(version(claim.meta()));
             is_ready &= Readiness::of(&claim) == Readiness::Ready;
+            if let Some(extended) = &binding.extended {
+                let status = PodExtendedResourceClaimStatus {
+                    request_mappings: extended.mappings.clone(),
+                    resource_claim_name: claim.meta().name.clone(),
+                };
+                if name_claim(&self.client, pod, Some(status)).await.map_err(|error| error.to_string())?
+                    != Found::Pending
+                {
+                    return Err("the pod was deleted or bound in the meantime".to_owned());
+                }
+            }
         }
         if is_ready {
             return Ok(());
@@ -102,9 +119,15 @@ impl DeviceReserver {
             // Subscribed before the caches are read, so that no change is missed.
             let changed = changed.notified();
             let mut is_ready = true;
-            for DeviceBinding { claim: key, written, .. } in bindings {
+            let found = self.pods.get(&pod.key.namespace, &pod.key.name);
+            for DeviceBinding { claim: key, extended, written, .. } in bindings {
                 let (namespace, name) = key.split_once('/').unwrap_or_default();
                 let Some(claim) = self.claims.get(namespace, name) else {
+                    // The cache has a new claim before the pod's status that names it.
+                    if extended.is_some() && found.as_deref().and_then(extended_claim_name) != Some(name) {
+                        is_ready = false;
+                        continue;
+                    }
                     return Err(format!("claim {name:?} was deleted"));
                 };
                 let is_current = Some(version(claim.meta())) >= *written;
@@ -117,7 +140,6 @@ impl DeviceReserver {
             if is_ready {
                 return Ok(());
             }
-            let found = self.pods.get(&pod.key.namespace, &pod.key.name);
             if found.is_none_or(|found| found.meta().uid != pod.uid || is_deleting(found.meta())) {
                 return Err("the pod is being deleted".to_owned());
             }
@@ -126,9 +148,15 @@ impl DeviceReserver {
     }
 
     /// Takes back the reservations of a pod that was not bound. The claims keep their devices, unless these are not ready:
-    /// then the next attempt gets others.
+    /// then the next attempt gets others. The claim for its extended resources is deleted.
     pub async fn release(&self, pod: &PodInfo, bindings: &mut [DeviceBinding]) {
         for binding in bindings.iter_mut() {
+            if let Some(name) = binding.extended.as_ref().map(|extended| extended.claim.meta().name.clone()) {
+                if discard(&self.client, pod, [name].into()).await {
+                    binding.written = None;
+                }
+                continue;
+            }
             match self.write(binding, |claim| Ok(released(claim, &pod.uid))).await {
                 Ok(claim) => binding.written = Some(version(claim.meta())),
                 Err(error) => info!(pod = %pod.key, claim = binding.claim, error, "cannot release the claim"),
@@ -235,7 +263,13 @@ mod tests {
         let devices = DeviceAllocationResult { results: vec![result], ..Default::default() };
         let allocation = AllocationResult { devices: Some(devices), ..Default::default() };
         let allocation = Some(Arc::new(allocation));
-        DeviceBinding { claim: "default/gpu".to_owned(), uid: "c".to_owned(), allocation, written: None }
+        DeviceBinding {
+            claim: "default/gpu".to_owned(),
+            uid: "c".to_owned(),
+            extended: None,
+            allocation,
+            written: None,
+        }
     }
 
     /// All steps until there is nothing left to do.

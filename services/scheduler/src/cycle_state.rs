@@ -38,7 +38,7 @@ impl FilterCounts {
 /// A pod with its precomputed data, ready to be checked against nodes.
 #[derive(Clone, Debug)]
 pub struct CycleState<'a> {
-    cache: &'a ClusterCache,
+    pub cache: &'a ClusterCache,
     pub pod: &'a PodRequirements,
     pub counts: Arc<FilterCounts>,
     pub volumes: VolumeState<'a>,
@@ -75,6 +75,11 @@ impl<'a> CycleState<'a> {
         let mut state = Self { cache, pod, counts, volumes, devices, rules: Rules::default() };
         state.rules = Rules::of(&state);
         state
+    }
+
+    /// Whether the pod needs volumes or devices. These change apart from the rest.
+    pub fn has_claims(&self) -> bool {
+        self.pod.has_claims() || self.devices.claims().is_some()
     }
 
     /// Counts another pod as if it were on the node.

@@ -232,7 +232,8 @@ impl Snapshot {
     /// Puts the pod on a node, whatever the rules say.
     pub fn assign(&mut self, pod: &Pod, node: &str) {
         let pod = self.requirements(pod);
-        devices::assume(&mut self.cache, &pod, node);
+        // On a node without devices for it, it takes none.
+        let _ = devices::assume(&mut self.cache, &pod, node);
         self.cache.assume(&pod, node);
         self.start = (self.start + 1) % self.cache.nodes().len().max(1);
     }

@@ -3,13 +3,14 @@
 //! [`schedule::schedule`] selects a node; it is a pure function of the cache and one pod. For a pod that fits no node,
 //! [`preemption::plan`] selects pods of lower priority to evict. The scheduling loop keeps the cache up to date, [`bind`]
 //! writes the bindings, and [`preemption::evict`] evicts. Besides, the scheduler writes the PodScheduled condition, the
-//! nominated node and events, and nothing else.
+//! nominated node, events, and the claims that a pod needs on its node.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod affinity;
 pub mod bind;
 mod bind_claims;
 mod bind_devices;
+mod bind_extended;
 pub mod cache;
 pub mod config;
 pub mod cycle_state;

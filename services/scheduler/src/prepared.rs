@@ -43,6 +43,8 @@ pub struct Prepared {
     pub verdicts: PreparedVerdicts,
     /// What evictions would do for them.
     pub candidates: Candidates,
+    /// Whether device classes stand for some of their extended resources.
+    has_devices: bool,
     /// Why the last pod fitted no node, and why evictions would not have helped.
     failure: Option<(ClusterState, FitError)>,
     no_victims: Option<(ClusterState, FitError)>,
@@ -61,6 +63,7 @@ impl Prepared {
             refusals: Refusals::default(),
             verdicts: PreparedVerdicts::default(),
             candidates: Candidates::default(),
+            has_devices: cache.devices.has_class_for(pod),
             failure: None,
             no_victims: None,
             kept_at: 0,
@@ -90,12 +93,12 @@ impl Prepared {
 
     /// Why a pod like this one fitted no node, if nothing has changed since.
     pub fn failure(&self, pod: &PodRequirements) -> Option<&FitError> {
-        known(&self.failure, self.state, pod)
+        known(&self.failure, self.state, pod).filter(|_| !self.has_devices)
     }
 
     /// Why evictions would not have helped it.
     pub fn no_victims(&self, pod: &PodRequirements) -> Option<&FitError> {
-        known(&self.no_victims, self.state, pod)
+        known(&self.no_victims, self.state, pod).filter(|_| !self.has_devices)
     }
 
     pub fn set_failure(&mut self, error: &FitError) {

@@ -155,7 +155,7 @@ impl ClusterChanges {
         }
         let may_fit = self.may_change_rules(cache, pod)
             || (self.has_new_volumes && !pod.claims.is_empty())
-            || (self.has_new_devices && !pod.resource_claims.is_empty())
+            || (self.has_new_devices && (!pod.resource_claims.is_empty() || cache.devices.has_class_for(pod)))
             || self.exclusive.iter().any(|other| excludes(cache, pod, other));
         if may_fit {
             return Retry::AfterBackoff;

@@ -25,6 +25,7 @@ use proto::{
 
 use crate::{
     affinity::PodAffinity,
+    devices::extended::ExtendedRequest,
     disks::{Disk, disks_of},
     profile::Profile,
     resources::{self, CpuMemory, PodRequests, Resources},
@@ -81,6 +82,8 @@ pub struct PodTemplate {
     pub requests: Resources,
     /// For scoring: containers without a request count with a default one.
     pub non_zero_requests: CpuMemory,
+    /// What each container requests of extended resources. Device classes may stand for these.
+    pub extended_requests: Vec<ExtendedRequest>,
     pub host_ports: Vec<HostPort>,
     pub disks: Vec<Disk>,
     pub affinity: PodAffinity,
@@ -125,6 +128,7 @@ impl PodTemplate {
             priority: spec.priority.unwrap_or_default(),
             requests: amounts,
             non_zero_requests: non_zero,
+            extended_requests: ExtendedRequest::all_of(spec),
             host_ports: host_ports(spec),
             disks: disks_of(spec),
             replicated_by: replicated_by.map(|owner| owner.uid.clone()),

@@ -124,7 +124,7 @@ impl PreparedVerdicts {
         let last = self.last.take().filter(|last| last.distinct.len() <= 2 * count);
         let is_local = state.rules.look_at_one_node();
         let is_known = |then| then == now || (is_local && self.was_local);
-        let is_known = last.is_some() && !state.pod.has_claims() && self.state.is_some_and(is_known);
+        let is_known = last.is_some() && !state.has_claims() && self.state.is_some_and(is_known);
         // The place that a pod is nominated to is taken for all but itself.
         let nominated = cache.nominations.node_of(&state.pod.key).and_then(|name| cache.node(name)).map(|node| node.at);
         let stale = std::mem::replace(&mut self.stale, nominated.into_iter().collect());
@@ -132,7 +132,7 @@ impl PreparedVerdicts {
             if is_known { stale.into_iter().chain(nominated).collect() } else { (0..count).collect() };
         let mut verdicts = last.unwrap_or_else(|| self.start(cache, vec![0; count]));
         self.ask(&mut verdicts, cache, state, &nodes);
-        (self.state, self.was_local) = ((!state.pod.has_claims()).then_some(now), is_local);
+        (self.state, self.was_local) = ((!state.has_claims()).then_some(now), is_local);
         self.last.insert(verdicts).clone()
     }
 }

@@ -593,3 +593,63 @@ async fn a_pod_that_is_not_bound_leaves_its_devices_to_the_next_attempt() {
     assert_eq!(status().unwrap().reserved_for.len(), 1);
     cluster.stop().await;
 }
+
+/// A cluster with one device, whose class stands for an extended resource, and a pod that wants it.
+async fn with_extended_resource() -> (Cluster, Pod) {
+    let cluster = Cluster::start(&[node("n1", "4")]).await;
+    let mut class = DeviceClass::default();
+    class.meta_mut().name = "gpu".to_owned();
+    class.spec.get_or_insert_default().extended_resource_name = Some("example.com/gpu".to_owned());
+    cluster.api.put(&class);
+    cluster.api.put(&devices("n1", &["gpu-0"]));
+    let mut user = pod("user", "1");
+    user.spec.as_mut().unwrap().containers[0].resources.as_mut().unwrap().requests =
+        amounts(&[("example.com/gpu", "1")]);
+    (cluster, user)
+}
+
+/// The only claim, which the bound pod names and has reserved.
+async fn extended_claim(cluster: &Cluster) -> ResourceClaim {
+    cluster.api.until("it is bound", |_| cluster.node_of("user") == "n1").await;
+    let user = cluster.api.get::<Pod>("default", "user").unwrap();
+    let [claim] = <[ResourceClaim; 1]>::try_from(cluster.api.list::<ResourceClaim>()).unwrap();
+    assert!(model::resource_claim::is_reserved_for(&claim, &user));
+    let named = user.status.unwrap().extended_resource_claim_status.unwrap();
+    assert_eq!(named.resource_claim_name, claim.meta().name);
+    assert_eq!(named.request_mappings[0].request_name, "container-0-request-0");
+    claim
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_claim_for_extended_resources_goes_with_a_binding_that_fails() {
+    let (cluster, user) = with_extended_resource().await;
+    #[allow(clippy::result_large_err, reason = "the hook's signature")]
+    let not_now = |verb: &str, _: &api_client::Target, _: Option<&proto::Object>| match verb {
+        "bind" => Err(api_client::error::failure(500, "InternalError", "not now")),
+        _ => Ok(()),
+    };
+    cluster.api.refuse(not_now);
+    cluster.client.create(&user).await.unwrap();
+    let is_rejected = |event: &Event| event.message.contains("not now");
+    cluster.api.until("the failure has an event", |_| cluster.api.list::<Event>().iter().any(is_rejected)).await;
+    cluster.api.until("the claim is gone", |_| cluster.api.list::<ResourceClaim>().is_empty()).await;
+    cluster.api.refuse_nothing();
+    extended_claim(&cluster).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_claim_that_an_earlier_scheduler_has_left_makes_way() {
+    let (cluster, mut user) = with_extended_resource().await;
+    user.spec.as_mut().unwrap().scheduling_gates.push(Default::default());
+    let user = cluster.client.create(&user).await.unwrap();
+    let mut left = device_claim("left");
+    let meta = left.meta_mut();
+    meta.annotations.insert(model::resource_claim::EXTENDED_ANNOTATION.to_owned(), "true".to_owned());
+    meta.finalizers.push(model::resource_claim::FINALIZER.to_owned());
+    meta.owner_references.push(model::meta::controlled_by(&user));
+    cluster.client.create(&left).await.unwrap();
+    cluster.api.edit::<Pod>("default", "user", |pod| pod.spec.as_mut().unwrap().scheduling_gates.clear());
+    assert_ne!(extended_claim(&cluster).await.meta().name, "left");
+    cluster.stop().await;
+}

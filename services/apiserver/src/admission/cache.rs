@@ -23,6 +23,7 @@ use proto::{
         flowcontrol::v1::{FlowSchema, PriorityLevelConfiguration},
         networking::v1::{IngressClass, ServiceCidr},
         node::v1::RuntimeClass,
+        resource::v1::DeviceClass,
         scheduling::v1::PriorityClass,
         storage::v1::StorageClass,
     },
@@ -40,6 +41,7 @@ const PAGE: i64 = 1000;
 /// Kinds that admission rules and the allocation of addresses look up by [`AdmissionCache::get`] and [`AdmissionCache::list`].
 /// A rule that needs another kind adds it here.
 const KINDS: &[CachedKind] = &[
+    CachedKind::of::<DeviceClass>(),
     CachedKind::of::<FlowSchema>(),
     CachedKind::of::<IngressClass>(),
     CachedKind::of::<LimitRange>(),

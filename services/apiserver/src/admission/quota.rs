@@ -10,15 +10,17 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use model::{
+    meta::controller_of,
     quota::{covers, covers_all, covers_claim, usage},
+    resource_claim::{extended_claim_owner, is_extended_claim_of},
     resources::{Amount, Resources},
 };
 use prost::Message;
 use proto::{
-    codec::ResourceInfo,
+    codec::{ResourceInfo, schema},
     k8s::{
         core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, ResourceQuotaStatus, Service},
-        resource::v1::ResourceClaim,
+        resource::v1::{DeviceClass, ResourceClaim},
     },
 };
 use tokio::sync::OwnedMutexGuard;
@@ -74,7 +76,7 @@ impl QuotaAdmission {
         if namespace.is_empty() || !is_countable || self.cache.quotas(namespace).is_empty() {
             return Ok(QuotaCharge::default());
         }
-        let whole = used(info, new, now);
+        let mut whole = used(info, new, now);
         let growth = old.map(|old| increase(whole.clone(), &used(info, old, now)));
         if let (Some(old), Some(growth)) = (old, &growth)
             && growth.0.is_empty()
@@ -86,6 +88,16 @@ impl QuotaAdmission {
             return Ok(QuotaCharge::default());
         }
         let lock = self.locks.lock(namespace).await;
+        // The requests of a claim never change.
+        if let (None, Some(claim)) = (old, new.as_kind::<ResourceClaim>())
+            && self.cache.quotas(namespace).iter().any(|(_, quota)| limits_claimed_resources(&quota.object))
+        {
+            let others = if extended_claim_owner(claim).is_some() { self.claims(namespace).await? } else { Vec::new() };
+            // It comes after all others, also those of this second.
+            let mut newest = claim.clone();
+            proto::Kind::meta_mut(&mut newest).creation_timestamp = None;
+            whole.add(&self.extended_resources(&newest, &others, now).await?);
+        }
         let name = &new.meta().name;
         let mut matching = Vec::new();
         for (quota_name, quota) in self.cache.quotas(namespace) {
@@ -168,10 +180,35 @@ impl QuotaAdmission {
                 }
             }
         }
+        if limits_claimed_resources(&stored.object) {
+            let claims = self.claims(namespace).await?;
+            for claim in &claims {
+                total.add(&limited_by(&stored.object, &self.extended_resources(claim, &claims, now).await?));
+            }
+        }
         let mut object = (*stored.object).clone();
         let status = object.status.get_or_insert_default();
         status.used = total.quantities();
         Ok(Quota { revision: stored.revision, object: Arc::new(object) })
+    }
+
+    /// The extended resources that a claim uses and no pod is counted for. `claims` are those of its namespace.
+    async fn extended_resources(&self, claim: &ResourceClaim, claims: &[ResourceClaim], now: i64) -> Result<Resources> {
+        let meta = proto::Kind::meta(claim);
+        let pod = match controller_of(meta).filter(|_| extended_claim_owner(claim).is_some()) {
+            Some(owner) => self.cache.find::<Pod>(&self.objects, &meta.namespace, &owner.name).await?,
+            None => None,
+        };
+        let pod = pod.filter(|pod| is_extended_claim_of(claim, pod, claims));
+        let counted = pod.map(|pod| usage::of_pod(&pod, now)).unwrap_or_default();
+        Ok(usage::of_claimed_extended_resources(claim, |name| self.cache.get::<DeviceClass>("", name), &counted))
+    }
+
+    async fn claims(&self, namespace: &str) -> Result<Vec<ResourceClaim>> {
+        let (group, plural) = usage::RESOURCE_CLAIMS;
+        let info = schema().resource(group, plural).ok_or_else(StatusError::unknown_resource)?;
+        let page = self.objects.list(&keys::prefix(info, namespace), "", 0, 0).await?;
+        page.entries.into_iter().map(|entry| ResourceClaim::decode(entry.raw).map_err(StatusError::internal)).collect()
     }
 }
 
@@ -210,6 +247,11 @@ fn to_storage(quota: &ResourceQuota) -> Bytes {
 fn is_counted(info: &ResourceInfo, hard: &Resources) -> bool {
     let resource = (info.resource.group.as_str(), info.resource.plural.as_str());
     hard.0.keys().any(|name| usage::counted_resource(name) == Some(resource))
+}
+
+/// Whether ResourceClaims may count against the quota as extended resources.
+fn limits_claimed_resources(quota: &ResourceQuota) -> bool {
+    covers_all(quota) && quota.spec.iter().flat_map(|spec| spec.hard.keys()).any(|name| usage::is_extended_limit(name))
 }
 
 fn hard(quota: &ResourceQuota) -> Resources {

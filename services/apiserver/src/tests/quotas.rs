@@ -6,7 +6,10 @@ use proto::{
             PersistentVolumeClaim, PersistentVolumeClaimSpec, Pod, ResourceQuota, ResourceQuotaSpec, Service,
             ServicePort, ServiceSpec, VolumeResourceRequirements,
         },
-        resource::{Quantity, v1::ResourceClaim},
+        resource::{
+            Quantity,
+            v1::{DeviceClass, ResourceClaim},
+        },
     },
 };
 
@@ -204,4 +207,33 @@ async fn a_resource_claim_counts_the_most_devices_that_it_may_get() {
     assert_eq!(used(&cluster, "q", DEVICES).await, "4");
     let all = claim("all", "{name: a, exactly: {deviceClassName: gold, allocationMode: All}}");
     assert_eq!(cluster.create(&all).await.unwrap_err().code(), 403);
+}
+
+#[tokio::test]
+async fn devices_count_once_as_the_extended_resource_of_their_class() {
+    const LIMIT: &str = "requests.example.com/gpu";
+    let cluster = cluster().await;
+    let class: DeviceClass = from_yaml("spec: {extendedResourceName: example.com/gpu}");
+    cluster.create(&named("", "gold", class)).await.unwrap();
+    let claim = |name: &str, owner: Option<&Pod>| {
+        let claim = from_yaml("spec: {devices: {requests: [{name: a, exactly: {deviceClassName: gold, count: 2}}]}}");
+        let mut claim: ResourceClaim = named("default", name, claim);
+        if let Some(owner) = owner {
+            let meta = Kind::meta_mut(&mut claim);
+            meta.annotations.insert(model::resource_claim::EXTENDED_ANNOTATION.into(), "true".into());
+            meta.owner_references.push(model::meta::controlled_by(owner));
+        }
+        claim
+    };
+    cluster.create(&claim("earlier", None)).await.unwrap();
+    cluster.create(&quota("q", &[(LIMIT, "7")])).await.unwrap();
+    let user: Pod = from_yaml("spec: {containers: [{name: c, image: i, resources: {limits: {example.com/gpu: '2'}}}]}");
+    cluster.create(&named("default", "user", user)).await.unwrap();
+    let user = cluster.get::<Pod>("default", "user").await.unwrap();
+    assert_eq!(used(&cluster, "q", LIMIT).await, "4");
+    cluster.create(&claim("first", Some(&user))).await.unwrap();
+    assert_eq!(used(&cluster, "q", LIMIT).await, "4", "the pod was counted for these");
+    cluster.create(&claim("second", Some(&user))).await.unwrap();
+    assert_eq!(used(&cluster, "q", LIMIT).await, "6");
+    assert_eq!(cluster.create(&claim("plain", None)).await.unwrap_err().code(), 403);
 }

@@ -3,6 +3,7 @@
 //! The scheduler allocates devices to a claim and reserves it for a pod; the node prepares them.
 
 mod plan;
+pub mod taints;
 #[cfg(test)]
 mod tests;
 
@@ -13,7 +14,7 @@ use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
 use model::{
     pod::{is_terminal, spec, status},
-    resource_claim::PodClaim,
+    resource_claim::{PodClaim, extended_claim_name},
 };
 use proto::{
     Kind,
@@ -64,7 +65,8 @@ fn key_text(namespace: &str, name: &str) -> String {
 
 /// The names of a pod's claims, also of those that are still to be made.
 fn claim_names(pod: &Pod) -> Vec<String> {
-    spec(pod).resource_claims.iter().filter_map(|entry| plan::claim_name(pod, entry)).collect()
+    let named = spec(pod).resource_claims.iter().filter_map(|entry| plan::claim_name(pod, entry));
+    named.chain(extended_claim_name(pod).map(str::to_owned)).collect()
 }
 
 /// Whether two states of a pod use their claims alike.
@@ -74,6 +76,7 @@ fn is_same_use(before: &Pod, after: &Pod) -> bool {
         && spec(before).node_name == spec(after).node_name
         && is_terminal(before) == is_terminal(after)
         && status(before).resource_claim_statuses == status(after).resource_claim_statuses
+        && extended_claim_name(before) == extended_claim_name(after)
 }
 
 fn index_pods(watches: Watches) -> Watches {

@@ -122,3 +122,11 @@ fn a_claim_is_reserved_while_its_pod_runs_and_freed_afterwards() {
         "#]],
     );
 }
+
+#[test]
+fn the_end_of_a_pod_concerns_the_claim_for_its_extended_resources() {
+    let mut pod = pod("web", &[]);
+    let status = pod.status.get_or_insert_default().extended_resource_claim_status.get_or_insert_default();
+    status.resource_claim_name = "web-extended-resources-x".into();
+    assert_eq!(super::claim_names(&pod), ["web-extended-resources-x"]);
+}

@@ -10,14 +10,16 @@ use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
 use model::{
+    meta::controller_of,
     quota::{self, usage},
+    resource_claim::is_extended_claim_of,
     resources::Resources,
 };
 use proto::{
     Kind,
     k8s::{
         core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, Service},
-        resource::v1::ResourceClaim,
+        resource::v1::{DeviceClass, ResourceClaim},
     },
     schema::Resource,
 };
@@ -59,6 +61,7 @@ impl Controller for ResourceQuotas {
             .map::<Service>(|caches, service| of_namespace(caches, &service.meta().namespace))
             .map::<PersistentVolumeClaim>(|caches, claim| of_namespace(caches, &claim.meta().namespace))
             .map::<ResourceClaim>(|caches, claim| of_namespace(caches, &claim.meta().namespace))
+            .map::<DeviceClass>(|caches, _| with_limit(caches, usage::is_extended_limit))
     }
 
     fn watches_of(&self, watches: Watches, Resource { group, plural, namespaced, .. }: &Resource) -> Watches {
@@ -69,7 +72,9 @@ impl Controller for ResourceQuotas {
         watches.map_meta(group, plural, |caches, meta| of_namespace(caches, &meta.namespace)).map_coverage(
             group,
             plural,
-            move |caches| limiting(caches, &id.0, &id.1),
+            move |caches| {
+                with_limit(caches, |limit| usage::counted_resource(limit) == Some((id.0.as_str(), id.1.as_str())))
+            },
         )
     }
 
@@ -96,8 +101,13 @@ impl Controller for ResourceQuotas {
             for service in caches.cache::<Service>().list_in(&key.namespace) {
                 used.add(&usage::of_service(&service));
             }
-            for claim in caches.cache::<ResourceClaim>().list_in(&key.namespace) {
-                used.add(&usage::of_resource_claim(&claim));
+            let claims = caches.cache::<ResourceClaim>().list_in(&key.namespace);
+            let limits_extended = has_limit(&quota, usage::is_extended_limit);
+            for claim in &claims {
+                used.add(&usage::of_resource_claim(claim));
+                if limits_extended {
+                    used.add(&extended_resources(caches, claim, &claims, now));
+                }
             }
             for (group, plural) in known.iter().filter(|(group, plural)| is_counted(group, plural)) {
                 used.add(&usage::of_objects(group, plural, caches.count_in(group, plural, &key.namespace)));
@@ -142,14 +152,28 @@ fn of_namespace(caches: &Reflector, namespace: &str) -> Vec<Key> {
     caches.cache::<ResourceQuota>().list_in(namespace).iter().map(|quota| Key::of(quota.as_ref())).collect()
 }
 
-/// The quotas that limit the number of a resource's objects.
-fn limiting(caches: &Reflector, group: &str, plural: &str) -> Vec<Key> {
-    let limits = |quota: &ResourceQuota| {
-        let mut limits = quota.spec.iter().flat_map(|spec| spec.hard.keys());
-        limits.any(|limit| usage::counted_resource(limit) == Some((group, plural)))
-    };
+/// The extended resources that a claim uses and no pod is counted for. `claims` are those of its namespace.
+fn extended_resources(
+    caches: &Reflector,
+    claim: &ResourceClaim,
+    claims: &[Arc<ResourceClaim>],
+    now: Timestamp,
+) -> Resources {
+    let (pods, classes) = (caches.cache::<Pod>(), caches.cache::<DeviceClass>());
+    let pod = controller_of(claim.meta()).and_then(|owner| pods.get(&claim.meta().namespace, &owner.name));
+    let pod = pod.filter(|pod| is_extended_claim_of(claim, pod, claims.iter().map(Arc::as_ref)));
+    let counted = pod.map(|pod| usage::of_pod(&pod, now.as_second())).unwrap_or_default();
+    usage::of_claimed_extended_resources(claim, |name| classes.get("", name), &counted)
+}
+
+fn has_limit(quota: &ResourceQuota, is_meant: impl Fn(&str) -> bool) -> bool {
+    quota.spec.iter().flat_map(|spec| spec.hard.keys()).any(|limit| is_meant(limit))
+}
+
+/// The quotas that have such a limit.
+fn with_limit(caches: &Reflector, is_meant: impl Fn(&str) -> bool) -> Vec<Key> {
     let quotas = caches.cache::<ResourceQuota>().list();
-    quotas.iter().filter(|quota| limits(quota)).map(|quota| Key::of(quota.as_ref())).collect()
+    quotas.iter().filter(|quota| has_limit(quota, &is_meant)).map(|quota| Key::of(quota.as_ref())).collect()
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ use std::{
 
 use model::{
     pod::{containers, is_sidecar, spec},
+    resource_claim::extended_requests,
     resources::Amount,
 };
 use parking_lot::Mutex;
@@ -191,10 +192,12 @@ impl DeviceManager {
         }
     }
 
-    /// The resources of device plugins that a container asks for, and how many devices of each.
-    fn requests<'a>(&self, container: &'a Container) -> Vec<(&'a str, usize)> {
+    /// The resources of device plugins that a container asks for, and how many devices of each. Those that the pod has a
+    /// ResourceClaim for are none of them.
+    fn requests<'a>(&self, pod: &Pod, container: &'a Container) -> Vec<(&'a str, usize)> {
         let limits = container.resources.iter().flat_map(|resources| &resources.limits);
-        let extended = limits.filter(|(name, _)| is_extended(name));
+        let is_claimed = |name: &str| extended_requests(pod, &container.name).any(|it| it.resource_name == name);
+        let extended = limits.filter(|(name, _)| is_extended(name) && !is_claimed(name));
         let counted = extended.filter_map(|(name, quantity)| {
             let count = usize::try_from(Amount::of(quantity)?.value()).ok().filter(|count| *count > 0)?;
             self.ledger.lock().has(name).then_some((name.as_str(), count))
@@ -204,7 +207,7 @@ impl DeviceManager {
 
     /// Whether a pod asks for devices of plugins.
     pub fn has_requests(&self, pod: &Pod) -> bool {
-        containers(pod).any(|container| !self.requests(container).is_empty())
+        containers(pod).any(|container| !self.requests(pod, container).is_empty())
     }
 
     /// Gives each container of a pod the devices that it asks for. Those that have theirs keep them.
@@ -224,7 +227,7 @@ impl DeviceManager {
         let mut reusable: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
         for container in containers(pod) {
             let is_main = spec(pod).containers.iter().any(|main| main.name == container.name);
-            for (resource, count) in self.requests(container) {
+            for (resource, count) in self.requests(pod, container) {
                 let request = Request { pod: &pod.meta().uid, container: &container.name, resource, count };
                 let reusable = reusable.entry(resource).or_default();
                 let devices = self.allocate_one(&request, reusable).await?;
@@ -275,7 +278,7 @@ impl DeviceManager {
     /// # Errors
     /// It cannot have them now: after the node's start, plugins take some time to register.
     pub async fn prepare(&self, pod: &Pod, container: &Container) -> Result<ContainerDevices, String> {
-        let requests = self.requests(container);
+        let requests = self.requests(pod, container);
         let mut prepared = ContainerDevices::default();
         for (resource, count) in requests {
             let request = Request { pod: &pod.meta().uid, container: &container.name, resource, count };

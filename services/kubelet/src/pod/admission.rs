@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use model::{
     node::{is_selected, is_tolerated, untolerated},
-    pod::{Qos, host_ports, is_terminal, qos, spec},
+    pod::{Qos, host_ports, is_terminal, qos, spec, status},
     resources::{Amount, Resources, pod_requests},
 };
 use proto::{
@@ -164,10 +164,10 @@ pub fn check<'a>(
                 ..Rejection::default()
             });
         }
-        used.add(&pod_requests(other));
+        used.add(&requests_to_node(other));
         count += 1;
     }
-    let mut requested = pod_requests(pod);
+    let mut requested = requests_to_node(pod);
     requested.set("pods", Amount::count(1));
     used.set("pods", Amount::count(count - 1));
     let allocatable = Resources::of(allocatable);
@@ -175,6 +175,15 @@ pub fn check<'a>(
     needed.add(&requested);
     let lacking = needed.above(&allocatable).find(|name| !requested.get(name).is_zero());
     lacking.map_or(Ok(()), |name| Err(out_of(name, &requested, &used, &allocatable)))
+}
+
+/// What a pod requests, but for the extended resources that it has a ResourceClaim for. Follows `removeMissingExtendedResources`.
+fn requests_to_node(pod: &Pod) -> Resources {
+    let mut requests = pod_requests(pod);
+    for mapping in status(pod).extended_resource_claim_status.iter().flat_map(|claim| &claim.request_mappings) {
+        requests.0.remove(&mapping.resource_name);
+    }
+    requests
 }
 
 fn out_of(name: &str, requested: &Resources, used: &Resources, allocatable: &Resources) -> Rejection {
@@ -301,6 +310,18 @@ mod tests {
             rejection.message
         );
         assert_eq!(reason(&pod(0, "", "0"), &others, &[("cpu", "1"), ("pods", "1")]), "OutOfpods");
+    }
+
+    #[test]
+    fn a_resource_with_a_claim_needs_no_device_plugin() {
+        let (mut wanting, node) = (pod(0, "", "1"), [("example.com/gpu", "0")]);
+        let resources = wanting.spec.as_mut().unwrap().containers[0].resources.get_or_insert_default();
+        resources.requests = quantities(&[("example.com/gpu", "1")]);
+        assert_eq!(reason(&wanting, &[], &node), "OutOfexample.com/gpu");
+        let claim = wanting.status.get_or_insert_default().extended_resource_claim_status.get_or_insert_default();
+        claim.request_mappings.push(Default::default());
+        claim.request_mappings[0].resource_name = "example.com/gpu".into();
+        assert_eq!(reason(&wanting, &[], &node), "");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //!
 //! A scheduler has allocated the devices before, and reserved the claims for the pod.
 
+mod drivers;
 pub mod health;
 mod health_stream;
 pub mod prepared;
@@ -12,71 +13,47 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     sync::Arc,
-    time::Duration,
 };
 
-use api_client::{Client, Selection};
-use async_trait::async_trait;
+use api_client::Client;
 use model::{
     pod::spec,
-    resource_claim::{PodClaim, is_made_for, is_reserved_for},
+    resource_claim::{PodClaim, extended_claim_name, extended_requests, is_made_for, is_reserved_for},
 };
 use parking_lot::Mutex;
 use process_runtime::shutdown::Shutdown;
 use proto::{
     Kind,
     k8s::{
-        core::v1::{Container, Pod, ResourceStatus},
-        meta::v1::DeleteOptions,
-        resource::v1::{ResourceClaim, ResourceSlice},
+        core::v1::{Container, Pod, ResourceClaim as ClaimUse, ResourceStatus},
+        resource::v1::ResourceClaim,
     },
 };
 use tokio::sync::mpsc;
-use tonic::transport::Channel;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
-use crate::{
-    plugin_api::k8s::io::kubelet::pkg::apis::dra::v1::{
-        Claim, NodePrepareResourcesRequest, NodeUnprepareResourcesRequest, dra_plugin_client::DraPluginClient,
-    },
-    plugin_registration::{Plugin, PluginHandler, connect},
+use crate::plugin_api::k8s::io::kubelet::pkg::apis::dra::v1::{
+    Claim, NodePrepareResourcesRequest, NodePrepareResourcesResponse, NodeUnprepareResourcesRequest,
+    NodeUnprepareResourcesResponse,
 };
-use health::{DeviceKey, HealthTable};
-use health_stream::HealthStream;
+pub use drivers::DraPluginHandler;
+use drivers::{Connection, Drivers};
+use health::DeviceKey;
 use prepared::{PreparedClaim, PreparedClaims, PreparedDevice};
 
-/// The service that drivers must have.
-const SERVICE: &str = "v1.DRAPlugin";
-/// How long a driver may take for an answer.
-const ANSWER_MAX: Duration = Duration::from_secs(45);
-/// How long a driver may be gone until its devices are no longer offered. It may only be restarted.
-const LOST_AFTER: Duration = Duration::from_secs(30);
-
-/// A registered driver.
-struct Registration {
-    endpoint: PathBuf,
-    client: DraPluginClient<Channel>,
-    /// Its own: the stream of an earlier registration cannot write into it.
-    health: Arc<Mutex<HealthTable>>,
-    /// Ends its [`HealthStream`].
-    ended: Shutdown,
-}
-
-impl Drop for Registration {
-    fn drop(&mut self) {
-        self.ended.trigger();
-    }
-}
+/// What the claim for a pod's extended resources is called beside its `resourceClaims`, which cannot have this name.
+const EXTENDED: &str = "<extended-resources>";
 
 /// The drivers of dynamic resources on a node, and the claims that they have prepared.
 pub struct ClaimManager {
     client: Client,
     node: String,
-    /// By name. In a rolling update a driver has two instances; the last one is used.
-    drivers: Mutex<BTreeMap<String, Vec<Registration>>>,
+    drivers: Mutex<Drivers>,
     claims: Mutex<PreparedClaims>,
     /// One pod at a time: pods may share a claim.
     turn: tokio::sync::Mutex<()>,
+    /// Held while the claims of unknown pods are unprepared.
+    unpreparing: Arc<tokio::sync::Mutex<()>>,
     /// None: nothing outlives the process.
     checkpoint: Option<PathBuf>,
     /// Gets the uids of pods with a device whose health has changed.
@@ -100,15 +77,15 @@ impl ClaimManager {
             drivers: Mutex::default(),
             claims: Mutex::new(claims),
             turn: tokio::sync::Mutex::default(),
+            unpreparing: Arc::default(),
             checkpoint,
             changes,
             shutdown,
         }
     }
 
-    fn driver(&self, name: &str) -> Result<DraPluginClient<Channel>, String> {
-        let driver = self.drivers.lock().get(name).and_then(|instances| Some(instances.last()?.client.clone()));
-        driver.ok_or_else(|| format!("DRA driver {name} is not registered"))
+    fn driver(&self, name: &str) -> Result<Connection, String> {
+        self.drivers.lock().connection(name)
     }
 
     fn save(&self) {
@@ -124,7 +101,7 @@ impl ClaimManager {
     /// # Errors
     /// A claim is missing, not allocated or not reserved for the pod, or a driver refuses.
     pub async fn prepare(&self, pod: &Pod) -> Result<(), String> {
-        if spec(pod).resource_claims.is_empty() {
+        if spec(pod).resource_claims.is_empty() && extended_claim_name(pod).is_none() {
             return Ok(());
         }
         let _turn = self.turn.lock().await;
@@ -137,6 +114,13 @@ impl ClaimManager {
                 self.driver(driver)?;
             }
             let mut claims = self.claims.lock();
+            // Drivers may tell claims by their names. Follows `prepareResources`.
+            if let Some(old) = claims.namesake(claim.meta()) {
+                let (name, old) = (&old.name, &old.uid);
+                return Err(format!(
+                    "old ResourceClaim with same name {name} and different UID {old} still exists (previous pod force-deleted?!)"
+                ));
+            }
             let prepared = claims.0.entry(uid.clone()).or_insert_with(|| PreparedClaim {
                 namespace: claim.meta().namespace.clone(),
                 name: claim.meta().name.clone(),
@@ -145,7 +129,7 @@ impl ClaimManager {
                 ..Default::default()
             });
             prepared.pods.insert(pod.meta().uid.clone());
-            if !prepared.is_ready {
+            if !prepared.is_ready && !uids.contains(&uid) {
                 drivers.into_iter().for_each(|driver| wanted.entry(driver).or_default().push(prepared.reference()));
                 uids.push(uid);
             }
@@ -165,10 +149,9 @@ impl ClaimManager {
     }
 
     async fn prepare_with(&self, driver: &str, claims: Vec<Claim>) -> Result<(), String> {
-        let mut client = self.driver(driver)?;
         let request = NodePrepareResourcesRequest { claims: claims.clone() };
-        let answered = answer(client.node_prepare_resources(request)).await;
-        let mut answered = answered.map_err(|error| format!("NodePrepareResources: {error}"))?;
+        let mut answered: NodePrepareResourcesResponse =
+            self.driver(driver)?.call("NodePrepareResources", request).await?;
         for claim in claims {
             let answer = answered.claims.remove(&claim.uid);
             let answer = answer.ok_or_else(|| format!("NodePrepareResources skipped ResourceClaim {}", claim.name))?;
@@ -191,16 +174,20 @@ impl ClaimManager {
 
     /// The claims of a pod, checked as the kubelet of Kubernetes does.
     async fn allocated_claims(&self, pod: &Pod) -> Result<Vec<ResourceClaim>, String> {
-        let (namespace, mut claims) = (&pod.meta().namespace, Vec::new());
+        let mut named: Vec<(&str, bool)> = Vec::new();
         for entry in &spec(pod).resource_claims {
-            let (name, is_own) = match PodClaim::of(pod, entry) {
-                PodClaim::Shared(name) => (name, false),
-                PodClaim::Own(name) => (name, true),
-                PodClaim::NotNeeded => continue,
+            match PodClaim::of(pod, entry) {
+                PodClaim::Shared(name) => named.push((name, false)),
+                PodClaim::Own(name) => named.push((name, true)),
+                PodClaim::NotNeeded => {}
                 PodClaim::Missing => {
                     return Err(format!("pod claim {}: ResourceClaim not created yet", entry.name));
                 }
-            };
+            }
+        }
+        named.extend(extended_claim_name(pod).map(|name| (name, true)));
+        let (namespace, mut claims) = (&pod.meta().namespace, Vec::new());
+        for (name, is_own) in named {
             let claim = self.client.get::<ResourceClaim>(namespace, name).await;
             let claim = claim.map_err(|error| format!("fetch ResourceClaim {name}: {error}"))?;
             if is_own && !is_made_for(&claim, pod) {
@@ -228,11 +215,13 @@ impl ClaimManager {
 
     /// The devices of a container, by their names in the Container Device Interface.
     pub fn devices(&self, pod: &Pod, container: &Container) -> Vec<String> {
-        let uses = container.resources.as_ref().map(|resources| resources.claims.as_slice()).unwrap_or_default();
+        let mut uses = container.resources.as_ref().map(|resources| resources.claims.clone()).unwrap_or_default();
+        let extended = extended_requests(pod, &container.name);
+        uses.extend(extended.map(|it| ClaimUse { name: EXTENDED.to_owned(), request: it.request_name.clone() }));
         if uses.is_empty() {
             return Vec::new();
         }
-        self.claims.lock().devices_of(&pod.meta().namespace, uses, &claim_names(pod))
+        self.claims.lock().devices_of(&pod.meta().namespace, &uses, &claim_names(pod))
     }
 
     /// The health of the devices of a pod's claims, by container. Init containers have none, as in Kubernetes.
@@ -241,12 +230,7 @@ impl ClaimManager {
         if spec(pod).resource_claims.is_empty() {
             return found;
         }
-        let tables: BTreeMap<String, Arc<Mutex<HealthTable>>> = self
-            .drivers
-            .lock()
-            .iter()
-            .filter_map(|(name, all)| Some((name.clone(), all.last()?.health.clone())))
-            .collect();
+        let tables = self.drivers.lock().health();
         let health = |driver: &str, device: &DeviceKey| {
             tables.get(driver).map(|table| table.lock().health(device)).unwrap_or_default()
         };
@@ -274,10 +258,9 @@ impl ClaimManager {
         let unused = self.claims.lock().release(pod);
         for claim in unused {
             for driver in claim.devices.keys() {
-                let mut client = self.driver(driver)?;
                 let request = NodeUnprepareResourcesRequest { claims: vec![claim.reference()] };
-                let answered = answer(client.node_unprepare_resources(request)).await;
-                let answered = answered.map_err(|error| format!("NodeUnprepareResources: {error}"))?;
+                let answered: NodeUnprepareResourcesResponse =
+                    self.driver(driver)?.call("NodeUnprepareResources", request).await?;
                 match answered.claims.get(&claim.uid) {
                     Some(answer) if answer.error.is_empty() => {}
                     Some(answer) => {
@@ -293,28 +276,24 @@ impl ClaimManager {
         Ok(())
     }
 
-    /// Stops offering the devices of a driver that does not come back.
-    async fn withdraw(&self, driver: &str) {
-        tokio::select! {
-            () = self.shutdown.triggered() => return,
-            () = tokio::time::sleep(LOST_AFTER) => {}
-        }
-        if self.drivers.lock().contains_key(driver) {
+    /// Tells the drivers of the end of pods that were deleted while no kubelet ran, or whose drivers were missing. Does not
+    /// wait for them. What fails is tried again by the next call.
+    pub fn unprepare_unknown(self: &Arc<Self>, is_known: impl Fn(&str) -> bool) {
+        let mut pods: BTreeSet<String> = self.claims.lock().0.values().flat_map(|claim| claim.pods.clone()).collect();
+        pods.retain(|pod| !is_known(pod));
+        if pods.is_empty() {
             return;
         }
-        let fields = format!("spec.nodeName={},spec.driver={driver}", self.node);
-        let found = self.client.list::<ResourceSlice>("", Selection { fields, ..Default::default() }).await;
-        let slices = match found {
-            Ok((slices, _)) => slices,
-            Err(error) => return warn!(driver, %error, "cannot withdraw the devices of a driver that is gone"),
-        };
-        for slice in slices {
-            let name = &slice.meta().name;
-            match self.client.delete::<ResourceSlice>("", name, DeleteOptions::default()).await {
-                Err(error) if !error.is_not_found() => warn!(driver, name, %error, "cannot delete a ResourceSlice"),
-                _ => info!(driver, name, "deleted a ResourceSlice: its driver is gone"),
+        let Ok(only_one) = self.unpreparing.clone().try_lock_owned() else { return };
+        let manager = self.clone();
+        tokio::spawn(async move {
+            for pod in pods {
+                if let Err(error) = manager.unprepare(&pod).await {
+                    debug!(uid = pod, error, "cannot unprepare the claims of a pod that this node does not have");
+                }
             }
-        }
+            drop(only_one);
+        });
     }
 }
 
@@ -324,7 +303,8 @@ fn claim_names(pod: &Pod) -> BTreeMap<String, String> {
         PodClaim::Shared(name) | PodClaim::Own(name) => Some((entry.name.clone(), name.to_owned())),
         PodClaim::NotNeeded | PodClaim::Missing => None,
     };
-    spec(pod).resource_claims.iter().filter_map(name).collect()
+    let extended = extended_claim_name(pod).map(|name| (EXTENDED.to_owned(), name.to_owned()));
+    spec(pod).resource_claims.iter().filter_map(name).chain(extended).collect()
 }
 
 /// The drivers of a claim's devices.
@@ -332,60 +312,4 @@ fn drivers_of(claim: &ResourceClaim) -> BTreeSet<String> {
     let allocation = claim.status.as_ref().and_then(|status| status.allocation.as_ref());
     let results = allocation.and_then(|allocation| allocation.devices.as_ref()).map(|devices| &devices.results);
     results.into_iter().flatten().map(|result| result.driver.clone()).collect()
-}
-
-async fn answer<T>(call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>) -> Result<T, String> {
-    match tokio::time::timeout(ANSWER_MAX, call).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
-        Ok(Err(status)) => Err(status.message().to_owned()),
-        Err(_) => Err(format!("the driver has not answered within {ANSWER_MAX:?}")),
-    }
-}
-
-/// Takes the drivers of plugin registration.
-pub struct DraPluginHandler(pub Arc<ClaimManager>);
-
-#[async_trait]
-impl PluginHandler for DraPluginHandler {
-    fn kind(&self) -> &'static str {
-        "DRAPlugin"
-    }
-
-    async fn register(&self, plugin: &Plugin) -> Result<(), String> {
-        if !plugin.versions.iter().any(|version| version == SERVICE) {
-            let supported = plugin.versions.join(" ");
-            return Err(format!("none of the services [{supported}] is supported: the driver needs {SERVICE}"));
-        }
-        let stream = HealthStream {
-            manager: self.0.clone(),
-            driver: plugin.name.clone(),
-            channel: connect(&plugin.endpoint),
-            table: Arc::default(),
-            ended: self.0.shutdown.child(),
-        };
-        let registration = Registration {
-            endpoint: plugin.endpoint.clone(),
-            client: DraPluginClient::new(stream.channel.clone()),
-            health: stream.table.clone(),
-            ended: stream.ended.clone(),
-        };
-        let mut drivers = self.0.drivers.lock();
-        let instances = drivers.entry(plugin.name.clone()).or_default();
-        instances.retain(|instance| instance.endpoint != plugin.endpoint);
-        instances.push(registration);
-        tokio::spawn(stream.run());
-        Ok(())
-    }
-
-    async fn deregister(&self, plugin: &Plugin) {
-        let mut drivers = self.0.drivers.lock();
-        let instances = drivers.entry(plugin.name.clone()).or_default();
-        instances.retain(|instance| instance.endpoint != plugin.endpoint);
-        if !instances.is_empty() {
-            return;
-        }
-        drivers.remove(&plugin.name);
-        let (manager, driver) = (self.0.clone(), plugin.name.clone());
-        tokio::spawn(async move { manager.withdraw(&driver).await });
-    }
 }

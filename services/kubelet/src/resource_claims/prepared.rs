@@ -6,7 +6,10 @@ use std::{
     path::Path,
 };
 
-use proto::k8s::core::v1::{ResourceClaim as ClaimUse, ResourceHealth, ResourceStatus};
+use proto::k8s::{
+    core::v1::{ResourceClaim as ClaimUse, ResourceHealth, ResourceStatus},
+    meta::v1::ObjectMeta,
+};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
@@ -52,7 +55,8 @@ pub struct PreparedClaim {
     pub pods: BTreeSet<String>,
     /// By driver. A driver without devices may have prepared something all the same.
     pub devices: BTreeMap<String, Vec<PreparedDevice>>,
-    /// All drivers have answered.
+    /// All drivers have answered this kubelet. The next one asks again: the node's restart may have undone their work.
+    #[serde(skip)]
     pub is_ready: bool,
 }
 
@@ -119,6 +123,12 @@ impl PreparedClaims {
             Some(ResourceStatus { name, resources: claim.health(&used.request, health) })
         };
         uses.iter().filter_map(status).filter(|status| !status.resources.is_empty()).collect()
+    }
+
+    /// Another claim with the name of this one.
+    pub fn namesake(&self, meta: &ObjectMeta) -> Option<&PreparedClaim> {
+        let is_namesake = |claim: &&PreparedClaim| claim.namespace == meta.namespace && claim.name == meta.name;
+        self.0.values().find(is_namesake).filter(|_| !self.0.contains_key(&meta.uid))
     }
 
     /// The uids of the pods that have one of these devices of a driver.

@@ -1,29 +1,35 @@
 //! A driver over a real socket.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
+use async_trait::async_trait;
 use client_testing::FakeApi;
 use proto::k8s::{
-    core::v1::{PodResourceClaim, PodSpec, ResourceClaim as ClaimUse, ResourceRequirements},
+    core::v1::{PodResourceClaim, PodSpec, ResourceRequirements},
     resource::v1::{
         AllocationResult, DeviceAllocationResult, DeviceRequestAllocationResult, ResourceClaimConsumerReference,
-        ResourceClaimStatus,
+        ResourceClaimStatus, ResourceSlice,
     },
 };
 use tokio::{net::UnixListener, sync::mpsc};
 use tokio_stream::wrappers::{UnboundedReceiverStream, UnixListenerStream};
 use tonic::{Request, Response, Status, transport::Server};
 
-use super::{health::tests::reported, health_stream::REOPEN_AFTER, *};
+use super::{
+    drivers::{LOST_AFTER, SERVICES},
+    health::tests::reported,
+    health_stream::{HealthStream, REOPEN_AFTER},
+    *,
+};
 use crate::plugin_api::k8s::io::kubelet::pkg::apis::dra::v1::{
-    Device, NodePrepareResourceResponse, NodePrepareResourcesResponse, NodeUnprepareResourceResponse,
-    NodeUnprepareResourcesResponse,
+    Device, NodePrepareResourceResponse, NodeUnprepareResourceResponse,
     dra_plugin_server::{DraPlugin, DraPluginServer},
 };
 use crate::plugin_api::v1alpha1::{
     HealthStatus, NodeWatchResourcesRequest, NodeWatchResourcesResponse,
     dra_resource_health_server::{DraResourceHealth, DraResourceHealthServer},
 };
+use crate::plugin_registration::{Plugin, PluginHandler, connect};
 
 const DRIVER: &str = "gpu.example.com";
 
@@ -142,12 +148,13 @@ async fn a_driver_prepares_a_claim_once_and_hears_of_its_last_pod() {
     let refused = manager.prepare(&second).await.unwrap_err();
     assert!(refused.starts_with("pod q (q) is not allowed to use ResourceClaim shared"), "{refused}");
 
-    // A restarted kubelet knows what is prepared.
+    // A restarted kubelet knows who uses the claim, and has it prepared again.
     claim.status.as_mut().unwrap().reserved_for.push(consumer(&second));
     api.put(&claim);
     let manager = open();
     DraPluginHandler(manager.clone()).register(&plugin).await.unwrap();
     manager.prepare(&second).await.unwrap();
+    assert_eq!(calls.recv().await.unwrap(), "+shared");
     assert_eq!(manager.devices(&second, container), ["example.com/gpu=shared"]);
     manager.unprepare("p").await.unwrap();
     manager.unprepare("q").await.unwrap();
@@ -222,7 +229,7 @@ async fn a_pod_is_woken_when_the_health_of_its_device_changes_times_out_or_is_lo
     let (changes, mut woken) = mpsc::channel(16);
     let manager = Arc::new(ClaimManager::open(client.clone(), "n1".into(), None, changes, Shutdown::new()));
     let plugin =
-        Plugin { kind: "DRAPlugin".into(), name: DRIVER.into(), endpoint: socket, versions: vec![SERVICE.into()] };
+        Plugin { kind: "DRAPlugin".into(), name: DRIVER.into(), endpoint: socket, versions: vec![SERVICES[0].into()] };
     let (handler, pod) = (DraPluginHandler(manager.clone()), pod("p"));
     handler.register(&plugin).await.unwrap();
     manager.prepare(&pod).await.unwrap();
@@ -276,4 +283,104 @@ async fn a_driver_without_a_health_service_is_asked_once() {
         ended: Shutdown::new(),
     };
     assert!(tokio::time::timeout(Duration::from_secs(60), stream.run()).await.is_ok(), "its task ends");
+}
+
+/// A manager with a driver that serves at `dra.sock` in the folder, and the driver's calls.
+async fn with_driver(client: &Client, folder: &Path) -> (Arc<ClaimManager>, mpsc::UnboundedReceiver<String>) {
+    let endpoint = folder.join("dra.sock");
+    let calls = serve(&endpoint);
+    let manager = Arc::new(ClaimManager::open(client.clone(), "n1".into(), None, mpsc::channel(1).0, Shutdown::new()));
+    let plugin = Plugin { name: DRIVER.into(), endpoint, versions: vec![SERVICES[0].into()], ..Default::default() };
+    DraPluginHandler(manager.clone()).register(&plugin).await.unwrap();
+    (manager, calls)
+}
+
+/// A claim with a device, which was made and is reserved for a pod.
+fn claim_of(pod: &Pod, name: &str) -> ResourceClaim {
+    let mut claim = ResourceClaim::default();
+    let meta = claim.meta_mut();
+    (meta.namespace, meta.name) = ("default".into(), name.into());
+    meta.owner_references.push(model::meta::controlled_by(pod));
+    let status = claim.status.get_or_insert_default();
+    let results = &mut status.allocation.get_or_insert_default().devices.get_or_insert_default().results;
+    results.push(DeviceRequestAllocationResult { driver: DRIVER.into(), ..Default::default() });
+    let uid = pod.meta().uid.clone();
+    status.reserved_for.push(ResourceClaimConsumerReference { resource: "pods".into(), uid, ..Default::default() });
+    claim
+}
+
+#[tokio::test]
+async fn the_devices_for_extended_resources_go_to_the_containers_that_the_status_names() {
+    let ((client, api), folder) = (FakeApi::start().await, tempfile::tempdir().unwrap());
+    let (manager, _calls) = with_driver(&client, folder.path()).await;
+    let mut pod = pod("p");
+    let containers = ["a", "b", "c"].map(|name| Container { name: name.into(), ..Default::default() });
+    pod.spec = Some(PodSpec { containers: containers.to_vec(), ..Default::default() });
+    let named = pod.status.get_or_insert_default().extended_resource_claim_status.get_or_insert_default();
+    named.resource_claim_name = "made".into();
+    for (container, request) in [("a", "one"), ("b", "other")] {
+        named.request_mappings.push(proto::k8s::core::v1::ContainerExtendedResourceRequest {
+            container_name: container.into(),
+            resource_name: "example.com/gpu".into(),
+            request_name: request.into(),
+        });
+    }
+    api.put(&claim_of(&pod, "made"));
+    manager.prepare(&pod).await.unwrap();
+    assert_eq!(containers.map(|it| manager.devices(&pod, &it).join(" ")), ["example.com/gpu=made", "", ""]);
+}
+
+#[tokio::test]
+async fn a_claim_waits_until_its_namesake_is_unprepared_whose_pod_nobody_knows() {
+    let ((client, api), folder) = (FakeApi::start().await, tempfile::tempdir().unwrap());
+    let (manager, mut calls) = with_driver(&client, folder.path()).await;
+    let (first, mut second) = (pod("p"), pod("q"));
+    api.put(&claim_of(&first, "shared"));
+    manager.prepare(&first).await.unwrap();
+    client.delete::<ResourceClaim>("default", "shared", Default::default()).await.unwrap();
+    api.put(&claim_of(&second, "shared"));
+    // It names the claim twice.
+    let entries = &mut second.spec.as_mut().unwrap().resource_claims;
+    entries.push(PodResourceClaim { name: "again".into(), ..entries[0].clone() });
+    let refused = manager.prepare(&second).await.unwrap_err();
+    assert!(refused.starts_with("old ResourceClaim with same name shared and different UID"), "{refused}");
+    manager.unprepare_unknown(|uid| uid == "q");
+    assert_eq!([calls.recv().await.unwrap(), calls.recv().await.unwrap()], ["+shared", "-shared"]);
+    manager.prepare(&second).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_driver_of_v1beta1_is_called_by_that_name() {
+    let ((client, _api), folder) = (FakeApi::start().await, tempfile::tempdir().unwrap());
+    let endpoint = folder.path().join("dra.sock");
+    let (sender, mut paths) = mpsc::unbounded_channel();
+    let note = tower::util::MapRequestLayer::new(move |request: http::Request<tonic::body::Body>| {
+        let _ = sender.send(request.uri().path().to_owned());
+        request
+    });
+    let server = Server::builder().layer(note).add_service(DraPluginServer::new(Driver(mpsc::unbounded_channel().0)));
+    tokio::spawn(server.serve_with_incoming(UnixListenerStream::new(UnixListener::bind(&endpoint).unwrap())));
+    let manager = Arc::new(ClaimManager::open(client.clone(), "n1".into(), None, mpsc::channel(1).0, Shutdown::new()));
+    let plugin = Plugin { name: DRIVER.into(), endpoint, versions: vec![SERVICES[1].into()], ..Default::default() };
+    DraPluginHandler(manager.clone()).register(&plugin).await.unwrap();
+    assert!(manager.prepare_with(DRIVER, Vec::new()).await.is_err(), "this server has v1 alone");
+    let mut paths = std::iter::from_fn(|| paths.try_recv().ok());
+    assert!(paths.any(|path| path == "/k8s.io.kubelet.pkg.apis.dra.v1beta1.DRAPlugin/NodePrepareResources"));
+}
+
+#[tokio::test]
+async fn the_slices_of_a_driver_that_does_not_register_after_the_start_are_deleted() {
+    let ((client, api), folder) = (FakeApi::start().await, tempfile::tempdir().unwrap());
+    for driver in [DRIVER, "gone"] {
+        let mut slice = ResourceSlice::default();
+        slice.meta_mut().name = driver.into();
+        let spec = slice.spec.get_or_insert_default();
+        (spec.driver, spec.node_name) = (driver.into(), Some("n1".into()));
+        api.put(&slice);
+    }
+    let (manager, _calls) = with_driver(&client, folder.path()).await;
+    manager.clone().withdraw_at_start().await;
+    pass(LOST_AFTER).await;
+    api.until("it is deleted", |api| api.get::<ResourceSlice>("", "gone").is_none()).await;
+    assert!(api.get::<ResourceSlice>("", DRIVER).is_some());
 }

@@ -18,7 +18,10 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use proto::{Kind, k8s::core::v1::Node};
+use proto::{
+    Kind,
+    k8s::{core::v1::Node, resource::v1::DeviceClass},
+};
 
 pub use changes::{Change, ChangeLog};
 pub use csi::CsiVolume;
@@ -90,7 +93,7 @@ pub struct ClusterCache {
     evicting: HashSet<String>,
     changes: ChangeLog<Change>,
     /// Rises with each change that no log of pods and nodes can express: positions of nodes, their labels, those of
-    /// namespaces, Services.
+    /// namespaces, Services, device classes.
     epoch: u64,
     prepared: PreparedPods,
 }
@@ -165,6 +168,12 @@ impl ClusterCache {
         if !removed.allocated.pods.is_empty() {
             self.missing_nodes.insert(removed.name, removed.allocated);
         }
+    }
+
+    /// Adds, updates or removes a device class. It decides which nodes lack an extended resource.
+    pub fn observe_device_class(&mut self, name: &str, class: Option<Arc<DeviceClass>>) {
+        self.devices.observe_class(name, class);
+        self.epoch += 1;
     }
 
     /// What was worked out from labels and positions of nodes no longer holds.

@@ -84,6 +84,8 @@ pub struct NodeInfo {
     pub unschedulable: bool,
     pub allocatable: Resources,
     pub pods_max: i64,
+    /// Whether its kubelet would start a pod without the devices that are claimed for its extended resources.
+    pub ignores_extended_claims: bool,
     pub allocated: Allocated,
     /// `None` until the node's kubelet has reported it.
     pub measured_usage: Option<CpuMemory>,
@@ -118,6 +120,7 @@ impl NodeInfo {
             unschedulable: spec.unschedulable,
             allocatable: allocatable.map(Resources::of).unwrap_or_default(),
             pods_max: allocatable.and_then(|list| list.get(PODS)).map(Quantity::value).unwrap_or_default(),
+            ignores_extended_claims: is_before_0_3(node),
             allocated,
             measured_usage,
             images: Arc::new(images.collect()),
@@ -131,10 +134,19 @@ impl NodeInfo {
         };
         if self.labels != before.labels || self.unschedulable != before.unschedulable || !has_same_taints() {
             NodeChange::Properties
-        } else if self.allocatable != before.allocatable || self.pods_max != before.pods_max {
+        } else if self.allocatable != before.allocatable
+            || self.pods_max != before.pods_max
+            || self.ignores_extended_claims != before.ignores_extended_claims
+        {
             NodeChange::Capacity
         } else {
             NodeChange::None
         }
     }
+}
+
+/// Whether the node has a kubelet of Forestay 0.1 or 0.2. They report no version of their own, or 0.1.0.
+fn is_before_0_3(node: &Node) -> bool {
+    let info = node.status.as_ref().and_then(|status| status.node_info.as_ref());
+    info.is_some_and(|info| matches!(info.kubelet_version.as_str(), "v1.36.0+forestay" | "v1.36.0+forestay.0.1.0"))
 }

@@ -1,10 +1,11 @@
 //! Dynamic resource allocation: which devices the claims of a pod get on a node. Pure.
 //!
 //! [`pool`] reads what drivers offer, and [`request`] what claims ask for. [`search`] finds devices for them, and [`result`]
-//! makes the allocations of these.
+//! makes the allocations of these. [`extended`] makes a claim of the extended resources that device classes stand for.
 
 pub mod capacity;
 pub mod constraint;
+pub mod extended;
 mod matching;
 pub mod pool;
 pub mod readiness;

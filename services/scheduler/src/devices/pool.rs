@@ -6,6 +6,7 @@ use std::{
 };
 
 use expressions::devices::Device as DeviceValue;
+use model::resource_claim::tolerates;
 use proto::{
     Kind,
     k8s::{
@@ -79,16 +80,6 @@ impl PoolDevice {
         let mut taints = self.spec.taints.iter().filter(is_effective);
         taints.any(|taint| !tolerations.iter().any(|toleration| tolerates(toleration, taint)))
     }
-}
-
-/// An empty effect or key stands for all.
-fn tolerates(toleration: &DeviceToleration, taint: &DeviceTaint) -> bool {
-    let is_meant = |wanted: &str, found: &str| wanted.is_empty() || wanted == found;
-    let is_value = match toleration.operator.as_str() {
-        "" | "Equal" => toleration.value == taint.value,
-        operator => operator == "Exists",
-    };
-    is_value && is_meant(&toleration.effect, &taint.effect) && is_meant(&toleration.key, &taint.key)
 }
 
 /// A ResourceSlice, made ready once.

@@ -43,7 +43,7 @@ impl Selectors {
 }
 
 /// A claim without devices, ready to be held against nodes.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ClaimRequests {
     pub claim: Arc<ResourceClaim>,
     /// Each with its alternatives, of which the first that can be met counts.
@@ -52,7 +52,7 @@ pub struct ClaimRequests {
 }
 
 /// One way to meet a request.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Alternative {
     /// `request`, or `request/alternative`.
     pub name: String,
@@ -88,6 +88,24 @@ impl Alternative {
             }
         }
         Ok(true)
+    }
+}
+
+/// Tells the devices of a class. One for which a selector has no result is none of them.
+pub fn of_class<'a>(
+    class: &DeviceClass,
+    known: &Selectors,
+    budget: &'a Budget,
+) -> impl Fn(&PoolDevice) -> bool + use<'a> {
+    let selectors = compile(known, class.spec.iter().flat_map(|spec| &spec.selectors), "").ok();
+    move |device: &PoolDevice| {
+        let (Some(selectors), Ok(value)) = (&selectors, &device.value) else { return false };
+        selectors.iter().all(|(_, selector)| {
+            budget.charge(0).is_ok() && {
+                let (result, cost) = selector.matches(value);
+                budget.charge(cost).is_ok() && matches!(result, Ok(true))
+            }
+        })
     }
 }
 

@@ -7,6 +7,7 @@ use proto::{
     Kind,
     k8s::{
         core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm},
+        meta::v1::ObjectMeta,
         resource::v1::{
             AllocationResult, DeviceAllocationConfiguration, DeviceAllocationResult, DeviceRequestAllocationResult,
         },
@@ -38,7 +39,7 @@ fn of<'a>(claim: &'a ClaimRequests, choice: &Choice) -> &'a Alternative {
 
 fn result(claim: &ClaimRequests, index: usize, choice: &Choice) -> DeviceRequestAllocationResult {
     let (alternative, device) = (of(claim, choice), choice.device);
-    let share = || share_id(&claim.claim.meta().uid, index, choice);
+    let share = || share_id(claim.claim.meta(), index, choice);
     let consumed = choice.consumed.iter().flatten();
     DeviceRequestAllocationResult {
         request: alternative.name.clone(),
@@ -54,11 +55,11 @@ fn result(claim: &ClaimRequests, index: usize, choice: &Choice) -> DeviceRequest
     }
 }
 
-/// A UUID for a share of a device. Claims have unique uids, so no two shares have the same.
-fn share_id(claim: &str, index: usize, choice: &Choice) -> String {
+/// A UUID for a share of a device. No two shares have the same: claims have unique uids, or unique names until they are created.
+fn share_id(claim: &ObjectMeta, index: usize, choice: &Choice) -> String {
     let half = |which: u8| {
         let mut hasher = DefaultHasher::new();
-        (which, claim, index, &choice.device.id).hash(&mut hasher);
+        (which, &claim.uid, &claim.namespace, &claim.name, index, &choice.device.id).hash(&mut hasher);
         hasher.finish()
     };
     let (high, low) = (half(0), half(1));

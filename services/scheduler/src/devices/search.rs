@@ -45,6 +45,12 @@ impl<'a> Offer<'a> {
         offer
     }
 
+    /// The number of such devices, and of those of them that claims have.
+    pub fn count(&self, is_counted: impl Fn(&PoolDevice) -> bool) -> (i64, i64) {
+        let devices = self.devices.iter().map(|offered| offered.device).filter(|device| is_counted(device));
+        devices.fold((0, 0), |(all, used), device| (all + 1, used + i64::from(self.usage.is_used(&device.id))))
+    }
+
     fn add(&mut self, pool: &'a Pool, node: &'a NodeInfo) {
         let (before, at) = (self.devices.len(), self.pools.len());
         self.devices.extend(pool.devices_on(node).map(|device| Offered { device, pool: at }));

@@ -1,6 +1,8 @@
 //! Devices: the claims of a pod have theirs where the node can use them, or get some there.
+//!
+//! For extended resources that a device class stands for, and no device plugin offers on the node, the pod has one more claim.
 
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 use model::meta::{controller_of, is_deleting};
 use proto::{
@@ -14,6 +16,7 @@ use crate::{
     cycle_state::CycleState,
     devices::{
         Budget,
+        extended::ExtendedClaim,
         readiness::Readiness,
         request::{ClaimRequests, preference},
         result::allocation,
@@ -43,16 +46,29 @@ pub struct Claims<'a> {
     allocated: Vec<&'a Arc<ResourceClaim>>,
     /// Those that get some together with the pod's node.
     open: Vec<ClaimRequests>,
+    /// The pod and a name for its claim, if classes stand for some of its extended resources.
+    extended: Option<(PodRequirements, String)>,
     budget: Budget,
+}
+
+/// What a pod gets on one node.
+#[derive(Default)]
+struct Allocations {
+    /// For the open claims in their order, then for `extended`.
+    results: Vec<AllocationResult>,
+    extended: Option<ExtendedClaim>,
 }
 
 impl<'a> DeviceState<'a> {
     pub fn of(cache: &'a ClusterCache, pod: &PodRequirements) -> Self {
-        if pod.resource_claims.is_empty() || !pod.profile.filters.contains(Plugin::DynamicResources) {
+        let devices = &cache.devices;
+        let extended = devices.has_class_for(pod).then(|| (pod.clone(), devices.extended_claim_name(pod)));
+        let has_claims = !pod.resource_claims.is_empty() || extended.is_some();
+        if !has_claims || !pod.profile.filters.contains(Plugin::DynamicResources) {
             return Self::None;
         }
-        let devices = &cache.devices;
-        let mut claims = Claims { cache: devices, allocated: Vec::new(), open: Vec::new(), budget: Budget::default() };
+        let mut claims =
+            Claims { cache: devices, allocated: Vec::new(), open: Vec::new(), extended, budget: Budget::default() };
         match pod.resource_claims.iter().try_for_each(|used| claims.add(pod, used)) {
             Ok(()) => Self::Claims(Arc::new(claims)),
             Err(refusal) => Self::Refused(refusal),
@@ -95,30 +111,51 @@ impl<'a> Claims<'a> {
         Ok(())
     }
 
-    /// Devices on this node for the claims that have none, in their order.
-    fn allocate(&self, node: &NodeInfo) -> Result<Vec<AllocationResult>, Refusal> {
-        if self.open.is_empty() {
-            return Ok(Vec::new());
+    /// Devices on this node for the claims that have none.
+    fn allocate(&self, node: &NodeInfo) -> Result<Allocations, Reason<'static>> {
+        let cache = self.cache;
+        let extended = self.extended.as_ref().and_then(|(pod, name)| {
+            ExtendedClaim::of(pod, name, |resource| Some(cache.class_on(node, pod, resource)?.meta().name.as_str()))
+        });
+        let mut open = Cow::Borrowed(self.open.as_slice());
+        if let Some(extended) = &extended {
+            let claim = Arc::new(extended.claim.clone());
+            let requests = ClaimRequests::of(&claim, &cache.selectors, |name| cache.class(name).cloned());
+            // Of this node alone: a device plugin may have more devices than a claim can.
+            open.to_mut().push(requests.map_err(Reason::ResourceClaim)?);
         }
-        let offer = self.cache.offer(node);
-        let chosen = search(&self.open, &offer, &self.budget)?;
-        Ok((0..).zip(&self.open).map(|(at, claim)| allocation(claim, at, &chosen, &node.name)).collect())
+        if open.is_empty() {
+            return Ok(Allocations::default());
+        }
+        let offer = cache.offer(node);
+        let chosen = search(&open, &offer, &self.budget).map_err(|refusal| match refusal {
+            Refusal::NotEnough => Reason::NotEnoughDevices,
+            Refusal::InvalidPools => Reason::InvalidPools,
+            Refusal::Fault(why) => Reason::DeviceFault(why),
+        })?;
+        let results = open.iter().enumerate().map(|(at, claim)| allocation(claim, at, &chosen, &node.name)).collect();
+        Ok(Allocations { results, extended })
     }
 
     /// What to write to the pod's claims before it is bound to this node.
-    pub fn bindings(&self, node: &NodeInfo) -> Vec<DeviceBinding> {
+    pub fn bindings(&self, node: &NodeInfo) -> Result<Vec<DeviceBinding>, Reason<'static>> {
         let binding = |claim: &ResourceClaim, allocation: Option<AllocationResult>| DeviceBinding {
             claim: claim_key(&claim.meta().namespace, &claim.meta().name),
             uid: claim.meta().uid.clone(),
+            extended: None,
             allocation: allocation.map(Arc::new),
             written: None,
         };
-        // Without devices, the binding fails.
-        let mut allocations = self.allocate(node).unwrap_or_default().into_iter();
-        let open = self.open.iter().map(|open| binding(&open.claim, allocations.next()));
+        let Allocations { results, extended } = self.allocate(node)?;
+        let mut results = results.into_iter();
+        let open = self.open.iter().map(|open| binding(&open.claim, results.next()));
         let mut bindings: Vec<DeviceBinding> = open.collect();
         bindings.extend(self.allocated.iter().map(|claim| binding(claim, None)));
-        bindings
+        if let Some(extended) = extended {
+            let made = binding(&extended.claim, results.next());
+            bindings.push(DeviceBinding { extended: Some(Arc::new(extended)), ..made });
+        }
+        Ok(bindings)
     }
 
     /// How much the pod prefers what it gets on this node to other alternatives of its requests.
@@ -129,7 +166,7 @@ impl<'a> Claims<'a> {
         };
         let of_allocated =
             self.allocated.iter().filter_map(|claim| Some(preference(claim, &names(allocation_of(claim)?))));
-        let allocations = self.allocate(node).unwrap_or_default();
+        let allocations = self.allocate(node).unwrap_or_default().results;
         let of_open = self.open.iter().zip(&allocations).map(|(open, found)| preference(&open.claim, &names(found)));
         of_allocated.chain(of_open).sum()
     }
@@ -158,12 +195,8 @@ pub fn check<'a>(state: &CycleState<'a>, node: &'a NodeInfo, reasons: &mut Vec<R
     };
     if !claims.allocated.iter().all(|claim| is_usable(claim, node)) {
         reasons.push(Reason::DevicesElsewhere);
-    } else if let Err(refusal) = claims.allocate(node) {
-        reasons.push(match refusal {
-            Refusal::NotEnough => Reason::NotEnoughDevices,
-            Refusal::InvalidPools => Reason::InvalidPools,
-            Refusal::Fault(why) => Reason::DeviceFault(why),
-        });
+    } else if let Err(reason) = claims.allocate(node) {
+        reasons.push(reason);
     }
 }
 
@@ -172,16 +205,21 @@ pub fn applies(state: &CycleState) -> bool {
 }
 
 /// Selects devices on the node for the pod's claims, and assumes that they have them.
-pub fn assume(cache: &mut ClusterCache, pod: &PodRequirements, node: &str) -> Vec<DeviceBinding> {
-    if pod.resource_claims.is_empty() {
-        return Vec::new();
-    }
+///
+/// # Errors
+/// If the node has none for them: then the pod must not be bound.
+pub fn assume(
+    cache: &mut ClusterCache,
+    pod: &PodRequirements,
+    node: &str,
+) -> Result<Vec<DeviceBinding>, Reason<'static>> {
     let bindings = {
         let state = DeviceState::of(cache, pod);
-        state.claims().zip(cache.node(node)).map(|(claims, node)| claims.bindings(node)).unwrap_or_default()
+        let Some(claims) = state.claims() else { return Ok(Vec::new()) };
+        claims.bindings(cache.node(node).ok_or(Reason::NotEnoughDevices)?)?
     };
     cache.devices.assume(&bindings);
-    bindings
+    Ok(bindings)
 }
 
 /// A claim that keeps the pod from a node where it would fit, and that nobody else uses: without its devices it can get
@@ -196,7 +234,7 @@ pub fn unused_claim(cache: &ClusterCache, pod: &PodRequirements, error: &FitErro
     };
     let claim = state.claims()?.allocated.iter().find(is_in_the_way)?;
     let key = claim_key(&claim.meta().namespace, &claim.meta().name);
-    Some(DeviceBinding { claim: key, uid: claim.meta().uid.clone(), allocation: None, written: None })
+    Some(DeviceBinding { claim: key, uid: claim.meta().uid.clone(), extended: None, allocation: None, written: None })
 }
 
 /// Whether no other pod than this one has reserved the claim.

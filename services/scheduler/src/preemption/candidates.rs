@@ -169,5 +169,5 @@ fn shortages(cache: &ClusterCache, pod: &PodRequirements, node: &NodeInfo, lower
         requested.add(&nominated.requests);
         pods += 1;
     }
-    filter::resources::shortages(pod, node, pods, &requested).map(|reason| reason.to_string()).collect()
+    filter::resources::shortages(cache, pod, node, pods, &requested).map(|reason| reason.to_string()).collect()
 }

@@ -7,11 +7,13 @@ mod observe;
 mod recovery;
 
 use std::{
+    collections::BTreeSet,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use api_client::{Cache, Changes, panics};
+use model::resource_claim::extended_claim_name;
 use parking_lot::{Mutex, RwLock};
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::k8s::{
@@ -27,6 +29,7 @@ use tracing::info;
 use crate::{
     bind::{BindResult, Binding, bind},
     bind_claims::ClaimBinder,
+    bind_extended,
     cache::{ClaimBinding, ClusterCache, DeviceBinding},
     config::Configuration,
     filter::{devices, volume_binding::VolumeState},
@@ -84,6 +87,8 @@ struct Batch {
     evictions: Vec<Eviction>,
     /// Unused claims whose devices keep a pod from a node.
     released: Vec<(PodRequirements, DeviceBinding)>,
+    /// Claims for extended resources that earlier attempts have left, by name.
+    discarded: Vec<(PodRequirements, BTreeSet<String>)>,
 }
 
 /// What a task has finished.
@@ -130,7 +135,7 @@ impl SchedulingLoop {
                 }
                 () = tokio::time::sleep_until(next_flush) => queue.flush(Instant::now()),
                 () = std::future::ready(()), if can_schedule => {
-                    let Batch { bindings, evictions, released } = self.schedule_batch(&mut queue, &mut start);
+                    let Batch { bindings, evictions, released, discarded } = self.schedule_batch(&mut queue, &mut start);
                     let (with_claims, bindings): (Vec<_>, Vec<_>) =
                         bindings.into_iter().partition(|binding| !(binding.claims.is_empty() && binding.devices.is_empty()));
                     for binding in with_claims {
@@ -153,6 +158,13 @@ impl SchedulingLoop {
                         self.tasks.spawn("release devices", async move {
                             let released = binder.devices.deallocate(&pod, &claim);
                             let _ = panics::contain_async(PANICS, &pod.key, released).await;
+                        });
+                    }
+                    for (pod, claims) in discarded {
+                        let client = self.evictor.client.clone();
+                        self.tasks.spawn("discard claims", async move {
+                            let discarded = bind_extended::discard(&client, &pod, claims);
+                            let _ = panics::contain_async(PANICS, &pod.key, discarded).await;
                         });
                     }
                     evicting += evictions.len();
@@ -199,12 +211,23 @@ impl SchedulingLoop {
         batch: &mut Batch,
         changed: &mut ClusterChanges,
     ) {
+        let left = self.left_claims(cache, pod);
+        if !left.is_empty() {
+            batch.discarded.push((pod.clone(), left));
+            return queue.back_off(&pod.key, Instant::now());
+        }
         let feasible_max = pod.profile.feasible_max(cache.nodes().len()).unwrap_or(FEASIBLE_MAX_DEFAULT);
         match schedule(cache, pod, NodeSample { start: *start, feasible_max }) {
             Decision::Bind { node, examined } => {
                 *start = (*start + examined + 1) % cache.nodes().len().max(1);
+                let devices = match devices::assume(cache, pod, &node) {
+                    Ok(devices) => devices,
+                    Err(reason) => {
+                        self.status_updates.unschedulable(&pod.key, &pod.uid, reason.to_string(), String::new());
+                        return queue.back_off(&pod.key, Instant::now());
+                    }
+                };
                 let claims = assume_volumes(cache, pod, &node);
-                let devices = devices::assume(cache, pod, &node);
                 cache.assume(pod, &node);
                 changed.pod_added(pod);
                 batch.bindings.push(Binding { pod: pod.clone(), node, claims, devices });
@@ -224,6 +247,18 @@ impl SchedulingLoop {
                 queue.add_unschedulable(&pod.key, Instant::now());
             }
         }
+    }
+
+    /// The claims that earlier attempts have made for the pod's extended resources, or have named in its status. They have to go
+    /// first: they may hold the devices that it needs, and its next node may need others.
+    fn left_claims(&self, cache: &ClusterCache, pod: &PodRequirements) -> BTreeSet<String> {
+        if pod.extended_requests.is_empty() {
+            return BTreeSet::new();
+        }
+        let mut names = cache.devices.extended_claims(&pod.uid);
+        let found = self.pods.get(&pod.key.namespace, &pod.key.name);
+        names.extend(found.as_deref().and_then(extended_claim_name).map(str::to_owned));
+        names
     }
 
     /// Looks for pods to evict for one that fits no node, keeps their place for it, and reports why it has to wait.
@@ -330,6 +365,9 @@ fn assume_volumes(cache: &mut ClusterCache, pod: &PodRequirements, node: &str) -
 fn remove_pod(cache: &mut ClusterCache, changed: &mut ClusterChanges, key: &PodKey) {
     if let Some((info, node)) = cache.remove_pod(key) {
         cache.mark_evicting(&info.uid, false);
+        if !info.extended_requests.is_empty() {
+            cache.devices.remove_pod(&info.uid);
+        }
         changed.pod_left(info, node);
     }
 }

@@ -110,7 +110,7 @@ impl SchedulingLoop {
             }
             changed.resource_claim(key);
         } else if change.is::<DeviceClass>() {
-            cache.devices.observe_class(name, self.device_classes.get("", name));
+            cache.observe_device_class(name, self.device_classes.get("", name));
             changed.devices();
         } else if change.is::<ResourceSlice>() {
             cache.devices.observe_slice(name, self.slices.get("", name).as_deref());

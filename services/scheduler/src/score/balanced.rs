@@ -1,6 +1,6 @@
 //! Balanced allocation: prefers nodes on which the pod brings the used shares of the resources closer together.
 
-use super::{SCORE_MAX, ScoreState};
+use super::{SCORE_MAX, ScoreState, resources::capacity_and_use};
 use crate::cache::NodeInfo;
 
 /// A pod without requests changes no share.
@@ -11,9 +11,8 @@ pub fn applies(state: &ScoreState) -> bool {
 pub fn score(state: &ScoreState, node: &NodeInfo) -> i64 {
     let (mut before, mut after) = (Shares::default(), Shares::default());
     for resource in &state.pod.profile.balanced_resources {
-        let capacity = node.allocatable.amount(resource);
+        let (capacity, requested) = capacity_and_use(state, node, resource);
         if capacity > 0 {
-            let requested = node.allocated.requested.amount(resource);
             before.add(requested, capacity);
             after.add(requested.saturating_add(state.pod.requests.amount(resource)), capacity);
         }

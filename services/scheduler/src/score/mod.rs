@@ -14,8 +14,11 @@ mod resources;
 mod taints;
 mod topology_spread;
 
+use std::sync::Arc;
+
 use crate::{
-    cache::{ClusterCache, NodeInfo},
+    cache::{ClusterCache, DeviceCache, NodeInfo},
+    devices::Budget,
     filter::devices::DeviceState,
     plugin::Plugin,
     requirements::{PodInfo, PodRequirements},
@@ -82,6 +85,8 @@ pub struct ScoreState<'a> {
     spread_weights: Vec<f64>,
     images: Vec<images::Image<'a>>,
     devices: DeviceState<'a>,
+    /// If classes stand for some of the pod's extended resources: their devices, and a bound on counting them.
+    classes: Option<(&'a DeviceCache, Arc<Budget>)>,
 }
 
 fn always(_: &ScoreState) -> bool {
@@ -193,7 +198,8 @@ fn score_each(
     mut add: impl FnMut(&'static str, i64, usize, i64),
 ) {
     let (spread_weights, images) = (counts.spread.weights(nodes), images::prepare(cache, pod));
-    let state = ScoreState { pod, counts, spread_weights, images, devices: DeviceState::of(cache, pod) };
+    let classes = cache.devices.has_class_for(pod).then(|| (&cache.devices, Arc::default()));
+    let state = ScoreState { pod, counts, spread_weights, images, devices: DeviceState::of(cache, pod), classes };
     let mut raws = vec![0; nodes.len()];
     for rule in &SCORES {
         let weight = pod.profile.weight(rule.plugin);

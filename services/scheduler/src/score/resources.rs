@@ -1,13 +1,13 @@
 //! Resources: how much of a node is requested with the pod. Which share is best, the profile's strategy says.
 
 use super::{SCORE_MAX, ScoreState, percent};
-use crate::{cache::NodeInfo, profile::ScoringStrategy, resources::ResourceName};
+use crate::{cache::NodeInfo, devices::request::of_class, profile::ScoringStrategy, resources::ResourceName};
 
 pub fn score(state: &ScoreState, node: &NodeInfo) -> i64 {
     let scoring = &state.pod.profile.resource_scoring;
     let (mut sum, mut weights) = (0, 0);
     for (resource, weight) in &scoring.resources {
-        let capacity = node.allocatable.amount(resource);
+        let (capacity, used) = capacity_and_use(state, node, resource);
         let own = state.pod.requests.amount(resource);
         // An extended resource counts only for pods that want it.
         if capacity <= 0 || (own == 0 && matches!(resource, ResourceName::Other(_))) {
@@ -20,7 +20,7 @@ pub fn score(state: &ScoreState, node: &NodeInfo) -> i64 {
             ResourceName::Memory => {
                 node.allocated.non_zero_requested.memory_bytes.saturating_add(state.pod.non_zero_requests.memory_bytes)
             }
-            _ => node.allocated.requested.amount(resource).saturating_add(own),
+            _ => used.saturating_add(own),
         };
         let score = match &scoring.strategy {
             ScoringStrategy::LeastAllocated => percent(capacity.saturating_sub(requested), capacity),
@@ -34,6 +34,18 @@ pub fn score(state: &ScoreState, node: &NodeInfo) -> i64 {
         }
     }
     if weights == 0 { 0 } else { sum / weights }
+}
+
+/// How much a node has of a resource, and how much of that is requested. Where a device class stands for it, its devices are
+/// counted. Follows `calculateDRAResourceTotals`.
+pub(super) fn capacity_and_use(state: &ScoreState, node: &NodeInfo, resource: &ResourceName) -> (i64, i64) {
+    if let (Some((devices, budget)), ResourceName::Other(name)) = (&state.classes, resource)
+        && state.pod.requests.amount(resource) > 0
+        && let Some(class) = devices.class_on(node, state.pod, name)
+    {
+        return devices.offer(node).count(of_class(class, &devices.selectors, budget));
+    }
+    (node.allocatable.amount(resource), node.allocated.requested.amount(resource))
 }
 
 /// The value of a function at `x`. It is given by points, and constant before the first and after the last.

@@ -1,6 +1,7 @@
 //! Tests of the rules between pods, and of all rules together against a reference.
 
 mod explain;
+mod extended_resources;
 mod incremental;
 mod pod_affinity;
 mod profiles;

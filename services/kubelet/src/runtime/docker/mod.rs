@@ -4,6 +4,7 @@
 //! labels. Their names are unique, so that no container is created twice.
 
 mod archive;
+mod cdi;
 mod config;
 mod convert;
 mod exec;
@@ -341,11 +342,17 @@ impl Runtime for Docker {
     async fn create_container(&self, config: &ContainerConfig) -> Result<String, Error> {
         let version = self.engine.client_version();
         let version = (version.major_version, version.minor_version);
-        if !config.cdi_devices.is_empty() && version < CDI_SINCE {
-            let devices = config.cdi_devices.join(", ");
-            let message = format!("devices {devices}: the Container Device Interface needs Docker 25 or newer");
-            return Err(Error::Refused(message));
+        let mut config = Cow::Borrowed(config);
+        if !config.cdi_devices.is_empty() {
+            let specs = tokio::task::spawn_blocking(|| cdi::FOLDERS.map(|folder| cdi::read(Path::new(folder)))).await;
+            let specs = specs.map_err(|error| Error::Refused(format!("read CDI specs: {error}")))?;
+            config = Cow::Owned(if version < CDI_SINCE {
+                cdi::inject(config.into_owned(), &specs).map_err(|error| Error::Refused(error.to_string()))?
+            } else {
+                cdi::with_variables(config.into_owned(), &specs)
+            });
         }
+        let config = &*config;
         if !config.annotations.is_empty() && version < ANNOTATIONS_SINCE {
             tracing::warn!(
                 pod = %config.pod, container = config.name, annotations = ?config.annotations,

@@ -192,9 +192,10 @@ proptest! {
         }
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let pod = pod("p").uses(&names).requirements();
-        let found = shown(&DeviceState::of(&cache, &pod).claims().unwrap().bindings(cache.node("n1").unwrap()));
+        let found = DeviceState::of(&cache, &pod).claims().unwrap().bindings(cache.node("n1").unwrap());
+        let found = found.ok().map(|bindings| shown(&bindings));
         let plain = Plain { devices: &devices, counter, claims: &claims };
-        let expected = plain.first(0, 0, &Vec::new()).map_or(vec!["-"; claims.len()].join(", "), |chosen| plain.shown(&chosen));
+        let expected = plain.first(0, 0, &Vec::new()).map(|chosen| plain.shown(&chosen));
         prop_assert_eq!(found, expected);
     }
 }

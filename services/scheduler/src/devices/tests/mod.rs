@@ -71,7 +71,7 @@ fn shown(bindings: &[DeviceBinding]) -> String {
 fn place(cache: &mut ClusterCache, pod: PodBuilder) -> String {
     let pod = pod.requirements();
     match schedule(cache, &pod, NodeSample::default()) {
-        Decision::Bind { node, .. } => format!("{node}: {}", shown(&assume(cache, &pod, &node))),
+        Decision::Bind { node, .. } => format!("{node}: {}", shown(&assume(cache, &pod, &node).unwrap())),
         Decision::Unschedulable(error) => error.to_string(),
     }
 }

@@ -2,12 +2,13 @@
 
 use proto::k8s::{
     core::v1::{PersistentVolumeClaim, Pod, Service},
-    resource::v1::ResourceClaim,
+    resource::v1::{DeviceClass, ResourceClaim},
 };
 
 use crate::{
     meta::is_deleting,
     pod::is_terminal,
+    resource_claim::CLASS_RESOURCE_PREFIX,
     resources::{Amount, Resources, pod_limits, pod_requests},
 };
 
@@ -167,6 +168,32 @@ pub fn of_resource_claim(claim: &ResourceClaim) -> Resources {
         }
         used.add(&most);
     }
+    used
+}
+
+/// Whether a limit is on an extended resource. Besides pods, the claims to a device class that stands for it count.
+pub fn is_extended_limit(limit: &str) -> bool {
+    limit.strip_prefix("requests.").is_some_and(|name| name.contains('/'))
+}
+
+/// The devices of a claim as the extended resources that their classes stand for, without those that are `counted` already:
+/// what the pod uses whose extended claim it is. Follows `addExtendedResourceQuota`.
+pub fn of_claimed_extended_resources<C: AsRef<DeviceClass>>(
+    claim: &ResourceClaim,
+    class_named: impl Fn(&str) -> Option<C>,
+    counted: &Resources,
+) -> Resources {
+    let mut used = Resources::default();
+    for (limit, amount) in of_resource_claim(claim).0 {
+        let Some(class) = limit.strip_suffix(DEVICES) else { continue };
+        let explicit =
+            class_named(class).and_then(|class| class.as_ref().spec.as_ref()?.extended_resource_name.clone());
+        for name in explicit.into_iter().chain([format!("{CLASS_RESOURCE_PREFIX}{class}")]) {
+            *used.0.entry(format!("requests.{name}")).or_default() += amount;
+        }
+    }
+    used.0.iter_mut().for_each(|(limit, amount)| *amount -= counted.get(limit));
+    used.0.retain(|_, amount| *amount > Amount::default());
     used
 }
 

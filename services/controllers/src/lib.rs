@@ -43,7 +43,7 @@ mod volumes;
 use attachdetach::Attachments;
 use autoscaler::Autoscalers;
 use bootstrapsigner::BootstrapSigner;
-use certificates::CertificateRequests;
+use certificates::{CertificateRequests, PodCertificateCleaner, ServingBundle};
 use clusterrole_aggregation::AggregatedClusterRoles;
 /// Metrics of the controllers and of leader election in this process.
 pub use controller_runtime::metrics::text as metrics_text;

@@ -21,9 +21,9 @@ use tokio::net::TcpListener;
 use crate::{
     AddressRange, AggregatedClusterRoles, Attachments, AttributesClasses, Autoscalers, BootstrapSigner,
     CertificateRequests, Claims, CronJobs, CustomResources, DaemonSets, Deployments, DisruptionBudgets,
-    EndpointsOfServices, EphemeralClaims, Garbage, Jobs, LoadBalancers, Namespaces, Nodes, OrphanedJobPods, PodCidrs,
-    PodGarbage, PodResourceClaims, Replicas, ResourceClaims, ResourceQuotas, ServiceAccounts, ServiceCidrs,
-    StatefulSets, StorageMigrations, TokenSecrets, Volumes,
+    EndpointsOfServices, EphemeralClaims, Garbage, Jobs, LoadBalancers, Namespaces, Nodes, OrphanedJobPods,
+    PodCertificateCleaner, PodCidrs, PodGarbage, PodResourceClaims, Replicas, ResourceClaims, ResourceQuotas,
+    ServiceAccounts, ServiceCidrs, ServingBundle, StatefulSets, StorageMigrations, TokenSecrets, Volumes,
     catalog::Catalog,
     discovery::{self, ResourceChanges},
     explain_service, podgc,
@@ -148,6 +148,7 @@ fn start(
     let (disruption, namespaces) = (account("disruption-controller")?, account("namespace-controller")?);
     let (tokens, signer) = (account("tokens-controller")?, account("bootstrap-signer")?);
     let migrator = account("storage-version-migrator-controller")?;
+    let publisher = account("kube-apiserver-serving-clustertrustbundle-publisher")?;
     let resources = catalog.all();
     let manager = || {
         let manager = Manager::new(client.clone(), options.clock.clone()).not_older_than(term.revision());
@@ -199,6 +200,8 @@ fn start(
             Namespaces::new(namespaces, catalog.clone(), changes.clone(), options.namespace_deletion_grace),
         )
         .with_client(migrator.clone(), StorageMigrations::new(migrator))
+        .with_client(publisher.clone(), ServingBundle::new(publisher, options.root_ca_pem.clone()))
+        .with_client(account("podcertificaterequestcleaner")?, PodCertificateCleaner)
         .with_client(account("generic-garbage-collector")?, Garbage::new(catalog.clone()));
     Ok([objects, metadata].map(|manager| manager.start(COMPONENT, tasks, term.over().clone())).into())
 }

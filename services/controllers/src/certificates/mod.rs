@@ -1,7 +1,9 @@
 //! CertificateSigningRequests: approves those of kubelets that may have their certificate, signs for the built-in signers
-//! what is approved, and deletes old ones.
+//! what is approved, and deletes old ones. Beside it: the API's trust bundle, and old requests of pods.
 
+mod cleaner;
 mod plan;
+mod publisher;
 mod signer;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -20,7 +22,9 @@ use proto::{
 };
 use tracing::{info, warn};
 
+pub use cleaner::PodCertificateCleaner;
 use plan::{Answer, AutoApproval, Snapshot, Step, next_step, plan};
+pub use publisher::ServingBundle;
 
 pub struct CertificateRequests {
     client: Client,

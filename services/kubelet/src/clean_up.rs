@@ -60,7 +60,7 @@ pub async fn clean_up(options: &Options, unreachable: UnreachableDocker) -> anyh
     remove_containers(options, unreachable).await?;
     let volumes = volumes(options);
     if let Some(root) = &options.plugin_root {
-        csi::clean_up(root, &volumes.uids()).context("unmount the volumes of CSI drivers")?;
+        csi::clean_up(root, &options.node_name, &volumes.uids()).context("unmount the volumes of CSI drivers")?;
     }
     for uid in volumes.uids() {
         volumes.remove(&uid).await.with_context(|| format!("remove the files of pod {uid}"))?;

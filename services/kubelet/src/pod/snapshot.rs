@@ -112,6 +112,8 @@ pub enum FailureReason {
     Run,
     Sandbox,
     Mount,
+    /// The node has as many volumes as it can. The pod fails.
+    AttachLimit,
     /// The runtime could not stop or remove a container.
     Stop,
     /// A container could not get other resources.
@@ -128,7 +130,7 @@ impl FailureReason {
             Self::Config => "CreateContainerConfigError",
             Self::Create => "CreateContainerError",
             Self::Run => "RunContainerError",
-            Self::Sandbox | Self::Mount | Self::Stop | Self::Resize => "ContainerCreating",
+            Self::Sandbox | Self::Mount | Self::AttachLimit | Self::Stop | Self::Resize => "ContainerCreating",
         }
     }
 }

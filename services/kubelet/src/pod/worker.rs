@@ -605,6 +605,11 @@ impl Worker {
                         self.panic_retry.reset();
                         self.failures.remove(&name);
                     }
+                    Err(ActionError { reason: FailureReason::AttachLimit, message }) => {
+                        let reason = "VolumeAttachmentLimitExceeded".to_owned();
+                        self.executor.events.warning(&self.pod, &reason, &message);
+                        self.rejection.get_or_insert(Rejection { reason, message, ..Rejection::default() });
+                    }
                     Err(failed) => self.record_failure(name, failed),
                 }
             }

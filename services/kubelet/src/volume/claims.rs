@@ -1,12 +1,15 @@
 //! Volumes that are not made of API objects: those of claims and of CSI drivers, and NFS shares.
 //!
-//! They are prepared once per pod. Its containers can restart from then on without the API server.
+//! Each is prepared once per pod, if a container has it. The pod's containers can restart from then on without the API server.
 
+mod device;
+#[cfg(test)]
+mod device_tests;
 mod driven;
+mod growth;
 
 use std::{
     collections::{BTreeMap, HashMap},
-    os::unix::fs::FileTypeExt,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -15,23 +18,26 @@ use std::{
 use api_client::Client;
 use model::{
     meta::{has_finalizer, is_deleting},
-    resources::Amount,
     volume::{BLOCK, CLAIM_PROTECTION, ClaimUse, FILESYSTEM, claims_of, foreign, is_reachable, local},
 };
 use parking_lot::Mutex;
 use prost::Message;
 use proto::{
     Kind,
-    k8s::core::v1::{Container, Node, PersistentVolume, PersistentVolumeClaim, Pod, PodSecurityContext},
+    k8s::core::v1::{
+        Container, LocalVolumeSource, Node, PersistentVolume, PersistentVolumeClaim, Pod, PodSecurityContext,
+    },
 };
 use tokio::time::Instant;
 
 use super::{
-    Error, PodVolume,
+    Error, LOCAL, PodVolume,
     csi::{CsiVolume, CsiVolumes},
-    host_path, local_folder, nfs, ownership,
+    host_path, is_used, local_folder, nfs, ownership,
 };
 use crate::pod::snapshot::{key, spec};
+use device::DeviceMount;
+use growth::FollowedClaim;
 
 /// How often a claim is looked at that is not bound, and a volume that is not attached.
 const POLL: Duration = Duration::from_secs(1);
@@ -62,22 +68,32 @@ struct PreparedPod {
 #[derive(Clone)]
 struct Prepared {
     volume: PodVolume,
-    driven: Option<Driven>,
-}
-
-/// What is remembered of a volume that has a driver.
-#[derive(Clone)]
-struct Driven {
-    volume: CsiVolume,
-    /// Namespace and name of its claim.
-    claim: Option<(String, String)>,
-    size: Amount,
+    /// Some if a CSI driver has mounted it.
+    driven: Option<CsiVolume>,
+    /// The local device whose file system it is.
+    device: Option<PathBuf>,
+    followed: Option<FollowedClaim>,
 }
 
 impl Prepared {
-    fn files(path: PathBuf, read_only: bool) -> Self {
-        Self { volume: PodVolume { path, read_only, may_relabel: false, is_block: false }, driven: None }
+    fn new(volume: PodVolume) -> Self {
+        Self { volume, driven: None, device: None, followed: None }
     }
+
+    fn files(path: PathBuf, read_only: bool) -> Self {
+        Self::new(PodVolume { path, read_only, may_relabel: false, is_block: false })
+    }
+}
+
+/// A pod cannot run here: the node has as many volumes as it can.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "Node has reached its volume attachment limit, rejecting pod. unmounted volumes=[{volume}], unattached \
+     volumes=[{volume}], failed to process volumes=[]: {why}"
+)]
+pub struct AttachLimitExceeded {
+    volume: String,
+    why: String,
 }
 
 impl ClaimedVolumes {
@@ -95,26 +111,31 @@ impl ClaimedVolumes {
     /// waits for, once for each reason.
     ///
     /// The scheduler binds pods only after their claims. Pods that name their node themselves come earlier.
-    pub async fn available(&self, pod: &Pod, report: impl Fn(&str)) {
-        if self.prepared.lock().contains_key(&key(pod).uid) {
-            return;
-        }
+    ///
+    /// # Errors
+    /// A volume will not be attached.
+    pub async fn available(&self, pod: &Pod, report: impl Fn(&str)) -> Result<(), AttachLimitExceeded> {
+        let claims = missing_claims(pod, &self.known(pod));
         let mut reported = String::new();
-        while let Some(why) = self.unbound(pod).await {
+        while let Some(why) = self.unbound(pod, &claims).await {
             if why != reported {
                 report(&why);
                 reported = why;
             }
             tokio::time::sleep(POLL).await;
         }
-        let Some(csi) = &self.csi else { return };
+        let Some(csi) = &self.csi else { return Ok(()) };
         let started = Instant::now();
-        for used in claims_of(pod) {
+        for used in claims {
             // What is wrong with others shows when they are mounted.
             let Ok((_, volume)) = self.volume(pod, &used).await else { continue };
             let Some(volume) = CsiVolume::persistent(&volume, used.read_only) else { continue };
             while let Err(why) = csi.attachment(&key(pod).uid, &volume).await {
-                if started.elapsed() >= ATTACH_MAX && why != reported {
+                let is_late = started.elapsed() >= ATTACH_MAX;
+                if is_late && csi.is_exhausted(&volume).await {
+                    return Err(AttachLimitExceeded { volume: used.volume, why });
+                }
+                if is_late && why != reported {
                     let name = &used.volume;
                     report(&format!(
                         "Unable to attach or mount volumes: unmounted volumes=[{name}], unattached volumes=[{name}], \
@@ -125,13 +146,25 @@ impl ClaimedVolumes {
                 tokio::time::sleep(POLL).await;
             }
         }
+        Ok(())
     }
 
-    async fn unbound(&self, pod: &Pod) -> Option<String> {
+    fn known(&self, pod: &Pod) -> PreparedPod {
+        self.prepared.lock().get(&pod.meta().uid).cloned().unwrap_or_default()
+    }
+
+    /// The pods that still have such a volume.
+    fn pods_with(&self, is_wanted: fn(&Prepared) -> bool) -> Vec<(String, PreparedPod)> {
+        let pods = self.prepared.lock();
+        let wanted = pods.iter().filter(|(_, pod)| !pod.is_released && pod.volumes.values().any(is_wanted));
+        wanted.map(|(uid, pod)| (uid.clone(), pod.clone())).collect()
+    }
+
+    async fn unbound(&self, pod: &Pod, claims: &[ClaimUse]) -> Option<String> {
         let mut names = Vec::new();
         let mut reasons = Vec::new();
-        for used in claims_of(pod) {
-            if let Err(why) = self.claim(pod, &used).await {
+        for used in claims {
+            if let Err(why) = self.claim(pod, used).await {
                 names.push(used.volume.clone());
                 reasons.push(format!("error processing PVC {}/{}: {why}", pod.meta().namespace, used.claim));
             }
@@ -167,36 +200,32 @@ impl ClaimedVolumes {
     /// # Errors
     /// Names the volume, and why it cannot be used.
     pub async fn prepare(&self, pod: &Pod, pod_dir: &Path) -> Result<BTreeMap<String, PodVolume>, Error> {
-        let uid = key(pod).uid;
-        let known = self.prepared.lock().get(&uid).cloned();
-        if let Some(known) = known {
-            self.refresh(pod, &known);
+        let known = self.known(pod);
+        self.refresh(pod, &known);
+        if known.is_released {
             return Ok(paths(&known));
         }
-        let mut prepared = PreparedPod::default();
-        for used in claims_of(pod) {
+        let remember = |name: &str, prepared: Prepared| {
+            self.prepared.lock().entry(key(pod).uid).or_default().volumes.insert(name.to_owned(), prepared);
+        };
+        for used in missing_claims(pod, &known) {
             let (claim, volume) =
                 self.volume(pod, &used).await.map_err(|why| Error::Volume { volume: used.volume.clone(), why })?;
             let name = volume.meta().name.clone();
-            let mounted = self.mount(pod, &used, claim, volume, pod_dir).await;
-            prepared.volumes.insert(used.volume, mounted.map_err(|why| Error::Volume { volume: name, why })?);
+            // Boxed, so that pods without claims have no room for it.
+            let mounted = Box::pin(self.mount(pod, &used, claim, volume, pod_dir)).await;
+            remember(&used.volume, mounted.map_err(|why| Error::Volume { volume: name, why })?);
         }
-        for volume in &spec(pod).volumes {
+        for volume in spec(pod).volumes.iter().filter(|volume| is_missing(pod, &known, &volume.name)) {
             let failed = |why| Error::Volume { volume: volume.name.clone(), why };
             if let Some(share) = volume.volume_source.as_ref().and_then(|source| source.nfs.as_ref()) {
                 let mounted = nfs::mount(share, &[], &nfs::folder(pod_dir).join(&volume.name)).await;
-                let mounted = Prepared::files(mounted.map_err(failed)?, share.read_only);
-                prepared.volumes.insert(volume.name.clone(), mounted);
+                remember(&volume.name, Prepared::files(mounted.map_err(failed)?, share.read_only));
             } else if let Some(driven) = CsiVolume::ephemeral(pod, volume) {
-                let mounted = self.mount_driven(pod, driven, None, pod_dir).await.map_err(failed)?;
-                prepared.volumes.insert(volume.name.clone(), mounted);
+                remember(&volume.name, self.mount_driven(pod, driven, pod_dir).await.map_err(failed)?);
             }
         }
-        let paths = paths(&prepared);
-        if !paths.is_empty() {
-            self.prepared.lock().insert(uid, prepared);
-        }
-        Ok(paths)
+        Ok(paths(&self.known(pod)))
     }
 
     /// A bound claim and its volume.
@@ -231,10 +260,11 @@ impl ClaimedVolumes {
         let mode = volume_spec.volume_mode.as_deref().unwrap_or(FILESYSTEM);
         check_mode(pod, &used.volume, mode)?;
         if let Some(driven) = CsiVolume::persistent(&volume, used.read_only) {
-            return self.mount_driven(pod, driven, Some(&claim), pod_dir).await;
+            let prepared = self.mount_driven(pod, driven, pod_dir).await?;
+            return Ok(self.follow(&pod.meta().uid, prepared, &claim).await);
         }
         let source = volume_spec.persistent_volume_source.unwrap_or_default();
-        let mut read_only = used.read_only;
+        let (read_only, options) = (used.read_only, volume_spec.mount_options);
         if mode == BLOCK {
             let Some(local) = &source.local else {
                 return Err(format!(
@@ -242,34 +272,34 @@ impl ClaimedVolumes {
                     used.volume
                 ));
             };
-            let path = device(Path::new(&local.path))?;
-            return Ok(Prepared {
-                volume: PodVolume { path, read_only, may_relabel: false, is_block: true },
-                driven: None,
-            });
+            let path = raw_device(Path::new(&local.path))?;
+            let prepared = Prepared::new(PodVolume { path, read_only, may_relabel: false, is_block: true });
+            return Ok(self.follow(&pod.meta().uid, prepared, &claim).await);
         }
-        let path = if local::is_local(&volume) {
-            local_folder::ensure(&self.client, volume, &self.folders).await?
+        let mut prepared = if local::is_local(&volume) {
+            Prepared::files(local_folder::ensure(&self.client, volume, &self.folders).await?, read_only)
         } else if let Some(local) = &source.local {
-            local_folder::existing(Path::new(&local.path))?
+            let target = pod_dir.join("volumes").join(LOCAL).join(&used.volume);
+            let prepared = mount_local(local, options, read_only, target).await?;
+            self.follow(&pod.meta().uid, prepared, &claim).await
         } else if let Some(source) = &source.host_path {
             return Ok(Prepared::files(host_path(source)?, read_only));
         } else if let Some(share) = &source.nfs {
-            read_only |= share.read_only;
             let target = nfs::folder(pod_dir).join(&used.volume);
-            return Ok(Prepared::files(nfs::mount(share, &volume_spec.mount_options, &target).await?, read_only));
+            return Ok(Prepared::files(nfs::mount(share, &options, &target).await?, read_only || share.read_only));
         } else {
             return Err(unsupported(&source, "k8s.api.core.v1.PersistentVolumeSource"));
         };
-        if let (Some(group), false) = (pod_group(pod)?, read_only) {
+        prepared.volume.may_relabel = !prepared.volume.read_only;
+        if let (Some(group), false) = (pod_group(pod)?, prepared.volume.read_only) {
             let context = spec(pod).security_context.clone().unwrap_or_default();
-            let (path, policy) = (path.clone(), context.fs_group_change_policy.unwrap_or_default());
+            let (path, policy) = (prepared.volume.path.clone(), context.fs_group_change_policy.unwrap_or_default());
             let done = pod_dir.join("fs-group").join(&used.volume);
             let given = tokio::task::spawn_blocking(move || ownership::give_once(&path, group, &policy, &done)).await;
             let given = given.map_err(std::io::Error::other).and_then(|given| given);
             given.map_err(|error| format!("applyFSGroup failed for vol {}: {error}", used.volume))?;
         }
-        Ok(Prepared { volume: PodVolume { path, read_only, may_relabel: !read_only, is_block: false }, driven: None })
+        Ok(prepared)
     }
 
     /// Where the volumes of a pod are mounted on the node, by their names in the pod. Devices are not.
@@ -277,7 +307,7 @@ impl ClaimedVolumes {
         let prepared = self.prepared.lock();
         let Some(pod) = prepared.get(uid) else { return BTreeMap::new() };
         let mounted = pod.volumes.iter().filter(|(_, known)| !known.volume.is_block);
-        let mounted = mounted.filter(|(_, known)| !pod.is_released || known.driven.is_none());
+        let mounted = mounted.filter(|(_, known)| !pod.is_released || known.driven.is_none() && known.device.is_none());
         mounted.map(|(name, known)| (name.clone(), known.volume.path.clone())).collect()
     }
 
@@ -285,6 +315,44 @@ impl ClaimedVolumes {
     pub fn forget(&self, uid: &str) {
         self.prepared.lock().remove(uid);
     }
+}
+
+/// Whether a volume is still to be prepared. An ephemeral container can be the first that has it.
+fn is_missing(pod: &Pod, known: &PreparedPod, volume: &str) -> bool {
+    !known.volumes.contains_key(volume) && is_used(pod, volume)
+}
+
+fn missing_claims(pod: &Pod, known: &PreparedPod) -> Vec<ClaimUse> {
+    claims_of(pod).into_iter().filter(|used| is_missing(pod, known, &used.volume)).collect()
+}
+
+/// A local volume with files that somebody has set up: a device, which is mounted at `target`, or a folder.
+async fn mount_local(
+    local: &LocalVolumeSource,
+    options: Vec<String>,
+    read_only: bool,
+    target: PathBuf,
+) -> Result<Prepared, String> {
+    let path = PathBuf::from(&local.path);
+    let read_only = read_only || options.iter().flat_map(|option| option.split(',')).any(|option| option == "ro");
+    let mut prepared = Prepared::files(target.clone(), read_only);
+    let mounted = if device::is_device(&path) {
+        prepared.device = Some(path.clone());
+        let wanted = DeviceMount { device: path, target, fs_type: local.fs_type().to_owned(), options, read_only };
+        on_device(move || wanted.mount()).await
+    } else {
+        let folder = local_folder::existing(&path)?;
+        if options.is_empty() {
+            return Ok(Prepared::files(folder, read_only));
+        }
+        on_device(move || device::bind(&folder, &options, &target)).await
+    };
+    mounted.map(|()| prepared).map_err(|why| format!("local: failed to mount {}: {why}", local.path))
+}
+
+async fn on_device(work: impl FnOnce() -> Result<(), device::Error> + Send + 'static) -> Result<(), String> {
+    let done = tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?;
+    done.map_err(|error| error.to_string())
 }
 
 fn paths(pod: &PreparedPod) -> BTreeMap<String, PodVolume> {
@@ -314,9 +382,9 @@ fn check_mode(pod: &Pod, volume: &str, mode: &str) -> Result<(), String> {
     }
 }
 
-fn device(path: &Path) -> Result<PathBuf, String> {
+fn raw_device(path: &Path) -> Result<PathBuf, String> {
     match std::fs::metadata(path) {
-        Ok(found) if found.file_type().is_block_device() => Ok(path.to_owned()),
+        Ok(_) if device::is_device(path) => Ok(path.to_owned()),
         Ok(_) => Err(format!("{} is no block device", path.display())),
         Err(error) => Err(format!("the device {} of the volume cannot be found: {error}", path.display())),
     }

@@ -67,7 +67,7 @@ pub async fn ensure(client: &Client, mut volume: PersistentVolume, folders: &Pat
 pub fn existing(path: &Path) -> Result<PathBuf, String> {
     match fs::metadata(path) {
         Ok(found) if found.is_dir() => Ok(path.to_owned()),
-        Ok(_) => Err(format!("{} is no folder: other local volumes are not supported", path.display())),
+        Ok(_) => Err(format!("{} is no folder", path.display())),
         Err(error) => Err(format!("the folder {} of the volume cannot be found: {error}", path.display())),
     }
 }

@@ -31,7 +31,7 @@ use std::{
 use nix::mount::{MsFlags, mount};
 use proto::{
     Kind,
-    k8s::core::v1::{EmptyDirVolumeSource, HostPathVolumeSource, Pod, Volume},
+    k8s::core::v1::{Container, EmptyDirVolumeSource, HostPathVolumeSource, Pod, Volume},
 };
 
 use crate::{
@@ -42,7 +42,7 @@ use crate::{
         env::ValueSources,
         expansion::Allowance,
         resources::huge_pages,
-        snapshot::spec,
+        snapshot::{ephemeral_containers, spec},
     },
 };
 
@@ -61,6 +61,8 @@ pub enum Error {
 const EMPTY_DIR: &str = "empty-dir";
 /// Folder of volumes of type image.
 const IMAGE: &str = "image";
+/// Folder in which local PersistentVolumes are mounted.
+const LOCAL: &str = "local";
 /// Folder of termination logs.
 const CONTAINERS: &str = "containers";
 const HOSTS: &str = "hosts";
@@ -124,7 +126,7 @@ impl Volumes {
         self.pod_dir(uid).join(CONTAINERS).join(container).join(attempt.to_string())
     }
 
-    /// Creates or updates all volumes of a pod. `volumes` are those that are not made of API objects.
+    /// Creates or updates the volumes that a pod uses. `volumes` are those that are not made of API objects.
     ///
     /// # Errors
     /// Names the volume, and the object or path that is missing or refused.
@@ -137,7 +139,7 @@ impl Volumes {
         create_dir(&dir, 0o750)?;
         let (mut allowance, mut points) = (Allowance::new(payload::POD_BYTES_MAX), mount_points::nested(sources.pod));
         for volume in &spec(sources.pod).volumes {
-            if !volumes.contains_key(&volume.name) {
+            if !volumes.contains_key(&volume.name) && is_used(sources.pod, &volume.name) {
                 let points = points.remove(volume.name.as_str()).unwrap_or_default();
                 let made = self.volume(&dir, sources, volume, &points, &mut allowance)?;
                 volumes.insert(volume.name.clone(), made);
@@ -226,13 +228,18 @@ impl Volumes {
     }
 
     /// Frees the disk of what the containers of a pod have written, once they have ended for good: removes volumes of type
-    /// emptyDir, /etc/hosts and /etc/resolv.conf, and cuts termination logs to their messages.
+    /// emptyDir, /etc/hosts and /etc/resolv.conf, cuts termination logs to their messages, and unmounts local volumes.
     ///
     /// # Errors
     /// A mount is in use, or a file cannot be removed.
     pub async fn remove_written_files(&self, uid: &str) -> io::Result<()> {
         let dir = self.pod_dir(uid);
         blocking(move || {
+            let local = dir.join("volumes").join(LOCAL);
+            if local.exists() {
+                unmount_below(&local)?;
+                remove_mount_points(&local)?;
+            }
             let empty_dirs = dir.join("volumes").join(EMPTY_DIR);
             if empty_dirs.exists() {
                 unmount_below(&empty_dirs)?;
@@ -267,6 +274,15 @@ impl Volumes {
     }
 }
 
+/// Whether a container has the volume. Others are left alone, as in `processPodVolumes`.
+fn is_used(pod: &Pod, volume: &str) -> bool {
+    let has = |container: &Container| {
+        container.volume_mounts.iter().any(|mount| mount.name == volume)
+            || container.volume_devices.iter().any(|device| device.name == volume)
+    };
+    model::pod::containers(pod).any(has) || ephemeral_containers(spec(pod)).any(|container| has(&container))
+}
+
 /// For work on files, of which there may be many.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
@@ -275,7 +291,8 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
 fn unmount_pod(dir: &Path) -> io::Result<()> {
     unmount_below(dir)?;
     // A `mount` that was given up can still succeed now, but not on a folder that is gone.
-    remove_mount_points(&nfs::folder(dir))
+    remove_mount_points(&nfs::folder(dir))?;
+    remove_mount_points(&dir.join("volumes").join(LOCAL))
 }
 
 fn cut_to_message(log: &Path, found: &fs::Metadata) -> io::Result<()> {
@@ -459,22 +476,22 @@ fn host_path(source: &HostPathVolumeSource) -> Result<PathBuf, String> {
         _ => Ok(()),
     };
     made.map_err(|error| format!("hostPath make {}: {error}", source.path))?;
-    let found = fs::metadata(&path).map_err(|error| format!("hostPath {}: {error}", source.path))?.file_type();
-    let (fits, wanted) = match kind {
-        "Directory" | "DirectoryOrCreate" => (found.is_dir(), "directory"),
-        "File" | "FileOrCreate" => (found.is_file(), "file"),
-        "Socket" => (found.is_socket(), "socket"),
-        "CharDevice" => (found.is_char_device(), "character device"),
-        "BlockDevice" => (found.is_block_device(), "block device"),
-        _ => (true, ""),
+    let (is_wanted, wanted): (fn(&fs::FileType) -> bool, _) = match kind {
+        "Directory" | "DirectoryOrCreate" => (fs::FileType::is_dir, "directory"),
+        "File" | "FileOrCreate" => (fs::FileType::is_file, "file"),
+        "Socket" => (fs::FileType::is_socket, "socket file"),
+        "CharDevice" => (fs::FileType::is_char_device, "character device"),
+        "BlockDevice" => (fs::FileType::is_block_device, "block device"),
+        _ => return Ok(path),
     };
+    let fits = fs::metadata(&path).is_ok_and(|found| is_wanted(&found.file_type()));
     if fits { Ok(path) } else { Err(format!("hostPath type check failed: {} is not a {wanted}", source.path)) }
 }
 
 #[cfg(test)]
 mod tests {
     use proto::k8s::{
-        core::v1::{Container, HostAlias, PodSpec, ResourceRequirements},
+        core::v1::{HostAlias, PodSpec, ResourceRequirements},
         resource::Quantity,
     };
 
@@ -629,7 +646,7 @@ mod tests {
     #[test]
     fn host_paths_are_checked_and_made_by_their_type() {
         let dir = tempfile::tempdir().unwrap();
-        assert!(host(&dir.path().join("none"), "Directory").is_err());
+        assert!(host(&dir.path().join("none"), "Directory").unwrap_err().contains("type check failed"));
         assert!(host(&dir.path().join("made"), "DirectoryOrCreate").unwrap().is_dir());
         assert!(host(&dir.path().join("file"), "FileOrCreate").unwrap().is_file());
         assert!(host(&dir.path().join("file"), "Directory").unwrap_err().contains("is not a directory"));

@@ -135,12 +135,19 @@ impl PodExecutor {
             Action::StartSandbox { attempt, is_retry } => {
                 // A claim may never be bound, nor its volume attached.
                 let report = |why: &str| self.events.warning(pod, "FailedMount", why);
-                let is_waiting = self.volumes.is_some()
-                    && deleted.run_until_cancelled(self.claimed_volumes.available(pod, report)).await.is_none();
-                if is_waiting {
-                    return self.release_volumes(pod).await;
+                let available = match self.volumes {
+                    Some(_) => deleted.run_until_cancelled(self.claimed_volumes.available(pod, report)).await,
+                    None => Some(Ok(())),
+                };
+                match available {
+                    Some(Ok(())) => self.start_sandbox(pod, *attempt, *is_retry).await,
+                    Some(Err(exceeded)) => {
+                        // What stays is released when the pod is removed.
+                        let _ = self.release_volumes(pod).await;
+                        Err(ActionError { reason: FailureReason::AttachLimit, message: exceeded.to_string() })
+                    }
+                    None => self.release_volumes(pod).await,
                 }
-                self.start_sandbox(pod, *attempt, *is_retry).await
             }
             Action::StartContainer { name, attempt, failures } => {
                 let Some(sandbox) = state.live_sandbox() else { return Ok(()) };

@@ -157,10 +157,12 @@ pub fn explain(status: &Status) -> String {
 
 /// Whether a call has ended. After other errors the driver may still be at it.
 pub fn is_final(status: &Status) -> bool {
-    !matches!(
+    let is_transient = matches!(
         status.code(),
         Code::Cancelled | Code::DeadlineExceeded | Code::Unavailable | Code::ResourceExhausted | Code::Aborted
-    )
+    );
+    // Only errors of the connection have a source. They can have any code.
+    !is_transient && std::error::Error::source(status).is_none()
 }
 
 /// Kubernetes' words for a driver that does not run on this node, or not yet.
@@ -176,6 +178,8 @@ pub struct Drivers(Mutex<BTreeMap<String, Registered>>);
 struct Registered {
     driver: Arc<Driver>,
     socket: PathBuf,
+    /// What it has said about the node no longer holds.
+    is_stale: bool,
 }
 
 impl Drivers {
@@ -191,7 +195,19 @@ impl Drivers {
     }
 
     pub fn add(&self, name: &str, socket: &Path, driver: Arc<Driver>) {
-        self.0.lock().insert(name.to_owned(), Registered { driver, socket: socket.to_owned() });
+        self.0.lock().insert(name.to_owned(), Registered { driver, socket: socket.to_owned(), is_stale: false });
+    }
+
+    /// Has a driver be asked about the node again.
+    pub fn mark_stale(&self, name: &str) {
+        if let Some(registered) = self.0.lock().get_mut(name) {
+            registered.is_stale = true;
+        }
+    }
+
+    /// Whether it was marked since the last call.
+    pub fn take_stale(&self, name: &str) -> bool {
+        self.0.lock().get_mut(name).is_some_and(|registered| std::mem::take(&mut registered.is_stale))
     }
 
     /// Removes a driver, unless a newer one with another socket has taken its place.

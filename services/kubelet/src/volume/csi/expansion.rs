@@ -59,6 +59,8 @@ pub enum Outcome<'a> {
     Started,
     Done(Amount),
     Failed(&'a Status),
+    /// The file system of a local volume did not grow.
+    FailedLocally(&'a str),
 }
 
 /// Reports a step of a resize in the status of a claim.
@@ -105,16 +107,22 @@ fn apply(mut status: PersistentVolumeClaimStatus, outcome: Outcome, now: Time) -
             if matches!(error.code(), Code::InvalidArgument | Code::OutOfRange | Code::NotFound) {
                 states.insert(STORAGE.to_owned(), INFEASIBLE.to_owned());
             }
-            let failed = PersistentVolumeClaimCondition {
-                r#type: NODE_ERROR.to_owned(),
-                status: "True".to_owned(),
-                message: format!("failed to expand pvc with {}", explain(error)),
-                ..Default::default()
-            };
-            condition::set(&mut status.conditions, failed, now);
+            condition::set(&mut status.conditions, node_error(&explain(error)), now);
+        }
+        Outcome::FailedLocally(why) => {
+            condition::set(&mut status.conditions, node_error(why), now);
         }
     }
     status
+}
+
+fn node_error(why: &str) -> PersistentVolumeClaimCondition {
+    PersistentVolumeClaimCondition {
+        r#type: NODE_ERROR.to_owned(),
+        status: "True".to_owned(),
+        message: format!("failed to expand pvc with {why}"),
+        ..Default::default()
+    }
 }
 
 #[cfg(test)]

@@ -66,6 +66,11 @@ impl VolumesInUse {
         Err(format!("volume {} is not attached to the node yet{why}", volume.name))
     }
 
+    /// Keeps a volume in the list when its pod releases it, until `holder` does so too.
+    pub async fn keep(&self, holder: &str, volume: &Record) {
+        self.used.lock().await.entry(name(volume)).or_default().insert(holder.to_owned());
+    }
+
     /// Removes the volumes of a pod from the list, unless others have them.
     ///
     /// # Errors

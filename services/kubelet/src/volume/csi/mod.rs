@@ -5,10 +5,11 @@
 //! idempotent, and those for one volume come one after the other.
 
 mod driver;
-mod expansion;
+pub(super) mod expansion;
 mod in_use;
 mod record;
 mod registration;
+mod unmount;
 mod volume;
 
 use std::{
@@ -16,6 +17,7 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use api_client::{
@@ -25,7 +27,10 @@ use api_client::{
 use model::{
     pod::is_terminal,
     resources::Amount,
-    volume::csi::{attachment_name, is_attached_first},
+    volume::{
+        READ_WRITE_ONCE_POD,
+        csi::{attachment_name, is_attached_first},
+    },
 };
 use parking_lot::Mutex;
 use process_runtime::shutdown::{Shutdown, Tasks};
@@ -33,7 +38,7 @@ use proto::{
     Kind,
     k8s::{
         core::v1::{PersistentVolumeClaim, Pod, Secret, SecretReference},
-        storage::v1::CsiDriver,
+        storage::v1::{CsiDriver, VolumeAttachment},
     },
 };
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
@@ -57,6 +62,9 @@ pub use volume::CsiVolume;
 
 /// In the attributes or secrets of a volume: tokens of the pod's service account.
 const TOKENS: &str = "csi.storage.k8s.io/serviceAccount.tokens";
+
+/// How often a driver is asked again to unstage a volume that no pod has.
+const UNSTAGE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// What the volumes of a node need.
 pub struct Setup {
@@ -106,6 +114,10 @@ impl CsiVolumes {
             let volumes = folders.of_pod(&uid)?.into_iter().filter(|volume| !volume.attachment.is_empty());
             used.extend(volumes.map(|volume| (volume, uid.clone())));
         }
+        for volume in folders.left(&node)?.into_iter().filter(|volume| !volume.attachment.is_empty()) {
+            let holder = folders.left_name(&volume);
+            used.push((volume, holder));
+        }
         Ok(Self {
             in_use: VolumesInUse::new(client.clone(), node.clone(), used),
             client,
@@ -133,6 +145,19 @@ impl CsiVolumes {
         tasks.spawn("CSI drivers", registration.clone().run(shutdown.clone()));
         let (volumes, stop) = (self.clone(), shutdown.clone());
         tasks.spawn("volumes in use", async move { volumes.in_use.run(volumes.reflector.clone(), stop).await });
+        let (volumes, stop) = (self.clone(), shutdown.clone());
+        let unstage = async move {
+            loop {
+                tokio::time::sleep(UNSTAGE_INTERVAL).await;
+                volumes.unstage_left().await;
+            }
+        };
+        tasks.spawn("staged volumes", async move {
+            tokio::select! {
+                () = stop.triggered() => {}
+                _ = unstage => {}
+            }
+        });
         registration
     }
 
@@ -150,6 +175,24 @@ impl CsiVolumes {
             return Ok(BTreeMap::new());
         }
         self.in_use.hold(uid, &volume.record).await
+    }
+
+    /// Whether a volume is not attached because the node has as many as it can, and its driver can tell the scheduler
+    /// the new number. It is then asked for it. Follows `VerifyExhaustedResource`.
+    pub async fn is_exhausted(&self, volume: &CsiVolume) -> bool {
+        let Record { driver_name, volume_handle, .. } = &volume.record;
+        let object = self.object(driver_name);
+        if object.and_then(|object| object.spec.as_ref()?.node_allocatable_update_period_seconds).is_none() {
+            return false;
+        }
+        let name = attachment_name(driver_name, volume_handle, &self.node);
+        let attachment = self.client.get::<VolumeAttachment>("", &name).await.ok();
+        let code = attachment.and_then(|attachment| attachment.status?.attach_error?.error_code);
+        let is_exhausted = code == Some(Code::ResourceExhausted as i32);
+        if is_exhausted {
+            self.drivers.mark_stale(driver_name);
+        }
+        is_exhausted
     }
 
     /// Mounts a volume for a pod, unless it is mounted. `group` is the pod's `fsGroup`, `pod_dir` the folder of its files.
@@ -173,6 +216,13 @@ impl CsiVolumes {
             // Both would have the same folder.
             let name = &volume.record.name;
             return Err(format!("the pod also has a PersistentVolume named {name:?}: give this volume another name"));
+        }
+        // The scheduler sees to it too, but a pod can name its node.
+        if known.is_none()
+            && volume.access_modes == [READ_WRITE_ONCE_POD]
+            && self.folders.is_used_by_others(uid, &volume.record).map_err(|error| error.to_string())?
+        {
+            return Err("volume uses the ReadWriteOncePod access mode and is already in use by another pod".to_owned());
         }
         let target = self.folders.target(uid, &volume.record);
         let is_published = known.as_ref().is_some_and(|known| known.published == Progress::Done);
@@ -372,51 +422,6 @@ impl CsiVolumes {
         driver.publish(request).await.map_err(|status| explain(&status))
     }
 
-    pub fn has_volumes(&self, uid: &str) -> bool {
-        self.folders.of_pod(uid).is_ok_and(|volumes| !volumes.is_empty())
-    }
-
-    /// Unmounts the volumes of a pod whose containers have ended, and lets them be detached from the node.
-    ///
-    /// # Errors
-    /// Names the first volume that is still mounted.
-    pub async fn release(&self, uid: &str) -> Result<(), String> {
-        let volumes = self.folders.of_pod(uid).map_err(|error| error.to_string())?;
-        let mut failed = None;
-        for volume in volumes {
-            let name = volume.name.clone();
-            if let Err(why) = self.unmount(uid, volume).await {
-                failed.get_or_insert(format!("unmount volume {name}: {why}"));
-            }
-        }
-        match failed {
-            Some(why) => Err(why),
-            None => self.in_use.release(uid).await,
-        }
-    }
-
-    async fn unmount(&self, uid: &str, mut record: Record) -> Result<(), String> {
-        let _busy = self.lock(&record).await;
-        if record.published != Progress::None {
-            let driver = self.drivers.get(&record.driver_name)?;
-            let target = self.folders.target(uid, &record);
-            driver.unpublish(&record.volume_handle, &target).await.map_err(|status| explain(&status))?;
-            record.published = Progress::None;
-            self.write(uid, &record)?;
-        }
-        let failed = |error: io::Error| error.to_string();
-        if record.staged != Progress::None && !self.folders.is_used_by_others(uid, &record).map_err(failed)? {
-            let driver = self.drivers.get(&record.driver_name)?;
-            // Even if it fails: the driver may have done half of it.
-            self.staged.lock().remove(&id(&record));
-            let staging = self.folders.staging(&record);
-            driver.unstage(&record.volume_handle, &staging).await.map_err(|status| explain(&status))?;
-            self.folders.forget_staging(&record).map_err(failed)?;
-            self.grown_later.lock().remove(&id(&record));
-        }
-        self.folders.forget(uid, &record).map_err(failed)
-    }
-
     /// Grows a volume on this node if its claim's status says so. `known` is its present size; returns the new one.
     ///
     /// # Errors
@@ -492,9 +497,10 @@ fn id(volume: &Record) -> VolumeId {
 ///
 /// # Errors
 /// Something cannot be unmounted or removed.
-pub fn clean_up(root: &Path, pods: &[String]) -> io::Result<()> {
+pub fn clean_up(root: &Path, node: &str, pods: &[String]) -> io::Result<()> {
     let folders = Folders::new(root.to_owned());
-    pods.iter().try_for_each(|uid| folders.unmount_without_drivers(uid))
+    pods.iter().try_for_each(|uid| folders.unmount_without_drivers(uid))?;
+    folders.unmount_left(node)
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ use crate::volume::subpath::unmount;
 
 /// The file that says what is mounted beside it.
 const FILE: &str = "vol_data.json";
+const NEW_FILE: &str = ".vol_data.json.new";
 /// "kubernetes.io/csi" in the path of a pod's volumes.
 const PLUGIN: &str = "kubernetes.io~csi";
 
@@ -125,13 +126,7 @@ impl Folders {
     /// # Errors
     /// The file system refuses.
     pub fn write(&self, uid: &str, volume: &Record) -> io::Result<()> {
-        let folder = self.volume(uid, &volume.name);
-        fs::create_dir_all(&folder)?;
-        let (file, new) = (folder.join(FILE), folder.join(".vol_data.json.new"));
-        let mut written = fs::File::create(&new)?;
-        written.write_all(&serde_json::to_vec(volume)?)?;
-        written.sync_all()?;
-        fs::rename(new, file)
+        write_record(&self.volume(uid, &volume.name), volume)
     }
 
     /// The volumes of a pod.
@@ -139,18 +134,55 @@ impl Folders {
     /// # Errors
     /// Names a file that cannot be read. Its volume may still be mounted.
     pub fn of_pod(&self, uid: &str) -> io::Result<Vec<Record>> {
-        let folder = self.pods().join(uid).join("volumes").join(PLUGIN);
-        let mut found = Vec::new();
-        for entry in entries(&folder)? {
-            let file = entry.join(FILE);
-            let failed = |error: io::Error| io::Error::new(error.kind(), format!("read {}: {error}", file.display()));
-            match fs::read(&file) {
-                Ok(text) => found.push(serde_json::from_slice(&text).map_err(|error| failed(error.into()))?),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(failed(error)),
+        read_records(&self.pods().join(uid).join("volumes").join(PLUGIN))
+    }
+
+    /// Has a folder for each volume that its last pod has left staged. No driver can have this name.
+    fn left_folder(&self) -> PathBuf {
+        self.root.join("plugins/kubernetes.io/csi/.left")
+    }
+
+    /// The name of such a folder. It holds the volume in place of a pod's uid.
+    pub fn left_name(&self, volume: &Record) -> String {
+        hash(&self.staging(volume).to_string_lossy())
+    }
+
+    /// Writes down a volume that stays staged without a pod.
+    ///
+    /// # Errors
+    /// The file system refuses.
+    pub fn write_left(&self, volume: &Record) -> io::Result<()> {
+        write_record(&self.left_folder().join(self.left_name(volume)), volume)
+    }
+
+    /// The volumes that the pods of a node have left staged.
+    ///
+    /// # Errors
+    /// As [`Self::of_pod`].
+    pub fn left(&self, node: &str) -> io::Result<Vec<Record>> {
+        Ok(read_records(&self.left_folder())?.into_iter().filter(|volume| volume.node_name == node).collect())
+    }
+
+    /// # Errors
+    /// The file system refuses.
+    pub fn forget_left(&self, volume: &Record) -> io::Result<()> {
+        let folder = self.left_folder().join(self.left_name(volume));
+        [folder.join(FILE), folder.join(NEW_FILE), folder].iter().try_for_each(|path| remove(path))
+    }
+
+    /// As [`Self::unmount_without_drivers`], for the volumes that pods have left.
+    ///
+    /// # Errors
+    /// Something cannot be unmounted or removed.
+    pub fn unmount_left(&self, node: &str) -> io::Result<()> {
+        for volume in self.left(node)? {
+            if !self.is_used_by_others("", &volume)? {
+                unmount(&self.staging(&volume))?;
+                self.forget_staging(&volume)?;
             }
+            self.forget_left(&volume)?;
         }
-        Ok(found)
+        Ok(())
     }
 
     /// Whether another pod has this volume, be it one of another kubelet.
@@ -216,6 +248,30 @@ impl Folders {
         }
         Ok(())
     }
+}
+
+fn write_record(folder: &Path, volume: &Record) -> io::Result<()> {
+    fs::create_dir_all(folder)?;
+    let new = folder.join(NEW_FILE);
+    let mut written = fs::File::create(&new)?;
+    written.write_all(&serde_json::to_vec(volume)?)?;
+    written.sync_all()?;
+    fs::rename(new, folder.join(FILE))
+}
+
+/// The records in the folders of a folder.
+fn read_records(folder: &Path) -> io::Result<Vec<Record>> {
+    let mut found = Vec::new();
+    for entry in entries(folder)? {
+        let file = entry.join(FILE);
+        let failed = |error: io::Error| io::Error::new(error.kind(), format!("read {}: {error}", file.display()));
+        match fs::read(&file) {
+            Ok(text) => found.push(serde_json::from_slice(&text).map_err(|error| failed(error.into()))?),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(failed(error)),
+        }
+    }
+    Ok(found)
 }
 
 /// The paths in a folder, which may be missing, by name.

@@ -114,7 +114,7 @@ impl Registration {
                 let period = self.update_period(&name);
                 let is_due =
                     period.is_some_and(|period| asked.get(&name).is_none_or(|asked_at| asked_at.elapsed() >= period));
-                if !is_due && self.is_reported(&name) {
+                if !self.drivers.take_stale(&name) && !is_due && self.is_reported(&name) {
                     continue;
                 }
                 asked.insert(name.clone(), Instant::now());

@@ -1,7 +1,5 @@
 //! The whole life of volumes, with a driver over a real socket. The test does what the controllers do.
 
-use std::time::Duration;
-
 use api_client::Selection;
 use client_testing::FakeApi;
 use expect_test::expect;
@@ -9,12 +7,13 @@ use model::volume::csi::unique_name;
 use process_runtime::clock;
 use proto::k8s::{
     core::v1::{
-        AttachedVolume, CsiPersistentVolumeSource, CsiVolumeSource, Node, ObjectReference, PersistentVolume,
-        PersistentVolumeClaimSpec, PersistentVolumeClaimVolumeSource, PersistentVolumeSource, PersistentVolumeSpec,
-        PodSecurityContext, Volume, VolumeSource,
+        AttachedVolume, Container, CsiPersistentVolumeSource, CsiVolumeSource, EphemeralContainer,
+        EphemeralContainerCommon, Node, ObjectReference, PersistentVolume, PersistentVolumeClaimSpec,
+        PersistentVolumeClaimVolumeSource, PersistentVolumeSource, PersistentVolumeSpec, PodSecurityContext, Volume,
+        VolumeMount, VolumeSource,
     },
     resource::Quantity,
-    storage::v1::{CsiDriverSpec, CsiNode, TokenRequest, VolumeAttachment},
+    storage::v1::{CsiDriverSpec, CsiNode, TokenRequest, VolumeError},
 };
 use tonic::Status;
 
@@ -70,6 +69,10 @@ async fn testbed() -> Option<Testbed> {
 impl Testbed {
     /// What a kubelet has that starts now, in place of an earlier one. `pods` are those that have files here.
     async fn kubelet(&self, pods: &[&str]) -> Arc<ClaimedVolumes> {
+        self.parts(pods).await.0
+    }
+
+    async fn parts(&self, pods: &[&str]) -> (Arc<ClaimedVolumes>, Arc<CsiVolumes>) {
         let shutdown = self.shutdown.child();
         std::mem::replace(&mut *self.restart.lock(), shutdown.clone()).trigger();
         let builder = Reflector::builder(self.client.clone());
@@ -97,7 +100,7 @@ impl Testbed {
         };
         tokio::time::timeout(Duration::from_secs(20), is_registered).await.expect("the driver is registered");
         let claims = ClaimedVolumes::new(self.client.clone(), "n1".into(), self.dir.path().join("local"));
-        Arc::new(claims.with_drivers(Some(volumes)))
+        (Arc::new(claims.with_drivers(Some(volumes.clone()))), volumes)
     }
 
     /// The folder of a pod's files.
@@ -162,7 +165,12 @@ fn pod(uid: &str, source: VolumeSource) -> Pod {
     let spec = pod.spec.get_or_insert_default();
     spec.service_account_name = "robot".into();
     spec.volumes = vec![Volume { name: "files".into(), volume_source: Some(source) }];
+    spec.containers = vec![Container { volume_mounts: vec![mount("files")], ..Default::default() }];
     pod
+}
+
+fn mount(name: &str) -> VolumeMount {
+    VolumeMount { name: name.into(), ..Default::default() }
 }
 
 fn user(uid: &str) -> Pod {
@@ -180,7 +188,7 @@ async fn a_volume_is_attached_staged_and_published_and_goes_back_in_reverse() {
 
     testbed.put_claim();
     let (one, two) = (user("one"), user("two"));
-    tokio::join!(kubelet.available(&one, |why| panic!("{why}")), testbed.attach());
+    tokio::join!(kubelet.available(&one, |why| panic!("{why}")), testbed.attach()).0.unwrap();
     let path = kubelet.prepare(&one, &testbed.files("one")).await.unwrap()["files"].path.clone();
     fs::write(path.join("file"), "kept").unwrap();
     let second = kubelet.prepare(&two, &testbed.files("two")).await.unwrap()["files"].path.clone();
@@ -307,8 +315,85 @@ async fn a_pods_own_volume_cannot_have_the_name_of_a_persistent_one() {
     let (mut pod, own) = (user("one"), CsiVolumeSource { driver: DRIVER.into(), ..Default::default() });
     let volume_source = Some(VolumeSource { csi: Some(own), ..Default::default() });
     pod.spec.as_mut().unwrap().volumes.push(Volume { name: "disk".into(), volume_source });
+    pod.spec.as_mut().unwrap().containers[0].volume_mounts.push(mount("disk"));
     let prepared = kubelet.prepare(&pod, &testbed.files("one")).await;
     kubelet.release("one").await.unwrap();
     assert!(prepared.unwrap_err().to_string().ends_with("give this volume another name"));
+    testbed.stop().await;
+}
+
+#[tokio::test]
+async fn a_volume_that_its_driver_cannot_unstage_stays_in_use_without_its_pod() {
+    let Some(testbed) = testbed().await else { return };
+    testbed.put_claim();
+    let (kubelet, volumes) = testbed.parts(&[]).await;
+    let one = user("one");
+    tokio::join!(kubelet.available(&one, |why| panic!("{why}")), testbed.attach()).0.unwrap();
+    // A stage without an answer leaves nothing to unpublish: the next call is the one to unstage.
+    testbed.driver.refuse_next(Status::unavailable("starting"));
+    kubelet.prepare(&one, &testbed.files("one")).await.unwrap_err();
+    testbed.driver.refuse_next(Status::internal("busy"));
+    kubelet.release("one").await.unwrap();
+    assert_eq!((volumes.has_volumes("one"), testbed.in_use().len()), (false, 1));
+
+    let (_kubelet, volumes) = testbed.parts(&[]).await;
+    volumes.unstage_left().await;
+    assert!(testbed.in_use().is_empty() && volumes.folders.left("n1").unwrap().is_empty());
+    assert_eq!(testbed.driver.take_calls(), "stage v\nunstage v\nunstage v\n");
+    testbed.stop().await;
+}
+
+#[tokio::test]
+async fn a_volume_for_one_pod_is_refused_to_a_second() {
+    let Some(testbed) = testbed().await else { return };
+    testbed.put_driver(CsiDriverSpec { attach_required: Some(false), ..Default::default() });
+    testbed.put_claim();
+    let for_one = |volume: &mut PersistentVolume| {
+        volume.spec.as_mut().unwrap().access_modes = vec![READ_WRITE_ONCE_POD.into()];
+    };
+    testbed.api.edit::<PersistentVolume>("", "disk", for_one);
+    testbed.kubelet(&[]).await.prepare(&user("one"), &testbed.files("one")).await.unwrap();
+    let kubelet = testbed.kubelet(&["one"]).await;
+    let refused = kubelet.prepare(&user("two"), &testbed.files("two")).await.unwrap_err().to_string();
+    assert!(refused.ends_with("is already in use by another pod"), "{refused}");
+    kubelet.prepare(&user("one"), &testbed.files("one")).await.unwrap();
+    kubelet.release("one").await.unwrap();
+    kubelet.prepare(&user("two"), &testbed.files("two")).await.unwrap();
+    kubelet.release("two").await.unwrap();
+    testbed.stop().await;
+}
+
+#[tokio::test]
+async fn a_volume_is_mounted_once_a_container_has_it() {
+    let Some(testbed) = testbed().await else { return };
+    testbed.put_driver(CsiDriverSpec { attach_required: Some(false), ..Default::default() });
+    testbed.put_claim();
+    let (kubelet, mut pod) = (testbed.kubelet(&[]).await, user("one"));
+    let volume_mounts = std::mem::take(&mut pod.spec.as_mut().unwrap().containers[0].volume_mounts);
+    assert!(kubelet.prepare(&pod, &testbed.files("one")).await.unwrap().is_empty());
+    assert_eq!(testbed.driver.take_calls(), "");
+    let ephemeral_container_common = Some(EphemeralContainerCommon { volume_mounts, ..Default::default() });
+    let debugger = EphemeralContainer { ephemeral_container_common, ..Default::default() };
+    pod.spec.as_mut().unwrap().ephemeral_containers.push(debugger);
+    assert!(kubelet.prepare(&pod, &testbed.files("one")).await.unwrap().contains_key("files"));
+    kubelet.release("one").await.unwrap();
+    testbed.stop().await;
+}
+
+#[tokio::test]
+async fn a_node_is_full_if_the_attacher_says_so() {
+    let Some(testbed) = testbed().await else { return };
+    testbed.put_driver(CsiDriverSpec { node_allocatable_update_period_seconds: Some(3600), ..Default::default() });
+    testbed.put_claim();
+    let (_kubelet, volumes) = testbed.parts(&[]).await;
+    let volume = CsiVolume::persistent(&testbed.api.get("", "disk").unwrap(), false).unwrap();
+    for (code, expected) in [(Code::Internal, false), (Code::ResourceExhausted, true)] {
+        let mut attachment = VolumeAttachment::default();
+        attachment.meta_mut().name = attachment_name(DRIVER, "v", "n1");
+        let error = VolumeError { error_code: Some(code as i32), ..Default::default() };
+        attachment.status.get_or_insert_default().attach_error = Some(error);
+        testbed.api.put(&attachment);
+        assert_eq!(volumes.is_exhausted(&volume).await, expected);
+    }
     testbed.stop().await;
 }

@@ -19,16 +19,17 @@ use proto::{
     },
 };
 
-fn volume_and_claim(api: &FakeApi) {
-    let spec = PersistentVolumeClaimSpec { volume_name: "disk".into(), ..Default::default() };
+/// Both have this name.
+fn volume_and_claim(api: &FakeApi, name: &str) {
+    let spec = PersistentVolumeClaimSpec { volume_name: name.into(), ..Default::default() };
     let mut claim = PersistentVolumeClaim { spec: Some(spec), ..Default::default() };
-    (claim.meta_mut().namespace, claim.meta_mut().name) = ("default".into(), "data".into());
+    (claim.meta_mut().namespace, claim.meta_mut().name) = ("default".into(), name.into());
     claim.meta_mut().annotations.insert(BIND_COMPLETED.into(), "yes".into());
     let claim = api.put(&claim);
     let csi = CsiPersistentVolumeSource { driver: "d".into(), volume_handle: "v".into(), ..Default::default() };
     let reference = ObjectReference {
         namespace: "default".into(),
-        name: "data".into(),
+        name: name.into(),
         uid: claim.meta().uid.clone(),
         ..Default::default()
     };
@@ -39,12 +40,12 @@ fn volume_and_claim(api: &FakeApi) {
         ..Default::default()
     };
     let mut volume = PersistentVolume { spec: Some(spec), ..Default::default() };
-    volume.meta_mut().name = "disk".into();
+    volume.meta_mut().name = name.into();
     api.put(&volume);
 }
 
-fn consumer(name: &str, node: &str) -> Pod {
-    let claim = PersistentVolumeClaimVolumeSource { claim_name: "data".into(), read_only: false };
+fn consumer(name: &str, node: &str, claim: &str) -> Pod {
+    let claim = PersistentVolumeClaimVolumeSource { claim_name: claim.into(), read_only: false };
     let source = VolumeSource { persistent_volume_claim: Some(claim), ..Default::default() };
     let mut pod = Pod::default();
     (pod.meta_mut().namespace, pod.meta_mut().name) = ("default".into(), name.into());
@@ -83,6 +84,16 @@ fn attach_all(api: &FakeApi) -> Vec<String> {
 
 #[tokio::test]
 async fn a_volume_follows_its_pod_once_the_first_node_has_released_it() {
+    move_to_second_node("disk").await;
+}
+
+#[tokio::test]
+async fn persistent_volumes_with_one_handle_are_one_volume() {
+    move_to_second_node("copy").await;
+}
+
+/// The first pod has the claim "disk".
+async fn move_to_second_node(second_claim: &str) {
     let (client, api) = FakeApi::start().await;
     let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
     let (theirs, stop) = (api.client(), shutdown.clone());
@@ -94,12 +105,15 @@ async fn a_volume_follows_its_pod_once_the_first_node_has_released_it() {
         node.status.get_or_insert_default().conditions = vec![ready];
         api.put(&node);
     }
-    volume_and_claim(&api);
-    client.create(&consumer("first", "n1")).await.unwrap();
+    volume_and_claim(&api, "disk");
+    if second_claim != "disk" {
+        volume_and_claim(&api, second_claim);
+    }
+    client.create(&consumer("first", "n1", "disk")).await.unwrap();
     use_volume(&api, "n1", true);
     api.until("it is attached to the first node", |api| attach_all(api) == ["n1"] && is_listed(api, "n1")).await;
 
-    client.create(&consumer("second", "n2")).await.unwrap();
+    client.create(&consumer("second", "n2", second_claim)).await.unwrap();
     use_volume(&api, "n2", true);
     api.remove::<Pod>("default", "first");
     let events = |api: &FakeApi| api.list::<proto::k8s::core::v1::Event>();

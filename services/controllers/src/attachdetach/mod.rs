@@ -4,7 +4,8 @@
 //! Controller and kubelet agree through two lists in the node's status. A kubelet says what it uses, then mounts what is
 //! listed as attached. The controller takes a volume off its list while it is not in use, by a write that fails if the
 //! node's status has changed, and detaches it afterwards. All this is done by one key for each volume: it is never
-//! attached and detached at the same time, nor attached twice.
+//! attached and detached at the same time, nor attached twice. PersistentVolumes with the same driver and handle are one
+//! volume, whose key is the first of their names.
 
 mod plan;
 
@@ -40,6 +41,8 @@ pub use plan::{Snapshot, plan};
 const BY_VOLUME: &str = "volume";
 /// The index of PersistentVolumes by their CSI driver.
 const BY_DRIVER: &str = "driver";
+/// The index of PersistentVolumes by driver and handle.
+const BY_HANDLE: &str = "handle";
 /// The index of nodes by the volumes that their status lists as attached.
 const BY_ATTACHED: &str = "attached";
 
@@ -59,17 +62,22 @@ impl Controller for Attachments {
         let watches = watches
             .index::<VolumeAttachment>(BY_VOLUME, |attachment| volume_name(attachment).into_iter().collect())
             .index::<VolumeAttachment>(node::BY_NODE, |attachment| node_name(attachment).into_iter().collect())
-            .map::<VolumeAttachment>(|_, attachment| keys(volume_name(attachment)))
+            .map::<VolumeAttachment>(|caches, attachment| keys(caches, volume_name(attachment)))
             .index::<PersistentVolume>(BY_DRIVER, |volume| {
                 csi::source(volume).map(|source| source.driver.clone()).into_iter().collect()
             })
+            .index::<PersistentVolume>(BY_HANDLE, |volume| unique_name(volume).into_iter().collect())
             .map_changes::<PersistentVolume>(
                 |before, after| before.spec == after.spec,
-                |_, volume| keys(csi::source(volume).map(|_| volume.meta().name.clone())),
+                |caches, volume| {
+                    let Some(name) = unique_name(volume) else { return Vec::new() };
+                    let alike = caches.cache::<PersistentVolume>().by_index(BY_HANDLE, &name);
+                    alike.iter().map(|volume| Key::of(volume.as_ref())).chain([Key::of(volume)]).collect()
+                },
             )
             .map_changes::<PersistentVolumeClaim>(
                 move |before, after| volume_of(before) == volume_of(after),
-                move |_, claim| keys(volume_of(claim)),
+                move |caches, claim| keys(caches, volume_of(claim)),
             )
             .map_changes::<CsiDriver>(
                 |before, after| before.spec == after.spec,
@@ -87,26 +95,35 @@ impl Controller for Attachments {
                 let attachments = caches.cache::<VolumeAttachment>().by_index(node::BY_NODE, name);
                 let pods = caches.cache::<Pod>().by_index(node::BY_NODE, name);
                 let attached = attachments.iter().filter_map(|attachment| volume_name(attachment));
-                keys(attached.chain(pods.iter().flat_map(|pod| volumes_of(caches, pod))))
+                keys(caches, attached.chain(pods.iter().flat_map(|pod| volumes_of(caches, pod))))
             });
-        map_pods(watches, |caches, pod| keys(volumes_of(caches, pod)))
+        map_pods(watches, |caches, pod| keys(caches, volumes_of(caches, pod)))
     }
 
     fn observe(&self, caches: &Reflector, key: &Key, now: Timestamp) -> Option<Snapshot> {
-        let volume = caches.cache::<PersistentVolume>().get("", &key.name);
-        let source = volume.as_deref().and_then(csi::source);
-        let mut attachments = caches.cache::<VolumeAttachment>().by_index(BY_VOLUME, &key.name);
-        attachments.retain(|attachment| is_own(attachment));
-        if source.is_none() && attachments.is_empty() {
+        let alike = alike(caches, &key.name);
+        let mut volumes: Vec<&str> = alike.iter().map(|volume| volume.meta().name.as_str()).collect();
+        if volumes.is_empty() {
+            volumes.push(&key.name);
+        }
+        let attachments = volumes.iter().flat_map(|name| caches.cache::<VolumeAttachment>().by_index(BY_VOLUME, name));
+        let attachments: Vec<_> = attachments.filter(|attachment| is_own(attachment)).collect();
+        if volumes[0] != key.name || alike.is_empty() && attachments.is_empty() {
             self.unneeded.lock().remove(&key.name);
             return None;
         }
+        let source = alike.first().and_then(|volume| csi::source(volume));
         let driver = source.and_then(|source| caches.cache::<CsiDriver>().get("", &source.driver));
         let is_attachable = source.is_some() && csi::is_attached_first(driver.as_deref());
-        let pods = match &volume {
-            Some(volume) if is_attachable => consumers(caches, volume),
-            _ => Vec::new(),
-        };
+        let (mut volume, mut pods) = (alike.first().cloned(), Vec::new());
+        for candidate in alike.iter().filter(|_| is_attachable) {
+            // An attachment keeps the PersistentVolume that it names from being deleted: it names one that is needed.
+            let consumers = consumers(caches, candidate);
+            if pods.is_empty() && !consumers.is_empty() {
+                volume = Some(candidate.clone());
+            }
+            pods.extend(consumers);
+        }
         let nodes = caches.cache::<Node>();
         let unique_name = source.map(|source| csi::unique_name(&source.driver, &source.volume_handle));
         let listed = unique_name.map(|name| nodes.by_index(BY_ATTACHED, &name)).unwrap_or_default();
@@ -124,7 +141,7 @@ impl Controller for Attachments {
         }
         let unneeded = unneeded.clone();
         let nodes = names.into_iter().map(|name| (name.clone(), nodes.get("", &name))).collect();
-        Some(Snapshot { volume, pods, attachments, nodes, unneeded, now })
+        Some(Snapshot { volume, is_attachable, pods, attachments, nodes, unneeded, now })
     }
 
     fn plan(snapshot: &Snapshot) -> Vec<Action> {
@@ -132,8 +149,22 @@ impl Controller for Attachments {
     }
 }
 
-fn keys(volumes: impl IntoIterator<Item = String>) -> Vec<Key> {
-    volumes.into_iter().filter(|name| !name.is_empty()).map(|name| Key::new("", &name)).collect()
+fn keys(caches: &Reflector, volumes: impl IntoIterator<Item = String>) -> Vec<Key> {
+    let key = |name: String| alike(caches, &name).first().map_or(Key::new("", &name), |first| Key::of(first.as_ref()));
+    volumes.into_iter().filter(|name| !name.is_empty()).map(key).collect()
+}
+
+fn unique_name(volume: &PersistentVolume) -> Option<String> {
+    csi::source(volume).map(|source| csi::unique_name(&source.driver, &source.volume_handle))
+}
+
+/// The PersistentVolumes with the driver and handle of this one, by name. None if it has no driver, or is gone.
+fn alike(caches: &Reflector, name: &str) -> Vec<Arc<PersistentVolume>> {
+    let volumes = caches.cache::<PersistentVolume>();
+    let Some(handle) = volumes.get("", name).and_then(|volume| unique_name(&volume)) else { return Vec::new() };
+    let mut alike = volumes.by_index(BY_HANDLE, &handle);
+    alike.sort_by(|one, other| one.meta().name.cmp(&other.meta().name));
+    alike
 }
 
 /// Whether an attachment has a name of [`csi::attachment_name`]. Those with other names are somebody else's, and stay.

@@ -23,6 +23,8 @@ use crate::{node::ready_status, podgc::is_out_of_service};
 
 /// A volume that nobody needs is taken from a node that is not ready after this time, whatever the node last said.
 const FORCE_AFTER: SignedDuration = SignedDuration::from_mins(6);
+/// Pods are told of an attacher that has not answered after this time.
+const ANSWER_MAX: SignedDuration = SignedDuration::from_mins(2);
 /// Access modes with which several nodes can have a volume.
 const SHARED: &[&str] = &["ReadWriteMany", "ReadOnlyMany"];
 
@@ -30,6 +32,8 @@ const SHARED: &[&str] = &["ReadWriteMany", "ReadOnlyMany"];
 pub struct Snapshot {
     /// None once it is deleted.
     pub volume: Option<Arc<PersistentVolume>>,
+    /// Its driver attaches volumes. Otherwise attachments are left from when it did, and no mount depends on them.
+    pub is_attachable: bool,
     /// Pods on nodes that need the volume attached.
     pub pods: Vec<Arc<Pod>>,
     pub attachments: Vec<Arc<VolumeAttachment>>,
@@ -74,7 +78,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
                 actions.extend(site.is_listed.then(|| list(&site, source, false)).flatten());
             }
             Some(attachment) if site.pods.is_empty() => actions.extend(detach(snapshot, source, &site, attachment)),
-            Some(attachment) => actions.extend(report(volume, source, &site, attachment)),
+            Some(attachment) => actions.extend(report(volume, source, &site, attachment, snapshot.now)),
         }
     }
     actions
@@ -135,7 +139,10 @@ fn report(
     source: &CsiPersistentVolumeSource,
     site: &Site,
     attachment: &VolumeAttachment,
+    now: Timestamp,
 ) -> Vec<Action> {
+    let created = attachment.meta().creation_timestamp.and_then(|time| Timestamp::from_second(time.seconds).ok());
+    let late_at = later(created.unwrap_or(now), ANSWER_MAX);
     let status = attachment.status.clone().unwrap_or_default();
     let name = &volume.meta().name;
     let (r#type, reason, message) = match status.attach_error {
@@ -147,7 +154,15 @@ fn report(
             let message = format!("AttachVolume.Attach failed for volume {name:?} : {}", error.message);
             (WARNING, "FailedAttachVolume", message)
         }
-        None => return Vec::new(),
+        None if now < late_at => return vec![Action::WakeAt(late_at)],
+        None => {
+            let message = format!(
+                "AttachVolume.Attach failed for volume {name:?} : timed out waiting for external-attacher of {} CSI \
+                 driver to attach volume {}",
+                source.driver, source.volume_handle
+            );
+            (WARNING, "FailedAttachVolume", message)
+        }
     };
     let mut actions: Vec<Action> =
         site.pods.iter().map(|pod| Action::event(&***pod, r#type, reason, message.clone())).collect();
@@ -167,7 +182,7 @@ fn detach(
     let is_ready = site.node.is_some_and(|node| ready_status(node) == Some("True"));
     let force_at = later(snapshot.unneeded.get(site.name).copied().unwrap_or(snapshot.now), FORCE_AFTER);
     let is_forced = site.node.is_some_and(is_out_of_service) || !is_ready && force_at <= snapshot.now;
-    match site.is_in_use && !is_forced {
+    match site.is_in_use && snapshot.is_attachable && !is_forced {
         true if is_ready => None,
         true => Some(Action::WakeAt(force_at)),
         false if site.is_listed => list(site, source, false),

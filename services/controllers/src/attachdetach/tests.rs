@@ -63,6 +63,7 @@ fn snapshot(disk: PersistentVolume, pods: &[&str], attached: Vec<VolumeAttachmen
     let pods = pods.iter().map(|name| name.split_once('@').unwrap());
     Snapshot {
         volume: Some(Arc::new(disk)),
+        is_attachable: true,
         pods: pods.map(|(name, node)| Arc::new(running(pod(name, &[]), node, "10.0.0.1"))).collect(),
         attachments: attached.into_iter().map(Arc::new).collect(),
         nodes: nodes.into_iter().map(|node| (node.meta().name.clone(), Some(Arc::new(node)))).collect(),
@@ -79,7 +80,9 @@ fn a_volume_is_attached_for_a_pod_and_stays_until_the_kubelet_has_released_it() 
     let name = model::volume::csi::attachment_name("ebs.csi.aws.com", "vol-1", "n1");
     let made = plan(&snapshot(disk("ReadWriteOnce"), &["a@n1"], vec![], vec![node("n1", "True", false, false)]));
     assert_eq!(made[0].to_string(), format!("create volumeattachment/{name} of disk to n1"));
-    step(&["a@n1"], vec![attachment("n1", false)], node("n1", "True", false, true), expect![""]);
+    let mut new = attachment("n1", false);
+    new.meta_mut().creation_timestamp = Some(ago(60));
+    step(&["a@n1"], vec![new], node("n1", "True", false, true), expect!["wake at 1970-01-12T13:47:40Z\n"]);
     step(
         &["a@n1"],
         vec![attachment("n1", true)],
@@ -145,6 +148,24 @@ fn the_pod_is_told_what_its_driver_says() {
             event pod/a Warning FailedAttachVolume: AttachVolume.Attach failed for volume "disk" : no such disk
         "#]],
     );
+}
+
+#[test]
+fn the_pod_is_told_of_an_attacher_that_does_not_answer() {
+    let nodes = vec![node("n1", "True", false, true)];
+    check(
+        plan(&snapshot(disk("ReadWriteOnce"), &["a@n1"], vec![attachment("n1", false)], nodes)),
+        expect![[r#"
+            event pod/a Warning FailedAttachVolume: AttachVolume.Attach failed for volume "disk" : timed out waiting for external-attacher of ebs.csi.aws.com CSI driver to attach volume vol-1
+        "#]],
+    );
+}
+
+#[test]
+fn attachments_go_once_their_driver_says_that_it_needs_none() {
+    let nodes = vec![node("n1", "True", false, true)];
+    let before = snapshot(disk("ReadWriteOnce"), &[], vec![attachment("n1", false)], nodes);
+    check(plan(&Snapshot { is_attachable: false, ..before }), expect!["delete volumeattachment/csi-n1\n"]);
 }
 
 /// Nobody else could get the volume of a machine that has burnt down.

@@ -27,6 +27,7 @@ use crate::{
     catalog::Catalog,
     discovery::{self, ResourceChanges},
     explain_service, podgc,
+    resourceclaim::taints::DeviceTaintEviction,
 };
 
 /// The name events and leases carry, as Kubernetes' users know it.
@@ -181,6 +182,7 @@ fn start(
         .with_client(account("ephemeral-volume-controller")?, EphemeralClaims)
         .with_client(account("resource-claim-controller")?, PodResourceClaims)
         .with_client(account("resource-claim-controller")?, ResourceClaims)
+        .with_client(account("device-taint-eviction-controller")?, DeviceTaintEviction)
         .with_client(account("attachdetach-controller")?, Attachments::default())
         .with_client(account("volumeattributesclass-protection-controller")?, AttributesClasses)
         .with_client(account("resourcequota-controller")?, ResourceQuotas { catalog: catalog.clone() })

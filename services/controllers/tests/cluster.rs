@@ -583,3 +583,28 @@ async fn a_service_cidr_stays_while_a_service_has_one_of_its_addresses() {
     cluster.fake.until("it is gone", |fake| fake.get::<ServiceCidr>("", "more").is_none()).await;
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn a_taint_on_a_device_evicts_its_pod() {
+    use proto::k8s::resource::v1::{ResourceClaim, ResourceSlice};
+    fn object<K: proto::Resource>(name: &str, namespace: &str, text: &str) -> K {
+        let message = proto::codec::schema().resource(K::GROUP, K::PLURAL).unwrap().message;
+        let value = model::yaml::parse(text, name).unwrap().remove(0).value;
+        let mut object = K::decode(proto::codec::value_to_proto(message, &value).unwrap().bytes.as_slice()).unwrap();
+        (object.meta_mut().namespace, object.meta_mut().name) = (namespace.into(), name.into());
+        object
+    }
+    let cluster = Cluster::start().await;
+    let pod: Pod =
+        object("user", "default", "spec: {nodeName: n1, resourceClaims: [{name: a, resourceClaimName: gpu}]}");
+    cluster.fake.put(&pod);
+    let allocated = "status: {allocation: {devices: {results: [{driver: d, pool: p, device: a}]}}}";
+    cluster.fake.put(&object::<ResourceClaim>("gpu", "default", allocated));
+    let is_reserved = |claim: ResourceClaim| claim.status.is_some_and(|status| !status.reserved_for.is_empty());
+    cluster.fake.until("the claim is reserved", |fake| fake.get("default", "gpu").is_some_and(is_reserved)).await;
+    let tainted = "spec: {driver: d, pool: {name: p}, devices: [{name: a, taints: [{key: hot, effect: NoExecute}]}]}";
+    cluster.fake.put(&object::<ResourceSlice>("p", "", tainted));
+    let is_eviction = |event: &Event| event.reason == "DeviceTaintManagerEviction";
+    cluster.fake.until("the pod is evicted", |fake| fake.list::<Event>().iter().any(is_eviction)).await;
+    cluster.stop().await;
+}

@@ -207,6 +207,7 @@ async fn start(options: &Options, client: Client, tasks: &Tasks, shutdown: Shutd
         if let Some(volumes) = &csi_volumes {
             handlers.push(volumes.start(tasks, &shutdown));
         }
+        tasks.spawn("devices of former drivers", claims.clone().withdraw_at_start());
         start_plugins(root, handlers, devices.clone(), tasks, &shutdown);
     }
     let status = node::status::run(

@@ -273,7 +273,8 @@ mod tests {
         let kind = wire::patch_request::Type::Merge.into();
         let patch = wire::PatchRequest { target: Some(target), r#type: kind, patch: "{}".into(), ..Default::default() };
         assert_eq!(user.patch(patch).await.unwrap().metadata().get("warning").unwrap(), expected);
-        let update = wire::UpdateRequest { object: object("a"), ..Default::default() };
+        let stored = cluster.get::<CsiDriver>("", "a").await.unwrap();
+        let update = wire::UpdateRequest { object: Some(Object::of(&stored)), ..Default::default() };
         assert_eq!(user.update(update).await.unwrap().metadata().get("warning").unwrap(), expected);
 
         let mut unsafe_pod = pod("unsafe");

@@ -220,7 +220,7 @@ fn an_allocation_has_the_settings_of_class_and_claim_and_its_nodes() {
           config: [{requests: [s], opaque: {driver: d, parameters: {from: claim}}}, {requests: [s/y], opaque: {driver: d, parameters: {}}}]}",
     );
     let pod = pod("p").uses(&["c"]).requirements();
-    let allocation = assume(&mut cache, &pod, "n1").remove(0).allocation.unwrap();
+    let allocation = assume(&mut cache, &pod, "n1").unwrap().remove(0).allocation.unwrap();
     let config = &allocation.devices.as_ref().unwrap().config;
     let shown: Vec<String> = config.iter().map(|one| format!("{} {}", one.source, one.requests.join(","))).collect();
     assert_eq!(shown, ["FromClass r,s/x", "FromClaim s"]);
@@ -269,7 +269,7 @@ fn assumed_devices_are_free_again_once_their_binding_has_failed() {
         claim(&mut cache, name, "{requests: [{name: r, exactly: {deviceClassName: gpu}}]}");
     }
     let first = pod("p").uses(&["c1"]).requirements();
-    let mut bindings = assume(&mut cache, &first, "n1");
+    let mut bindings = assume(&mut cache, &first, "n1").unwrap();
     assert_eq!(place(&mut cache, pod("q").uses(&["c2"])), NONE);
     // It was written, and the cache has not seen that yet.
     bindings[0].written = Some(7);

@@ -2,6 +2,8 @@
 //!
 //! It looks at its metrics every 15 seconds. A look that changes the number of replicas writes that number only; the
 //! status follows in the next plan, which knows whether it was accepted.
+//!
+//! Only the condition `ScaledToZero` is written before: a workload that was left at zero without it would never start again.
 
 use std::sync::Arc;
 
@@ -119,7 +121,11 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     if !memory.is_due(autoscaler, *now) {
         return vec![Action::WakeAt(memory.next_look(*now))];
     }
-    let Decision { status, rescale, warnings, .. } = decide(snapshot);
+    let Decision { mut status, rescale, warnings, .. } = decide(snapshot);
+    if needs_zero_condition(autoscaler, rescale.as_ref()) {
+        status::set_scaled_to_zero(&mut status, true, *now);
+        return status::update(autoscaler, status).into_iter().chain([Action::WakeAt(*now)]).collect();
+    }
     let warning = |(reason, message)| Action::event(&**autoscaler, WARNING, reason, message);
     let mut actions: Vec<Action> = warnings.into_iter().map(warning).collect();
     match (rescale, &snapshot.target.scale) {
@@ -145,6 +151,9 @@ pub fn remember(snapshot: &Snapshot, refusal: Option<&str>) -> AutoscalerState {
         return memory;
     }
     let Decision { mut status, recommendation, rescale, .. } = decide(snapshot);
+    if needs_zero_condition(autoscaler, rescale.as_ref()) {
+        return memory;
+    }
     memory.looked = Some((*now, autoscaler.spec.clone()));
     memory.history.prune(*now);
     if memory.history.recommendations.is_empty() {
@@ -156,14 +165,22 @@ pub fn remember(snapshot: &Snapshot, refusal: Option<&str>) -> AutoscalerState {
     if let Some(error) = refusal {
         let message = format!("the HPA controller was unable to update the target scale: {error}");
         status::set(&mut status, ABLE_TO_SCALE, false, "FailedUpdateScale", message, *now);
+        if to == 0 {
+            status::set_scaled_to_zero(&mut status, false, *now);
+        }
     } else {
         let message = format!("the HPA controller was able to update the target scale to {to}");
         status::set(&mut status, ABLE_TO_SCALE, true, "SucceededRescale", message, *now);
+        status::set_scaled_to_zero(&mut status, to == 0, *now);
         (status.desired_replicas, status.last_scale_time) = (to, Some(api_time(*now)));
         memory.history.changes.push((*now, to - from));
     }
     memory.unwritten = Some(status);
     memory
+}
+
+fn needs_zero_condition(autoscaler: &HorizontalPodAutoscaler, rescale: Option<&Rescale>) -> bool {
+    rescale.is_some_and(|rescale| rescale.to == 0) && !autoscaler.status.as_ref().is_some_and(status::is_scaled_to_zero)
 }
 
 impl Snapshot {
@@ -214,7 +231,12 @@ fn decide(snapshot: &Snapshot) -> Decision {
     status::set(&mut status, ABLE_TO_SCALE, true, "SucceededGetScale", message, *now);
     (status.current_replicas, status.current_metrics) = (current, Vec::new());
 
-    if current == 0 {
+    let is_scaled_to_zero = status::is_scaled_to_zero(&status);
+    if current > 0 && is_scaled_to_zero {
+        // Somebody else has added replicas.
+        status::set_scaled_to_zero(&mut status, false, *now);
+    }
+    if current == 0 && !is_scaled_to_zero {
         let message = "scaling is disabled since the replica count of the target is zero";
         status::set(&mut status, SCALING_ACTIVE, false, "ScalingDisabled", message, *now);
         status.desired_replicas = 0;

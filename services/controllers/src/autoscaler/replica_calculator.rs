@@ -114,6 +114,10 @@ pub fn recommend_by_values(
 /// There are no pods.
 pub fn recommend_by_total(usage: &PodUsage<'_>, milli: i64, target_milli: i64) -> Result<i32, String> {
     let ratio = milli as f64 / target_milli as f64;
+    // Follows `getUsageRatioReplicaCount`: without replicas, the target is what one can do.
+    if usage.replicas == 0 {
+        return Ok(ceil(ratio));
+    }
     if usage.tolerance.covers(ratio) {
         return Ok(usage.replicas);
     }
@@ -129,7 +133,7 @@ pub fn recommend_by_total(usage: &PodUsage<'_>, milli: i64, target_milli: i64) -
 pub fn recommend_by_share(usage: &PodUsage<'_>, milli: i64, average_milli: i64) -> (i32, i64) {
     let (value, average, existing) = (milli as f64, average_milli as f64, f64::from(usage.existing));
     let is_close = usage.tolerance.covers(value / (average * existing));
-    (if is_close { usage.existing } else { ceil(value / average) }, (value / existing).ceil() as i64)
+    (if is_close { usage.existing } else { ceil(value / average) }, (value / existing.max(1.0)).ceil() as i64)
 }
 
 fn recommend_by(

@@ -14,6 +14,20 @@ pub const ABLE_TO_SCALE: &str = "AbleToScale";
 pub const SCALING_ACTIVE: &str = "ScalingActive";
 /// Whether a bound or policy holds it back.
 pub const SCALING_LIMITED: &str = "ScalingLimited";
+/// Whether the autoscaler has removed the last replica, and not a user. Only then does it add the first one again (KEP-2021).
+const SCALED_TO_ZERO: &str = "ScaledToZero";
+
+pub fn is_scaled_to_zero(status: &HorizontalPodAutoscalerStatus) -> bool {
+    model::condition::is_true(&status.conditions, SCALED_TO_ZERO)
+}
+
+pub fn set_scaled_to_zero(status: &mut HorizontalPodAutoscalerStatus, is_true: bool, now: Timestamp) {
+    let (reason, message) = match is_true {
+        true => (SCALED_TO_ZERO, "the HPA controller scaled the workload to zero"),
+        false => ("NotScaledToZero", "the HPA controller did not scale the workload to zero"),
+    };
+    set(status, SCALED_TO_ZERO, is_true, reason, message, now);
+}
 
 pub fn set(
     status: &mut HorizontalPodAutoscalerStatus,

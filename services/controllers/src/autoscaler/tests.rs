@@ -149,27 +149,27 @@ fn load_adds_replicas_at_once_and_its_end_removes_them_after_five_minutes() {
         simulation.share(300),
         expect![[r#"
         scale scale/web New size: 4; reason: cpu resource utilization (percentage of request) above target
-        status horizontalpodautoscaler/web current=1 desired=4 AbleToScale=True/SucceededRescale ScalingActive=True/ValidMetricFound ScalingLimited=True/ScaleUpLimit
+        status horizontalpodautoscaler/web current=1 desired=4 AbleToScale=True/SucceededRescale ScalingActive=True/ValidMetricFound ScalingLimited=True/ScaleUpLimit ScaledToZero=False/NotScaledToZero
     "#]],
     );
     check(
         simulation.share(300),
         expect![[r#"
         scale scale/web New size: 6; reason: cpu resource utilization (percentage of request) above target
-        status horizontalpodautoscaler/web current=4 desired=6 AbleToScale=True/SucceededRescale ScalingActive=True/ValidMetricFound ScalingLimited=False/DesiredWithinRange
+        status horizontalpodautoscaler/web current=4 desired=6 AbleToScale=True/SucceededRescale ScalingActive=True/ValidMetricFound ScalingLimited=False/DesiredWithinRange ScaledToZero=False/NotScaledToZero
     "#]],
     );
     let last_needed = simulation.now;
     check(
         simulation.share(300),
         expect![[r#"
-        status horizontalpodautoscaler/web current=6 desired=6 AbleToScale=True/ReadyForNewScale ScalingActive=True/ValidMetricFound ScalingLimited=False/DesiredWithinRange
+        status horizontalpodautoscaler/web current=6 desired=6 AbleToScale=True/ReadyForNewScale ScalingActive=True/ValidMetricFound ScalingLimited=False/DesiredWithinRange ScaledToZero=False/NotScaledToZero
     "#]],
     );
     check(
         simulation.share(50),
         expect![[r#"
-        status horizontalpodautoscaler/web current=6 desired=6 AbleToScale=True/ScaleDownStabilized ScalingActive=True/ValidMetricFound ScalingLimited=False/DesiredWithinRange
+        status horizontalpodautoscaler/web current=6 desired=6 AbleToScale=True/ScaleDownStabilized ScalingActive=True/ValidMetricFound ScalingLimited=False/DesiredWithinRange ScaledToZero=False/NotScaledToZero
     "#]],
     );
     let mut looked = simulation.now;
@@ -344,7 +344,7 @@ fn replicas_out_of_bounds_are_corrected_and_none_are_left_alone() {
         simulation.share(0),
         expect![[r#"
         scale scale/web New size: 5; reason: Current number of replicas above Spec.MaxReplicas
-        status horizontalpodautoscaler/web current=9 desired=5 AbleToScale=True/SucceededRescale
+        status horizontalpodautoscaler/web current=9 desired=5 AbleToScale=True/SucceededRescale ScaledToZero=False/NotScaledToZero
     "#]],
     );
     simulation.replicas = 1;
@@ -355,6 +355,68 @@ fn replicas_out_of_bounds_are_corrected_and_none_are_left_alone() {
     assert_eq!(simulation.replicas, 0);
     expect!["False ScalingDisabled: scaling is disabled since the replica count of the target is zero"]
         .assert_eq(&simulation.condition("ScalingActive"));
+}
+
+/// One replica that may become none, by the length of a queue.
+fn of_queue(target: MetricTarget) -> Simulation {
+    let mut scaled = autoscaler(0, 10);
+    let spec = scaled.spec.as_mut().unwrap();
+    spec.metrics = vec![requests("External", target)];
+    spec.behavior = Some(HorizontalPodAutoscalerBehavior { scale_up: None, scale_down: Some(rules("Pods", 9, 1, 0)) });
+    Simulation::of(scaled, 1)
+}
+
+impl Simulation {
+    /// The queue has this length for ten minutes. Returns what is done.
+    fn queue(&mut self, length: i64) -> Vec<Action> {
+        let metric = self.autoscaler.spec.as_ref().unwrap().metrics[0].clone();
+        self.adapters = vec![(metric, Ok(vec![MetricValue { object: String::new(), milli: length * 1000 }]))];
+        let done = self.share(0);
+        self.now += SignedDuration::from_secs(600);
+        done
+    }
+}
+
+#[test]
+fn an_empty_queue_removes_the_last_replica_and_work_brings_it_back() {
+    for target in [total("100"), average("100")] {
+        let mut simulation = of_queue(target);
+        // The condition comes first: the process may end after any write.
+        let done = simulation.queue(0);
+        assert!(matches!(done[..], [Action::UpdateStatus(_), Action::Update(_), Action::UpdateStatus(_)]), "{done:?}");
+        assert!(done[0].to_string().ends_with("ScaledToZero=True/ScaledToZero"), "{}", done[0]);
+        simulation.memory = AutoscalerState::default();
+        simulation.queue(0);
+        assert_eq!(simulation.replicas, 0);
+        assert!(simulation.condition("ScalingActive").starts_with("True"));
+        simulation.queue(200);
+        assert_eq!(simulation.replicas, 2);
+        assert!(simulation.condition("ScaledToZero").starts_with("False NotScaledToZero"));
+        let status = simulation.autoscaler.status.clone().unwrap();
+        let current = status.current_metrics[0].external.clone().unwrap().current.unwrap();
+        assert_eq!(current.value.or(current.average_value), Some(quantity("200")));
+    }
+}
+
+#[test]
+fn a_workload_that_a_user_has_scaled_to_zero_stays_there() {
+    let mut simulation = of_queue(average("100"));
+    simulation.queue(0);
+    simulation.replicas = 1;
+    simulation.queue(100);
+    simulation.replicas = 0;
+    simulation.queue(500);
+    assert_eq!(simulation.replicas, 0);
+    assert!(simulation.condition("ScalingActive").starts_with("False ScalingDisabled"));
+}
+
+#[test]
+fn a_raised_minimum_starts_a_workload_that_the_autoscaler_has_scaled_to_zero() {
+    let mut simulation = of_queue(average("100"));
+    simulation.queue(0);
+    simulation.autoscaler.spec = autoscaler(2, 10).spec;
+    simulation.share(0);
+    assert_eq!(simulation.replicas, 2);
 }
 
 #[test]

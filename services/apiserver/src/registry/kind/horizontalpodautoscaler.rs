@@ -98,12 +98,9 @@ fn default_rules(rules: &mut HpaScalingRules, policies: &[(&str, i32)]) {
 fn validate_spec(autoscaler: &HorizontalPodAutoscaler, old: Option<&HorizontalPodAutoscaler>, causes: &mut Causes) {
     let spec = autoscaler.spec.clone().unwrap_or_default();
     let old = old.map(|old| old.spec.clone().unwrap_or_default());
-    // Stored by a cluster that could scale to zero.
-    let min_lowest = if old.as_ref().is_some_and(|old| old.min_replicas == Some(0)) { 0 } else { 1 };
     let (min, max) = (spec.min_replicas.unwrap_or(1), spec.max_replicas);
-    if min < min_lowest {
-        let detail = format!("must be greater than or equal to {min_lowest}");
-        causes.invalid_number("spec.minReplicas", min.into(), detail);
+    if min < 0 {
+        causes.invalid_number("spec.minReplicas", min.into(), "must be greater than or equal to 0");
     }
     match max {
         0 => causes.required("spec.maxReplicas", "must be set and greater than 0"),
@@ -430,7 +427,6 @@ mod tests {
             ",
             expect![[r#"
                 ---
-                spec.minReplicas: Invalid value: 0: must be greater than or equal to 1
                 spec.maxReplicas: Required value: must be set and greater than 0
                 spec.scaleTargetRef.name: Required value
                 spec.scaleTargetRef.apiVersion: Invalid value: "v1": apiVersion must specify API group

@@ -1,10 +1,11 @@
-//! Reads objects of aggregated API servers for clients of gRPC. Those of REST are passed on as they are.
+//! Reads objects of aggregated API servers for clients of gRPC, and for those of another version. Other requests of REST are
+//! passed on as they are.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, Response, header};
-use proto::{codec::value_to_proto, schema::Resource};
+use proto::codec::value_to_proto;
 use serde_json::Value;
 
 use super::{AggregatedApi, front_proxy::set_identity};
@@ -23,7 +24,7 @@ impl AggregatedApi {
     /// # Errors
     /// Those of the other server, 503 if it does not answer.
     pub async fn get(&self, api: &Api, context: &RequestContext, target: Target<'_>) -> Result<StoredObject> {
-        let object = self.read(api, context, &path(&target.resource.resource, &target)).await?;
+        let object = self.read(api, context, &path(&self.spec.version, &target)).await?;
         stored(target, &object)
     }
 
@@ -38,7 +39,7 @@ impl AggregatedApi {
         target: Target<'_>,
         options: &ListOptions,
     ) -> Result<ObjectList> {
-        let mut path = path(&target.resource.resource, &target);
+        let mut path = path(&self.spec.version, &target);
         let selection = &options.selection;
         let mut separator = '?';
         for (name, selector) in [("labelSelector", &selection.labels), ("fieldSelector", &selection.fields)] {
@@ -87,8 +88,10 @@ fn stored(target: Target<'_>, object: &Value) -> Result<StoredObject> {
     Ok(StoredObject::new(target.resource, 0, decoded.bytes.into()))
 }
 
-fn path(resource: &Resource, target: &Target<'_>) -> String {
-    let mut path = format!("/apis/{}/{}", resource.group, resource.version);
+/// `version` is the other server's. The target's may be another one with the same fields.
+fn path(version: &str, target: &Target<'_>) -> String {
+    let resource = &target.resource.resource;
+    let mut path = format!("/apis/{}/{version}", resource.group);
     if !target.namespace.is_empty() {
         path.push_str(&format!("/namespaces/{}", escaped(target.namespace)));
     }

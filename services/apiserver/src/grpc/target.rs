@@ -125,7 +125,9 @@ fn metadata(object: &proto::Object) -> Result<Names> {
 /// Finds the resource of a target.
 fn find(api: &Api, target: &wire::Target) -> Result<&'static ResourceInfo> {
     let wire::Target { group, version, resource: plural, .. } = target;
-    api.resource(group, version, plural).ok_or_else(|| {
+    // Clients of 0.2 name no version, and cannot decode the newer one.
+    let chosen = if version.is_empty() && group == "metrics.k8s.io" { "v1beta1" } else { version.as_str() };
+    api.resource(group, chosen, plural).ok_or_else(|| {
         let parts = [plural.as_str(), version, group];
         let shown = parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(".");
         StatusError::new(

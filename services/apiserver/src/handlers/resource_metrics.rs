@@ -1,6 +1,7 @@
 //! The resource metrics API, `metrics.k8s.io`: CPU and memory that nodes and pods use, as their kubelets measure it. Not stored.
 //!
-//! A metrics-server with an APIService takes its place.
+//! Its versions `v1` (KEP-5207) and `v1beta1` have the same fields, so one encoding serves both. A metrics-server with an APIService
+//! for either takes the place of both: clients get the same numbers, whichever version they prefer.
 //!
 //! A node or pod that is not measured, since its kubelet does not answer or no container runs, has no object here.
 
@@ -11,7 +12,7 @@ use std::{
 
 use prost::Message;
 use proto::{
-    Kind,
+    Resource as _,
     codec::ResourceInfo,
     forestay::node::v1::{PodStats, StatsRequest, StatsResponse, Usage},
     k8s::{
@@ -26,7 +27,7 @@ use proto::{
 use super::Api;
 use crate::{
     aggregation::AggregatedApi,
-    api::{ListOptions, ObjectList, RequestContext, StoredObject, Target},
+    api::{CUSTOM_ARM, ListOptions, ObjectList, RequestContext, StoredObject, Target},
     auth::authorization::Verb,
     kubelet_client::kubelet_error,
     registry::RegisteredResource,
@@ -38,7 +39,7 @@ use crate::{
 const POD_NODE_NAME: &[u32] = &[2, 10];
 
 pub(super) fn is_measured(resource: &ResourceInfo) -> bool {
-    matches!(resource.arm, NodeMetrics::ARM | PodMetrics::ARM)
+    resource.arm != CUSTOM_ARM && resource.resource.group == PodMetrics::GROUP
 }
 
 impl Api {
@@ -89,7 +90,8 @@ impl Api {
 
     /// The server that an APIService puts in the place of this one.
     fn other_metrics_server(&self, metrics: &ResourceInfo) -> Option<Arc<AggregatedApi>> {
-        self.aggregation.find(&metrics.resource.group, &metrics.resource.version)
+        let versions = [metrics.resource.version.as_str(), "v1", "v1beta1"];
+        versions.into_iter().find_map(|version| self.aggregation.find(PodMetrics::GROUP, version))
     }
 
     /// The nodes or pods that the metrics are about.
@@ -103,7 +105,7 @@ impl Api {
         metrics: &'static ResourceInfo,
         objects: Vec<StoredObject>,
     ) -> Result<Vec<StoredObject>> {
-        let is_pod = metrics.arm == PodMetrics::ARM;
+        let is_pod = metrics.resource.plural == PodMetrics::PLURAL;
         let mut measured: Vec<(String, ObjectMeta)> = Vec::with_capacity(objects.len());
         for object in objects {
             let meta = object.metadata()?;

@@ -291,6 +291,10 @@ async fn a_metrics_server_takes_the_place_of_the_built_in_metrics_until_its_api_
     // Clients of gRPC get the same.
     let listed: Vec<NodeMetrics> = cluster.list("", ListOptions::default()).await.unwrap();
     assert_eq!(listed.iter().map(|node| proto::Kind::meta(node).name.as_str()).collect::<Vec<_>>(), ["n9"]);
+    // So do clients of the version that the other server does not have.
+    let stable =
+        text(send(&cluster, &["system:masters"], "GET", "/apis/metrics.k8s.io/v1/nodes", Body::empty()).await).await;
+    assert!(stable.contains(r#""apiVersion":"metrics.k8s.io/v1""#) && stable.contains(r#""cpu":"7m""#), "{stable}");
 
     cluster.delete::<ApiService>("", "v1beta1.metrics.k8s.io", DeleteOptions::default()).await.unwrap();
     eventually(&cluster, "the built-in metrics come back", async || {

@@ -158,6 +158,8 @@ async fn nodes_and_pods_have_metrics_while_their_kubelet_answers() {
         "#]],
     );
     assert_eq!(cluster.get::<PodMetrics>("default", "web").await.unwrap().containers.len(), 2);
+    let stable = cluster.get::<proto::k8s::metrics::v1::PodMetrics>("default", "web").await.unwrap();
+    assert_eq!(stable.containers.len(), 2);
     assert_eq!(kubelet.requests.load(Ordering::Relaxed), 1, "one answer serves all requests");
 }
 

@@ -33,7 +33,7 @@ pub fn name(message: MessageId) -> String {
         "intstr" => format!("io.k8s.apimachinery.pkg.util.intstr.{}", message.name),
         "apiextensions.v1" => format!("io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.{}", message.name),
         "apiregistration.v1" => format!("io.k8s.kube-aggregator.pkg.apis.apiregistration.v1.{}", message.name),
-        "metrics.v1beta1" => format!("io.k8s.metrics.pkg.apis.metrics.v1beta1.{}", message.name),
+        package @ ("metrics.v1" | "metrics.v1beta1") => format!("io.k8s.metrics.pkg.apis.{package}.{}", message.name),
         package => format!("io.k8s.api.{package}.{}", message.name),
     }
 }

@@ -38,7 +38,7 @@ def keys_of(node: Json, key: str | int) -> list[Any]:
     if isinstance(key, int) or key.isdigit():
         return [int(key)] if int(key) < len(node) else []
     name, _, value = key.partition("=")
-    return [index for index, element in enumerate(node) if isinstance(element, dict) and str(element.get(name)) == value][:1]
+    return [index for index, element in enumerate(node) if str(get(element, parse(name))) == value][:1]
 
 
 def get(node: Json, path: Path) -> Json:

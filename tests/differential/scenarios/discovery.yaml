@@ -16,7 +16,7 @@ steps:
   - path: apis/autoscaling/v2
   - path: apis/autoscaling/v1
   - path: apis/batch/v1
-  - path: apis/certificates.k8s.io/v1
+  - path: apis/certificates.k8s.io/v1beta1
   - path: apis/networking.k8s.io/v1
   - path: apis/policy/v1
   - path: apis/rbac.authorization.k8s.io/v1
@@ -29,6 +29,10 @@ steps:
   - path: apis/discovery.k8s.io/v1
   - path: apis/resource.k8s.io/v1
   - path: apis/flowcontrol.apiserver.k8s.io/v1
+  - path: apis/storagemigration.k8s.io/v1beta1
+- name: resources of apis/certificates.k8s.io/v1
+  get: /apis/certificates.k8s.io/v1
+  select: [resources.0, resources.1, resources.2]
 - name: group $(group)
   get: /apis/$(group)
   each: &groups
@@ -52,6 +56,7 @@ steps:
   - group: discovery.k8s.io
   - group: resource.k8s.io
   - group: flowcontrol.apiserver.k8s.io
+  - group: storagemigration.k8s.io
 - {name: listed group $(group), get: /apis, select: [[groups, name=$(group)]], each: *groups}
 - name: aggregated group $(group)
   get: /apis

@@ -87,6 +87,7 @@ steps:
   - path: apis/autoscaling/v1
   - path: apis/batch/v1
   - path: apis/certificates.k8s.io/v1
+  - path: apis/certificates.k8s.io/v1beta1
   - path: apis/networking.k8s.io/v1
   - path: apis/policy/v1
   - path: apis/rbac.authorization.k8s.io/v1
@@ -99,6 +100,7 @@ steps:
   - path: apis/discovery.k8s.io/v1
   - path: apis/resource.k8s.io/v1
   - path: apis/flowcontrol.apiserver.k8s.io/v1
+  - path: apis/storagemigration.k8s.io/v1beta1
 - name: v3 of custom resources
   get: /openapi/v3/apis/$(ns).example.com/v1
   until: 200

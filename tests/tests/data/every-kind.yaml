@@ -263,3 +263,43 @@ metadata: {name: one}
 spec: {attacher: example.org, nodeName: n1, source: {persistentVolumeName: one}}
 ---
 {apiVersion: storage.k8s.io/v1, kind: VolumeAttributesClass, metadata: {name: one}, driverName: example.org, parameters: {a: b}}
+---
+apiVersion: storagemigration.k8s.io/v1
+kind: StorageVersionMigration
+metadata: {name: one}
+spec: {resource: {group: apps, resource: deployments}}
+---
+apiVersion: storagemigration.k8s.io/v1beta1
+kind: StorageVersionMigration
+metadata: {name: two}
+spec: {resource: {group: apps, resource: deployments}}
+---
+apiVersion: certificates.k8s.io/v1
+kind: ClusterTrustBundle
+metadata: {name: one}
+spec:
+  trustBundle: |
+    -----BEGIN CERTIFICATE-----
+    MIHAMHSgAwIBAgIBATAFBgMrZXAwADAeFw0yMDAxMDEwMDAwMDBaFw0yMDAxMDIwMDAwMDBaMAAwKjAFBgMrZXADIQDCham9L1opY4k+2H58qnb41zPpFfpeyscLJrx9DrbVb6MTMBEwDwYDVR0TAQH/BAUwAwEB/zAFBgMrZXADQQCbIBNazl3cGYGNGoE8EBArFo+dj4F/USTwJkXrlHcuuQFoHdCFB3gxC40zY90of8ktFO7Y3ccSr0HpC6NNc9sK
+    -----END CERTIFICATE-----
+---
+apiVersion: certificates.k8s.io/v1
+kind: PodCertificateRequest
+metadata: {name: one}
+spec: {signerName: example.org/one, podName: one, podUID: a, serviceAccountName: one, serviceAccountUID: b, nodeName: n1, nodeUID: c,
+  stubPKCS10Request: MH8wMwIBADAAMCowBQYDK2VwAyEAjsCQ0rd4mpQFQ6j6g8QyZHf3LJD8dJNtV/XD/BLmlr+gADAFBgMrZXADQQBg/y8LRJs+I9nuXKncud8t3C83LoHjVNB8Kij2bCCKwrdSqN4Dc0MCSszo67xz8E6ugTTcd9eIuT/LLAxz5IUC}
+---
+apiVersion: certificates.k8s.io/v1beta1
+kind: ClusterTrustBundle
+metadata: {name: two}
+spec:
+  trustBundle: |
+    -----BEGIN CERTIFICATE-----
+    MIHAMHSgAwIBAgIBATAFBgMrZXAwADAeFw0yMDAxMDEwMDAwMDBaFw0yMDAxMDIwMDAwMDBaMAAwKjAFBgMrZXADIQDCham9L1opY4k+2H58qnb41zPpFfpeyscLJrx9DrbVb6MTMBEwDwYDVR0TAQH/BAUwAwEB/zAFBgMrZXADQQCbIBNazl3cGYGNGoE8EBArFo+dj4F/USTwJkXrlHcuuQFoHdCFB3gxC40zY90of8ktFO7Y3ccSr0HpC6NNc9sK
+    -----END CERTIFICATE-----
+---
+apiVersion: certificates.k8s.io/v1beta1
+kind: PodCertificateRequest
+metadata: {name: two}
+spec: {signerName: example.org/one, podName: one, podUID: a, serviceAccountName: one, serviceAccountUID: b, nodeName: n1, nodeUID: c,
+  stubPKCS10Request: MH8wMwIBADAAMCowBQYDK2VwAyEAjsCQ0rd4mpQFQ6j6g8QyZHf3LJD8dJNtV/XD/BLmlr+gADAFBgMrZXADQQBg/y8LRJs+I9nuXKncud8t3C83LoHjVNB8Kij2bCCKwrdSqN4Dc0MCSszo67xz8E6ugTTcd9eIuT/LLAxz5IUC}

@@ -323,12 +323,15 @@ impl Shared {
     }
 }
 
-/// The sources of one kind in a pod's projected volumes, with the volumes' names.
+/// The sources of one kind in the projected volumes that a pod mounts, with the volumes' names.
 fn sources<'a, S>(pod: &'a Pod, of_kind: fn(&VolumeProjection) -> Option<&S>) -> Vec<(&'a str, &'a S)> {
     let mut found = Vec::new();
     for volume in &spec(pod).volumes {
         let all = volume.volume_source.iter().flat_map(|source| &source.projected).flat_map(|all| &all.sources);
-        found.extend(all.filter_map(of_kind).map(|source| (volume.name.as_str(), source)));
+        let mut own = all.filter_map(of_kind).peekable();
+        if own.peek().is_some() && super::is_used(pod, &volume.name) {
+            found.extend(own.map(|source| (volume.name.as_str(), source)));
+        }
     }
     found
 }

@@ -4,7 +4,7 @@ use model::pem;
 use process_runtime::clock::Manual;
 use proto::k8s::{
     certificates::v1::{ClusterTrustBundleSpec, PodCertificateRequestStatus},
-    core::v1::{Event, PodSpec, ProjectedVolumeSource, Volume, VolumeSource},
+    core::v1::{Container, Event, PodSpec, ProjectedVolumeSource, Volume, VolumeMount, VolumeSource},
     meta::v1::{Condition, LabelSelector, Time},
 };
 use rcgen::{CertificateSigningRequestParams, KeyPair, PublicKeyData};
@@ -49,7 +49,9 @@ impl Fixture {
         let source = VolumeSource { projected: Some(projected), ..Default::default() };
         let volumes = vec![Volume { name: "tls".into(), volume_source: Some(source) }];
         let mut pod: Pod = named("default", "web");
-        pod.spec = Some(PodSpec { volumes, service_account_name: "robot".into(), ..Default::default() });
+        let volume_mounts = vec![VolumeMount { name: "tls".into(), ..Default::default() }];
+        let containers = vec![Container { volume_mounts, ..Default::default() }];
+        pod.spec = Some(PodSpec { volumes, containers, service_account_name: "robot".into(), ..Default::default() });
         let pod = api.put(&pod);
         Self { api, certificates, clock, pod, dir: tempfile::tempdir().unwrap(), changed: changed.into() }
     }

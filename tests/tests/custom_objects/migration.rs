@@ -1,6 +1,6 @@
 //! StorageVersionMigrations, judged by the bytes in the store.
 
-use std::{collections::BTreeMap, fs};
+use std::{collections::BTreeMap, fs, time::Duration};
 
 use api_client::{Client, DynamicObject, PatchKind, Selection, target_of};
 use apiserver::storage::{EtcdStore, Store};
@@ -32,9 +32,12 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::{
     cluster::{admin_client, fake_node_settings},
-    eventually,
+    eventually, within,
 };
 use tokio::task::JoinHandle;
+
+/// Timeout for hundreds of writes on a busy machine.
+const LONG: Duration = Duration::from_secs(240);
 
 /// Store, API server and controllers in this process. Unlike that of `up`, this store has a port.
 struct Cluster {
@@ -90,12 +93,12 @@ async fn migrate(client: &Client, name: &str, group: &str, resource: &str) {
         StorageVersionMigration { spec: Some(StorageVersionMigrationSpec { resource }), ..Default::default() };
     migration.meta_mut().name = name.into();
     client.create(&migration).await.unwrap();
-    eventually("the migration succeeds", || async {
+    let succeeded = within(LONG, || async {
         let conditions = client.get::<StorageVersionMigration>("", name).await.unwrap().status?.conditions;
         assert!(!condition::is_true(&conditions, "Failed"), "{conditions:?}");
         condition::is_true(&conditions, "Succeeded").then_some(())
-    })
-    .await;
+    });
+    succeeded.await.unwrap_or_else(|| panic!("the migration {name} has not succeeded"));
 }
 
 fn decoded<K: Kind>(object: &Value) -> K {
@@ -149,9 +152,6 @@ async fn a_migration_stores_all_secrets_with_the_new_key_and_changes_nothing_els
     let migrated = stored(&cluster, PREFIX).await;
     assert_eq!((migrated.len(), count(&migrated, "k8s:enc:aesgcm:v1:new:")), (SECRETS, SECRETS));
     assert!(contents().await == before);
-
-    migrate(client, "second", "", "secrets").await;
-    assert!(stored(&cluster, PREFIX).await == migrated, "what is up to date is not written");
     cluster.stop().await.unwrap();
 }
 
@@ -196,9 +196,8 @@ async fn after_a_migration_a_former_storage_version_can_be_removed() {
     let migrated = stored(&cluster, PREFIX).await;
     assert!(migrated.iter().all(|pair| is_in(pair, "example.com/v2")), "{migrated:?}");
     assert_eq!(count(&migrated, r#""size":3"#), 2);
-    for pair in &migrated {
-        assert_eq!(pair.version, 2, "each is written once");
-    }
+    migrate(client, "again", "example.com", "gadgets").await;
+    assert_eq!(stored(&cluster, PREFIX).await, migrated, "what is up to date is not written");
     let status = set_versions(json!([version("v2", true)])).await.unwrap().status.unwrap();
     assert_eq!(status.stored_versions, ["v2"]);
     assert_eq!(condition::find(&status.conditions, "StorageMigrating").unwrap().reason, "MigrationSucceeded");

@@ -12,7 +12,7 @@ mod tests;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, Weak},
 };
 
 use api_client::Client;
@@ -29,7 +29,7 @@ use proto::{
         resource::v1::ResourceClaim,
     },
 };
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedMutexGuard, mpsc};
 use tracing::{debug, info, warn};
 
 use crate::plugin_api::k8s::io::kubelet::pkg::apis::dra::v1::{
@@ -50,8 +50,9 @@ pub struct ClaimManager {
     node: String,
     drivers: Mutex<Drivers>,
     claims: Mutex<PreparedClaims>,
-    /// One pod at a time: pods may share a claim.
-    turn: tokio::sync::Mutex<()>,
+    /// A lock for each claim that is being worked on, by namespace and name: pods may share a claim, and a slow driver must not
+    /// hold up the pods of other claims.
+    turns: Mutex<BTreeMap<(String, String), Weak<tokio::sync::Mutex<()>>>>,
     /// Held while the claims of unknown pods are unprepared.
     unpreparing: Arc<tokio::sync::Mutex<()>>,
     /// None: nothing outlives the process.
@@ -76,7 +77,7 @@ impl ClaimManager {
             node,
             drivers: Mutex::default(),
             claims: Mutex::new(claims),
-            turn: tokio::sync::Mutex::default(),
+            turns: Mutex::default(),
             unpreparing: Arc::default(),
             checkpoint,
             changes,
@@ -86,6 +87,22 @@ impl ClaimManager {
 
     fn driver(&self, name: &str) -> Result<Connection, String> {
         self.drivers.lock().connection(name)
+    }
+
+    /// Locks claims. All callers do so in the same order.
+    async fn take_turns(&self, claims: BTreeSet<(String, String)>) -> Vec<OwnedMutexGuard<()>> {
+        let mut held = Vec::new();
+        for claim in claims {
+            let turn = {
+                let mut turns = self.turns.lock();
+                turns.retain(|_, turn| turn.strong_count() > 0);
+                let turn = turns.get(&claim).and_then(Weak::upgrade).unwrap_or_default();
+                turns.insert(claim, Arc::downgrade(&turn));
+                turn
+            };
+            held.push(turn.lock_owned().await);
+        }
+        held
     }
 
     fn save(&self) {
@@ -104,7 +121,8 @@ impl ClaimManager {
         if spec(pod).resource_claims.is_empty() && extended_claim_name(pod).is_none() {
             return Ok(());
         }
-        let _turn = self.turn.lock().await;
+        let names = claim_names(pod).into_values().map(|name| (pod.meta().namespace.clone(), name)).collect();
+        let _turns = self.take_turns(names).await;
         let mut wanted: BTreeMap<String, Vec<Claim>> = BTreeMap::new();
         let mut uids = Vec::new();
         for claim in self.allocated_claims(pod).await? {
@@ -251,10 +269,12 @@ impl ClaimManager {
     /// A driver does not answer, or refuses. The next call tries again.
     pub async fn unprepare(&self, pod: &str) -> Result<(), String> {
         let is_used = |claim: &PreparedClaim| claim.pods.contains(pod);
-        if !self.claims.lock().0.values().any(is_used) {
+        let name = |claim: &PreparedClaim| (claim.namespace.clone(), claim.name.clone());
+        let names: BTreeSet<_> = self.claims.lock().0.values().filter(|claim| is_used(claim)).map(name).collect();
+        if names.is_empty() {
             return Ok(());
         }
-        let _turn = self.turn.lock().await;
+        let _turns = self.take_turns(names).await;
         let unused = self.claims.lock().release(pod);
         for claim in unused {
             for driver in claim.devices.keys() {

@@ -384,3 +384,15 @@ async fn the_slices_of_a_driver_that_does_not_register_after_the_start_are_delet
     api.until("it is deleted", |api| api.get::<ResourceSlice>("", "gone").is_none()).await;
     assert!(api.get::<ResourceSlice>("", DRIVER).is_some());
 }
+
+#[tokio::test]
+async fn a_pod_waits_only_for_the_work_on_its_own_claims() {
+    let (client, _api) = FakeApi::start().await;
+    let manager = Arc::new(ClaimManager::open(client, "n1".into(), None, mpsc::channel(1).0, Shutdown::new()));
+    let claim = |name: &str| BTreeSet::from([("default".to_owned(), name.to_owned())]);
+    let _busy = manager.take_turns(claim("of-a-slow-driver")).await;
+    let pod = pod("p");
+    let refused = tokio::time::timeout(Duration::from_secs(20), manager.prepare(&pod)).await.unwrap().unwrap_err();
+    assert!(refused.starts_with("fetch ResourceClaim shared: "), "{refused}");
+    assert!(futures::FutureExt::now_or_never(manager.take_turns(claim("of-a-slow-driver"))).is_none());
+}

@@ -61,7 +61,10 @@ impl<C: Controller> Reconciler<C> {
         while let Some(key) = self.queue.get().await {
             if !self.caches.is_synced() {
                 // An object missing from an incomplete cache may exist.
-                self.caches.synced().await;
+                tokio::select! {
+                    () = self.caches.synced() => {}
+                    () = self.shutdown.triggered() => return,
+                }
             }
             if let Err(panic) = panics::contain_async(C::NAME, &key, self.reconcile(&key)).await {
                 self.panicked(&key, &panic);
@@ -76,7 +79,11 @@ impl<C: Controller> Reconciler<C> {
     }
 
     async fn reconcile(&self, key: &Key) {
-        self.controller.fetch(&self.caches, key, self.clock.now()).await;
+        tokio::select! {
+            biased;
+            () = self.controller.fetch(&self.caches, key, self.clock.now()) => {}
+            () = self.shutdown.triggered() => return,
+        }
         // Checked before the snapshot is taken: writes that arrive in between are in the snapshot.
         let is_lagging = self.is_lagging(key);
         let (now, looked_at) = (self.clock.now(), Instant::now());

@@ -375,3 +375,49 @@ async fn a_panic_fails_one_key_which_is_counted_and_retried() {
     assert_eq!(tasks.check(), Ok(()));
     shutdown.trigger();
 }
+
+/// Has work from the start, and fetches without end.
+struct Stuck(Arc<tokio::sync::Notify>);
+
+impl Controller for Stuck {
+    type Snapshot = ();
+    const NAME: &'static str = "stuck";
+
+    fn watches(&self, watches: Watches) -> Watches {
+        watches.queue().add(Key::new("", "only"));
+        watches.each::<ConfigMap>()
+    }
+
+    async fn fetch(&self, _: &Reflector, _: &Key, _: Timestamp) {
+        self.0.notify_one();
+        std::future::pending::<()>().await;
+    }
+
+    fn observe(&self, _: &Reflector, _: &Key, _: Timestamp) -> Option<()> {
+        None
+    }
+
+    fn plan((): &()) -> Vec<Action> {
+        Vec::new()
+    }
+}
+
+#[tokio::test]
+async fn a_worker_that_waits_for_its_caches_or_fetches_stops_at_shutdown() {
+    for are_caches_empty in [true, false] {
+        let (client, fake) = FakeApi::start().await;
+        let (tasks, shutdown, fetches) = (Tasks::new(), Shutdown::new(), Arc::new(tokio::sync::Notify::new()));
+        fake.hold_watches(are_caches_empty);
+        let manager = Manager::new(client, process_runtime::clock::system()).with(Stuck(fetches.clone()));
+        let _running = manager.start("test", &tasks, shutdown.clone());
+        if are_caches_empty {
+            // The workers have their turn, and the first takes the key.
+            tokio::task::yield_now().await;
+        } else {
+            fetches.notified().await;
+        }
+        shutdown.trigger();
+        let stopped = tokio::time::timeout(Duration::from_secs(20), tasks.join(Duration::from_secs(3600))).await;
+        assert!(stopped.is_ok(), "with empty caches: {are_caches_empty}");
+    }
+}

@@ -324,7 +324,7 @@ impl Shared {
 }
 
 /// The sources of one kind in the projected volumes that a pod mounts, with the volumes' names.
-fn sources<'a, S>(pod: &'a Pod, of_kind: fn(&VolumeProjection) -> Option<&S>) -> Vec<(&'a str, &'a S)> {
+fn sources<S>(pod: &Pod, of_kind: fn(&VolumeProjection) -> Option<&S>) -> Vec<(&str, &S)> {
     let mut found = Vec::new();
     for volume in &spec(pod).volumes {
         let all = volume.volume_source.iter().flat_map(|source| &source.projected).flat_map(|all| &all.sources);

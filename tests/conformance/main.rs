@@ -1,4 +1,4 @@
-//! Runs Kubernetes' end-to-end specs on a cluster of one master and two nodes: `tests/conformance/run`.
+//! Runs Kubernetes' end-to-end specs on a cluster of one master and three nodes: `tests/conformance/run`.
 //!
 //! Some specs dial made-up addresses, so everything runs in a network without a way out. The nodes pull their images
 //! from a registry of their own.
@@ -18,17 +18,21 @@ use std::{
 use clap::Parser;
 use jiff::Timestamp;
 use process_runtime::ports_and_paths::{API, DATA_DIR};
-use tests::machines::{Testbed, cluster::Cluster, in_testbed};
+use tests::machines::{Machine, Testbed, cluster::Cluster, in_testbed};
 
 use known::Known;
 use report::Results;
 use selection::Selection;
 
 const MASTER: &str = "master";
-const NODES: [&str; 2] = ["node-1", "node-2"];
-/// IPv4 comes first, so that only the specs on dual stack notice.
-const DUAL_STACK: [&str; 2] =
-    ["--service-cidr=10.96.0.0/16,fd00:10:96::/112", "--pod-cidr=10.244.0.0/16,fd00:10:244::/56"];
+/// Each is in a zone of its own: the specs on traffic distribution need three.
+const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
+/// IPv4 comes first, so that only the specs on dual stack notice. Load balancers are on the machines' network.
+const ADDRESSES: [&str; 3] = [
+    "--service-cidr=10.96.0.0/16,fd00:10:96::/112",
+    "--pod-cidr=10.244.0.0/16,fd00:10:244::/56",
+    "--load-balancer-addresses=10.88.0.200-10.88.0.250",
+];
 
 /// Run Kubernetes' conformance specs, or others of its end-to-end specs, against this build
 #[derive(Parser)]
@@ -75,14 +79,18 @@ fn main() {
     }
     let (mut report, mut docker) = (None, String::new());
     in_testbed(async |testbed| {
-        testbed.start(&[(MASTER, 0), (NODES[0], 0), (NODES[1], 0)]);
+        testbed.start(&[MASTER].into_iter().chain(NODES).map(|name| (name, 0)).collect::<Vec<_>>());
+        for node in NODES {
+            prepare_for_csi(testbed.machine(node));
+        }
         registry::start(testbed, &NODES);
-        let cluster = Cluster::start(testbed, &[MASTER], &NODES, &DUAL_STACK).await;
+        let cluster = Cluster::start(testbed, &[MASTER], &NODES, &ADDRESSES).await;
         registry::fill(cluster.testbed, NODES[0], &flags.images);
         let version = cluster.testbed.machine(NODES[0]).run("docker", &["version", "--format", "{{.Server.Version}}"]);
         docker = version.trim().to_owned();
         let kubeconfig = kubeconfig(cluster.testbed);
-        println!("{} and {} are ready; running the specs, log: {}/log.txt", NODES[0], NODES[1], flags.output.display());
+        label_zones(&flags.programs.join("kubectl"), &kubeconfig);
+        println!("the nodes are ready; running the specs, log: {}/log.txt", flags.output.display());
         run_specs(&flags, &known, &kubeconfig);
         keep_logs(cluster.testbed.folder(), &flags.output);
         let text = fs::read_to_string(&report_file).expect("ginkgo wrote no report: log.txt says why");
@@ -139,6 +147,23 @@ fn kubeconfig(testbed: &Testbed) -> PathBuf {
     path
 }
 
+fn prepare_for_csi(node: &Machine) {
+    // In the overlay around it a file has another device number than its folder, and drivers take it for a mount.
+    node.run("mkdir", &["-p", "/var/lib/kubelet"]);
+    node.run("mount", &["-t", "tmpfs", "kubelet", "/var/lib/kubelet"]);
+    // As systemd does. Drivers mount volumes in their containers, for the node.
+    node.run("mount", &["--make-rshared", "/"]);
+}
+
+fn label_zones(kubectl: &Path, kubeconfig: &Path) {
+    for node in NODES {
+        let label = format!("topology.kubernetes.io/zone=zone-of-{node}");
+        let output =
+            Command::new(kubectl).env("KUBECONFIG", kubeconfig).args(["label", "node", node, &label]).output().unwrap();
+        assert!(output.status.success(), "labelling {node}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+}
+
 /// What the machines' programs logged, beside the specs' log: the reason of a failure often stands there.
 fn keep_logs(folder: &Path, output: &Path) {
     for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
@@ -163,6 +188,8 @@ fn run_specs(flags: &Flags, known: &[Known], kubeconfig: &Path) {
         .arg("--")
         .arg(format!("-kubeconfig={}", kubeconfig.display()))
         .arg(format!("-kubectl-path={}", flags.programs.join("kubectl").display()))
+        // Without it, specs that need several nodes skip themselves.
+        .arg(format!("-num-nodes={}", NODES.len()))
         .args(["-provider=skeleton", "-minStartupPods=0", "-allowed-not-ready-nodes=-1"])
         .args(["-node-schedulable-timeout=20s", "-system-pods-startup-timeout=20s"])
         .args(["-disable-log-dump", "-dump-logs-on-failure=false"])

@@ -7,7 +7,7 @@ use proto::{
         core::v1::{
             EmptyDirVolumeSource, EnvVar, EnvVarSource, EphemeralContainer, EphemeralContainerCommon, Event,
             FileKeySelector, ImageVolumeSource, LocalObjectReference, Pod, PodSecurityContext, Probe,
-            ResourceRequirements, SeccompProfile, Secret, SecretVolumeSource, VolumeSource,
+            ResourceRequirements, SeccompProfile, Secret, SecretVolumeSource, VolumeMount, VolumeSource,
         },
         node::v1::RuntimeClass,
     },
@@ -86,7 +86,13 @@ fn pods_with_fields_that_nodes_refuse_do_not_start_and_are_told_which() {
         for (field, example) in &refused {
             let mut refused = pod(&field.to_lowercase(), &[("a", "sleep 1000")]);
             let example = codec::value_to_proto(message, &serde_json::from_str(example).unwrap()).unwrap();
-            refused.spec.as_mut().unwrap().merge(example.bytes.as_slice()).unwrap();
+            let spec = refused.spec.as_mut().unwrap();
+            spec.merge(example.bytes.as_slice()).unwrap();
+            // A volume that no container mounts is left alone.
+            for volume in &spec.volumes {
+                let (name, mount_path) = (volume.name.clone(), format!("/{}", volume.name));
+                spec.containers[0].volume_mounts.push(VolumeMount { name, mount_path, ..Default::default() });
+            }
             testbed.client.create(&refused).await.unwrap();
         }
         for (field, _) in refused {

@@ -44,15 +44,18 @@ use prepared::{PreparedClaim, PreparedClaims, PreparedDevice};
 /// What the claim for a pod's extended resources is called beside its `resourceClaims`, which cannot have this name.
 const EXTENDED: &str = "<extended-resources>";
 
+/// Namespace and name.
+type ClaimName = (String, String);
+
 /// The drivers of dynamic resources on a node, and the claims that they have prepared.
 pub struct ClaimManager {
     client: Client,
     node: String,
     drivers: Mutex<Drivers>,
     claims: Mutex<PreparedClaims>,
-    /// A lock for each claim that is being worked on, by namespace and name: pods may share a claim, and a slow driver must not
+    /// A lock for each claim that is being worked on: pods may share a claim, and a slow driver must not
     /// hold up the pods of other claims.
-    turns: Mutex<BTreeMap<(String, String), Weak<tokio::sync::Mutex<()>>>>,
+    turns: Mutex<BTreeMap<ClaimName, Weak<tokio::sync::Mutex<()>>>>,
     /// Held while the claims of unknown pods are unprepared.
     unpreparing: Arc<tokio::sync::Mutex<()>>,
     /// None: nothing outlives the process.
@@ -90,7 +93,7 @@ impl ClaimManager {
     }
 
     /// Locks claims. All callers do so in the same order.
-    async fn take_turns(&self, claims: BTreeSet<(String, String)>) -> Vec<OwnedMutexGuard<()>> {
+    async fn take_turns(&self, claims: BTreeSet<ClaimName>) -> Vec<OwnedMutexGuard<()>> {
         let mut held = Vec::new();
         for claim in claims {
             let turn = {

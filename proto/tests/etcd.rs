@@ -1,7 +1,6 @@
 //! etcd's messages and services against the table of facts about its v3 API (`testdata/etcd-*.tsv`): each row, and nothing
 //! beside them.
 
-#![allow(clippy::unwrap_used)]
 
 use std::{collections::BTreeSet, sync::LazyLock};
 

@@ -1,6 +1,5 @@
 //! `proto::Object` against the typed message that every other language sees.
 
-#![allow(clippy::unwrap_used)]
 
 use std::fmt::Write;
 

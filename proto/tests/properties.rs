@@ -1,6 +1,5 @@
 //! Nothing that comes from outside may panic the codec, and whatever it writes it reads back as the same.
 
-#![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
 use proptest::prelude::*;

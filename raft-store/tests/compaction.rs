@@ -1,5 +1,4 @@
 //! What remains on disk after a compaction.
-#![allow(clippy::unwrap_used)]
 
 use std::{fs, ops::ControlFlow, path::Path, sync::Arc, time::Duration};
 

@@ -1,10 +1,8 @@
 //! Corruption check: a member whose data differs from the others.
-#![allow(clippy::unwrap_used)]
-
-mod test_cluster;
 
 use std::{fs, path::PathBuf};
 
+use crate::test_cluster::{TestCluster, bytes, eventually};
 use prost::Message;
 use proto::{
     etcdserverpb::{
@@ -18,7 +16,6 @@ use raft_store::{
     engine::{Batch, DataDir, Durability, RocksDataDir, Tuning},
     state_machine::layout::{self, Latest},
 };
-use test_cluster::{TestCluster, bytes, eventually};
 use tonic::{Code, Status};
 
 async fn alarms(cluster: &TestCluster, number: usize) -> Vec<AlarmMember> {

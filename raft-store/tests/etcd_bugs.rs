@@ -1,10 +1,8 @@
 //! Known bugs of etcd, by their numbers there: this store must not have them.
-#![allow(clippy::unwrap_used)]
-
-mod test_cluster;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use crate::test_cluster::{POLL_INTERVAL, TestCluster, bytes, eventually, free_ports, gateway::Gateway};
 use futures::{StreamExt, stream::BoxStream};
 use proto::{
     etcdserverpb::{
@@ -20,7 +18,6 @@ use raft_store::{
     engine::{Fault, MemoryDataDir},
     watch::BufferLimits,
 };
-use test_cluster::{POLL_INTERVAL, TestCluster, bytes, eventually, free_ports, gateway::Gateway};
 use tokio::{net::TcpListener, sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming, transport::Channel};
@@ -79,7 +76,8 @@ type Watch = BoxStream<'static, Result<WatchResponse, Status>>;
 
 async fn next_events(watch: &mut Watch) -> Vec<Event> {
     loop {
-        let response = timeout(test_cluster::TIMEOUT, watch.next()).await.expect("an event comes").unwrap().unwrap();
+        let response =
+            timeout(crate::test_cluster::TIMEOUT, watch.next()).await.expect("an event comes").unwrap().unwrap();
         assert!(!response.canceled, "{response:?}");
         if !response.events.is_empty() {
             return response.events;
@@ -188,7 +186,7 @@ async fn issue_15220_progress_never_overtakes_an_event() {
     });
     let (mut heard, mut progress) = (1, 0);
     while progress < 50 || heard < 301 {
-        let response = timeout(test_cluster::TIMEOUT, stream.message()).await.unwrap().unwrap().unwrap();
+        let response = timeout(crate::test_cluster::TIMEOUT, stream.message()).await.unwrap().unwrap().unwrap();
         for event in &response.events {
             assert_eq!(at(event), heard + 1);
             heard += 1;
@@ -283,7 +281,7 @@ async fn issue_17529_a_starved_stream_loses_nothing() {
     let mut heard = [1; WATCHES + 1];
     while heard[1..].iter().any(|heard| *heard < WRITES + 1) {
         let response =
-            timeout(test_cluster::TIMEOUT, stream.message()).await.expect("events were lost").unwrap().unwrap();
+            timeout(crate::test_cluster::TIMEOUT, stream.message()).await.expect("events were lost").unwrap().unwrap();
         for event in &response.events {
             let heard = &mut heard[response.watch_id as usize];
             assert_eq!(at(event), *heard + 1, "watch {}", response.watch_id);
@@ -378,7 +376,7 @@ async fn issue_19179_a_watch_from_the_compacted_revision_hears_of_the_delete_the
 /// The revision of the first event of a watch from `start`. There must be no earlier event.
 async fn first_event(stream: &mut Streaming<WatchResponse>, start: i64) -> i64 {
     loop {
-        let response = timeout(test_cluster::TIMEOUT, stream.message()).await.unwrap().unwrap().unwrap();
+        let response = timeout(crate::test_cluster::TIMEOUT, stream.message()).await.unwrap().unwrap().unwrap();
         let revision = response.header.unwrap().revision;
         assert!(revision + 1 >= start, "told of revision {revision}, asked for {start}");
         if let Some(first) = response.events.first() {

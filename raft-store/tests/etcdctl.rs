@@ -1,5 +1,4 @@
 //! etcd's command-line client with this store.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     io::{BufRead, BufReader, Write},

@@ -1,7 +1,4 @@
 //! The HTTP endpoints: health, version and metrics.
-#![allow(clippy::unwrap_used)]
-
-mod test_cluster;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,13 +7,13 @@ use std::{
     time::Duration,
 };
 
+use crate::test_cluster::{TestCluster, eventually};
 use process_runtime::tls::{Ca, Subject, Usage};
 use proto::{
     etcdserverpb::{AlarmRequest, AlarmType, PutRequest, alarm_request::AlarmAction},
     forestay::raft::v1::{MembersRequest, raft_client::RaftClient},
 };
 use raft_store::{Engine, Member, Options};
-use test_cluster::{TestCluster, eventually};
 use tokio::net::TcpListener;
 use tonic::{Code, transport::Endpoint};
 use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient};

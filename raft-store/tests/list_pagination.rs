@@ -1,5 +1,4 @@
 //! List pagination while the store changes, compared with a model that keeps every revision.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
 //! A single member on both engines.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     sync::{

@@ -1,11 +1,8 @@
 //! The limit of open files.
-#![allow(clippy::unwrap_used)]
-
-mod test_cluster;
 
 use std::{fs, io::Read, net::TcpStream};
 
-use test_cluster::{TIMEOUT, TestCluster, eventually};
+use crate::test_cluster::{TIMEOUT, TestCluster, eventually};
 
 /// Segment files of the log that a process has open.
 fn open_segments(process_id: u32) -> usize {

@@ -1,13 +1,11 @@
 //! Overload: the store refuses excess requests, and its memory stays bounded.
-#![allow(clippy::unwrap_used)]
-
-mod test_cluster;
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering},
     time::Duration,
 };
 
+use crate::test_cluster::{TestCluster, bytes, everything};
 use proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
     WatchProgressRequest, WatchRequest, WatchResponse,
@@ -17,7 +15,6 @@ use proto::etcdserverpb::{
     watch_client::WatchClient,
     watch_request::RequestUnion,
 };
-use test_cluster::{TestCluster, bytes, everything};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
@@ -71,7 +68,7 @@ async fn a_flood_of_writes_that_nobody_agrees_on_waits_with_the_clients() {
     for other in others {
         cluster.signal(other, "CONT");
     }
-    test_cluster::eventually("writes go on", async || cluster.put(leader, "after", "1").await.is_ok()).await;
+    crate::test_cluster::eventually("writes go on", async || cluster.put(leader, "after", "1").await.is_ok()).await;
     cluster.wait_until_consistent().await;
 }
 
@@ -93,7 +90,7 @@ async fn a_flood_of_reads_that_no_quorum_confirms_waits_with_the_clients() {
     for other in others {
         cluster.signal(other, "CONT");
     }
-    test_cluster::eventually("reads go on", async || cluster.get(leader, "before").await.is_ok()).await;
+    crate::test_cluster::eventually("reads go on", async || cluster.get(leader, "before").await.is_ok()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

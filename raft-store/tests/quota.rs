@@ -1,10 +1,8 @@
 //! The storage quota and the NOSPACE alarm.
-#![allow(clippy::unwrap_used)]
-
-mod test_cluster;
 
 use std::{process::Command, sync::Arc};
 
+use crate::test_cluster::{TestCluster, bytes, eventually};
 use proto::{
     etcdserverpb::{
         AlarmMember, AlarmRequest, AlarmType, CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest,
@@ -19,7 +17,6 @@ use raft_store::{
     state_machine::layout,
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use test_cluster::{TestCluster, bytes, eventually};
 use tonic::{Code, Status};
 
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";

@@ -1,5 +1,4 @@
 //! Recovery after power failures and disk errors.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     fs::{self, OpenOptions},

@@ -1,11 +1,8 @@
 //! `raft-store repair`: a corrupt log of a single member.
-#![allow(clippy::unwrap_used)]
-
-mod test_cluster;
 
 use std::{fs, path::PathBuf, process::Command};
 
-use test_cluster::{ExitedProcess, TestCluster, everything};
+use crate::test_cluster::{ExitedProcess, TestCluster, everything};
 
 /// The flags of a single member.
 fn alone(cluster: &TestCluster) -> Vec<String> {

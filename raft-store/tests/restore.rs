@@ -1,7 +1,4 @@
 //! `raft-store restore` with snapshots saved by etcd's client.
-#![allow(clippy::unwrap_used)]
-
-mod test_cluster;
 
 use std::{
     fs,
@@ -9,6 +6,7 @@ use std::{
     process::Command,
 };
 
+use crate::test_cluster::{ExitedProcess, TestCluster, bytes, everything};
 use proto::{
     etcdserverpb::{
         CompactionRequest, HashKvRequest, RangeRequest, SnapshotRequest, WatchCreateRequest, WatchRequest,
@@ -18,7 +16,6 @@ use proto::{
     mvccpb::KeyValue,
 };
 use sha2::{Digest, Sha256};
-use test_cluster::{ExitedProcess, TestCluster, bytes, everything};
 
 fn save(cluster: &TestCluster, number: usize) -> PathBuf {
     let file = cluster.dir.path().join("snapshot.db");
@@ -135,7 +132,7 @@ async fn who_joins_a_restored_store_is_filled_with_what_was_restored() {
     assert!(added.status.success(), "{}", String::from_utf8_lossy(&added.stderr));
     let both = format!("--initial-cluster={alone},n2={}", other.peer_url(2));
     other.start_as(2, &[both, "--initial-cluster-state=existing".to_owned()]);
-    test_cluster::eventually("n2 holds what was restored", async || {
+    crate::test_cluster::eventually("n2 holds what was restored", async || {
         other.status(2).await.is_ok_and(|status| status.header.unwrap().revision >= before.0)
             && other.range(2, everything()).await.is_ok_and(|found| found.kvs == before.1)
     })

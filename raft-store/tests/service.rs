@@ -1,7 +1,4 @@
 //! The store under a service manager: environment variables, readiness and logs.
-#![allow(clippy::unwrap_used)]
-
-mod test_cluster;
 
 use std::{
     collections::BTreeMap,
@@ -10,11 +7,11 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
+use crate::test_cluster::{TIMEOUT, bytes, free_ports};
 use proto::etcdserverpb::{
     MemberListRequest, PutRequest, StatusRequest, cluster_client::ClusterClient, kv_client::KvClient,
     maintenance_client::MaintenanceClient,
 };
-use test_cluster::{TIMEOUT, bytes, free_ports};
 use tokio::net::UnixDatagram;
 use tonic::transport::Channel;
 

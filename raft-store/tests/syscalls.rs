@@ -1,12 +1,9 @@
 //! Real members under strace: the order of their system calls, and crashes in the middle of one.
-#![allow(clippy::unwrap_used)]
-
-mod test_cluster;
 
 use std::{collections::BTreeMap, fs, os::unix::process::ExitStatusExt, path::PathBuf};
 
+use crate::test_cluster::{TestCluster, eventually};
 use proto::etcdserverpb::{PutRequest, kv_client::KvClient};
-use test_cluster::{TestCluster, eventually};
 
 /// A child of the tracer would not get its signals, so the member is a child of this test.
 const STRACE: [&str; 4] = ["/usr/bin/strace", "-D", "-f", "-q"];

@@ -1,7 +1,4 @@
 //! A cluster of three members in separate processes: replication, failover, membership changes and snapshots.
-#![allow(clippy::unwrap_used)]
-
-mod test_cluster;
 
 use std::{
     collections::BTreeMap,
@@ -13,6 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use crate::test_cluster::{MemberNetwork, TestCluster, bytes, eventually, everything, free_ports, gateway::Gateway};
 use process_runtime::tls::{Ca, ClientTls, Subject, Usage};
 use proto::{
     etcdserverpb::{
@@ -25,7 +23,6 @@ use proto::{
     forestay::raft::v1::{ReadIndexRequest, RecognizeRequest, Route, raft_client::RaftClient},
     mvccpb::event::EventType,
 };
-use test_cluster::{MemberNetwork, TestCluster, bytes, eventually, everything, free_ports, gateway::Gateway};
 use tonic::{Code, Request, Status, Streaming, transport::Endpoint};
 
 fn etcdctl(cluster: &TestCluster, number: usize, args: &[&str]) -> String {
@@ -633,7 +630,7 @@ async fn a_member_that_was_added_again_and_founds_a_store_is_told_which_flag_is_
     std::fs::remove_dir_all(cluster.data(lost)).unwrap();
     etcdctl(&cluster, other, &["member", "remove", &id]);
 
-    let (name, elsewhere) = (format!("n{lost}"), format!("http://127.0.0.1:{}", test_cluster::free_ports(1)[0]));
+    let (name, elsewhere) = (format!("n{lost}"), format!("http://127.0.0.1:{}", crate::test_cluster::free_ports(1)[0]));
     for url in [cluster.peer_url(lost), elsewhere] {
         let added = etcdctl(&cluster, other, &["member", "add", &name, "--peer-urls", &url]);
         assert!(added.contains("added to cluster"), "{added}");

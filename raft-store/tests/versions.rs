@@ -1,7 +1,4 @@
 //! Data and members of other versions: unsupported formats are refused and not changed; upgrades and downgrades.
-#![allow(clippy::unwrap_used)]
-
-mod test_cluster;
 
 use std::{
     collections::BTreeMap,
@@ -10,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use crate::test_cluster::{TestCluster, eventually};
 use prost::Message;
 use proto::{
     etcdserverpb::{PutRequest, RangeRequest},
@@ -20,7 +18,6 @@ use raft_store::{
     engine::{Batch, DataDir, Durability, Engine, MemoryDataDir, Rocks, Tuning, copy_dir},
     state_machine::{self, layout},
 };
-use test_cluster::{TestCluster, eventually};
 
 /// The data directory of a member that has written something, with one row replaced.
 async fn with_row(

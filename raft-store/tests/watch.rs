@@ -1,5 +1,4 @@
 //! Watches that are slow, idle, or request a lot at once.
-#![allow(clippy::unwrap_used)]
 
 use futures::{
     StreamExt,

@@ -1,5 +1,4 @@
 //! The shared libraries that the programs need.
-#![allow(clippy::unwrap_used)]
 
 use std::process::Command;
 

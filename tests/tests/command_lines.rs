@@ -1,6 +1,5 @@
 //! Compares `stay` with an unmodified `kubectl` on one cluster: output, errors, exit codes, and objects that both
 //! apply.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     fs,

@@ -1,6 +1,5 @@
 //! Runs the contract tests of the fake API server against the real one, and creates, reads, patches and deletes an
 //! object of every kind.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::HashMap;
 

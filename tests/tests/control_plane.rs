@@ -1,6 +1,5 @@
 //! Scheduler and controllers in a whole cluster: their gRPC services, measured load, lost nodes, bursts, leader
 //! election.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     collections::{BTreeMap, HashSet},

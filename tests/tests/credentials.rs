@@ -1,5 +1,4 @@
 //! Credentials that a whole cluster issues: certificates for requests, tokens in Secrets, and their revocation.
-#![allow(clippy::unwrap_used)]
 
 use std::{fs, path::Path};
 

@@ -1,7 +1,5 @@
 //! Custom resources in a whole cluster: the API server serves them, and the controllers look after their objects.
-#![allow(clippy::unwrap_used)]
 
-#[path = "custom_objects/migration.rs"]
 mod migration;
 
 use api_client::{DynamicObject, Partial, target_of};

@@ -1,5 +1,4 @@
 //! Compares the dependencies between packages that ARCHITECTURE.md allows with those in the manifests.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,5 +1,4 @@
 //! Operating a cluster: creating it, joining machines, certificate rotation, backup and restore, reset, installation.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     fs,

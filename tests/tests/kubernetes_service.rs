@@ -1,5 +1,4 @@
 //! The endpoints of the Service `kubernetes` are the running API servers. Each registers itself with a lease.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     collections::BTreeSet,

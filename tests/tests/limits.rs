@@ -1,5 +1,4 @@
 //! The limits of requests and objects, and the compaction of history.
-#![allow(clippy::unwrap_used)]
 
 use std::{fs, future::poll_fn, path::Path};
 

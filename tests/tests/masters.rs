@@ -1,5 +1,4 @@
 //! Clusters with several masters, which fail, join and leave while clients write.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     collections::BTreeSet,

@@ -1,5 +1,4 @@
 //! The rules and dashboards in `deploy/monitoring` against the metrics of a running cluster.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,5 +1,4 @@
 //! Pod lifecycle through all components: API server, store, scheduler, controllers, kubelet, proxy.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
 

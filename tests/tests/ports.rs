@@ -2,7 +2,6 @@
 //! few rights. All that is not refused, and what the API audits, is held to `data/ports.txt`; `UPDATE_EXPECT=1` rewrites it.
 //!
 //! The messages are empty. `services/apiserver/src/tests/routes.rs` walks the API's own methods with real ones.
-#![allow(clippy::unwrap_used)]
 
 use std::{collections::BTreeMap, fs, future::poll_fn, path::Path, time::Duration};
 

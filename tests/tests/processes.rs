@@ -1,5 +1,4 @@
 //! Roles as separate processes, and crashes of them.
-#![allow(clippy::unwrap_used)]
 
 use std::{collections::BTreeSet, fs, path::Path};
 

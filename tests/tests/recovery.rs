@@ -1,5 +1,4 @@
 //! A cluster that has lost its majority: backup, `forestay recover`, and old masters that come back.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     collections::BTreeSet,

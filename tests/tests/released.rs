@@ -1,5 +1,4 @@
 //! This build opens the data of earlier releases, and continues to work with it.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     collections::BTreeSet,

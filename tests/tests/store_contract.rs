@@ -1,6 +1,5 @@
 //! Contract tests of the API server's `Store` trait: every kind of store must behave like a real etcd, so that the API
 //! server works the same with each.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proto::etcdserverpb::{RangeRequest, TxnRequest, request_op::Request};
 
-use crate::rng::Ask;
+use super::rng::Ask;
 
 /// How often each kind of response occurred, and how often each option was used successfully.
 #[derive(Debug, Default)]

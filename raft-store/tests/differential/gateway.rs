@@ -9,7 +9,7 @@ use raft_store::{Engine, Member, Options};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use crate::servers::{ETCDS, etcd, is_installed};
+use super::servers::{ETCDS, etcd, is_installed};
 
 /// Requests in order; keys and values in base64.
 const REQUESTS: &[(&str, &str)] = &[

@@ -10,7 +10,7 @@ use proto::etcdserverpb::{
 };
 use tonic::{Status, transport::Channel};
 
-use crate::servers::{ETCDS, etcd, is_installed, ours_with_a_door};
+use super::servers::{ETCDS, etcd, is_installed, ours_with_a_door};
 
 /// The member a request refers to.
 #[derive(Clone, Copy, Debug)]

@@ -10,7 +10,7 @@ use proto::etcdserverpb::{
 use raft_store::Engine;
 use tonic::transport::Channel;
 
-use crate::servers::{ETCDS, etcd, is_installed, ours};
+use super::servers::{ETCDS, etcd, is_installed, ours};
 
 /// A client's action on its stream.
 #[derive(Clone, Debug)]

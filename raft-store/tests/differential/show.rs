@@ -12,7 +12,7 @@ use proto::{
 };
 use tonic::{Status, transport::Channel};
 
-use crate::rng::Ask;
+use super::rng::Ask;
 
 fn bare(header: Option<ResponseHeader>) -> Option<i64> {
     header.map(|header| header.revision)

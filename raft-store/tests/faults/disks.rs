@@ -13,8 +13,8 @@ use raft_store::{Member, Options};
 use super::{
     clients::Load,
     processes::{cluster, judge, seed, stopped},
-    test_cluster::{TestCluster, bytes, eventually, everything},
 };
+use crate::test_cluster::{TestCluster, bytes, eventually, everything};
 
 /// A separate file system for a member's data.
 struct SmallDisk(PathBuf);

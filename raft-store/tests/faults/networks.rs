@@ -11,8 +11,8 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use super::{
     clients::Load,
     processes::{flags, judge, seed},
-    test_cluster::{MemberNetwork, TestCluster},
 };
+use crate::test_cluster::{MemberNetwork, TestCluster};
 
 /// The namespaces of a test, removed with it.
 struct Network {

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
-use super::{
-    clients::{Load, busyness},
-    test_cluster::TestCluster,
-};
+use super::clients::{Load, busyness};
+use crate::test_cluster::TestCluster;
 
 pub fn seed() -> u64 {
     std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random)

@@ -1,6 +1,5 @@
 //! A test cluster of three members in separate processes, with clients for them.
 
-#![allow(dead_code, reason = "each test binary asks for a part of it")]
 pub mod gateway;
 mod namespace;
 

@@ -1,5 +1,4 @@
 //! A CSI volume from node to node, over the fake API, with a driver and kubelets that do what they are told.
-#![allow(clippy::unwrap_used)]
 
 use std::time::Duration;
 

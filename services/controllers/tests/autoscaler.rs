@@ -1,5 +1,4 @@
 //! An autoscaler and the Deployment that it scales, over the fake API.
-#![allow(clippy::unwrap_used)]
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -1,5 +1,4 @@
 //! The controllers together, over the fake API.
-#![allow(clippy::unwrap_used)]
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -1,5 +1,4 @@
 //! The controllers follow custom resources that are defined while they run, over the fake API.
-#![allow(clippy::unwrap_used)]
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
 //! Disruption budgets over the fake API: the status follows the pods and their controller.
-#![allow(clippy::unwrap_used)]
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -1,5 +1,4 @@
 //! Jobs and CronJobs over the fake API, with kubelets that end their pods.
-#![allow(clippy::unwrap_used)]
 
 use std::{collections::BTreeMap, time::Duration};
 

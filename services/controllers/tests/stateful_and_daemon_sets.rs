@@ -1,5 +1,4 @@
 //! StatefulSets and DaemonSets over the fake API, with the test as their scheduler and kubelets.
-#![allow(clippy::unwrap_used)]
 
 use std::{collections::BTreeMap, time::Duration};
 

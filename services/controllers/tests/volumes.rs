@@ -1,5 +1,4 @@
 //! Claims from their creation to the end of their data, over the fake API.
-#![allow(clippy::unwrap_used)]
 
 use std::time::Duration;
 

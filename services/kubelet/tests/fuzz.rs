@@ -1,6 +1,5 @@
 //! Damaged text of pods, images and containers is refused or read, within limits of time and memory.
 
-#![allow(clippy::unwrap_used)]
 
 use fuzzing::fuzz;
 use kubelet::{

@@ -1,5 +1,4 @@
 //! Tests of the kubelet with the fake runtime and the fake API.
-#![allow(clippy::unwrap_used)]
 
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
 //! Cluster DNS as clients see it: with dig, and with resolvers of the node that are slow, silent or in a forwarding
 //! loop.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     collections::BTreeSet,

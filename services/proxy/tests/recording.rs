@@ -1,5 +1,4 @@
 //! The whole proxy without a kernel: rules follow the API, and the gRPC service lists them.
-#![allow(clippy::unwrap_used)]
 
 use std::{net::SocketAddr, time::Duration};
 

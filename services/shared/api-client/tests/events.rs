@@ -1,5 +1,4 @@
 //! The event recorder against the fake API server.
-#![allow(clippy::unwrap_used)]
 
 use std::time::Duration;
 

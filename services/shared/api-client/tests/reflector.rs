@@ -1,5 +1,4 @@
 //! Informer caches against the fake API server.
-#![allow(clippy::unwrap_used)]
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

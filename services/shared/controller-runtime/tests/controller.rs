@@ -1,5 +1,5 @@
 //! The controller loop and the executor against the fake API server.
-#![allow(clippy::unwrap_used, clippy::result_large_err)]
+#![allow(clippy::result_large_err)]
 
 use std::{
     sync::{

@@ -1,6 +1,5 @@
 //! Whatever users write, reading and evaluating it ends, without a panic and within limits of time and memory.
 
-#![allow(clippy::unwrap_used)]
 
 use std::{collections::BTreeMap, fs, sync::LazyLock};
 

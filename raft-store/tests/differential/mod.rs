@@ -2,7 +2,6 @@
 //!
 //! `SEED=<number>` repeats a run, `SEED=random` makes a new one, `REQUESTS=<number>` makes it longer. By default, all
 //! runs are the same. Accepted differences are listed in `docs/etcd.md`.
-#![allow(clippy::unwrap_used)]
 
 mod counts;
 mod gateway;

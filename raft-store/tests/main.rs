@@ -1,0 +1,24 @@
+//! The integration tests, as one program: each further one is compiled and linked by itself.
+#![allow(clippy::unwrap_used)]
+
+mod compaction;
+mod corruption;
+mod differential;
+mod etcd_bugs;
+mod etcdctl;
+mod faults;
+mod http;
+mod list_pagination;
+mod member;
+mod open_files;
+mod overload;
+mod quota;
+mod recovery;
+mod repair;
+mod restore;
+mod service;
+mod syscalls;
+mod test_cluster;
+mod three_members;
+mod versions;
+mod watch;

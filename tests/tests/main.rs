@@ -1,0 +1,21 @@
+//! The integration tests, as one program: each further one is compiled and linked by itself.
+#![allow(clippy::unwrap_used)]
+
+mod binaries;
+mod command_lines;
+mod contract;
+mod control_plane;
+mod credentials;
+mod custom_objects;
+mod dependencies;
+mod install;
+mod kubernetes_service;
+mod limits;
+mod masters;
+mod monitoring;
+mod pod_lifecycle;
+mod ports;
+mod processes;
+mod recovery;
+mod released;
+mod store_contract;

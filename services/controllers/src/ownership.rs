@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use controller_runtime::{Action, Watches};
-use model::meta::{controlled_by, controller_of, is_controlled_by, is_deleting};
+use objects::meta::{controlled_by, controller_of, is_controlled_by, is_deleting};
 use proto::{Kind, Resource};
 
 /// The index of objects by the uid of the owner that controls them.

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt::Debug, ops::ControlFlow, sync::Arc};
 
 use api_client::Reflector;
 use controller_runtime::{Action, Key, Watches};
-use model::{
+use objects::{
     meta::{controlled_by, controller_of, is_deleting},
     pod::defaults::legacy::make_same_pods,
     selector::Labels,
@@ -350,8 +350,8 @@ mod tests {
         let (mut stored, mut sent) = (web("a"), web("a"));
         let template = |set: &StatefulSet| set.template().unwrap().spec.clone().unwrap();
         let (mut old, mut new) = (template(&stored), template(&sent));
-        model::pod::defaults::set(&mut old);
-        model::pod::defaults::set_in_template(&mut new);
+        objects::pod::defaults::set(&mut old);
+        objects::pod::defaults::set_in_template(&mut new);
         for (set, spec) in [(&mut stored, old), (&mut sent, new)] {
             set.spec.as_mut().unwrap().template.as_mut().unwrap().spec = Some(spec);
         }

@@ -9,7 +9,7 @@ use controller_runtime::{
     leader_election::{self, Elector, Term},
 };
 use ipnet::Ipv4Net;
-use model::ip_family::Cidrs;
+use objects::ip_family::Cidrs;
 use process_runtime::{
     clock::Clock,
     shutdown::{Shutdown, Tasks},

@@ -197,7 +197,7 @@ pub fn transcript(
         for action in &actions {
             act.iter().for_each(|act| act(fake_objects, action));
         }
-        for pod in fake_objects.list::<Pod>().iter().filter(|pod| !model::pod::is_ready(pod)) {
+        for pod in fake_objects.list::<Pod>().iter().filter(|pod| !objects::pod::is_ready(pod)) {
             fake_objects.put(&ready(running(Pod::clone(pod), "n1", "10.0.0.1"), 60));
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client_testing::fake::FakeApi;
 use controllers::Options;
-use model::volume::{BIND_COMPLETED, csi::unique_name};
+use objects::volume::{BIND_COMPLETED, csi::unique_name};
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
     Kind,

@@ -98,7 +98,7 @@ fn run(fake: &FakeApi, name: &str, ip: &str) {
         let status = pod.status.get_or_insert_default();
         (status.phase, status.pod_ip) = ("Running".into(), ip.into());
         let ready = PodCondition { r#type: "Ready".into(), status: "True".into(), ..Default::default() };
-        model::condition::set(&mut status.conditions, ready, Time { seconds: 1, nanos: 0 });
+        objects::condition::set(&mut status.conditions, ready, Time { seconds: 1, nanos: 0 });
     });
 }
 
@@ -158,11 +158,11 @@ async fn a_deployment_replaces_its_pods() {
     cluster.client.create(&deployment).await.unwrap();
     let all_run = |fake: &FakeApi, version: &str| {
         // What the kubelets do.
-        for pod in fake.list::<Pod>().iter().filter(|pod| model::meta::is_deleting(pod.meta())) {
+        for pod in fake.list::<Pod>().iter().filter(|pod| objects::meta::is_deleting(pod.meta())) {
             fake.remove::<Pod>("default", &pod.meta().name);
         }
         let pods = fake.list::<Pod>();
-        for pod in pods.iter().filter(|pod| !model::pod::is_ready(pod)) {
+        for pod in pods.iter().filter(|pod| !objects::pod::is_ready(pod)) {
             run(fake, &pod.meta().name, "10.0.0.1");
         }
         pods.len() == 3
@@ -287,18 +287,18 @@ async fn a_silent_node_loses_its_pods_and_they_are_replaced() {
         let node = fake.get::<Node>("", "n1").unwrap();
         let is_tainted = node.spec.unwrap_or_default().taints.len() == 2;
         let conditions = node.status.unwrap().conditions;
-        is_tainted && model::condition::find(&conditions, "Ready").unwrap().status == "Unknown"
+        is_tainted && objects::condition::find(&conditions, "Ready").unwrap().status == "Unknown"
     };
     cluster.fake.until("the node is unknown and tainted", is_unknown).await;
     cluster
         .fake
         .until("its pod is leaving, and there is another", |fake| {
             let pods = fake.list::<Pod>();
-            let is_leaving = pods.iter().any(|pod| pod.meta().name == first && model::pod::is_deleting(pod));
+            let is_leaving = pods.iter().any(|pod| pod.meta().name == first && objects::pod::is_deleting(pod));
             is_leaving && pods.len() == 2
         })
         .await;
-    assert!(!model::pod::is_ready(&cluster.fake.get::<Pod>("default", &first).unwrap()));
+    assert!(!objects::pod::is_ready(&cluster.fake.get::<Pod>("default", &first).unwrap()));
     cluster.fake.remove::<Node>("", "n1");
     cluster.fake.until("the node's pod is removed", |fake| fake.get::<Pod>("default", &first).is_none()).await;
     cluster.stop().await;
@@ -468,7 +468,7 @@ async fn a_cluster_scoped_object_outlives_an_owner_in_a_namespace() {
     let owner = cluster.fake.get::<ReplicationController>("default", "web").unwrap();
     let mut role = ClusterRole::default();
     role.meta_mut().name = "reader".into();
-    role.meta_mut().owner_references = vec![model::meta::controlled_by(&owner)];
+    role.meta_mut().owner_references = vec![objects::meta::controlled_by(&owner)];
     cluster.client.create(&role).await.unwrap();
     let told = |fake: &FakeApi| fake.list::<Event>().iter().any(|event| event.reason == "OwnerRefInvalidNamespace");
     cluster.fake.until("people are told", told).await;
@@ -565,7 +565,7 @@ async fn a_service_cidr_stays_while_a_service_has_one_of_its_addresses() {
     cluster.client.create(&range).await.unwrap();
     let ready = |fake: &FakeApi| {
         let conditions = fake.get::<ServiceCidr>("", "more")?.status?.conditions;
-        model::condition::find(&conditions, "Ready").map(|ready| ready.status.clone())
+        objects::condition::find(&conditions, "Ready").map(|ready| ready.status.clone())
     };
     cluster.fake.until("it is ready", |fake| ready(fake).as_deref() == Some("True")).await;
     let mut service = Service::default();
@@ -589,7 +589,7 @@ async fn a_taint_on_a_device_evicts_its_pod() {
     use proto::k8s::resource::v1::{ResourceClaim, ResourceSlice};
     fn object<K: proto::Resource>(name: &str, namespace: &str, text: &str) -> K {
         let message = proto::codec::schema().resource(K::GROUP, K::PLURAL).unwrap().message;
-        let value = model::yaml::parse(text, name).unwrap().remove(0).value;
+        let value = objects::yaml::parse(text, name).unwrap().remove(0).value;
         let mut object = K::decode(proto::codec::value_to_proto(message, &value).unwrap().bytes.as_slice()).unwrap();
         (object.meta_mut().namespace, object.meta_mut().name) = (namespace.into(), name.into());
         object

@@ -64,7 +64,7 @@ impl Cluster {
         self.client.create(&definition).await.unwrap();
         let is_served = |fake: &FakeApi| {
             let stored = fake.get::<CustomResourceDefinition>("", WIDGETS).unwrap();
-            model::custom_resource::is_established(&stored)
+            objects::custom_resource::is_established(&stored)
         };
         self.fake.until("widgets are served", is_served).await;
         let resources = self.client.resources().await.unwrap();
@@ -187,7 +187,7 @@ async fn a_disruption_budget_knows_the_size_of_a_custom_workload() {
         let ready = PodCondition { r#type: "Ready".into(), status: "True".into(), ..Default::default() };
         let status = pod.status.get_or_insert_default();
         status.phase = "Running".into();
-        model::condition::set(&mut status.conditions, ready, Time { seconds: 1, nanos: 0 });
+        objects::condition::set(&mut status.conditions, ready, Time { seconds: 1, nanos: 0 });
         cluster.fake.put(&pod);
     }
     let mut budget = PodDisruptionBudget::default();

@@ -46,7 +46,7 @@ fn set_ready(fake: &FakeApi, name: &str, status: &str) {
         let of_pod = pod.status.get_or_insert_default();
         of_pod.phase = "Running".into();
         let ready = PodCondition { r#type: "Ready".into(), status: status.into(), ..Default::default() };
-        model::condition::set(&mut of_pod.conditions, ready, Time { seconds: 1, nanos: 0 });
+        objects::condition::set(&mut of_pod.conditions, ready, Time { seconds: 1, nanos: 0 });
     });
 }
 

@@ -34,7 +34,7 @@ fn spec(completions: i32) -> JobSpec {
 
 /// Lets every pod succeed, one at a time.
 fn run_one(fake: &FakeApi) -> bool {
-    let Some(pod) = fake.list::<Pod>().into_iter().find(|pod| !model::pod::is_terminal(pod)) else { return false };
+    let Some(pod) = fake.list::<Pod>().into_iter().find(|pod| !objects::pod::is_terminal(pod)) else { return false };
     let ended = fake.try_edit::<Pod>("default", &pod.meta().name, |pod| {
         pod.spec.get_or_insert_default().node_name = "n1".into();
         pod.status.get_or_insert_default().phase = "Succeeded".into();
@@ -65,7 +65,7 @@ async fn a_job_ends_with_each_index_done_once_although_its_controller_changes() 
     })
     .await;
     first.trigger();
-    let is_complete = |fake: &FakeApi| model::job::is_true(&fake.get("default", "work").unwrap(), "Complete");
+    let is_complete = |fake: &FakeApi| objects::job::is_true(&fake.get("default", "work").unwrap(), "Complete");
     fake.until("the other controller completes it", |fake| {
         run_one(fake);
         is_complete(fake)

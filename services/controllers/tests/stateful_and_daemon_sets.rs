@@ -50,16 +50,16 @@ fn wanted_node(pod: &Pod) -> Option<String> {
 fn run_pods(fake: &FakeApi) {
     for pod in fake.list::<Pod>() {
         let name = &pod.meta().name;
-        if model::meta::is_deleting(pod.meta()) {
+        if objects::meta::is_deleting(pod.meta()) {
             fake.remove::<Pod>("default", name);
-        } else if !model::pod::is_ready(&pod) {
+        } else if !objects::pod::is_ready(&pod) {
             fake.try_edit::<Pod>("default", name, |pod| {
                 let node = wanted_node(pod).unwrap_or_else(|| "n1".into());
                 pod.spec.get_or_insert_default().node_name = node;
                 let status = pod.status.get_or_insert_default();
                 status.phase = "Running".into();
                 let ready = PodCondition { r#type: "Ready".into(), status: "True".into(), ..Default::default() };
-                model::condition::set(&mut status.conditions, ready, Time { seconds: 1, nanos: 0 });
+                objects::condition::set(&mut status.conditions, ready, Time { seconds: 1, nanos: 0 });
             });
         }
     }
@@ -69,7 +69,7 @@ fn run_pods(fake: &FakeApi) {
 fn images(fake: &FakeApi) -> Vec<(String, String)> {
     run_pods(fake);
     let pods = fake.list::<Pod>();
-    let pods = pods.iter().filter(|pod| model::pod::is_ready(pod));
+    let pods = pods.iter().filter(|pod| objects::pod::is_ready(pod));
     pods.map(|pod| (pod.meta().name.clone(), pod.spec.as_ref().unwrap().containers[0].image.clone())).collect()
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client_testing::fake::FakeApi;
 use controllers::Options;
-use model::volume::{IS_DEFAULT_CLASS, SELECTED_NODE, is_bound, local};
+use objects::volume::{IS_DEFAULT_CLASS, SELECTED_NODE, is_bound, local};
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
     Kind,

@@ -13,7 +13,7 @@ use std::{
 };
 
 use ipnet::IpNet;
-use model::ip_family::Family;
+use objects::ip_family::Family;
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::Command,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use model::ip_family::Family;
+use objects::ip_family::Family;
 
 use crate::rules::{Frontend, Rule, RuleSet, ServiceKey};
 

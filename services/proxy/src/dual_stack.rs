@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use futures::future::select_all;
-use model::ip_family::Family;
+use objects::ip_family::Family;
 
 use crate::{
     dataplane::{Dataplane, Maintenance},

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use model::ip_family::Family;
+use objects::ip_family::Family;
 use parking_lot::RwLock;
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::forestay::proxy::v1::{

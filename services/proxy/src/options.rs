@@ -8,7 +8,7 @@ use std::{
 };
 
 use ipnet::Ipv4Net;
-use model::ip_family::Cidrs;
+use objects::ip_family::Cidrs;
 
 use crate::{dns, recording::Recording};
 

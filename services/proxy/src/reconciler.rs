@@ -9,7 +9,7 @@ use std::{
 
 use api_client::{Cache, Change, Changes as CacheChanges, Reflector};
 use jiff::Timestamp;
-use model::ip_family::{Cidrs, Family};
+use objects::ip_family::{Cidrs, Family};
 use parking_lot::RwLock;
 use process_runtime::shutdown::Shutdown;
 use proto::{

@@ -10,11 +10,11 @@ use std::{
 use anyhow::{Context as _, bail};
 use futures::{Stream, StreamExt, TryStreamExt};
 use ipnet::IpNet;
-use model::ip_family::Family;
 use netlink_packet_route::{
     address::AddressAttribute,
     route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteScope, RouteType},
 };
+use objects::ip_family::Family;
 use process_runtime::ports_and_paths;
 use rtnetlink::{Handle, MulticastGroup, RouteMessageBuilder};
 use tracing::info;

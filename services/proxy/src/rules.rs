@@ -10,7 +10,7 @@ use std::{
 };
 
 use ipnet::IpNet;
-use model::ip_family::Family;
+use objects::ip_family::Family;
 use proto::{
     Kind,
     k8s::{

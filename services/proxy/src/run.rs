@@ -5,7 +5,7 @@ use std::{net::IpAddr, path::Path, sync::Arc, time::Duration};
 use anyhow::{Context as _, anyhow, bail};
 use api_client::{Cache, Changes as CacheChanges, Client, Reflector, Selection};
 use ipnet::IpNet;
-use model::ip_family::Family;
+use objects::ip_family::Family;
 use parking_lot::RwLock;
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::k8s::{

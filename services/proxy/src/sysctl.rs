@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use model::ip_family::Family;
+use objects::ip_family::Family;
 use tracing::info;
 
 /// Name and value.

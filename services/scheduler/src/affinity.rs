@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use model::selector::Labels;
+use objects::selector::Labels;
 use proto::k8s::{
     core::v1::{Affinity, PodAffinityTerm, WeightedPodAffinityTerm},
     meta::v1::{LabelSelector, LabelSelectorRequirement},

@@ -7,7 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use api_client::{Cache, Client, Error, events::reference, panics};
-use model::{
+use objects::{
     meta::is_deleting,
     volume::{BOUND_BY_CONTROLLER, SELECTED_NODE, is_bound, is_claimed, is_reachable, is_reserved_for},
 };

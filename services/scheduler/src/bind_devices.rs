@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use api_client::{Cache, Client};
-use model::{
+use objects::{
     meta::is_deleting,
     resource_claim::{FINALIZER, extended_claim_name, is_pod},
 };

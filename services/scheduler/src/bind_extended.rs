@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use api_client::{Client, Error};
-use model::{
+use objects::{
     meta::remove_finalizer,
     pod::is_scheduled,
     resource_claim::{FINALIZER, extended_claim_owner},

@@ -146,10 +146,10 @@ impl Snapshot {
         for claim in objects.resource_claims {
             cache.devices.observe_claim(&claim_key(&claim.meta().namespace, &claim.meta().name), Some(Arc::new(claim)));
         }
-        for pod in objects.pods.iter().filter(|pod| !model::pod::is_terminal(pod)) {
+        for pod in objects.pods.iter().filter(|pod| !objects::pod::is_terminal(pod)) {
             let info = Arc::new(PodInfo::of(pod));
-            match model::pod::spec(pod).node_name.as_str() {
-                "" => _ = cache.nominations.observe(&info, &model::pod::status(pod).nominated_node_name),
+            match objects::pod::spec(pod).node_name.as_str() {
+                "" => _ = cache.nominations.observe(&info, &objects::pod::status(pod).nominated_node_name),
                 node => _ = cache.observe_assigned_pod(&info, node),
             }
         }
@@ -193,7 +193,7 @@ impl Snapshot {
 
     /// Where the pod would go, and what would be evicted for it.
     pub fn decide(&self, pod: &Pod) -> ScheduleResult {
-        if !model::pod::spec(pod).scheduling_gates.is_empty() {
+        if !objects::pod::spec(pod).scheduling_gates.is_empty() {
             return ScheduleResult::Unschedulable("Scheduling is blocked due to non-empty scheduling gates".to_owned());
         }
         let pod = self.requirements(pod);

@@ -82,7 +82,7 @@ fn explain_response(
     budgets: &Arc<[Budget]>,
 ) -> ExplainResponse {
     let verdicts = explain(cache, requirements);
-    let bound_to = model::pod::spec(pod).node_name.clone();
+    let bound_to = objects::pod::spec(pod).node_name.clone();
     let best = verdicts.first().filter(|verdict| verdict.score.is_some()).map(|verdict| verdict.node.to_string());
     let message = match (&best, bound_to.is_empty()) {
         (_, false) => format!("bound to {bound_to}"),

@@ -171,7 +171,7 @@ fn updated_status(pod: &Pod, update: &Update, now: Time) -> Option<Pod> {
             observed_generation,
             ..PodCondition::default()
         };
-        is_changed |= model::condition::set(&mut status.conditions, condition, now);
+        is_changed |= objects::condition::set(&mut status.conditions, condition, now);
     }
     is_changed.then_some(pod)
 }

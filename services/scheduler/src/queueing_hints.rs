@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
-use model::volume::ClaimUse;
+use objects::volume::ClaimUse;
 
 use crate::{
     cache::{ClusterCache, NodeInfo, Observed, claim_key},

@@ -19,7 +19,7 @@ impl Recorders {
 
     /// Records an event about a pod that is scheduled here. Never blocks.
     pub fn event(&self, pod: &Pod, r#type: &str, reason: &str, message: &str) {
-        self.event_by(&model::pod::spec(pod).scheduler_name, pod, r#type, reason, message);
+        self.event_by(&objects::pod::spec(pod).scheduler_name, pod, r#type, reason, message);
     }
 
     /// As [`Self::event`], in the name of a profile.

@@ -12,7 +12,7 @@ use std::{
     sync::Arc,
 };
 
-use model::{
+use objects::{
     node::NAME_FIELD,
     resource_claim::PodClaim,
     volume::{ClaimUse, claims_of},
@@ -112,12 +112,12 @@ impl Hash for PodTemplate {
 
 impl PodTemplate {
     pub fn of(pod: &Pod) -> Self {
-        let (spec, meta) = (model::pod::spec(pod), pod.meta());
+        let (spec, meta) = (objects::pod::spec(pod), pod.meta());
         let namespace: Arc<str> = meta.namespace.as_str().into();
         let node_affinity = spec.affinity.as_ref().and_then(|affinity| affinity.node_affinity.clone());
         let node_affinity = node_affinity.unwrap_or_default();
         let containers = spec.init_containers.iter().chain(&spec.containers);
-        let replicated_by = model::meta::controller_of(meta)
+        let replicated_by = objects::meta::controller_of(meta)
             .filter(|owner| matches!(owner.kind.as_str(), "ReplicaSet" | "ReplicationController" | "StatefulSet"));
         let PodRequests { amounts, non_zero } = resources::pod_requests(pod);
         let mut template = Self {
@@ -196,8 +196,8 @@ impl Deref for PodInfo {
 
 impl PodInfo {
     pub fn of(pod: &Pod) -> Self {
-        let (status, meta) = (model::pod::status(pod), pod.meta());
-        let is_terminating = model::pod::is_deleting(pod);
+        let (status, meta) = (objects::pod::status(pod), pod.meta());
+        let is_terminating = objects::pod::is_deleting(pod);
         let is_preempted = |condition: &PodCondition| {
             condition.r#type == DISRUPTION_TARGET && condition.status == "True" && condition.reason == PREEMPTED
         };
@@ -257,7 +257,7 @@ impl PodRequirements {
 
 fn resource_claims(pod: &Pod) -> Vec<ResourceClaimUse> {
     let mut uses = Vec::new();
-    for entry in &model::pod::spec(pod).resource_claims {
+    for entry in &objects::pod::spec(pod).resource_claims {
         let used = match PodClaim::of(pod, entry) {
             PodClaim::Shared(name) => ResourceClaimUse { claim: Some(name.to_owned()), is_own: false },
             PodClaim::Own(name) => ResourceClaimUse { claim: Some(name.to_owned()), is_own: true },

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::pod::is_sidecar;
+use objects::pod::is_sidecar;
 use proto::k8s::{
     core::v1::{Container, Pod, PodCondition, ResourceRequirements},
     resource::Quantity,
@@ -187,21 +187,21 @@ pub struct PodRequests {
 /// (sidecars) keep running, and are added to all that starts after them. Pod-level requests replace the sum of the
 /// containers. Overhead is added last.
 pub fn pod_requests(pod: &Pod) -> PodRequests {
-    let spec = model::pod::spec(pod);
+    let spec = objects::pod::spec(pod);
     let of = |container: &Container, keeps_running: bool| {
-        let status = model::pod::container_status(pod, &container.name).filter(|_| keeps_running);
+        let status = objects::pod::container_status(pod, &container.name).filter(|_| keeps_running);
         let actual = status.and_then(|status| Some((status.resources.as_ref()?, &status.allocated_resources)));
         Requests::of(pod, container.resources.as_ref(), actual)
     };
     let init = |container| (is_sidecar(container), of(container, is_sidecar(container)));
     let init: Vec<(bool, Requests)> = spec.init_containers.iter().map(init).collect();
     let main: Vec<Requests> = spec.containers.iter().map(|container| of(container, true)).collect();
-    let status = model::pod::status(pod);
+    let status = objects::pod::status(pod);
     let whole = spec.resources.as_ref().map(|whole| {
         // The status has the overhead, and the sums of the containers, too.
         let own = |list: &BTreeMap<String, Quantity>| {
-            let mut amounts = model::resources::Resources::of(list);
-            amounts.subtract(&model::resources::Resources::of(&spec.overhead));
+            let mut amounts = objects::resources::Resources::of(list);
+            amounts.subtract(&objects::resources::Resources::of(&spec.overhead));
             amounts.quantities().into_iter().filter(|(name, _)| whole.requests.contains_key(name)).collect()
         };
         let in_use = |actual: &ResourceRequirements| ResourceRequirements {
@@ -266,7 +266,7 @@ impl Requests {
         let lists = match actual {
             None => [desired, None, None],
             Some((in_use, allocated)) => {
-                let desired = desired.filter(|_| !model::pod::status(pod).conditions.iter().any(is_infeasible));
+                let desired = desired.filter(|_| !objects::pod::status(pod).conditions.iter().any(is_infeasible));
                 [desired, Some(&in_use.requests), Some(allocated)]
             }
         };

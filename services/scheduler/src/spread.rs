@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use model::selector::Labels;
+use objects::selector::Labels;
 use proto::k8s::core::v1::TopologySpreadConstraint;
 
 use crate::{

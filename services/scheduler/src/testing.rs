@@ -41,12 +41,12 @@ pub fn manifest<K: Resource>(text: &str) -> Vec<K> {
     let indent = lines().map(|line| line.len() - line.trim_start().len()).min().unwrap_or(0);
     let text: String = lines().map(|line| format!("{}\n", &line[indent..])).collect();
     let message = schema().resource(K::GROUP, K::PLURAL).unwrap().message;
-    let object = |document: model::yaml::Document| {
+    let object = |document: objects::yaml::Document| {
         let decoded = value_to_proto(message, &document.value).unwrap();
         assert_eq!(decoded.issues, []);
         K::decode(decoded.bytes.as_slice()).unwrap()
     };
-    model::yaml::parse(&text, "manifest").unwrap().into_iter().map(object).collect()
+    objects::yaml::parse(&text, "manifest").unwrap().into_iter().map(object).collect()
 }
 
 #[derive(Clone)]

@@ -613,7 +613,7 @@ async fn extended_claim(cluster: &Cluster) -> ResourceClaim {
     cluster.api.until("it is bound", |_| cluster.node_of("user") == "n1").await;
     let user = cluster.api.get::<Pod>("default", "user").unwrap();
     let [claim] = <[ResourceClaim; 1]>::try_from(cluster.api.list::<ResourceClaim>()).unwrap();
-    assert!(model::resource_claim::is_reserved_for(&claim, &user));
+    assert!(objects::resource_claim::is_reserved_for(&claim, &user));
     let named = user.status.unwrap().extended_resource_claim_status.unwrap();
     assert_eq!(named.resource_claim_name, claim.meta().name);
     assert_eq!(named.request_mappings[0].request_name, "container-0-request-0");
@@ -645,9 +645,9 @@ async fn a_claim_that_an_earlier_scheduler_has_left_makes_way() {
     let user = cluster.client.create(&user).await.unwrap();
     let mut left = device_claim("left");
     let meta = left.meta_mut();
-    meta.annotations.insert(model::resource_claim::EXTENDED_ANNOTATION.to_owned(), "true".to_owned());
-    meta.finalizers.push(model::resource_claim::FINALIZER.to_owned());
-    meta.owner_references.push(model::meta::controlled_by(&user));
+    meta.annotations.insert(objects::resource_claim::EXTENDED_ANNOTATION.to_owned(), "true".to_owned());
+    meta.finalizers.push(objects::resource_claim::FINALIZER.to_owned());
+    meta.owner_references.push(objects::meta::controlled_by(&user));
     cluster.client.create(&left).await.unwrap();
     cluster.api.edit::<Pod>("default", "user", |pod| pod.spec.as_mut().unwrap().scheduling_gates.clear());
     assert_ne!(extended_claim(&cluster).await.meta().name, "left");

@@ -17,7 +17,7 @@ use std::{
 use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::{
+use objects::{
     pod::{is_scheduled, is_terminal, spec},
     volume::{claims_of, csi},
 };

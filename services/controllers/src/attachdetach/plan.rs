@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use api_client::events::{NORMAL, WARNING};
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
-use model::{
+use objects::{
     meta::is_deleting,
     pod::spec,
     volume::csi::{self, attachment_name, unique_name},

@@ -77,7 +77,7 @@ fn a_volume_is_attached_for_a_pod_and_stays_until_the_kubelet_has_released_it() 
     let step = |pods: &[&str], attached: Vec<VolumeAttachment>, node: Node, expected: Expect| {
         check(plan(&snapshot(disk("ReadWriteOnce"), pods, attached, vec![node])), expected);
     };
-    let name = model::volume::csi::attachment_name("ebs.csi.aws.com", "vol-1", "n1");
+    let name = objects::volume::csi::attachment_name("ebs.csi.aws.com", "vol-1", "n1");
     let made = plan(&snapshot(disk("ReadWriteOnce"), &["a@n1"], vec![], vec![node("n1", "True", false, false)]));
     assert_eq!(made[0].to_string(), format!("create volumeattachment/{name} of disk to n1"));
     let mut new = attachment("n1", false);

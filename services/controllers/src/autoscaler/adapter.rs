@@ -1,7 +1,7 @@
 //! Metrics that adapters serve: `custom.metrics.k8s.io` for pods and other objects, `external.metrics.k8s.io` for all else.
 
 use api_client::{Client, Error};
-use model::{resources::Amount, selector::Labels};
+use objects::{resources::Amount, selector::Labels};
 use proto::k8s::autoscaling::v2::{MetricIdentifier, MetricSpec};
 use serde_json::Value;
 

@@ -1,6 +1,6 @@
 //! The metrics that adapters serve: what each asks for. Pure.
 
-use model::{resources::Amount, selector::Labels};
+use objects::{resources::Amount, selector::Labels};
 use proto::k8s::{
     autoscaling::v2::{
         ExternalMetricStatus, MetricIdentifier, MetricSpec, MetricStatus, MetricTarget, MetricValueStatus,

@@ -1,6 +1,6 @@
 //! The metrics of an autoscaler: what each asks for, and which decides. Pure.
 
-use model::resources::Amount;
+use objects::resources::Amount;
 use proto::k8s::{
     autoscaling::v2::{
         ContainerResourceMetricStatus, HorizontalPodAutoscalerSpec, HorizontalPodAutoscalerStatus, HpaScalingRules,

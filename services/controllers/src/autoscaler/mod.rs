@@ -13,7 +13,7 @@ use std::{collections::HashMap, sync::Arc};
 use api_client::{Client, Error, Reflector, Selection, Target};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::selector::Labels;
+use objects::selector::Labels;
 use parking_lot::Mutex;
 use proto::{
     Kind,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use api_client::{Target, events::WARNING};
 use controller_runtime::{Action, action::Write};
 use jiff::{SignedDuration, Timestamp};
-use model::selector::Labels;
+use objects::selector::Labels;
 use process_runtime::clock::later;
 use proto::{
     Kind, Object,

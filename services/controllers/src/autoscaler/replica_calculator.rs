@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use jiff::{SignedDuration, Timestamp};
-use model::{
+use objects::{
     condition::is_true,
     pod::{is_deleting, is_sidecar, phase, spec, status},
     resources::{Amount, pod_requests},
@@ -241,7 +241,7 @@ fn group<'a>(pods: &'a [Arc<Pod>], samples: &BTreeMap<String, Sample>, resource:
 
 /// Whether a pod's CPU usage is that of its work, not of its start.
 fn counts(pod: &Pod, sample: &Sample, now: Timestamp) -> bool {
-    let ready = model::condition::find(&status(pod).conditions, "Ready");
+    let ready = objects::condition::find(&status(pod).conditions, "Ready");
     let (Some(ready), Some(start)) = (ready, status(pod).start_time.as_ref().map(instant)) else { return false };
     let changed = ready.last_transition_time.as_ref().map_or(Timestamp::MIN, instant);
     let is_unready = ready.status == "False";

@@ -18,7 +18,7 @@ pub const SCALING_LIMITED: &str = "ScalingLimited";
 const SCALED_TO_ZERO: &str = "ScaledToZero";
 
 pub fn is_scaled_to_zero(status: &HorizontalPodAutoscalerStatus) -> bool {
-    model::condition::is_true(&status.conditions, SCALED_TO_ZERO)
+    objects::condition::is_true(&status.conditions, SCALED_TO_ZERO)
 }
 
 pub fn set_scaled_to_zero(status: &mut HorizontalPodAutoscalerStatus, is_true: bool, now: Timestamp) {
@@ -44,7 +44,7 @@ pub fn set(
         message: message.into(),
         last_transition_time: None,
     };
-    model::condition::set(&mut status.conditions, condition, api_time(now));
+    objects::condition::set(&mut status.conditions, condition, api_time(now));
 }
 
 /// Writes a status that is not stored yet.

@@ -131,7 +131,7 @@ impl Simulation {
 
     fn condition(&self, kind: &str) -> String {
         let status = self.autoscaler.status.clone().unwrap_or_default();
-        let found = model::condition::find(&status.conditions, kind).cloned().unwrap_or_default();
+        let found = objects::condition::find(&status.conditions, kind).cloned().unwrap_or_default();
         format!("{} {}: {}", found.status, found.reason, found.message)
     }
 }

@@ -60,7 +60,7 @@ fn signing_token(token: &Secret) -> Option<(&str, &[u8])> {
     let value = |key: &str| token.data.get(key).map(Vec::as_slice).filter(|value| !value.is_empty());
     let id = token.meta().name.strip_prefix(BOOTSTRAP_PREFIX)?;
     let may_sign = token.r#type == BOOTSTRAP_TOKEN
-        && !model::meta::is_deleting(token.meta())
+        && !objects::meta::is_deleting(token.meta())
         && value("token-id") == Some(id.as_bytes())
         && value("usage-bootstrap-signing") == Some(b"true");
     Some((id, value("token-secret")?)).filter(|_| may_sign)

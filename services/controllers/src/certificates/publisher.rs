@@ -4,7 +4,7 @@
 use api_client::{Client, Reflector, Selection};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::{SignedDuration, Timestamp};
-use model::certificates::bundle_prefix;
+use objects::certificates::bundle_prefix;
 use parking_lot::Mutex;
 use process_runtime::clock::later;
 use proto::{
@@ -96,7 +96,7 @@ impl Controller for ServingBundle {
             }
             Some(_) => {
                 let others =
-                    present.iter().filter(|bundle| !is_wanted(bundle) && !model::meta::is_deleting(bundle.meta()));
+                    present.iter().filter(|bundle| !is_wanted(bundle) && !objects::meta::is_deleting(bundle.meta()));
                 others.map(Action::delete).collect()
             }
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::rbac::aggregated;
+use objects::rbac::aggregated;
 use proto::{Kind, k8s::rbac::v1::ClusterRole};
 
 pub struct AggregatedClusterRoles;
@@ -40,7 +40,7 @@ impl Controller for AggregatedClusterRoles {
 }
 
 pub fn plan(Snapshot { role, all }: &Snapshot) -> Vec<Action> {
-    if role.aggregation_rule.is_none() || model::meta::is_deleting(role.meta()) {
+    if role.aggregation_rule.is_none() || objects::meta::is_deleting(role.meta()) {
         return Vec::new();
     }
     match aggregated(role, all.iter().map(AsRef::as_ref)) {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::meta::controller_of;
+use objects::meta::controller_of;
 use proto::{
     Kind,
     k8s::batch::v1::{CronJob, Job},

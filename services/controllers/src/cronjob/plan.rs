@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api_client::events::reference;
 use controller_runtime::Action;
 use jiff::Timestamp;
-use model::{
+use objects::{
     job::{conditions::COMPLETE, end},
     meta::{controlled_by, is_deleting},
 };

@@ -1,7 +1,7 @@
 //! When a CronJob starts its next Job, and what that Job is called. Pure.
 
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
-use model::cron::{self, Schedule};
+use objects::cron::{self, Schedule};
 use proto::{
     Kind,
     k8s::batch::v1::{CronJob, CronJobSpec},

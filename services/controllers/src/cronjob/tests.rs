@@ -36,7 +36,7 @@ fn hello(change: impl FnOnce(&mut CronJobSpec)) -> CronJob {
 fn job(time: &str, end: &str) -> Job {
     let cron = hello(|_| ());
     let mut job: Job = named(&schedule::name_at(&cron, at(time)));
-    job.meta_mut().owner_references = vec![model::meta::controlled_by(&cron)];
+    job.meta_mut().owner_references = vec![objects::meta::controlled_by(&cron)];
     job.meta_mut().annotations.insert("batch.kubernetes.io/cronjob-scheduled-timestamp".into(), time.into());
     let mut status = JobStatus { start_time: api(time), ..Default::default() };
     if !end.is_empty() {

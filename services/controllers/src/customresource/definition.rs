@@ -47,7 +47,7 @@ impl Definition {
     }
 
     pub fn is_established(&self) -> bool {
-        model::custom_resource::is_established(&self.0)
+        objects::custom_resource::is_established(&self.0)
     }
 }
 

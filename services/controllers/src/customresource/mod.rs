@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use api_client::{Error, Reflector};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::meta::is_deleting;
+use objects::meta::is_deleting;
 use parking_lot::Mutex;
 use proto::{Resource as _, codec::schema, k8s::apiextensions::v1::CustomResourceDefinition, schema::Resource};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use model::{condition, custom_resource::ESTABLISHED};
+use objects::{condition, custom_resource::ESTABLISHED};
 use proto::k8s::apiextensions::v1::{
     CustomResourceDefinitionCondition, CustomResourceDefinitionNames, CustomResourceDefinitionStatus,
 };

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use api_client::{PatchKind, Target, target};
 use controller_runtime::{Action, action::Patch};
 use jiff::Timestamp;
-use model::{
+use objects::{
     condition,
     meta::{has_finalizer, is_deleting},
 };

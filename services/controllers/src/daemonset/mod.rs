@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::pod::{phase, phase::FAILED};
+use objects::pod::{phase, phase::FAILED};
 use parking_lot::Mutex;
 use proto::{
     Kind,
@@ -65,7 +65,7 @@ impl Controller for DaemonSets {
             owned.chain(orphans.into_iter().filter(|pod| selector.matches(&pod.meta().labels))).collect();
         let mut failures = self.failures.lock();
         let failures = failures.entry(key.clone()).or_default();
-        let failed = pods.iter().filter(|pod| phase(pod) == FAILED && !model::pod::is_deleting(pod));
+        let failed = pods.iter().filter(|pod| phase(pod) == FAILED && !objects::pod::is_deleting(pod));
         let retries = failed
             .filter_map(|pod| {
                 let due = failures.due(placement::node_of(pod)?, &pod.meta().uid, set.meta().generation, now);

@@ -1,6 +1,6 @@
 //! Which nodes run a pod of a DaemonSet, and how a pod is bound to its node.
 
-use model::node::{NAME_FIELD, effect, is_selected, untolerated};
+use objects::node::{NAME_FIELD, effect, is_selected, untolerated};
 use proto::{
     Kind,
     k8s::core::v1::{Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod, PodSpec, Toleration},
@@ -82,7 +82,7 @@ pub fn pin(spec: &mut PodSpec, node: &str) {
 
 /// The node that a pod runs on, or was made for.
 pub fn node_of(pod: &Pod) -> Option<&str> {
-    let spec = model::pod::spec(pod);
+    let spec = objects::pod::spec(pod);
     if !spec.node_name.is_empty() {
         return Some(&spec.node_name);
     }

@@ -8,7 +8,7 @@ use std::{
 
 use controller_runtime::Action;
 use jiff::Timestamp;
-use model::{
+use objects::{
     meta::{controlled_by, is_deleting},
     pod::{is_ready, is_scheduled, is_terminal},
 };
@@ -70,7 +70,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     let mut by_node = pods_by_node(&members);
     let nodes = nodes.iter().map(|node| NodePods {
         node: &node.meta().name,
-        fit: fit(model::pod::spec(&template), node),
+        fit: fit(objects::pod::spec(&template), node),
         pods: by_node.remove(node.meta().name.as_str()).unwrap_or_default(),
     });
     let nodes: Vec<NodePods<'_>> = nodes.collect();

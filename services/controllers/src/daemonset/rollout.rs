@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use api_client::events::{NORMAL, WARNING};
 use controller_runtime::Action;
 use jiff::Timestamp;
-use model::{
+use objects::{
     int_or_percent::{Rounding, scaled_value},
     meta::is_deleting,
     pod::{is_ready, phase},
@@ -99,7 +99,7 @@ impl<'a> Rollout<'a> {
                     None => self.replace_failed(pod, site.node, changes),
                 },
                 phase::SUCCEEDED => {
-                    let name = model::meta::key(pod.meta());
+                    let name = objects::meta::key(pod.meta());
                     let message =
                         format!("Found succeeded daemon pod {name} on node {}, will try to delete it", site.node);
                     changes.others.push(Action::event(self.set, NORMAL, "SucceededDaemonPod", message));
@@ -131,7 +131,7 @@ impl<'a> Rollout<'a> {
     }
 
     fn replace_failed(&self, pod: &'a Pod, node: &str, changes: &mut Changes<'a>) {
-        let name = model::meta::key(pod.meta());
+        let name = objects::meta::key(pod.meta());
         let message = format!("Found failed daemon pod {name} on node {node}, will try to kill it");
         changes.others.push(Action::event(self.set, WARNING, "FailedDaemonPod", message));
         changes.deleted.push(pod);

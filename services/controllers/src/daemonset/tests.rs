@@ -86,7 +86,7 @@ fn run(fake_objects: &mut FakeObjects, pod: &Pod) {
 fn settle(fake_objects: &mut FakeObjects) -> String {
     let bind = |fake_objects: &mut FakeObjects, action: &Action| {
         if let Action::Create(_) = action {
-            for pod in fake_objects.list::<Pod>().iter().filter(|pod| !model::pod::is_scheduled(pod)) {
+            for pod in fake_objects.list::<Pod>().iter().filter(|pod| !objects::pod::is_scheduled(pod)) {
                 run(fake_objects, pod);
             }
         }
@@ -130,7 +130,7 @@ fn a_pod_is_made_for_one_node_of_the_present_revision() {
     assert_eq!(placement::node_of(&unbound), Some("n1"));
     let revision = &fake_objects.list::<ControllerRevision>()[0];
     assert_eq!(pod.meta().labels["controller-revision-hash"], revision.meta().labels["controller-revision-hash"]);
-    assert_eq!(model::pod::spec(pod).tolerations.len(), 6);
+    assert_eq!(objects::pod::spec(pod).tolerations.len(), 6);
 }
 
 #[test]
@@ -318,14 +318,14 @@ proptest! {
                 let actions: Vec<Action> = planned(&fake_objects).into_iter().filter(Action::is_write).collect();
                 actions.iter().for_each(|action| ACT.iter().for_each(|act| act(&mut fake_objects, action)));
                 let pods = fake_objects.list::<Pod>();
-                let up = pods.iter().filter(|pod| model::pod::is_ready(pod)).count();
+                let up = pods.iter().filter(|pod| objects::pod::is_ready(pod)).count();
                 prop_assert!(up >= min, "{} pods are up, at least {} are needed", up, min);
                 prop_assert!(pods.len() <= max, "{} pods, at most {} are allowed", pods.len(), max);
                 is_settled = actions.is_empty() && up == pods.len();
                 if is_settled {
                     break;
                 }
-                for pod in pods.iter().filter(|pod| !model::pod::is_ready(pod)) {
+                for pod in pods.iter().filter(|pod| !objects::pod::is_ready(pod)) {
                     if luck.next().unwrap_or(true) {
                         run(&mut fake_objects, pod);
                     }

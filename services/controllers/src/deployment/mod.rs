@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use api_client::{Error, Reflector};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::meta::controller_of;
+use objects::meta::controller_of;
 use parking_lot::Mutex;
 use proto::{
     Kind,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use controller_runtime::Action;
 use jiff::Timestamp;
-use model::{meta::is_deleting, selector::Labels};
+use objects::{meta::is_deleting, selector::Labels};
 use proto::{
     Kind,
     k8s::{

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::{
+use objects::{
     meta::{controlled_by, is_controlled_by},
     pod::defaults::legacy::make_same_pods,
 };

@@ -96,11 +96,11 @@ impl<'a> Rollout<'a> {
             return Step::Resize(old);
         }
         let is_of_old = |pod: &&&Pod| {
-            let owner = model::meta::controller_of(pod.meta());
+            let owner = objects::meta::controller_of(pod.meta());
             owner.is_some_and(|owner| self.old.iter().any(|set| set.meta().uid == owner.uid))
         };
         if total(self.old.iter().copied(), present) > 0
-            || pods.iter().filter(is_of_old).any(|pod| !model::pod::is_terminal(pod))
+            || pods.iter().filter(is_of_old).any(|pod| !objects::pod::is_terminal(pod))
         {
             return Step::Wait;
         }
@@ -134,7 +134,7 @@ impl<'a> Rollout<'a> {
         let limit = deployment.spec.as_ref().and_then(|spec| spec.revision_history_limit);
         let Some(limit) = limit.and_then(|limit| usize::try_from(limit).ok()) else { return Step::Wait };
         let mut old: Vec<&ReplicaSet> =
-            self.old.iter().copied().filter(|set| !model::meta::is_deleting(set.meta())).collect();
+            self.old.iter().copied().filter(|set| !objects::meta::is_deleting(set.meta())).collect();
         let surplus = old.len().saturating_sub(limit);
         old.sort_by_key(|set| revision(set));
         let is_over = |set: &&ReplicaSet| {

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use model::int_or_percent::{Rounding, scaled_value};
+use objects::int_or_percent::{Rounding, scaled_value};
 use proto::{
     Kind,
     k8s::{

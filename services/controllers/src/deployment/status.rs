@@ -96,7 +96,7 @@ fn progress(
         status.conditions.retain(|condition| condition.r#type != PROGRESSING);
         return None;
     };
-    let present = model::condition::find(&before.conditions, PROGRESSING).cloned();
+    let present = objects::condition::find(&before.conditions, PROGRESSING).cloned();
     let reason = present.as_ref().map_or("", |condition| condition.reason.as_str());
     let name = rollout.new.map_or_else(|| super::revision::name_of_new_set(deployment), |set| set.meta().name.clone());
     let say = |state: &str, reason: &str, message: String| Some(condition(PROGRESSING, state, reason, &message));
@@ -140,7 +140,7 @@ fn progress(
     if is_complete {
         return None;
     }
-    let present = model::condition::find(&status.conditions, PROGRESSING)?;
+    let present = objects::condition::find(&status.conditions, PROGRESSING)?;
     if present.reason == TIMED_OUT {
         return None;
     }
@@ -165,7 +165,7 @@ fn is_moving(before: &DeploymentStatus, status: &DeploymentStatus) -> bool {
 fn failure(rollout: &Rollout<'_>) -> Option<DeploymentCondition> {
     let failure_of = |set: &ReplicaSet| {
         let conditions = &set.status.as_ref()?.conditions;
-        model::condition::find(conditions, REPLICA_FAILURE).map(|failure| DeploymentCondition {
+        objects::condition::find(conditions, REPLICA_FAILURE).map(|failure| DeploymentCondition {
             r#type: REPLICA_FAILURE.to_owned(),
             status: failure.status.clone(),
             last_update_time: failure.last_transition_time,
@@ -189,10 +189,10 @@ fn condition(r#type: &str, status: &str, reason: &str, message: &str) -> Deploym
 
 /// Sets a condition; one that says the same already stays as it is, with its times.
 fn set(conditions: &mut Vec<DeploymentCondition>, mut wanted: DeploymentCondition, now: Timestamp) {
-    let present = model::condition::find(conditions, &wanted.r#type);
+    let present = objects::condition::find(conditions, &wanted.r#type);
     if present.is_some_and(|present| present.status == wanted.status && present.reason == wanted.reason) {
         return;
     }
     wanted.last_update_time = Some(api_time(now));
-    model::condition::set(conditions, wanted, api_time(now));
+    objects::condition::set(conditions, wanted, api_time(now));
 }

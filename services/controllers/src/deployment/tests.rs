@@ -81,7 +81,7 @@ fn status_after(snapshot: &Snapshot) -> Option<Deployment> {
 
 fn condition(deployment: &Deployment, r#type: &str) -> String {
     let conditions = &deployment.status.as_ref().unwrap().conditions;
-    let condition = model::condition::find(conditions, r#type);
+    let condition = objects::condition::find(conditions, r#type);
     condition.map(|it| format!("{} {}: {}", it.status, it.reason, it.message)).unwrap_or_default()
 }
 
@@ -142,7 +142,7 @@ fn recreate_waits_for_the_last_old_pod() {
     );
     let empty = made(&web(2, "a"), 0, 1);
     let mut ending = pod("ending", &[("app", "web")]);
-    ending.meta_mut().owner_references = vec![model::meta::controlled_by(&empty)];
+    ending.meta_mut().owner_references = vec![objects::meta::controlled_by(&empty)];
     ending.meta_mut().deletion_timestamp = Some(ago(1));
     let mut waiting = snapshot(&deployment, vec![empty]);
     waiting.pods = vec![Arc::new(ending)];
@@ -328,7 +328,7 @@ fn a_template_gets_its_replica_set_of_0_2_back() {
         set_defaults(deployment.spec.as_mut().unwrap().template.as_mut().unwrap().spec.as_mut().unwrap());
         deployment
     };
-    let sets = [made(&with(model::pod::defaults::set), 2, 1), made(&web(2, "b"), 1, 2)];
-    let rollout = rollout::Rollout::of(&with(model::pod::defaults::set_in_template), &sets);
+    let sets = [made(&with(objects::pod::defaults::set), 2, 1), made(&web(2, "b"), 1, 2)];
+    let rollout = rollout::Rollout::of(&with(objects::pod::defaults::set_in_template), &sets);
     assert_eq!(rollout.new, Some(&sets[0]));
 }

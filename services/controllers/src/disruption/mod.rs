@@ -13,7 +13,7 @@ use std::{
 use api_client::{Client, Reflector, Target, target_of};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::{disruption::covers, meta::controller_of};
+use objects::{disruption::covers, meta::controller_of};
 use parking_lot::Mutex;
 use proto::{
     Kind, Resource,

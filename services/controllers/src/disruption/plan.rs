@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use api_client::events::{NORMAL, WARNING};
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
-use model::{
+use objects::{
     condition,
     disruption::{DELETION_TIMEOUT_SECONDS, DISRUPTION_ALLOWED, SYNC_FAILED, selector, set_allowed_condition},
     int_or_percent::{Rounding, scaled_value},
@@ -157,7 +157,7 @@ fn disrupted_pods(Snapshot { budget, pods, now, .. }: &Snapshot) -> (BTreeMap<St
             waiting.insert(pod.meta().name.clone(), *time);
             actions.push(Action::WakeAt(due));
         } else {
-            let budget = model::meta::key(budget.meta());
+            let budget = objects::meta::key(budget.meta());
             let message = format!("Pod was expected by PDB {budget} to be deleted but it wasn't");
             actions.push(Action::event(pod.as_ref(), WARNING, "NotDeleted", message));
         }

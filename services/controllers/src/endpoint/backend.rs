@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use model::pod::{is_deleting, is_ready, is_terminal, port_number, spec, status};
+use objects::pod::{is_deleting, is_ready, is_terminal, port_number, spec, status};
 use proto::{
     Kind,
     k8s::core::v1::{ObjectReference, Pod, Service, ServiceSpec},

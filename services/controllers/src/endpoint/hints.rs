@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use model::{condition, resources::Amount};
+use objects::{condition, resources::Amount};
 use proto::{
     Kind,
     k8s::{

@@ -40,7 +40,7 @@ impl Controller for EndpointsOfServices {
             .each::<Endpoints>()
             .map::<Pod>(services_of)
             .index::<Pod>(BY_NODE, |pod| {
-                Some(model::pod::spec(pod).node_name.clone()).filter(|node| !node.is_empty()).into_iter().collect()
+                Some(objects::pod::spec(pod).node_name.clone()).filter(|node| !node.is_empty()).into_iter().collect()
             })
             .index::<Service>(BALANCED, |service| {
                 is_balanced(service).then(|| BALANCED.to_owned()).into_iter().collect()
@@ -74,7 +74,7 @@ impl Controller for EndpointsOfServices {
         let pods: Vec<Arc<Pod>> = pods.collect();
         let nodes = caches.cache::<Node>();
         let zone = |pod: &Arc<Pod>| {
-            let node = nodes.get("", &model::pod::spec(pod).node_name)?;
+            let node = nodes.get("", &objects::pod::spec(pod).node_name)?;
             let zone = zone_of(&node)?.clone();
             Some((node.meta().name.clone(), zone))
         };

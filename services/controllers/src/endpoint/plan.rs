@@ -43,7 +43,7 @@ pub struct Snapshot {
 /// Steps from what is to what is wanted; empty once they agree.
 pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     let Some(service) = &snapshot.service else { return orphaned(snapshot) };
-    if model::meta::is_deleting(service.meta()) || spec_of(service).r#type == "ExternalName" {
+    if objects::meta::is_deleting(service.meta()) || spec_of(service).r#type == "ExternalName" {
         return Vec::new();
     }
     if spec_of(service).selector.is_empty() {

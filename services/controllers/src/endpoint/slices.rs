@@ -7,7 +7,7 @@ use std::{
 };
 
 use controller_runtime::Action;
-use model::meta::controlled_by;
+use objects::meta::controlled_by;
 use proto::{
     Kind,
     k8s::{

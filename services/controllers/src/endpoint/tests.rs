@@ -200,7 +200,7 @@ fn node(name: &str, zone: &str) -> Node {
     node.meta_mut().labels = labels(&[("topology.kubernetes.io/zone", zone)]);
     let status = node.status.get_or_insert_default();
     status.conditions = vec![NodeCondition { r#type: "Ready".into(), status: "True".into(), ..Default::default() }];
-    status.allocatable.insert("cpu".into(), model::resources::Amount::milli(1000).quantity());
+    status.allocatable.insert("cpu".into(), objects::resources::Amount::milli(1000).quantity());
     node
 }
 

@@ -170,7 +170,7 @@ fn affected_keys(
         keys.push(Key::new("", &meta.uid));
     }
     let present = present.filter(|present| present.metadata.uid == meta.uid);
-    if present.is_none_or(|present| model::meta::is_deleting(&present.metadata)) {
+    if present.is_none_or(|present| objects::meta::is_deleting(&present.metadata)) {
         let dependents = by_index(caches, BY_OWNER, &meta.uid);
         if present.is_none() && !dependents.is_empty() {
             deleted.lock().insert(&meta.uid);

@@ -7,7 +7,7 @@ use api_client::{
     events::{EventRecord, WARNING},
 };
 use controller_runtime::Action;
-use model::meta::{has_finalizer, is_deleting};
+use objects::meta::{has_finalizer, is_deleting};
 use proto::k8s::{core::v1::ObjectReference, meta::v1::OwnerReference};
 use serde_json::json;
 

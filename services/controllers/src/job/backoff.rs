@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use jiff::{SignedDuration, Timestamp};
-use model::pod::{self, is_sidecar, phase};
+use objects::pod::{self, is_sidecar, phase};
 use process_runtime::clock::later;
 use proto::{
     Kind,
@@ -28,7 +28,7 @@ pub struct Failures(BTreeMap<String, Timestamp>);
 impl Failures {
     /// Adds what the pods tell. Those that were not to be counted when they were deleted were no failures.
     pub fn learn(&mut self, job: &Job, pods: &[Arc<Pod>]) {
-        let spec = model::job::spec(job);
+        let spec = objects::job::spec(job);
         let is_failure = |pod: &&Arc<Pod>| is_failed(spec, pod) && (is_tracked(pod) || !pod::is_deleting(pod));
         for pod in pods.iter().filter(is_failure) {
             self.0.entry(pod.meta().uid.clone()).or_insert_with(|| ended_at(pod));
@@ -73,7 +73,7 @@ pub fn ended_at(pod: &Pod) -> Timestamp {
     let finished = |container: &ContainerStatus| container.state.as_ref()?.terminated.as_ref()?.finished_at;
     let ends: Option<Vec<_>> = status.container_statuses.iter().chain(sidecars).map(finished).collect();
     let last_end = ends.and_then(|ends| ends.into_iter().max_by_key(|time| time.seconds));
-    let unready = || model::condition::find(&status.conditions, "Ready").filter(|ready| ready.status == "False");
+    let unready = || objects::condition::find(&status.conditions, "Ready").filter(|ready| ready.status == "False");
     let deleted = || {
         let grace = SignedDuration::from_secs(meta.deletion_grace_period_seconds.unwrap_or(0));
         meta.deletion_timestamp.as_ref().map(|time| instant(time).checked_sub(grace).unwrap_or(Timestamp::MIN))

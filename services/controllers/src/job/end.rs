@@ -2,7 +2,7 @@
 
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
-use model::{
+use objects::{
     condition,
     job::{
         Indexes,

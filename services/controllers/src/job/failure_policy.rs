@@ -36,7 +36,7 @@ pub fn judge(spec: &JobSpec, pod: &Pod) -> Verdict {
 
 /// What of the pod a rule matches.
 fn matched(rule: &PodFailurePolicyRule, pod: &Pod) -> Option<String> {
-    let (status, name) = (model::pod::status(pod), format!("{}/{}", pod.meta().namespace, pod.meta().name));
+    let (status, name) = (objects::pod::status(pod), format!("{}/{}", pod.meta().namespace, pod.meta().name));
     if let Some(codes) = &rule.on_exit_codes {
         let containers = status.container_statuses.iter().chain(&status.init_container_statuses);
         let (container, code) = containers.into_iter().find_map(|container| exit_code(container, codes))?;

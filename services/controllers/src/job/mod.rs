@@ -17,7 +17,7 @@ use std::collections::HashMap;
 use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::{meta::controller_of, selector::Labels};
+use objects::{meta::controller_of, selector::Labels};
 use parking_lot::Mutex;
 use proto::{
     Kind,
@@ -61,7 +61,7 @@ impl Controller for Jobs {
         }
         failures.learn(&job, &pods);
         let failures = failures.clone();
-        if model::job::end(&job).is_some() {
+        if objects::job::end(&job).is_some() {
             known.remove(key);
         }
         Some(Snapshot { job, pods, failures, now })
@@ -74,7 +74,7 @@ impl Controller for Jobs {
 
 /// The pods that a Job looks after; none before it has a selector.
 fn selector(job: &Job) -> Labels {
-    Labels::of(model::job::spec(job).selector.as_ref()).unwrap_or_else(|_| Labels::nothing())
+    Labels::of(objects::job::spec(job).selector.as_ref()).unwrap_or_else(|_| Labels::nothing())
 }
 
 /// The Job of a pod, or those that would adopt it.
@@ -85,7 +85,7 @@ fn owner_keys(caches: &Reflector, pod: &Pod) -> Vec<Key> {
         Some(_) => Vec::new(),
         None => {
             let jobs = caches.cache::<Job>().list_in(namespace);
-            let adopts = |job: &Job| model::job::end(job).is_none() && selector(job).matches(&pod.meta().labels);
+            let adopts = |job: &Job| objects::job::end(job).is_none() && selector(job).matches(&pod.meta().labels);
             jobs.iter().filter(|job| adopts(job)).map(|job| Key::of(job.as_ref())).collect()
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::meta::controller_of;
+use objects::meta::controller_of;
 use proto::{
     Kind,
     k8s::{batch::v1::Job, core::v1::Pod},
@@ -29,7 +29,7 @@ impl Controller for OrphanedJobPods {
             .map::<Pod>(|_, pod| is_tracked(pod).then(|| Key::of(pod)).into_iter().collect())
             .map::<Job>(|caches, job| {
                 let is_present = caches.cache::<Job>().get(&job.meta().namespace, &job.meta().name).is_some();
-                if is_present && model::job::end(job).is_none() {
+                if is_present && objects::job::end(job).is_none() {
                     return Vec::new();
                 }
                 let pods = caches.cache::<Pod>().by_index(BY_CONTROLLER, &job.meta().uid);
@@ -42,7 +42,7 @@ impl Controller for OrphanedJobPods {
         let is_counted_on = controller_of(pod.meta()).is_some_and(|owner| {
             let is_job = owner.kind == Job::KIND && owner.api_version == Job::API_VERSION;
             let job = caches.cache::<Job>().get(&key.namespace, &owner.name).filter(|job| job.meta().uid == owner.uid);
-            !is_job || job.is_some_and(|job| model::job::end(&job).is_none() || is_managed_elsewhere(&job))
+            !is_job || job.is_some_and(|job| objects::job::end(&job).is_none() || is_managed_elsewhere(&job))
         });
         (!is_counted_on).then_some(pod)
     }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
-use model::{
+use objects::{
     job::{Indexes, TRACKING_FINALIZER, conditions::SUSPENDED, is_indexed, spec},
     meta::{add_finalizer, is_controlled_by, is_deleting, remove_finalizer},
     pod::{is_live, is_ready},
@@ -51,7 +51,7 @@ pub fn is_managed_elsewhere(job: &Job) -> bool {
 /// Steps from what is to what is wanted; empty once they agree.
 pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     let Snapshot { job, pods, now, .. } = snapshot;
-    if let Some(end) = model::job::end(job) {
+    if let Some(end) = objects::job::end(job) {
         return expire(job, end, *now);
     }
     // Without a selector it waits for its defaults.
@@ -83,7 +83,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
         Stage::Running => match decide(job, &pod_counts, &pods, *now) {
             // Its pods are stopped once this is stored.
             Some(decision) => {
-                model::condition::set(&mut pod_counts.status.conditions, decision, api_time(*now));
+                objects::condition::set(&mut pod_counts.status.conditions, decision, api_time(*now));
             }
             None => {
                 actions.extend(manage(snapshot, &pod_counts, &pods));
@@ -218,7 +218,7 @@ fn surplus<'a>(spec: &JobSpec, active: &[&'a Pod], wanted: usize) -> Vec<&'a Pod
 /// Keeps the condition that says whether the Job is suspended. The time that it is active begins anew when it is
 /// resumed.
 fn suspend_or_resume(job: &Job, status: &mut JobStatus, now: Timestamp) -> Option<Action> {
-    let is_known = model::condition::find(&status.conditions, SUSPENDED).is_some();
+    let is_known = objects::condition::find(&status.conditions, SUSPENDED).is_some();
     let (state, reason, event, message) = match spec(job).suspend() {
         true => ("True", "JobSuspended", "Suspended", "Job suspended"),
         false if is_known => ("False", "JobResumed", "Resumed", "Job resumed"),
@@ -229,7 +229,7 @@ fn suspend_or_resume(job: &Job, status: &mut JobStatus, now: Timestamp) -> Optio
         return None;
     }
     let changed = condition(SUSPENDED, state, reason, message, now);
-    model::condition::set(&mut status.conditions, changed, api_time(now));
+    objects::condition::set(&mut status.conditions, changed, api_time(now));
     status.start_time = (!spec(job).suspend()).then(|| api_time(now));
     Some(Action::event(job, "Normal", event, message))
 }

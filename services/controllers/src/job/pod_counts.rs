@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use model::{
+use objects::{
     job::{
         Indexes,
         conditions::{FAILURE_TARGET, SUCCESS_CRITERIA_MET},

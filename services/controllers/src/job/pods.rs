@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use controller_runtime::Action;
-use model::{
+use objects::{
     job::{COMPLETION_INDEX, TRACKING_FINALIZER, is_indexed, spec},
     meta::{add_finalizer, controlled_by, has_finalizer, is_deleting, remove_finalizer},
     pod::{self, phase},
@@ -136,7 +136,7 @@ pub fn untrack(pod: &Pod) -> Action {
 
 /// How much is lost with a running pod; the smallest loss comes first.
 pub fn loss(pod: &Pod) -> impl Ord + use<> {
-    let ready = model::condition::find(&pod::status(pod).conditions, "Ready").filter(|ready| ready.status == "True");
+    let ready = objects::condition::find(&pod::status(pod).conditions, "Ready").filter(|ready| ready.status == "True");
     let restarts = pod::status(pod).container_statuses.iter().map(|container| container.restart_count).max();
     let seconds = |time: Option<proto::k8s::meta::v1::Time>| time.map(|time| time.seconds);
     (

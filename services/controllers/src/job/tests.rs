@@ -5,7 +5,7 @@ use std::{
 
 use expect_test::expect;
 use jiff::SignedDuration;
-use model::job::{COMPLETION_INDEX, CONTROLLER_UID, TRACKING_FINALIZER, end, is_true};
+use objects::job::{COMPLETION_INDEX, CONTROLLER_UID, TRACKING_FINALIZER, end, is_true};
 use proptest::prelude::*;
 use proto::k8s::{
     batch::v1::{
@@ -56,7 +56,7 @@ fn with_status(mut job: Job, change: impl FnOnce(&mut JobStatus)) -> Job {
 /// A pod of the Job, on a node.
 fn member(name: &str) -> Pod {
     let mut pod = running(pod(name, &[(CONTROLLER_UID, "work-uid")]), "n1", "10.0.0.1");
-    pod.meta_mut().owner_references = vec![model::meta::controlled_by(&work(|_| ()))];
+    pod.meta_mut().owner_references = vec![objects::meta::controlled_by(&work(|_| ()))];
     pod.meta_mut().finalizers = vec![TRACKING_FINALIZER.into()];
     pod
 }
@@ -553,7 +553,7 @@ impl Cluster {
         let is_gone = meta.deletion_timestamp.is_some()
             && meta.finalizers.is_empty()
             && meta.deletion_grace_period_seconds == Some(0);
-        if pods::is_tracked(&pod) && (model::pod::is_terminal(&pod) || model::pod::is_deleting(&pod)) {
+        if pods::is_tracked(&pod) && (objects::pod::is_terminal(&pod) || objects::pod::is_deleting(&pod)) {
             self.ended.insert(meta.uid.clone());
         }
         let name = meta.name.clone();
@@ -566,7 +566,7 @@ impl Cluster {
 
     fn delete(&mut self, name: &str) {
         let Some(mut pod) = self.pods.get(name).cloned() else { return };
-        let grace = if model::pod::is_scheduled(&pod) && !model::pod::is_terminal(&pod) { 30 } else { 0 };
+        let grace = if objects::pod::is_scheduled(&pod) && !objects::pod::is_terminal(&pod) { 30 } else { 0 };
         let meta = pod.meta_mut();
         meta.deletion_timestamp.get_or_insert(crate::time::api_time(self.now));
         meta.deletion_grace_period_seconds = Some(meta.deletion_grace_period_seconds.unwrap_or(grace).min(grace));
@@ -603,7 +603,7 @@ impl Cluster {
                 if job.meta().resource_version == self.job.meta().resource_version {
                     self.check_status(&job);
                     if is_true(&job, "SuccessCriteriaMet") && !is_true(&self.job, "SuccessCriteriaMet") {
-                        let spec = model::job::spec(&job);
+                        let spec = objects::job::spec(&job);
                         let is_running = |pod: &&Pod| pods::is_terminating(pod) && !pods::is_failed(spec, pod);
                         self.ignored =
                             self.pods.values().filter(is_running).map(|pod| pod.meta().uid.clone()).collect();
@@ -619,7 +619,7 @@ impl Cluster {
 
     /// What the API refuses.
     fn check_status(&self, job: &Job) {
-        let (new, old) = (model::job::status(job), model::job::status(&self.job));
+        let (new, old) = (objects::job::status(job), objects::job::status(&self.job));
         assert!(new.failed >= old.failed && new.succeeded >= old.succeeded, "counted back: {old:?} {new:?}");
         assert!(new.ready() <= new.active, "{new:?}");
         if end(job).is_some() {
@@ -634,19 +634,19 @@ impl Cluster {
     fn happen(&mut self, name: &str, choice: u8) {
         let Some(mut pod) = self.pods.get(name).cloned() else { return };
         let finished = |pod: Pod, code| ended(pod, code, crate::testing::now().duration_since(self.now).as_secs());
-        if model::pod::is_terminal(&pod) {
+        if objects::pod::is_terminal(&pod) {
             if choice == 9 {
                 self.delete(name);
             }
             return;
         }
         match choice {
-            _ if !model::pod::is_scheduled(&pod) && model::pod::is_deleting(&pod) => {}
-            0..=4 if !model::pod::is_scheduled(&pod) => self.store(running(pod, "n1", "10.0.0.1")),
+            _ if !objects::pod::is_scheduled(&pod) && objects::pod::is_deleting(&pod) => {}
+            0..=4 if !objects::pod::is_scheduled(&pod) => self.store(running(pod, "n1", "10.0.0.1")),
             0..=3 => self.store(finished(pod, 0)),
-            5 | 6 if model::pod::is_scheduled(&pod) => self.store(finished(pod, 1)),
+            5 | 6 if objects::pod::is_scheduled(&pod) => self.store(finished(pod, 1)),
             7 => self.delete(name),
-            8 if model::pod::is_deleting(&pod) => {
+            8 if objects::pod::is_deleting(&pod) => {
                 pod = finished(pod, 137);
                 pod.meta_mut().deletion_grace_period_seconds = Some(0);
                 self.store(pod);
@@ -664,7 +664,7 @@ impl Cluster {
             let actions = self.plan();
             actions.iter().for_each(|action| self.act(action));
             for name in self.pods.keys().cloned().collect::<Vec<_>>() {
-                let is_leaving = model::pod::is_deleting(&self.pods[&name]);
+                let is_leaving = objects::pod::is_deleting(&self.pods[&name]);
                 self.happen(&name, if is_leaving { 8 } else { 0 });
             }
             self.now += SignedDuration::from_secs(60);
@@ -714,7 +714,7 @@ proptest! {
         }
         cluster.job.spec.as_mut().unwrap().suspend = Some(false);
         cluster.settle();
-        let status = model::job::status(&cluster.job);
+        let status = objects::job::status(&cluster.job);
         if is_indexed {
             prop_assert!(end(&cluster.job).unwrap().r#type == "Failed" || status.succeeded == completions);
         } else {

@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::{condition, load_balancer};
+use objects::{condition, load_balancer};
 use proto::{
     Kind,
     k8s::core::v1::{Node, Service},

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 use api_client::events::{NORMAL, WARNING};
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
-use model::{condition, load_balancer, meta::is_deleting};
+use objects::{condition, load_balancer, meta::is_deleting};
 use process_runtime::clock::later;
 use proto::{
     Kind,

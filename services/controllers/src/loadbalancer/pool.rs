@@ -7,7 +7,7 @@ use std::{
 };
 
 use ipnet::{IpAddrRange, IpNet, Ipv4AddrRange, Ipv4Net, Ipv6AddrRange, Ipv6Net};
-pub use model::ip_family::Family;
+pub use objects::ip_family::Family;
 
 /// "This network", loopback, link-local, and multicast with all above it.
 const UNUSABLE: [IpNet; 7] = [

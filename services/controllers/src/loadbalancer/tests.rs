@@ -6,7 +6,7 @@ use std::{
 
 use controller_runtime::Action;
 use expect_test::expect;
-use model::load_balancer;
+use objects::load_balancer;
 use proptest::prelude::*;
 use proto::{
     Kind,

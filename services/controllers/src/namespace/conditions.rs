@@ -24,7 +24,7 @@ const CONDITIONS: [(&str, &str, &str); 5] = [
 /// Whether a condition says that something delays the deletion.
 pub fn has_problems(namespace: &Namespace) -> bool {
     let conditions = namespace.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
-    CONDITIONS.iter().any(|(kind, ..)| model::condition::is_true(conditions, kind))
+    CONDITIONS.iter().any(|(kind, ..)| objects::condition::is_true(conditions, kind))
 }
 
 /// Updates the conditions, unless they say all of it.
@@ -60,7 +60,7 @@ pub fn update(snapshot: &Snapshot) -> Option<Action> {
             message,
             ..NamespaceCondition::default()
         };
-        is_news |= model::condition::set(conditions, condition, api_time(snapshot.now));
+        is_news |= objects::condition::set(conditions, condition, api_time(snapshot.now));
     }
     is_news.then(|| Action::update_status(&updated).remark(remaining))
 }

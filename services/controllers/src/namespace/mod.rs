@@ -127,19 +127,19 @@ impl Controller for Namespaces {
         }
         let watches = watches.map_metadata(group, plural, |caches, object| {
             let namespace = caches.cache::<Namespace>().get("", &object.metadata.namespace);
-            let is_leaving = namespace.is_some_and(|namespace| model::meta::is_deleting(namespace.meta()));
+            let is_leaving = namespace.is_some_and(|namespace| objects::meta::is_deleting(namespace.meta()));
             is_leaving.then(|| Key::new("", &object.metadata.namespace)).into_iter().collect()
         });
         watches.map_coverage(group, plural, |caches| {
             let namespaces = caches.cache::<Namespace>().list();
-            let leaving = namespaces.iter().filter(|namespace| model::meta::is_deleting(namespace.meta()));
+            let leaving = namespaces.iter().filter(|namespace| objects::meta::is_deleting(namespace.meta()));
             leaving.map(|namespace| Key::of(namespace.as_ref())).collect()
         })
     }
 
     async fn fetch(&self, caches: &Reflector, key: &Key, _: Timestamp) {
         let namespace = caches.cache::<Namespace>().get("", &key.name);
-        if namespace.is_some_and(|namespace| model::meta::is_deleting(namespace.meta())) {
+        if namespace.is_some_and(|namespace| objects::meta::is_deleting(namespace.meta())) {
             let discovery = self.discover(caches).await;
             self.discoveries.lock().insert(key.clone(), discovery);
         } else {
@@ -164,7 +164,7 @@ impl Controller for Namespaces {
             self.seen.lock().retain(|uid, _| present.contains(uid));
             return None;
         };
-        if !model::meta::is_deleting(namespace.meta()) {
+        if !objects::meta::is_deleting(namespace.meta()) {
             return None;
         }
         let content = |(group, plural): (String, String)| {
@@ -214,7 +214,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     let has_pods = contents.iter().any(|content| is_pods(&content));
     let stage = contents.iter().filter(|content| !has_pods || is_pods(content));
     let leave = stage.flat_map(|content| {
-        let staying = content.objects.iter().filter(|object| !model::meta::is_deleting(&object.metadata));
+        let staying = content.objects.iter().filter(|object| !objects::meta::is_deleting(&object.metadata));
         staying.map(|object| delete(content, object))
     });
     updated.into_iter().chain(leave).collect()

@@ -11,7 +11,7 @@ use std::{
 };
 
 use jiff::{SignedDuration, Timestamp};
-use model::pod::{is_ready, spec};
+use objects::pod::{is_ready, spec};
 use proto::{
     Kind,
     k8s::{

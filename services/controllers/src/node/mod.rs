@@ -65,12 +65,12 @@ impl Controller for Nodes {
                 is_node.then(|| Key::new("", &lease.meta().name)).into_iter().collect()
             })
             .index::<Pod>(BY_NODE, |pod| {
-                let node = &model::pod::spec(pod).node_name;
+                let node = &objects::pod::spec(pod).node_name;
                 (!node.is_empty()).then(|| node.clone()).into_iter().collect()
             })
             .map::<Pod>(move |caches, pod| {
                 health_of_pods.lock().update_pod(pod, Instant::now());
-                let node = &model::pod::spec(pod).node_name;
+                let node = &objects::pod::spec(pod).node_name;
                 let is_needed = !node.is_empty() && plan::needs_pods(caches.cache::<Node>().get("", node).as_deref());
                 is_needed.then(|| Key::new("", node)).into_iter().collect()
             })

@@ -96,7 +96,8 @@ impl Cluster {
         self.fake_objects.put(&lease);
         let mut node = Node::clone(&self.fake_objects.get::<Node>(name).unwrap());
         let is_ready = NodeCondition { r#type: "Ready".into(), status: "True".into(), ..Default::default() };
-        if model::condition::set(&mut node.status.get_or_insert_default().conditions, is_ready, api_time(self.now())) {
+        if objects::condition::set(&mut node.status.get_or_insert_default().conditions, is_ready, api_time(self.now()))
+        {
             self.fake_objects.put(&node);
         }
     }
@@ -210,7 +211,7 @@ fn a_lost_zone_is_given_up() {
 fn a_kubelet_that_still_answers_is_not_contradicted() {
     let mut cluster = Cluster::new(&[("a", 3)]);
     cluster.run(20, |_| false);
-    let is_ready = |cluster: &Cluster| model::pod::is_ready(&cluster.fake_objects.get::<Pod>("on-a1").unwrap());
+    let is_ready = |cluster: &Cluster| objects::pod::is_ready(&cluster.fake_objects.get::<Pod>("on-a1").unwrap());
     for _ in 0..2 {
         cluster.run(60, |name| name == "a1");
         assert!(!is_ready(&cluster), "the node has become NotReady");

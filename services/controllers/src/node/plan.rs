@@ -8,7 +8,7 @@ use std::{
 use api_client::events::{NORMAL, WARNING};
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
-use model::{
+use objects::{
     disruption::mark_target,
     pod::{is_deleting, is_terminal, spec, status},
 };
@@ -117,7 +117,7 @@ pub fn needs_pods(node: Option<&Node>) -> bool {
 /// The last heartbeat that stands in the node's status.
 pub fn heartbeat(node: &Node) -> Option<Time> {
     let conditions = node.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
-    model::condition::find(conditions, "Ready").and_then(|ready| ready.last_heartbeat_time)
+    objects::condition::find(conditions, "Ready").and_then(|ready| ready.last_heartbeat_time)
 }
 
 /// No kubelet will report the end of these pods: they are removed after the grace period of the node.
@@ -132,7 +132,7 @@ fn abandoned(snapshot: &Snapshot) -> Vec<Action> {
 /// The status of a node's Ready condition; none where it has not reported yet.
 pub fn ready_status(node: &Node) -> Option<&str> {
     let conditions = node.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
-    model::condition::find(conditions, "Ready").map(|ready| ready.status.as_str())
+    objects::condition::find(conditions, "Ready").map(|ready| ready.status.as_str())
 }
 
 /// The node with everything it reported made unknown; none where that is so already.
@@ -141,7 +141,7 @@ fn unknown(node: &Arc<Node>, now: Timestamp) -> Option<Arc<Node>> {
     let conditions = &mut unknown.status.get_or_insert_default().conditions;
     let mut is_news = false;
     for name in REPORTED {
-        let known = model::condition::find(conditions, name);
+        let known = objects::condition::find(conditions, name);
         if known.is_some_and(|known| known.status == "Unknown") {
             continue;
         }
@@ -157,7 +157,7 @@ fn unknown(node: &Arc<Node>, now: Timestamp) -> Option<Arc<Node>> {
             last_heartbeat_time: known.and_then(|known| known.last_heartbeat_time),
             ..Default::default()
         };
-        is_news |= model::condition::set(conditions, condition, api_time(now));
+        is_news |= objects::condition::set(conditions, condition, api_time(now));
     }
     is_news.then(|| Arc::new(unknown))
 }
@@ -182,7 +182,7 @@ fn wanted_taints(node: &Node, eviction: Eviction) -> Vec<(&'static str, &'static
         wanted.retain(|(_, effect)| *effect != NO_EXECUTE);
     }
     for (condition, taint) in PRESSURES {
-        if model::condition::is_true(conditions, condition) {
+        if objects::condition::is_true(conditions, condition) {
             wanted.push((taint, NO_SCHEDULE));
         }
     }
@@ -221,7 +221,7 @@ fn tainted(node: &Arc<Node>, Snapshot { eviction, now, .. }: &Snapshot) -> Optio
 
 /// Whether the pod's readiness is what [`unready`] has written.
 pub fn is_marked(pod: &Pod) -> bool {
-    let ready = model::condition::find(&status(pod).conditions, "Ready");
+    let ready = objects::condition::find(&status(pod).conditions, "Ready");
     ready.is_some_and(|ready| ready.status == "False" && ready.reason == NODE_NOT_READY)
 }
 
@@ -235,7 +235,7 @@ fn unready(pod: &Arc<Pod>, now: Timestamp) -> Action {
         reason: NODE_NOT_READY.into(),
         ..Default::default()
     };
-    model::condition::set(&mut unready.status.get_or_insert_default().conditions, condition, api_time(now));
+    objects::condition::set(&mut unready.status.get_or_insert_default().conditions, condition, api_time(now));
     Action::update_status(&unready).remark("Ready=False")
 }
 
@@ -267,7 +267,7 @@ fn evictions(node: &Node, snapshot: &Snapshot) -> Vec<Action> {
                     actions.push(Action::update_status(&marked).remark("DisruptionTarget=True"));
                     continue;
                 }
-                let message = format!("Marking for deletion Pod {}", model::meta::key(pod.meta()));
+                let message = format!("Marking for deletion Pod {}", objects::meta::key(pod.meta()));
                 actions.push(Action::event(pod.as_ref(), WARNING, "TaintManagerEviction", message));
                 actions.push(Action::delete(pod.as_ref()));
             }

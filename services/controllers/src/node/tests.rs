@@ -31,7 +31,7 @@ fn node(ready: &str) -> Node {
 }
 
 fn ready_pods(pods: &[Arc<Pod>]) -> BTreeSet<String> {
-    pods.iter().filter(|pod| model::pod::is_ready(pod)).map(|pod| pod.meta().uid.clone()).collect()
+    pods.iter().filter(|pod| objects::pod::is_ready(pod)).map(|pod| pod.meta().uid.clone()).collect()
 }
 
 /// A node whose pods may be evicted; its taints were seen when they were set.
@@ -122,7 +122,7 @@ fn an_unreachable_node_evicts_after_the_wait() {
     );
     let mut marked = member("a");
     let why = "Taint manager: deleting due to NoExecute taint";
-    model::disruption::mark_target(&mut marked, "DeletionByTaintManager", why, ago(1));
+    objects::disruption::mark_target(&mut marked, "DeletionByTaintManager", why, ago(1));
     check(
         plan(&silent_for(400, Some(tainted(300)), vec![marked])),
         expect![[r#"

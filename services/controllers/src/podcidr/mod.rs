@@ -6,7 +6,7 @@ use api_client::{Reflector, events::WARNING};
 use controller_runtime::{Action, Controller, Key, Watches};
 use ipnet::IpNet;
 use jiff::Timestamp;
-use model::ip_family::{Cidrs, Family};
+use objects::ip_family::{Cidrs, Family};
 use proto::{Kind, k8s::core::v1::Node};
 
 /// The length of a node's IPv6 network, as in Kubernetes.
@@ -71,7 +71,7 @@ pub fn plan(Snapshot { network, prefix, nodes }: &Snapshot) -> Vec<Action> {
     let is_free = |net: &IpNet| !exact.contains(net) && !overlaps(net);
     let free = network.iter().map(|all| (all, all.subnets(length(all)).into_iter().flatten().filter(is_free)));
     let mut free: Vec<_> = free.collect();
-    let needy = nodes.iter().filter(|node| !model::meta::is_deleting(node.meta()));
+    let needy = nodes.iter().filter(|node| !objects::meta::is_deleting(node.meta()));
     let mut actions = Vec::new();
     for node in needy {
         let missing: Vec<IpNet> = missing(node, *network).collect();

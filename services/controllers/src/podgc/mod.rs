@@ -8,7 +8,7 @@ use std::sync::Arc;
 use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::{SignedDuration, Timestamp};
-use model::{
+use objects::{
     condition,
     disruption::{DISRUPTION_TARGET, mark_target},
     meta::is_deleting,
@@ -149,7 +149,7 @@ pub fn give_up(pod: &Pod, disruption: Option<&str>, now: Timestamp) -> Action {
     if let Some(why) = disruption {
         mark_target(&mut failed, "DeletionByPodGC", why, api_time(now));
     }
-    failed.status.get_or_insert_default().phase = model::pod::phase::FAILED.to_owned();
+    failed.status.get_or_insert_default().phase = objects::pod::phase::FAILED.to_owned();
     Action::update_status(&failed).remark("phase=Failed")
 }
 

@@ -11,7 +11,7 @@ use std::{
 use api_client::{Error, Reflector};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::meta::controller_of;
+use objects::meta::controller_of;
 use parking_lot::Mutex;
 use proto::{
     Kind,
@@ -66,8 +66,8 @@ impl<O: ReplicaOwner> Controller for Replicas<O> {
         if all.len() > usize::try_from(owner.replicas()).unwrap_or(0) {
             let related: HashSet<String> = owner.related(caches).into_iter().collect();
             for pod in related.iter().flat_map(|uid| pods.by_index(BY_CONTROLLER, uid)) {
-                if model::pod::is_live(&pod) && model::pod::is_scheduled(&pod) {
-                    *pods_per_node.entry(model::pod::spec(&pod).node_name.clone()).or_default() += 1;
+                if objects::pod::is_live(&pod) && objects::pod::is_scheduled(&pod) {
+                    *pods_per_node.entry(objects::pod::spec(&pod).node_name.clone()).or_default() += 1;
                 }
             }
         }

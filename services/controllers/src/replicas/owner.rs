@@ -3,7 +3,7 @@
 use std::{fmt::Debug, sync::LazyLock};
 
 use api_client::Reflector;
-use model::{meta::controller_of, selector::Labels};
+use objects::{meta::controller_of, selector::Labels};
 use proto::{
     Kind, Resource,
     k8s::{

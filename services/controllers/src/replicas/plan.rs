@@ -8,7 +8,7 @@ use std::{
 
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
-use model::{
+use objects::{
     meta::{controlled_by, is_controlled_by, is_deleting},
     pod::{is_live, is_ready, is_scheduled, phase, spec, status},
 };
@@ -101,7 +101,7 @@ fn loss(pod: &Pod, pods_per_node: &HashMap<String, usize>) -> impl Ord + use<> {
 }
 
 fn ready_since(pod: &Pod) -> Option<Timestamp> {
-    let ready = model::condition::find(&status(pod).conditions, "Ready")?;
+    let ready = objects::condition::find(&status(pod).conditions, "Ready")?;
     (ready.status == "True").then(|| ready.last_transition_time.as_ref().map(instant)).flatten()
 }
 
@@ -139,7 +139,7 @@ fn conditions<O: ReplicaOwner>(
         return conditions;
     };
     // The refused pod has another name each time: that is no news.
-    if model::condition::find(&conditions, REPLICA_FAILURE).is_none_or(|present| present.reason != reason) {
+    if objects::condition::find(&conditions, REPLICA_FAILURE).is_none_or(|present| present.reason != reason) {
         let condition = ReplicaSetCondition {
             r#type: REPLICA_FAILURE.to_owned(),
             status: "True".to_owned(),
@@ -147,7 +147,7 @@ fn conditions<O: ReplicaOwner>(
             message: failure.to_owned(),
             ..Default::default()
         };
-        model::condition::set(&mut conditions, condition, api_time(now));
+        objects::condition::set(&mut conditions, condition, api_time(now));
     }
     conditions
 }
@@ -171,7 +171,7 @@ fn status_update<O: ReplicaOwner>(
     let ready: Vec<&&Arc<Pod>> = live.iter().filter(|pod| is_ready(pod)).collect();
     let soon = ready.iter().map(|pod| available_at(pod)).filter(|time| *time > now).min();
     let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
-    let is_ending = |pod: &&Arc<Pod>| is_deleting(pod.meta()) && !model::pod::is_terminal(pod);
+    let is_ending = |pod: &&Arc<Pod>| is_deleting(pod.meta()) && !objects::pod::is_terminal(pod);
     let wanted = ReplicaSetStatus {
         replicas: count(live.len()),
         fully_labeled_replicas: count(live.iter().filter(|pod| is_fully_labeled(pod)).count()),

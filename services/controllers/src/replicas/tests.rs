@@ -24,7 +24,7 @@ fn web(replicas: i32) -> ReplicationController {
 }
 
 fn owned(mut pod: Pod) -> Pod {
-    pod.meta_mut().owner_references = vec![model::meta::controlled_by(&web(0))];
+    pod.meta_mut().owner_references = vec![objects::meta::controlled_by(&web(0))];
     pod
 }
 
@@ -233,7 +233,7 @@ fn a_replica_set_takes_from_the_crowded_node_and_heeds_the_cost_of_a_deletion() 
     spec.selector = Some(LabelSelector { match_labels: labels(&[("app", "web")]), ..Default::default() });
     let on = |name: &str, node: &str| {
         let mut pod = ready(running(pod(name, &[("app", "web")]), node, "10.0.0.1"), 60);
-        pod.meta_mut().owner_references = vec![model::meta::controlled_by(&set)];
+        pod.meta_mut().owner_references = vec![objects::meta::controlled_by(&set)];
         Arc::new(pod)
     };
     let mut snapshot = Snapshot {
@@ -277,7 +277,7 @@ proptest! {
         let mut fake_objects = FakeObjects::default().with([web(replicas)]).with(pods);
         let observe = |fake_objects: &FakeObjects| {
             let owner = fake_objects.get::<ReplicationController>("web").unwrap();
-            let mine = |pod: &Arc<Pod>| match model::meta::controller_of(pod.meta()) {
+            let mine = |pod: &Arc<Pod>| match objects::meta::controller_of(pod.meta()) {
                 Some(it) => it.uid == owner.meta().uid,
                 None => owner.selector().matches(&pod.meta().labels),
             };
@@ -286,7 +286,7 @@ proptest! {
         };
         settles(&mut fake_objects, 8, |fake_objects| plan(&observe(fake_objects)), &[acting::<Pod>, acting::<ReplicationController>]);
         let end = observe(&fake_objects);
-        let live = end.pods.iter().filter(|pod| model::pod::is_live(pod)).count();
+        let live = end.pods.iter().filter(|pod| objects::pod::is_live(pod)).count();
         prop_assert_eq!(live as i32, replicas);
         prop_assert_eq!(end.owner.status.as_ref().unwrap().replicas, replicas);
     }

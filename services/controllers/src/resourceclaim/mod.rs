@@ -12,7 +12,7 @@ use std::sync::Arc;
 use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::{
+use objects::{
     pod::{is_terminal, spec, status},
     resource_claim::{PodClaim, extended_claim_name},
 };

@@ -2,7 +2,7 @@
 
 use api_client::events::WARNING;
 use controller_runtime::Action;
-use model::{
+use objects::{
     meta::{controlled_by, controller_of, generated_name, is_deleting, remove_finalizer},
     pod::{is_terminal, spec},
     resource_claim::{ENTRY_ANNOTATION, FINALIZER, PodClaim, is_made_for, is_pod, is_reserved_for},

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api_client::{Reflector, events::NORMAL};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::{SignedDuration, Timestamp};
-use model::{
+use objects::{
     disruption::mark_target,
     pod::{is_deleting, is_scheduled, is_terminal, spec, status},
     resource_claim::{PodClaim, is_made_for, is_pod, is_reserved_for, tolerates},

@@ -43,7 +43,7 @@ fn observed(pod: &Pod, claims: &[ResourceClaim], has_template: bool) -> PodSnaps
 fn own_claim(pod: &Pod) -> ResourceClaim {
     let name = plan::claim_name(pod, &pod.spec.as_ref().unwrap().resource_claims[0]).unwrap();
     let mut claim: ResourceClaim = named(&name);
-    claim.meta_mut().owner_references = vec![model::meta::controlled_by(pod)];
+    claim.meta_mut().owner_references = vec![objects::meta::controlled_by(pod)];
     claim
 }
 
@@ -82,7 +82,7 @@ fn a_pod_gets_a_claim_of_its_own_and_its_status_names_it() {
 fn a_claim_is_reserved_while_its_pod_runs_and_freed_afterwards() {
     let mut pod = running(gpu_pod(), "n1", "10.0.0.1");
     let mut claim = own_claim(&pod);
-    claim.meta_mut().finalizers = vec![model::resource_claim::FINALIZER.into()];
+    claim.meta_mut().finalizers = vec![objects::resource_claim::FINALIZER.into()];
     claim.status.get_or_insert_default().allocation = Some(AllocationResult::default());
     let actions = plan::of_pod(&observed(&pod, &[claim.clone()], true));
     let reserved = actions.iter().find_map(|action| match action {
@@ -90,7 +90,7 @@ fn a_claim_is_reserved_while_its_pod_runs_and_freed_afterwards() {
         _ => None,
     });
     let reserved = reserved.unwrap();
-    assert!(model::resource_claim::is_reserved_for(&reserved, &pod));
+    assert!(objects::resource_claim::is_reserved_for(&reserved, &pod));
 
     let of_claim = |claim: &ResourceClaim, pods: &[&Pod]| {
         let pods = pods.iter().map(|pod| Arc::new(Pod::clone(pod))).collect();

@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::{
+use objects::{
     meta::controller_of,
     quota::{self, usage},
     resource_claim::is_extended_claim_of,
@@ -129,7 +129,7 @@ impl Controller for ResourceQuotas {
 
 /// The status as counted, where it is not what is stored.
 pub fn plan(Snapshot { quota, used, known, next_overdue }: &Snapshot) -> Vec<Action> {
-    if model::meta::is_deleting(quota.meta()) {
+    if objects::meta::is_deleting(quota.meta()) {
         return Vec::new();
     }
     let mut actions: Vec<Action> = next_overdue.iter().map(|time| Action::WakeAt(*time)).collect();

@@ -54,7 +54,7 @@ impl Controller for ServiceAccounts {
 /// Creates what is missing, and puts right what was changed.
 pub fn plan(Snapshot { namespace, account, root_ca, root_ca_pem }: &Snapshot) -> Vec<Action> {
     let mut actions = Vec::new();
-    if model::meta::is_deleting(namespace.meta()) {
+    if objects::meta::is_deleting(namespace.meta()) {
         return actions;
     }
     if account.is_none() {

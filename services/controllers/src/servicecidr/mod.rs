@@ -8,7 +8,7 @@ use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use ipnet::IpNet;
 use jiff::{SignedDuration, Timestamp};
-use model::{condition, meta::is_deleting};
+use objects::{condition, meta::is_deleting};
 use process_runtime::clock::later;
 use proto::{
     Kind,

@@ -1,6 +1,6 @@
 //! The claims of a StatefulSet's pods: one for each pod and template, and who they go with.
 
-use model::meta::controlled_by;
+use objects::meta::controlled_by;
 use proto::{
     Kind,
     k8s::{

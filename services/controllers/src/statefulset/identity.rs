@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use model::meta::controlled_by;
+use objects::meta::controlled_by;
 use proto::{
     Kind,
     k8s::{

@@ -8,7 +8,7 @@ use std::{
 
 use controller_runtime::Action;
 use jiff::Timestamp;
-use model::meta::is_deleting;
+use objects::meta::is_deleting;
 use proto::{
     Kind,
     k8s::{

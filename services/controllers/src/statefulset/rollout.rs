@@ -9,7 +9,7 @@ use std::{
 use api_client::events::WARNING;
 use controller_runtime::Action;
 use jiff::Timestamp;
-use model::{
+use objects::{
     int_or_percent::{Rounding, scaled_value},
     meta::is_deleting,
     pod::{is_terminal, phase},

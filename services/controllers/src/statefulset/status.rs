@@ -2,7 +2,7 @@
 
 use controller_runtime::Action;
 use jiff::Timestamp;
-use model::{
+use objects::{
     meta::is_deleting,
     pod::{is_ready, phase},
 };

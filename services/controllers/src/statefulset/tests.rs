@@ -148,7 +148,7 @@ fn a_pod_has_the_identity_of_its_ordinal() {
     let labels = &pod.meta().labels;
     assert_eq!((&*labels[identity::POD_NAME], &*labels[identity::POD_INDEX]), ("web-5", "5"));
     assert_eq!(labels[identity::REVISION], fake_objects.list::<ControllerRevision>()[0].meta().name);
-    let spec = model::pod::spec(&pod);
+    let spec = objects::pod::spec(&pod);
     assert_eq!((&*spec.hostname, &*spec.subdomain), ("web-5", "web"));
     let claim = spec.volumes[0].volume_source.clone().unwrap().persistent_volume_claim.unwrap();
     assert_eq!((&*spec.volumes[0].name, &*claim.claim_name), ("data", "data-web-5"));
@@ -396,14 +396,14 @@ proptest! {
                 let actions: Vec<Action> = plan(&observe(&fake_objects)).into_iter().filter(Action::is_write).collect();
                 actions.iter().for_each(|action| ACT.iter().for_each(|act| act(&mut fake_objects, action)));
                 let pods = fake_objects.list::<Pod>();
-                let up = pods.iter().filter(|pod| model::pod::is_ready(pod)).count();
+                let up = pods.iter().filter(|pod| objects::pod::is_ready(pod)).count();
                 let min = usize::try_from(replicas - max_unavailable.unwrap_or(1)).unwrap_or(0);
                 prop_assert!(up >= min, "{} pods are up, at least {} are needed", up, min);
                 is_settled = actions.is_empty() && up == pods.len();
                 if is_settled {
                     break;
                 }
-                for pod in pods.iter().filter(|pod| !model::pod::is_ready(pod)) {
+                for pod in pods.iter().filter(|pod| !objects::pod::is_ready(pod)) {
                     if luck.next().unwrap_or(true) {
                         fake_objects.put(&ready(running(Pod::clone(pod), "n1", "10.0.0.1"), 60));
                     }

@@ -3,7 +3,7 @@
 use api_client::{PatchKind, Target, target};
 use controller_runtime::{Action, action::Patch};
 use jiff::Timestamp;
-use model::condition;
+use objects::condition;
 use prost::Message;
 use proto::{
     Kind,

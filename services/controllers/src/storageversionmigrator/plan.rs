@@ -5,7 +5,7 @@
 use api_client::{Error, Target, events::WARNING, target_of};
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
-use model::condition;
+use objects::condition;
 use process_runtime::clock::later;
 use proto::{
     Kind,

@@ -74,7 +74,7 @@ async fn list(client: &Client, page: Page) -> Result<(Vec<Target>, String), Erro
     while let Some(message) = messages.message().await? {
         for object in &message.items {
             let meta = Partial::of(object)?.metadata;
-            if model::meta::revision(&meta) <= page.revision_max {
+            if objects::meta::revision(&meta) <= page.revision_max {
                 objects.push(Target { namespace: meta.namespace, name: meta.name, ..page.target.clone() });
             }
         }

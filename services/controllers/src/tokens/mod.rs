@@ -55,7 +55,7 @@ impl Controller for TokenSecrets {
             })
             .map::<ServiceAccount>(|caches, account| {
                 let secrets = caches.metadata("", "secrets");
-                let secrets = secrets.map(|secrets| secrets.by_index(BY_ACCOUNT, &model::meta::key(account.meta())));
+                let secrets = secrets.map(|secrets| secrets.by_index(BY_ACCOUNT, &objects::meta::key(account.meta())));
                 let key = |secret: &Arc<Partial>| Key::new(&secret.metadata.namespace, &secret.metadata.name);
                 secrets.iter().flatten().map(key).collect()
             })

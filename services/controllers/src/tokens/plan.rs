@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
-use model::meta::is_deleting;
+use objects::meta::is_deleting;
 use process_runtime::clock::later;
 use proto::{
     Kind,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::meta::{add_finalizer, has_finalizer, is_deleting, remove_finalizer};
+use objects::meta::{add_finalizer, has_finalizer, is_deleting, remove_finalizer};
 use proto::{
     Kind,
     k8s::{

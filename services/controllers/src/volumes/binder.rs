@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api_client::events::{NORMAL, WARNING, reference};
 use controller_runtime::Action;
 use jiff::Timestamp;
-use model::{
+use objects::{
     meta::{has_finalizer, is_deleting, remove_finalizer},
     resources::Amount,
     volume::{
@@ -91,7 +91,7 @@ fn is_in_use(claim: &PersistentVolumeClaim, pod: &Pod) -> bool {
     let meta = pod.meta();
     let has_stopped = is_deleting(meta) && meta.deletion_grace_period_seconds == Some(0);
     let uses = claims_of(pod).into_iter().filter(|used| used.claim == claim.meta().name);
-    model::pod::is_scheduled(pod)
+    objects::pod::is_scheduled(pod)
         && uses.into_iter().any(|used| !used.is_ephemeral || !has_stopped && foreign(pod.meta(), claim).is_none())
 }
 
@@ -148,7 +148,7 @@ fn find_volume(snapshot: &Snapshot) -> Vec<Action> {
 
 /// What a claim waits for whose class waits for its first consumer.
 fn consumers(pods: &[Arc<Pod>]) -> (&'static str, String) {
-    let waiting = pods.iter().filter(|pod| !model::pod::is_scheduled(pod) && !model::pod::is_terminal(pod));
+    let waiting = pods.iter().filter(|pod| !objects::pod::is_scheduled(pod) && !objects::pod::is_terminal(pod));
     let names: Vec<&str> = waiting.map(|pod| pod.meta().name.as_str()).collect();
     match names.as_slice() {
         [] => ("WaitForFirstConsumer", "waiting for first consumer to be created before binding".to_owned()),

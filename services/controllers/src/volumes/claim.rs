@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::volume::{
+use objects::volume::{
     BIND_COMPLETED, SELECTED_NODE, claim_class, claims_of, default_class, has_class, is_claimed, local, volume_class,
     waits_for_consumer,
 };

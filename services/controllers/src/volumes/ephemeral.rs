@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api_client::{Reflector, events::WARNING};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::{
+use objects::{
     meta::{controlled_by, is_deleting},
     volume::{claims_of, foreign},
 };
@@ -61,7 +61,7 @@ fn has_templates(pod: &Pod) -> bool {
 
 /// Creates the missing claims of a pod that is there to stay.
 pub fn plan(Snapshot { pod, claims }: &Snapshot) -> Vec<Action> {
-    if is_deleting(pod.meta()) || model::pod::is_terminal(pod) {
+    if is_deleting(pod.meta()) || objects::pod::is_terminal(pod) {
         return Vec::new();
     }
     let step = |(volume, claim): &(String, Option<Arc<PersistentVolumeClaim>>)| match claim {
@@ -75,7 +75,7 @@ pub fn plan(Snapshot { pod, claims }: &Snapshot) -> Vec<Action> {
 }
 
 fn create(pod: &Pod, volume: &str) -> Action {
-    let volumes = &model::pod::spec(pod).volumes;
+    let volumes = &objects::pod::spec(pod).volumes;
     let source = volumes.iter().find(|one| one.name == volume).and_then(|one| one.volume_source.as_ref());
     let template =
         source.and_then(|source| source.ephemeral.as_ref()?.volume_claim_template.clone()).unwrap_or_default();

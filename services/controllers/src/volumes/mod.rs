@@ -13,7 +13,7 @@ mod volume;
 
 use api_client::Reflector;
 use controller_runtime::{Key, Watches};
-use model::volume::{claims_of, local};
+use objects::volume::{claims_of, local};
 use proto::{
     Kind,
     k8s::core::v1::{ObjectReference, PersistentVolume, Pod},
@@ -42,8 +42,8 @@ fn is_same_use(before: &Pod, after: &Pod) -> bool {
     let (old, new) = (before.meta(), after.meta());
     old.uid == new.uid
         && old.deletion_grace_period_seconds == new.deletion_grace_period_seconds
-        && model::pod::spec(before).node_name == model::pod::spec(after).node_name
-        && model::pod::is_terminal(before) == model::pod::is_terminal(after)
+        && objects::pod::spec(before).node_name == objects::pod::spec(after).node_name
+        && objects::pod::is_terminal(before) == objects::pod::is_terminal(after)
 }
 
 /// Keeps [`BY_CLAIM`] and [`BY_NODE`] of volumes.

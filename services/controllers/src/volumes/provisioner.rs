@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api_client::events::{NORMAL, WARNING, reference};
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
-use model::{
+use objects::{
     condition,
     volume::{
         BOUND_BY_CONTROLLER, FILESYSTEM, PROVISIONED_BY, SELECTED_NODE, STORAGE, STORAGE_PROVISIONER, claim_class,

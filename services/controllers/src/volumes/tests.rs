@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use controller_runtime::Action;
 use expect_test::expect;
-use model::{
+use objects::{
     condition,
     volume::{BIND_COMPLETED, PROVISIONED_BY, SELECTED_NODE, VOLUME_PROTECTION, is_bound, local},
 };
@@ -208,8 +208,8 @@ fn a_folder_is_provisioned_on_the_node_of_the_first_consumer() {
     let source = made.spec.clone().unwrap().persistent_volume_source.unwrap();
     assert_eq!(source.local.unwrap().path, "/data/default_data_pvc-data-uid");
     assert_eq!(local::node(&made), Some("n1"));
-    assert!(model::volume::is_reachable(&made, &site("n1", 0).node.meta().labels));
-    assert!(!model::volume::is_reachable(&made, &site("n2", 0).node.meta().labels));
+    assert!(objects::volume::is_reachable(&made, &site("n1", 0).node.meta().labels));
+    assert!(!objects::volume::is_reachable(&made, &site("n2", 0).node.meta().labels));
     check(
         plan,
         expect![[r#"
@@ -345,7 +345,7 @@ fn a_local_volume_grows_with_its_claim() {
 #[test]
 fn a_volume_that_has_to_grow_on_its_node_has_its_old_size() {
     let mut grown = disk("disk-a", "manual", "3Gi");
-    grown.meta_mut().annotations.insert(model::volume::PRE_RESIZE_CAPACITY.into(), "1Gi".into());
+    grown.meta_mut().annotations.insert(objects::volume::PRE_RESIZE_CAPACITY.into(), "1Gi".into());
     assert_eq!(bound(claim("data", "manual", "1Gi"), grown).0.status.unwrap().capacity, storage("1Gi"));
 }
 
@@ -455,7 +455,7 @@ fn a_pod_gets_the_claims_of_its_ephemeral_volumes() {
             event pod/web Warning FailedBinding: ephemeral volume scratch: PVC default/web-scratch was not created for pod default/web (pod is not owner)
         "#]],
     );
-    own.meta_mut().owner_references = vec![model::meta::controlled_by(&pod)];
+    own.meta_mut().owner_references = vec![objects::meta::controlled_by(&pod)];
     check(with(Some(own)), expect![""]);
 }
 
@@ -532,7 +532,7 @@ proptest! {
         }
         // Whoever has none could not have had one.
         for claim in store.claims.values().filter(|claim| !claim.meta().annotations.contains_key(BIND_COMPLETED)) {
-            prop_assert!(store.disks.values().all(|disk| !model::volume::fits(disk, claim)), "{claim:#?}");
+            prop_assert!(store.disks.values().all(|disk| !objects::volume::fits(disk, claim)), "{claim:#?}");
         }
     }
 }

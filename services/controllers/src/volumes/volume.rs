@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api_client::{Reflector, events::WARNING};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use model::{
+use objects::{
     meta::{has_finalizer, is_deleting, remove_finalizer},
     volume::{BOUND_BY_CONTROLLER, PROVISIONED_BY, VOLUME_PROTECTION, local},
 };

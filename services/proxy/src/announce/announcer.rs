@@ -11,7 +11,7 @@ use api_client::{
     Cache, Changes, Client, Reflector, Selection,
     events::{NORMAL, Recorder, WARNING},
 };
-use model::load_balancer;
+use objects::load_balancer;
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
     Kind,

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 use api_client::{Entry, Error};
-use model::{condition, meta::is_deleting};
+use objects::{condition, meta::is_deleting};
 use proto::{
     Kind, Object,
     k8s::{

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use model::ip_family::Family;
 use netfilter::{header, nft};
+use objects::ip_family::Family;
 use tracing::warn;
 
 const TABLE: &str = "forestay_announce";

@@ -23,7 +23,7 @@ use std::{
 use anyhow::Context as _;
 use api_client::Reflector;
 use hickory_proto::rr::Name;
-use model::ip_family::Cidrs;
+use objects::ip_family::Cidrs;
 use process_runtime::{
     ports_and_paths,
     shutdown::{Shutdown, Tasks},

@@ -14,7 +14,7 @@ use hickory_proto::{
     },
 };
 use ipnet::IpNet;
-use model::ip_family::{Cidrs, Family};
+use objects::ip_family::{Cidrs, Family};
 use proto::{
     Kind,
     k8s::{

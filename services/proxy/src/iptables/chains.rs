@@ -10,8 +10,8 @@ use std::{
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use ipnet::IpNet;
-use model::ip_family::Family;
 use netfilter::{Chains, iptables::ChainPrefixes, loopback};
+use objects::ip_family::Family;
 
 use crate::{
     dataplane::ConnectionCounts,

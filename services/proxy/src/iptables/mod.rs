@@ -5,8 +5,8 @@ mod chains;
 
 use anyhow::Context as _;
 use async_trait::async_trait;
-use model::ip_family::Family;
 use netfilter::Chains;
+use objects::ip_family::Family;
 use tokio::time::Instant;
 
 use self::chains::{NAMES, chains};

@@ -21,8 +21,8 @@ use anyhow::{Context as _, bail};
 use async_trait::async_trait;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use ipvs_rs::{Change as Step, Error, Ipvs as Kernel, Target, Timeouts};
-use model::ip_family::Family;
 use netfilter::nft;
+use objects::ip_family::Family;
 use tracing::{debug, warn};
 
 use self::virtual_services::VirtualServices;

@@ -3,8 +3,8 @@
 
 use std::{fmt::Write as _, net::IpAddr};
 
-use model::ip_family::Family;
 use netfilter::{SERVICE_MARK, address_type, header};
+use objects::ip_family::Family;
 
 use crate::{
     nftables::{

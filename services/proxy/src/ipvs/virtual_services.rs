@@ -7,7 +7,7 @@ use std::{
 };
 
 use ipvs_rs::{Change as Step, Destination, Persistence, Protocol as IpvsProtocol, Scheduler, Service, Target};
-use model::ip_family::Family;
+use objects::ip_family::Family;
 
 use crate::{
     diff::Changes,

@@ -8,8 +8,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use model::ip_family::Family;
 use netfilter::{address_type, header, loopback};
+use objects::ip_family::Family;
 
 use super::{
     affinity::{AffinityEntries, MapElement},

@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
 use async_trait::async_trait;
-use model::ip_family::Family;
 use netfilter::{header, nft};
+use objects::ip_family::Family;
 use tokio::time::Instant;
 use tracing::debug;
 

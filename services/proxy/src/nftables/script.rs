@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 
 use ipnet::IpNet;
-use model::ip_family::{Cidrs, Family};
 pub(crate) use netfilter::MASQUERADE_MARK;
 use netfilter::header;
+use objects::ip_family::{Cidrs, Family};
 
 use super::{
     affinity::AffinityEntries,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use model::ip_family::Family;
 use netfilter::address_type;
+use objects::ip_family::Family;
 
 use super::script::{Ranges, command, target};
 use crate::{

@@ -6,8 +6,8 @@
 use std::{collections::BTreeMap, fmt::Write as _};
 
 use ipnet::IpNet;
-use model::ip_family::Family;
 use netfilter::{address_type, header};
+use objects::ip_family::Family;
 
 use super::script::{TABLE, command, hook, nft_protocol, target};
 use crate::{

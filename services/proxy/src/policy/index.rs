@@ -82,7 +82,7 @@ struct Stale {
     local_pods: BTreeSet<ObjectKey>,
     addresses: BTreeSet<IpAddr>,
     /// Namespaces and selectors of changed policies.
-    policy_selectors: Vec<(String, model::selector::Labels)>,
+    policy_selectors: Vec<(String, objects::selector::Labels)>,
     /// Rules of former policies.
     removed_rules: Vec<RuleId>,
     /// Rules that more or fewer pods have.
@@ -391,8 +391,8 @@ fn names_peers(rule: &Rule, direction: Direction) -> bool {
 impl PeerIndex {
     fn set(&mut self, id: RuleId, known: &KnownRule, is_active: bool) {
         let everywhere = [Peer::Pods {
-            namespaces: Some(model::selector::Labels::everything()),
-            pods: model::selector::Labels::everything(),
+            namespaces: Some(objects::selector::Labels::everything()),
+            pods: objects::selector::Labels::everything(),
         }];
         let peers = match &known.rule.peers {
             Some(peers) => peers,

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use model::yaml;
+use objects::yaml;
 use proptest::prelude::*;
 use proto::{
     Kind, codec,

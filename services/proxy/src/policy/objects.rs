@@ -8,7 +8,7 @@ use std::{
 
 use api_client::{Entry, Error};
 use ipnet::IpNet;
-use model::{pod, selector::Labels};
+use objects::{pod, selector::Labels};
 use proto::{
     Kind, Object,
     k8s::{

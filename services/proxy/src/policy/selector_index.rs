@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use model::selector::{Labels, Operator};
+use objects::selector::{Labels, Operator};
 
 /// Values by their selector.
 #[derive(Debug)]

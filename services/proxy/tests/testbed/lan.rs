@@ -77,7 +77,7 @@ impl Lan {
              ports: [{{port: 80, protocol: TCP}}]}}\n\
              status:\n  loadBalancer: {{ingress: [{{ip: {ADDRESS}}}, {{ip: '{IPV6_ADDRESS}'}}]}}\n  \
              conditions: [{{type: {}, status: 'True', reason: Test, message: ''}}]",
-            model::load_balancer::ALLOCATED
+            objects::load_balancer::ALLOCATED
         ));
         let nodes = (1..).zip(lan.nodes).map(|(number, node)| {
             let options = Options {

@@ -287,13 +287,13 @@ pub fn policy_table() -> Vec<String> {
 
 /// Objects of one kind, from YAML.
 pub fn read<K: Kind>(manifest: &str) -> Vec<K> {
-    let object = |document: model::yaml::Document| {
+    let object = |document: objects::yaml::Document| {
         let message = codec::schema().message(K::MESSAGE).unwrap();
         let decoded = codec::value_to_proto(message, &document.value).unwrap();
         assert_eq!(decoded.issues, [], "{manifest}");
         K::decode(decoded.bytes.as_slice()).unwrap()
     };
-    model::yaml::parse(manifest, "manifest").unwrap().into_iter().map(object).collect()
+    objects::yaml::parse(manifest, "manifest").unwrap().into_iter().map(object).collect()
 }
 
 /// Retries until the condition holds.

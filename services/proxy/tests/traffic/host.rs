@@ -17,7 +17,7 @@ use kubelet::network::{
     host_ports::{HostPort, HostPorts},
     nat_rules::NatRules,
 };
-use model::ip_family::Family;
+use objects::ip_family::Family;
 use proxy::{
     Mode, Options,
     dataplane::Dataplane,

@@ -10,7 +10,7 @@ use kubelet::network::{
     nat_rules::NatRules,
     veth::VethPairs,
 };
-use model::ip_family::Family;
+use objects::ip_family::Family;
 use proto::k8s::{core::v1::Service, discovery::v1::EndpointSlice};
 use proxy::Options;
 

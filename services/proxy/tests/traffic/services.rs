@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, io::ErrorKind, net::TcpListener, time::Duration};
 
 use futures::TryStreamExt;
-use model::ip_family::Family;
+use objects::ip_family::Family;
 use proxy::{
     Mode,
     rules::{Frontend, Protocol},

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use model::{resources::Amount, selector::Labels, volume::STORAGE};
+use objects::{resources::Amount, selector::Labels, volume::STORAGE};
 use proto::k8s::{
     core::v1::PersistentVolumeClaim,
     storage::v1::{CsiDriver, CsiNode, CsiStorageCapacity, StorageClass, VolumeAttachment},

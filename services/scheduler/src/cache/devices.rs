@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use model::resource_claim::{CLASS_RESOURCE_PREFIX, extended_claim_owner};
+use objects::resource_claim::{CLASS_RESOURCE_PREFIX, extended_claim_owner};
 use proto::{
     Kind,
     k8s::{

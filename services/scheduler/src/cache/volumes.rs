@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use model::volume::{claim_class, csi, is_bound};
+use objects::volume::{claim_class, csi, is_bound};
 use proto::{
     Kind,
     k8s::{

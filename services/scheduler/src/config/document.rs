@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use anyhow::{Error, Result, bail};
-use model::yaml::{self, Document};
+use objects::yaml::{self, Document};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 

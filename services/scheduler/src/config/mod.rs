@@ -133,7 +133,7 @@ impl Configuration {
 
     /// What a pod requires, by its profile; by the default one if another scheduler has to schedule it.
     pub fn requirements(&self, pod: &Pod) -> PodRequirements {
-        let profile = self.profile(&model::pod::spec(pod).scheduler_name);
+        let profile = self.profile(&objects::pod::spec(pod).scheduler_name);
         let requirements = PodRequirements::of(pod);
         PodRequirements { profile: profile.cloned().unwrap_or_else(|| requirements.profile.clone()), ..requirements }
     }

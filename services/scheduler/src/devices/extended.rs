@@ -1,6 +1,6 @@
 //! Extended resources that device classes stand for (KEP-5004): the claim that a pod needs for them.
 
-use model::{
+use objects::{
     meta::generated_name,
     pod::is_sidecar,
     resource_claim::{EXTENDED_ANNOTATION, FINALIZER},

@@ -6,7 +6,7 @@ use std::{
 };
 
 use expressions::devices::Device as DeviceValue;
-use model::resource_claim::tolerates;
+use objects::resource_claim::tolerates;
 use proto::{
     Kind,
     k8s::{
@@ -47,7 +47,7 @@ impl Reach {
     pub fn includes(&self, node: &NodeInfo) -> bool {
         match self {
             Self::Node(name) => **name == *node.name,
-            Self::Selected(selector) => model::node::matches(selector, &node.name, &node.labels),
+            Self::Selected(selector) => objects::node::matches(selector, &node.name, &node.labels),
             Self::All => true,
             Self::None => false,
         }

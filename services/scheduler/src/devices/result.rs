@@ -2,7 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use model::node::NAME_FIELD;
+use objects::node::NAME_FIELD;
 use proto::{
     Kind,
     k8s::{

@@ -4,7 +4,7 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use model::meta::{controller_of, is_deleting};
+use objects::meta::{controller_of, is_deleting};
 use proto::{
     Kind,
     k8s::resource::v1::{AllocationResult, ResourceClaim, ResourceClaimConsumerReference},
@@ -180,7 +180,7 @@ impl<'a> Claims<'a> {
 /// Whether the node can use the devices of a claim, and none of them has failed.
 fn is_usable(claim: &ResourceClaim, node: &NodeInfo) -> bool {
     let selector = allocation_of(claim).and_then(|allocation| allocation.node_selector.as_ref());
-    selector.is_none_or(|selector| model::node::matches(selector, &node.name, &node.labels))
+    selector.is_none_or(|selector| objects::node::matches(selector, &node.name, &node.labels))
         && !matches!(Readiness::of(claim), Readiness::Failed(_))
 }
 

@@ -6,7 +6,7 @@ use super::Reason;
 use crate::{cache::NodeInfo, cycle_state::CycleState, requirements::PodRequirements};
 
 pub fn check<'a>(state: &CycleState<'a>, node: &'a NodeInfo, reasons: &mut Vec<Reason<'a>>) {
-    if added(state.pod).is_some_and(|added| !model::node::matches(added, &node.name, &node.labels)) {
+    if added(state.pod).is_some_and(|added| !objects::node::matches(added, &node.name, &node.labels)) {
         reasons.push(Reason::AddedAffinity);
     } else if !matches(state.pod, node) {
         reasons.push(Reason::NodeAffinity);
@@ -26,10 +26,10 @@ fn added(pod: &PodRequirements) -> Option<&NodeSelector> {
 pub fn matches(pod: &PodRequirements, node: &NodeInfo) -> bool {
     let matches_selector = pod.node_selector.iter().all(|(key, value)| node.labels.get(key) == Some(value));
     let affinity = pod.required_affinity.as_ref();
-    matches_selector && affinity.is_none_or(|it| model::node::matches(it, &node.name, &node.labels))
+    matches_selector && affinity.is_none_or(|it| objects::node::matches(it, &node.name, &node.labels))
 }
 
 /// Whether a node meets all requirements of a term. An empty term matches nothing.
 pub fn matches_term(term: &NodeSelectorTerm, node: &NodeInfo) -> bool {
-    model::node::matches_term(term, &node.name, &node.labels)
+    objects::node::matches_term(term, &node.name, &node.labels)
 }

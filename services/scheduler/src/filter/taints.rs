@@ -1,6 +1,6 @@
 //! Taints: a node accepts only pods that tolerate its NoSchedule and NoExecute taints.
 
-use model::node::effect::{NO_EXECUTE, NO_SCHEDULE};
+use objects::node::effect::{NO_EXECUTE, NO_SCHEDULE};
 use proto::k8s::core::v1::Taint;
 
 use super::Reason;
@@ -13,5 +13,5 @@ pub fn check<'a>(state: &CycleState<'a>, node: &'a NodeInfo, reasons: &mut Vec<R
 
 /// The first taint that keeps the pod off the node.
 pub fn untolerated<'a>(pod: &PodRequirements, node: &'a NodeInfo) -> Option<&'a Taint> {
-    model::node::untolerated(&node.taints, &pod.tolerations, &[NO_SCHEDULE, NO_EXECUTE])
+    objects::node::untolerated(&node.taints, &pod.tolerations, &[NO_SCHEDULE, NO_EXECUTE])
 }

@@ -1,6 +1,6 @@
 //! Cordoned nodes accept only pods that tolerate the taint `node.kubernetes.io/unschedulable`.
 
-use model::node::is_tolerated;
+use objects::node::is_tolerated;
 use proto::k8s::core::v1::Taint;
 
 use super::Reason;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use model::{
+use objects::{
     meta::is_deleting,
     volume::{
         NO_PROVISIONER, READ_WRITE_ONCE_POD, SELECTED_NODE, best_match, claim_class, foreign, has_access_mode,

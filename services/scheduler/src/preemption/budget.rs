@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::selector::Labels;
+use objects::selector::Labels;
 use proto::{Kind, k8s::policy::v1::PodDisruptionBudget};
 
 use crate::requirements::PodInfo;

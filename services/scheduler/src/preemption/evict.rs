@@ -95,7 +95,7 @@ async fn evict_one(evictor: &Evictor, eviction: &Eviction, victim: &PodInfo) -> 
 
 /// Returns false if the pod is terminating already.
 async fn mark_and_delete(evictor: &Evictor, eviction: &Eviction, pod: &Pod, victim: &PodInfo) -> Result<bool, Error> {
-    if model::pod::is_deleting(pod) {
+    if objects::pod::is_deleting(pod) {
         return Ok(false);
     }
     let now = Time { seconds: evictor.clock.now().as_second(), nanos: 0 };
@@ -119,5 +119,5 @@ fn with_disruption_target(pod: &Pod, scheduler_name: &str, now: Time) -> Option<
         observed_generation: pod.metadata.as_ref().map_or(0, |meta| meta.generation),
         ..PodCondition::default()
     };
-    model::condition::set(&mut pod.status.get_or_insert_default().conditions, condition, now).then_some(pod)
+    objects::condition::set(&mut pod.status.get_or_insert_default().conditions, condition, now).then_some(pod)
 }

@@ -13,7 +13,7 @@ use std::{
 };
 
 use api_client::{Cache, Changes, panics};
-use model::resource_claim::extended_claim_name;
+use objects::resource_claim::extended_claim_name;
 use parking_lot::{Mutex, RwLock};
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::k8s::{

@@ -157,12 +157,12 @@ impl SchedulingLoop {
         key: PodKey,
         pod: Option<&Pod>,
     ) {
-        let Some(pod) = pod.filter(|pod| !model::pod::is_terminal(pod)) else {
+        let Some(pod) = pod.filter(|pod| !objects::pod::is_terminal(pod)) else {
             stop_scheduling(cache, queue, &key);
             remove_pod(cache, changed, &key);
             return;
         };
-        let spec = model::pod::spec(pod);
+        let spec = objects::pod::spec(pod);
         let info = Arc::new(PodInfo::of(pod));
         if !spec.node_name.is_empty() {
             queue.remove(&key);
@@ -187,7 +187,7 @@ impl SchedulingLoop {
         };
         let pod_requirements = PodRequirements { info, profile: Arc::<Profile>::clone(profile) };
         let pod_requirements = cache.share_template(pod_requirements);
-        let nominated = &model::pod::status(pod).nominated_node_name;
+        let nominated = &objects::pod::status(pod).nominated_node_name;
         let is_renominated = cache.nominations.observe(&pod_requirements, nominated);
         queue.add_or_update(pod_requirements);
         if is_renominated {

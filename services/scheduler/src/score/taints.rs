@@ -1,6 +1,6 @@
 //! Soft taints: how many `PreferNoSchedule` taints of the node the pod does not tolerate.
 
-use model::node::{effect::PREFER_NO_SCHEDULE, is_tolerated};
+use objects::node::{effect::PREFER_NO_SCHEDULE, is_tolerated};
 
 use super::ScoreState;
 use crate::cache::NodeInfo;

@@ -85,7 +85,7 @@ fn by_the_scheduler(pods: &[Pod], feasible_max: usize) -> Reference {
 /// Takes the pods by priority, and the emptiest of all feasible nodes for each.
 fn by_the_reference(pods: &[Pod]) -> Reference {
     let (mut pods, mut cluster) = (pods.to_vec(), empty_cluster());
-    pods.sort_by_key(|pod| std::cmp::Reverse(model::pod::spec(pod).priority));
+    pods.sort_by_key(|pod| std::cmp::Reverse(objects::pod::spec(pod).priority));
     for pod in pods {
         let emptiest = cluster.feasible(&pod).into_iter().min_by_key(|name| cluster.load(name));
         if let Some(node) = emptiest {
@@ -113,7 +113,7 @@ fn quality(place: impl Fn(&[Pod]) -> Reference) -> ScheduleQuality {
         let cluster = place(&pods);
         let loads: Vec<i64> = cluster.nodes.keys().map(|name| cluster.load(name)).collect();
         total.placed += cluster.pods.len();
-        total.important += cluster.pods.values().filter(|(pod, _)| model::pod::spec(pod).priority == Some(2)).count();
+        total.important += cluster.pods.values().filter(|(pod, _)| objects::pod::spec(pod).priority == Some(2)).count();
         total.imbalance += loads.iter().max().unwrap() - loads.iter().min().unwrap();
     }
     total

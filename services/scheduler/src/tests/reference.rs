@@ -50,14 +50,14 @@ fn selects(term: &PodAffinityTerm, owner: &Pod, other: &Pod) -> bool {
 }
 
 fn terms(pod: &Pod) -> (Vec<PodAffinityTerm>, Vec<PodAffinityTerm>) {
-    let affinity = model::pod::spec(pod).affinity.clone().unwrap_or_default();
+    let affinity = objects::pod::spec(pod).affinity.clone().unwrap_or_default();
     let near = affinity.pod_affinity.unwrap_or_default().required_during_scheduling_ignored_during_execution;
     (near, affinity.pod_anti_affinity.unwrap_or_default().required_during_scheduling_ignored_during_execution)
 }
 
 /// What a pod without init containers requests, in thousandths.
 fn request(pod: &Pod, resource: &str) -> i64 {
-    let requests = model::pod::spec(pod).containers.iter().filter_map(|container| container.resources.as_ref());
+    let requests = objects::pod::spec(pod).containers.iter().filter_map(|container| container.resources.as_ref());
     requests.filter_map(|resources| resources.requests.get(resource)).map(Quantity::milli).sum()
 }
 
@@ -67,7 +67,7 @@ fn allocatable(node: &Node, resource: &str) -> i64 {
 
 /// The ports that pods have here are all TCP ports of the host.
 fn host_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
-    model::pod::spec(pod).containers.iter().flat_map(|container| &container.ports)
+    objects::pod::spec(pod).containers.iter().flat_map(|container| &container.ports)
 }
 
 fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
@@ -80,7 +80,7 @@ fn tolerates_taints(pod: &Pod, node: &Node) -> bool {
     let taints = node.spec.iter().flat_map(|spec| &spec.taints);
     taints
         .filter(|taint| taint.effect != "PreferNoSchedule")
-        .all(|taint| model::pod::spec(pod).tolerations.iter().any(|toleration| tolerates(toleration, taint)))
+        .all(|taint| objects::pod::spec(pod).tolerations.iter().any(|toleration| tolerates(toleration, taint)))
 }
 
 impl Reference {
@@ -122,7 +122,7 @@ impl Reference {
             && self.allows_host_ports(pod, node)
             && self.is_selected(pod, node)
             && self.allows_affinity(pod, node)
-            && model::pod::spec(pod).topology_spread_constraints.iter().all(|it| self.allows_spread(it, pod, node))
+            && objects::pod::spec(pod).topology_spread_constraints.iter().all(|it| self.allows_spread(it, pod, node))
     }
 
     fn allows_host_ports(&self, pod: &Pod, node: &Node) -> bool {
@@ -136,7 +136,7 @@ impl Reference {
 
     fn is_selected(&self, pod: &Pod, node: &Node) -> bool {
         let labels = &node.meta().labels;
-        model::pod::spec(pod).node_selector.iter().all(|(key, value)| labels.get(key) == Some(value))
+        objects::pod::spec(pod).node_selector.iter().all(|(key, value)| labels.get(key) == Some(value))
     }
 
     fn allows_affinity(&self, pod: &Pod, node: &Node) -> bool {
@@ -163,7 +163,7 @@ impl Reference {
     }
 
     fn allows_spread(&self, constraint: &TopologySpreadConstraint, pod: &Pod, node: &Node) -> bool {
-        let constraints = &model::pod::spec(pod).topology_spread_constraints;
+        let constraints = &objects::pod::spec(pod).topology_spread_constraints;
         let has_labels = |node: &Node| constraints.iter().all(|it| node.meta().labels.contains_key(&it.topology_key));
         let mut domains: BTreeMap<&str, i64> = BTreeMap::new();
         for other in self.nodes.values().filter(|other| has_labels(other) && self.is_selected(pod, other)) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use expect_test::expect;
-use model::volume::{BIND_COMPLETED, SELECTED_NODE};
+use objects::volume::{BIND_COMPLETED, SELECTED_NODE};
 use proto::{
     Kind,
     k8s::{

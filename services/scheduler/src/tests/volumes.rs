@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use expect_test::expect;
-use model::volume::BIND_COMPLETED;
+use objects::volume::BIND_COMPLETED;
 use proto::{
     Kind,
     k8s::{

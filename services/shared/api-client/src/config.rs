@@ -60,7 +60,7 @@ pub enum ConfigError {
     #[error("read kubeconfig {path}: {reason}")]
     Read { path: PathBuf, reason: String },
     #[error("{0}")]
-    Syntax(#[from] model::yaml::Error),
+    Syntax(#[from] objects::yaml::Error),
     #[error("kubeconfig {path}: {problem}")]
     Content { path: PathBuf, problem: String },
 }

@@ -65,7 +65,7 @@ impl Kubeconfig {
         let read = |path: &Path| {
             let text = std::fs::read_to_string(path)
                 .map_err(|error| ConfigError::Read { path: path.to_owned(), reason: error.to_string() })?;
-            let document = model::yaml::parse(&text, &path.display().to_string())?.into_iter().next();
+            let document = objects::yaml::parse(&text, &path.display().to_string())?.into_iter().next();
             let value = document.map(|document| document.value).unwrap_or_default();
             Ok(File { path: path.to_owned(), value })
         };
@@ -315,7 +315,7 @@ users:
 ";
 
     fn kubeconfig() -> Kubeconfig {
-        let value = model::yaml::parse(TEXT, "x").unwrap().remove(0).value;
+        let value = objects::yaml::parse(TEXT, "x").unwrap().remove(0).value;
         let other =
             serde_json::json!({"current-context": "other", "clusters": [{"name": "e", "cluster": {"server": "e:1"}}]});
         let file = |path: &str, value| File { path: path.into(), value };

@@ -61,7 +61,7 @@ async fn a_cache_shows_what_was_there_and_what_comes() {
 
     let mut changes = reflector.changes();
     let late = client.create(&pod("late")).await.unwrap();
-    bounded(reflector.reached(model::meta::revision(late.meta()))).await;
+    bounded(reflector.reached(objects::meta::revision(late.meta()))).await;
     assert_eq!(pods.list().len(), 2);
     assert_eq!(pods.by_index("app", "web").len(), 2);
     let change = bounded(changes.recv()).await.unwrap();
@@ -320,7 +320,7 @@ async fn a_panic_of_an_index_or_a_listener_spares_the_watch_and_other_listeners(
         .start(&tasks, shutdown.clone());
     client.create(&pod("bad")).await.unwrap();
     let good = client.create(&pod("good")).await.unwrap();
-    bounded(reflector.reached(model::meta::revision(good.meta()))).await;
+    bounded(reflector.reached(objects::meta::revision(good.meta()))).await;
     assert_eq!(*heard.lock(), ["bad", "good"]);
     assert_eq!((reflector.cache::<Pod>().len(), reflector.cache::<Pod>().by_index("all", "").len()), (2, 1));
     assert_eq!(api_client::panics::counts()["informer"], 2);

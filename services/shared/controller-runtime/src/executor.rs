@@ -186,7 +186,7 @@ impl Executor {
 }
 
 fn revision_of(object: &Object) -> u64 {
-    Partial::of(object).map_or(0, |partial| model::meta::revision(&partial.metadata))
+    Partial::of(object).map_or(0, |partial| objects::meta::revision(&partial.metadata))
 }
 
 fn name_of(object: &Object) -> String {

@@ -116,7 +116,7 @@ impl Elector {
         };
         info!(lease = self.options.name, identity = self.options.identity, "became leader");
         metrics::set_leader(&self.options.name, true);
-        let revision = self.seen.as_ref().map_or(0, |(lease, _)| model::meta::revision(lease.meta()));
+        let revision = self.seen.as_ref().map_or(0, |(lease, _)| objects::meta::revision(lease.meta()));
         let term = Term { over: shutdown.child(), done: Shutdown::new(), revision };
         let (over, done) = (term.over.clone(), term.done.clone());
         tasks.spawn("leader election", async move {

@@ -1,7 +1,7 @@
 //! Names of earlier releases. The modules that had them export them again.
 #![allow(deprecated)]
 
-use crate::{table, yaml};
+use crate::table;
 
 #[deprecated(note = "use `model::table::Printer`")]
 pub type Sheet = table::Printer;
@@ -10,6 +10,3 @@ pub type Sheet = table::Printer;
 pub fn sheet(api_version: &str, kind: &str) -> &'static table::Printer {
     table::printer(api_version, kind)
 }
-
-#[deprecated(note = "use `model::yaml::Position`")]
-pub type Place = yaml::Position;

@@ -1,40 +1,22 @@
-//! Kubernetes' rules for objects, shared by all crates. Pure functions: no I/O, no clock, no async.
+//! The API's machinery: schemas, patches, field ownership, JSONPath, and the tables of `kubectl get`. Pure functions: no
+//! I/O, no clock, no async.
 //!
-//! Label and field selectors, validation of names, owner references and finalizers, conditions, resource amounts, quota
-//! scopes, QoS classes, RBAC rules, JSON and strategic merge patches, field ownership, YAML manifests, and the tables of
-//! `kubectl get`.
+//! Helpers for objects are in the crate `objects`. Those that earlier releases had here are exported again.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-pub mod certificates;
-pub mod condition;
-pub mod cron;
-pub mod custom_resource;
-pub mod disruption;
 pub mod footprint;
-pub mod int_or_percent;
-pub mod ip_family;
-pub mod job;
-pub mod json;
 pub mod jsonpath;
-pub mod load_balancer;
 pub mod managed_fields;
-pub mod meta;
-pub mod node;
 pub mod patch;
-pub mod pem;
-pub mod pod;
-pub mod quota;
-pub mod rbac;
 pub mod re2;
-pub mod resource_claim;
-pub mod resources;
 pub mod schema;
-pub mod selector;
 pub mod structural;
 pub mod table;
-pub mod validate;
-pub mod volume;
-pub mod yaml;
 
 mod deprecated;
+
+pub use objects::{
+    certificates, condition, cron, custom_resource, disruption, int_or_percent, ip_family, job, json, load_balancer,
+    meta, node, pem, pod, quota, rbac, resource_claim, resources, selector, validate, volume, yaml,
+};

@@ -1,6 +1,6 @@
 //! The words of nft for an IP family.
 
-use model::ip_family::Family;
+use objects::ip_family::Family;
 
 /// The family of a table, and the header in its rules: "ip daddr", "ip6 daddr".
 pub fn header(family: Family) -> &'static str {

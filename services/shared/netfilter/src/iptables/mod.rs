@@ -5,7 +5,7 @@ mod chains;
 use std::io;
 
 use anyhow::{Context as _, anyhow};
-use model::ip_family::Family;
+use objects::ip_family::Family;
 use tracing::{debug, warn};
 
 pub use chains::{ChainPrefixes, Chains};

@@ -15,8 +15,8 @@ use serde_json::Value;
 
 pub use emit::to_string;
 
-#[allow(deprecated)]
-pub use crate::deprecated::Place;
+#[deprecated(note = "use `Position`")]
+pub type Place = Position;
 use path::Path;
 
 /// One document as JSON, with the positions of its fields.

@@ -1,0 +1,29 @@
+//! Helpers for Kubernetes' objects, shared by all crates. Pure functions: no I/O, no clock, no async.
+//!
+//! Label and field selectors, validation of names, owner references, conditions, resource amounts, quota scopes, QoS
+//! classes, RBAC rules, cron schedules and YAML manifests.
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+pub mod certificates;
+pub mod condition;
+pub mod cron;
+pub mod custom_resource;
+pub mod disruption;
+pub mod int_or_percent;
+pub mod ip_family;
+pub mod job;
+pub mod json;
+pub mod load_balancer;
+pub mod meta;
+pub mod node;
+pub mod pem;
+pub mod pod;
+pub mod quota;
+pub mod rbac;
+pub mod resource_claim;
+pub mod resources;
+pub mod selector;
+pub mod validate;
+pub mod volume;
+pub mod yaml;

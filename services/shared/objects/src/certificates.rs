@@ -2,7 +2,7 @@
 
 use proto::k8s::{certificates::v1::PodCertificateRequest, meta::v1::Condition};
 
-pub const ISSUED: &str = "Issued";
+pub use crate::condition::ISSUED;
 /// The types of conditions that a PodCertificateRequest may have: one of them, for good.
 pub const ANSWERS: &[&str] = &[ISSUED, "Denied", "Failed"];
 

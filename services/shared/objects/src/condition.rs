@@ -1,5 +1,7 @@
 //! Status conditions of any kind: looks them up by type, and updates the transition time only if the status changes.
 
+mod types;
+
 use proto::k8s::{
     apiextensions::v1::CustomResourceDefinitionCondition,
     apiregistration::v1::ApiServiceCondition,
@@ -12,11 +14,17 @@ use proto::k8s::{
     meta::v1::{Condition as MetaCondition, Time},
 };
 
-/// Prefix of Node condition types that report a missing kernel feature. The message says how to fix it.
-pub const KERNEL_LACKS: &str = "KernelLacks";
+pub use types::*;
 
-/// Type of the Node condition that reports a certificate that expires soon and was not renewed.
-pub const CERTIFICATE_OVERDUE: &str = "CertificateOverdue";
+// The values of a condition's `status`.
+pub const TRUE: &str = "True";
+pub const FALSE: &str = "False";
+pub const UNKNOWN: &str = "Unknown";
+
+/// [`TRUE`] or [`FALSE`].
+pub const fn status_of(holds: bool) -> &'static str {
+    if holds { TRUE } else { FALSE }
+}
 
 /// A status condition. Each kind has its own message for them.
 pub trait Condition: Clone + PartialEq {
@@ -64,7 +72,7 @@ pub fn find<'a, C: Condition>(conditions: &'a [C], kind: &str) -> Option<&'a C> 
 }
 
 pub fn is_true<C: Condition>(conditions: &[C], kind: &str) -> bool {
-    find(conditions, kind).is_some_and(|condition| condition.status() == "True")
+    find(conditions, kind).is_some_and(|condition| condition.status() == TRUE)
 }
 
 /// Adds or replaces a condition. Sets the transition time to `now` if the status changes.

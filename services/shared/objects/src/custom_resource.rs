@@ -7,8 +7,7 @@ use proto::{
     schema::{Resource, Subresource},
 };
 
-/// The condition that a definition is served.
-pub const ESTABLISHED: &str = "Established";
+pub use crate::condition::ESTABLISHED;
 
 const VERBS: &[&str] = &["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
 const SUBRESOURCE_VERBS: &[&str] = &["get", "patch", "update"];

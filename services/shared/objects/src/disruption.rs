@@ -8,12 +8,9 @@ use proto::k8s::{
 
 use crate::{condition, pod, selector::Labels};
 
-/// Type of the condition of a budget that says whether a pod may be evicted.
-pub const DISRUPTION_ALLOWED: &str = "DisruptionAllowed";
-/// Type of the condition of a pod that ends for a reason outside of it.
-pub const DISRUPTION_TARGET: &str = "DisruptionTarget";
-/// Reason of [`DISRUPTION_ALLOWED`] when the budget's pods could not be counted.
-pub const SYNC_FAILED: &str = "SyncFailed";
+pub use crate::condition::DISRUPTION_ALLOWED;
+pub use crate::condition::DISRUPTION_TARGET;
+pub use crate::reason::SYNC_FAILED;
 
 /// Seconds in which an evicted pod has to begin to terminate. Until then it does not count as healthy.
 pub const DELETION_TIMEOUT_SECONDS: i64 = 120;

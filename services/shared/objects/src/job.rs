@@ -8,24 +8,20 @@ use crate::condition;
 
 pub use indexes::Indexes;
 
-/// Keeps a pod until its end has been counted.
-pub const TRACKING_FINALIZER: &str = "batch.kubernetes.io/job-tracking";
-/// The label and the annotation that tell a pod its index.
-pub const COMPLETION_INDEX: &str = "batch.kubernetes.io/job-completion-index";
-pub const CONTROLLER_UID: &str = "batch.kubernetes.io/controller-uid";
-pub const JOB_NAME: &str = "batch.kubernetes.io/job-name";
-pub const LEGACY_CONTROLLER_UID: &str = "controller-uid";
-pub const LEGACY_JOB_NAME: &str = "job-name";
+pub use crate::finalizer::JOB_TRACKING as TRACKING_FINALIZER;
+pub use crate::label::CONTROLLER_UID;
+pub use crate::label::JOB_COMPLETION_INDEX as COMPLETION_INDEX;
+pub use crate::label::JOB_NAME;
+pub use crate::label::LEGACY_CONTROLLER_UID;
+pub use crate::label::LEGACY_JOB_NAME;
 
 /// The types of a Job's conditions.
 pub mod conditions {
-    pub const COMPLETE: &str = "Complete";
-    pub const FAILED: &str = "Failed";
-    pub const SUSPENDED: &str = "Suspended";
-    /// The Job will fail once its pods have ended.
-    pub const FAILURE_TARGET: &str = "FailureTarget";
-    /// The Job will be complete once its pods have ended.
-    pub const SUCCESS_CRITERIA_MET: &str = "SuccessCriteriaMet";
+    pub use crate::condition::COMPLETE;
+    pub use crate::condition::FAILED;
+    pub use crate::condition::FAILURE_TARGET;
+    pub use crate::condition::SUCCESS_CRITERIA_MET;
+    pub use crate::condition::SUSPENDED;
 }
 
 /// The Job's spec; an empty one if it has none.

@@ -9,8 +9,7 @@ use crate::condition;
 /// The `loadBalancerClass` of this cluster. Services without a class are its own, too.
 pub const CLASS: &str = "forestay.dev/load-balancer";
 
-/// The condition of a Service that tells whether it has an address of the cluster's pool.
-pub const ALLOCATED: &str = "forestay.dev/LoadBalancerAddressAllocated";
+pub use crate::condition::LOAD_BALANCER_ADDRESS_ALLOCATED as ALLOCATED;
 
 /// Whether the cluster itself gives this Service its addresses. Other classes are left to other load balancers.
 pub fn is_own(service: &Service) -> bool {

@@ -6,9 +6,9 @@ use proto::k8s::core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTe
 
 /// The effects of taints.
 pub mod effect {
-    pub const NO_SCHEDULE: &str = "NoSchedule";
-    pub const PREFER_NO_SCHEDULE: &str = "PreferNoSchedule";
-    pub const NO_EXECUTE: &str = "NoExecute";
+    pub use crate::taint::NO_EXECUTE;
+    pub use crate::taint::NO_SCHEDULE;
+    pub use crate::taint::PREFER_NO_SCHEDULE;
 }
 
 /// The node's name as a field of `matchFields`.

@@ -10,14 +10,7 @@ use proto::k8s::{
 
 use crate::{condition, resources};
 
-/// The values of `status.phase`.
-pub mod phase {
-    pub const PENDING: &str = "Pending";
-    pub const RUNNING: &str = "Running";
-    pub const SUCCEEDED: &str = "Succeeded";
-    pub const FAILED: &str = "Failed";
-    pub const UNKNOWN: &str = "Unknown";
-}
+pub use crate::phase::pod as phase;
 
 /// The values of `status.qosClass`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,12 +13,9 @@ use proto::{
 
 use crate::{meta::controller_of, pod::status};
 
-/// Keeps an allocated claim from being deleted.
-pub const FINALIZER: &str = "resource.kubernetes.io/delete-protection";
-/// Names the entry of a pod's `resourceClaims` for which a claim was made.
-pub const ENTRY_ANNOTATION: &str = "resource.kubernetes.io/pod-claim-name";
-/// "true" on the claim that stands for a pod's extended resources.
-pub const EXTENDED_ANNOTATION: &str = "resource.kubernetes.io/extended-resource-claim";
+pub use crate::annotation::EXTENDED_RESOURCE_CLAIM as EXTENDED_ANNOTATION;
+pub use crate::annotation::POD_CLAIM_NAME as ENTRY_ANNOTATION;
+pub use crate::finalizer::RESOURCE_CLAIM_PROTECTION as FINALIZER;
 /// With its name after this, every device class is an extended resource.
 pub const CLASS_RESOURCE_PREFIX: &str = "deviceclass.resource.kubernetes.io/";
 

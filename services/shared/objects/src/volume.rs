@@ -21,28 +21,21 @@ use crate::{
     selector::Labels,
 };
 
-/// On a claim: it has been bound to its volume, and is never bound to another.
-pub const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
-/// On a volume or claim: the binder chose the other side, not the user.
-pub const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
-/// On a volume: the provisioner that made it, and deletes it.
-pub const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
-/// On a volume that was enlarged: the size that its file system still has.
-pub const PRE_RESIZE_CAPACITY: &str = "volume.alpha.kubernetes.io/pre-resize-capacity";
-/// On a claim: the node of its first consumer. The scheduler chose it; the volume has to be made there.
-pub const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+pub use crate::annotation::BIND_COMPLETED;
+pub use crate::annotation::BOUND_BY_CONTROLLER;
+pub use crate::annotation::PRE_RESIZE_CAPACITY;
+pub use crate::annotation::PROVISIONED_BY;
+pub use crate::annotation::SELECTED_NODE;
 /// On a claim: the external provisioner that has to make its volume. Older provisioners read the second name.
 pub const STORAGE_PROVISIONER: [&str; 2] =
     ["volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner"];
 /// On a StorageClass: claims without a class get this one.
 pub const IS_DEFAULT_CLASS: [&str; 2] =
     ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
-/// On volumes and claims: the class, before it had a field.
-pub const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
+pub use crate::annotation::BETA_STORAGE_CLASS as CLASS_ANNOTATION;
 
-/// Finalizer of a volume that is bound, and of a claim that pods use.
-pub const VOLUME_PROTECTION: &str = "kubernetes.io/pv-protection";
-pub const CLAIM_PROTECTION: &str = "kubernetes.io/pvc-protection";
+pub use crate::finalizer::CLAIM_PROTECTION;
+pub use crate::finalizer::VOLUME_PROTECTION;
 
 /// The provisioner of classes whose volumes people make themselves.
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
@@ -62,13 +55,9 @@ pub mod local {
     pub const PROVISIONER: &str = "forestay.dev/local-folder";
     /// Names of other clusters' built-in provisioners of folders, for manifests that bring their own StorageClass.
     const ALIASES: &[&str] = &["k8s.io/minikube-hostpath"];
-    /// Label of a volume: the node that has its folder.
-    pub const NODE: &str = "forestay.dev/node";
-    /// Annotation of a node: where its kubelet keeps the folders.
-    pub const FOLDERS: &str = "forestay.dev/volumes";
-    /// Finalizer of a volume whose folder exists on its node. The kubelet adds it once the folder is made, and removes
-    /// it once that is deleted, or left to the user.
-    pub const FOLDER: &str = "forestay.dev/folder";
+    pub use crate::annotation::VOLUME_FOLDERS as FOLDERS;
+    pub use crate::finalizer::VOLUME_FOLDER as FOLDER;
+    pub use crate::label::NODE;
 
     pub fn is_provisioner(name: &str) -> bool {
         name == PROVISIONER || ALIASES.contains(&name)

@@ -11,7 +11,7 @@ use crate::{
     schema::Schema,
 };
 
-pub const ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
+pub use objects::annotation::LAST_APPLIED as ANNOTATION;
 /// Keys and values of an object's annotations together.
 const ANNOTATIONS_BYTES_MAX: usize = 256 << 10;
 

@@ -13,8 +13,7 @@ use proto::{
 
 use super::uncovered;
 
-/// With the value "false" an object is not reconciled.
-pub const AUTO_UPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
+pub use crate::annotation::RBAC_AUTO_UPDATE as AUTO_UPDATE;
 
 /// What happens to rules and subjects that an object has and should not have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

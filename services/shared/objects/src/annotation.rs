@@ -1,0 +1,74 @@
+//! Keys of well-known annotations.
+//!
+//! See <https://kubernetes.io/docs/reference/labels-annotations-taints/>.
+
+// Any object
+/// The manifest of the last client-side apply.
+pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+pub const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
+
+// Pods
+pub const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
+pub const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
+/// Pods with a lower cost are deleted first when a ReplicaSet shrinks.
+pub const POD_DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
+/// Marks the mirror pod of a static pod.
+pub const CONFIG_MIRROR: &str = "kubernetes.io/config.mirror";
+pub const CONFIG_HASH: &str = "kubernetes.io/config.hash";
+pub const CONFIG_SEEN: &str = "kubernetes.io/config.seen";
+pub const CONFIG_SOURCE: &str = "kubernetes.io/config.source";
+
+// Deployments and their ReplicaSets
+pub const REVISION: &str = "deployment.kubernetes.io/revision";
+pub const REVISION_HISTORY: &str = "deployment.kubernetes.io/revision-history";
+pub const DESIRED_REPLICAS: &str = "deployment.kubernetes.io/desired-replicas";
+pub const MAX_REPLICAS: &str = "deployment.kubernetes.io/max-replicas";
+
+// Services and Ingresses
+pub const TOPOLOGY_MODE: &str = "service.kubernetes.io/topology-mode";
+pub const TOPOLOGY_AWARE_HINTS: &str = "service.kubernetes.io/topology-aware-hints";
+pub const INGRESS_CLASS: &str = "kubernetes.io/ingress.class";
+pub const IS_DEFAULT_INGRESS_CLASS: &str = "ingressclass.kubernetes.io/is-default-class";
+
+// Service accounts, their Secrets, and roles
+pub const SERVICE_ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
+pub const SERVICE_ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
+pub const ENFORCE_MOUNTABLE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
+/// With the value "false" an object is not reconciled.
+pub const RBAC_AUTO_UPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
+
+// Storage
+/// On a claim: it has been bound to its volume, and is never bound to another.
+pub const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
+/// On a volume or claim: the binder chose the other side, not the user.
+pub const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
+/// On a volume: the provisioner that made it, and deletes it.
+pub const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
+/// On a volume that was enlarged: the size that its file system still has.
+pub const PRE_RESIZE_CAPACITY: &str = "volume.alpha.kubernetes.io/pre-resize-capacity";
+/// On a claim: the node of its first consumer. The scheduler chose it; the volume has to be made there.
+pub const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+pub const STORAGE_PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
+pub const BETA_STORAGE_PROVISIONER: &str = "volume.beta.kubernetes.io/storage-provisioner";
+pub const IS_DEFAULT_STORAGE_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
+pub const BETA_IS_DEFAULT_STORAGE_CLASS: &str = "storageclass.beta.kubernetes.io/is-default-class";
+/// On volumes and claims: the class, before it had a field.
+pub const BETA_STORAGE_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
+/// On a node: where its kubelet keeps the folders of local volumes.
+pub const VOLUME_FOLDERS: &str = "forestay.dev/volumes";
+
+// ResourceClaims
+/// Names the entry of a pod's `resourceClaims` for which a claim was made.
+pub const POD_CLAIM_NAME: &str = "resource.kubernetes.io/pod-claim-name";
+/// "true" on the claim that stands for a pod's extended resources.
+pub const EXTENDED_RESOURCE_CLAIM: &str = "resource.kubernetes.io/extended-resource-claim";
+
+// CustomResourceDefinitions
+/// Required for a definition in one of Kubernetes' own groups.
+pub const API_APPROVED: &str = "api-approved.kubernetes.io";
+
+// Leases
+/// On a node's Lease: `cpu=<milli>m,memory=<bytes>`. The scheduler considers it beside the pods' requests.
+pub const MEASURED_USE: &str = "forestay.dev/measured-use";
+/// On a leader's Lease: `VERSION@SECONDS` of its last renewal. Leaders before version 0.3 leave it as it is.
+pub const RENEWED_BY: &str = "forestay.dev/renewed-by";

@@ -10,6 +10,7 @@ mod generated {
 }
 
 pub mod codec;
+pub mod duration;
 pub mod envelope;
 mod object;
 pub mod quantity;

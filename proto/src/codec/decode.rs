@@ -12,7 +12,6 @@ use super::{
     DEPTH_MAX, Decoded, Error, ISSUES_MAX, Issue, IssueKind, abridged, custom_object,
     json::{Reader, quoted},
     schema::{Cardinality, Field, FieldType, Message, MessageId, Scalar, Schema, schema},
-    text,
 };
 use crate::{k8s::runtime::TypeMeta, quantity, schema::Form, time, wire};
 
@@ -133,7 +132,7 @@ impl<'a> Decoder<'a> {
             (Form::MicroTime, b'"') => return self.time(true, out),
             (Form::Duration, b'"') => {
                 let text = self.reader.string()?;
-                let Some(nanos) = text::parse_duration(&text) else {
+                let Ok(nanos) = crate::duration::parse(&text) else {
                     return self.invalid(&text, "not a duration like 1h30m or 500ms");
                 };
                 put_integer(1, nanos, out);

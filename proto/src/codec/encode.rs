@@ -316,7 +316,7 @@ impl Encoder {
             }
             Form::Duration => {
                 let nanos = varint(bytes, 1)?;
-                text::push_string(&text::duration(nanos as i64), out);
+                text::push_string(&crate::duration::format(nanos as i64), out);
             }
             Form::Quantity => match utf8(content(bytes, 1)?)? {
                 "" => out.extend_from_slice(b"\"0\""),

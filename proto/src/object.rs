@@ -32,6 +32,16 @@ pub trait Kind: Message + Default + Clone + Send + Sync + 'static {
     fn meta_mut(&mut self) -> &mut ObjectMeta {
         self.metadata_mut().get_or_insert_default()
     }
+
+    /// [`Message::decode`], compiled once in this crate and not in each one that reads the kind.
+    fn decode_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
+        Self::decode(bytes)
+    }
+
+    /// [`Message::encode_to_vec`], compiled once as well.
+    fn encode_bytes(&self) -> Bytes {
+        self.encode_to_vec().into()
+    }
 }
 
 /// A kind that has a resource of its own: `pods`, `nodes`.
@@ -75,7 +85,7 @@ const FIRST_ARM: u32 = 9;
 impl Object {
     /// Encodes a typed object.
     pub fn of<K: Kind>(object: &K) -> Self {
-        Self::from_raw(K::API_VERSION, K::KIND, K::ARM, object.encode_to_vec().into())
+        Self::from_raw(K::API_VERSION, K::KIND, K::ARM, object.encode_bytes())
     }
 
     /// Wraps bytes that are known to be the arm's message.
@@ -92,7 +102,7 @@ impl Object {
             let found = format!("{} {} (arm {})", self.api_version, self.kind, self.arm);
             return Err(ObjectError::OtherKind { wanted: K::KIND, found });
         }
-        Ok(K::decode(self.raw.clone())?)
+        Ok(K::decode_bytes(self.raw.clone())?)
     }
 }
 

@@ -1,7 +1,6 @@
 //! etcd's messages and services against the table of facts about its v3 API (`testdata/etcd-*.tsv`): each row, and nothing
 //! beside them.
 
-
 use std::{collections::BTreeSet, sync::LazyLock};
 
 use prost_reflect::{DescriptorPool, FieldDescriptor, Kind};

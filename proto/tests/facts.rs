@@ -2,7 +2,6 @@
 //!
 //! The golden fixtures fill every field with something; the zeros, whose fate hangs on Go's pointers, are made here.
 
-
 use std::collections::HashSet;
 
 use proto::{

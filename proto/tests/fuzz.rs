@@ -1,6 +1,5 @@
 //! Damaged objects, and texts with a form of their own, never panic the codec, nor cost more than their size.
 
-
 use std::fs;
 
 use bytes::Bytes;

@@ -1,6 +1,5 @@
 //! Every v1 kind against Kubernetes 1.36's own fixtures, a `.json` and a `.pb` of one object each, in both directions.
 
-
 use std::{collections::BTreeMap, fs, sync::LazyLock};
 
 use bytes::Bytes;

@@ -1,6 +1,5 @@
 //! `proto::Object` against the typed message that every other language sees.
 
-
 use std::fmt::Write;
 
 use bytes::Bytes;

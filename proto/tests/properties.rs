@@ -1,6 +1,5 @@
 //! Nothing that comes from outside may panic the codec, and whatever it writes it reads back as the same.
 
-
 use bytes::Bytes;
 use proptest::prelude::*;
 use prost::Message;

@@ -1,6 +1,5 @@
 //! What strict validation and wrong values say: the texts people will read.
 
-
 use expect_test::{Expect, expect};
 use proto::codec::{self, schema};
 

@@ -25,6 +25,7 @@ mod write;
 use std::{io, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
@@ -134,110 +135,119 @@ impl Member {
     ///
     /// # Errors
     /// The data is corrupt or has an unsupported format.
-    pub async fn start_in(data_dir: Arc<dyn DataDir>, options: Options) -> anyhow::Result<Member> {
-        ensure!(
-            options.peering.is_some() || options.bootstrap == Bootstrap::SingleMember,
-            "the cluster has several members, but this one has no peer listener: set --listen-peer-urls"
-        );
-        let listeners = options.peering.as_ref().map(Peering::listen).transpose()?.unwrap_or_default();
-        let identity = identity::identify(&*data_dir, &options, &listeners).await?;
-        let upgrade = upgrade::UpgradeTracker::read(data_dir.upgrade_file());
-        let metrics = Arc::new(Metrics::new());
-        let data_dir = metrics.time_writes(data_dir);
-        let hub = Arc::new(WatchHub::new(options.watch_buffer));
-        let lessor = Arc::new(Lessor::default());
-        let (apply_hook, compactions) =
-            consensus::MemberHook::new(hub.clone(), lessor.clone(), options.machine_version_max);
-        let shutdown = Shutdown::new();
-        let apply_hook = Arc::new(apply_hook);
-        let peers = options.peering.as_ref().map(|peering| {
-            Peers::with_traffic(identity.cluster_id, identity.member_id, peering.client_tls(), metrics.peers.clone())
-        });
-        let raft_node = match options.peering.as_ref().zip(peers.clone()) {
-            None => {
-                let peer = membership::own_attributes(&options);
-                RaftNode::start_single_member(identity.member_id, data_dir, peer, &options.timing, apply_hook).await?
-            }
-            Some((_, peers)) => {
-                let bootstrap = membership::bootstrap(&options);
-                let raft_node =
-                    RaftNode::start_with_peers(peers, data_dir, bootstrap, &options.timing, apply_hook).await?;
-                let service =
-                    PeerService::new(raft_node.clone(), lessor.clone(), identity.cluster_id, metrics.peers.clone());
-                for (listener, tls) in listeners {
-                    service.clone().open(listener, tls, shutdown.clone());
+    pub fn start_in(data_dir: Arc<dyn DataDir>, options: Options) -> BoxFuture<'static, anyhow::Result<Member>> {
+        Box::pin(async move {
+            ensure!(
+                options.peering.is_some() || options.bootstrap == Bootstrap::SingleMember,
+                "the cluster has several members, but this one has no peer listener: set --listen-peer-urls"
+            );
+            let listeners = options.peering.as_ref().map(Peering::listen).transpose()?.unwrap_or_default();
+            let identity = identity::identify(&*data_dir, &options, &listeners).await?;
+            let upgrade = upgrade::UpgradeTracker::read(data_dir.upgrade_file());
+            let metrics = Arc::new(Metrics::new());
+            let data_dir = metrics.time_writes(data_dir);
+            let hub = Arc::new(WatchHub::new(options.watch_buffer));
+            let lessor = Arc::new(Lessor::default());
+            let (apply_hook, compactions) =
+                consensus::MemberHook::new(hub.clone(), lessor.clone(), options.machine_version_max);
+            let shutdown = Shutdown::new();
+            let apply_hook = Arc::new(apply_hook);
+            let peers = options.peering.as_ref().map(|peering| {
+                Peers::with_traffic(
+                    identity.cluster_id,
+                    identity.member_id,
+                    peering.client_tls(),
+                    metrics.peers.clone(),
+                )
+            });
+            let raft_node = match options.peering.as_ref().zip(peers.clone()) {
+                None => {
+                    let peer = membership::own_attributes(&options);
+                    RaftNode::start_single_member(identity.member_id, data_dir, peer, &options.timing, apply_hook)
+                        .await?
                 }
-                raft_node
+                Some((_, peers)) => {
+                    let bootstrap = membership::bootstrap(&options);
+                    let raft_node =
+                        RaftNode::start_with_peers(peers, data_dir, bootstrap, &options.timing, apply_hook).await?;
+                    let service =
+                        PeerService::new(raft_node.clone(), lessor.clone(), identity.cluster_id, metrics.peers.clone());
+                    for (listener, tls) in listeners {
+                        service.clone().open(listener, tls, shutdown.clone());
+                    }
+                    raft_node
+                }
+            };
+            // Detects corruption early. It is logged, and the state is rebuilt in the background.
+            let _ = raft_node.applied_state().read(|view, _| state_machine::leases(view).map(drop));
+            let is_single_member = raft_node.is_single_member().await?;
+            if is_single_member {
+                raft_node.wait_until_leader(FIRST_ELECTION_TIMEOUT).await.context("elect this member as the leader")?;
+                if raft_node.applied_state().position().cluster_id == 0 {
+                    let found = Command { action: Some(Action::Found(Found { cluster_id: identity.cluster_id })) };
+                    raft_node.propose(&found).await.context("store the cluster id")?;
+                }
+                raft_node.read_barrier().await.context("apply committed log entries")?;
             }
-        };
-        // Detects corruption early. It is logged, and the state is rebuilt in the background.
-        let _ = raft_node.applied_state().read(|view, _| state_machine::leases(view).map(drop));
-        let is_single_member = raft_node.is_single_member().await?;
-        if is_single_member {
-            raft_node.wait_until_leader(FIRST_ELECTION_TIMEOUT).await.context("elect this member as the leader")?;
-            if raft_node.applied_state().position().cluster_id == 0 {
-                let found = Command { action: Some(Action::Found(Found { cluster_id: identity.cluster_id })) };
-                raft_node.propose(&found).await.context("store the cluster id")?;
+            let tasks = Tasks::of(&shutdown);
+            let expiry = lease::expire(lessor.clone(), raft_node.clone(), shutdown.clone());
+            tasks.spawn("lease expiry", raft_node.clone().run(expiry));
+            let (compaction, compacted) =
+                consensus::CompactionWorker::new(raft_node.applied_state().clone(), compactions);
+            tasks.spawn("compaction", compaction.run(shutdown.clone()));
+            let wide_reads = Arc::new(Semaphore::new(options.wide_reads_max));
+            let response_memory = limits::ResponseMemory::new(options.range_bytes_max);
+            let page_cache = Mutex::default();
+            tracing::info!(
+                name = options.name,
+                member = format!("{:x}", identity.member_id),
+                revision = raft_node.applied_state().revision(),
+                "store serving"
+            );
+            let member = Member {
+                inner: Arc::new(Inner {
+                    options,
+                    raft_node,
+                    hub,
+                    lessor,
+                    identity,
+                    page_cache,
+                    limits: limits::RequestLimits::new(),
+                    wide_reads,
+                    response_memory,
+                    snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
+                    tasks,
+                    shutdown,
+                    compacted,
+                    corrupt: tokio::sync::watch::Sender::new(false),
+                    metrics,
+                    upgrade,
+                    key_count_base: Mutex::default(),
+                }),
+            };
+            if let Some(peers) = peers {
+                member.inner.tasks.spawn("corruption check", corruption_check::run_periodically(member.clone()));
+                member
+                    .inner
+                    .tasks
+                    .spawn("round-trip time measurement", metrics_source::measure_round_trips(member.clone(), peers));
             }
-            raft_node.read_barrier().await.context("apply committed log entries")?;
-        }
-        let tasks = Tasks::of(&shutdown);
-        let expiry = lease::expire(lessor.clone(), raft_node.clone(), shutdown.clone());
-        tasks.spawn("lease expiry", raft_node.clone().run(expiry));
-        let (compaction, compacted) = consensus::CompactionWorker::new(raft_node.applied_state().clone(), compactions);
-        tasks.spawn("compaction", compaction.run(shutdown.clone()));
-        let wide_reads = Arc::new(Semaphore::new(options.wide_reads_max));
-        let response_memory = limits::ResponseMemory::new(options.range_bytes_max);
-        let page_cache = Mutex::default();
-        tracing::info!(
-            name = options.name,
-            member = format!("{:x}", identity.member_id),
-            revision = raft_node.applied_state().revision(),
-            "store serving"
-        );
-        let member = Member {
-            inner: Arc::new(Inner {
-                options,
-                raft_node,
-                hub,
-                lessor,
-                identity,
-                page_cache,
-                limits: limits::RequestLimits::new(),
-                wide_reads,
-                response_memory,
-                snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
-                tasks,
-                shutdown,
-                compacted,
-                corrupt: tokio::sync::watch::Sender::new(false),
-                metrics,
-                upgrade,
-                key_count_base: Mutex::default(),
-            }),
-        };
-        if let Some(peers) = peers {
-            member.inner.tasks.spawn("corruption check", corruption_check::run_periodically(member.clone()));
-            member
-                .inner
-                .tasks
-                .spawn("round-trip time measurement", metrics_source::measure_round_trips(member.clone(), peers));
-        }
-        member.inner.tasks.spawn("leader change counter", metrics_source::count_leader_changes(member.clone()));
-        member.inner.tasks.spawn("state rebuild", corruption_check::rebuild_when_corrupt(member.clone()));
-        member.inner.tasks.spawn("leader maintenance", leader_maintenance::run(member.clone()));
-        if let Some(rule) = member.inner.options.auto_compaction {
-            member.inner.tasks.spawn("automatic compaction", auto_compaction::run(member.clone(), rule));
-        }
-        if is_single_member {
-            member.update_own_peer_urls().await.context("update this member's peer URLs")?;
-            member.maintain_state_machine().await.context("update state machine version and quota")?;
-        }
-        if member.options().peering.is_some() {
-            // Also for a single member: members that join later have to know it.
-            member.inner.tasks.spawn("member attributes", membership::publish_self(member.clone()));
-        }
-        Ok(member)
+            member.inner.tasks.spawn("leader change counter", metrics_source::count_leader_changes(member.clone()));
+            member.inner.tasks.spawn("state rebuild", corruption_check::rebuild_when_corrupt(member.clone()));
+            member.inner.tasks.spawn("leader maintenance", leader_maintenance::run(member.clone()));
+            if let Some(rule) = member.inner.options.auto_compaction {
+                member.inner.tasks.spawn("automatic compaction", auto_compaction::run(member.clone(), rule));
+            }
+            if is_single_member {
+                member.update_own_peer_urls().await.context("update this member's peer URLs")?;
+                member.maintain_state_machine().await.context("update state machine version and quota")?;
+            }
+            if member.options().peering.is_some() {
+                // Also for a single member: members that join later have to know it.
+                member.inner.tasks.spawn("member attributes", membership::publish_self(member.clone()));
+            }
+            Ok(member)
+        })
     }
 
     /// Transfers leadership, stops accepting requests, and flushes all data, so that the next start has nothing to

@@ -22,7 +22,7 @@ use std::{io, pin::Pin, sync::Arc, time::Duration};
 
 use anyhow::Context;
 use axum::{body::Body, middleware::map_response, response::Response};
-use futures::{Stream, StreamExt, future::ready};
+use futures::{Stream, StreamExt, future::BoxFuture, future::ready};
 use process_runtime::{
     file_descriptors::{self, Share},
     long_running::grpc_until_shutdown,
@@ -68,29 +68,37 @@ impl Member {
     ///
     /// # Errors
     /// The listener fails.
-    pub async fn serve(&self, listener: TcpListener, tls: Option<Arc<ServerConfig>>) -> anyhow::Result<()> {
-        let routes = self.routes().await;
-        let shutdown = self.until_shutdown();
-        let server = Server::builder()
-            .http2_keepalive_interval(Some(Duration::from_secs(10)))
-            .initial_stream_window_size(1 << 20)
-            .initial_connection_window_size(4 << 20)
-            .tcp_nodelay(true)
-            .accept_http1(true)
-            .add_routes(routes);
-        let serving = until_stopped(server, listener, tls, Share::Clients, &self.metrics().clients, shutdown);
-        serving.await.context("serve the store")
+    pub fn serve(&self, listener: TcpListener, tls: Option<Arc<ServerConfig>>) -> BoxFuture<'_, anyhow::Result<()>> {
+        Box::pin(async move {
+            let routes = self.routes().await;
+            let shutdown = self.until_shutdown();
+            let server = Server::builder()
+                .http2_keepalive_interval(Some(Duration::from_secs(10)))
+                .initial_stream_window_size(1 << 20)
+                .initial_connection_window_size(4 << 20)
+                .tcp_nodelay(true)
+                .accept_http1(true)
+                .add_routes(routes);
+            let serving = until_stopped(server, listener, tls, Share::Clients, &self.metrics().clients, shutdown);
+            serving.await.context("serve the store")
+        })
     }
 
     /// Serves only health and metrics, for probes without a client certificate.
     ///
     /// # Errors
     /// The listener fails.
-    pub async fn serve_metrics(&self, listener: TcpListener, tls: Option<Arc<ServerConfig>>) -> anyhow::Result<()> {
-        let server = Server::builder().accept_http1(true).add_routes(Routes::from(http::routes(self.clone())));
-        let shutdown = self.until_shutdown();
-        let serving = until_stopped(server, listener, tls, Share::Clients, &self.metrics().clients, shutdown);
-        serving.await.context("serve the metrics")
+    pub fn serve_metrics(
+        &self,
+        listener: TcpListener,
+        tls: Option<Arc<ServerConfig>>,
+    ) -> BoxFuture<'_, anyhow::Result<()>> {
+        Box::pin(async move {
+            let server = Server::builder().accept_http1(true).add_routes(Routes::from(http::routes(self.clone())));
+            let shutdown = self.until_shutdown();
+            let serving = until_stopped(server, listener, tls, Share::Clients, &self.metrics().clients, shutdown);
+            serving.await.context("serve the metrics")
+        })
     }
 
     async fn routes(&self) -> Routes {

@@ -332,6 +332,6 @@ impl Arguments<'_> {
         if let Some(issue) = decoded.issues.first() {
             return Err(self.wrong(field, format!("unknown field {:?}", issue.name)));
         }
-        Pod::decode(decoded.bytes.as_slice()).map_err(|error| self.wrong(field, error))
+        Pod::decode(bytes::Bytes::from(decoded.bytes)).map_err(|error| self.wrong(field, error))
     }
 }

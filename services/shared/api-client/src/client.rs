@@ -1,9 +1,11 @@
 //! [`Client`]: the API's verbs over gRPC, typed by kind.
+//!
+//! The calls that every service makes return boxed futures: an `async fn` is compiled in each crate that awaits it.
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, future::BoxFuture};
 use http::HeaderMap;
 use proto::{
     Object, Resource,
@@ -125,9 +127,11 @@ impl Client {
     }
 
     /// An object of any kind, not decoded.
-    pub async fn get_object(&self, target: Target, view: api::View) -> Result<Object, Error> {
-        let request = api::GetRequest { target: Some(target), view: view.into() };
-        self.call("GET", Retry::Once, request, |mut server, request| async move { server.get(request).await }).await
+    pub fn get_object(&self, target: Target, view: api::View) -> BoxFuture<'_, Result<Object, Error>> {
+        Box::pin(async move {
+            let request = api::GetRequest { target: Some(target), view: view.into() };
+            self.call("GET", Retry::Once, request, |mut server, request| async move { server.get(request).await }).await
+        })
     }
 
     /// All objects of a namespace ("" for all namespaces) and the revision of the list.
@@ -138,28 +142,30 @@ impl Client {
     }
 
     /// All objects of a resource, not decoded.
-    pub async fn list_objects(
+    pub fn list_objects(
         &self,
         target: Target,
         selection: Selection,
         view: api::View,
-    ) -> Result<(Vec<Object>, u64), Error> {
-        let request = api::ListRequest {
-            target: Some(target),
-            selection: Some(selection),
-            view: view.into(),
-            ..Default::default()
-        };
-        let list = |mut server: ObjectsClient<Channel>, request| async move {
-            let mut chunks = server.list(request).await?.into_inner();
-            let (mut objects, mut revision) = (Vec::new(), 0);
-            while let Some(chunk) = chunks.message().await? {
-                objects.extend(chunk.items);
-                revision = chunk.revision;
-            }
-            Ok(tonic::Response::new((objects, revision)))
-        };
-        self.call("GET", Retry::Once, request, list).await
+    ) -> BoxFuture<'_, Result<(Vec<Object>, u64), Error>> {
+        Box::pin(async move {
+            let request = api::ListRequest {
+                target: Some(target),
+                selection: Some(selection),
+                view: view.into(),
+                ..Default::default()
+            };
+            let list = |mut server: ObjectsClient<Channel>, request| async move {
+                let mut chunks = server.list(request).await?.into_inner();
+                let (mut objects, mut revision) = (Vec::new(), 0);
+                while let Some(chunk) = chunks.message().await? {
+                    objects.extend(chunk.items);
+                    revision = chunk.revision;
+                }
+                Ok(tonic::Response::new((objects, revision)))
+            };
+            self.call("GET", Retry::Once, request, list).await
+        })
     }
 
     /// Creates an object, with namespace and name (or generateName) from its metadata.
@@ -169,11 +175,13 @@ impl Client {
         Ok(created.decode_as()?)
     }
 
-    pub async fn create_object(&self, target: Target, object: Object) -> Result<Object, Error> {
-        let request =
-            api::CreateRequest { target: Some(target), object: Some(object), options: Some(self.write_options()) };
-        self.call("POST", Retry::Never, request, |mut server, request| async move { server.create(request).await })
-            .await
+    pub fn create_object(&self, target: Target, object: Object) -> BoxFuture<'_, Result<Object, Error>> {
+        Box::pin(async move {
+            let request =
+                api::CreateRequest { target: Some(target), object: Some(object), options: Some(self.write_options()) };
+            self.call("POST", Retry::Never, request, |mut server, request| async move { server.create(request).await })
+                .await
+        })
     }
 
     /// Requests a token of a service account.
@@ -200,10 +208,13 @@ impl Client {
     }
 
     /// Replaces an object, or its subresource named by the target.
-    pub async fn update_object(&self, target: Target, object: Object) -> Result<Object, Error> {
-        let request =
-            api::UpdateRequest { target: Some(target), object: Some(object), options: Some(self.write_options()) };
-        self.call("PUT", Retry::Never, request, |mut server, request| async move { server.update(request).await }).await
+    pub fn update_object(&self, target: Target, object: Object) -> BoxFuture<'_, Result<Object, Error>> {
+        Box::pin(async move {
+            let request =
+                api::UpdateRequest { target: Some(target), object: Some(object), options: Some(self.write_options()) };
+            self.call("PUT", Retry::Never, request, |mut server, request| async move { server.update(request).await })
+                .await
+        })
     }
 
     /// Replaces only the status.
@@ -213,16 +224,18 @@ impl Client {
         Ok(updated.decode_as()?)
     }
 
-    pub async fn update_status_object(&self, target: Target, object: Object) -> Result<Object, Error> {
-        let request =
-            api::UpdateRequest { target: Some(target), object: Some(object), options: Some(self.write_options()) };
-        self.call(
-            "PUT",
-            Retry::Never,
-            request,
-            |mut server, request| async move { server.update_status(request).await },
-        )
-        .await
+    pub fn update_status_object(&self, target: Target, object: Object) -> BoxFuture<'_, Result<Object, Error>> {
+        Box::pin(async move {
+            let request =
+                api::UpdateRequest { target: Some(target), object: Some(object), options: Some(self.write_options()) };
+            self.call(
+                "PUT",
+                Retry::Never,
+                request,
+                |mut server, request| async move { server.update_status(request).await },
+            )
+            .await
+        })
     }
 
     /// Changes an object by a patch; `subresource` is "status", "scale" or empty.
@@ -238,16 +251,18 @@ impl Client {
         Ok(self.patch_object(target, kind, Bytes::copy_from_slice(body)).await?.decode_as()?)
     }
 
-    pub async fn patch_object(&self, target: Target, kind: PatchKind, patch: Bytes) -> Result<Object, Error> {
-        let request = api::PatchRequest {
-            target: Some(target),
-            r#type: kind.into(),
-            patch,
-            options: Some(self.write_options()),
-            force: false,
-        };
-        self.call("PATCH", Retry::Never, request, |mut server, request| async move { server.patch(request).await })
-            .await
+    pub fn patch_object(&self, target: Target, kind: PatchKind, patch: Bytes) -> BoxFuture<'_, Result<Object, Error>> {
+        Box::pin(async move {
+            let request = api::PatchRequest {
+                target: Some(target),
+                r#type: kind.into(),
+                patch,
+                options: Some(self.write_options()),
+                force: false,
+            };
+            self.call("PATCH", Retry::Never, request, |mut server, request| async move { server.patch(request).await })
+                .await
+        })
     }
 
     /// Deletes an object, gracefully if its kind has a grace period.
@@ -260,10 +275,21 @@ impl Client {
         self.delete_object(target::<K>(namespace, name), options).await
     }
 
-    pub async fn delete_object(&self, target: Target, options: DeleteOptions) -> Result<DeleteResponse, Error> {
-        let request = api::DeleteRequest { target: Some(target), options: Some(options) };
-        self.call("DELETE", Retry::Never, request, |mut server, request| async move { server.delete(request).await })
+    pub fn delete_object(
+        &self,
+        target: Target,
+        options: DeleteOptions,
+    ) -> BoxFuture<'_, Result<DeleteResponse, Error>> {
+        Box::pin(async move {
+            let request = api::DeleteRequest { target: Some(target), options: Some(options) };
+            self.call(
+                "DELETE",
+                Retry::Never,
+                request,
+                |mut server, request| async move { server.delete(request).await },
+            )
             .await
+        })
     }
 
     /// Deletes the selected objects of a resource in a namespace. Returns their number.

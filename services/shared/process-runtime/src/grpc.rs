@@ -70,26 +70,29 @@ pub async fn serve_with_plain_http(
     serve_connections(listener, tls, routes, Some(plain), CONNECTION_AGE_MAX, shutdown).await
 }
 
-async fn serve_connections(
+/// Boxed, or each caller's crate would compile a whole HTTP/2 server.
+fn serve_connections(
     listener: TcpListener,
     tls: Arc<ServerConfig>,
     routes: RoutesBuilder,
     plain: Option<PlainHttp>,
     age_max: Duration,
     shutdown: Shutdown,
-) -> Result<(), tonic::transport::Error> {
-    let incoming = accept_within(handshake_limiter(), Share::Clients, listener, tls, plain, shutdown.clone());
-    let stop = shutdown.clone();
-    let ending = move |answer: Response<Body>| answer.map(|body| grpc_until_shutdown(body, stop.clone()));
-    Server::builder()
-        .layer(MapResponseLayer::new(ending))
-        .max_connection_age(age_max)
-        .http2_keepalive_interval(Some(Duration::from_secs(10)))
-        .initial_stream_window_size(1 << 20)
-        .initial_connection_window_size(4 << 20)
-        .add_routes(routes.routes())
-        .serve_with_incoming_shutdown(incoming, async move { shutdown.triggered().await })
-        .await
+) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
+    Box::pin(async move {
+        let incoming = accept_within(handshake_limiter(), Share::Clients, listener, tls, plain, shutdown.clone());
+        let stop = shutdown.clone();
+        let ending = move |answer: Response<Body>| answer.map(|body| grpc_until_shutdown(body, stop.clone()));
+        Server::builder()
+            .layer(MapResponseLayer::new(ending))
+            .max_connection_age(age_max)
+            .http2_keepalive_interval(Some(Duration::from_secs(10)))
+            .initial_stream_window_size(1 << 20)
+            .initial_connection_window_size(4 << 20)
+            .add_routes(routes.routes())
+            .serve_with_incoming_shutdown(incoming, async move { shutdown.triggered().await })
+            .await
+    })
 }
 
 /// Accepts client connections. Handshakes run concurrently, so that a slow client does not block others.

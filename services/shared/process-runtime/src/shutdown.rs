@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -99,6 +99,11 @@ impl Tasks {
 
     /// Spawns a task that [`Tasks::join`] waits for.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(name, Box::pin(task));
+    }
+
+    /// Not generic: tokio compiles some hundred functions for each type of future.
+    fn spawn_boxed(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         let tasks = self.0.clone();
         let supervised = async move {
             if AssertUnwindSafe(task).catch_unwind().await.is_err() {

@@ -77,21 +77,48 @@ impl Entry for DynamicObject {
 /// Lists the values that an object has in an index.
 pub(super) type IndexBy<E> = Box<dyn Fn(&E) -> Vec<String> + Send + Sync>;
 
-/// The objects of one kind, with their indices.
-pub(super) struct Indexer<E> {
-    by_namespace: BTreeMap<String, BTreeMap<String, Arc<E>>>,
-    len: usize,
-    indices: HashMap<&'static str, Index<E>>,
+/// An entry of any type: indexers hold these, so that their maps are compiled once and not for each kind.
+pub(super) trait AnyEntry: Any + Send + Sync {
+    fn object_meta(&self) -> &ObjectMeta;
+    fn type_name(&self) -> &'static str;
 }
 
-struct Index<E> {
-    by: IndexBy<E>,
+impl<E: Entry> AnyEntry for E {
+    fn object_meta(&self) -> &ObjectMeta {
+        self.meta()
+    }
+
+    fn type_name(&self) -> &'static str {
+        std::any::type_name::<E>()
+    }
+}
+
+const SAME_TYPE: &str = "a slot keeps the type it was made with";
+
+pub(super) fn downcast<E: Entry>(entry: &Arc<dyn AnyEntry>) -> Arc<E> {
+    let entry: Arc<dyn AnyEntry> = Arc::clone(entry);
+    Arc::<dyn Any + Send + Sync>::downcast(entry).expect(SAME_TYPE)
+}
+
+pub(super) fn for_any_entry<E: Entry>(by: IndexBy<E>) -> IndexBy<dyn AnyEntry> {
+    Box::new(move |entry| by((entry as &dyn Any).downcast_ref().expect(SAME_TYPE)))
+}
+
+/// The objects of one kind, with their indices.
+pub(super) struct Indexer {
+    by_namespace: BTreeMap<String, BTreeMap<String, Arc<dyn AnyEntry>>>,
+    len: usize,
+    indices: HashMap<&'static str, Index>,
+}
+
+struct Index {
+    by: IndexBy<dyn AnyEntry>,
     names: HashMap<String, BTreeSet<(String, String)>>,
 }
 
-impl<E: Entry> Index<E> {
+impl Index {
     /// An object on which the function panics is not in this index.
-    fn values(&self, object: &E) -> Vec<String> {
+    fn values(&self, object: &dyn AnyEntry) -> Vec<String> {
         contain(object, || (self.by)(object)).unwrap_or_default()
     }
 }
@@ -100,27 +127,27 @@ impl<E: Entry> Index<E> {
 pub(super) const INFORMER: &str = "informer";
 
 /// Runs an index function or a listener on an object, so that its panic does not end the watch.
-pub(super) fn contain<E: Entry, T>(object: &E, work: impl FnOnce() -> T) -> Option<T> {
+pub(super) fn contain<T>(object: &dyn AnyEntry, work: impl FnOnce() -> T) -> Option<T> {
     panics::contain(INFORMER, Named(object), work).ok()
 }
 
 /// Shows an entry by type, namespace and name.
-struct Named<'entry, E>(&'entry E);
+struct Named<'entry>(&'entry dyn AnyEntry);
 
-impl<E: Entry> fmt::Display for Named<'_, E> {
+impl fmt::Display for Named<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (path, meta) = (std::any::type_name::<E>(), self.0.meta());
+        let (path, meta) = (self.0.type_name(), self.0.object_meta());
         write!(f, "{} {}/{}", path.rsplit("::").next().unwrap_or(path), meta.namespace, meta.name)
     }
 }
 
-impl<E: Entry> Indexer<E> {
-    pub(super) fn new(indices: Vec<(&'static str, IndexBy<E>)>) -> Self {
+impl Indexer {
+    pub(super) fn new(indices: Vec<(&'static str, IndexBy<dyn AnyEntry>)>) -> Self {
         let indices = indices.into_iter().map(|(name, by)| (name, Index { by, names: HashMap::new() })).collect();
         Self { by_namespace: BTreeMap::new(), len: 0, indices }
     }
 
-    pub(super) fn get(&self, namespace: &str, name: &str) -> Option<&Arc<E>> {
+    pub(super) fn get(&self, namespace: &str, name: &str) -> Option<&Arc<dyn AnyEntry>> {
         self.by_namespace.get(namespace)?.get(name)
     }
 
@@ -130,16 +157,16 @@ impl<E: Entry> Indexer<E> {
     }
 
     /// All objects with `value` in an index.
-    pub(super) fn by_index(&self, index: &str, value: &str) -> impl Iterator<Item = &Arc<E>> {
+    pub(super) fn by_index(&self, index: &str, value: &str) -> impl Iterator<Item = &Arc<dyn AnyEntry>> {
         let names = self.indices.get(index).and_then(|index| index.names.get(value));
         names.into_iter().flatten().filter_map(move |(namespace, name)| self.get(namespace, name))
     }
 
-    pub(super) fn insert(&mut self, object: Arc<E>) -> Option<Arc<E>> {
-        let (namespace, name) = (object.meta().namespace.clone(), object.meta().name.clone());
+    pub(super) fn insert(&mut self, object: Arc<dyn AnyEntry>) -> Option<Arc<dyn AnyEntry>> {
+        let (namespace, name) = (object.object_meta().namespace.clone(), object.object_meta().name.clone());
         let before = self.remove(&namespace, &name);
         for index in self.indices.values_mut() {
-            for value in index.values(&object) {
+            for value in index.values(&*object) {
                 index.names.entry(value).or_default().insert((namespace.clone(), name.clone()));
             }
         }
@@ -148,7 +175,7 @@ impl<E: Entry> Indexer<E> {
         before
     }
 
-    pub(super) fn remove(&mut self, namespace: &str, name: &str) -> Option<Arc<E>> {
+    pub(super) fn remove(&mut self, namespace: &str, name: &str) -> Option<Arc<dyn AnyEntry>> {
         let names = self.by_namespace.get_mut(namespace)?;
         let object = names.remove(name)?;
         if names.is_empty() {
@@ -156,7 +183,7 @@ impl<E: Entry> Indexer<E> {
         }
         self.len -= 1;
         for index in self.indices.values_mut() {
-            for value in index.values(&object) {
+            for value in index.values(&*object) {
                 if let Some(names) = index.names.get_mut(&value) {
                     names.remove(&(namespace.to_owned(), name.to_owned()));
                     if names.is_empty() {
@@ -168,7 +195,7 @@ impl<E: Entry> Indexer<E> {
         Some(object)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<E>> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<dyn AnyEntry>> {
         self.by_namespace.values().flat_map(BTreeMap::values)
     }
 }
@@ -176,15 +203,11 @@ impl<E: Entry> Indexer<E> {
 /// Group and plural of a resource.
 pub(super) type ResourceId = (String, String);
 
-/// Counts the objects of one indexer: in a namespace, or all of them.
-pub(super) type Count = fn(&Indexers, usize, Option<&str>) -> usize;
-
 /// Where the objects of a resource are.
 #[derive(Clone, Copy)]
 pub(super) struct Slot {
     pub(super) at: usize,
     pub(super) entry: TypeId,
-    pub(super) count: Count,
 }
 
 /// All caches of a reflector. They share one lock, so that a reader sees all of them at one revision.
@@ -192,13 +215,13 @@ pub(super) struct Slot {
 pub(super) struct Indexers {
     /// Resources whose objects have been listed, and those that are watched from the start.
     pub(super) slots: BTreeMap<ResourceId, Slot>,
-    /// Each an [`Indexer`].
-    kinds: Vec<Box<dyn Any + Send + Sync>>,
+    /// By [`Slot::at`].
+    pub(super) kinds: Vec<Indexer>,
 }
 
 impl Indexers {
     /// Adds an indexer that no slot leads to yet. Returns its place.
-    pub(super) fn add(&mut self, indexer: Box<dyn Any + Send + Sync>) -> usize {
+    pub(super) fn add(&mut self, indexer: Indexer) -> usize {
         self.kinds.push(indexer);
         self.kinds.len() - 1
     }
@@ -230,31 +253,31 @@ impl<E: Entry> Cache<E> {
     }
 
     /// Recursive: this thread may hold a [`crate::ReadGuard`].
-    fn read<T>(&self, read: impl FnOnce(&Indexer<E>) -> T) -> T {
+    fn read<T>(&self, read: impl FnOnce(&Indexer) -> T) -> T {
         let indexers = self.indexers.read_recursive();
-        read(indexer(&indexers, self.slot))
+        read(&indexers.kinds[self.slot])
     }
 
     /// `namespace` is empty for cluster-scoped kinds.
     pub fn get(&self, namespace: &str, name: &str) -> Option<Arc<E>> {
-        self.read(|indexer| indexer.get(namespace, name).cloned())
+        self.read(|indexer| indexer.get(namespace, name).map(downcast))
     }
 
     /// All objects, ordered by namespace and name.
     pub fn list(&self) -> Vec<Arc<E>> {
-        self.read(|indexer| indexer.iter().cloned().collect())
+        self.read(|indexer| indexer.iter().map(downcast).collect())
     }
 
     /// All objects of a namespace, ordered by name.
     pub fn list_in(&self, namespace: &str) -> Vec<Arc<E>> {
         self.read(|indexer| {
-            indexer.by_namespace.get(namespace).map(|names| names.values().cloned().collect()).unwrap_or_default()
+            indexer.by_namespace.get(namespace).map(|names| names.values().map(downcast).collect()).unwrap_or_default()
         })
     }
 
     /// All objects with `value` in an index of [`crate::Builder::index`]; none if there is no such index.
     pub fn by_index(&self, index: &str, value: &str) -> Vec<Arc<E>> {
-        self.read(|indexer| indexer.by_index(index, value).cloned().collect())
+        self.read(|indexer| indexer.by_index(index, value).map(downcast).collect())
     }
 
     pub fn len(&self) -> usize {
@@ -264,12 +287,4 @@ impl<E: Entry> Cache<E> {
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
-}
-
-pub(super) fn indexer<E: Entry>(indexers: &Indexers, slot: usize) -> &Indexer<E> {
-    indexers.kinds[slot].downcast_ref().expect("a slot keeps the type it was made with")
-}
-
-pub(super) fn indexer_mut<E: Entry>(indexers: &mut Indexers, slot: usize) -> &mut Indexer<E> {
-    indexers.kinds[slot].downcast_mut().expect("a slot keeps the type it was made with")
 }

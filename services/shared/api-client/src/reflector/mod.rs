@@ -33,7 +33,7 @@ pub use builder::Builder;
 pub use cache::{Cache, Entry};
 pub use changes::{Change, Changes};
 
-use cache::{Indexers, ResourceId, indexer};
+use cache::{Indexers, ResourceId, downcast};
 use changes::Subscribers;
 use continuity::Continuity;
 use watch_set::AnySetConfig;
@@ -111,8 +111,8 @@ impl Reflector {
         let indexers = self.0.indexers.read_recursive();
         let kinds = indexers.slots.iter().filter(|(_, slot)| slot.entry == TypeId::of::<Partial>());
         let found = kinds.flat_map(|((group, plural), slot)| {
-            let objects = indexer::<Partial>(&indexers, slot.at).by_index(index, value);
-            objects.map(move |object| (group.clone(), plural.clone(), object.clone()))
+            let objects = indexers.kinds[slot.at].by_index(index, value);
+            objects.map(move |object| (group.clone(), plural.clone(), downcast(object)))
         });
         found.collect()
     }
@@ -131,7 +131,7 @@ impl Reflector {
     fn counted(&self, group: &str, plural: &str, namespace: Option<&str>) -> Option<usize> {
         let indexers = self.0.indexers.read_recursive();
         let slot = indexers.slot(group, plural)?;
-        Some((slot.count)(&indexers, slot.at, namespace))
+        Some(indexers.kinds[slot.at].count(namespace))
     }
 
     /// Whether a resource is watched at all. One that was added later is watched once all its objects are in the cache.

@@ -42,7 +42,7 @@ pub(super) struct WatchedSet {
     pub(super) id: ResourceId,
     pub(super) slot: Slot,
     request: WatchSet,
-    decoder: Box<dyn EventDecoder>,
+    decoder: EventDecoder,
     /// Whether the cache has all objects up to `resume`. Otherwise they are listed when the watch is opened.
     is_listed: bool,
 }

@@ -11,7 +11,7 @@ use proto::{Object, k8s::meta::v1::ObjectMeta};
 
 use super::{
     Change, Entry, Reflector,
-    cache::{Count, INFORMER, IndexBy, Indexer, Indexers, ResourceId, Slot, contain, indexer, indexer_mut},
+    cache::{AnyEntry, INFORMER, IndexBy, Indexer, Indexers, ResourceId, Slot, contain, downcast, for_any_entry},
 };
 use crate::{
     Error, Partial,
@@ -66,7 +66,7 @@ pub(super) trait AnySetConfig: Any + Send {
     fn on_meta(&mut self, listener: MetaListener);
     fn on_coverage(&mut self, listener: CoverageListener);
     /// Adds the empty [`Indexer`] of the kind. Returns its slot, and what fills it.
-    fn start(self: Box<Self>, indexers: &mut Indexers) -> (Slot, Box<dyn EventDecoder>);
+    fn start(self: Box<Self>, indexers: &mut Indexers) -> (Slot, EventDecoder);
 }
 
 impl<E: Entry> AnySetConfig for SetConfig<E> {
@@ -100,53 +100,46 @@ impl<E: Entry> AnySetConfig for SetConfig<E> {
         self.coverage_listeners.push(listener);
     }
 
-    fn start(self: Box<Self>, indexers: &mut Indexers) -> (Slot, Box<dyn EventDecoder>) {
+    fn start(self: Box<Self>, indexers: &mut Indexers) -> (Slot, EventDecoder) {
         let Self { arm, indices, listeners, coverage_listeners, .. } = *self;
-        let count: Count = |indexers, at, namespace| indexer::<E>(indexers, at).count(namespace);
-        let at = indexers.add(Box::new(Indexer::<E>::new(indices)));
+        let indices = indices.into_iter().map(|(name, by)| (name, for_any_entry(by))).collect();
+        let at = indexers.add(Indexer::new(indices));
+        let listeners = (!listeners.is_empty()).then(|| call_each(listeners));
         let writer = Arc::new(CacheWriter { slot: at, arm, listeners, coverage_listeners });
-        (Slot { at, entry: TypeId::of::<E>(), count }, Box::new(Decoder { writer, listed: Vec::new() }))
+        let read_entry: ReadEntry = |object| Ok(E::read_shared(object)?);
+        (Slot { at, entry: TypeId::of::<E>() }, EventDecoder { read_entry, writer, listed: Vec::new() })
     }
 }
 
 /// Turns the watch events of one kind into updates of its cache.
-pub(super) trait EventDecoder: Send {
+pub(super) struct EventDecoder {
+    read_entry: ReadEntry,
+    writer: Arc<CacheWriter>,
+    listed: Vec<Arc<dyn AnyEntry>>,
+}
+
+impl EventDecoder {
     /// A new list begins.
-    fn begin_list(&mut self);
-    /// One object of the list.
-    fn list_item(&mut self, object: &Object) -> Result<(), Error>;
-    /// The list is complete and replaces the cache's content: objects that it lacks have been deleted.
-    fn finish_list(&mut self) -> CacheUpdate;
-    /// One event after the list.
-    fn event(&self, is_deletion: bool, object: &Object) -> Result<CacheUpdate, Error>;
-    /// The kind is no longer watched: its cache is emptied. That is no deletion of its objects.
-    fn end(&self) -> CacheUpdate;
-}
-
-struct Decoder<E> {
-    writer: Arc<CacheWriter<E>>,
-    listed: Vec<Arc<E>>,
-}
-
-impl<E: Entry> EventDecoder for Decoder<E> {
-    fn begin_list(&mut self) {
+    pub(super) fn begin_list(&mut self) {
         self.listed.clear();
     }
 
-    fn list_item(&mut self, object: &Object) -> Result<(), Error> {
-        self.listed.push(read::<E>(object)?);
+    /// One object of the list.
+    pub(super) fn list_item(&mut self, object: &Object) -> Result<(), Error> {
+        self.listed.push(read(self.read_entry, object)?);
         Ok(())
     }
 
-    fn finish_list(&mut self) -> CacheUpdate {
+    /// The list is complete and replaces the cache's content: objects that it lacks have been deleted.
+    pub(super) fn finish_list(&mut self) -> CacheUpdate {
         let (listed, writer) = (std::mem::take(&mut self.listed), self.writer.clone());
         Box::new(move |indexers, notifications| {
-            let indexer: &mut Indexer<E> = indexer_mut(indexers, writer.slot);
+            let indexer = &mut indexers.kinds[writer.slot];
             let names: HashSet<(&str, &str)> =
-                listed.iter().map(|object| (&*object.meta().namespace, &*object.meta().name)).collect();
+                listed.iter().map(|object| (&*object.object_meta().namespace, &*object.object_meta().name)).collect();
             let deleted: Vec<(String, String)> = indexer
                 .iter()
-                .map(|object| object.meta())
+                .map(|object| object.object_meta())
                 .filter(|meta| !names.contains(&(&*meta.namespace, &*meta.name)))
                 .map(|meta| (meta.namespace.clone(), meta.name.clone()))
                 .collect();
@@ -160,43 +153,58 @@ impl<E: Entry> EventDecoder for Decoder<E> {
         })
     }
 
-    fn event(&self, is_deletion: bool, object: &Object) -> Result<CacheUpdate, Error> {
-        let (object, writer) = (read::<E>(object)?, self.writer.clone());
+    /// One event after the list.
+    pub(super) fn event(&self, is_deletion: bool, object: &Object) -> Result<CacheUpdate, Error> {
+        let (object, writer) = (read(self.read_entry, object)?, self.writer.clone());
         Ok(Box::new(move |indexers, notifications| {
             if is_deletion {
-                writer.remove(indexers, &object.meta().namespace, &object.meta().name, notifications);
+                writer.remove(indexers, &object.object_meta().namespace, &object.object_meta().name, notifications);
             } else {
                 writer.insert(indexers, object, notifications);
             }
         }))
     }
 
-    fn end(&self) -> CacheUpdate {
+    /// The kind is no longer watched: its cache is emptied. That is no deletion of its objects.
+    pub(super) fn end(&self) -> CacheUpdate {
         let writer = self.writer.clone();
         Box::new(move |indexers, notifications| {
-            *indexer_mut(indexers, writer.slot) = Indexer::<E>::new(Vec::new());
+            indexers.kinds[writer.slot] = Indexer::new(Vec::new());
             writer.notify_coverage(notifications);
         })
     }
 }
 
-fn read<E: Entry>(object: &Object) -> Result<Arc<E>, Error> {
+/// One listener that calls all of these, whichever of them panics.
+fn call_each<E: Entry>(listeners: Vec<Listener<E>>) -> Listener<dyn AnyEntry> {
+    Box::new(move |reflector, before, after| {
+        let Some(object) = after.or(before) else { return };
+        let (before, after) = (before.map(downcast), after.map(downcast));
+        for listener in &listeners {
+            contain(&**object, || listener(reflector, before.as_ref(), after.as_ref()));
+        }
+    })
+}
+
+type ReadEntry = fn(&Object) -> Result<Arc<dyn AnyEntry>, Error>;
+
+fn read(read_entry: ReadEntry, object: &Object) -> Result<Arc<dyn AnyEntry>, Error> {
     let name = fmt::from_fn(|f| {
         let meta = Partial::of(object).unwrap_or_default().metadata;
         write!(f, "{} {}/{}", object.kind, meta.namespace, meta.name)
     });
-    panics::contain(INFORMER, name, || E::read_shared(object)).map_err(|panic| Error::internal(panic.to_string()))?
+    panics::contain(INFORMER, name, || read_entry(object)).map_err(|panic| Error::internal(panic.to_string()))?
 }
 
 /// Writes one kind's indexer, and says what changed.
-struct CacheWriter<E> {
+struct CacheWriter {
     slot: usize,
     arm: u32,
-    listeners: Vec<Listener<E>>,
+    listeners: Option<Listener<dyn AnyEntry>>,
     coverage_listeners: Vec<CoverageListener>,
 }
 
-impl<E: Entry> CacheWriter<E> {
+impl CacheWriter {
     fn notify_coverage(self: &Arc<Self>, notifications: &mut Vec<Notification>) {
         if self.coverage_listeners.is_empty() {
             return;
@@ -211,10 +219,15 @@ impl<E: Entry> CacheWriter<E> {
     }
 
     /// Inserts or replaces an object; nothing where it is known in this state.
-    fn insert(self: &Arc<Self>, indexers: &mut Indexers, object: Arc<E>, notifications: &mut Vec<Notification>) {
-        let indexer: &mut Indexer<E> = indexer_mut(indexers, self.slot);
-        let meta = object.meta();
-        let present = indexer.get(&meta.namespace, &meta.name).map(|present| present.meta());
+    fn insert(
+        self: &Arc<Self>,
+        indexers: &mut Indexers,
+        object: Arc<dyn AnyEntry>,
+        notifications: &mut Vec<Notification>,
+    ) {
+        let indexer = &mut indexers.kinds[self.slot];
+        let meta = object.object_meta();
+        let present = indexer.get(&meta.namespace, &meta.name).map(|present| present.object_meta());
         let is_known = present.is_some_and(|present| {
             present.uid == meta.uid
                 && present.resource_version == meta.resource_version
@@ -234,24 +247,27 @@ impl<E: Entry> CacheWriter<E> {
         name: &str,
         notifications: &mut Vec<Notification>,
     ) {
-        let indexer: &mut Indexer<E> = indexer_mut(indexers, self.slot);
+        let indexer = &mut indexers.kinds[self.slot];
         if let Some(before) = indexer.remove(namespace, name) {
             notifications.push(self.notification(Some(before), None));
         }
     }
 
-    fn notification(self: &Arc<Self>, before: Option<Arc<E>>, after: Option<Arc<E>>) -> Notification {
-        let meta = after.as_ref().or(before.as_ref()).map(|object| object.meta());
+    fn notification(
+        self: &Arc<Self>,
+        before: Option<Arc<dyn AnyEntry>>,
+        after: Option<Arc<dyn AnyEntry>>,
+    ) -> Notification {
+        let meta = after.as_ref().or(before.as_ref()).map(|object| object.object_meta());
         let (namespace, name) = meta.map(|meta| (meta.namespace.clone(), meta.name.clone())).unwrap_or_default();
         let change = Some(Change { arm: self.arm, namespace, name });
-        if self.listeners.is_empty() {
+        if self.listeners.is_none() {
             return Notification { change, call_listeners: None };
         }
         let writer = self.clone();
         let call_listeners = move |reflector: &Reflector| {
-            let Some(object) = after.as_deref().or(before.as_deref()) else { return };
-            for listener in &writer.listeners {
-                contain(object, || listener(reflector, before.as_ref(), after.as_ref()));
+            if let Some(listeners) = &writer.listeners {
+                listeners(reflector, before.as_ref(), after.as_ref());
             }
         };
         Notification { change, call_listeners: Some(Box::new(call_listeners)) }

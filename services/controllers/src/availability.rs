@@ -1,7 +1,10 @@
 //! When pods count as available: ready for as long as their owner asks.
 
 use jiff::{SignedDuration, Timestamp};
-use objects::pod::{is_ready, status};
+use objects::{
+    condition,
+    pod::{is_ready, status},
+};
 use process_runtime::clock::later;
 use proto::k8s::core::v1::Pod;
 
@@ -15,7 +18,7 @@ pub fn available_at(pod: &Pod, min_ready_seconds: i32) -> Option<Timestamp> {
     if min_ready_seconds == 0 {
         return Some(Timestamp::MIN);
     }
-    let ready = objects::condition::find(&status(pod).conditions, "Ready")?;
+    let ready = condition::find(&status(pod).conditions, condition::READY)?;
     let since = instant(ready.last_transition_time.as_ref()?);
     Some(later(since, SignedDuration::from_secs(min_ready_seconds.into())))
 }

@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, fmt::Debug, ops::ControlFlow, sync::Arc};
 use api_client::Reflector;
 use controller_runtime::{Action, Key, Watches};
 use objects::{
+    label,
     meta::{controlled_by, controller_of, is_deleting},
     pod::defaults::legacy::make_same_pods,
     selector::Labels,
@@ -75,7 +76,7 @@ macro_rules! has_revisions {
 }
 
 has_revisions!(StatefulSet, "controller.kubernetes.io/hash");
-has_revisions!(DaemonSet, "controller-revision-hash");
+has_revisions!(DaemonSet, label::CONTROLLER_REVISION_HASH);
 
 /// The labels that the pods of the present template get.
 pub fn template_labels<O: HasRevisions>(owner: &O) -> &BTreeMap<String, String> {

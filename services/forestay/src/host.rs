@@ -6,8 +6,8 @@ use std::{
     path::PathBuf,
 };
 
-use model::ip_family::Family;
 use nix::{ifaddrs::getifaddrs, net::if_::InterfaceFlags, sys::socket::SockaddrLike, unistd};
+use objects::ip_family::Family;
 
 /// The host name in lower case, as node names are.
 pub fn host_name() -> String {

@@ -9,7 +9,7 @@ use kubelet::{
     image::{CollectionPolicy, ImageOptions, Verification},
     runtime::docker::LogDriver,
 };
-use model::resources::{Amount, Resources};
+use objects::resources::{Amount, Resources};
 
 use crate::settings::{absolute, duration};
 

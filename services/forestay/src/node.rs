@@ -7,6 +7,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use api_client::Client;
+use objects::condition;
 use process_runtime::{
     api_proxy,
     ports_and_paths::{self, Port},
@@ -174,7 +175,7 @@ async fn notify_when_ready(client: Client, holder: Holder, shutdown: Shutdown) {
 async fn is_ready(client: &Client, name: &str) -> bool {
     let node = client.get::<Node>("", name).await.unwrap_or_default();
     let mut conditions = node.status.into_iter().flat_map(|status| status.conditions);
-    conditions.any(|condition| condition.r#type == "Ready" && condition.status == "True")
+    conditions.any(|condition| condition.r#type == condition::READY && condition.status == condition::TRUE)
 }
 
 /// Certificate rotation: requests new certificates from the masters before the old ones expire.

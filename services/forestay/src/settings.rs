@@ -14,7 +14,7 @@ use clap::{
 };
 use controllers::{AddressRange, Family};
 use jiff::SignedDuration;
-use model::ip_family::{Cidrs, nth_address};
+use objects::ip_family::{Cidrs, nth_address};
 use process_runtime::ports_and_paths::{self, Directories, Port};
 use tracing::{info, warn};
 
@@ -395,7 +395,7 @@ impl Settings {
                 warn!("no Service gets the {family} addresses of --load-balancer-addresses: --service-cidr has none");
             }
         }
-        let problems = model::validate::dns_subdomain(&self.cluster_domain);
+        let problems = objects::validate::dns_subdomain(&self.cluster_domain);
         ensure!(
             problems.is_empty(),
             "--cluster-domain {:?} is no valid domain: {}",

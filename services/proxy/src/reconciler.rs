@@ -9,7 +9,10 @@ use std::{
 
 use api_client::{Cache, Change, Changes as CacheChanges, Reflector};
 use jiff::Timestamp;
-use objects::ip_family::{Cidrs, Family};
+use objects::{
+    ip_family::{Cidrs, Family},
+    label,
+};
 use parking_lot::RwLock;
 use process_runtime::shutdown::Shutdown;
 use proto::{
@@ -28,8 +31,7 @@ use crate::{
     diff::{Changes, MergedRules},
     dns,
     health::{HealthCheck, HealthChecks},
-    rules::{self, RuleSet, SERVICE_LABEL, ServiceKey, Snapshot, local_endpoints, rules},
-    topology::ZONE_LABEL,
+    rules::{self, RuleSet, ServiceKey, Snapshot, local_endpoints, rules},
 };
 
 /// Changes within this time are applied together. It covers one step of a rollout, and is too short to notice.
@@ -131,7 +133,7 @@ impl Reconciler {
 
     fn current_zone(&self) -> String {
         let node = self.reflector.cache::<Node>().get("", &self.node_name);
-        node.and_then(|node| node.meta().labels.get(ZONE_LABEL).cloned()).unwrap_or_default()
+        node.and_then(|node| node.meta().labels.get(label::ZONE).cloned()).unwrap_or_default()
     }
 
     fn load(&mut self, owners: &mut HashMap<(String, String), ServiceKey>) {
@@ -306,7 +308,7 @@ pub fn service_of(slice: &EndpointSlice) -> Vec<String> {
 }
 
 fn owner(slice: &EndpointSlice) -> Option<ServiceKey> {
-    let name = slice.meta().labels.get(SERVICE_LABEL)?.clone();
+    let name = slice.meta().labels.get(label::SERVICE_NAME)?.clone();
     Some(ServiceKey { namespace: slice.meta().namespace.clone(), name })
 }
 

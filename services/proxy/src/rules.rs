@@ -10,7 +10,7 @@ use std::{
 };
 
 use ipnet::IpNet;
-use objects::ip_family::Family;
+use objects::{ip_family::Family, label};
 use proto::{
     Kind,
     k8s::{
@@ -26,12 +26,6 @@ use crate::{
 
 /// Three hours, as in Kubernetes.
 const AFFINITY_SECONDS_DEFAULT: u32 = 10800;
-/// Label of Services that another proxy implements.
-pub const OTHER_PROXY_LABEL: &str = "service.kubernetes.io/service-proxy-name";
-/// Label with the Service of an EndpointSlice.
-pub const SERVICE_LABEL: &str = "kubernetes.io/service-name";
-/// Label of EndpointSlices that are for DNS only.
-const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServiceKey {
@@ -197,7 +191,7 @@ pub struct Snapshot<'a> {
 pub fn rules(Snapshot { node, zone, families, service, slices }: &Snapshot) -> RuleSet {
     let mut rules = RuleSet::new();
     let Some(spec) = &service.spec else { return rules };
-    if spec.r#type == "ExternalName" || service.meta().labels.contains_key(OTHER_PROXY_LABEL) {
+    if spec.r#type == "ExternalName" || service.meta().labels.contains_key(label::SERVICE_PROXY_NAME) {
         return rules;
     }
     let is_served = |address: &IpAddr| families.contains(&Family::of(*address));
@@ -252,7 +246,7 @@ pub fn rules(Snapshot { node, zone, families, service, slices }: &Snapshot) -> R
 /// this node.
 pub fn local_endpoints(Snapshot { node, service, slices, .. }: &Snapshot) -> Option<(u16, usize)> {
     let spec = service.spec.as_ref()?;
-    let is_ours = !service.meta().labels.contains_key(OTHER_PROXY_LABEL);
+    let is_ours = !service.meta().labels.contains_key(label::SERVICE_PROXY_NAME);
     let is_asked = is_ours && spec.r#type == "LoadBalancer" && spec.external_traffic_policy == "Local";
     let port = port(spec.health_check_node_port).filter(|_| is_asked)?;
     // A pod with two addresses is one endpoint.
@@ -323,7 +317,7 @@ struct Candidate {
 /// Whether connections are led to the endpoints of a slice.
 fn is_proxied(slice: &EndpointSlice) -> bool {
     Family::ALL.iter().any(|family| family.name() == slice.address_type)
-        && !slice.meta().labels.contains_key(HEADLESS_LABEL)
+        && !slice.meta().labels.contains_key(label::HEADLESS)
 }
 
 fn endpoints(

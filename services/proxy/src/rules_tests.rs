@@ -1,4 +1,5 @@
 use expect_test::{Expect, expect};
+use objects::label;
 use proto::k8s::{
     core::v1::{LoadBalancerIngress, LoadBalancerStatus, ServiceStatus},
     discovery::v1::{EndpointConditions, EndpointHints, EndpointPort, ForNode, ForZone},
@@ -93,7 +94,7 @@ fn headless_external_and_foreign_services_have_no_rules() {
     check(&service(|spec| spec.r#type = "ExternalName".to_owned()), &[three()], expect![""]);
     check(&service(|spec| spec.cluster_ip = "fd00::1".to_owned()), &[three()], expect![""]);
     let mut foreign = service(|_| ());
-    foreign.meta_mut().labels.insert(OTHER_PROXY_LABEL.to_owned(), "x".to_owned());
+    foreign.meta_mut().labels.insert(label::SERVICE_PROXY_NAME.to_owned(), "x".to_owned());
     check(&foreign, &[three()], expect![""]);
 }
 
@@ -366,7 +367,7 @@ fn load_balancers_ask_for_the_endpoints_of_services_that_keep_to_them() {
     assert_eq!(asked("LoadBalancer", "Cluster", &[]), None);
     assert_eq!(asked("NodePort", "Local", &[]), None);
     // Another proxy answers for it.
-    assert_eq!(asked("LoadBalancer", "Local", &[OTHER_PROXY_LABEL]), None);
+    assert_eq!(asked("LoadBalancer", "Local", &[label::SERVICE_PROXY_NAME]), None);
 }
 
 #[test]
@@ -430,7 +431,7 @@ fn an_external_ip_takes_no_cluster_ip_no_load_balancers_address_and_none_of_the_
 #[test]
 fn a_slice_with_the_headless_label_is_not_served() {
     let mut headless = three();
-    headless.meta_mut().labels.insert(HEADLESS_LABEL.to_owned(), String::new());
+    headless.meta_mut().labels.insert(label::HEADLESS.to_owned(), String::new());
     check(
         &service(|_| ()),
         &[headless],

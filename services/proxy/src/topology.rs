@@ -2,9 +2,6 @@
 
 use proto::k8s::discovery::v1::EndpointHints;
 
-/// The label of a Node with its zone.
-pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
-
 /// For each level of the topology, whether an endpoint is meant for this node; `None` if it has no hint for that level.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Hinted {

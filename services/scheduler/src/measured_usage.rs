@@ -1,17 +1,16 @@
 //! CPU and memory that a node was measured to use. Its kubelet writes them on the node's Lease at each renewal.
 
+use objects::annotation;
 use proto::{Kind, k8s::coordination::v1::Lease};
 
 use crate::resources::CpuMemory;
 
-/// `cpu=<milli>m,memory=<bytes>`
-pub const ANNOTATION: &str = "forestay.dev/measured-use";
 /// Namespace of the node Leases; each has its node's name.
 pub const NAMESPACE: &str = "kube-node-lease";
 
 /// The usage on a node's Lease; `None` if there is none, or it cannot be parsed.
 pub fn of_lease(lease: &Lease) -> Option<CpuMemory> {
-    parse(lease.meta().annotations.get(ANNOTATION)?)
+    parse(lease.meta().annotations.get(annotation::MEASURED_USE)?)
 }
 
 fn parse(text: &str) -> Option<CpuMemory> {

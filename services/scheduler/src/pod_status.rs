@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use api_client::{Cache, Client};
 use futures::{StreamExt, stream};
+use objects::{condition, reason};
 use parking_lot::Mutex;
 use process_runtime::{clock::Clock, shutdown::Shutdown};
 use proto::{
@@ -19,9 +20,6 @@ use tokio::sync::Notify;
 use tracing::{debug, warn};
 
 use crate::{recorders::Recorders, requirements::PodKey};
-
-const SCHEDULED: &str = "PodScheduled";
-const UNSCHEDULABLE: &str = "Unschedulable";
 
 /// Concurrent status writes: enough to hide their latency, few enough not to delay bindings.
 const WRITES_MAX: usize = 16;
@@ -129,7 +127,7 @@ impl StatusWriter {
                 Ok(_) => {
                     if let Some(message) = &update.message {
                         debug!(pod = %key, message, "unschedulable");
-                        self.recorders.event(&pod, "Warning", "FailedScheduling", message);
+                        self.recorders.event(&pod, "Warning", reason::FAILED_SCHEDULING, message);
                     }
                     return None;
                 }
@@ -164,14 +162,14 @@ fn updated_status(pod: &Pod, update: &Update, now: Time) -> Option<Pod> {
     status.nominated_node_name.clone_from(&update.nominated_node);
     if let Some(message) = &update.message {
         let condition = PodCondition {
-            r#type: SCHEDULED.to_owned(),
-            status: "False".to_owned(),
-            reason: UNSCHEDULABLE.to_owned(),
+            r#type: condition::POD_SCHEDULED.to_owned(),
+            status: condition::FALSE.to_owned(),
+            reason: reason::UNSCHEDULABLE.to_owned(),
             message: message.clone(),
             observed_generation,
             ..PodCondition::default()
         };
-        is_changed |= objects::condition::set(&mut status.conditions, condition, now);
+        is_changed |= condition::set(&mut status.conditions, condition, now);
     }
     is_changed.then_some(pod)
 }

@@ -13,7 +13,9 @@ use std::{
 };
 
 use objects::{
+    condition,
     node::NAME_FIELD,
+    reason,
     resource_claim::PodClaim,
     volume::{ClaimUse, claims_of},
 };
@@ -31,10 +33,6 @@ use crate::{
     resources::{self, CpuMemory, PodRequests, Resources},
     spread::Spread,
 };
-
-/// The condition of a pod that is about to be evicted, and its reason for preempted ones.
-pub const DISRUPTION_TARGET: &str = "DisruptionTarget";
-pub const PREEMPTED: &str = "PreemptionByScheduler";
 
 /// A pod's namespace and name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -199,7 +197,9 @@ impl PodInfo {
         let (status, meta) = (objects::pod::status(pod), pod.meta());
         let is_terminating = objects::pod::is_deleting(pod);
         let is_preempted = |condition: &PodCondition| {
-            condition.r#type == DISRUPTION_TARGET && condition.status == "True" && condition.reason == PREEMPTED
+            condition.r#type == condition::DISRUPTION_TARGET
+                && condition.status == condition::TRUE
+                && condition.reason == reason::PREEMPTION_BY_SCHEDULER
         };
         let template = Arc::new(PodTemplate::of(pod));
         Self {

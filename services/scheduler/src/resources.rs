@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use objects::pod::is_sidecar;
+use objects::{condition, pod::is_sidecar, reason};
 use proto::k8s::{
     core::v1::{Container, Pod, PodCondition, ResourceRequirements},
     resource::Quantity,
@@ -260,8 +260,9 @@ impl Requests {
         desired: Option<&ResourceRequirements>,
         actual: Option<(&ResourceRequirements, &BTreeMap<String, Quantity>)>,
     ) -> Self {
-        let is_infeasible =
-            |condition: &PodCondition| condition.r#type == "PodResizePending" && condition.reason == "Infeasible";
+        let is_infeasible = |condition: &PodCondition| {
+            condition.r#type == condition::POD_RESIZE_PENDING && condition.reason == reason::INFEASIBLE
+        };
         let desired = desired.map(|desired| &desired.requests);
         let lists = match actual {
             None => [desired, None, None],

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use objects::selector::Labels;
+use objects::{label, selector::Labels};
 use proto::k8s::core::v1::TopologySpreadConstraint;
 
 use crate::{
@@ -12,11 +12,10 @@ use crate::{
     requirements::{PodRequirements, PodTemplate},
 };
 
-pub const HOSTNAME: &str = "kubernetes.io/hostname";
 pub const DO_NOT_SCHEDULE: &str = "DoNotSchedule";
 pub const SCHEDULE_ANYWAY: &str = "ScheduleAnyway";
 /// Topology keys and maxSkew of Kubernetes' default constraints.
-const SYSTEM_DEFAULTS: [(&str, i32); 2] = [(HOSTNAME, 3), ("topology.kubernetes.io/zone", 5)];
+const SYSTEM_DEFAULTS: [(&str, i32); 2] = [(label::HOSTNAME, 3), (label::ZONE, 5)];
 
 /// Limits by how much the number of selected pods may differ between domains: the sets of nodes with the same value of
 /// the topology key.

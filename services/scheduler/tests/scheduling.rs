@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_client::Client;
 use client_testing::fake::FakeApi;
+use objects::annotation;
 use process_runtime::shutdown::Shutdown;
 use proto::{
     Kind,
@@ -398,7 +399,7 @@ async fn a_busy_node_gets_fewer_pods_at_equal_requests() {
         let mut lease = Lease::default();
         lease.meta_mut().namespace = measured_usage::NAMESPACE.to_owned();
         lease.meta_mut().name = node.meta().name.clone();
-        lease.meta_mut().annotations.insert(measured_usage::ANNOTATION.to_owned(), used.to_owned());
+        lease.meta_mut().annotations.insert(annotation::MEASURED_USE.to_owned(), used.to_owned());
         api.put(&lease);
     }
     let names: Vec<String> = (0..20).map(|n| format!("p{n}")).collect();

@@ -6,8 +6,10 @@ use api_client::events::{NORMAL, WARNING};
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
 use objects::{
+    condition,
     meta::is_deleting,
     pod::spec,
+    reason,
     volume::csi::{self, attachment_name, unique_name},
 };
 use process_runtime::clock::later;
@@ -130,7 +132,7 @@ fn refuse(snapshot: &Snapshot, volume: &PersistentVolume, site: &Site) -> Vec<Ac
         others => format!("Volume is already used by pod(s) {}", others.join(", ")),
     };
     let message = format!("Multi-Attach error for volume {:?} {why}", volume.meta().name);
-    site.pods.iter().map(|pod| Action::event(&***pod, WARNING, "FailedAttachVolume", message.clone())).collect()
+    site.pods.iter().map(|pod| Action::event(&***pod, WARNING, reason::FAILED_ATTACH_VOLUME, message.clone())).collect()
 }
 
 /// A volume that pods need: once it is attached, the kubelet is told.
@@ -152,7 +154,7 @@ fn report(
         }
         Some(error) => {
             let message = format!("AttachVolume.Attach failed for volume {name:?} : {}", error.message);
-            (WARNING, "FailedAttachVolume", message)
+            (WARNING, reason::FAILED_ATTACH_VOLUME, message)
         }
         None if now < late_at => return vec![Action::WakeAt(late_at)],
         None => {
@@ -161,7 +163,7 @@ fn report(
                  driver to attach volume {}",
                 source.driver, source.volume_handle
             );
-            (WARNING, "FailedAttachVolume", message)
+            (WARNING, reason::FAILED_ATTACH_VOLUME, message)
         }
     };
     let mut actions: Vec<Action> =
@@ -179,7 +181,7 @@ fn detach(
     site: &Site,
     attachment: &VolumeAttachment,
 ) -> Option<Action> {
-    let is_ready = site.node.is_some_and(|node| ready_status(node) == Some("True"));
+    let is_ready = site.node.is_some_and(|node| ready_status(node) == Some(condition::TRUE));
     let force_at = later(snapshot.unneeded.get(site.name).copied().unwrap_or(snapshot.now), FORCE_AFTER);
     let is_forced = site.node.is_some_and(is_out_of_service) || !is_ready && force_at <= snapshot.now;
     match site.is_in_use && snapshot.is_attachable && !is_forced {

@@ -1,6 +1,6 @@
 //! The metrics that adapters serve: what each asks for. Pure.
 
-use objects::{resources::Amount, selector::Labels};
+use objects::{reason, resources::Amount, selector::Labels};
 use proto::k8s::{
     autoscaling::v2::{
         ExternalMetricStatus, MetricIdentifier, MetricSpec, MetricStatus, MetricTarget, MetricValueStatus,
@@ -39,7 +39,7 @@ impl Adapters<'_> {
             let identifier = source.metric.clone().unwrap_or_default();
             let found = self.of_pods(metric, &identifier.name, source.target.as_ref(), usage);
             let (replicas, current) = found.map_err(|error| Failure {
-                reason: "FailedGetPodsMetric",
+                reason: reason::FAILED_GET_PODS_METRIC,
                 error,
                 context: "failed to get pods metric value".to_owned(),
             })?;
@@ -90,7 +90,7 @@ impl Adapters<'_> {
         let name = &identifier.name;
         let object = metric.object.as_ref().and_then(|source| source.described_object.clone()).unwrap_or_default();
         let failure = |error: String, detail: &str| Failure {
-            reason: "FailedGetObjectMetric",
+            reason: reason::FAILED_GET_OBJECT_METRIC,
             error,
             context: format!("failed to get object metric value{detail}"),
         };
@@ -131,7 +131,7 @@ impl Adapters<'_> {
     ) -> Result<(Proposal, MetricValueStatus), Failure> {
         let name = &identifier.name;
         let failure = |error: String, detail: &str| Failure {
-            reason: "FailedGetExternalMetric",
+            reason: reason::FAILED_GET_EXTERNAL_METRIC,
             error,
             context: format!("failed to get {name} external metric value{detail}"),
         };

@@ -1,6 +1,7 @@
 //! How fast an autoscaler follows its metrics: bounds, stabilization windows and scaling policies. Pure.
 
 use jiff::{SignedDuration, Timestamp};
+use objects::reason;
 use proto::k8s::autoscaling::v2::{HorizontalPodAutoscalerSpec, HpaScalingPolicy, HpaScalingRules};
 
 /// The window of scaling down, where the autoscaler does not set one.
@@ -112,7 +113,7 @@ pub fn normalize(
             (limit, ("ScaleUpLimit", message))
         } else {
             let message = "the desired replica count is more than the maximum replica count";
-            (spec.max_replicas, ("TooManyReplicas", message))
+            (spec.max_replicas, (reason::TOO_MANY_REPLICAS, message))
         }
     } else {
         let limit = down.limit(history, current, now, Direction::Down).min(current);
@@ -120,7 +121,7 @@ pub fn normalize(
             let message = "the desired replica count is decreasing faster than the maximum scale rate";
             (limit, ("ScaleDownLimit", message))
         } else {
-            (min, ("TooFewReplicas", "the desired replica count is less than the minimum replica count"))
+            (min, (reason::TOO_FEW_REPLICAS, "the desired replica count is less than the minimum replica count"))
         }
     };
     let replicas = if stable > current { stable.min(bound) } else { stable.max(bound.min(current)) };

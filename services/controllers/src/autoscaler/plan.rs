@@ -10,7 +10,7 @@ use std::sync::Arc;
 use api_client::{Target, events::WARNING};
 use controller_runtime::{Action, action::Write};
 use jiff::{SignedDuration, Timestamp};
-use objects::selector::Labels;
+use objects::{condition, reason, selector::Labels};
 use process_runtime::clock::later;
 use proto::{
     Kind, Object,
@@ -30,7 +30,7 @@ use super::{
     behavior::{History, normalize},
     metrics::{self, Proposal},
     replica_calculator::PodUsage,
-    status::{self, ABLE_TO_SCALE, SCALING_ACTIVE, SCALING_LIMITED},
+    status,
 };
 use crate::time::api_time;
 
@@ -164,13 +164,13 @@ pub fn remember(snapshot: &Snapshot, refusal: Option<&str>) -> AutoscalerState {
     let Some(Rescale { from, to, .. }) = rescale else { return memory };
     if let Some(error) = refusal {
         let message = format!("the HPA controller was unable to update the target scale: {error}");
-        status::set(&mut status, ABLE_TO_SCALE, false, "FailedUpdateScale", message, *now);
+        status::set(&mut status, condition::ABLE_TO_SCALE, false, "FailedUpdateScale", message, *now);
         if to == 0 {
             status::set_scaled_to_zero(&mut status, false, *now);
         }
     } else {
         let message = format!("the HPA controller was able to update the target scale to {to}");
-        status::set(&mut status, ABLE_TO_SCALE, true, "SucceededRescale", message, *now);
+        status::set(&mut status, condition::ABLE_TO_SCALE, true, "SucceededRescale", message, *now);
         status::set_scaled_to_zero(&mut status, to == 0, *now);
         (status.desired_replicas, status.last_scale_time) = (to, Some(api_time(*now)));
         memory.history.changes.push((*now, to - from));
@@ -222,13 +222,13 @@ fn decide(snapshot: &Snapshot) -> Decision {
         Ok(_) => snapshot.replicas().unwrap_or(0),
         Err(error) => {
             let message = format!("the HPA controller was unable to get the target's current scale: {error}");
-            status::set(&mut status, ABLE_TO_SCALE, false, "FailedGetScale", message, *now);
+            status::set(&mut status, condition::ABLE_TO_SCALE, false, "FailedGetScale", message, *now);
             warnings.push(("FailedGetScale", error.clone()));
             return Decision { status, recommendation: None, rescale: None, warnings };
         }
     };
     let message = "the HPA controller was able to get the target's current scale";
-    status::set(&mut status, ABLE_TO_SCALE, true, "SucceededGetScale", message, *now);
+    status::set(&mut status, condition::ABLE_TO_SCALE, true, "SucceededGetScale", message, *now);
     (status.current_replicas, status.current_metrics) = (current, Vec::new());
 
     let is_scaled_to_zero = status::is_scaled_to_zero(&status);
@@ -238,7 +238,7 @@ fn decide(snapshot: &Snapshot) -> Decision {
     }
     if current == 0 && !is_scaled_to_zero {
         let message = "scaling is disabled since the replica count of the target is zero";
-        status::set(&mut status, SCALING_ACTIVE, false, "ScalingDisabled", message, *now);
+        status::set(&mut status, condition::SCALING_ACTIVE, false, reason::SCALING_DISABLED, message, *now);
         status.desired_replicas = 0;
         return Decision { status, recommendation: None, rescale: None, warnings };
     }
@@ -270,13 +270,13 @@ fn decide(snapshot: &Snapshot) -> Decision {
     let Proposal { replicas: wanted, metric } = match proposed {
         Ok(proposal) => proposal,
         Err(metrics::Problem { reason, message, error }) => {
-            status::set(&mut status, SCALING_ACTIVE, false, reason, message, *now);
+            status::set(&mut status, condition::SCALING_ACTIVE, false, reason, message, *now);
             warnings.push(("FailedComputeMetricsReplicas", error));
             return Decision { status, recommendation: None, rescale: None, warnings };
         }
     };
     let message = format!("the HPA was able to successfully calculate a replica count from {metric}");
-    status::set(&mut status, SCALING_ACTIVE, true, "ValidMetricFound", message, *now);
+    status::set(&mut status, condition::SCALING_ACTIVE, true, "ValidMetricFound", message, *now);
 
     let mut history = snapshot.memory.history.clone();
     if history.recommendations.is_empty() {
@@ -284,9 +284,9 @@ fn decide(snapshot: &Snapshot) -> Decision {
     }
     let normalized = normalize(&spec, &history, current, wanted, *now);
     let (reason, message) = normalized.able_to_scale;
-    status::set(&mut status, ABLE_TO_SCALE, true, reason, message, *now);
+    status::set(&mut status, condition::ABLE_TO_SCALE, true, reason, message, *now);
     let (reason, message) = normalized.scaling_limited;
-    status::set(&mut status, SCALING_LIMITED, normalized.is_limited, reason, message, *now);
+    status::set(&mut status, condition::SCALING_LIMITED, normalized.is_limited, reason, message, *now);
     let reason = if wanted > current { format!("{metric} above target") } else { "All metrics below target".into() };
     let rescale =
         (normalized.replicas != current).then_some(Rescale { from: current, to: normalized.replicas, reason });
@@ -308,7 +308,7 @@ fn selector_problem(snapshot: &Snapshot, warnings: &mut Vec<(&'static str, Strin
     } else if !snapshot.rivals.is_empty() {
         let rivals = snapshot.rivals.join(" ");
         let error = format!("pods by selector {selector} are controlled by multiple HPAs: [{rivals}]");
-        ("AmbiguousSelector", "AmbiguousSelector", error.clone(), error)
+        (reason::AMBIGUOUS_SELECTOR, reason::AMBIGUOUS_SELECTOR, error.clone(), error)
     } else {
         return None;
     };

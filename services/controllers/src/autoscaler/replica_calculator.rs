@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use jiff::{SignedDuration, Timestamp};
 use objects::{
-    condition::is_true,
+    condition::{self, is_true},
     pod::{is_deleting, is_sidecar, phase, spec, status},
     resources::{Amount, pod_requests},
 };
@@ -125,7 +125,7 @@ pub fn recommend_by_total(usage: &PodUsage<'_>, milli: i64, target_milli: i64) -
         let why = "no pods returned by selector while calculating replica count";
         return Err(format!("unable to calculate ready pods: {why}"));
     }
-    let is_ready = |pod: &&Arc<Pod>| phase(pod) == phase::RUNNING && is_true(&status(pod).conditions, "Ready");
+    let is_ready = |pod: &&Arc<Pod>| phase(pod) == phase::RUNNING && is_true(&status(pod).conditions, condition::READY);
     Ok(ceil(ratio * usage.pods.iter().filter(is_ready).count() as f64))
 }
 
@@ -241,10 +241,10 @@ fn group<'a>(pods: &'a [Arc<Pod>], samples: &BTreeMap<String, Sample>, resource:
 
 /// Whether a pod's CPU usage is that of its work, not of its start.
 fn counts(pod: &Pod, sample: &Sample, now: Timestamp) -> bool {
-    let ready = objects::condition::find(&status(pod).conditions, "Ready");
+    let ready = condition::find(&status(pod).conditions, condition::READY);
     let (Some(ready), Some(start)) = (ready, status(pod).start_time.as_ref().map(instant)) else { return false };
     let changed = ready.last_transition_time.as_ref().map_or(Timestamp::MIN, instant);
-    let is_unready = ready.status == "False";
+    let is_unready = ready.status == condition::FALSE;
     if later(start, CPU_INITIALIZATION) > now {
         !is_unready && sample.at >= later(changed, sample.window)
     } else {

@@ -2,31 +2,23 @@
 
 use controller_runtime::Action;
 use jiff::Timestamp;
+use objects::condition;
 use proto::k8s::autoscaling::v2::{
     HorizontalPodAutoscaler, HorizontalPodAutoscalerCondition, HorizontalPodAutoscalerStatus,
 };
 
 use crate::time::api_time;
 
-/// Whether the target can be scaled.
-pub const ABLE_TO_SCALE: &str = "AbleToScale";
-/// Whether there are metrics to follow.
-pub const SCALING_ACTIVE: &str = "ScalingActive";
-/// Whether a bound or policy holds it back.
-pub const SCALING_LIMITED: &str = "ScalingLimited";
-/// Whether the autoscaler has removed the last replica, and not a user. Only then does it add the first one again (KEP-2021).
-const SCALED_TO_ZERO: &str = "ScaledToZero";
-
 pub fn is_scaled_to_zero(status: &HorizontalPodAutoscalerStatus) -> bool {
-    objects::condition::is_true(&status.conditions, SCALED_TO_ZERO)
+    condition::is_true(&status.conditions, condition::SCALED_TO_ZERO)
 }
 
 pub fn set_scaled_to_zero(status: &mut HorizontalPodAutoscalerStatus, is_true: bool, now: Timestamp) {
     let (reason, message) = match is_true {
-        true => (SCALED_TO_ZERO, "the HPA controller scaled the workload to zero"),
+        true => (condition::SCALED_TO_ZERO, "the HPA controller scaled the workload to zero"),
         false => ("NotScaledToZero", "the HPA controller did not scale the workload to zero"),
     };
-    set(status, SCALED_TO_ZERO, is_true, reason, message, now);
+    set(status, condition::SCALED_TO_ZERO, is_true, reason, message, now);
 }
 
 pub fn set(
@@ -39,12 +31,12 @@ pub fn set(
 ) {
     let condition = HorizontalPodAutoscalerCondition {
         r#type: kind.to_owned(),
-        status: if is_true { "True" } else { "False" }.to_owned(),
+        status: condition::status_of(is_true).to_owned(),
         reason: reason.to_owned(),
         message: message.into(),
         last_transition_time: None,
     };
-    objects::condition::set(&mut status.conditions, condition, api_time(now));
+    condition::set(&mut status.conditions, condition, api_time(now));
 }
 
 /// Writes a status that is not stored yet.

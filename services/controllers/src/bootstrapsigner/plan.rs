@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
+use objects::secret_type;
 use process_runtime::clock::later;
 use proto::{
     Kind,
@@ -12,7 +13,7 @@ use proto::{
 };
 use ring::hmac;
 
-use crate::tokens::{BOOTSTRAP_PREFIX, BOOTSTRAP_TOKEN, Expiration};
+use crate::tokens::{BOOTSTRAP_PREFIX, Expiration};
 
 /// What is signed.
 pub const KUBECONFIG: &str = "kubeconfig";
@@ -59,7 +60,7 @@ pub fn plan(Snapshot { cluster_info, tokens, now }: &Snapshot) -> Vec<Action> {
 fn signing_token(token: &Secret) -> Option<(&str, &[u8])> {
     let value = |key: &str| token.data.get(key).map(Vec::as_slice).filter(|value| !value.is_empty());
     let id = token.meta().name.strip_prefix(BOOTSTRAP_PREFIX)?;
-    let may_sign = token.r#type == BOOTSTRAP_TOKEN
+    let may_sign = token.r#type == secret_type::BOOTSTRAP_TOKEN
         && !objects::meta::is_deleting(token.meta())
         && value("token-id") == Some(id.as_bytes())
         && value("usage-bootstrap-signing") == Some(b"true");
@@ -97,7 +98,7 @@ mod tests {
         let data = [("token-id", id), ("token-secret", "0123456789abcdef"), ("usage-bootstrap-signing", "true")];
         let data = data.iter().chain(changed).map(|(key, value)| ((*key).to_owned(), value.as_bytes().to_vec()));
         let name = format!("{BOOTSTRAP_PREFIX}{id}");
-        Arc::new(Secret { r#type: BOOTSTRAP_TOKEN.into(), data: data.collect(), ..named(&name) })
+        Arc::new(Secret { r#type: secret_type::BOOTSTRAP_TOKEN.into(), data: data.collect(), ..named(&name) })
     }
 
     fn cluster_info(more: &[&str]) -> ConfigMap {

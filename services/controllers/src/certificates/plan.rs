@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
-use objects::meta::is_deleting;
+use objects::{condition, meta::is_deleting};
 use process_runtime::{
     clock::later,
     tls::{CertificateRequest, Identity},
@@ -20,9 +20,6 @@ use proto::{
 use super::signer::{Signer, Subject};
 use crate::time::{api_time, instant};
 
-const APPROVED: &str = "Approved";
-const DENIED: &str = "Denied";
-const FAILED: &str = "Failed";
 /// Requests with a certificate, and refused ones, are kept for this long.
 const DONE_KEPT: SignedDuration = SignedDuration::from_hours(1);
 /// Requests that nobody decided on or signed are kept for this long.
@@ -89,7 +86,7 @@ pub fn next_step(request: &CertificateSigningRequest) -> Step {
     let checked = CertificateRequest::parse(&spec.request).map_err(|error| error.to_string());
     let checked = checked.and_then(|read| signer.check(&Subject::of(&read), &spec.usages).map(|()| read));
     let has = |kind: &str| find(&status.conditions, kind).is_some();
-    match (has(APPROVED), has(DENIED) || has(FAILED), checked) {
+    match (has(condition::APPROVED), has(condition::DENIED) || has(condition::FAILED), checked) {
         (_, true, _) => Step::None,
         (true, _, Ok(read)) => Step::Sign(Box::new(read)),
         (true, _, Err(why)) => Step::Fail(why),
@@ -115,7 +112,7 @@ pub fn plan(Snapshot { request, answer, now }: &Snapshot) -> Vec<Action> {
     let status = updated.status.get_or_insert_default();
     match (&next_step(request), answer) {
         (Step::Approve(_), Some(Answer::Allowed(approval))) => {
-            status.conditions.push(condition(APPROVED, "AutoApproved", approval.message, api_time(*now)));
+            status.conditions.push(condition(condition::APPROVED, "AutoApproved", approval.message, api_time(*now)));
             actions.push(Action::update_part(&updated, "approval").remark("AutoApproved"));
         }
         // Its user may get the permission later. The older the request, the rarer the question.
@@ -125,7 +122,7 @@ pub fn plan(Snapshot { request, answer, now }: &Snapshot) -> Vec<Action> {
             actions.push(Action::update_status(&updated).remark("signed"));
         }
         (Step::Fail(why), _) | (Step::Sign(_), Some(Answer::Unsignable(why))) => {
-            status.conditions.push(condition(FAILED, "SignerValidationFailure", why, api_time(*now)));
+            status.conditions.push(condition(condition::FAILED, "SignerValidationFailure", why, api_time(*now)));
             actions.push(Action::update_status(&updated).remark(format!("Failed: {why}")));
         }
         (Step::Sign(_) | Step::None, _) => {}
@@ -147,10 +144,13 @@ fn end_of(request: &CertificateSigningRequest) -> Option<Timestamp> {
     };
     let is_issued = !status.certificate.is_empty();
     let open = since(request.meta().creation_timestamp.as_ref(), OPEN_KEPT).filter(|_| status.conditions.is_empty());
-    let approved = changed(APPROVED, if is_issued { DONE_KEPT } else { OPEN_KEPT });
+    let approved = changed(condition::APPROVED, if is_issued { DONE_KEPT } else { OPEN_KEPT });
     let expired = String::from_utf8(status.certificate.clone()).ok().filter(|_| is_issued && approved.is_some());
     let expired = expired.and_then(|pem| Identity::new(pem, String::new()).validity().ok()).map(|valid| valid.ends);
-    [open, approved, changed(DENIED, DONE_KEPT), changed(FAILED, DONE_KEPT), expired].into_iter().flatten().min()
+    [open, approved, changed(condition::DENIED, DONE_KEPT), changed(condition::FAILED, DONE_KEPT), expired]
+        .into_iter()
+        .flatten()
+        .min()
 }
 
 fn find<'a>(
@@ -163,7 +163,7 @@ fn find<'a>(
 fn condition(kind: &str, reason: &str, message: &str, now: Time) -> CertificateSigningRequestCondition {
     CertificateSigningRequestCondition {
         r#type: kind.to_owned(),
-        status: "True".to_owned(),
+        status: condition::TRUE.to_owned(),
         reason: reason.to_owned(),
         message: message.to_owned(),
         last_update_time: Some(now),

@@ -4,7 +4,7 @@
 use api_client::{Client, Reflector, Selection};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::{SignedDuration, Timestamp};
-use objects::certificates::bundle_prefix;
+use objects::{certificates::bundle_prefix, signer};
 use parking_lot::Mutex;
 use process_runtime::clock::later;
 use proto::{
@@ -15,7 +15,6 @@ use proto::{
 use ring::digest::{SHA256, digest};
 use tracing::debug;
 
-const SIGNER: &str = "kubernetes.io/kube-apiserver-serving";
 /// Of the content's hash, in the bundle's name.
 const HASH_BYTES: usize = 12;
 const RETRY: SignedDuration = SignedDuration::from_secs(30);
@@ -42,15 +41,18 @@ impl ServingBundle {
 }
 
 fn only_key() -> Key {
-    Key::new("", SIGNER)
+    Key::new("", signer::APISERVER_SERVING)
 }
 
 fn bundle_of(root_ca_pem: &str) -> ClusterTrustBundle {
-    let spec = ClusterTrustBundleSpec { signer_name: SIGNER.to_owned(), trust_bundle: root_ca_pem.to_owned() };
+    let spec = ClusterTrustBundleSpec {
+        signer_name: signer::APISERVER_SERVING.to_owned(),
+        trust_bundle: root_ca_pem.to_owned(),
+    };
     let mut bundle = ClusterTrustBundle { metadata: None, spec: Some(spec) };
     let hash = digest(&SHA256, root_ca_pem.as_bytes());
     let hash = hash.as_ref().iter().take(HASH_BYTES).map(|byte| format!("{byte:02x}"));
-    bundle.meta_mut().name = std::iter::once(bundle_prefix(SIGNER)).chain(hash).collect();
+    bundle.meta_mut().name = std::iter::once(bundle_prefix(signer::APISERVER_SERVING)).chain(hash).collect();
     bundle
 }
 
@@ -67,14 +69,15 @@ impl Controller for ServingBundle {
         if resource.group != ClusterTrustBundle::GROUP || resource.plural != ClusterTrustBundle::PLURAL {
             return watches;
         }
-        let prefix = bundle_prefix(SIGNER);
+        let prefix = bundle_prefix(signer::APISERVER_SERVING);
         watches.map_metadata(&resource.group, &resource.plural, move |_, bundle| {
             bundle.metadata.name.starts_with(&prefix).then(only_key).into_iter().collect()
         })
     }
 
     async fn fetch(&self, _: &Reflector, _: &Key, _: Timestamp) {
-        let of_signer = Selection { fields: format!("spec.signerName={SIGNER}"), ..Default::default() };
+        let of_signer =
+            Selection { fields: format!("spec.signerName={}", signer::APISERVER_SERVING), ..Default::default() };
         let listed = self.client.list::<ClusterTrustBundle>("", of_signer).await;
         let listed = listed.inspect_err(|error| debug!(%error, "cannot list ClusterTrustBundles, retrying"));
         *self.present.lock() = listed.ok().map(|(bundles, _)| bundles);

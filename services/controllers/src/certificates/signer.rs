@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use objects::signer;
 use process_runtime::{
     grpc::SYSTEM_MASTERS,
     tls::{AlternativeName, CertificateRequest},
@@ -75,10 +76,10 @@ impl Signer {
     /// The built-in signer with this name.
     pub fn of(name: &str) -> Option<Self> {
         match name {
-            "kubernetes.io/kube-apiserver-client" => Some(Self::ApiServerClient),
-            "kubernetes.io/kube-apiserver-client-kubelet" => Some(Self::KubeletClient),
-            "kubernetes.io/kubelet-serving" => Some(Self::KubeletServing),
-            "kubernetes.io/legacy-unknown" => Some(Self::LegacyUnknown),
+            signer::APISERVER_CLIENT => Some(Self::ApiServerClient),
+            signer::KUBELET_CLIENT => Some(Self::KubeletClient),
+            signer::KUBELET_SERVING => Some(Self::KubeletServing),
+            signer::LEGACY_UNKNOWN => Some(Self::LegacyUnknown),
             _ => None,
         }
     }

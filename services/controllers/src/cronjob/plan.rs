@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use objects::{
     job::{conditions::COMPLETE, end},
     meta::{controlled_by, is_deleting},
+    reason,
 };
 use proto::{
     Kind,
@@ -157,7 +158,7 @@ fn begin(snapshot: &Snapshot, spec: &CronJobSpec, times: &ScheduleTimes, status:
     match spec.concurrency_policy.as_str() {
         "Forbid" if !status.active.is_empty() => {
             let message = "Not starting job because prior execution is running and concurrency policy is Forbid";
-            tell("Normal", "JobAlreadyActive", message);
+            tell("Normal", reason::JOB_ALREADY_ACTIVE, message);
         }
         // The next one starts once they are gone.
         "Replace" if !running.is_empty() => {
@@ -182,6 +183,6 @@ fn create(cron: &CronJob, spec: &CronJobSpec, due: Timestamp) -> Action {
     Action::create(&job).with_event(
         cron,
         ("SuccessfulCreate", "Created job "),
-        ("FailedCreate", "Error creating job: "),
+        (reason::FAILED_CREATE, "Error creating job: "),
     )
 }

@@ -1,6 +1,7 @@
 //! [`Definition`]: what this controller keeps of a CustomResourceDefinition.
 
 use api_client::{Entry, Error};
+use objects::annotation;
 use proto::{
     Kind, Object,
     k8s::{
@@ -8,9 +9,6 @@ use proto::{
         meta::v1::ObjectMeta,
     },
 };
-
-/// The approval of definitions in the groups of the Kubernetes project.
-pub const APPROVAL: &str = "api-approved.kubernetes.io";
 
 /// A CustomResourceDefinition without schemas and columns, which can take megabytes. It is never written back.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,7 +23,7 @@ impl Definition {
         let meta = definition.meta_mut();
         meta.managed_fields = Vec::new();
         // Another one has the whole definition as it was applied.
-        meta.annotations.retain(|key, _| key == APPROVAL);
+        meta.annotations.retain(|key, _| key == annotation::API_APPROVED);
         Self(definition)
     }
 

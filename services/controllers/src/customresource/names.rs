@@ -3,16 +3,19 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use objects::{condition, custom_resource::ESTABLISHED};
+use objects::{
+    annotation::{self, API_APPROVED},
+    condition,
+    custom_resource::ESTABLISHED,
+};
 use proto::k8s::apiextensions::v1::{
     CustomResourceDefinitionCondition, CustomResourceDefinitionNames, CustomResourceDefinitionStatus,
 };
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 
-use super::definition::{APPROVAL, Definition};
+use super::definition::Definition;
 use crate::time::api_time;
 
-const NAMES_ACCEPTED: &str = "NamesAccepted";
 const APPROVED: &str = "KubernetesAPIApprovalPolicyConformant";
 
 /// The names that the definitions of one group have taken.
@@ -44,14 +47,14 @@ pub fn status(definition: &Definition, taken: &TakenNames, now: Timestamp) -> Cu
     let mut set = |kind: &str, is_true: bool, reason: &str, message: &str| {
         let condition = CustomResourceDefinitionCondition {
             r#type: kind.to_owned(),
-            status: if is_true { "True" } else { "False" }.to_owned(),
+            status: condition::status_of(is_true).to_owned(),
             reason: reason.to_owned(),
             message: message.to_owned(),
             ..CustomResourceDefinitionCondition::default()
         };
         condition::set(&mut status.conditions, condition, api_time(now));
     };
-    set(NAMES_ACCEPTED, is_accepted, reason, &message);
+    set(condition::NAMES_ACCEPTED, is_accepted, reason, &message);
     let webhook = spec.conversion.and_then(|conversion| conversion.webhook?.client_config);
     let is_trusted = webhook.is_none_or(|config| is_bundle(&config.ca_bundle));
     // A served resource stays, whatever becomes of its names.
@@ -124,13 +127,13 @@ fn approval(group: &str, definition: &Definition) -> Option<(bool, &'static str,
         return None;
     }
     let rules = "see https://github.com/kubernetes/enhancements/pull/1111";
-    let approval = definition.meta().annotations.get(APPROVAL).map_or("", String::as_str);
+    let approval = definition.meta().annotations.get(annotation::API_APPROVED).map_or("", String::as_str);
     let is_url = approval.split_once("://").is_some_and(|(scheme, rest)| {
         !scheme.is_empty() && scheme.chars().all(|letter| letter.is_ascii_alphanumeric()) && !rest.starts_with('/')
     });
     Some(match approval {
         "" => {
-            let message = format!("protected groups must have approval annotation {APPROVAL:?}, {rules}");
+            let message = format!("protected groups must have approval annotation {API_APPROVED:?}, {rules}");
             (false, "MissingAnnotation", message)
         }
         _ if approval.starts_with("unapproved") => {
@@ -139,7 +142,7 @@ fn approval(group: &str, definition: &Definition) -> Option<(bool, &'static str,
         _ if is_url => (true, "ApprovedAnnotation", format!("approved in {approval}")),
         _ => {
             let message = format!(
-                "protected groups must have approval annotation {APPROVAL:?} with either a URL or a reason starting with \
+                "protected groups must have approval annotation {API_APPROVED:?} with either a URL or a reason starting with \
                  \"unapproved\", {rules}"
             );
             (false, "InvalidAnnotation", message)

@@ -6,7 +6,7 @@ use api_client::{PatchKind, Target, target};
 use controller_runtime::{Action, action::Patch};
 use jiff::Timestamp;
 use objects::{
-    condition,
+    condition, finalizer,
     meta::{has_finalizer, is_deleting},
 };
 use prost::Message;
@@ -24,10 +24,6 @@ use super::{
     names::{self, TakenNames},
 };
 use crate::time::api_time;
-
-/// Keeps a deleted definition until its objects are gone.
-const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
-const TERMINATING: &str = "Terminating";
 
 /// The objects of a custom resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +66,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
 /// The next step towards the end of a definition: its objects go first.
 fn terminate(definition: &Definition, snapshot: &Snapshot) -> Vec<Action> {
     let meta = definition.meta();
-    if !has_finalizer(meta, CLEANUP) {
+    if !has_finalizer(meta, finalizer::CUSTOM_RESOURCE_CLEANUP) {
         return Vec::new();
     }
     let (is_done, reason, message) = match progress(definition, snapshot) {
@@ -79,8 +75,8 @@ fn terminate(definition: &Definition, snapshot: &Snapshot) -> Vec<Action> {
     };
     let mut status = definition.status();
     let terminating = CustomResourceDefinitionCondition {
-        r#type: TERMINATING.to_owned(),
-        status: if is_done { "False" } else { "True" }.to_owned(),
+        r#type: condition::TERMINATING.to_owned(),
+        status: condition::status_of(!is_done).to_owned(),
         reason: reason.to_owned(),
         message,
         ..CustomResourceDefinitionCondition::default()
@@ -88,7 +84,8 @@ fn terminate(definition: &Definition, snapshot: &Snapshot) -> Vec<Action> {
     condition::set(&mut status.conditions, terminating, api_time(snapshot.now));
     let updated = status_update(definition, &status);
     if is_done {
-        let left: Vec<&String> = meta.finalizers.iter().filter(|finalizer| *finalizer != CLEANUP).collect();
+        let left: Vec<&String> =
+            meta.finalizers.iter().filter(|finalizer| *finalizer != finalizer::CUSTOM_RESOURCE_CLEANUP).collect();
         // Only other finalizers leave anybody who could read the condition.
         if let Some(updated) = updated.filter(|_| !left.is_empty()) {
             return vec![updated];

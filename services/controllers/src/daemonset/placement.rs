@@ -1,6 +1,9 @@
 //! Which nodes run a pod of a DaemonSet, and how a pod is bound to its node.
 
-use objects::node::{NAME_FIELD, effect, is_selected, untolerated};
+use objects::{
+    node::{NAME_FIELD, effect, is_selected, untolerated},
+    taint,
+};
 use proto::{
     Kind,
     k8s::core::v1::{Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod, PodSpec, Toleration},
@@ -8,15 +11,15 @@ use proto::{
 
 /// Taints that all pods of DaemonSets tolerate, so that they stay on unhealthy nodes.
 const TOLERATED: [(&str, &str); 6] = [
-    ("node.kubernetes.io/not-ready", effect::NO_EXECUTE),
-    ("node.kubernetes.io/unreachable", effect::NO_EXECUTE),
-    ("node.kubernetes.io/disk-pressure", effect::NO_SCHEDULE),
-    ("node.kubernetes.io/memory-pressure", effect::NO_SCHEDULE),
-    ("node.kubernetes.io/pid-pressure", effect::NO_SCHEDULE),
-    ("node.kubernetes.io/unschedulable", effect::NO_SCHEDULE),
+    (taint::NOT_READY, effect::NO_EXECUTE),
+    (taint::UNREACHABLE, effect::NO_EXECUTE),
+    (taint::DISK_PRESSURE, effect::NO_SCHEDULE),
+    (taint::MEMORY_PRESSURE, effect::NO_SCHEDULE),
+    (taint::PID_PRESSURE, effect::NO_SCHEDULE),
+    (taint::UNSCHEDULABLE, effect::NO_SCHEDULE),
 ];
 /// For pods on the node's own network.
-const NETWORK_UNAVAILABLE: (&str, &str) = ("node.kubernetes.io/network-unavailable", effect::NO_SCHEDULE);
+const NETWORK_UNAVAILABLE: (&str, &str) = (taint::NETWORK_UNAVAILABLE, effect::NO_SCHEDULE);
 
 /// Whether a node should run a pod of a DaemonSet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

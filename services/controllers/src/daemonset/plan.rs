@@ -9,8 +9,10 @@ use std::{
 use controller_runtime::Action;
 use jiff::Timestamp;
 use objects::{
+    label,
     meta::{controlled_by, is_deleting},
     pod::{is_ready, is_scheduled, is_terminal},
+    reason,
 };
 use proto::{
     Kind,
@@ -22,7 +24,7 @@ use proto::{
 
 use super::{
     placement::{Fit, fit, node_of, pin, tolerate},
-    rollout::{GENERATION, NodePods, POD_GENERATION, REVISION_HASH, Rollout},
+    rollout::{GENERATION, NodePods, Rollout},
 };
 use crate::{
     availability::next_available,
@@ -90,7 +92,9 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     actions.extend(changes.deleted.into_iter().take(BURST).map(|pod| delete(set, pod)));
     actions.extend(changes.created.into_iter().take(BURST).map(|node| create(set, &template, node)));
     let is_used = |revision: &ControllerRevision| {
-        members.iter().any(|pod| pod.meta().labels.get(REVISION_HASH).is_some_and(|hash| hash == hash_of(revision)))
+        members.iter().any(|pod| {
+            pod.meta().labels.get(label::CONTROLLER_REVISION_HASH).is_some_and(|hash| hash == hash_of(revision))
+        })
     };
     actions.extend(history.truncation(&**set, is_used));
     actions.extend(history.renumbering);
@@ -110,9 +114,9 @@ fn template(set: &DaemonSet, hash: &str) -> Pod {
     meta.generate_name = format!("{}-", set.meta().name);
     meta.namespace.clone_from(&set.meta().namespace);
     meta.owner_references = vec![controlled_by(set)];
-    meta.labels.insert(REVISION_HASH.to_owned(), hash.to_owned());
+    meta.labels.insert(label::CONTROLLER_REVISION_HASH.to_owned(), hash.to_owned());
     if let Some(generation) = set.meta().annotations.get(GENERATION) {
-        meta.labels.insert(POD_GENERATION.to_owned(), generation.clone());
+        meta.labels.insert(label::POD_TEMPLATE_GENERATION.to_owned(), generation.clone());
     }
     tolerate(pod.spec.get_or_insert_default());
     pod
@@ -139,7 +143,7 @@ fn create(set: &DaemonSet, template: &Pod, node: &str) -> Action {
     Action::create(&pod).remark(format!("on {node}")).with_event(
         set,
         ("SuccessfulCreate", "Created pod: "),
-        ("FailedCreate", "Error creating: "),
+        (reason::FAILED_CREATE, "Error creating: "),
     )
 }
 

@@ -8,6 +8,7 @@ use controller_runtime::Action;
 use jiff::Timestamp;
 use objects::{
     int_or_percent::{Rounding, scaled_value},
+    label,
     meta::is_deleting,
     pod::{is_ready, phase},
 };
@@ -23,10 +24,6 @@ use proto::{
 use super::placement::Fit;
 use crate::availability::is_available;
 
-/// The label with the hash of the revision that a pod was made of.
-pub const REVISION_HASH: &str = "controller-revision-hash";
-/// The label with the number of the template that a pod was made of, counted in the DaemonSet's annotation.
-pub const POD_GENERATION: &str = "pod-template-generation";
 pub const GENERATION: &str = "deprecated.daemonset.template.generation";
 const ON_DELETE: &str = "OnDelete";
 
@@ -234,8 +231,8 @@ impl<'a> Rollout<'a> {
     pub fn is_updated(&self, pod: &Pod) -> bool {
         let labels = &pod.meta().labels;
         let generation = self.set.meta().annotations.get(GENERATION);
-        labels.get(REVISION_HASH).is_some_and(|hash| hash == self.hash)
-            || (generation.is_some() && labels.get(POD_GENERATION) == generation)
+        labels.get(label::CONTROLLER_REVISION_HASH).is_some_and(|hash| hash == self.hash)
+            || (generation.is_some() && labels.get(label::POD_TEMPLATE_GENERATION) == generation)
     }
 
     pub fn is_available(&self, pod: &Pod) -> bool {

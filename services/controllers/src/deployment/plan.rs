@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use controller_runtime::Action;
 use jiff::Timestamp;
-use objects::{meta::is_deleting, selector::Labels};
+use objects::{annotation, meta::is_deleting, reason, selector::Labels};
 use proto::{
     Kind,
     k8s::{
@@ -14,7 +14,7 @@ use proto::{
 };
 
 use super::{
-    revision::{self, REVISION},
+    revision,
     rollout::{Rollout, Step},
     size,
     status::{self, NewReplicaSet},
@@ -114,7 +114,7 @@ fn scaled(write: Action, deployment: &Deployment, from: i32, to: i32) -> Action 
     write.remark(format!("from {from} to {to}")).with_event(
         deployment,
         ("ScalingReplicaSet", message),
-        ("ReplicaSetCreateError", "Failed to create new replica set: "),
+        (reason::REPLICA_SET_CREATE_ERROR, "Failed to create new replica set: "),
     )
 }
 
@@ -128,7 +128,7 @@ fn report(deployment: &Deployment, rollout: &Rollout<'_>, new_set: NewReplicaSet
     );
     let mut updated = Deployment { status: Some(status), ..deployment.clone() };
     if let Some(new) = rollout.new.filter(|set| revision::revision(set) > 0) {
-        updated.meta_mut().annotations.insert(REVISION.to_owned(), revision::revision(new).to_string());
+        updated.meta_mut().annotations.insert(annotation::REVISION.to_owned(), revision::revision(new).to_string());
     }
     if updated != *deployment {
         actions.push(Action::update_status(&updated).remark(remark));

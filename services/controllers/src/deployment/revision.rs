@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use objects::{
+    annotation, label,
     meta::{controlled_by, is_controlled_by},
     pod::defaults::legacy::make_same_pods,
 };
@@ -18,18 +19,19 @@ use proto::{
 use super::size::{RollingUpdateLimits, wanted};
 use crate::content_hash::content_hash;
 
-pub const REVISION: &str = "deployment.kubernetes.io/revision";
-pub const REVISION_HISTORY: &str = "deployment.kubernetes.io/revision-history";
-pub const DESIRED_REPLICAS: &str = "deployment.kubernetes.io/desired-replicas";
-pub const MAX_REPLICAS: &str = "deployment.kubernetes.io/max-replicas";
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 const ROLLBACK_TO: &str = "deprecated.deployment.rollback.to";
-pub const TEMPLATE_HASH: &str = "pod-template-hash";
 /// What the history of revisions may take in an annotation.
 const HISTORY_BYTES_MAX: usize = 2000;
 
 /// Annotations of a Deployment that its ReplicaSets do not take over.
-const OWN: [&str; 6] = [LAST_APPLIED, REVISION, REVISION_HISTORY, DESIRED_REPLICAS, MAX_REPLICAS, ROLLBACK_TO];
+const OWN: [&str; 6] = [
+    annotation::LAST_APPLIED,
+    annotation::REVISION,
+    annotation::REVISION_HISTORY,
+    annotation::DESIRED_REPLICAS,
+    annotation::MAX_REPLICAS,
+    ROLLBACK_TO,
+];
 
 pub fn number(set: &ReplicaSet, annotation: &str) -> Option<i32> {
     set.meta().annotations.get(annotation)?.parse().ok()
@@ -37,7 +39,7 @@ pub fn number(set: &ReplicaSet, annotation: &str) -> Option<i32> {
 
 /// The revision of a ReplicaSet; 0 where it has none yet.
 pub fn revision(set: &ReplicaSet) -> i64 {
-    set.meta().annotations.get(REVISION).and_then(|text| text.parse().ok()).unwrap_or(0)
+    set.meta().annotations.get(annotation::REVISION).and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
 /// Whether a ReplicaSet was made from this template.
@@ -54,7 +56,7 @@ pub fn has_same_pods(set: &ReplicaSet, template: &PodTemplateSpec) -> bool {
 
 fn without_hash(mut template: PodTemplateSpec) -> PodTemplateSpec {
     let mut meta = template.metadata.take().unwrap_or_default();
-    meta.labels.remove(TEMPLATE_HASH);
+    meta.labels.remove(label::POD_TEMPLATE_HASH);
     meta.creation_timestamp = None;
     template.metadata = Some(meta);
     template
@@ -80,10 +82,10 @@ pub fn new_set(deployment: &Deployment, replicas: i32, revision: i64) -> Replica
     let hash = name.rsplit('-').next().unwrap_or_default().to_owned();
     let mut template = spec.template.unwrap_or_default();
     let labels = &mut template.metadata.get_or_insert_default().labels;
-    labels.insert(TEMPLATE_HASH.to_owned(), hash.clone());
+    labels.insert(label::POD_TEMPLATE_HASH.to_owned(), hash.clone());
     let labels = labels.clone();
     let mut selector = spec.selector.unwrap_or_default();
-    selector.match_labels.insert(TEMPLATE_HASH.to_owned(), hash);
+    selector.match_labels.insert(label::POD_TEMPLATE_HASH.to_owned(), hash);
     let mut set = ReplicaSet {
         spec: Some(ReplicaSetSpec {
             replicas: Some(replicas),
@@ -99,7 +101,7 @@ pub fn new_set(deployment: &Deployment, replicas: i32, revision: i64) -> Replica
     meta.labels = labels;
     meta.owner_references = vec![controlled_by(deployment)];
     meta.annotations = taken_over(deployment);
-    meta.annotations.insert(REVISION.to_owned(), revision.to_string());
+    meta.annotations.insert(annotation::REVISION.to_owned(), revision.to_string());
     note_size(&mut set, deployment);
     set
 }
@@ -117,8 +119,8 @@ pub fn note_size(set: &mut ReplicaSet, deployment: &Deployment) {
     let wanted = wanted(deployment);
     let max = wanted.saturating_add(RollingUpdateLimits::of(deployment).surge);
     let annotations = &mut set.meta_mut().annotations;
-    annotations.insert(DESIRED_REPLICAS.to_owned(), wanted.to_string());
-    annotations.insert(MAX_REPLICAS.to_owned(), max.to_string());
+    annotations.insert(annotation::DESIRED_REPLICAS.to_owned(), wanted.to_string());
+    annotations.insert(annotation::MAX_REPLICAS.to_owned(), max.to_string());
 }
 
 /// The set of the present template as it should be noted: with the newest revision and the Deployment's annotations.
@@ -130,7 +132,7 @@ pub fn up_to_date(set: &ReplicaSet, deployment: &Deployment, newest: i64) -> Rep
     if own < newest {
         if own > 0 {
             let mut history: Vec<String> = annotations
-                .get(REVISION_HISTORY)
+                .get(annotation::REVISION_HISTORY)
                 .map(|text| text.split(',').map(str::to_owned).collect())
                 .unwrap_or_default();
             history.push(own.to_string());
@@ -139,9 +141,9 @@ pub fn up_to_date(set: &ReplicaSet, deployment: &Deployment, newest: i64) -> Rep
             {
                 history.remove(0);
             }
-            annotations.insert(REVISION_HISTORY.to_owned(), history.join(","));
+            annotations.insert(annotation::REVISION_HISTORY.to_owned(), history.join(","));
         }
-        annotations.insert(REVISION.to_owned(), newest.to_string());
+        annotations.insert(annotation::REVISION.to_owned(), newest.to_string());
     }
     let min_ready_seconds = deployment.spec.as_ref().map_or(0, |spec| spec.min_ready_seconds);
     updated.spec.get_or_insert_default().min_ready_seconds = min_ready_seconds;

@@ -2,7 +2,10 @@
 
 use std::cmp::Reverse;
 
-use objects::int_or_percent::{Rounding, scaled_value};
+use objects::{
+    annotation,
+    int_or_percent::{Rounding, scaled_value},
+};
 use proto::{
     Kind,
     k8s::{
@@ -11,7 +14,7 @@ use proto::{
     },
 };
 
-use super::revision::{DESIRED_REPLICAS, MAX_REPLICAS, number};
+use super::revision::number;
 
 pub const RECREATE: &str = "Recreate";
 
@@ -149,7 +152,7 @@ fn share(deployment: &Deployment, set: &ReplicaSet, allowed: i32) -> i32 {
     if wanted(deployment) == 0 {
         return -size(set);
     }
-    let before = number(set, MAX_REPLICAS)
+    let before = number(set, annotation::MAX_REPLICAS)
         .filter(|max| *max > 0)
         .or_else(|| deployment.status.as_ref().map(|status| status.replicas))
         .filter(|max| *max > 0);
@@ -164,5 +167,5 @@ fn share(deployment: &Deployment, set: &ReplicaSet, allowed: i32) -> i32 {
 pub fn was_scaled(deployment: &Deployment, sets: &[&ReplicaSet]) -> bool {
     sets.iter()
         .filter(|set| size(set) > 0)
-        .any(|set| number(set, DESIRED_REPLICAS).is_some_and(|desired| desired != wanted(deployment)))
+        .any(|set| number(set, annotation::DESIRED_REPLICAS).is_some_and(|desired| desired != wanted(deployment)))
 }

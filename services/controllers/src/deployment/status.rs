@@ -1,6 +1,7 @@
 //! What a Deployment's status says of its rollout: counts, and the conditions that `kubectl rollout status` waits for.
 
 use jiff::{SignedDuration, Timestamp};
+use objects::{condition, reason};
 use process_runtime::clock::later;
 use proto::{
     Kind,
@@ -13,10 +14,6 @@ use super::{
 };
 use crate::time::{api_time, instant};
 
-const AVAILABLE: &str = "Available";
-const PROGRESSING: &str = "Progressing";
-const REPLICA_FAILURE: &str = "ReplicaFailure";
-const TIMED_OUT: &str = "ProgressDeadlineExceeded";
 const NEW_SET_AVAILABLE: &str = "NewReplicaSetAvailable";
 const PAUSED: &str = "DeploymentPaused";
 
@@ -59,15 +56,25 @@ pub fn status(
     }
     let is_available = available >= wanted(deployment) - RollingUpdateLimits::of(deployment).unavailable;
     let condition = if is_available {
-        condition(AVAILABLE, "True", "MinimumReplicasAvailable", "Deployment has minimum availability.")
+        condition(
+            condition::AVAILABLE,
+            condition::TRUE,
+            "MinimumReplicasAvailable",
+            "Deployment has minimum availability.",
+        )
     } else {
-        condition(AVAILABLE, "False", "MinimumReplicasUnavailable", "Deployment does not have minimum availability.")
+        condition(
+            condition::AVAILABLE,
+            condition::FALSE,
+            "MinimumReplicasUnavailable",
+            "Deployment does not have minimum availability.",
+        )
     };
     set(&mut status.conditions, condition, now);
     let wake = progress(deployment, rollout, new_set, &before, &mut status, now);
     match failure(rollout) {
         Some(failure) => set(&mut status.conditions, failure, now),
-        None => status.conditions.retain(|condition| condition.r#type != REPLICA_FAILURE),
+        None => status.conditions.retain(|condition| condition.r#type != condition::REPLICA_FAILURE),
     }
     (status, wake)
 }
@@ -93,44 +100,55 @@ fn progress(
     let spec = deployment.spec.as_ref()?;
     let deadline = spec.progress_deadline_seconds.filter(|seconds| *seconds != i32::MAX);
     let Some(deadline) = deadline else {
-        status.conditions.retain(|condition| condition.r#type != PROGRESSING);
+        status.conditions.retain(|condition| condition.r#type != condition::PROGRESSING);
         return None;
     };
-    let present = objects::condition::find(&before.conditions, PROGRESSING).cloned();
+    let present = condition::find(&before.conditions, condition::PROGRESSING).cloned();
     let reason = present.as_ref().map_or("", |condition| condition.reason.as_str());
     let name = rollout.new.map_or_else(|| super::revision::name_of_new_set(deployment), |set| set.meta().name.clone());
-    let say = |state: &str, reason: &str, message: String| Some(condition(PROGRESSING, state, reason, &message));
+    let say =
+        |state: &str, reason: &str, message: String| Some(condition(condition::PROGRESSING, state, reason, &message));
     if spec.paused {
-        if reason != TIMED_OUT && reason != PAUSED {
-            let paused = condition(PROGRESSING, "Unknown", PAUSED, "Deployment is paused");
+        if reason != reason::PROGRESS_DEADLINE_EXCEEDED && reason != PAUSED {
+            let paused = condition(condition::PROGRESSING, condition::UNKNOWN, PAUSED, "Deployment is paused");
             set(&mut status.conditions, paused, now);
         }
         return None;
     }
     let is_complete = is_complete(deployment, status);
     let wanted = match new_set {
-        NewReplicaSet::Created => say("True", "NewReplicaSetCreated", format!("Created new replica set {name:?}")),
-        NewReplicaSet::CreationFailed(error) => {
-            say("False", "ReplicaSetCreateError", format!("Failed to create new replica set {name:?}: {error}"))
+        NewReplicaSet::Created => {
+            say(condition::TRUE, "NewReplicaSetCreated", format!("Created new replica set {name:?}"))
         }
-        _ if reason == PAUSED => say("Unknown", "DeploymentResumed", "Deployment is resumed".to_owned()),
+        NewReplicaSet::CreationFailed(error) => say(
+            condition::FALSE,
+            reason::REPLICA_SET_CREATE_ERROR,
+            format!("Failed to create new replica set {name:?}: {error}"),
+        ),
+        _ if reason == PAUSED => say(condition::UNKNOWN, "DeploymentResumed", "Deployment is resumed".to_owned()),
         _ if reason == NEW_SET_AVAILABLE && status.replicas == status.updated_replicas => return None,
-        _ if is_complete => say("True", NEW_SET_AVAILABLE, format!("ReplicaSet {name:?} has successfully progressed.")),
+        _ if is_complete => {
+            say(condition::TRUE, NEW_SET_AVAILABLE, format!("ReplicaSet {name:?} has successfully progressed."))
+        }
         _ if is_moving(before, status) => {
             // Each step begins the time anew.
-            let mut moving =
-                condition(PROGRESSING, "True", "ReplicaSetUpdated", &format!("ReplicaSet {name:?} is progressing."));
+            let mut moving = condition(
+                condition::PROGRESSING,
+                condition::TRUE,
+                "ReplicaSetUpdated",
+                &format!("ReplicaSet {name:?} is progressing."),
+            );
             moving.last_transition_time = present
-                .filter(|present| present.status == "True")
+                .filter(|present| present.status == condition::TRUE)
                 .and_then(|present| present.last_transition_time)
                 .or_else(|| Some(api_time(now)));
             moving.last_update_time = Some(api_time(now));
-            status.conditions.retain(|condition| condition.r#type != PROGRESSING);
+            status.conditions.retain(|condition| condition.r#type != condition::PROGRESSING);
             status.conditions.push(moving);
             None
         }
         NewReplicaSet::Exists if present.is_none() => {
-            say("True", "FoundNewReplicaSet", format!("Found new replica set {name:?}"))
+            say(condition::TRUE, "FoundNewReplicaSet", format!("Found new replica set {name:?}"))
         }
         _ => None,
     };
@@ -140,8 +158,8 @@ fn progress(
     if is_complete {
         return None;
     }
-    let present = objects::condition::find(&status.conditions, PROGRESSING)?;
-    if present.reason == TIMED_OUT {
+    let present = condition::find(&status.conditions, condition::PROGRESSING)?;
+    if present.reason == reason::PROGRESS_DEADLINE_EXCEEDED {
         return None;
     }
     let since = present.last_update_time.as_ref().map_or(now, instant);
@@ -150,7 +168,11 @@ fn progress(
         return Some(later(due, SignedDuration::from_secs(1)));
     }
     let message = format!("ReplicaSet {name:?} has timed out progressing.");
-    set(&mut status.conditions, condition(PROGRESSING, "False", TIMED_OUT, &message), now);
+    set(
+        &mut status.conditions,
+        condition(condition::PROGRESSING, condition::FALSE, reason::PROGRESS_DEADLINE_EXCEEDED, &message),
+        now,
+    );
     None
 }
 
@@ -165,8 +187,8 @@ fn is_moving(before: &DeploymentStatus, status: &DeploymentStatus) -> bool {
 fn failure(rollout: &Rollout<'_>) -> Option<DeploymentCondition> {
     let failure_of = |set: &ReplicaSet| {
         let conditions = &set.status.as_ref()?.conditions;
-        objects::condition::find(conditions, REPLICA_FAILURE).map(|failure| DeploymentCondition {
-            r#type: REPLICA_FAILURE.to_owned(),
+        condition::find(conditions, condition::REPLICA_FAILURE).map(|failure| DeploymentCondition {
+            r#type: condition::REPLICA_FAILURE.to_owned(),
             status: failure.status.clone(),
             last_update_time: failure.last_transition_time,
             last_transition_time: failure.last_transition_time,
@@ -189,10 +211,10 @@ fn condition(r#type: &str, status: &str, reason: &str, message: &str) -> Deploym
 
 /// Sets a condition; one that says the same already stays as it is, with its times.
 fn set(conditions: &mut Vec<DeploymentCondition>, mut wanted: DeploymentCondition, now: Timestamp) {
-    let present = objects::condition::find(conditions, &wanted.r#type);
+    let present = condition::find(conditions, &wanted.r#type);
     if present.is_some_and(|present| present.status == wanted.status && present.reason == wanted.reason) {
         return;
     }
     wanted.last_update_time = Some(api_time(now));
-    objects::condition::set(conditions, wanted, api_time(now));
+    condition::set(conditions, wanted, api_time(now));
 }

@@ -1,6 +1,7 @@
 use std::sync::Arc;
 
 use expect_test::expect;
+use objects::annotation;
 use proptest::prelude::*;
 use proto::k8s::{
     apps::v1::{DeploymentStrategy, RollingUpdateDeployment},
@@ -199,8 +200,8 @@ fn an_older_template_gets_its_replica_set_back_with_a_new_revision() {
     let undone = steps(&snapshot(&web(1, "a"), vec![first, second]));
     let [Action::Update(write)] = &undone[..] else { panic!("{undone:?}") };
     let set: ReplicaSet = write.object.decode_as().unwrap();
-    assert_eq!(set.meta().annotations[revision::REVISION], "3");
-    assert_eq!(set.meta().annotations[revision::REVISION_HISTORY], "1");
+    assert_eq!(set.meta().annotations[annotation::REVISION], "3");
+    assert_eq!(set.meta().annotations[annotation::REVISION_HISTORY], "1");
     assert_eq!(size(&set), 1);
 }
 

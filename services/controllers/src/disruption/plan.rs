@@ -172,7 +172,7 @@ fn failed(budget: &Arc<PodDisruptionBudget>, why: &str, now: Time) -> Vec<Action
     status.disruptions_allowed = 0;
     let refusal = Condition {
         r#type: DISRUPTION_ALLOWED.to_owned(),
-        status: "False".to_owned(),
+        status: condition::FALSE.to_owned(),
         reason: SYNC_FAILED.to_owned(),
         message: why.to_owned(),
         observed_generation: status.observed_generation,

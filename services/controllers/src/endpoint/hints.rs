@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use objects::{condition, resources::Amount};
+use objects::{annotation, condition, label, resources::Amount};
 use proto::{
     Kind,
     k8s::{
@@ -13,10 +13,9 @@ use proto::{
 
 use super::backend::spec_of;
 
-const ZONE: &str = "topology.kubernetes.io/zone";
 /// The first of these annotations that a Service has counts.
-const TOPOLOGY_MODE: [&str; 2] = ["service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode"];
-const CONTROL_PLANE: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
+const TOPOLOGY_MODE: [&str; 2] = [annotation::TOPOLOGY_AWARE_HINTS, annotation::TOPOLOGY_MODE];
+const CONTROL_PLANE: [&str; 2] = [label::CONTROL_PLANE_ROLE, label::MASTER_ROLE];
 /// The most load that hints may put on an endpoint, as a multiple of its even share.
 const LOAD_MAX: f64 = 1.2;
 
@@ -30,13 +29,14 @@ pub struct Topology {
 }
 
 pub fn zone_of(node: &Node) -> Option<&String> {
-    node.meta().labels.get(ZONE).filter(|zone| !zone.is_empty())
+    node.meta().labels.get(label::ZONE).filter(|zone| !zone.is_empty())
 }
 
 /// The allocatable millicores of a node whose pods count as clients; `None` for others.
 pub fn cpu_of(node: &Node) -> Option<i64> {
     let is_worker = !CONTROL_PLANE.iter().any(|label| node.meta().labels.contains_key(*label));
-    let status = node.status.as_ref().filter(|status| is_worker && condition::is_true(&status.conditions, "Ready"))?;
+    let status =
+        node.status.as_ref().filter(|status| is_worker && condition::is_true(&status.conditions, condition::READY))?;
     Some(status.allocatable.get("cpu").and_then(Amount::of).map_or(0, |cpu| cpu.milli_value()))
 }
 

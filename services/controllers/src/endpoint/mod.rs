@@ -10,6 +10,7 @@ use std::sync::Arc;
 use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
+use objects::label;
 use proto::{
     Kind,
     k8s::{
@@ -25,8 +26,6 @@ use crate::node::BY_NODE;
 const BY_SERVICE: &str = "service";
 /// The index of the Services whose hints depend on all nodes, and its one value.
 const BALANCED: &str = "balanced";
-/// The label of a slice with the name of its Service.
-const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 pub struct EndpointsOfServices;
 
@@ -101,7 +100,7 @@ fn services_of(caches: &Reflector, pod: &Pod) -> Vec<Key> {
 }
 
 fn service_of(slice: &EndpointSlice) -> Option<Key> {
-    let service = slice.meta().labels.get(SERVICE_NAME)?;
+    let service = slice.meta().labels.get(label::SERVICE_NAME)?;
     Some(Key::new(&slice.meta().namespace, service))
 }
 

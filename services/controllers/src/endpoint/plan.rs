@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use controller_runtime::Action;
+use objects::label;
 use proto::{
     Kind,
     k8s::{
@@ -20,13 +21,8 @@ use super::{
 /// Addresses in an Endpoints object; further ones are only in slices.
 const ADDRESSES_MAX: usize = 1000;
 const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
-const HEADLESS: &str = "service.kubernetes.io/headless";
-/// On Endpoints: whoever wrote them writes slices, too.
-const SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";
 /// On Endpoints that are the lock of a leader election.
 const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
-/// On Endpoints that this controller wrote, so that it deletes only its own.
-const MANAGED_BY: &str = "endpoints.kubernetes.io/managed-by";
 const OURS: &str = "endpoint-controller";
 
 #[derive(Clone, Debug)]
@@ -57,7 +53,9 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
 
 /// The service is gone, and so must be what was made for it.
 fn orphaned(snapshot: &Snapshot) -> Vec<Action> {
-    let is_ours = |endpoints: &&Arc<Endpoints>| endpoints.meta().labels.get(MANAGED_BY).is_some_and(|by| by == OURS);
+    let is_ours = |endpoints: &&Arc<Endpoints>| {
+        endpoints.meta().labels.get(label::ENDPOINTS_MANAGED_BY).is_some_and(|by| by == OURS)
+    };
     let endpoints = snapshot.endpoints.iter().filter(is_ours).map(|endpoints| Action::delete(endpoints.as_ref()));
     let slices = snapshot.slices.iter().filter(|slice| slices::is_ours(slice));
     endpoints.chain(slices.map(|slice| Action::delete(slice.as_ref()))).collect()
@@ -82,9 +80,9 @@ fn endpoints(
     meta.name.clone_from(&service.meta().name);
     meta.namespace.clone_from(&service.meta().namespace);
     let mut labels = service.meta().labels.clone();
-    labels.insert(MANAGED_BY.to_owned(), OURS.to_owned());
+    labels.insert(label::ENDPOINTS_MANAGED_BY.to_owned(), OURS.to_owned());
     if is_headless(service) {
-        labels.insert(HEADLESS.to_owned(), String::new());
+        labels.insert(label::HEADLESS.to_owned(), String::new());
     }
     meta.labels = labels;
     if room == 0 {
@@ -136,7 +134,7 @@ fn port(port: &Port) -> EndpointPort {
 /// Whether somebody else's Endpoints should be mirrored into slices.
 pub fn is_mirrored(endpoints: &Endpoints) -> bool {
     let meta = endpoints.meta();
-    meta.labels.get(SKIP_MIRROR).is_none_or(|skip| skip != "true")
-        && !meta.labels.contains_key(MANAGED_BY)
+    meta.labels.get(label::SKIP_MIRROR).is_none_or(|skip| skip != "true")
+        && !meta.labels.contains_key(label::ENDPOINTS_MANAGED_BY)
         && !meta.annotations.contains_key(LEADER)
 }

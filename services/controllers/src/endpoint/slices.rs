@@ -7,7 +7,7 @@ use std::{
 };
 
 use controller_runtime::Action;
-use objects::meta::controlled_by;
+use objects::{annotation, label, meta::controlled_by};
 use proto::{
     Kind,
     k8s::{
@@ -18,7 +18,6 @@ use proto::{
 };
 
 use super::{
-    SERVICE_NAME,
     backend::{Backend, IpFamily, Port, is_headless, wants},
     hints::{self, Topology},
     plan::is_mirrored,
@@ -27,14 +26,11 @@ use super::{
 /// Endpoints in one slice: what a change of one of them costs every watcher.
 pub const SLICE_MAX: usize = 100;
 
-const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 const OF_PODS: &str = "endpointslice-controller.k8s.io";
 const MIRRORED: &str = "endpointslicemirroring-controller.k8s.io";
-const HEADLESS: &str = "service.kubernetes.io/headless";
 
 /// Annotations of Endpoints that slices do not take over.
-const OWN_ANNOTATIONS: [&str; 2] =
-    ["endpoints.kubernetes.io/last-change-trigger-time", "kubectl.kubernetes.io/last-applied-configuration"];
+const OWN_ANNOTATIONS: [&str; 2] = ["endpoints.kubernetes.io/last-change-trigger-time", annotation::LAST_APPLIED];
 
 /// The object that slices are made of, and what they have from it.
 struct Source {
@@ -49,7 +45,7 @@ impl Source {
     fn of_service(service: &Service) -> Self {
         let mut labels = service.meta().labels.clone();
         if is_headless(service) {
-            labels.insert(HEADLESS.to_owned(), String::new());
+            labels.insert(label::HEADLESS.to_owned(), String::new());
         }
         Self { manager: OF_PODS, labels, annotations: None, owner: controlled_by(service) }
     }
@@ -66,8 +62,8 @@ impl Source {
     fn applied_to(&self, service: &Service, mut slice: EndpointSlice) -> EndpointSlice {
         let meta = slice.meta_mut();
         meta.labels.clone_from(&self.labels);
-        meta.labels.insert(SERVICE_NAME.to_owned(), service.meta().name.clone());
-        meta.labels.insert(MANAGED_BY.to_owned(), self.manager.to_owned());
+        meta.labels.insert(label::SERVICE_NAME.to_owned(), service.meta().name.clone());
+        meta.labels.insert(label::ENDPOINT_SLICE_MANAGED_BY.to_owned(), self.manager.to_owned());
         if let Some(annotations) = &self.annotations {
             meta.annotations.clone_from(annotations);
         }
@@ -80,7 +76,7 @@ impl Source {
 type Wanted = BTreeMap<(IpFamily, Vec<Port>), Vec<Endpoint>>;
 
 pub fn is_ours(slice: &EndpointSlice) -> bool {
-    let by = slice.meta().labels.get(MANAGED_BY).map(String::as_str);
+    let by = slice.meta().labels.get(label::ENDPOINT_SLICE_MANAGED_BY).map(String::as_str);
     by == Some(OF_PODS) || by == Some(MIRRORED)
 }
 
@@ -126,7 +122,7 @@ pub fn mirror(service: &Service, endpoints: Option<&Endpoints>, slices: &[Arc<En
 }
 
 fn is_managed_by(slice: &EndpointSlice, manager: &str) -> bool {
-    slice.meta().labels.get(MANAGED_BY).is_some_and(|by| by == manager)
+    slice.meta().labels.get(label::ENDPOINT_SLICE_MANAGED_BY).is_some_and(|by| by == manager)
 }
 
 /// Slices take an IPv6 address in one form only.

@@ -7,14 +7,12 @@ use api_client::{
     events::{EventRecord, WARNING},
 };
 use controller_runtime::Action;
-use objects::meta::{has_finalizer, is_deleting};
+use objects::{
+    finalizer,
+    meta::{has_finalizer, is_deleting},
+};
 use proto::k8s::{core::v1::ObjectReference, meta::v1::OwnerReference};
 use serde_json::json;
-
-/// An owner with it waits until its dependents are gone.
-pub const FOREGROUND: &str = "foregroundDeletion";
-/// An owner with it lets its dependents go before it leaves.
-pub const ORPHAN: &str = "orphan";
 
 /// An object with its resource.
 #[derive(Clone, Debug)]
@@ -73,11 +71,12 @@ pub fn resolve(
 /// Whether the object cannot leave before something happens to its dependents.
 pub fn waits(object: &Partial) -> bool {
     is_deleting(&object.metadata)
-        && (has_finalizer(&object.metadata, FOREGROUND) || has_finalizer(&object.metadata, ORPHAN))
+        && (has_finalizer(&object.metadata, finalizer::FOREGROUND_DELETION)
+            || has_finalizer(&object.metadata, finalizer::ORPHAN))
 }
 
 pub fn is_in_foreground(object: &Partial) -> bool {
-    is_deleting(&object.metadata) && has_finalizer(&object.metadata, FOREGROUND)
+    is_deleting(&object.metadata) && has_finalizer(&object.metadata, finalizer::FOREGROUND_DELETION)
 }
 
 /// Steps from what is to what ownership asks for; empty once they agree.
@@ -85,12 +84,12 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     let Snapshot { object, owners, dependents } = snapshot;
     let meta = &object.partial.metadata;
     if is_deleting(meta) {
-        if has_finalizer(meta, ORPHAN) {
+        if has_finalizer(meta, finalizer::ORPHAN) {
             return let_go(object, dependents);
         }
         let is_blocked = || dependents.iter().any(|dependent| blocks(dependent, &meta.uid));
-        if has_finalizer(meta, FOREGROUND) && !is_blocked() {
-            return vec![without_finalizer(object, FOREGROUND)];
+        if has_finalizer(meta, finalizer::FOREGROUND_DELETION) && !is_blocked() {
+            return vec![without_finalizer(object, finalizer::FOREGROUND_DELETION)];
         }
         return Vec::new();
     }
@@ -157,7 +156,7 @@ fn blocks(dependent: &ResourceObject, owner: &str) -> bool {
 /// Takes the owner out of its dependents; once none names it, it may leave.
 fn let_go(object: &ResourceObject, dependents: &[ResourceObject]) -> Vec<Action> {
     if dependents.is_empty() {
-        return vec![without_finalizer(object, ORPHAN)];
+        return vec![without_finalizer(object, finalizer::ORPHAN)];
     }
     let uid = &object.partial.metadata.uid;
     dependents
@@ -176,8 +175,8 @@ fn delete(object: &ResourceObject, is_awaited: bool) -> Action {
         let has = |finalizer| has_finalizer(&object.partial.metadata, finalizer);
         // What the object already says of its dependents is kept.
         let policy = match () {
-            () if is_awaited || has(FOREGROUND) => "Foreground",
-            () if has(ORPHAN) => "Orphan",
+            () if is_awaited || has(finalizer::FOREGROUND_DELETION) => "Foreground",
+            () if has(finalizer::ORPHAN) => "Orphan",
             () => "Background",
         };
         deletion.options.propagation_policy = Some(policy.to_owned());

@@ -1,11 +1,9 @@
 use expect_test::expect;
+use objects::finalizer;
 use proptest::prelude::*;
 use proto::k8s::meta::v1::ObjectMeta;
 
-use super::{
-    plan::{FOREGROUND, ORPHAN},
-    *,
-};
+use super::*;
 use crate::testing::{ago, check};
 
 fn object(plural: &str, kind: &str, name: &str, owners: &[&str]) -> ResourceObject {
@@ -85,7 +83,7 @@ fn an_object_with_another_owner_does_not_hold_up_one_that_waits() {
 
 #[test]
 fn owners_that_wait_for_each_other_are_parted() {
-    let mut dependent = leaving(FOREGROUND);
+    let mut dependent = leaving(finalizer::FOREGROUND_DELETION);
     let owners = pod(&["a"]).partial.metadata.owner_references.clone();
     Arc::make_mut(&mut dependent.partial).metadata.owner_references = owners;
     let circle = Snapshot { dependents: vec![dependent], ..owned(pod(&["web"]), &[Owner::Waiting]) };
@@ -114,7 +112,7 @@ fn an_owner_in_an_impossible_namespace_deletes_nothing() {
 fn an_owner_is_gone_only_where_nothing_has_its_uid() {
     let web = || object("replicationcontrollers", "ReplicationController", "web", &[]);
     let (nowhere, here) = (|| None, || Some(web()));
-    let waiting = leaving(FOREGROUND).partial;
+    let waiting = leaving(finalizer::FOREGROUND_DELETION).partial;
     assert_eq!(plan::resolve("default", true, Some(&web().partial), nowhere), Owner::Present);
     assert_eq!(plan::resolve("default", true, Some(&waiting), nowhere), Owner::Waiting);
     assert_eq!(plan::resolve("default", true, None, nowhere), Owner::Gone);
@@ -130,10 +128,10 @@ fn an_owner_is_gone_only_where_nothing_has_its_uid() {
 fn an_owner_in_the_foreground_leaves_after_its_dependents() {
     let Action::Delete(deletion) = &plan(&owned(pod(&["web"]), &[Owner::Waiting]))[0] else { panic!("a deletion") };
     assert_eq!(deletion.options.propagation_policy.as_deref(), Some("Foreground"));
-    let waiting = Snapshot { dependents: vec![pod(&["web"])], ..owned(leaving(FOREGROUND), &[]) };
+    let waiting = Snapshot { dependents: vec![pod(&["web"])], ..owned(leaving(finalizer::FOREGROUND_DELETION), &[]) };
     check(plan(&waiting), expect![""]);
     check(
-        plan(&owned(leaving(FOREGROUND), &[])),
+        plan(&owned(leaving(finalizer::FOREGROUND_DELETION), &[])),
         expect![[r#"
         patch replicationcontroller/web {"metadata":{"uid":"web-uid","resourceVersion":"7","finalizers":["example.com/other"]}}
     "#]],
@@ -142,7 +140,7 @@ fn an_owner_in_the_foreground_leaves_after_its_dependents() {
 
 #[test]
 fn an_owner_that_orphans_lets_its_dependents_go_first() {
-    let orphaning = Snapshot { dependents: vec![pod(&["web"])], ..owned(leaving(ORPHAN), &[]) };
+    let orphaning = Snapshot { dependents: vec![pod(&["web"])], ..owned(leaving(finalizer::ORPHAN), &[]) };
     check(
         plan(&orphaning),
         expect![[r#"
@@ -150,7 +148,7 @@ fn an_owner_that_orphans_lets_its_dependents_go_first() {
     "#]],
     );
     check(
-        plan(&owned(leaving(ORPHAN), &[])),
+        plan(&owned(leaving(finalizer::ORPHAN), &[])),
         expect![[r#"
         patch replicationcontroller/web {"metadata":{"uid":"web-uid","resourceVersion":"7","finalizers":["example.com/other"]}}
     "#]],

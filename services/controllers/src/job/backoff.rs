@@ -3,7 +3,10 @@
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use jiff::{SignedDuration, Timestamp};
-use objects::pod::{self, is_sidecar, phase};
+use objects::{
+    condition,
+    pod::{self, is_sidecar, phase},
+};
 use process_runtime::clock::later;
 use proto::{
     Kind,
@@ -73,7 +76,8 @@ pub fn ended_at(pod: &Pod) -> Timestamp {
     let finished = |container: &ContainerStatus| container.state.as_ref()?.terminated.as_ref()?.finished_at;
     let ends: Option<Vec<_>> = status.container_statuses.iter().chain(sidecars).map(finished).collect();
     let last_end = ends.and_then(|ends| ends.into_iter().max_by_key(|time| time.seconds));
-    let unready = || objects::condition::find(&status.conditions, "Ready").filter(|ready| ready.status == "False");
+    let unready =
+        || condition::find(&status.conditions, condition::READY).filter(|ready| ready.status == condition::FALSE);
     let deleted = || {
         let grace = SignedDuration::from_secs(meta.deletion_grace_period_seconds.unwrap_or(0));
         meta.deletion_timestamp.as_ref().map(|time| instant(time).checked_sub(grace).unwrap_or(Timestamp::MIN))

@@ -10,6 +10,7 @@ use objects::{
         is_indexed, spec,
     },
     pod::{self, phase},
+    reason,
 };
 use process_runtime::clock::later;
 use proto::k8s::{
@@ -38,27 +39,31 @@ pub fn condition(kind: &str, status: &str, reason: &str, message: &str, now: Tim
 /// What ends the Job now, if anything does. A failure comes before a success.
 pub fn decide(job: &Job, pod_counts: &PodCounts<'_>, pods: &[&Pod], now: Timestamp) -> Option<JobCondition> {
     let spec = spec(job);
-    let failure = |reason: &str, message: &str| Some(condition(FAILURE_TARGET, "True", reason, message, now));
-    let success = |reason: &str, message: &str| Some(condition(SUCCESS_CRITERIA_MET, "True", reason, message, now));
+    let failure = |reason: &str, message: &str| Some(condition(FAILURE_TARGET, condition::TRUE, reason, message, now));
+    let success =
+        |reason: &str, message: &str| Some(condition(SUCCESS_CRITERIA_MET, condition::TRUE, reason, message, now));
     let judged = pods.iter().filter(|pod| is_failed(spec, pod)).map(|pod| judge(spec, pod));
     for verdict in judged {
         if let Verdict::FailJob(message) = verdict {
-            return failure("PodFailurePolicy", &message);
+            return failure(reason::POD_FAILURE_POLICY, &message);
         }
     }
     if pod_counts.failed > spec.backoff_limit.unwrap_or(6) || has_restarted_too_often(spec, pods) {
-        return failure("BackoffLimitExceeded", "Job has reached the specified backoff limit");
+        return failure(reason::BACKOFF_LIMIT_EXCEEDED, "Job has reached the specified backoff limit");
     }
     if deadline(spec, &pod_counts.status).is_some_and(|deadline| deadline <= now) {
-        return failure("DeadlineExceeded", "Job was active longer than specified deadline");
+        return failure(reason::DEADLINE_EXCEEDED, "Job was active longer than specified deadline");
     }
     let (failed, completed) = (pod_counts.failed_indexes.len(), pod_counts.completed.len());
     if spec.max_failed_indexes.is_some_and(|max| failed > usize::try_from(max).unwrap_or(0)) {
-        return failure("MaxFailedIndexesExceeded", "Job has exceeded the specified maximal number of failed indexes");
+        return failure(
+            reason::MAX_FAILED_INDEXES_EXCEEDED,
+            "Job has exceeded the specified maximal number of failed indexes",
+        );
     }
     let completions = spec.completions.map(|completions| usize::try_from(completions).unwrap_or(0));
     if failed > 0 && completions.is_some_and(|completions| failed + completed >= completions) {
-        return failure("FailedIndexes", "Job has failed indexes");
+        return failure(reason::FAILED_INDEXES, "Job has failed indexes");
     }
     if let Some(rule) = enough(spec, &pod_counts.completed) {
         return success("SuccessPolicy", &format!("Matched rules at index {rule}"));
@@ -111,9 +116,10 @@ fn enough(spec: &JobSpec, completed: &Indexes) -> Option<usize> {
 pub fn finish(job: &Job, status: &mut JobStatus, now: Timestamp) -> Vec<Action> {
     // One that was suspended while its last pods ended has none.
     status.start_time.get_or_insert(api_time(now));
-    let find = |kind: &str| condition::find(&status.conditions, kind).filter(|it| it.status == "True").cloned();
+    let find =
+        |kind: &str| condition::find(&status.conditions, kind).filter(|it| it.status == condition::TRUE).cloned();
     if let Some(success) = find(SUCCESS_CRITERIA_MET) {
-        let complete = condition(COMPLETE, "True", &success.reason, &success.message, now);
+        let complete = condition(COMPLETE, condition::TRUE, &success.reason, &success.message, now);
         condition::set(&mut status.conditions, complete, api_time(now));
         // Another machine's clock may have been ahead when it started.
         let start = status.start_time.as_ref().map_or(now, instant);
@@ -126,7 +132,7 @@ pub fn finish(job: &Job, status: &mut JobStatus, now: Timestamp) -> Vec<Action> 
         return events;
     }
     let Some(failure) = find(FAILURE_TARGET) else { return Vec::new() };
-    let failed = condition(FAILED, "True", &failure.reason, &failure.message, now);
+    let failed = condition(FAILED, condition::TRUE, &failure.reason, &failure.message, now);
     condition::set(&mut status.conditions, failed, api_time(now));
     vec![Action::event(job, "Warning", &failure.reason, failure.message)]
 }

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
 use objects::{
+    condition,
     job::{Indexes, TRACKING_FINALIZER, conditions::SUSPENDED, is_indexed, spec},
     meta::{add_finalizer, is_controlled_by, is_deleting, remove_finalizer},
     pod::{is_live, is_ready},
@@ -83,7 +84,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
         Stage::Running => match decide(job, &pod_counts, &pods, *now) {
             // Its pods are stopped once this is stored.
             Some(decision) => {
-                objects::condition::set(&mut pod_counts.status.conditions, decision, api_time(*now));
+                condition::set(&mut pod_counts.status.conditions, decision, api_time(*now));
             }
             None => {
                 actions.extend(manage(snapshot, &pod_counts, &pods));
@@ -218,10 +219,10 @@ fn surplus<'a>(spec: &JobSpec, active: &[&'a Pod], wanted: usize) -> Vec<&'a Pod
 /// Keeps the condition that says whether the Job is suspended. The time that it is active begins anew when it is
 /// resumed.
 fn suspend_or_resume(job: &Job, status: &mut JobStatus, now: Timestamp) -> Option<Action> {
-    let is_known = objects::condition::find(&status.conditions, SUSPENDED).is_some();
+    let is_known = condition::find(&status.conditions, SUSPENDED).is_some();
     let (state, reason, event, message) = match spec(job).suspend() {
-        true => ("True", "JobSuspended", "Suspended", "Job suspended"),
-        false if is_known => ("False", "JobResumed", "Resumed", "Job resumed"),
+        true => (condition::TRUE, "JobSuspended", "Suspended", "Job suspended"),
+        false if is_known => (condition::FALSE, "JobResumed", "Resumed", "Job resumed"),
         false => return None,
     };
     let is_new = !status.conditions.iter().any(|it| it.r#type == SUSPENDED && it.status == state);
@@ -229,7 +230,7 @@ fn suspend_or_resume(job: &Job, status: &mut JobStatus, now: Timestamp) -> Optio
         return None;
     }
     let changed = condition(SUSPENDED, state, reason, message, now);
-    objects::condition::set(&mut status.conditions, changed, api_time(now));
+    condition::set(&mut status.conditions, changed, api_time(now));
     status.start_time = (!spec(job).suspend()).then(|| api_time(now));
     Some(Action::event(job, "Normal", event, message))
 }
@@ -252,7 +253,7 @@ fn report(job: &Job, status: JobStatus) -> Option<Action> {
             remark += &format!(" uncounted {name}: {}", uids.join(","));
         }
     }
-    for condition in status.conditions.iter().filter(|condition| condition.status == "True") {
+    for condition in status.conditions.iter().filter(|condition| condition.status == condition::TRUE) {
         remark += &format!(" {}", condition.r#type);
     }
     let updated = Job { status: Some(status), ..job.clone() };

@@ -4,9 +4,11 @@ use std::cmp::Reverse;
 
 use controller_runtime::Action;
 use objects::{
+    condition,
     job::{COMPLETION_INDEX, TRACKING_FINALIZER, is_indexed, spec},
     meta::{add_finalizer, controlled_by, has_finalizer, is_deleting, remove_finalizer},
     pod::{self, phase},
+    reason,
 };
 use proto::{
     Kind,
@@ -42,6 +44,7 @@ fn has_ended(pod: &Pod) -> bool {
 
 /// Whether a pod is replaced only once it has ended, not as soon as it is deleted.
 pub fn awaits_the_end(spec: &JobSpec) -> bool {
+    // literal: a replacement policy
     spec.pod_replacement_policy.as_deref() == Some("Failed") || spec.pod_failure_policy.is_some()
 }
 
@@ -102,7 +105,11 @@ pub fn create(job: &Job, index: Option<i32>, replaced: Option<&Pod>) -> Action {
             }
         }
     }
-    Action::create(&pod).with_event(job, ("SuccessfulCreate", "Created pod: "), ("FailedCreate", "Error creating: "))
+    Action::create(&pod).with_event(
+        job,
+        ("SuccessfulCreate", "Created pod: "),
+        (reason::FAILED_CREATE, "Error creating: "),
+    )
 }
 
 /// The failures of an index once this pod has failed, too.
@@ -136,7 +143,8 @@ pub fn untrack(pod: &Pod) -> Action {
 
 /// How much is lost with a running pod; the smallest loss comes first.
 pub fn loss(pod: &Pod) -> impl Ord + use<> {
-    let ready = objects::condition::find(&pod::status(pod).conditions, "Ready").filter(|ready| ready.status == "True");
+    let ready =
+        condition::find(&pod::status(pod).conditions, condition::READY).filter(|ready| ready.status == condition::TRUE);
     let restarts = pod::status(pod).container_statuses.iter().map(|container| container.restart_count).max();
     let seconds = |time: Option<proto::k8s::meta::v1::Time>| time.map(|time| time.seconds);
     (

@@ -274,7 +274,7 @@ fn report<'a>(
     let message = [assigned.as_deref(), problem.as_deref()].into_iter().flatten().collect::<Vec<_>>().join("; ");
     let wanted = Condition {
         r#type: load_balancer::ALLOCATED.to_owned(),
-        status: if addresses.is_empty() { "False" } else { "True" }.to_owned(),
+        status: condition::status_of(!addresses.is_empty()).to_owned(),
         reason: if problems.is_empty() { "IPAllocated" } else { "AllocationFailed" }.to_owned(),
         message: message.clone(),
         ..Condition::default()

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use controller_runtime::Action;
+use objects::condition;
 use proto::k8s::core::v1::{Namespace, NamespaceCondition};
 
 use super::{Discovery, RemainingObjects, Snapshot};
@@ -10,21 +11,25 @@ use crate::time::api_time;
 
 /// Type, and reason and message where there is no problem.
 const CONDITIONS: [(&str, &str, &str); 5] = [
-    ("NamespaceDeletionDiscoveryFailure", "ResourcesDiscovered", "All resources successfully discovered"),
-    ("NamespaceDeletionGroupVersionParsingFailure", "ParsedGroupVersions", "All legacy kube types successfully parsed"),
+    (condition::NAMESPACE_DELETION_DISCOVERY_FAILURE, "ResourcesDiscovered", "All resources successfully discovered"),
     (
-        "NamespaceDeletionContentFailure",
+        condition::NAMESPACE_DELETION_GROUP_VERSION_PARSING_FAILURE,
+        "ParsedGroupVersions",
+        "All legacy kube types successfully parsed",
+    ),
+    (
+        condition::NAMESPACE_DELETION_CONTENT_FAILURE,
         "ContentDeleted",
         "All content successfully deleted, may be waiting on finalization",
     ),
-    ("NamespaceContentRemaining", "ContentRemoved", "All content successfully removed"),
-    ("NamespaceFinalizersRemaining", "ContentHasNoFinalizers", "All content-preserving finalizers finished"),
+    (condition::NAMESPACE_CONTENT_REMAINING, "ContentRemoved", "All content successfully removed"),
+    (condition::NAMESPACE_FINALIZERS_REMAINING, "ContentHasNoFinalizers", "All content-preserving finalizers finished"),
 ];
 
 /// Whether a condition says that something delays the deletion.
 pub fn has_problems(namespace: &Namespace) -> bool {
     let conditions = namespace.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
-    CONDITIONS.iter().any(|(kind, ..)| objects::condition::is_true(conditions, kind))
+    CONDITIONS.iter().any(|(kind, ..)| condition::is_true(conditions, kind))
 }
 
 /// Updates the conditions, unless they say all of it.
@@ -51,7 +56,7 @@ pub fn update(snapshot: &Snapshot) -> Option<Action> {
     ];
     let mut is_news = false;
     for ((kind, fine_reason, fine), problem) in CONDITIONS.into_iter().zip(problems) {
-        let status = if problem.is_some() { "True" } else { "False" };
+        let status = condition::status_of(problem.is_some());
         let (reason, message) = problem.unwrap_or((fine_reason, fine.to_owned()));
         let condition = NamespaceCondition {
             r#type: kind.to_owned(),
@@ -60,7 +65,7 @@ pub fn update(snapshot: &Snapshot) -> Option<Action> {
             message,
             ..NamespaceCondition::default()
         };
-        is_news |= objects::condition::set(conditions, condition, api_time(snapshot.now));
+        is_news |= condition::set(conditions, condition, api_time(snapshot.now));
     }
     is_news.then(|| Action::update_status(&updated).remark(remaining))
 }

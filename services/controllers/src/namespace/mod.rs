@@ -18,6 +18,7 @@ use std::{
 use api_client::{Client, Error, Partial, Reflector, Target};
 use controller_runtime::{Action, Controller, Key, Watches, action::Deletion};
 use jiff::{SignedDuration, Timestamp};
+use objects::finalizer;
 use parking_lot::Mutex;
 use proto::{
     Kind,
@@ -33,7 +34,6 @@ use crate::{
     discovery::ResourceChanges,
 };
 
-const FINALIZER: &str = "kubernetes";
 /// Time until the resources of the server are compared again with those that are watched.
 const DISCOVERY_INTERVAL: SignedDuration = SignedDuration::from_secs(1);
 
@@ -189,7 +189,7 @@ impl Controller for Namespaces {
 pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     let Snapshot { namespace, contents, discovery, begins_at, now, .. } = snapshot;
     let finalizers = namespace.spec.as_ref().map(|spec| spec.finalizers.as_slice()).unwrap_or_default();
-    if !finalizers.iter().any(|finalizer| finalizer == FINALIZER) {
+    if !finalizers.iter().any(|finalizer| finalizer == finalizer::NAMESPACE) {
         return Vec::new();
     }
     let updated = conditions::update(snapshot);
@@ -204,7 +204,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
             return vec![updated];
         }
         let mut finalized = Namespace::clone(namespace);
-        finalized.spec.get_or_insert_default().finalizers.retain(|finalizer| finalizer != FINALIZER);
+        finalized.spec.get_or_insert_default().finalizers.retain(|finalizer| finalizer != finalizer::NAMESPACE);
         return vec![Action::Clear(events(namespace)), Action::update_part(&finalized, "finalize")];
     }
     if begins_at > now && !contents.iter().all(has_only_defaults) {

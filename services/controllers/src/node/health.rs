@@ -11,7 +11,11 @@ use std::{
 };
 
 use jiff::{SignedDuration, Timestamp};
-use objects::pod::{is_ready, spec};
+use objects::{
+    condition, label,
+    pod::{is_ready, spec},
+    taint,
+};
 use proto::{
     Kind,
     k8s::{
@@ -20,7 +24,7 @@ use proto::{
     },
 };
 
-use super::plan::{Eviction, NO_EXECUTE, NodeTimeouts, Snapshot, heartbeat, is_marked, is_silence_taint, ready_status};
+use super::plan::{Eviction, NodeTimeouts, Snapshot, heartbeat, is_marked, is_silence_taint, ready_status};
 
 /// A zone with this part of its nodes not ready, in percent, is partially disrupted.
 const UNHEALTHY_ZONE_THRESHOLD: usize = 55;
@@ -33,8 +37,8 @@ const EVICTION_INTERVAL: Duration = Duration::from_secs(10);
 /// The same in a large zone that is partially disrupted: 0.01 nodes a second.
 const SECONDARY_EVICTION_INTERVAL: Duration = Duration::from_secs(100);
 
-const REGION_LABELS: [&str; 2] = ["topology.kubernetes.io/region", "failure-domain.beta.kubernetes.io/region"];
-const ZONE_LABELS: [&str; 2] = ["topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone"];
+const REGION_LABELS: [&str; 2] = [label::REGION, label::BETA_REGION];
+const ZONE_LABELS: [&str; 2] = [label::ZONE, label::BETA_ZONE];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ZoneState {
@@ -128,7 +132,7 @@ impl NodeHealthMap {
     ///
     /// Returns the nodes to reconcile: unready ones of zones whose eviction rate changes.
     pub fn update(&mut self, name: &str, node: Option<&Node>, instant: Instant) -> Vec<String> {
-        let counted = node.map(|node| (zone_of(node), ready_status(node) == Some("True")));
+        let counted = node.map(|node| (zone_of(node), ready_status(node) == Some(condition::TRUE)));
         let known = self.nodes.entry(name.to_owned()).or_insert_with(|| NodeHealth::new(instant));
         if known.counted == counted {
             return Vec::new();
@@ -203,7 +207,7 @@ impl NodeHealthMap {
         known.renewed(renewal(node.as_deref(), lease.as_deref()), clocks.instant);
         let heard_at = clocks.on_wall_clock(known.renewed_at.max(restarted_at));
         let taints = node.as_ref().and_then(|node| node.spec.as_ref()).map(|spec| spec.taints.as_slice());
-        let taints = taints.unwrap_or_default().iter().filter(|taint| taint.effect == NO_EXECUTE);
+        let taints = taints.unwrap_or_default().iter().filter(|taint| taint.effect == taint::NO_EXECUTE);
         let keys: Vec<&String> = taints.map(|taint| &taint.key).collect();
         known.tainted_at.retain(|key, _| keys.contains(&key));
         let mut tainted_at = BTreeMap::new();
@@ -214,7 +218,8 @@ impl NodeHealthMap {
         let is_due = |pod: &&Arc<Pod>| is_ready(pod) && !known.marked_pods.contains(&pod.meta().uid);
         let unmarked = pods.iter().filter(is_due).map(|pod| pod.meta().uid.clone()).collect();
         let is_tainted = keys.iter().any(|key| is_silence_taint(key));
-        let is_not_ready = node.as_ref().and_then(|node| ready_status(node)).is_some_and(|status| status != "True");
+        let is_not_ready =
+            node.as_ref().and_then(|node| ready_status(node)).is_some_and(|status| status != condition::TRUE);
         let eviction = if is_not_ready { self.eviction(name, is_tainted, &clocks) } else { Eviction::Stopped };
         Snapshot { node, pods, unmarked, heard_at, tainted_at, eviction, now: clocks.now, timeouts }
     }

@@ -9,8 +9,10 @@ use api_client::events::{NORMAL, WARNING};
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
 use objects::{
+    condition,
     disruption::mark_target,
     pod::{is_deleting, is_terminal, spec, status},
+    reason, taint,
 };
 use process_runtime::clock::later;
 use proto::{
@@ -23,22 +25,16 @@ use proto::{
 
 use crate::{podgc::give_up, time::api_time};
 
-const NOT_READY: &str = "node.kubernetes.io/not-ready";
-const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
-const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 /// Conditions that become a taint while they are true.
 const PRESSURES: [(&str, &str); 4] = [
-    ("MemoryPressure", "node.kubernetes.io/memory-pressure"),
-    ("DiskPressure", "node.kubernetes.io/disk-pressure"),
-    ("PIDPressure", "node.kubernetes.io/pid-pressure"),
-    ("NetworkUnavailable", "node.kubernetes.io/network-unavailable"),
+    (condition::MEMORY_PRESSURE, taint::MEMORY_PRESSURE),
+    (condition::DISK_PRESSURE, taint::DISK_PRESSURE),
+    (condition::PID_PRESSURE, taint::PID_PRESSURE),
+    (condition::NETWORK_UNAVAILABLE, taint::NETWORK_UNAVAILABLE),
 ];
 /// Conditions that become Unknown when the node stops reporting.
-const REPORTED: [&str; 4] = ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"];
-
-const NODE_NOT_READY: &str = "NodeNotReady";
-const NO_SCHEDULE: &str = "NoSchedule";
-pub const NO_EXECUTE: &str = "NoExecute";
+const REPORTED: [&str; 4] =
+    [condition::READY, condition::MEMORY_PRESSURE, condition::DISK_PRESSURE, condition::PID_PRESSURE];
 
 /// Whether the pods of a node that is not ready may be evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,13 +88,13 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
         actions.push(Action::event(
             unknown.as_ref(),
             NORMAL,
-            NODE_NOT_READY,
+            reason::NODE_NOT_READY,
             format!("Node {} status is now: NodeNotReady", node.meta().name),
         ));
     } else if let Some((tainted, remark)) = tainted {
         actions.push(Action::update(&tainted).remark(remark));
     }
-    if ready_status(node).is_some_and(|status| status != "True") {
+    if ready_status(node).is_some_and(|status| status != condition::TRUE) {
         let unmarked = snapshot.pods.iter().filter(|pod| snapshot.unmarked.contains(&pod.meta().uid));
         actions.extend(unmarked.map(|pod| unready(pod, snapshot.now)));
     }
@@ -110,14 +106,14 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
 pub fn needs_pods(node: Option<&Node>) -> bool {
     node.is_none_or(|node| {
         let mut taints = node.spec.iter().flat_map(|spec| &spec.taints);
-        ready_status(node) != Some("True") || taints.any(|taint| taint.effect == NO_EXECUTE)
+        ready_status(node) != Some(condition::TRUE) || taints.any(|taint| taint.effect == taint::NO_EXECUTE)
     })
 }
 
 /// The last heartbeat that stands in the node's status.
 pub fn heartbeat(node: &Node) -> Option<Time> {
     let conditions = node.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
-    objects::condition::find(conditions, "Ready").and_then(|ready| ready.last_heartbeat_time)
+    condition::find(conditions, condition::READY).and_then(|ready| ready.last_heartbeat_time)
 }
 
 /// No kubelet will report the end of these pods: they are removed after the grace period of the node.
@@ -132,7 +128,7 @@ fn abandoned(snapshot: &Snapshot) -> Vec<Action> {
 /// The status of a node's Ready condition; none where it has not reported yet.
 pub fn ready_status(node: &Node) -> Option<&str> {
     let conditions = node.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
-    objects::condition::find(conditions, "Ready").map(|ready| ready.status.as_str())
+    condition::find(conditions, condition::READY).map(|ready| ready.status.as_str())
 }
 
 /// The node with everything it reported made unknown; none where that is so already.
@@ -141,8 +137,8 @@ fn unknown(node: &Arc<Node>, now: Timestamp) -> Option<Arc<Node>> {
     let conditions = &mut unknown.status.get_or_insert_default().conditions;
     let mut is_news = false;
     for name in REPORTED {
-        let known = objects::condition::find(conditions, name);
-        if known.is_some_and(|known| known.status == "Unknown") {
+        let known = condition::find(conditions, name);
+        if known.is_some_and(|known| known.status == condition::UNKNOWN) {
             continue;
         }
         let (reason, message) = match known {
@@ -151,20 +147,20 @@ fn unknown(node: &Arc<Node>, now: Timestamp) -> Option<Arc<Node>> {
         };
         let condition = NodeCondition {
             r#type: name.into(),
-            status: "Unknown".into(),
+            status: condition::UNKNOWN.into(),
             reason: reason.into(),
             message: message.into(),
             last_heartbeat_time: known.and_then(|known| known.last_heartbeat_time),
             ..Default::default()
         };
-        is_news |= objects::condition::set(conditions, condition, api_time(now));
+        is_news |= condition::set(conditions, condition, api_time(now));
     }
     is_news.then(|| Arc::new(unknown))
 }
 
 /// Whether the taint says that the node itself is not ready, or silent.
 pub fn is_silence_taint(key: &str) -> bool {
-    [NOT_READY, UNREACHABLE].contains(&key)
+    [taint::NOT_READY, taint::UNREACHABLE].contains(&key)
 }
 
 /// The taints a node's state asks for: name and effect.
@@ -172,22 +168,24 @@ fn wanted_taints(node: &Node, eviction: Eviction) -> Vec<(&'static str, &'static
     let conditions = node.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
     let mut wanted = Vec::new();
     match ready_status(node) {
-        Some("True") => {}
-        Some("False") => wanted.extend([(NOT_READY, NO_SCHEDULE), (NOT_READY, NO_EXECUTE)]),
-        Some(_) => wanted.extend([(UNREACHABLE, NO_SCHEDULE), (UNREACHABLE, NO_EXECUTE)]),
+        Some(condition::TRUE) => {}
+        Some(condition::FALSE) => {
+            wanted.extend([(taint::NOT_READY, taint::NO_SCHEDULE), (taint::NOT_READY, taint::NO_EXECUTE)])
+        }
+        Some(_) => wanted.extend([(taint::UNREACHABLE, taint::NO_SCHEDULE), (taint::UNREACHABLE, taint::NO_EXECUTE)]),
         // It has not reported yet: nothing may be placed there, and nothing is there to evict.
-        None => wanted.push((NOT_READY, NO_SCHEDULE)),
+        None => wanted.push((taint::NOT_READY, taint::NO_SCHEDULE)),
     }
     if eviction != Eviction::Allowed {
-        wanted.retain(|(_, effect)| *effect != NO_EXECUTE);
+        wanted.retain(|(_, effect)| *effect != taint::NO_EXECUTE);
     }
     for (condition, taint) in PRESSURES {
-        if objects::condition::is_true(conditions, condition) {
-            wanted.push((taint, NO_SCHEDULE));
+        if condition::is_true(conditions, condition) {
+            wanted.push((taint, taint::NO_SCHEDULE));
         }
     }
     if node.spec.as_ref().is_some_and(|spec| spec.unschedulable) {
-        wanted.push((UNSCHEDULABLE, NO_SCHEDULE));
+        wanted.push((taint::UNSCHEDULABLE, taint::NO_SCHEDULE));
     }
     wanted
 }
@@ -197,18 +195,19 @@ fn tainted(node: &Arc<Node>, Snapshot { eviction, now, .. }: &Snapshot) -> Optio
     let (wanted, now) = (wanted_taints(node, *eviction), *now);
     let mut tainted = Node::clone(node);
     let taints = &mut tainted.spec.get_or_insert_default().taints;
-    let is_ours =
-        |key: &str| is_silence_taint(key) || key == UNSCHEDULABLE || PRESSURES.iter().any(|(_, taint)| *taint == key);
+    let is_ours = |key: &str| {
+        is_silence_taint(key) || key == taint::UNSCHEDULABLE || PRESSURES.iter().any(|(_, taint)| *taint == key)
+    };
     let before = taints.clone();
     taints.retain(|taint| !is_ours(&taint.key) || wanted.contains(&(taint.key.as_str(), taint.effect.as_str())));
     for (key, effect) in wanted {
         if !taints.iter().any(|taint| taint.key == key && taint.effect == effect) {
-            let time_added = (effect == NO_EXECUTE).then(|| api_time(now));
+            let time_added = (effect == taint::NO_EXECUTE).then(|| api_time(now));
             taints.push(Taint { key: key.into(), effect: effect.into(), value: String::new(), time_added });
         }
     }
     // Others set theirs without a time.
-    for taint in taints.iter_mut().filter(|taint| taint.effect == NO_EXECUTE) {
+    for taint in taints.iter_mut().filter(|taint| taint.effect == taint::NO_EXECUTE) {
         taint.time_added.get_or_insert(api_time(now));
     }
     if *taints == before {
@@ -221,8 +220,8 @@ fn tainted(node: &Arc<Node>, Snapshot { eviction, now, .. }: &Snapshot) -> Optio
 
 /// Whether the pod's readiness is what [`unready`] has written.
 pub fn is_marked(pod: &Pod) -> bool {
-    let ready = objects::condition::find(&status(pod).conditions, "Ready");
-    ready.is_some_and(|ready| ready.status == "False" && ready.reason == NODE_NOT_READY)
+    let ready = condition::find(&status(pod).conditions, condition::READY);
+    ready.is_some_and(|ready| ready.status == condition::FALSE && ready.reason == reason::NODE_NOT_READY)
 }
 
 /// A pod whose node is not ready must not get traffic, unless its kubelet still answers and says otherwise: this is
@@ -230,22 +229,22 @@ pub fn is_marked(pod: &Pod) -> bool {
 fn unready(pod: &Arc<Pod>, now: Timestamp) -> Action {
     let mut unready = Pod::clone(pod);
     let condition = PodCondition {
-        r#type: "Ready".into(),
-        status: "False".into(),
-        reason: NODE_NOT_READY.into(),
+        r#type: condition::READY.into(),
+        status: condition::FALSE.into(),
+        reason: reason::NODE_NOT_READY.into(),
         ..Default::default()
     };
-    objects::condition::set(&mut unready.status.get_or_insert_default().conditions, condition, api_time(now));
+    condition::set(&mut unready.status.get_or_insert_default().conditions, condition, api_time(now));
     Action::update_status(&unready).remark("Ready=False")
 }
 
 /// Deletes pods that do not tolerate the node's NoExecute taints, now or when their `tolerationSeconds` have passed.
 fn evictions(node: &Node, snapshot: &Snapshot) -> Vec<Action> {
     let taints = node.spec.as_ref().map(|spec| spec.taints.as_slice()).unwrap_or_default();
-    let is_not_ready = ready_status(node).is_some_and(|status| status != "True");
+    let is_not_ready = ready_status(node).is_some_and(|status| status != condition::TRUE);
     // A node that is back, or whose zone is disrupted, still has its taint until that is taken off.
     let is_driving = |taint: &&Taint| {
-        taint.effect == NO_EXECUTE
+        taint.effect == taint::NO_EXECUTE
             && (!is_silence_taint(&taint.key) || is_not_ready && snapshot.eviction == Eviction::Allowed)
     };
     let driving: Vec<&Taint> = taints.iter().filter(is_driving).collect();
@@ -283,7 +282,7 @@ fn driven_out_at(pod: &Pod, taint: &Taint, snapshot: &Snapshot) -> Option<Timest
     let seen_at = snapshot.tainted_at.get(&taint.key).copied().unwrap_or(snapshot.now);
     // A node that may still renew in time has not been lost yet, whatever an earlier controller found.
     let silent_at = later(snapshot.heard_at, snapshot.timeouts.grace);
-    let since = if taint.key == UNREACHABLE { seen_at.max(silent_at) } else { seen_at };
+    let since = if taint.key == taint::UNREACHABLE { seen_at.max(silent_at) } else { seen_at };
     let tolerations: Vec<&Toleration> =
         spec(pod).tolerations.iter().filter(|toleration| tolerates(toleration, taint)).collect();
     if tolerations.is_empty() {

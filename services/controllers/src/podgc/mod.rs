@@ -13,6 +13,7 @@ use objects::{
     disruption::{DISRUPTION_TARGET, mark_target},
     meta::is_deleting,
     pod::{is_live, is_scheduled, is_terminal, spec, status},
+    reason, taint,
 };
 use process_runtime::clock::later;
 use proto::{
@@ -32,12 +33,8 @@ const PERIOD: SignedDuration = SignedDuration::from_secs(20);
 const ENDED: &str = "ended";
 const TERMINATING: &str = "terminating";
 const TARGETS: &str = "targets";
-/// The reason of a kubelet for [`DISRUPTION_TARGET`]: it may take any time until the pod ends.
-const BY_KUBELET: &str = "TerminationByKubelet";
 /// A pod that was to be deleted, and was not after this time, stays.
 const TARGET_MAX: SignedDuration = SignedDuration::from_secs(120);
-/// On a node that has been shut down: its pods are gone, whatever their status says.
-const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 pub struct PodGarbage {
     pub ended_pods_max: usize,
@@ -96,13 +93,13 @@ fn is_removed(pod: &Pod) -> bool {
 /// Whether somebody has shut the node down, and says so.
 pub fn is_out_of_service(node: &Node) -> bool {
     let taints = node.spec.as_ref().map(|spec| spec.taints.as_slice()).unwrap_or_default();
-    ready_status(node) != Some("True") && taints.iter().any(|taint| taint.key == OUT_OF_SERVICE)
+    ready_status(node) != Some(condition::TRUE) && taints.iter().any(|taint| taint.key == taint::OUT_OF_SERVICE)
 }
 
 /// Since when a pod that is not terminating says that it will be deleted.
 fn target_since(pod: &Pod) -> Option<Timestamp> {
     let target = condition::find(&status(pod).conditions, DISRUPTION_TARGET)?;
-    let is_target = target.status == "True" && target.reason != BY_KUBELET && is_live(pod);
+    let is_target = target.status == condition::TRUE && target.reason != reason::TERMINATION_BY_KUBELET && is_live(pod);
     is_target.then(|| target.last_transition_time.as_ref().map_or(Timestamp::MIN, instant))
 }
 
@@ -115,7 +112,7 @@ pub fn plan(Snapshot { ended, ended_pods_max, abandoned, targets, now }: &Snapsh
         // An evicted pod has neither result nor logs.
         let worth = |pod: &Pod| {
             let created = pod.meta().creation_timestamp.map_or(0, |time| time.seconds);
-            (status(pod).reason != "Evicted", created, pod.meta().name.clone())
+            (status(pod).reason != reason::EVICTED, created, pod.meta().name.clone())
         };
         ended.sort_by_cached_key(|pod| worth(pod));
         actions.extend(ended[..surplus].iter().map(|pod| Action::remove(pod.as_ref())));
@@ -131,7 +128,7 @@ fn spared(pod: &Pod, now: Timestamp) -> Action {
     let mut spared = pod.clone();
     let wanted = PodCondition {
         r#type: DISRUPTION_TARGET.to_owned(),
-        status: "False".to_owned(),
+        status: condition::FALSE.to_owned(),
         observed_generation: pod.meta().generation,
         ..PodCondition::default()
     };

@@ -9,8 +9,10 @@ use std::{
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
 use objects::{
+    annotation, condition,
     meta::{controlled_by, is_controlled_by, is_deleting},
     pod::{is_live, is_ready, is_scheduled, phase, spec, status},
+    reason,
 };
 use process_runtime::clock::later;
 use proto::{
@@ -29,8 +31,6 @@ use crate::{
 
 /// Pods created or deleted by one plan: what follows is planned on what has become of these.
 pub const BURST: usize = 500;
-const REPLICA_FAILURE: &str = "ReplicaFailure";
-const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
 #[derive(Debug, Clone)]
 pub struct Snapshot<O> {
@@ -84,7 +84,7 @@ fn loss(pod: &Pod, pods_per_node: &HashMap<String, usize>) -> impl Ord + use<> {
         _ => 2,
     };
     let meta = pod.meta();
-    let cost: i32 = meta.annotations.get(DELETION_COST).and_then(|cost| cost.parse().ok()).unwrap_or(0);
+    let cost: i32 = meta.annotations.get(annotation::POD_DELETION_COST).and_then(|cost| cost.parse().ok()).unwrap_or(0);
     let neighbors = pods_per_node.get(&spec(pod).node_name).copied().unwrap_or(0);
     let restarts = status(pod).container_statuses.iter().map(|container| container.restart_count).max();
     (
@@ -101,8 +101,8 @@ fn loss(pod: &Pod, pods_per_node: &HashMap<String, usize>) -> impl Ord + use<> {
 }
 
 fn ready_since(pod: &Pod) -> Option<Timestamp> {
-    let ready = objects::condition::find(&status(pod).conditions, "Ready")?;
-    (ready.status == "True").then(|| ready.last_transition_time.as_ref().map(instant)).flatten()
+    let ready = condition::find(&status(pod).conditions, condition::READY)?;
+    (ready.status == condition::TRUE).then(|| ready.last_transition_time.as_ref().map(instant)).flatten()
 }
 
 fn create<O: ReplicaOwner>(owner: &O) -> Action {
@@ -113,7 +113,11 @@ fn create<O: ReplicaOwner>(owner: &O) -> Action {
     meta.generate_name = format!("{}-", owner.meta().name);
     meta.namespace.clone_from(&owner.meta().namespace);
     meta.owner_references = vec![controlled_by(owner)];
-    Action::create(&pod).with_event(owner, ("SuccessfulCreate", "Created pod: "), ("FailedCreate", "Error creating: "))
+    Action::create(&pod).with_event(
+        owner,
+        ("SuccessfulCreate", "Created pod: "),
+        (reason::FAILED_CREATE, "Error creating: "),
+    )
 }
 
 fn delete<O: ReplicaOwner>(owner: &O, pod: &Pod) -> Action {
@@ -130,24 +134,24 @@ fn conditions<O: ReplicaOwner>(
     let mut conditions = owner.status().conditions;
     let wanted = usize::try_from(owner.replicas()).unwrap_or(0);
     let reason = match live.cmp(&wanted) {
-        Ordering::Less => "FailedCreate",
+        Ordering::Less => reason::FAILED_CREATE,
         Ordering::Equal => "",
         Ordering::Greater => "FailedDelete",
     };
     let Some(failure) = failure.filter(|_| !reason.is_empty()) else {
-        conditions.retain(|condition| condition.r#type != REPLICA_FAILURE);
+        conditions.retain(|condition| condition.r#type != condition::REPLICA_FAILURE);
         return conditions;
     };
     // The refused pod has another name each time: that is no news.
-    if objects::condition::find(&conditions, REPLICA_FAILURE).is_none_or(|present| present.reason != reason) {
+    if condition::find(&conditions, condition::REPLICA_FAILURE).is_none_or(|present| present.reason != reason) {
         let condition = ReplicaSetCondition {
-            r#type: REPLICA_FAILURE.to_owned(),
-            status: "True".to_owned(),
+            r#type: condition::REPLICA_FAILURE.to_owned(),
+            status: condition::TRUE.to_owned(),
             reason: reason.to_owned(),
             message: failure.to_owned(),
             ..Default::default()
         };
-        objects::condition::set(&mut conditions, condition, api_time(now));
+        condition::set(&mut conditions, condition, api_time(now));
     }
     conditions
 }

@@ -9,6 +9,7 @@ use objects::{
     disruption::mark_target,
     pod::{is_deleting, is_scheduled, is_terminal, spec, status},
     resource_claim::{PodClaim, is_made_for, is_pod, is_reserved_for, tolerates},
+    taint,
 };
 use process_runtime::clock::later;
 use proto::{
@@ -24,7 +25,6 @@ use crate::time::{api_time, instant};
 
 /// The index of slices by their pool, and of claims by those of their devices: "driver/pool".
 const BY_POOL: &str = "devicepool";
-const NO_EXECUTE: &str = "NoExecute";
 
 pub struct DeviceTaintEviction;
 
@@ -113,7 +113,7 @@ fn evicted_at(device: &DeviceRequestAllocationResult, pool: &[Arc<ResourceSlice>
             let since = instant(&taint.time_added.or(slice.meta().creation_timestamp).unwrap_or_default());
             Some(later(since, SignedDuration::from_secs(patience(&device.tolerations, taint)?)))
         };
-        found.taints.iter().filter(|taint| taint.effect == NO_EXECUTE).filter_map(due).min()
+        found.taints.iter().filter(|taint| taint.effect == taint::NO_EXECUTE).filter_map(due).min()
     })
 }
 
@@ -126,7 +126,7 @@ fn patience(tolerations: &[DeviceToleration], taint: &DeviceTaint) -> Option<i64
 
 fn can_evict(slice: &ResourceSlice) -> bool {
     let devices = slice.spec.iter().flat_map(|spec| &spec.devices);
-    devices.flat_map(|device| &device.taints).any(|taint| taint.effect == NO_EXECUTE)
+    devices.flat_map(|device| &device.taints).any(|taint| taint.effect == taint::NO_EXECUTE)
 }
 
 fn pool_of(slice: &ResourceSlice) -> String {
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_pod_is_marked_and_then_deleted_for_the_taint_of_its_device() {
-        let mut snapshot = using("a", &[], vec![slice(1, NO_EXECUTE)]);
+        let mut snapshot = using("a", &[], vec![slice(1, taint::NO_EXECUTE)]);
         check(plan(&snapshot), expect![["status pod/web DisruptionTarget=True\n"]]);
         let why = "Device Taint manager: deleting due to NoExecute taint";
         mark_target(Arc::make_mut(&mut snapshot.pod), "DeletionByDeviceTaintManager", why, ago(1));
@@ -196,12 +196,12 @@ mod tests {
 
     #[test]
     fn tolerations_count_from_when_the_taint_was_added_and_only_the_newest_slices_count() {
-        let tainted = || vec![slice(1, NO_EXECUTE)];
+        let tainted = || vec![slice(1, taint::NO_EXECUTE)];
         check(plan(&using("a", &[Some(60), Some(20)], tainted())), expect![["wake at 1970-01-12T13:46:50Z\n"]]);
         for spared in [
             using("a", &[Some(1), None], tainted()),
             using("b", &[], tainted()),
-            using("a", &[], vec![slice(1, NO_EXECUTE), slice(2, "NoSchedule")]),
+            using("a", &[], vec![slice(1, taint::NO_EXECUTE), slice(2, "NoSchedule")]),
         ] {
             check(plan(&spared), expect![""]);
         }

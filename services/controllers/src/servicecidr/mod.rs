@@ -8,7 +8,7 @@ use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use ipnet::IpNet;
 use jiff::{SignedDuration, Timestamp};
-use objects::{condition, meta::is_deleting};
+use objects::{condition, finalizer, meta::is_deleting};
 use process_runtime::clock::later;
 use proto::{
     Kind,
@@ -17,8 +17,6 @@ use proto::{
 
 use crate::time::{api_time, instant};
 
-const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
-const READY: &str = "Ready";
 /// After this time every apiserver knows of the deletion, and allocates nothing more.
 const DELETION_GRACE: SignedDuration = SignedDuration::from_secs(10);
 
@@ -90,14 +88,14 @@ fn covers(range: &ServiceCidr, address: IpAddr) -> bool {
 
 /// One step after the other: each write needs the revision of the one before.
 pub fn plan(Snapshot { range, user, now }: &Snapshot) -> Vec<Action> {
-    let is_protected = range.meta().finalizers.iter().any(|name| name == FINALIZER);
+    let is_protected = range.meta().finalizers.iter().any(|name| name == finalizer::SERVICE_CIDR);
     let Some(deleted) = &range.meta().deletion_timestamp else {
         if !is_protected {
             let mut protected = ServiceCidr::clone(range);
-            protected.meta_mut().finalizers.push(FINALIZER.to_owned());
+            protected.meta_mut().finalizers.push(finalizer::SERVICE_CIDR.to_owned());
             return vec![Action::update(&protected).remark("protected")];
         }
-        return set_ready(range, "True", "", "Kubernetes Service CIDR is ready", *now);
+        return set_ready(range, condition::TRUE, "", "Kubernetes Service CIDR is ready", *now);
     };
     if !is_protected {
         return Vec::new();
@@ -105,25 +103,26 @@ pub fn plan(Snapshot { range, user, now }: &Snapshot) -> Vec<Action> {
     if user.is_some() {
         let message =
             "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR";
-        return set_ready(range, "False", "Terminating", message, *now);
+        // literal: a reason
+        return set_ready(range, condition::FALSE, "Terminating", message, *now);
     }
     let end = later(instant(deleted), DELETION_GRACE);
     if end > *now {
         return vec![Action::WakeAt(end)];
     }
     let mut unprotected = ServiceCidr::clone(range);
-    unprotected.meta_mut().finalizers.retain(|name| name != FINALIZER);
+    unprotected.meta_mut().finalizers.retain(|name| name != finalizer::SERVICE_CIDR);
     vec![Action::update(&unprotected).remark("unprotected")]
 }
 
 fn set_ready(range: &ServiceCidr, status: &str, reason: &str, message: &str, now: Timestamp) -> Vec<Action> {
     let mut updated = range.clone();
     let conditions = &mut updated.status.get_or_insert_default().conditions;
-    if condition::find(conditions, READY).is_some_and(|ready| ready.status == status) {
+    if condition::find(conditions, condition::READY).is_some_and(|ready| ready.status == status) {
         return Vec::new();
     }
     let ready = Condition {
-        r#type: READY.to_owned(),
+        r#type: condition::READY.to_owned(),
         status: status.to_owned(),
         reason: reason.to_owned(),
         message: message.to_owned(),
@@ -157,15 +156,24 @@ mod tests {
     #[test]
     fn a_new_range_is_protected_and_then_ready() {
         check(planned(range(None, &[]), None), expect![["update servicecidr/more protected\n"]]);
-        check(planned(range(None, &[FINALIZER]), None), expect![["status servicecidr/more Ready=True\n"]]);
+        check(
+            planned(range(None, &[finalizer::SERVICE_CIDR]), None),
+            expect![["status servicecidr/more Ready=True\n"]],
+        );
     }
 
     #[test]
     fn a_deleted_range_stays_while_its_addresses_are_used_and_for_ten_seconds() {
         let user = Some([10, 97, 0, 5].into());
-        check(planned(range(Some(60), &[FINALIZER]), user), expect![["status servicecidr/more Ready=False\n"]]);
-        check(planned(range(Some(4), &[FINALIZER]), None), expect![["wake at 1970-01-12T13:46:46Z\n"]]);
-        check(planned(range(Some(10), &[FINALIZER]), None), expect![["update servicecidr/more unprotected\n"]]);
+        check(
+            planned(range(Some(60), &[finalizer::SERVICE_CIDR]), user),
+            expect![["status servicecidr/more Ready=False\n"]],
+        );
+        check(planned(range(Some(4), &[finalizer::SERVICE_CIDR]), None), expect![["wake at 1970-01-12T13:46:46Z\n"]]);
+        check(
+            planned(range(Some(10), &[finalizer::SERVICE_CIDR]), None),
+            expect![["update servicecidr/more unprotected\n"]],
+        );
         // Somebody else's finalizer is not ours to remove.
         check(planned(range(Some(60), &["example.com/other"]), None), expect![""]);
     }
@@ -180,7 +188,7 @@ mod tests {
     proptest! {
         #[test]
         fn ranges_settle(deleted in prop::option::of(0..60_i64), is_protected: bool, is_used: bool) {
-            let finalizers: &[&str] = if is_protected { &[FINALIZER] } else { &[] };
+            let finalizers: &[&str] = if is_protected { &[finalizer::SERVICE_CIDR] } else { &[] };
             let mut fake_objects = FakeObjects::default().with([range(deleted, finalizers)]);
             let user = is_used.then_some([10, 97, 0, 5].into());
             let observed = |fake_objects: &FakeObjects| {

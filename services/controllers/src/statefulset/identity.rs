@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use objects::meta::controlled_by;
+use objects::{label, meta::controlled_by};
 use proto::{
     Kind,
     k8s::{
@@ -12,11 +12,6 @@ use proto::{
 };
 
 use super::claims;
-
-pub const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
-pub const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
-/// The label with the name of the revision that a pod was made of.
-pub const REVISION: &str = "controller-revision-hash";
 
 pub fn spec(set: &StatefulSet) -> &StatefulSetSpec {
     static EMPTY: std::sync::LazyLock<StatefulSetSpec> = std::sync::LazyLock::new(StatefulSetSpec::default);
@@ -42,7 +37,7 @@ pub fn ordinals(set: &StatefulSet) -> Range<i32> {
 
 /// The name of the revision that a pod was made of.
 pub fn revision(pod: &Pod) -> &str {
-    pod.meta().labels.get(REVISION).map_or("", String::as_str)
+    pod.meta().labels.get(label::CONTROLLER_REVISION_HASH).map_or("", String::as_str)
 }
 
 /// The pod with this ordinal, from the template of this revision.
@@ -54,7 +49,7 @@ pub fn new_pod(set: &StatefulSet, template: &PodTemplateSpec, revision: &str, or
     meta.generate_name = format!("{}-", set.meta().name);
     meta.namespace.clone_from(&set.meta().namespace);
     meta.owner_references = vec![controlled_by(set)];
-    meta.labels.insert(REVISION.to_owned(), revision.to_owned());
+    meta.labels.insert(label::CONTROLLER_REVISION_HASH.to_owned(), revision.to_owned());
     label(&mut pod, &name, ordinal);
     let pod_spec = pod.spec.get_or_insert_default();
     pod_spec.hostname = name;
@@ -77,7 +72,7 @@ fn of_claim(volume: &str, claim: &proto::k8s::meta::v1::ObjectMeta) -> Volume {
 /// The pod with the labels of its identity; `None` where it has them.
 pub fn relabelled(pod: &Pod, ordinal: i32) -> Option<Pod> {
     let name = &pod.meta().name;
-    if pod.meta().labels.get(POD_NAME) == Some(name) {
+    if pod.meta().labels.get(label::STATEFUL_SET_POD_NAME) == Some(name) {
         return None;
     }
     let mut labelled = pod.clone();
@@ -87,6 +82,6 @@ pub fn relabelled(pod: &Pod, ordinal: i32) -> Option<Pod> {
 
 fn label(pod: &mut Pod, name: &str, ordinal: i32) {
     let labels = &mut pod.meta_mut().labels;
-    labels.insert(POD_NAME.to_owned(), name.to_owned());
-    labels.insert(POD_INDEX.to_owned(), ordinal.to_string());
+    labels.insert(label::STATEFUL_SET_POD_NAME.to_owned(), name.to_owned());
+    labels.insert(label::POD_INDEX.to_owned(), ordinal.to_string());
 }

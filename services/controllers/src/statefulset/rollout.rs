@@ -13,6 +13,7 @@ use objects::{
     int_or_percent::{Rounding, scaled_value},
     meta::is_deleting,
     pod::{is_terminal, phase},
+    reason,
 };
 use proto::{
     Kind,
@@ -124,7 +125,7 @@ impl<'a> Rollout<'a> {
                 let set = &self.set.meta().name;
                 let why = format!("pvc {} is being deleted", claim.meta().name);
                 let message = format!("Create Pod {name} in StatefulSet {set} failed error: {why}");
-                return vec![Action::event(self.set, WARNING, "FailedCreate", message)];
+                return vec![Action::event(self.set, WARNING, reason::FAILED_CREATE, message)];
             }
         }
         // A pod whose claims are refused is not made.
@@ -162,7 +163,10 @@ impl<'a> Rollout<'a> {
             Action::create(&claim).remark(format!("Pod {pod}")).with_event(
                 self.set,
                 ("SuccessfulCreate", "Create Claim {name} {remark} in StatefulSet {owner} success"),
-                ("FailedCreate", "Create Claim {name} for {remark} in StatefulSet {owner} failed error: {error}"),
+                (
+                    reason::FAILED_CREATE,
+                    "Create Claim {name} for {remark} in StatefulSet {owner} failed error: {error}",
+                ),
             )
         };
         missing.map(create).collect()
@@ -234,7 +238,7 @@ impl<'a> Rollout<'a> {
         Action::create(pod).with_event(
             self.set,
             ("SuccessfulCreate", "Create Pod {name} in StatefulSet {owner} successful"),
-            ("FailedCreate", "Create Pod {name} in StatefulSet {owner} failed error: {error}"),
+            (reason::FAILED_CREATE, "Create Pod {name} in StatefulSet {owner} failed error: {error}"),
         )
     }
 

@@ -1,6 +1,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use expect_test::expect;
+use objects::label;
 use proptest::prelude::*;
 use proto::k8s::{
     apps::v1::{
@@ -146,8 +147,8 @@ fn a_pod_has_the_identity_of_its_ordinal() {
     let fake_objects = settled(set);
     let pod = fake_objects.get::<Pod>("web-5").unwrap();
     let labels = &pod.meta().labels;
-    assert_eq!((&*labels[identity::POD_NAME], &*labels[identity::POD_INDEX]), ("web-5", "5"));
-    assert_eq!(labels[identity::REVISION], fake_objects.list::<ControllerRevision>()[0].meta().name);
+    assert_eq!((&*labels[label::STATEFUL_SET_POD_NAME], &*labels[label::POD_INDEX]), ("web-5", "5"));
+    assert_eq!(labels[label::CONTROLLER_REVISION_HASH], fake_objects.list::<ControllerRevision>()[0].meta().name);
     let spec = objects::pod::spec(&pod);
     assert_eq!((&*spec.hostname, &*spec.subdomain), ("web-5", "web"));
     let claim = spec.volumes[0].volume_source.clone().unwrap().persistent_volume_claim.unwrap();

@@ -45,11 +45,11 @@ impl Definition {
     /// The generation at which this migration began, while the definition says that it runs.
     pub fn marked_at(&self, migration: &str) -> Option<i64> {
         let found = condition::find(&self.status.conditions, MIGRATING)?;
-        (found.status == "True" && found.message == running(migration)).then_some(found.observed_generation)
+        (found.status == condition::TRUE && found.message == running(migration)).then_some(found.observed_generation)
     }
 
     pub fn mark(&self, migration: &str, now: Timestamp) -> Action {
-        self.write(self.status.clone(), "True", "MigrationRunning", &running(migration), now)
+        self.write(self.status.clone(), condition::TRUE, "MigrationRunning", &running(migration), now)
     }
 
     /// Former versions leave `storedVersions` only if the spec has not changed meanwhile: objects may have been written in any.
@@ -61,11 +61,11 @@ impl Definition {
         } else {
             "The migration has succeeded but the stored versions have not been updated due to a generation mismatch"
         };
-        self.write(status, "False", "MigrationSucceeded", message, now)
+        self.write(status, condition::FALSE, "MigrationSucceeded", message, now)
     }
 
     pub fn fail(&self, now: Timestamp) -> Action {
-        self.write(self.status.clone(), "False", "MigrationFailed", "The migration has failed", now)
+        self.write(self.status.clone(), condition::FALSE, "MigrationFailed", "The migration has failed", now)
     }
 
     /// Writes the status with the condition, if the definition is still as it was read.

@@ -19,9 +19,6 @@ use proto::{
 use super::definition::Definition;
 use crate::time::{api_time, instant};
 
-const RUNNING: &str = "Running";
-const SUCCEEDED: &str = "Succeeded";
-const FAILED: &str = "Failed";
 /// Between two looks of a migration that waits, or that has met an error which may pass.
 const PAUSE: SignedDuration = SignedDuration::from_secs(2);
 /// How long a new migration waits for its resource: the definition may be as new.
@@ -152,14 +149,26 @@ fn step(migration: &Migration, now: Timestamp) -> Step {
         // Who waits for the success finds the stored versions updated.
         (Progress::Done, Some(definition)) => write(definition.succeed(name, now)),
         (Progress::Done, None) => {
-            let succeeded = with(object.clone(), (SUCCEEDED, "True"), "StorageVersionMigrationSucceeded", "", now);
+            let succeeded = with(
+                object.clone(),
+                (condition::SUCCEEDED, condition::TRUE),
+                "StorageVersionMigrationSucceeded",
+                "",
+                now,
+            );
             write(Action::update_status(&completed(succeeded, now)))
         }
     }
 }
 
 fn begin(object: &StorageVersionMigration, revision: u64, now: Timestamp) -> Action {
-    let mut running = with(object.clone(), (RUNNING, "True"), "MigrationRunning", "The migration is running", now);
+    let mut running = with(
+        object.clone(),
+        (condition::RUNNING, condition::TRUE),
+        "MigrationRunning",
+        "The migration is running",
+        now,
+    );
     let status = running.status.get_or_insert_default();
     if status.resource_version.is_empty() {
         status.resource_version = revision.to_string();
@@ -170,11 +179,17 @@ fn begin(object: &StorageVersionMigration, revision: u64, now: Timestamp) -> Act
 /// It counts as running until the definition knows of the failure.
 fn fail(object: &StorageVersionMigration, message: &str, now: Timestamp) -> Action {
     let message: String = message.chars().take(MESSAGE_CHARS_MAX).collect();
-    Action::update_status(&with(object.clone(), (FAILED, "True"), "StorageVersionMigrationFailed", &message, now))
+    Action::update_status(&with(
+        object.clone(),
+        (condition::FAILED, condition::TRUE),
+        "StorageVersionMigrationFailed",
+        &message,
+        now,
+    ))
 }
 
 fn completed(object: StorageVersionMigration, now: Timestamp) -> StorageVersionMigration {
-    with(object, (RUNNING, "False"), "MigrationCompleted", "Migration completed", now)
+    with(object, (condition::RUNNING, condition::FALSE), "MigrationCompleted", "Migration completed", now)
 }
 
 /// With a condition of this type and status.
@@ -201,19 +216,19 @@ fn holds(object: &StorageVersionMigration, kind: &str) -> bool {
 }
 
 fn has_ended(object: &StorageVersionMigration) -> bool {
-    holds(object, SUCCEEDED) || holds(object, FAILED)
+    holds(object, condition::SUCCEEDED) || holds(object, condition::FAILED)
 }
 
 /// Whether nothing is left to do for a migration.
 pub fn is_over(object: &StorageVersionMigration) -> bool {
-    has_ended(object) && !holds(object, RUNNING)
+    has_ended(object) && !holds(object, condition::RUNNING)
 }
 
 /// The revision at which a running migration began.
 fn began_at(object: &StorageVersionMigration) -> Option<u64> {
     let revision = &object.status.as_ref()?.resource_version;
     // The API accepts any number of digits.
-    (holds(object, RUNNING) && !revision.is_empty()).then(|| revision.parse().unwrap_or(u64::MAX))
+    (holds(object, condition::RUNNING) && !revision.is_empty()).then(|| revision.parse().unwrap_or(u64::MAX))
 }
 
 /// One migration of a resource runs at a time, the oldest first. Follows `getSVMsForResource`.
@@ -222,7 +237,7 @@ pub fn has_turn(object: &StorageVersionMigration, all: &[StorageVersionMigration
     let open = all.iter().filter(|other| migrated(other) == named && !is_over(other));
     let first = open.min_by_key(|other| {
         let meta = other.meta();
-        (!holds(other, RUNNING), meta.creation_timestamp.map(|time| time.seconds), meta.name.clone())
+        (!holds(other, condition::RUNNING), meta.creation_timestamp.map(|time| time.seconds), meta.name.clone())
     });
     first.is_some_and(|first| first.meta().uid == object.meta().uid)
 }

@@ -11,6 +11,7 @@ use std::{collections::HashMap, sync::Arc};
 use api_client::{Client, Error, Partial, Reflector};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
+use objects::annotation;
 use parking_lot::Mutex;
 use proto::{
     Kind,
@@ -21,8 +22,8 @@ use proto::{
 };
 use tracing::warn;
 
-use plan::{ACCOUNT_NAME, ACCOUNT_UID, Snapshot, plan};
-pub(crate) use plan::{BOOTSTRAP_TOKEN, Expiration};
+pub(crate) use plan::Expiration;
+use plan::{Snapshot, plan};
 
 /// The index of Secrets by their account: "default/builder".
 const BY_ACCOUNT: &str = "account";
@@ -91,17 +92,17 @@ impl Controller for TokenSecrets {
 
 /// Whether there may be something to do for a Secret with this metadata.
 fn is_open(caches: &Reflector, meta: &ObjectMeta) -> bool {
-    let uid = meta.annotations.get(ACCOUNT_UID).filter(|uid| !uid.is_empty());
+    let uid = meta.annotations.get(annotation::SERVICE_ACCOUNT_UID).filter(|uid| !uid.is_empty());
     let is_complete = uid.is_some() && account(caches, meta).is_some_and(|account| uid == Some(&account.meta().uid));
     is_bootstrap_token(meta) || !is_complete
 }
 
 fn account(caches: &Reflector, secret: &ObjectMeta) -> Option<Arc<ServiceAccount>> {
-    caches.cache().get(&secret.namespace, secret.annotations.get(ACCOUNT_NAME)?)
+    caches.cache().get(&secret.namespace, secret.annotations.get(annotation::SERVICE_ACCOUNT_NAME)?)
 }
 
 fn account_of(secret: &ObjectMeta) -> Option<String> {
-    secret.annotations.get(ACCOUNT_NAME).map(|account| format!("{}/{account}", secret.namespace))
+    secret.annotations.get(annotation::SERVICE_ACCOUNT_NAME).map(|account| format!("{}/{account}", secret.namespace))
 }
 
 pub(crate) fn is_bootstrap_token(meta: &ObjectMeta) -> bool {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
-use objects::meta::is_deleting;
+use objects::{annotation, meta::is_deleting, secret_type};
 use process_runtime::clock::later;
 use proto::{
     Kind,
@@ -13,10 +13,6 @@ use proto::{
 
 use crate::time::instant;
 
-pub const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
-pub const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
-const ACCOUNT_TOKEN: &str = "kubernetes.io/service-account-token";
-pub const BOOTSTRAP_TOKEN: &str = "bootstrap.kubernetes.io/token";
 const TOKEN: &str = "token";
 const EXPIRATION: &str = "expiration";
 /// A Secret may be applied shortly before its account.
@@ -36,14 +32,16 @@ pub fn plan(Snapshot { secret, account, now }: &Snapshot) -> Vec<Action> {
     let Some(secret) = secret else { return vec![Action::WakeAt(later(*now, RETRY))] };
     match secret.r#type.as_str() {
         _ if is_deleting(secret.meta()) => Vec::new(),
-        ACCOUNT_TOKEN => plan_account_token(secret, account.as_deref(), *now).into_iter().collect(),
-        BOOTSTRAP_TOKEN => plan_bootstrap_token(secret, *now).into_iter().collect(),
+        secret_type::SERVICE_ACCOUNT_TOKEN => {
+            plan_account_token(secret, account.as_deref(), *now).into_iter().collect()
+        }
+        secret_type::BOOTSTRAP_TOKEN => plan_bootstrap_token(secret, *now).into_iter().collect(),
         _ => Vec::new(),
     }
 }
 
 fn plan_account_token(secret: &Secret, account: Option<&ServiceAccount>, now: Timestamp) -> Option<Action> {
-    let uid = secret.meta().annotations.get(ACCOUNT_UID).map(String::as_str).unwrap_or_default();
+    let uid = secret.meta().annotations.get(annotation::SERVICE_ACCOUNT_UID).map(String::as_str).unwrap_or_default();
     if let Some(account) = account.filter(|account| uid.is_empty() || uid == account.meta().uid) {
         let is_complete = uid == account.meta().uid && secret.data.contains_key(TOKEN);
         // The apiserver fills in what is missing.
@@ -106,33 +104,51 @@ mod tests {
 
     #[test]
     fn a_secret_gets_its_token_once_its_account_exists() {
-        let name = (ACCOUNT_NAME, "builder");
-        let early = secret(ACCOUNT_TOKEN, 4, &[name], &[]);
+        let name = (annotation::SERVICE_ACCOUNT_NAME, "builder");
+        let early = secret(secret_type::SERVICE_ACCOUNT_TOKEN, 4, &[name], &[]);
         check(planned(&early, false), expect![["wake at 1970-01-12T13:46:46Z\n"]]);
         check(planned(&early, true), expect![["update secret/s token\n"]]);
-        let complete = secret(ACCOUNT_TOKEN, 4, &[name, (ACCOUNT_UID, "builder-uid")], &[(TOKEN, "t")]);
+        let complete = secret(
+            secret_type::SERVICE_ACCOUNT_TOKEN,
+            4,
+            &[name, (annotation::SERVICE_ACCOUNT_UID, "builder-uid")],
+            &[(TOKEN, "t")],
+        );
         check(planned(&complete, true), expect![""]);
     }
 
     #[test]
     fn a_token_goes_with_its_account() {
-        let name = (ACCOUNT_NAME, "builder");
-        let complete = secret(ACCOUNT_TOKEN, 4, &[name, (ACCOUNT_UID, "builder-uid")], &[(TOKEN, "t")]);
+        let name = (annotation::SERVICE_ACCOUNT_NAME, "builder");
+        let complete = secret(
+            secret_type::SERVICE_ACCOUNT_TOKEN,
+            4,
+            &[name, (annotation::SERVICE_ACCOUNT_UID, "builder-uid")],
+            &[(TOKEN, "t")],
+        );
         check(planned(&complete, false), expect![["delete secret/s\n"]]);
         // An account of the same name is not the same account.
-        let earlier = secret(ACCOUNT_TOKEN, 4, &[name, (ACCOUNT_UID, "other")], &[(TOKEN, "t")]);
+        let earlier = secret(
+            secret_type::SERVICE_ACCOUNT_TOKEN,
+            4,
+            &[name, (annotation::SERVICE_ACCOUNT_UID, "other")],
+            &[(TOKEN, "t")],
+        );
         check(planned(&earlier, true), expect![["delete secret/s\n"]]);
-        check(planned(&secret(ACCOUNT_TOKEN, 10, &[name], &[]), false), expect![["delete secret/s\n"]]);
+        check(
+            planned(&secret(secret_type::SERVICE_ACCOUNT_TOKEN, 10, &[name], &[]), false),
+            expect![["delete secret/s\n"]],
+        );
         // The annotation alone makes no token.
         check(planned(&secret("Opaque", 60, &[name], &[]), false), expect![""]);
     }
 
     #[test]
     fn a_bootstrap_token_goes_when_it_expires() {
-        let until = |expiration| secret(BOOTSTRAP_TOKEN, 60, &[], &[(EXPIRATION, expiration)]);
+        let until = |expiration| secret(secret_type::BOOTSTRAP_TOKEN, 60, &[], &[(EXPIRATION, expiration)]);
         check(planned(&until("1970-01-12T13:46:41Z"), false), expect![["wake at 1970-01-12T13:46:41Z\n"]]);
         check(planned(&until("1970-01-12T14:46:40+01:00"), false), expect![["delete secret/s\n"]]);
         check(planned(&until("tomorrow"), false), expect![["delete secret/s\n"]]);
-        check(planned(&secret(BOOTSTRAP_TOKEN, 60, &[], &[]), false), expect![""]);
+        check(planned(&secret(secret_type::BOOTSTRAP_TOKEN, 60, &[], &[]), false), expect![""]);
     }
 }

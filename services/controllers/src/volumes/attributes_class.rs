@@ -6,7 +6,10 @@ use std::sync::Arc;
 use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use objects::meta::{add_finalizer, has_finalizer, is_deleting, remove_finalizer};
+use objects::{
+    finalizer,
+    meta::{add_finalizer, has_finalizer, is_deleting, remove_finalizer},
+};
 use proto::{
     Kind,
     k8s::{
@@ -15,7 +18,6 @@ use proto::{
     },
 };
 
-const PROTECTION: &str = "kubernetes.io/vac-protection";
 /// The index of claims and volumes by the VolumeAttributesClasses that they name.
 const BY_CLASS: &str = "attributes class";
 
@@ -86,13 +88,13 @@ fn named(classes: impl IntoIterator<Item = Option<String>>) -> Vec<String> {
 pub fn plan(Snapshot { class, is_used }: &Snapshot) -> Option<Action> {
     let mut changed = VolumeAttributesClass::clone(class);
     let meta = changed.meta_mut();
-    let remark = match (is_deleting(meta), has_finalizer(meta, PROTECTION)) {
+    let remark = match (is_deleting(meta), has_finalizer(meta, finalizer::ATTRIBUTES_CLASS_PROTECTION)) {
         (false, false) => {
-            add_finalizer(meta, PROTECTION);
+            add_finalizer(meta, finalizer::ATTRIBUTES_CLASS_PROTECTION);
             "protected"
         }
         (true, true) if !is_used => {
-            remove_finalizer(meta, PROTECTION);
+            remove_finalizer(meta, finalizer::ATTRIBUTES_CLASS_PROTECTION);
             "unused"
         }
         _ => return None,
@@ -121,7 +123,7 @@ mod tests {
                 update volumeattributesclass/gold protected
             "#]],
         );
-        class.meta_mut().finalizers = vec![PROTECTION.into()];
+        class.meta_mut().finalizers = vec![finalizer::ATTRIBUTES_CLASS_PROTECTION.into()];
         step(&class, false, expect![""]);
         class.meta_mut().deletion_timestamp = Some(ago(1));
         step(&class, true, expect![""]);

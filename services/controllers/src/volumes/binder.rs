@@ -7,6 +7,7 @@ use controller_runtime::Action;
 use jiff::Timestamp;
 use objects::{
     meta::{has_finalizer, is_deleting, remove_finalizer},
+    phase,
     resources::Amount,
     volume::{
         BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIM_PROTECTION, PRE_RESIZE_CAPACITY, SELECTED_NODE, STORAGE, best_match,
@@ -23,10 +24,6 @@ use proto::{
 };
 
 use super::provisioner::{CandidateNode, provision};
-
-pub const PENDING: &str = "Pending";
-pub const BOUND: &str = "Bound";
-const LOST: &str = "Lost";
 
 #[derive(Clone, Debug)]
 pub struct Snapshot {
@@ -59,7 +56,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     let names_volume = claim.spec.as_ref().is_some_and(|spec| !spec.volume_name.is_empty());
     match volume {
         _ if claim.meta().annotations.contains_key(BIND_COMPLETED) => keep(claim, names_volume, volume.as_deref()),
-        None if names_volume => report(claim, PENDING, None, ""),
+        None if names_volume => report(claim, phase::claim::PENDING, None, ""),
         None => find_volume(snapshot),
         Some(volume) if is_reserved_for(volume, claim) => bind(claim, volume),
         Some(volume) if is_claimed(volume) => {
@@ -110,7 +107,7 @@ fn keep(claim: &PersistentVolumeClaim, names_volume: bool, volume: Option<&Persi
             ("ClaimLost", format!("Bound claim has lost {lost} PersistentVolume. Data on the volume is lost!"))
         }
     };
-    let mut actions = report(claim, LOST, None, "");
+    let mut actions = report(claim, phase::claim::LOST, None, "");
     if !actions.is_empty() {
         actions.push(Action::event(claim, WARNING, reason, message));
     }
@@ -139,7 +136,7 @@ fn find_volume(snapshot: &Snapshot) -> Vec<Action> {
         let message = "no persistent volumes available for this claim and no storage class is set";
         return wait(claim, NORMAL, "FailedBinding", message.to_owned());
     }
-    let mut actions = report(claim, PENDING, None, "");
+    let mut actions = report(claim, phase::claim::PENDING, None, "");
     if actions.is_empty() {
         actions = provision(claim, class.as_deref(), sites, *now);
     }
@@ -181,7 +178,7 @@ fn bind(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Vec<Action>
         bound.spec.get_or_insert_default().volume_name.clone_from(name);
         return vec![Action::update(&bound).remark(format!("to volume {name}"))];
     }
-    report(claim, BOUND, Some(volume), name)
+    report(claim, phase::claim::BOUND, Some(volume), name)
 }
 
 /// A claim that asks for more than its volume has. Local folders have the size of their disk, so only the number
@@ -226,7 +223,7 @@ fn report(claim: &PersistentVolumeClaim, phase: &str, volume: Option<&Persistent
 
 /// Nothing can be done now: people are told what is waited for.
 fn wait(claim: &PersistentVolumeClaim, r#type: &str, reason: &str, message: String) -> Vec<Action> {
-    let mut actions = report(claim, PENDING, None, "");
+    let mut actions = report(claim, phase::claim::PENDING, None, "");
     actions.push(Action::event(claim, r#type, reason, message));
     actions
 }

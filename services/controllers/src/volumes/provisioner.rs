@@ -8,7 +8,7 @@ use api_client::events::{NORMAL, WARNING, reference};
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
 use objects::{
-    condition,
+    condition, label,
     volume::{
         BOUND_BY_CONTROLLER, FILESYSTEM, PROVISIONED_BY, SELECTED_NODE, STORAGE, STORAGE_PROVISIONER, claim_class,
         is_in_topology, local, requested,
@@ -26,7 +26,6 @@ use proto::{
     },
 };
 
-const HOSTNAME: &str = "kubernetes.io/hostname";
 /// Provisioners of Kubernetes' own begin like this; there are none left.
 const IN_TREE: &str = "kubernetes.io/";
 /// A claim that no node can hold is looked at again after this time.
@@ -146,7 +145,8 @@ fn reschedule(claim: &PersistentVolumeClaim, selected: &str) -> Vec<Action> {
 /// Where nobody waits for a consumer: the ready node with the fewest volumes, the first by name among equal ones.
 fn choose<'a>(sites: &'a [CandidateNode], class: &StorageClass) -> Option<&'a CandidateNode> {
     let can_hold = |site: &&CandidateNode| {
-        let is_ready = site.node.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, "Ready"));
+        let is_ready =
+            site.node.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, condition::READY));
         let is_open = site.node.spec.as_ref().is_none_or(|spec| !spec.unschedulable);
         let meta = site.node.meta();
         let is_allowed = is_in_topology(&class.allowed_topologies, &meta.labels);
@@ -162,9 +162,9 @@ fn local_volume(claim: &PersistentVolumeClaim, class: &StorageClass, node: &Node
     let shown: String = meta.name.chars().take(FOLDER_NAME_BYTES_MAX).collect();
     let path = format!("{folders}/{}_{shown}_{name}", meta.namespace);
     let on_node = NodeSelectorRequirement {
-        key: HOSTNAME.to_owned(),
+        key: label::HOSTNAME.to_owned(),
         operator: "In".to_owned(),
-        values: vec![node.meta().labels.get(HOSTNAME).unwrap_or(node_name).clone()],
+        values: vec![node.meta().labels.get(label::HOSTNAME).unwrap_or(node_name).clone()],
     };
     let term = NodeSelectorTerm { match_expressions: vec![on_node], match_fields: Vec::new() };
     let source = LocalVolumeSource { path, fs_type: None };

@@ -9,6 +9,7 @@ use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
 use objects::{
     meta::{has_finalizer, is_deleting, remove_finalizer},
+    phase, reason,
     volume::{BOUND_BY_CONTROLLER, PROVISIONED_BY, VOLUME_PROTECTION, local},
 };
 use proto::{
@@ -16,12 +17,9 @@ use proto::{
     k8s::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeStatus},
 };
 
-use super::{BY_CLAIM, BY_NODE, binder::BOUND, claim_ref, index_volumes};
+use super::{BY_CLAIM, BY_NODE, claim_ref, index_volumes};
 use crate::time::api_time;
 
-const AVAILABLE: &str = "Available";
-const RELEASED: &str = "Released";
-const FAILED: &str = "Failed";
 const DELETE: &str = "Delete";
 
 pub struct Volumes;
@@ -99,10 +97,10 @@ pub fn plan(Snapshot { volume, claim, has_lost_node, now }: &Snapshot) -> Vec<Ac
     let phase = volume.status.as_ref().map_or("", |status| &status.phase);
     let usage = Use::of(volume, claim.as_deref());
     let wanted = match usage {
-        Use::Free => AVAILABLE,
-        Use::Bound => BOUND,
-        Use::Released if phase != FAILED => RELEASED,
-        Use::Unneeded if is_made_for_claim(volume) => RELEASED,
+        Use::Free => phase::volume::AVAILABLE,
+        Use::Bound => phase::volume::BOUND,
+        Use::Released if phase != phase::volume::FAILED => phase::volume::RELEASED,
+        Use::Unneeded if is_made_for_claim(volume) => phase::volume::RELEASED,
         Use::Unneeded => return vec![unbind(volume)],
         Use::Binding | Use::Released => phase,
     };
@@ -112,7 +110,7 @@ pub fn plan(Snapshot { volume, claim, has_lost_node, now }: &Snapshot) -> Vec<Ac
     if let Some(action) = protect(volume, *has_lost_node) {
         return vec![action];
     }
-    let is_released = matches!(usage, Use::Released | Use::Unneeded) && phase == RELEASED;
+    let is_released = matches!(usage, Use::Released | Use::Unneeded) && phase == phase::volume::RELEASED;
     if is_released && !is_deleting(volume.meta()) { reclaim(volume, *now) } else { Vec::new() }
 }
 
@@ -136,7 +134,7 @@ fn protect(volume: &PersistentVolume, has_lost_node: bool) -> Option<Action> {
             meta.finalizers.push(VOLUME_PROTECTION.to_owned());
             "protected"
         }
-        (true, true) if phase != BOUND => {
+        (true, true) if phase != phase::volume::BOUND => {
             remove_finalizer(meta, VOLUME_PROTECTION);
             "unused"
         }
@@ -185,10 +183,10 @@ fn reclaim(volume: &PersistentVolume, now: Timestamp) -> Vec<Action> {
         DELETE => {
             let why = "no deletable volume plugin matched";
             let message = format!("error getting deleter volume plugin for volume {:?}: {why}", volume.meta().name);
-            ("VolumeFailedDelete", message)
+            (reason::VOLUME_FAILED_DELETE, message)
         }
         "Recycle" => ("VolumeFailedRecycle", "No recycler plugin found for the volume!".to_owned()),
         _ => return Vec::new(),
     };
-    vec![enter(volume, FAILED, &message, now), Action::event(volume, WARNING, reason, message)]
+    vec![enter(volume, phase::volume::FAILED, &message, now), Action::event(volume, WARNING, reason, message)]
 }

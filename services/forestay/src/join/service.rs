@@ -17,6 +17,7 @@ use apiserver::{
 };
 use futures::{StreamExt, TryStreamExt, stream::BoxStream};
 use jiff::Timestamp;
+use objects::condition;
 use process_runtime::{grpc::ConnectInfo, tls::PeerCertificate};
 use proto::{
     forestay::cluster::v1::{
@@ -196,7 +197,10 @@ async fn check_name_is_free(client: &Client, name: &str) -> Result<(), Status> {
         Err(error) => return Err(api_unavailable(error)),
     };
     let conditions = node.status.iter().flat_map(|status| &status.conditions);
-    if conditions.into_iter().any(|condition| condition.r#type == "Ready" && condition.status == "True") {
+    if conditions
+        .into_iter()
+        .any(|condition| condition.r#type == condition::READY && condition.status == condition::TRUE)
+    {
         return Err(Status::already_exists(format!(
             "a node named {name} exists and is ready: choose another --node-name; if it is this machine, delete the node first"
         )));
@@ -230,7 +234,7 @@ impl Cluster for ClusterService {
         let info = info.ok_or_else(|| Status::unimplemented("nodes join over the network"))?;
         let has_kubelet = !request.metadata().contains_key(WITHOUT_KUBELET);
         let JoinNodeRequest { token, name, address, kubelet_request, proxy_request } = request.into_inner();
-        let problems = model::validate::dns_subdomain(&name);
+        let problems = objects::validate::dns_subdomain(&name);
         if !problems.is_empty() {
             return Err(Status::invalid_argument(format!("invalid node name {name:?}: {}", problems.join("; "))));
         }

@@ -11,7 +11,7 @@ use api_client::{
     Cache, Changes, Client, Reflector, Selection,
     events::{NORMAL, Recorder, WARNING},
 };
-use objects::load_balancer;
+use objects::{label, load_balancer};
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
     Kind,
@@ -27,10 +27,7 @@ use super::{
     packet::{self, Message},
     segment::{Interface, Segment},
 };
-use crate::{
-    reconciler::{BY_SERVICE, SyncStatus},
-    rules::OTHER_PROXY_LABEL,
-};
+use crate::reconciler::{BY_SERVICE, SyncStatus};
 
 /// The index of Services with announced addresses, under an empty value.
 pub const ANNOUNCED: &str = "announced";
@@ -43,7 +40,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The index value of a Service with announced addresses.
 pub fn announced(service: &Service) -> Vec<String> {
-    let is_served = !service.meta().labels.contains_key(OTHER_PROXY_LABEL);
+    let is_served = !service.meta().labels.contains_key(label::SERVICE_PROXY_NAME);
     let has_addresses = load_balancer::announced_addresses(service).next().is_some();
     if is_served && has_addresses { vec![String::new()] } else { Vec::new() }
 }

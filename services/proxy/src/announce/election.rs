@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 use api_client::{Entry, Error};
-use objects::{condition, meta::is_deleting};
+use objects::{condition, label, meta::is_deleting};
 use proto::{
     Kind, Object,
     k8s::{
@@ -18,9 +18,6 @@ use crate::{
     health::AUTOSCALER_TAINT,
     rules::{Condition, condition as condition_of},
 };
-
-/// Kubernetes' label of nodes that load balancers must not use.
-const EXCLUDED_LABEL: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
 /// What the election needs to know of a node. Each node watches all of them: whole ones would take much memory.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -38,8 +35,8 @@ impl NodeSummary {
         let taints = node.spec.as_ref().map(|spec| spec.taints.as_slice()).unwrap_or_default();
         Self {
             meta: ObjectMeta { name: meta.name.clone(), ..ObjectMeta::default() },
-            is_ready: condition::is_true(conditions, "Ready"),
-            is_excluded: meta.labels.contains_key(EXCLUDED_LABEL)
+            is_ready: condition::is_true(conditions, condition::READY),
+            is_excluded: meta.labels.contains_key(label::EXCLUDE_FROM_EXTERNAL_LOAD_BALANCERS)
                 || is_deleting(meta)
                 || taints.iter().any(|taint| taint.key == AUTOSCALER_TAINT),
         }
@@ -129,7 +126,7 @@ mod tests {
     fn ready_nodes_are_candidates_unless_they_are_excluded() {
         let address = [192, 0, 2, 7].into();
         let mut excluded = node("excluded", true);
-        excluded.meta_mut().labels.insert(EXCLUDED_LABEL.to_owned(), String::new());
+        excluded.meta_mut().labels.insert(label::EXCLUDE_FROM_EXTERNAL_LOAD_BALANCERS.to_owned(), String::new());
         let nodes = summaries([node("a", true), node("b", true), node("lost", false), excluded.clone()]);
         assert_eq!(sorted(candidates(address, &nodes, None)), ["a", "b"]);
         assert_eq!(candidates(address, &nodes, Some(&["b".to_owned(), "excluded".to_owned()].into())), ["b"]);

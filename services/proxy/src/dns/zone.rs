@@ -14,7 +14,10 @@ use hickory_proto::{
     },
 };
 use ipnet::IpNet;
-use objects::ip_family::{Cidrs, Family};
+use objects::{
+    ip_family::{Cidrs, Family},
+    label,
+};
 use proto::{
     Kind,
     k8s::{
@@ -410,7 +413,7 @@ impl<V: ClusterView> Cluster<'_, V> {
         }
         let mut names = BTreeSet::new();
         for slice in self.view.slices_at(address) {
-            let owner = slice.meta().labels.get(crate::rules::SERVICE_LABEL);
+            let owner = slice.meta().labels.get(label::SERVICE_NAME);
             let Some(service) = owner.and_then(|owner| self.view.service(&slice.meta().namespace, owner)) else {
                 continue;
             };

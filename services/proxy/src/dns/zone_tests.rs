@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 
 use expect_test::{Expect, expect};
+use objects::label;
 use proto::k8s::{
     core::v1::ServicePort,
     discovery::v1::{Endpoint, EndpointConditions, EndpointPort},
@@ -34,7 +35,7 @@ impl ClusterView for Objects {
     fn slices(&self, service: &Service) -> Vec<Arc<EndpointSlice>> {
         let owner = |slice: &&Arc<EndpointSlice>| {
             slice.meta().namespace == service.meta().namespace
-                && slice.meta().labels[crate::rules::SERVICE_LABEL] == service.meta().name
+                && slice.meta().labels[label::SERVICE_NAME] == service.meta().name
         };
         self.slices.iter().filter(owner).cloned().collect()
     }
@@ -83,7 +84,7 @@ impl Objects {
             ..Default::default()
         };
         slice.meta_mut().namespace = "shop".into();
-        slice.meta_mut().labels.insert(crate::rules::SERVICE_LABEL.into(), service.into());
+        slice.meta_mut().labels.insert(label::SERVICE_NAME.into(), service.into());
         self.slices.push(Arc::new(slice));
         self
     }

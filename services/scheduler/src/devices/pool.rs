@@ -6,7 +6,7 @@ use std::{
 };
 
 use expressions::devices::Device as DeviceValue;
-use objects::resource_claim::tolerates;
+use objects::{resource_claim::tolerates, taint};
 use proto::{
     Kind,
     k8s::{
@@ -76,7 +76,8 @@ impl PoolDevice {
 
     /// Whether a taint keeps it from requests with these tolerations.
     pub fn is_repelling(&self, tolerations: &[DeviceToleration]) -> bool {
-        let is_effective = |taint: &&DeviceTaint| matches!(taint.effect.as_str(), "NoSchedule" | "NoExecute");
+        let is_effective =
+            |taint: &&DeviceTaint| matches!(taint.effect.as_str(), taint::NO_SCHEDULE | taint::NO_EXECUTE);
         let mut taints = self.spec.taints.iter().filter(is_effective);
         taints.any(|taint| !tolerations.iter().any(|toleration| tolerates(toleration, taint)))
     }

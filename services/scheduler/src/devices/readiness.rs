@@ -1,5 +1,6 @@
 //! Whether the devices of a claim are ready for a pod: some drivers attach them to the node first, and say so by conditions.
 
+use objects::condition;
 use proto::k8s::resource::v1::{AllocatedDeviceStatus, DeviceRequestAllocationResult, ResourceClaim};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,7 +20,7 @@ impl Readiness {
             let found = status.devices.iter().find(|device| is_about(device, result));
             let is_true = |name: &String| {
                 let conditions = found.iter().flat_map(|device| &device.conditions);
-                conditions.into_iter().any(|condition| condition.r#type == *name && condition.status == "True")
+                conditions.into_iter().any(|condition| condition.r#type == *name && condition.status == condition::TRUE)
             };
             if let Some(failure) = result.binding_failure_conditions.iter().find(|name| is_true(name)) {
                 return Self::Failed(format!(

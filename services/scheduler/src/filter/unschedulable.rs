@@ -1,6 +1,6 @@
 //! Cordoned nodes accept only pods that tolerate the taint `node.kubernetes.io/unschedulable`.
 
-use objects::node::is_tolerated;
+use objects::{node::is_tolerated, taint};
 use proto::k8s::core::v1::Taint;
 
 use super::Reason;
@@ -10,11 +10,8 @@ pub fn check<'a>(state: &CycleState<'a>, node: &'a NodeInfo, reasons: &mut Vec<R
     if !node.unschedulable {
         return;
     }
-    let taint = Taint {
-        key: "node.kubernetes.io/unschedulable".to_owned(),
-        effect: "NoSchedule".to_owned(),
-        ..Taint::default()
-    };
+    let taint =
+        Taint { key: taint::UNSCHEDULABLE.to_owned(), effect: taint::NO_SCHEDULE.to_owned(), ..Taint::default() };
     if !is_tolerated(&taint, &state.pod.tolerations) {
         reasons.push(Reason::Unschedulable);
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use objects::{
     meta::is_deleting,
+    phase,
     volume::{
         NO_PROVISIONER, READ_WRITE_ONCE_POD, SELECTED_NODE, best_match, claim_class, foreign, has_access_mode,
         is_bound, is_in_topology, is_reachable, requested, volume_class, waits_for_consumer,
@@ -79,7 +80,7 @@ impl<'a> VolumeState<'a> {
             });
         };
         let volume = claim.spec.as_ref().map_or("", |spec| &spec.volume_name);
-        if claim.status.as_ref().is_some_and(|status| status.phase == "Lost") {
+        if claim.status.as_ref().is_some_and(|status| status.phase == phase::claim::LOST) {
             return Err(format!("persistentvolumeclaim {name:?} bound to non-existent persistentvolume {volume:?}"));
         }
         if is_deleting(claim.meta()) {

@@ -1,15 +1,13 @@
 //! Volume zones: volumes with labels of zones or regions are used on nodes there.
 
+use objects::label;
 use proto::{Kind, k8s::core::v1::PersistentVolume};
 
 use super::Reason;
 use crate::{cache::NodeInfo, cycle_state::CycleState};
 
 /// The labels, with the names that they had before.
-const LABELS: [(&str, &str); 2] = [
-    ("topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone"),
-    ("topology.kubernetes.io/region", "failure-domain.beta.kubernetes.io/region"),
-];
+const LABELS: [(&str, &str); 2] = [(label::ZONE, label::BETA_ZONE), (label::REGION, label::BETA_REGION)];
 /// Between the zones of a volume that has several.
 const SEPARATOR: &str = "__";
 

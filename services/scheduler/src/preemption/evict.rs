@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use api_client::{Backoff, Cache, Client, Error};
 use futures::{StreamExt, stream};
+use objects::{condition, reason};
 use process_runtime::clock::Clock;
 use proto::{
     Kind,
@@ -16,7 +17,7 @@ use tracing::{info, warn};
 
 use crate::{
     recorders::Recorders,
-    requirements::{DISRUPTION_TARGET, PREEMPTED, PodInfo, PodRequirements},
+    requirements::{PodInfo, PodRequirements},
 };
 
 /// Concurrent evictions for one pod.
@@ -112,12 +113,12 @@ async fn mark_and_delete(evictor: &Evictor, eviction: &Eviction, pod: &Pod, vict
 fn with_disruption_target(pod: &Pod, scheduler_name: &str, now: Time) -> Option<Pod> {
     let mut pod = pod.clone();
     let condition = PodCondition {
-        r#type: DISRUPTION_TARGET.to_owned(),
-        status: "True".to_owned(),
-        reason: PREEMPTED.to_owned(),
+        r#type: condition::DISRUPTION_TARGET.to_owned(),
+        status: condition::TRUE.to_owned(),
+        reason: reason::PREEMPTION_BY_SCHEDULER.to_owned(),
         message: format!("{scheduler_name}: preempting to accommodate a higher priority pod"),
         observed_generation: pod.metadata.as_ref().map_or(0, |meta| meta.generation),
         ..PodCondition::default()
     };
-    objects::condition::set(&mut pod.status.get_or_insert_default().conditions, condition, now).then_some(pod)
+    condition::set(&mut pod.status.get_or_insert_default().conditions, condition, now).then_some(pod)
 }

@@ -13,7 +13,7 @@ use std::{
 };
 
 use api_client::{Cache, Changes, panics};
-use objects::resource_claim::extended_claim_name;
+use objects::{reason, resource_claim::extended_claim_name};
 use parking_lot::{Mutex, RwLock};
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::k8s::{
@@ -342,7 +342,7 @@ impl SchedulingLoop {
                     }
                     if let Some(regarding) = regarding {
                         let message = format!("binding rejected: {failure}");
-                        self.recorders.event(&regarding, "Warning", "FailedScheduling", &message);
+                        self.recorders.event(&regarding, "Warning", reason::FAILED_SCHEDULING, &message);
                     }
                 }
             }

@@ -5,13 +5,15 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use objects::label;
+
 use super::ScoreState;
 use crate::{
     cache::{ClusterCache, DomainCounts, NodeInfo, Topology},
     filter::topology_spread::includes,
     profile::DefaultSpread,
     requirements::{PodInfo, PodRequirements},
-    spread::{HOSTNAME, Spread, SpreadConstraint},
+    spread::{Spread, SpreadConstraint},
 };
 
 /// The constraints of a pod, with the number of matching pods in each domain.
@@ -45,7 +47,7 @@ impl PreferredSpread {
             |node: &NodeInfo| !needs_labels || topologies.iter().all(|topology| topology.domain(node.at).is_some());
         let counts = |(constraint, topology): (&Arc<SpreadConstraint>, &Arc<Topology>)| {
             // Pods of one host count whatever the pod may use.
-            let is_host = constraint.topology_key == HOSTNAME;
+            let is_host = constraint.topology_key == label::HOSTNAME;
             let is_counted = |node: &NodeInfo| has_labels(node) && includes(constraint, pod, node);
             let is_counted = (!is_host).then(|| cache.nodes().iter().map(is_counted).collect());
             ConstraintCounts::of(cache, pod, constraint.clone(), topology.clone(), is_counted)
@@ -77,7 +79,7 @@ impl PreferredSpread {
         let weight = |counts: &ConstraintCounts| {
             let scored = nodes.iter().filter(is_scored);
             let domains = match counts.constraint.topology_key.as_str() {
-                HOSTNAME => scored.count(),
+                label::HOSTNAME => scored.count(),
                 _ => scored.filter_map(|node| counts.pods.domain(node.at)).collect::<BTreeSet<_>>().len(),
             };
             (domains as f64 + 2.0).ln()

@@ -103,7 +103,7 @@ async fn defined(client: &Client) -> proto::schema::Resource {
         if status.accepted_names.as_ref().is_none_or(|names| names.plural.is_empty()) {
             status.accepted_names = names;
             status.conditions = vec![CustomResourceDefinitionCondition {
-                r#type: model::custom_resource::ESTABLISHED.into(),
+                r#type: objects::custom_resource::ESTABLISHED.into(),
                 status: "True".into(),
                 ..Default::default()
             }];
@@ -187,7 +187,7 @@ fn controller(namespace: &str, replicas: i32) -> ReplicationController {
 }
 
 fn revision<K: Kind>(object: &K) -> u64 {
-    model::meta::revision(object.meta())
+    objects::meta::revision(object.meta())
 }
 
 fn watching<K: Resource>(namespace: &str, from_revision: u64) -> WatchSet {
@@ -369,7 +369,7 @@ async fn a_bound_pod_leaves_gracefully(client: &Client, namespace: &str) {
     let mut bound = pod(namespace, "bound");
     bound.spec.as_mut().unwrap().node_name = "nobodys-node".into();
     let created = client.create(&bound).await.unwrap();
-    assert_eq!(model::pod::phase(&created), "Pending");
+    assert_eq!(objects::pod::phase(&created), "Pending");
     let answer = client.delete::<Pod>(namespace, "bound", DeleteOptions::default()).await.unwrap();
     assert!(!answer.gone);
     let leaving: Pod = client.get(namespace, "bound").await.unwrap();
@@ -395,7 +395,7 @@ async fn a_pod_is_bound_once(client: &Client, namespace: &str) {
         answers.iter().map(|answer| if answer.status == "Success" { 0 } else { answer.code }).collect();
     assert_eq!(codes, [409, 404, 0, 409]);
     let bound: Pod = client.get(namespace, "a").await.unwrap();
-    assert_eq!(model::pod::spec(&bound).node_name, "nobodys-node");
+    assert_eq!(objects::pod::spec(&bound).node_name, "nobodys-node");
     let now = DeleteOptions { grace_period_seconds: Some(0), ..Default::default() };
     client.delete::<Pod>(namespace, "a", now).await.unwrap();
 }

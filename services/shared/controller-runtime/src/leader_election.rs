@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api_client::{Client, Error};
 use jiff::Timestamp;
+use objects::annotation;
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
     Kind,
@@ -13,10 +14,6 @@ use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use crate::metrics;
-
-/// On the lease: the leader's version, and the second of its last renewal. Leaders before version 0.3 leave it as it is, by which
-/// API servers know them.
-const RENEWED_BY: &str = "forestay.dev/renewed-by";
 
 /// The lease, the candidate's identity, and the timing.
 #[derive(Clone, Debug)]
@@ -214,7 +211,7 @@ impl Elector {
         spec.lease_duration_seconds = i32::try_from(self.options.lease_duration.as_secs()).ok();
         spec.renew_time = Some(now);
         let renewal = format!("{}@{}", env!("CARGO_PKG_VERSION"), now.seconds);
-        lease.meta_mut().annotations.insert(RENEWED_BY.to_owned(), renewal);
+        lease.meta_mut().annotations.insert(annotation::RENEWED_BY.to_owned(), renewal);
         lease
     }
 

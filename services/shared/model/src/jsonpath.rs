@@ -8,9 +8,9 @@
 mod parse;
 mod select;
 
+use objects::json::{compact, go_float, sorted};
 use serde_json::Value;
 
-use crate::json::{compact, go_float, sorted};
 pub use parse::unquote;
 use select::Selector;
 

@@ -2,14 +2,16 @@
 
 use proto::k8s::{certificates::v1::PodCertificateRequest, meta::v1::Condition};
 
+use crate::condition;
+
 pub use crate::condition::ISSUED;
 /// The types of conditions that a PodCertificateRequest may have: one of them, for good.
-pub const ANSWERS: &[&str] = &[ISSUED, "Denied", "Failed"];
+pub const ANSWERS: &[&str] = &[ISSUED, condition::DENIED, condition::FAILED];
 
 /// The condition by which the signer has issued the certificate, denied it, or failed.
 pub fn answer(request: &PodCertificateRequest) -> Option<&Condition> {
     let mut conditions = request.status.iter().flat_map(|status| &status.conditions);
-    conditions.find(|condition| condition.status == "True" && ANSWERS.contains(&condition.r#type.as_str()))
+    conditions.find(|condition| condition.status == condition::TRUE && ANSWERS.contains(&condition.r#type.as_str()))
 }
 
 /// How the names of a signer's bundles begin: `example.com:foo:` for `example.com/foo`.

@@ -7,6 +7,8 @@ use proto::{
     schema::{Resource, Subresource},
 };
 
+use crate::condition;
+
 pub use crate::condition::ESTABLISHED;
 
 const VERBS: &[&str] = &["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
@@ -15,7 +17,7 @@ const SUBRESOURCE_VERBS: &[&str] = &["get", "patch", "update"];
 /// Whether objects of the definition can be created.
 pub fn is_established(definition: &CustomResourceDefinition) -> bool {
     let conditions = definition.status.iter().flat_map(|status| &status.conditions);
-    conditions.into_iter().any(|condition| condition.r#type == ESTABLISHED && condition.status == "True")
+    conditions.into_iter().any(|condition| condition.r#type == ESTABLISHED && condition.status == condition::TRUE)
 }
 
 /// The resource in each version that is served, under the accepted names; none unless the definition is established.

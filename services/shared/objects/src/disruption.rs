@@ -8,9 +8,10 @@ use proto::k8s::{
 
 use crate::{condition, pod, selector::Labels};
 
-pub use crate::condition::DISRUPTION_ALLOWED;
-pub use crate::condition::DISRUPTION_TARGET;
-pub use crate::reason::SYNC_FAILED;
+pub use crate::{
+    condition::{DISRUPTION_ALLOWED, DISRUPTION_TARGET},
+    reason::SYNC_FAILED,
+};
 
 /// Seconds in which an evicted pod has to begin to terminate. Until then it does not count as healthy.
 pub const DELETION_TIMEOUT_SECONDS: i64 = 120;
@@ -29,8 +30,11 @@ pub fn is_unprotected(pod: &Pod) -> bool {
 /// Sets the condition [`DISRUPTION_ALLOWED`] to what the budget's status says.
 pub fn set_allowed_condition(budget: &mut PodDisruptionBudget, now: Time) {
     let status = budget.status.get_or_insert_default();
-    let (value, reason) =
-        if status.disruptions_allowed > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
+    let (value, reason) = if status.disruptions_allowed > 0 {
+        (condition::TRUE, "SufficientPods")
+    } else {
+        (condition::FALSE, "InsufficientPods")
+    };
     let wanted = Condition {
         r#type: DISRUPTION_ALLOWED.to_owned(),
         status: value.to_owned(),
@@ -46,7 +50,7 @@ pub fn mark_target(pod: &mut Pod, reason: &str, message: &str, now: Time) -> boo
     let observed_generation = pod.metadata.as_ref().map(|meta| meta.generation).unwrap_or_default();
     let wanted = PodCondition {
         r#type: DISRUPTION_TARGET.to_owned(),
-        status: "True".to_owned(),
+        status: condition::TRUE.to_owned(),
         reason: reason.to_owned(),
         message: message.to_owned(),
         observed_generation,

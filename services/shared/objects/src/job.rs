@@ -8,20 +8,16 @@ use crate::condition;
 
 pub use indexes::Indexes;
 
-pub use crate::finalizer::JOB_TRACKING as TRACKING_FINALIZER;
-pub use crate::label::CONTROLLER_UID;
-pub use crate::label::JOB_COMPLETION_INDEX as COMPLETION_INDEX;
-pub use crate::label::JOB_NAME;
-pub use crate::label::LEGACY_CONTROLLER_UID;
-pub use crate::label::LEGACY_JOB_NAME;
+pub use crate::{
+    finalizer::JOB_TRACKING as TRACKING_FINALIZER,
+    label::{
+        CONTROLLER_UID, JOB_COMPLETION_INDEX as COMPLETION_INDEX, JOB_NAME, LEGACY_CONTROLLER_UID, LEGACY_JOB_NAME,
+    },
+};
 
 /// The types of a Job's conditions.
 pub mod conditions {
-    pub use crate::condition::COMPLETE;
-    pub use crate::condition::FAILED;
-    pub use crate::condition::FAILURE_TARGET;
-    pub use crate::condition::SUCCESS_CRITERIA_MET;
-    pub use crate::condition::SUSPENDED;
+    pub use crate::condition::{COMPLETE, FAILED, FAILURE_TARGET, SUCCESS_CRITERIA_MET, SUSPENDED};
 }
 
 /// The Job's spec; an empty one if it has none.
@@ -43,7 +39,8 @@ pub fn is_true(job: &Job, condition: &str) -> bool {
 /// The condition that says how the Job ended; none while it has not.
 pub fn end(job: &Job) -> Option<&JobCondition> {
     let is_end = |condition: &&JobCondition| {
-        matches!(condition.r#type.as_str(), conditions::COMPLETE | conditions::FAILED) && condition.status == "True"
+        matches!(condition.r#type.as_str(), conditions::COMPLETE | conditions::FAILED)
+            && condition.status == condition::TRUE
     };
     status(job).conditions.iter().find(is_end)
 }

@@ -32,6 +32,7 @@ pub const POD_SECURITY_PREFIX: &str = "pod-security.kubernetes.io/";
 pub const POD_TEMPLATE_HASH: &str = "pod-template-hash";
 /// The revision of a StatefulSet or DaemonSet that a pod was made from.
 pub const CONTROLLER_REVISION_HASH: &str = "controller-revision-hash";
+/// The number of the template that a pod was made from, counted in its DaemonSet's annotation.
 pub const POD_TEMPLATE_GENERATION: &str = "pod-template-generation";
 pub const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
 pub const STATEFUL_SET_POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
@@ -50,6 +51,7 @@ pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
 pub const HEADLESS: &str = "service.kubernetes.io/headless";
 /// On a Service that another proxy serves.
 pub const SERVICE_PROXY_NAME: &str = "service.kubernetes.io/service-proxy-name";
+/// On Endpoints that the controller wrote, so that it deletes only its own.
 pub const ENDPOINTS_MANAGED_BY: &str = "endpoints.kubernetes.io/managed-by";
 pub const ENDPOINT_SLICE_MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 /// On Endpoints that are not to be copied to EndpointSlices.

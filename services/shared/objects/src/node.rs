@@ -6,9 +6,7 @@ use proto::k8s::core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTe
 
 /// The effects of taints.
 pub mod effect {
-    pub use crate::taint::NO_EXECUTE;
-    pub use crate::taint::NO_SCHEDULE;
-    pub use crate::taint::PREFER_NO_SCHEDULE;
+    pub use crate::taint::{NO_EXECUTE, NO_SCHEDULE, PREFER_NO_SCHEDULE};
 }
 
 /// The node's name as a field of `matchFields`.

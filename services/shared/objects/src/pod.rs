@@ -8,7 +8,7 @@ use proto::k8s::{
     intstr::IntOrString,
 };
 
-use crate::{condition, resources};
+use crate::{annotation, condition, resources};
 
 pub use crate::phase::pod as phase;
 
@@ -51,7 +51,7 @@ pub fn phase(pod: &Pod) -> &str {
 
 /// Whether the condition `Ready` is true.
 pub fn is_ready(pod: &Pod) -> bool {
-    condition::is_true(&status(pod).conditions, "Ready")
+    condition::is_true(&status(pod).conditions, condition::READY)
 }
 
 /// Whether the phase is Succeeded or Failed: no container will run again.
@@ -100,8 +100,7 @@ pub fn container_names(pod: &Pod) -> impl Iterator<Item = &str> {
 
 /// The default container of `logs` and `exec`: the annotated one, else the first.
 pub fn default_container(pod: &Pod) -> Option<&Container> {
-    let annotated =
-        pod.metadata.as_ref().and_then(|meta| meta.annotations.get("kubectl.kubernetes.io/default-container"));
+    let annotated = pod.metadata.as_ref().and_then(|meta| meta.annotations.get(annotation::DEFAULT_CONTAINER));
     annotated.and_then(|name| container(pod, name)).or_else(|| spec(pod).containers.first())
 }
 

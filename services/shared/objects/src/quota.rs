@@ -80,6 +80,7 @@ fn is_in_scope(scope: &str, pod: &Pod) -> bool {
     match scope {
         "BestEffort" => qos(spec(pod)) == Qos::BestEffort,
         "NotBestEffort" => qos(spec(pod)) != Qos::BestEffort,
+        // literal: a scope
         "Terminating" => spec(pod).active_deadline_seconds.is_some_and(|seconds| seconds >= 0),
         "NotTerminating" => spec(pod).active_deadline_seconds.is_none_or(|seconds| seconds < 0),
         "PriorityClass" => !spec(pod).priority_class_name.is_empty(),

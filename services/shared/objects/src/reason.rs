@@ -31,6 +31,7 @@ pub const DEADLINE_EXCEEDED: &str = "DeadlineExceeded";
 pub const UNSCHEDULABLE: &str = "Unschedulable";
 pub const SCHEDULING_GATED: &str = "SchedulingGated";
 pub const PREEMPTION_BY_SCHEDULER: &str = "PreemptionByScheduler";
+/// Of `DisruptionTarget`: it may take any time until the pod ends.
 pub const TERMINATION_BY_KUBELET: &str = "TerminationByKubelet";
 pub const INFEASIBLE: &str = "Infeasible";
 pub const DEFERRED: &str = "Deferred";

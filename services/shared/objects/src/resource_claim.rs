@@ -13,9 +13,11 @@ use proto::{
 
 use crate::{meta::controller_of, pod::status};
 
-pub use crate::annotation::EXTENDED_RESOURCE_CLAIM as EXTENDED_ANNOTATION;
-pub use crate::annotation::POD_CLAIM_NAME as ENTRY_ANNOTATION;
-pub use crate::finalizer::RESOURCE_CLAIM_PROTECTION as FINALIZER;
+pub use crate::{
+    annotation::{EXTENDED_RESOURCE_CLAIM as EXTENDED_ANNOTATION, POD_CLAIM_NAME as ENTRY_ANNOTATION},
+    finalizer::RESOURCE_CLAIM_PROTECTION as FINALIZER,
+};
+
 /// With its name after this, every device class is an extended resource.
 pub const CLASS_RESOURCE_PREFIX: &str = "deviceclass.resource.kubernetes.io/";
 

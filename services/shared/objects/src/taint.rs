@@ -10,6 +10,7 @@ pub const MEMORY_PRESSURE: &str = "node.kubernetes.io/memory-pressure";
 pub const DISK_PRESSURE: &str = "node.kubernetes.io/disk-pressure";
 pub const PID_PRESSURE: &str = "node.kubernetes.io/pid-pressure";
 pub const NETWORK_UNAVAILABLE: &str = "node.kubernetes.io/network-unavailable";
+/// On a node that has been shut down: its pods are gone, whatever their status says.
 pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 // Effects

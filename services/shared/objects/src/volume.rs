@@ -14,28 +14,25 @@ use proto::{
 };
 
 use crate::{
+    annotation,
     meta::{is_controlled_by, is_deleting},
-    node,
+    node, phase,
     pod::spec,
     resources::Amount,
     selector::Labels,
 };
 
-pub use crate::annotation::BIND_COMPLETED;
-pub use crate::annotation::BOUND_BY_CONTROLLER;
-pub use crate::annotation::PRE_RESIZE_CAPACITY;
-pub use crate::annotation::PROVISIONED_BY;
-pub use crate::annotation::SELECTED_NODE;
+pub use crate::annotation::{
+    BETA_STORAGE_CLASS as CLASS_ANNOTATION, BIND_COMPLETED, BOUND_BY_CONTROLLER, PRE_RESIZE_CAPACITY, PROVISIONED_BY,
+    SELECTED_NODE,
+};
+pub use crate::finalizer::{CLAIM_PROTECTION, VOLUME_PROTECTION};
+
 /// On a claim: the external provisioner that has to make its volume. Older provisioners read the second name.
-pub const STORAGE_PROVISIONER: [&str; 2] =
-    ["volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner"];
+pub const STORAGE_PROVISIONER: [&str; 2] = [annotation::STORAGE_PROVISIONER, annotation::BETA_STORAGE_PROVISIONER];
 /// On a StorageClass: claims without a class get this one.
 pub const IS_DEFAULT_CLASS: [&str; 2] =
-    ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
-pub use crate::annotation::BETA_STORAGE_CLASS as CLASS_ANNOTATION;
-
-pub use crate::finalizer::CLAIM_PROTECTION;
-pub use crate::finalizer::VOLUME_PROTECTION;
+    [annotation::IS_DEFAULT_STORAGE_CLASS, annotation::BETA_IS_DEFAULT_STORAGE_CLASS];
 
 /// The provisioner of classes whose volumes people make themselves.
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
@@ -55,9 +52,7 @@ pub mod local {
     pub const PROVISIONER: &str = "forestay.dev/local-folder";
     /// Names of other clusters' built-in provisioners of folders, for manifests that bring their own StorageClass.
     const ALIASES: &[&str] = &["k8s.io/minikube-hostpath"];
-    pub use crate::annotation::VOLUME_FOLDERS as FOLDERS;
-    pub use crate::finalizer::VOLUME_FOLDER as FOLDER;
-    pub use crate::label::NODE;
+    pub use crate::{annotation::VOLUME_FOLDERS as FOLDERS, finalizer::VOLUME_FOLDER as FOLDER, label::NODE};
 
     pub fn is_provisioner(name: &str) -> bool {
         name == PROVISIONER || ALIASES.contains(&name)
@@ -190,7 +185,7 @@ pub fn fits(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> bool {
     let selector = claim.spec.as_ref().and_then(|spec| spec.selector.as_ref());
     let is_selected =
         selector.is_none() || Labels::of(selector).is_ok_and(|selector| selector.matches(&volume.meta().labels));
-    !is_claimed(volume) && phase == "Available" && is_selected && mismatch(volume, claim).is_none()
+    !is_claimed(volume) && phase == phase::volume::AVAILABLE && is_selected && mismatch(volume, claim).is_none()
 }
 
 /// The volume to bind a claim to: one that is reserved for it, else the one that wastes least: it has the fewest access

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api_client::{CUSTOM_ARM, Target, target};
 use bytes::Bytes;
-use model::custom_resource::{is_established, served};
+use objects::custom_resource::{is_established, served};
 use prost::Message;
 use proto::{
     Object, Resource as _, codec,
@@ -67,7 +67,7 @@ pub(super) fn terminating(object: &Object, meta: &mut ObjectMeta, now: Time) -> 
     if !is_established(&definition) {
         return Ok(object.raw.clone());
     }
-    model::meta::add_finalizer(meta, CLEANUP);
+    objects::meta::add_finalizer(meta, CLEANUP);
     let message = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon";
     let condition = CustomResourceDefinitionCondition {
         r#type: "Terminating".into(),
@@ -76,7 +76,7 @@ pub(super) fn terminating(object: &Object, meta: &mut ObjectMeta, now: Time) -> 
         message: message.into(),
         ..Default::default()
     };
-    model::condition::set(&mut definition.status.get_or_insert_default().conditions, condition, now);
+    objects::condition::set(&mut definition.status.get_or_insert_default().conditions, condition, now);
     Ok(Object::of(&definition).raw)
 }
 

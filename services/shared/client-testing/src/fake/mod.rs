@@ -191,11 +191,11 @@ impl FakeApi {
             let status = definition.status.get_or_insert_default();
             status.accepted_names = names;
             let established = CustomResourceDefinitionCondition {
-                r#type: model::custom_resource::ESTABLISHED.into(),
+                r#type: objects::custom_resource::ESTABLISHED.into(),
                 status: "True".into(),
                 ..Default::default()
             };
-            model::condition::set(&mut status.conditions, established, self.inner.now());
+            objects::condition::set(&mut status.conditions, established, self.inner.now());
         });
     }
 

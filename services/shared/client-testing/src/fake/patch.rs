@@ -52,6 +52,6 @@ pub(super) fn created(patch: &[u8]) -> Result<Object, Status> {
 
 fn declared(patch: &[u8]) -> Result<serde_json::Value, Status> {
     let text = String::from_utf8_lossy(patch);
-    let document = model::yaml::parse(&text, "patch").map_err(unreadable)?.pop();
+    let document = objects::yaml::parse(&text, "patch").map_err(unreadable)?.pop();
     document.map(|document| document.value).ok_or_else(|| errors::bad_request("the configuration is empty"))
 }

@@ -1,7 +1,7 @@
 //! Which objects a list or a watch of the fake selects.
 
 use api_client::{Selection, Target};
-use model::selector::{Fields, Labels};
+use objects::selector::{Fields, Labels};
 use proto::{
     Kind,
     k8s::{
@@ -90,7 +90,7 @@ fn slice_field(slice: ResourceSlice, path: &str) -> String {
 }
 
 fn pod_field(pod: &core::Pod, path: &str) -> String {
-    let (spec, status) = (model::pod::spec(pod), model::pod::status(pod));
+    let (spec, status) = (objects::pod::spec(pod), objects::pod::status(pod));
     match path {
         "spec.nodeName" => spec.node_name.clone(),
         "spec.restartPolicy" => spec.restart_policy.clone(),

@@ -100,12 +100,12 @@ impl Store {
         }
         let is_named_here = meta.name.is_empty();
         if is_named_here {
-            meta.name = model::meta::generated_name(&meta.generate_name, &suffix());
+            meta.name = objects::meta::generated_name(&meta.generate_name, &suffix());
         }
         target.name.clone_from(&meta.name);
         // As the apiserver does: of a thousand names, two are equal about every thirtieth time.
         while is_named_here && self.find(&target).is_some() {
-            target.name = model::meta::generated_name(&meta.generate_name, &suffix());
+            target.name = objects::meta::generated_name(&meta.generate_name, &suffix());
             meta.name.clone_from(&target.name);
         }
         self.admit_to_namespace(&target)?;
@@ -218,8 +218,8 @@ impl Store {
         check_preconditions(target, &stored.meta, preconditions.uid(), preconditions.resource_version())?;
         let mut meta = stored.meta.clone();
         match options.propagation_policy() {
-            "Foreground" => drop(model::meta::add_finalizer(&mut meta, "foregroundDeletion")),
-            "Orphan" => drop(model::meta::add_finalizer(&mut meta, "orphan")),
+            "Foreground" => drop(objects::meta::add_finalizer(&mut meta, "foregroundDeletion")),
+            "Orphan" => drop(objects::meta::add_finalizer(&mut meta, "orphan")),
             _ => {}
         }
         let grace = grace_seconds(&stored, options)?;
@@ -252,14 +252,14 @@ impl Store {
         let stored = self.get(target)?.clone();
         check_preconditions(target, &stored.meta, uid, "")?;
         let mut pod: core::Pod = stored.object.decode_as().map_err(unreadable)?;
-        let bound = &model::pod::spec(&pod).node_name;
+        let bound = &objects::pod::spec(&pod).node_name;
         if !bound.is_empty() {
             return Err(errors::conflict(
                 target,
                 &format!("pod {} is already assigned to node \"{bound}\"", target.name),
             ));
         }
-        if model::pod::is_deleting(&pod) {
+        if objects::pod::is_deleting(&pod) {
             return Err(errors::conflict(
                 target,
                 &format!("pod {} is being deleted, cannot be assigned to a host", target.name),
@@ -268,7 +268,7 @@ impl Store {
         pod.spec.get_or_insert_default().node_name = node.to_owned();
         let scheduled =
             core::PodCondition { r#type: "PodScheduled".into(), status: "True".into(), ..Default::default() };
-        model::condition::set(&mut pod.status.get_or_insert_default().conditions, scheduled, now);
+        objects::condition::set(&mut pod.status.get_or_insert_default().conditions, scheduled, now);
         self.replace(target, &stored, stored.meta.clone(), Object::of(&pod).raw)
     }
 
@@ -322,10 +322,10 @@ fn grace_seconds(stored: &Stored, options: &DeleteOptions) -> Result<i64, Status
         return Ok(0);
     }
     let pod: core::Pod = stored.object.decode_as().map_err(unreadable)?;
-    if !model::pod::is_scheduled(&pod) || model::pod::is_terminal(&pod) {
+    if !objects::pod::is_scheduled(&pod) || objects::pod::is_terminal(&pod) {
         return Ok(0);
     }
-    let own = model::pod::spec(&pod).termination_grace_period_seconds.unwrap_or(30);
+    let own = objects::pod::spec(&pod).termination_grace_period_seconds.unwrap_or(30);
     Ok(options.grace_period_seconds.unwrap_or(own).max(0))
 }
 

@@ -116,10 +116,10 @@ pub(super) const TABLE: &[Row] = &[
     }),
     ("serviceAccount", &["authorizer.(string, string) authorizer"], Cost::Unit, |args, _| {
         let (namespace, name) = (text(&args[1])?, text(&args[2])?);
-        if !model::validate::dns_subdomain(name).is_empty() {
+        if !objects::validate::dns_subdomain(name).is_empty() {
             return Err(Fault::new("Invalid service account name"));
         }
-        if !model::validate::dns_label(namespace).is_empty() {
+        if !objects::validate::dns_label(namespace).is_empty() {
             return Err(Fault::new("Invalid service account namespace"));
         }
         let account = Arc::new((namespace.to_string(), name.to_string()));

@@ -82,7 +82,9 @@ fn to_bool<'a>(args: &[Value<'a>], _: &Meter) -> Result<'a> {
     match &args[0] {
         Value::Bool(bool) => Ok(Value::Bool(*bool)),
         Value::String(text) => match &**text {
+            // literal: CEL's booleans
             "1" | "t" | "T" | "TRUE" | "true" | "True" => Ok(Value::Bool(true)),
+            // literal: CEL's booleans
             "0" | "f" | "F" | "FALSE" | "false" | "False" => Ok(Value::Bool(false)),
             _ => Err(not_convertible(&args[0], "bool")),
         },

@@ -2,7 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use jiff::civil::Date;
-use model::validate;
+use objects::validate;
 
 use super::{Row, Url, text};
 use crate::{cost::Cost, meter::Fault, time, value::Value};

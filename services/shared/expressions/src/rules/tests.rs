@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use super::{Rules, check_rules};
 
 fn yaml(text: &str) -> Json {
-    model::yaml::parse(text, "test").unwrap().remove(0).value
+    objects::yaml::parse(text, "test").unwrap().remove(0).value
 }
 
 fn schema(text: &str) -> Structural {

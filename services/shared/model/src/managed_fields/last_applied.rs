@@ -1,15 +1,13 @@
 //! The annotation of client-side apply: kubectl takes the fields over that it declared there, and keeps it up to date.
 
+use objects::json::{compact, sorted};
 use serde_json::{Map, Value};
 
 use super::{
     set::FieldSet,
     values::{compare, field_set, mistakes},
 };
-use crate::{
-    json::{compact, sorted},
-    schema::Schema,
-};
+use crate::schema::Schema;
 
 pub use objects::annotation::LAST_APPLIED as ANNOTATION;
 /// Keys and values of an object's annotations together.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use objects::json;
 use serde_json::Value;
 
 use super::Violation;
-use crate::json;
 
 /// Where Kubernetes names no field.
 pub(super) const NOWHERE: &str = "<nil>";

@@ -1,5 +1,6 @@
 //! Who may do what: role bindings, and requests for certificates.
 
+use objects::condition;
 use prost::Message;
 use proto::{
     Kind,
@@ -78,15 +79,16 @@ pub fn state(request: &CertificateSigningRequest) -> String {
     let status = request.status.clone().unwrap_or_default();
     let has = |kind: &str| status.conditions.iter().any(|condition| condition.r#type == kind);
     let mut words = vec![match () {
-        () if has("Denied") => "Denied",
-        () if has("Approved") => "Approved",
+        () if has(condition::DENIED) => condition::DENIED,
+        () if has(condition::APPROVED) => condition::APPROVED,
+        // literal: only shown
         () => "Pending",
     }];
-    if has("Failed") {
-        words.push("Failed");
+    if has(condition::FAILED) {
+        words.push(condition::FAILED);
     }
     if !status.certificate.is_empty() {
-        words.push("Issued");
+        words.push(condition::ISSUED);
     }
     words.join(",")
 }

@@ -1,5 +1,6 @@
 //! What shapes the API itself: webhooks, admission policies, other API servers, and how requests share the server.
 
+use objects::condition;
 use prost::Message;
 use proto::{
     Kind,
@@ -16,7 +17,6 @@ use proto::{
 };
 
 use super::{AGE, Cell, Column, NAME, NAME_AND_AGE, Printer, Row, age, text, workloads::labels};
-use crate::condition;
 
 /// The printer of a kind of `admissionregistration.k8s.io`.
 pub fn admission(kind: &str) -> &'static Printer {
@@ -110,9 +110,9 @@ pub static API_SERVICES: Printer = printer!(
         let service = object.spec.as_ref().and_then(|spec| spec.service.as_ref());
         let service = service.map(|service| format!("{}/{}", service.namespace, service.name));
         let conditions = object.status.as_ref().map_or(&[][..], |status| &status.conditions);
-        let available = match condition::find(conditions, "Available") {
-            None => "Unknown".to_owned(),
-            Some(found) if found.status == "True" || found.reason.is_empty() => found.status.clone(),
+        let available = match condition::find(conditions, condition::AVAILABLE) {
+            None => condition::UNKNOWN.to_owned(),
+            Some(found) if found.status == condition::TRUE || found.reason.is_empty() => found.status.clone(),
             Some(found) => format!("{} ({})", found.status, found.reason),
         };
         Row::of([
@@ -191,9 +191,10 @@ pub static STORAGE_MIGRATIONS: Printer = printer!(
             if named.group.is_empty() { named.resource } else { format!("{}.{}", named.resource, named.group) };
         let conditions = migration.status.as_ref().map_or(&[][..], |status| &status.conditions);
         let last = conditions.iter().rfind(|condition| {
-            condition.status == "True" && matches!(condition.r#type.as_str(), "Running" | "Succeeded" | "Failed")
+            condition.status == condition::TRUE
+                && matches!(condition.r#type.as_str(), condition::RUNNING | condition::SUCCEEDED | condition::FAILED)
         });
-        let status = text(last.map_or("Unknown", |condition| &condition.r#type));
+        let status = text(last.map_or(condition::UNKNOWN, |condition| &condition.r#type));
         Row::of([text(&migration.meta().name), resource.into(), status])
     }
 );

@@ -1,5 +1,6 @@
 //! Autoscalers, and the measured usage that they follow.
 
+use objects::resources::Resources;
 use prost::Message;
 use proto::{
     Kind,
@@ -15,7 +16,6 @@ use proto::{
 };
 
 use super::{AGE, Cell, Column, NAME, Printer, Row, age, or, text};
-use crate::resources::Resources;
 
 pub static AUTOSCALERS: Printer = printer!(AUTOSCALER_COLUMNS, HorizontalPodAutoscaler, autoscaler);
 pub static FIRST_AUTOSCALERS: Printer = printer!(AUTOSCALER_COLUMNS, FirstAutoscaler, first_autoscaler);

@@ -1,5 +1,9 @@
 //! Jobs and CronJobs: how far they are, and when they ran.
 
+use objects::{
+    condition,
+    job::{conditions, is_true},
+};
 use prost::Message;
 use proto::{
     Kind,
@@ -13,7 +17,6 @@ use super::{
     AGE, Column, NAME, Printer, Row, age, since, span, text,
     workloads::{containers, labels},
 };
-use crate::job::{conditions, is_true};
 
 pub static JOBS: Printer = printer!(JOB_COLUMNS, Job, job);
 pub static CRON_JOBS: Printer = printer!(CRON_JOB_COLUMNS, CronJob, cron_job);
@@ -43,8 +46,8 @@ const CRON_JOB_COLUMNS: &[Column] = &[
 ];
 
 fn job(job: &Job, now: i64) -> Row {
-    let spec = crate::job::spec(job);
-    let status = crate::job::status(job);
+    let spec = objects::job::spec(job);
+    let status = objects::job::status(job);
     let completions = match (spec.completions, spec.parallelism.unwrap_or(0)) {
         (Some(completions), _) => format!("{}/{completions}", status.succeeded),
         (None, parallelism) if parallelism > 1 => format!("{}/1 of {parallelism}", status.succeeded),
@@ -65,12 +68,14 @@ fn job(job: &Job, now: i64) -> Row {
 
 fn state(job: &Job) -> &'static str {
     match () {
-        () if is_true(job, conditions::COMPLETE) => "Complete",
-        () if is_true(job, conditions::FAILED) => "Failed",
-        () if crate::meta::is_deleting(job.meta()) => "Terminating",
-        () if is_true(job, conditions::SUSPENDED) => "Suspended",
-        () if is_true(job, conditions::FAILURE_TARGET) => "FailureTarget",
-        () if is_true(job, conditions::SUCCESS_CRITERIA_MET) => "SuccessCriteriaMet",
+        () if is_true(job, conditions::COMPLETE) => condition::COMPLETE,
+        () if is_true(job, conditions::FAILED) => condition::FAILED,
+        // literal: only shown
+        () if objects::meta::is_deleting(job.meta()) => "Terminating",
+        () if is_true(job, conditions::SUSPENDED) => condition::SUSPENDED,
+        () if is_true(job, conditions::FAILURE_TARGET) => condition::FAILURE_TARGET,
+        () if is_true(job, conditions::SUCCESS_CRITERIA_MET) => condition::SUCCESS_CRITERIA_MET,
+        // literal: only shown
         () => "Running",
     }
 }
@@ -86,7 +91,9 @@ fn cron_job(cron: &CronJob, now: i64) -> Row {
     let template = spec.job_template.and_then(|template| template.spec).unwrap_or_default();
     let (names, images) = containers(template.template.as_ref());
     let suspend = match spec.suspend {
+        // literal: only shown
         Some(true) => "True",
+        // literal: only shown
         Some(false) => "False",
         None => "<unset>",
     };

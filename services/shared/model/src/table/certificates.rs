@@ -1,5 +1,6 @@
 //! Trust bundles and certificates of pods. What is shown has the same field numbers in v1 and v1beta1.
 
+use objects::certificates::answer;
 use prost::Message;
 use proto::{
     Kind,
@@ -7,7 +8,6 @@ use proto::{
 };
 
 use super::{Column, NAME, Printer, Row, or, selector, text};
-use crate::certificates::answer;
 
 pub static TRUST_BUNDLES: Printer = printer!(
     &[NAME, Column::text("SignerName", "The signer whose trust anchors these are.")],
@@ -37,6 +37,7 @@ pub static POD_REQUESTS: Printer = printer!(
             text(&spec.service_account_name),
             text(&spec.node_name),
             text(&spec.signer_name),
+            // literal: only shown
             text(answer(request).map_or("Pending", |condition| condition.r#type.as_str())),
             selector(&spec.unverified_user_annotations).into(),
         ])

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use objects::condition;
 use prost::Message;
 use proto::{
     Kind,
@@ -79,8 +80,8 @@ pub static COMPONENT_STATUSES: Printer = printer!(
     |component: &ComponentStatus, _now| {
         let health = component.conditions.iter().find(|condition| condition.r#type == "Healthy");
         let status = match health.map(|health| health.status.as_str()) {
-            None => "Unknown",
-            Some("True") => "Healthy",
+            None => condition::UNKNOWN,
+            Some(condition::TRUE) => "Healthy",
             Some(_) => "Unhealthy",
         };
         let health = health.cloned().unwrap_or_default();

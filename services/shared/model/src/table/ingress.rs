@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use objects::annotation;
 use prost::Message;
 use proto::{
     Kind,
@@ -9,8 +10,6 @@ use proto::{
 };
 
 use super::{AGE, Column, NAME, Printer, Row, age, text, workloads::labels};
-
-const DEFAULT_CLASS: &str = "ingressclass.kubernetes.io/is-default-class";
 
 pub static INGRESSES: Printer = printer!(
     &[
@@ -64,7 +63,8 @@ pub static INGRESS_CLASSES: Printer = printer!(
     IngressClass,
     |class: &IngressClass, now| {
         let (meta, spec) = (class.meta(), class.spec.clone().unwrap_or_default());
-        let is_default = meta.annotations.get(DEFAULT_CLASS).is_some_and(|value| value == "true");
+        let is_default =
+            meta.annotations.get(annotation::IS_DEFAULT_INGRESS_CLASS).is_some_and(|value| value == "true");
         let parameters = spec.parameters.map(|parameters| {
             let group = parameters.api_group.map(|group| format!(".{group}")).unwrap_or_default();
             format!("{}{group}/{}", parameters.kind, parameters.name)

@@ -316,7 +316,7 @@ pub(crate) mod show {
         let lines = || manifest.lines().filter(|line| !line.trim().is_empty());
         let indent = lines().map(|line| line.len() - line.trim_start().len()).min().unwrap_or(0);
         let text: String = lines().map(|line| format!("{}\n", &line[indent..])).collect();
-        let shown = |document: crate::yaml::Document| {
+        let shown = |document: objects::yaml::Document| {
             let field = |name: &str| document.value[name].as_str().unwrap_or_default().to_owned();
             let (api_version, kind) = (field("apiVersion"), field("kind"));
             let message = codec::schema().kind(&api_version, &kind).unwrap();
@@ -325,7 +325,7 @@ pub(crate) mod show {
             let printer = printer(&api_version, &kind);
             row(printer, &printer.row(&decoded.bytes, 0).unwrap())
         };
-        let shown: Vec<String> = crate::yaml::parse(&text, "manifest").unwrap().into_iter().map(shown).collect();
+        let shown: Vec<String> = objects::yaml::parse(&text, "manifest").unwrap().into_iter().map(shown).collect();
         expected.assert_eq(&shown.join("---\n"));
     }
 }

@@ -1,5 +1,6 @@
 //! Nodes: readiness, roles, addresses and versions.
 
+use objects::{condition, label};
 use prost::Message;
 use proto::{
     Kind,
@@ -23,9 +24,6 @@ const COLUMNS: &[Column] = &[
     Column::text("Container-Runtime", "The container runtime and its version.").wide(),
 ];
 
-const ROLE_LABEL_PREFIX: &str = "node-role.kubernetes.io/";
-const ROLE_LABEL: &str = "kubernetes.io/role";
-
 fn row(node: &Node, now: i64) -> Row {
     let status = node.status.clone().unwrap_or_default();
     let info = status.node_info.clone().unwrap_or_default();
@@ -45,11 +43,11 @@ fn row(node: &Node, now: i64) -> Row {
 }
 
 fn condition(node: &Node, status: &NodeStatus) -> String {
-    let ready = status.conditions.iter().find(|condition| condition.r#type == "Ready");
+    let ready = status.conditions.iter().find(|condition| condition.r#type == condition::READY);
     let word = match ready {
-        Some(condition) if condition.status == "True" => "Ready",
+        Some(condition) if condition.status == condition::TRUE => condition::READY,
         Some(_) => "NotReady",
-        None => "Unknown",
+        None => condition::UNKNOWN,
     };
     let closed = node.spec.as_ref().is_some_and(|spec| spec.unschedulable);
     format!("{word}{}", if closed { ",SchedulingDisabled" } else { "" })
@@ -58,9 +56,9 @@ fn condition(node: &Node, status: &NodeStatus) -> String {
 fn roles(node: &Node) -> String {
     let mut roles: Vec<&str> = Vec::new();
     for (label, value) in &node.meta().labels {
-        match label.strip_prefix(ROLE_LABEL_PREFIX) {
+        match label.strip_prefix(label::NODE_ROLE_PREFIX) {
             Some(role) if !role.is_empty() => roles.push(role),
-            None if label == ROLE_LABEL && !value.is_empty() => roles.push(value),
+            None if label == label::LEGACY_ROLE && !value.is_empty() => roles.push(value),
             _ => {}
         }
     }

@@ -1,5 +1,6 @@
 //! Pods: readiness, status and restarts.
 
+use objects::{condition, phase, pod::is_sidecar, reason};
 use prost::Message;
 use proto::{
     Kind,
@@ -7,7 +8,6 @@ use proto::{
 };
 
 use super::{AGE, Column, NAME, Printer, Row, age, or, span, text};
-use crate::pod::is_sidecar;
 
 pub static PRINTER: Printer = printer!(COLUMNS, Pod, row);
 
@@ -29,8 +29,8 @@ fn row(pod: &Pod, now: i64) -> Row {
     let address = status.pod_ips.first().map_or(status.pod_ip.as_str(), |address| &address.ip);
     Row {
         completed: match status.phase.as_str() {
-            "Succeeded" => Some("Succeeded"),
-            "Failed" => Some("Failed"),
+            phase::pod::SUCCEEDED => Some(phase::pod::SUCCEEDED),
+            phase::pod::FAILED => Some(phase::pod::FAILED),
             _ => None,
         },
         cells: vec![
@@ -98,7 +98,7 @@ fn summary(pod: &Pod, spec: &PodSpec, status: &PodStatus) -> Summary {
         }
     }
 
-    if !initializing || condition(status, "Initialized") {
+    if !initializing || condition(status, condition::INITIALIZED) {
         restarts = sidecar_restarts;
         status.container_statuses.iter().for_each(|container| restarts.add(container));
         let running = |container: &&ContainerStatus| container.ready && state(container).running.is_some();
@@ -107,10 +107,10 @@ fn summary(pod: &Pod, spec: &PodSpec, status: &PodStatus) -> Summary {
         if let Some(first) = status.container_statuses.iter().find_map(container_status) {
             word = first;
         }
-        if word == "Completed" {
+        if word == reason::COMPLETED {
             let failure = |container| state(container).terminated.filter(|ended| ended.exit_code != 0);
             match status.container_statuses.iter().find_map(failure) {
-                _ if running > 0 && condition(status, "Ready") => word = "Running".into(),
+                _ if running > 0 && condition(status, condition::READY) => word = phase::pod::RUNNING.into(),
                 Some(failed) => word = end_reason(&failed),
                 None if running > 0 => word = "NotReady".into(),
                 None => {}
@@ -119,9 +119,10 @@ fn summary(pod: &Pod, spec: &PodSpec, status: &PodStatus) -> Summary {
     }
 
     if pod.meta().deletion_timestamp.is_some() {
-        if status.reason == "NodeLost" {
-            word = "Unknown".into();
-        } else if !matches!(status.phase.as_str(), "Succeeded" | "Failed") {
+        if status.reason == reason::NODE_LOST {
+            word = phase::pod::UNKNOWN.into();
+        } else if !matches!(status.phase.as_str(), phase::pod::SUCCEEDED | phase::pod::FAILED) {
+            // literal: only shown
             word = "Terminating".into();
         }
     }
@@ -129,8 +130,9 @@ fn summary(pod: &Pod, spec: &PodSpec, status: &PodStatus) -> Summary {
 }
 
 fn pod_reason(status: &PodStatus) -> String {
-    let gated = status.conditions.iter().any(|c| c.r#type == "PodScheduled" && c.reason == "SchedulingGated");
-    if gated { "SchedulingGated".into() } else { or(&status.reason, &status.phase).to_owned() }
+    let gated =
+        status.conditions.iter().any(|c| c.r#type == condition::POD_SCHEDULED && c.reason == reason::SCHEDULING_GATED);
+    if gated { reason::SCHEDULING_GATED.into() } else { or(&status.reason, &status.phase).to_owned() }
 }
 
 /// The status of an init container that has not succeeded yet; `None` if it has.
@@ -140,7 +142,7 @@ fn init_container_status(container: &ContainerStatus, index: usize, total: usize
         return (ended.exit_code != 0).then(|| format!("Init:{}", end_reason(ended)));
     }
     match state.waiting {
-        Some(waiting) if !waiting.reason.is_empty() && waiting.reason != "PodInitializing" => {
+        Some(waiting) if !waiting.reason.is_empty() && waiting.reason != reason::POD_INITIALIZING => {
             Some(format!("Init:{}", waiting.reason))
         }
         _ => Some(format!("Init:{index}/{total}")),
@@ -170,7 +172,7 @@ fn state(container: &ContainerStatus) -> proto::k8s::core::v1::ContainerState {
 }
 
 fn condition(status: &PodStatus, kind: &str) -> bool {
-    status.conditions.iter().any(|condition| condition.r#type == kind && condition.status == "True")
+    status.conditions.iter().any(|condition| condition.r#type == kind && condition.status == condition::TRUE)
 }
 
 fn gates(spec: &PodSpec, status: &PodStatus) -> String {

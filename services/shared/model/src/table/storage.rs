@@ -1,5 +1,9 @@
 //! Volumes, their claims and classes, and what CSI drivers keep.
 
+use objects::{
+    meta::is_deleting,
+    volume::{STORAGE, claim_class, is_default_class, volume_class},
+};
 use prost::Message;
 use proto::{
     Kind,
@@ -11,10 +15,6 @@ use proto::{
 };
 
 use super::{AGE, Cell, Column, NAME, Printer, Row, age, or, text};
-use crate::{
-    meta::is_deleting,
-    volume::{STORAGE, claim_class, is_default_class, volume_class},
-};
 
 const UNSET: &str = "<unset>";
 const CAPACITY: Column = Column::text("Capacity", "How much data it can hold.");
@@ -191,6 +191,7 @@ pub static ATTRIBUTES_CLASSES: Printer = printer!(
 );
 
 fn phase(meta: &ObjectMeta, phase: &str) -> Cell {
+    // literal: only shown
     if is_deleting(meta) { "Terminating".into() } else { phase.into() }
 }
 
@@ -218,7 +219,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::volume::IS_DEFAULT_CLASS;
+    use objects::volume::IS_DEFAULT_CLASS;
 
     fn show<K: Message>(printer: &Printer, object: &K) -> String {
         super::super::show::row(printer, &printer.row(&object.encode_to_vec(), 0).unwrap())

@@ -1,5 +1,6 @@
 //! Workloads: desired, current and ready replicas, and the images of the pod template.
 
+use objects::{meta::controller_of, selector::Labels};
 use prost::Message;
 use proto::{
     Kind,
@@ -11,7 +12,6 @@ use proto::{
 };
 
 use super::{AGE, Column, NAME, Printer, Row, age, selector, text};
-use crate::{meta::controller_of, selector::Labels};
 
 pub static REPLICATION_CONTROLLERS: Printer = printer!(COLUMNS, ReplicationController, replication_controller);
 pub static REPLICA_SETS: Printer = printer!(COLUMNS, ReplicaSet, replica_set);
@@ -214,7 +214,7 @@ mod tests {
         "#]]
         .assert_eq(&super::super::show::row(&DAEMON_SETS, &daemon_set(&set, 0)));
         let mut revision = ControllerRevision { revision: 7, ..Default::default() };
-        revision.meta_mut().owner_references = vec![crate::meta::controlled_by(&set)];
+        revision.meta_mut().owner_references = vec![objects::meta::controlled_by(&set)];
         expect![[r#"
             Name        
             Controller  daemonset.apps/agent

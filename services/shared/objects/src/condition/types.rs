@@ -39,9 +39,13 @@ pub const FAILURE_TARGET: &str = "FailureTarget";
 pub const SUCCESS_CRITERIA_MET: &str = "SuccessCriteriaMet";
 
 // HorizontalPodAutoscalers
+/// Whether the target can be scaled.
 pub const ABLE_TO_SCALE: &str = "AbleToScale";
+/// Whether there are metrics to follow.
 pub const SCALING_ACTIVE: &str = "ScalingActive";
+/// Whether a bound or policy holds it back.
 pub const SCALING_LIMITED: &str = "ScalingLimited";
+/// Whether the autoscaler has removed the last replica, and not a user. Only then does it add the first one again (KEP-2021).
 pub const SCALED_TO_ZERO: &str = "ScaledToZero";
 
 // PodDisruptionBudgets

@@ -6,6 +6,7 @@ use proto::k8s::{
 };
 
 use crate::{
+    annotation,
     meta::is_deleting,
     pod::is_terminal,
     resource_claim::CLASS_RESOURCE_PREFIX,
@@ -14,8 +15,6 @@ use crate::{
 
 /// Between the storage class and what is limited: `gold.storageclass.storage.k8s.io/requests.storage`.
 const STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
-/// The storage class of a claim, before it was a field.
-const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 const CLAIMS: &str = "persistentvolumeclaims";
 const STORAGE: &str = "requests.storage";
 /// After the device class: `gpu.deviceclass.resource.k8s.io/devices`.
@@ -136,7 +135,8 @@ pub fn of_service(service: &Service) -> Resources {
 pub fn of_claim(claim: &PersistentVolumeClaim) -> Resources {
     let mut used = of_objects("", CLAIMS, 1);
     let spec = claim.spec.clone().unwrap_or_default();
-    let annotated = claim.metadata.as_ref().and_then(|meta| meta.annotations.get(CLASS_ANNOTATION)).cloned();
+    let annotated =
+        claim.metadata.as_ref().and_then(|meta| meta.annotations.get(annotation::BETA_STORAGE_CLASS)).cloned();
     let class = annotated.or(spec.storage_class_name).filter(|class| !class.is_empty());
     if let Some(class) = &class {
         used.set(&format!("{class}{STORAGE_CLASS}{CLAIMS}"), Amount::count(1));

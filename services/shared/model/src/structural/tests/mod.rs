@@ -9,7 +9,7 @@ use super::*;
 use crate::schema::{ListKind, Schema, Shape};
 
 fn yaml(text: &str) -> Value {
-    crate::yaml::parse(text, "test").unwrap().remove(0).value
+    objects::yaml::parse(text, "test").unwrap().remove(0).value
 }
 
 fn props(text: &str) -> JsonSchemaProps {

@@ -1,5 +1,6 @@
 //! Objects within objects (`x-kubernetes-embedded-resource`): apiVersion, kind and metadata are those of any object.
 
+use objects::validate as rules;
 use prost::Message;
 use proto::{
     codec::{schema, value_to_proto},
@@ -11,7 +12,6 @@ use super::{
     super::{Structural, Violation, path::Path, violation},
     REPORTED_MAX,
 };
-use crate::validate as rules;
 
 pub(super) fn validate(schema: &Structural, value: &Value, path: &Path<'_>, found: &mut Vec<Violation>) {
     if !schema.contents.has_embedded_resources || found.len() >= REPORTED_MAX {

@@ -262,7 +262,7 @@ fn is_duration(text: &str) -> bool {
 }
 
 fn is_long_name(text: &str) -> bool {
-    crate::validate::dns_subdomain(text).is_empty()
+    objects::validate::dns_subdomain(text).is_empty()
 }
 
 #[cfg(test)]

@@ -64,7 +64,7 @@ fn duplicates<'a>(values: impl Iterator<Item = Cow<'a, Value>>, path: &Path<'_>,
 
 fn identity(value: &Value) -> String {
     match value {
-        Value::Array(_) | Value::Object(_) => crate::json::sorted(value.clone()).to_string(),
+        Value::Array(_) | Value::Object(_) => objects::json::sorted(value.clone()).to_string(),
         scalar => scalar.to_string(),
     }
 }

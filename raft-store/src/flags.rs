@@ -5,6 +5,7 @@ use std::{ffi::OsString, net::ToSocketAddrs, path::PathBuf, str::FromStr, sync::
 use crate::{environment, subcommands::StoreCommand};
 use anyhow::{Context, bail, ensure};
 use clap::{Command, CommandFactory, FromArgMatches, Parser, ValueEnum};
+use proto::duration::{self, ParseError};
 use raft_store::{
     AutoCompaction, Bootstrap, Cluster, Options, PeerTls, Peering, QUOTA_BYTES, REQUEST_BYTES_MAX, ServerConfig,
 };
@@ -534,33 +535,17 @@ fn required_path<'flag>(path: &'flag Option<PathBuf>, flag: &str) -> anyhow::Res
 
 /// Parses an interval; `None` for 0.
 fn parse_interval(text: &str, flag: &str) -> anyhow::Result<Option<Duration>> {
-    let period = if text == "0" { Some(Duration::ZERO) } else { parse_duration(text) };
-    let period = period.with_context(|| format!("{flag} is {text:?}: use a duration such as 30m or 1h30m, or 0"))?;
+    let period = parse_duration(text)
+        .with_context(|| format!("{flag} is {text:?}: use a duration such as 30m or 1h30m, or 0"))?;
     Ok(Some(period).filter(|period| !period.is_zero()))
 }
 
-/// Parses a duration in Go's format, such as 1h30m.
+/// Parses a duration in Go's format, such as 1h30m. One beyond Go's limit of 292 years counts as that limit.
 fn parse_duration(text: &str) -> Option<Duration> {
-    let mut rest = text;
-    let mut seconds = 0.0;
-    while !rest.is_empty() {
-        let digits = rest.find(|letter: char| !letter.is_ascii_digit() && letter != '.')?;
-        let (number, unit) = rest.split_at(digits);
-        let len = unit.find(|letter: char| letter.is_ascii_digit() || letter == '.').unwrap_or(unit.len());
-        let (unit, after) = unit.split_at(len);
-        let scale = match unit {
-            "h" => 3_600.0,
-            "m" => 60.0,
-            "s" => 1.0,
-            "ms" => 1e-3,
-            "us" | "\u{b5}s" => 1e-6,
-            "ns" => 1e-9,
-            _ => return None,
-        };
-        seconds += number.parse::<f64>().ok()? * scale;
-        rest = after;
+    match duration::parse_unsigned(text) {
+        Err(ParseError::Overflow(_)) if !text.starts_with('-') => Some(Duration::from_nanos(i64::MAX.unsigned_abs())),
+        parsed => parsed.ok(),
     }
-    Duration::try_from_secs_f64(seconds).ok().filter(|_| !text.is_empty())
 }
 
 #[cfg(test)]
@@ -583,7 +568,8 @@ mod tests {
         assert_eq!(millis("1h30m"), Some(5_400_000));
         assert_eq!(millis("1.5s"), Some(1_500));
         assert_eq!(millis("300ms"), Some(300));
-        for odd in ["", "1", "h", "1d", "1h 30m", "-1h"] {
+        assert_eq!(millis("9999999h"), Some(9_223_372_036_854));
+        for odd in ["", "-9999999h", "1", "h", "1d", "1h 30m", "-1h"] {
             assert_eq!(millis(odd), None, "{odd:?}");
         }
     }

@@ -432,8 +432,11 @@ impl Settings {
     }
 }
 
-/// A duration such as 24h or 1h30m.
+/// A duration in Go's syntax, such as 24h or 1h30m; or in jiff's, such as `1h 30m` or `PT90M`.
 pub fn duration(text: &str) -> Result<Duration, String> {
+    if let Ok(length) = proto::duration::parse_unsigned(text) {
+        return Ok(length);
+    }
     let length: SignedDuration = text.parse().map_err(|error: jiff::Error| error.to_string())?;
     Duration::try_from(length).map_err(|_| "it is negative".to_owned())
 }

@@ -36,7 +36,6 @@ pub use self::{
     names::escape,
     program::{CompileError, Outcome, Program},
     shape::{ANY, Field, ObjectShape, Shape, ShapeKind, Unique},
-    time::parse_duration,
     types::Type,
     value::{Key, List, Map, Text, Value},
 };

@@ -8,57 +8,6 @@ use jiff::{
 
 const SECOND: i64 = 1_000_000_000;
 
-/// Go's units, in nanoseconds.
-const UNITS: &[(&str, i128)] = &[
-    ("ns", 1),
-    ("us", 1_000),
-    ("µs", 1_000),
-    ("μs", 1_000),
-    ("ms", 1_000_000),
-    ("s", 1_000_000_000),
-    ("m", 60_000_000_000),
-    ("h", 3_600_000_000_000),
-];
-
-/// Reads `1h30m`, `1.5s`, `-100ms`: a duration in nanoseconds.
-pub fn parse_duration(text: &str) -> Option<i64> {
-    let (is_negative, mut rest) = match text.as_bytes().first()? {
-        b'-' => (true, &text[1..]),
-        b'+' => (false, &text[1..]),
-        _ => (false, text),
-    };
-    if rest == "0" {
-        return Some(0);
-    }
-    if rest.is_empty() {
-        return None;
-    }
-    let mut nanos: i128 = 0;
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let (number, after) = rest.split_at(digits);
-        let letters = after.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(after.len());
-        let (unit, after) = after.split_at(letters);
-        let (_, scale) = UNITS.iter().find(|(name, _)| *name == unit)?;
-        nanos = nanos.checked_add(scaled(number, *scale)?)?;
-        rest = after;
-    }
-    i64::try_from(if is_negative { -nanos } else { nanos }).ok()
-}
-
-/// A decimal number times a scale, cut to a whole number.
-fn scaled(number: &str, scale: i128) -> Option<i128> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if whole.is_empty() && fraction.is_empty() || fraction.contains('.') {
-        return None;
-    }
-    let read = |digits: &str| if digits.is_empty() { Some(0) } else { digits.parse::<i128>().ok() };
-    // More digits are less than a nanosecond.
-    let fraction = &fraction[..fraction.len().min(18)];
-    let part = read(fraction)?.checked_mul(scale)? / 10_i128.pow(u32::try_from(fraction.len()).ok()?);
-    read(whole)?.checked_mul(scale)?.checked_add(part)
-}
-
 /// A duration in seconds: `5400s`, `0.5s`.
 pub fn format_duration(nanos: i64) -> String {
     let (sign, nanos) = (if nanos < 0 { "-" } else { "" }, nanos.unsigned_abs());
@@ -112,7 +61,7 @@ mod tests {
             ("", None),
             ("-", None),
         ] {
-            assert_eq!(parse_duration(text), nanos, "{text}");
+            assert_eq!(proto::duration::parse(text).ok(), nanos, "{text}");
         }
         assert_eq!(format_duration(-1_500_000_000), "-1.5s");
         assert_eq!(format_duration(5400 * SECOND), "5400s");

@@ -221,7 +221,7 @@ impl<'a> Value<'a> {
 fn of_text<'a>(text: &'a str, kind: &ShapeKind) -> Value<'a> {
     let read = match kind {
         ShapeKind::Timestamp => time::parse_date_time(text).map(Value::Timestamp),
-        ShapeKind::Duration => time::parse_duration(text).map(Value::Duration),
+        ShapeKind::Duration => proto::duration::parse(text).ok().map(Value::Duration),
         ShapeKind::Bytes => BASE64.decode(text).ok().map(|bytes| Value::Bytes(bytes.into())),
         _ => None,
     };

@@ -278,64 +278,13 @@ fn named_times(text: &str) -> Result<Times, String> {
         "@hourly" => Times::Minutes { minutes: Set::only(0), hours: all(&HOURS)?, days, months, weekdays },
         _ => match text.strip_prefix("@every ") {
             Some(span) => {
-                let seconds = duration(span).map_err(|error| format!("failed to parse duration {text}: {error}"))?;
-                Times::Every(seconds.max(1))
+                let nanos = proto::duration::parse(span)
+                    .map_err(|error| format!("failed to parse duration {text}: {error}"))?;
+                Times::Every((nanos / 1_000_000_000).max(1))
             }
             None => return Err(format!("unrecognized descriptor: {text}")),
         },
     })
-}
-
-/// The whole seconds of a duration as Go writes it: `1h30m`, `1.5h`, `-2m`.
-fn duration(text: &str) -> Result<i64, String> {
-    const UNITS: &[(&str, i128)] = &[
-        ("ns", 1),
-        ("us", 1_000),
-        ("µs", 1_000),
-        ("μs", 1_000),
-        ("ms", 1_000_000),
-        ("s", 1_000_000_000),
-        ("m", 60_000_000_000),
-        ("h", 3_600_000_000_000),
-    ];
-    let invalid = || format!("time: invalid duration {text:?}");
-    let (sign, mut rest) = match text.strip_prefix('-') {
-        Some(rest) => (-1, rest),
-        None => (1, text.strip_prefix('+').unwrap_or(text)),
-    };
-    if rest == "0" {
-        return Ok(0);
-    }
-    if rest.is_empty() {
-        return Err(invalid());
-    }
-    let mut nanoseconds: i128 = 0;
-    while !rest.is_empty() {
-        let is_number = |c: char| c.is_ascii_digit() || c == '.';
-        let (amount, behind) = rest.split_at(rest.find(|c: char| !is_number(c)).unwrap_or(rest.len()));
-        let (unit, behind) = behind.split_at(behind.find(is_number).unwrap_or(behind.len()));
-        let (whole, fraction) = amount.split_once('.').unwrap_or((amount, ""));
-        if whole.is_empty() && fraction.is_empty() || fraction.contains('.') {
-            return Err(invalid());
-        }
-        if unit.is_empty() {
-            return Err(format!("time: missing unit in duration {text:?}"));
-        }
-        let Some((_, size)) = UNITS.iter().find(|(name, _)| *name == unit) else {
-            return Err(format!("time: unknown unit {unit:?} in duration {text:?}"));
-        };
-        let digits =
-            |digits: &str| if digits.is_empty() { Ok(0) } else { digits.parse::<i64>().map_err(|_| invalid()) };
-        // Parts of a nanosecond are lost in any case.
-        let fraction = &fraction[..fraction.len().min(15)];
-        let scale = 10_i128.pow(u32::try_from(fraction.len()).unwrap_or(0));
-        nanoseconds += i128::from(digits(whole)?) * size + i128::from(digits(fraction)?) * size / scale;
-        if nanoseconds > i128::from(i64::MAX) {
-            return Err(invalid());
-        }
-        rest = behind;
-    }
-    i64::try_from(sign * nanoseconds / 1_000_000_000).map_err(|_| invalid())
 }
 
 #[cfg(test)]

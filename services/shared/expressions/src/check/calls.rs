@@ -104,7 +104,7 @@ impl Checker<'_> {
 fn invalid_literal(name: &str, literal: &Value<'static>) -> Option<String> {
     let Value::String(text) = literal else { return None };
     let is_invalid = match name {
-        "duration" => crate::time::parse_duration(text).is_none(),
+        "duration" => proto::duration::parse(text).is_err(),
         "timestamp" => crate::time::parse_timestamp(text).is_none(),
         "matches" | "find" | "findAll" => pattern_problem(text).is_some(),
         _ => false,

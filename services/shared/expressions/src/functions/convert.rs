@@ -130,7 +130,7 @@ fn to_duration<'a>(args: &[Value<'a>], _: &Meter) -> Result<'a> {
     Ok(Value::Duration(match &args[0] {
         Value::Duration(nanos) | Value::Int(nanos) => *nanos,
         Value::String(text) => {
-            time::parse_duration(text).ok_or_else(|| format!("time: invalid duration {:?}", &**text))?
+            proto::duration::parse(text).map_err(|_| format!("time: invalid duration {:?}", &**text))?
         }
         _ => return Err(Fault::NoOverload),
     }))

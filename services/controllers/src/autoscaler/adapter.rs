@@ -2,6 +2,7 @@
 
 use api_client::{Client, Error};
 use objects::{resources::Amount, selector::Labels};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::k8s::autoscaling::v2::{MetricIdentifier, MetricSpec};
 use serde_json::Value;
 
@@ -133,15 +134,9 @@ fn values(list: &Value) -> Vec<MetricValue> {
 
 /// Escapes a part of a URL.
 fn escaped(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
-            escaped.push(char::from(byte));
-        } else {
-            escaped.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    escaped
+    /// All but the unreserved characters of RFC 3986.
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 #[cfg(test)]

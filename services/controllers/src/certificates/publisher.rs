@@ -51,8 +51,7 @@ fn bundle_of(root_ca_pem: &str) -> ClusterTrustBundle {
     };
     let mut bundle = ClusterTrustBundle { metadata: None, spec: Some(spec) };
     let hash = digest(&SHA256, root_ca_pem.as_bytes());
-    let hash = hash.as_ref().iter().take(HASH_BYTES).map(|byte| format!("{byte:02x}"));
-    bundle.meta_mut().name = std::iter::once(bundle_prefix(signer::APISERVER_SERVING)).chain(hash).collect();
+    bundle.meta_mut().name = bundle_prefix(signer::APISERVER_SERVING) + &hex::encode(&hash.as_ref()[..HASH_BYTES]);
     bundle
 }
 

@@ -7,6 +7,7 @@
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
 use clap::ValueEnum;
+use hex::FromHex;
 use jiff::{Timestamp, Unit};
 use process_runtime::tls::Fingerprint;
 use proto::k8s::{core::v1::Secret, meta::v1::ObjectMeta};
@@ -62,7 +63,7 @@ impl fmt::Debug for Token {
 
 impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}.{}", self.id, self.secret, hex(&self.authority))
+        write!(f, "{}.{}.{}", self.id, self.secret, hex::encode(self.authority))
     }
 }
 
@@ -81,7 +82,11 @@ impl FromStr for Token {
         if !is_of(id, ID_LENGTH) || !is_of(secret, SECRET_LENGTH) {
             return Err(MalformedToken);
         }
-        Ok(Self { id: id.to_owned(), secret: secret.to_owned(), authority: unhex(authority).ok_or(MalformedToken)? })
+        Ok(Self {
+            id: id.to_owned(),
+            secret: secret.to_owned(),
+            authority: Fingerprint::from_hex(authority).map_err(|_| MalformedToken)?,
+        })
     }
 }
 
@@ -188,20 +193,7 @@ pub fn object_name(id: &str) -> String {
 }
 
 fn hash(secret: &str) -> String {
-    hex(&Sha256::digest(secret))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn unhex(text: &str) -> Option<Fingerprint> {
-    let is_hex = text.len() == 64 && text.bytes().all(|letter| letter.is_ascii_hexdigit());
-    let mut bytes = Fingerprint::default();
-    for (index, byte) in bytes.iter_mut().enumerate().filter(|_| is_hex) {
-        *byte = u8::from_str_radix(&text[2 * index..2 * index + 2], 16).ok()?;
-    }
-    is_hex.then_some(bytes)
+    hex::encode(Sha256::digest(secret))
 }
 
 #[cfg(test)]

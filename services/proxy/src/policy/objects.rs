@@ -105,8 +105,7 @@ pub const INTERFACE_PREFIX: &str = "fsp";
 /// that a pod's rules can be there first.
 pub fn interface_name(uid: &str) -> String {
     let digest = Sha256::digest(uid.as_bytes());
-    let hex: String = digest.iter().take(6).map(|byte| format!("{byte:02x}")).collect();
-    format!("{INTERFACE_PREFIX}{}", &hex[..11])
+    format!("{INTERFACE_PREFIX}{}", &hex::encode(digest)[..11])
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use jiff::Timestamp;
 use parking_lot::Mutex;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use process_runtime::tls::CredentialSource;
 
 use crate::exec_plugin::{ExecCredential, ExecPlugin};
@@ -123,14 +124,8 @@ impl Impersonation {
 
 /// A key as the name of a header has it: percent-encoded where it has other letters.
 fn escaped(key: &str) -> String {
-    let mut text = String::new();
-    for byte in key.to_lowercase().bytes() {
-        match byte {
-            b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' => text.push(char::from(byte)),
-            other => text.push_str(&format!("%{other:02x}")),
-        }
-    }
-    text
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+    utf8_percent_encode(&key.to_lowercase(), ESCAPED).to_string().to_ascii_lowercase()
 }
 
 #[cfg(test)]

@@ -136,12 +136,11 @@ fn minus(int: i64) -> &'static str {
 }
 
 fn hexadecimal(value: &Value<'_>) -> Option<String> {
-    let bytes = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     Some(match value {
         Value::Int(int) => format!("{}{:x}", minus(*int), int.unsigned_abs()),
         Value::Uint(uint) => format!("{uint:x}"),
-        Value::String(text) => bytes(text.as_bytes()),
-        Value::Bytes(value) => bytes(value),
+        Value::String(text) => hex::encode(text.as_bytes()),
+        Value::Bytes(value) => hex::encode(&**value),
         _ => return None,
     })
 }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+
 use super::{Result, Row, optional::map_of, text};
 use crate::{
     cost::Cost,
@@ -131,31 +133,26 @@ fn check_escapes(path: &str) -> std::result::Result<(), &'static str> {
 
 /// A path in which characters that URLs cannot have are escaped.
 fn escaped(path: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~$&+,/:;=@%!'()*[]".contains(&byte);
-    let mut escaped = String::with_capacity(path.len());
-    for byte in path.bytes() {
-        if is_plain(byte) { escaped.push(char::from(byte)) } else { escaped.push_str(&format!("%{byte:02X}")) }
-    }
-    escaped
+    const ESCAPED: &AsciiSet = &CONTROLS
+        .add(b' ')
+        .add(b'"')
+        .add(b'#')
+        .add(b'<')
+        .add(b'>')
+        .add(b'?')
+        .add(b'^')
+        .add(b'`')
+        .add(b'{')
+        .add(b'|')
+        .add(b'}')
+        .add(b'\\');
+    utf8_percent_encode(path, ESCAPED).to_string()
 }
 
 /// Text without escapes; `None` if one is wrong.
 fn unescaped(text: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((first, after)) = rest.split_first() {
-        rest = after;
-        bytes.push(match first {
-            b'+' => b' ',
-            b'%' => {
-                let digits = std::str::from_utf8(after.get(..2)?).ok()?;
-                rest = &after[2..];
-                u8::from_str_radix(digits, 16).ok()?
-            }
-            byte => *byte,
-        });
-    }
-    Some(String::from_utf8_lossy(&bytes).into_owned())
+    check_escapes(text).ok()?;
+    Some(percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned())
 }
 
 fn url<'v>(value: &'v Value<'_>) -> std::result::Result<&'v Url, Fault> {

@@ -33,7 +33,7 @@ pub fn attachment_name(driver: &str, handle: &str, node: &str) -> String {
 
 /// SHA-256 in hexadecimal digits.
 pub fn hash(text: &str) -> String {
-    Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(text))
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ mod signing;
 mod transport;
 mod trust;
 mod unverified;
+mod verifier;
 
 use std::{fs, path::Path, sync::Arc};
 

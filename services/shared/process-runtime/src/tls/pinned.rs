@@ -4,18 +4,17 @@
 use std::sync::Arc;
 
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-    client::{
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_cert_signed_by_trust_anchor,
-    },
-    crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
+    CertificateError, ClientConfig, Error, RootCertStore,
+    client::{danger::ServerCertVerified, verify_server_cert_signed_by_trust_anchor},
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
 };
 use sha2::{Digest, Sha256};
 
-use super::{certificates, peer_subject, provider};
+use super::{
+    certificates, peer_subject, provider,
+    verifier::{CertificateCheck, client_builder},
+};
 
 /// The SHA-256 of a certificate in DER format, as printed by `openssl x509 -fingerprint -sha256`.
 pub type Fingerprint = [u8; 32];
@@ -39,24 +38,13 @@ pub struct Pinned {
 
 impl Pinned {
     pub(super) fn config(self) -> Result<Arc<ClientConfig>, super::Error> {
-        let verifier = Arc::new(Verifier { pin: self, provider: provider() });
-        let mut config = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()?
-            .dangerous()
-            .with_custom_certificate_verifier(verifier)
-            .with_no_client_auth();
+        let mut config = client_builder(Box::new(self))?.with_no_client_auth();
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Arc::new(config))
     }
 }
 
-#[derive(Debug)]
-struct Verifier {
-    pin: Pinned,
-    provider: Arc<CryptoProvider>,
-}
-
-impl ServerCertVerifier for Verifier {
+impl CertificateCheck for Pinned {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -65,39 +53,17 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let is_pinned = |sent: &&CertificateDer<'_>| Fingerprint::from(Sha256::digest(sent)) == self.pin.authority;
+        let is_pinned = |sent: &&CertificateDer<'_>| Fingerprint::from(Sha256::digest(sent)) == self.authority;
         let authority = intermediates.iter().find(is_pinned).ok_or(CertificateError::UnknownIssuer)?;
         let mut roots = RootCertStore::empty();
         roots.add(authority.clone().into_owned())?;
-        let algorithms = self.provider.signature_verification_algorithms.all;
+        let algorithms = provider().signature_verification_algorithms.all;
         let certificate = ParsedCertificate::try_from(end_entity)?;
         verify_server_cert_signed_by_trust_anchor(&certificate, &roots, &[], now, algorithms)?;
         match peer_subject(end_entity) {
-            Some(subject) if subject.common_name == self.pin.common_name => Ok(ServerCertVerified::assertion()),
+            Some(subject) if subject.common_name == self.common_name => Ok(ServerCertVerified::assertion()),
             _ => Err(CertificateError::ApplicationVerificationFailure.into()),
         }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
     }
 }
 
@@ -112,10 +78,9 @@ mod tests {
 
     /// Verifies a server that sends `identity` and the certificate of `ca`.
     fn verify(pin: &Pinned, identity: &Identity, ca: &Ca) -> Result<(), Error> {
-        let verifier = Verifier { pin: pin.clone(), provider: provider() };
         let (sent, authority) = (certificates(&identity.cert_pem).unwrap(), certificates(ca.cert_pem()).unwrap());
         let name = ServerName::try_from("any.name").unwrap();
-        verifier.verify_server_cert(&sent[0], &authority, &name, &[], UnixTime::now()).map(drop)
+        pin.verify_server_cert(&sent[0], &authority, &name, &[], UnixTime::now()).map(drop)
     }
 
     #[test]

@@ -3,18 +3,21 @@
 use std::sync::Arc;
 
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    CertificateError, ClientConfig, Error, RootCertStore,
     client::{
         WebPkiServerVerifier,
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        danger::{ServerCertVerified, ServerCertVerifier},
         verify_server_name,
     },
-    crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
 };
 
-use super::{Identity, certificates, provider, reload::ReloadingCertificate};
+use super::{
+    Identity, certificates, provider,
+    reload::ReloadingCertificate,
+    verifier::{CertificateCheck, client_builder},
+};
 
 /// The servers that a client accepts.
 #[derive(Clone, Debug)]
@@ -40,13 +43,12 @@ impl Trust {
     /// # Errors
     /// A certificate or key is invalid.
     pub fn client_config(self, identity: Option<&Identity>, alpn: &[&str]) -> Result<Arc<ClientConfig>, super::Error> {
-        let provider = provider();
         let (listed, authorities) = match self {
             Self::Anyone => (Vec::new(), None),
             Self::Certificates(listed) => {
                 let mut roots = RootCertStore::empty();
                 roots.add_parsable_certificates(listed.iter().cloned());
-                let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build();
+                let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
                 let invalid = |error: rustls::client::VerifierBuilderError| super::Error::Pem {
                     what: "certificate authorities",
                     reason: error.to_string(),
@@ -54,10 +56,7 @@ impl Trust {
                 (listed, Some(verifier.map_err(invalid)?))
             }
         };
-        let builder = ClientConfig::builder_with_provider(provider.clone())
-            .with_safe_default_protocol_versions()?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Verifier { listed, authorities, provider }));
+        let builder = client_builder(Box::new(Verifier { listed, authorities }))?;
         let mut config = match identity {
             Some(identity) => builder.with_client_cert_resolver(Arc::new(ReloadingCertificate::new(identity)?)),
             None => builder.with_no_client_auth(),
@@ -72,10 +71,9 @@ struct Verifier {
     listed: Vec<CertificateDer<'static>>,
     /// `None` accepts any certificate.
     authorities: Option<Arc<WebPkiServerVerifier>>,
-    provider: Arc<CryptoProvider>,
 }
 
-impl ServerCertVerifier for Verifier {
+impl CertificateCheck for Verifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -101,28 +99,6 @@ impl ServerCertVerifier for Verifier {
         verify_server_name(&ParsedCertificate::try_from(end_entity)?, name)?;
         Ok(ServerCertVerified::assertion())
     }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
-    }
 }
 
 #[cfg(test)]
@@ -139,7 +115,7 @@ mod tests {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(listed.iter().cloned());
         let authorities = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build().unwrap();
-        Verifier { listed, authorities: Some(authorities), provider: provider() }
+        Verifier { listed, authorities: Some(authorities) }
     }
 
     fn accepts(verifier: &Verifier, server_pem: &str, name: &'static str, now: UnixTime) -> bool {

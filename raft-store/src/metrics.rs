@@ -16,7 +16,7 @@ use prometheus::{
 };
 use tonic::Code;
 
-pub use calls::{Call, Calls};
+pub use calls::{Call, CallMetrics};
 pub use consensus::Traffic;
 
 use crate::{engine::DataDir, state_machine::EtcdError};
@@ -109,8 +109,8 @@ impl Metrics {
     }
 
     /// The counters of a gRPC service, by its full name.
-    pub fn calls(&self, service: &str) -> Arc<Calls> {
-        Arc::new(Calls::new(service, &self.started, &self.handled))
+    pub fn calls(&self, service: &str) -> Arc<CallMetrics> {
+        Arc::new(CallMetrics::new(service, &self.started, &self.handled))
     }
 
     /// Counts a proposal that failed. Commands that the state machine refuses were committed and do not count.

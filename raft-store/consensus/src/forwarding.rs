@@ -234,9 +234,9 @@ async fn forward_batches(leader_client: LeaderClient, mut waiting: mpsc::Receive
     }
 }
 
-type Answer = (WaitFor, oneshot::Sender<Reply<Committed>>, Reply<Committed>);
+type PendingReply = (WaitFor, oneshot::Sender<Reply<Committed>>, Reply<Committed>);
 
-async fn send(leader_client: &LeaderClient, batch: Vec<Proposal>) -> Vec<Answer> {
+async fn send(leader_client: &LeaderClient, batch: Vec<Proposal>) -> Vec<PendingReply> {
     let (commands, waiting): (Vec<Bytes>, Vec<_>) =
         batch.into_iter().map(|proposal| (proposal.command, (proposal.wait_for, proposal.reply))).unzip();
     let count = commands.len();
@@ -262,8 +262,8 @@ async fn send(leader_client: &LeaderClient, batch: Vec<Proposal>) -> Vec<Answer>
 }
 
 /// Sends the answers. Those that wait for local apply share one wait, for the highest index.
-async fn answer(leader_client: &LeaderClient, answers: Vec<Answer>) {
-    let (later, now): (Vec<Answer>, Vec<Answer>) =
+async fn answer(leader_client: &LeaderClient, answers: Vec<PendingReply>) {
+    let (later, now): (Vec<PendingReply>, Vec<PendingReply>) =
         answers.into_iter().partition(|(wait_for, _, _)| *wait_for == WaitFor::AppliedHere);
     // The client may be gone.
     for (_, reply, outcome) in now {

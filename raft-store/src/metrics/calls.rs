@@ -32,7 +32,7 @@ const METHODS: &[(&str, &str, &[&str])] = &[
 ];
 
 /// The counters of one service.
-pub struct Calls {
+pub struct CallMetrics {
     methods: Vec<Arc<Method>>,
 }
 
@@ -45,8 +45,8 @@ struct Method {
     ended: [OnceLock<IntCounter>; CODES],
 }
 
-impl Calls {
-    pub(super) fn new(service: &str, started: &IntCounterVec, handled: &IntCounterVec) -> Calls {
+impl CallMetrics {
+    pub(super) fn new(service: &str, started: &IntCounterVec, handled: &IntCounterVec) -> CallMetrics {
         let of_service = METHODS.iter().filter(|(name, ..)| *name == service);
         let methods = of_service.flat_map(|(service, kind, names)| {
             names.iter().map(|name| {
@@ -62,7 +62,7 @@ impl Calls {
                 Arc::new(method)
             })
         });
-        Calls { methods: methods.collect() }
+        CallMetrics { methods: methods.collect() }
     }
 
     /// Counts a call to `path`, such as `/etcdserverpb.KV/Put`; `None` for an unknown method.

@@ -19,7 +19,7 @@ use tonic::{
 use super::MemberGuard;
 use crate::{
     member::{Member, MemoryShare},
-    metrics::{Call, Calls},
+    metrics::{Call, CallMetrics},
     state_machine::EtcdError,
 };
 
@@ -34,7 +34,7 @@ const SMALL_PIECE_BYTES_MAX: usize = 16 << 10;
 #[derive(Clone)]
 pub struct ServiceMiddleware<S> {
     inner: S,
-    calls: Arc<Calls>,
+    calls: Arc<CallMetrics>,
     member: Member,
     guard: Option<MemberGuard>,
 }

@@ -167,9 +167,9 @@ impl DeviceReserver {
     /// Takes the devices from a claim that no other pod uses.
     pub async fn deallocate(&self, pod: &PodInfo, binding: &DeviceBinding) {
         match self.write(binding, |claim| Ok(deallocated(claim, &pod.uid))).await {
-            Ok(_) => info!(pod = %pod.key, claim = binding.claim, "took the devices from an unused claim"),
+            Ok(_) => info!(pod = %pod.key, claim = binding.claim, "deallocated an unused ResourceClaim"),
             Err(error) => {
-                warn!(pod = %pod.key, claim = binding.claim, error, "cannot take the devices from an unused claim")
+                warn!(pod = %pod.key, claim = binding.claim, error, "cannot deallocate an unused ResourceClaim")
             }
         }
     }

@@ -30,7 +30,7 @@ pub struct LimitedReplicas {
 }
 
 /// The rules of one direction.
-struct Rules {
+struct ScalingRules {
     window_seconds: i32,
     select: Select,
     policies: Vec<Policy>,
@@ -132,7 +132,14 @@ pub fn normalize(
 }
 
 /// Of all recent recommendations the one that changes least.
-fn stabilize(history: &History, up: &Rules, down: &Rules, current: i32, wanted: i32, now: Timestamp) -> i32 {
+fn stabilize(
+    history: &History,
+    up: &ScalingRules,
+    down: &ScalingRules,
+    current: i32,
+    wanted: i32,
+    now: Timestamp,
+) -> i32 {
     let lowest = history.recommended(up.window_seconds, now).fold(wanted, i32::min);
     let highest = history.recommended(down.window_seconds, now).fold(wanted, i32::max);
     current.max(lowest).min(highest)
@@ -144,7 +151,7 @@ enum Direction {
     Down,
 }
 
-impl Rules {
+impl ScalingRules {
     /// How far the policies let the number of replicas go now.
     fn limit(&self, history: &History, current: i32, now: Timestamp, direction: Direction) -> i32 {
         let reach = |policy: &Policy| {
@@ -170,14 +177,14 @@ impl Rules {
 }
 
 /// The rules for scaling up and down. Without `behavior` the number may double, or reach four, every 15 seconds.
-fn rules(spec: &HorizontalPodAutoscalerSpec) -> (Rules, Rules) {
+fn rules(spec: &HorizontalPodAutoscalerSpec) -> (ScalingRules, ScalingRules) {
     let policy = |step| Policy { step, period_seconds: PERIOD_SECONDS };
     let all = || vec![policy(Step::Percent(100))];
     let Some(behavior) = &spec.behavior else {
         let up = vec![policy(Step::Percent(100)), policy(Step::Total(4))];
         return (
-            Rules { window_seconds: 0, select: Select::Max, policies: up },
-            Rules { window_seconds: DOWN_WINDOW_SECONDS, select: Select::Max, policies: all() },
+            ScalingRules { window_seconds: 0, select: Select::Max, policies: up },
+            ScalingRules { window_seconds: DOWN_WINDOW_SECONDS, select: Select::Max, policies: all() },
         );
     };
     let up = vec![policy(Step::Pods(4)), policy(Step::Percent(100))];
@@ -187,13 +194,13 @@ fn rules(spec: &HorizontalPodAutoscalerSpec) -> (Rules, Rules) {
     )
 }
 
-fn one_direction(rules: Option<&HpaScalingRules>, window_seconds: i32, policies: Vec<Policy>) -> Rules {
-    let Some(rules) = rules else { return Rules { window_seconds, select: Select::Max, policies } };
+fn one_direction(rules: Option<&HpaScalingRules>, window_seconds: i32, policies: Vec<Policy>) -> ScalingRules {
+    let Some(rules) = rules else { return ScalingRules { window_seconds, select: Select::Max, policies } };
     let policy = |policy: &HpaScalingPolicy| Policy {
         step: if policy.r#type == "Percent" { Step::Percent(policy.value) } else { Step::Pods(policy.value) },
         period_seconds: policy.period_seconds,
     };
-    Rules {
+    ScalingRules {
         window_seconds: rules.stabilization_window_seconds.unwrap_or(window_seconds),
         select: match rules.select_policy.as_deref() {
             Some("Disabled") => Select::Disabled,

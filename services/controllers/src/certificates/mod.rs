@@ -23,7 +23,7 @@ use proto::{
 use tracing::{info, warn};
 
 pub use cleaner::PodCertificateCleaner;
-use plan::{Answer, AutoApproval, Snapshot, Step, next_step, plan};
+use plan::{AutoApproval, Snapshot, Step, StepOutcome, next_step, plan};
 pub use publisher::ServingBundle;
 
 pub struct CertificateRequests {
@@ -32,7 +32,7 @@ pub struct CertificateRequests {
     /// How long certificates are valid at most.
     lifetime: Duration,
     /// By request, with its uid.
-    answers: Mutex<HashMap<Key, (String, Answer)>>,
+    answers: Mutex<HashMap<Key, (String, StepOutcome)>>,
 }
 
 impl CertificateRequests {
@@ -49,23 +49,28 @@ impl CertificateRequests {
         &self,
         spec: &CertificateSigningRequestSpec,
         approvals: Vec<AutoApproval>,
-    ) -> Result<Option<Answer>, Error> {
+    ) -> Result<Option<StepOutcome>, Error> {
         for approval in approvals {
             let reviewed = self.client.create(&access_review(spec, approval)).await?;
             if reviewed.status.is_some_and(|status| status.allowed) {
-                return Ok(Some(Answer::Allowed(approval)));
+                return Ok(Some(StepOutcome::Allowed(approval)));
             }
         }
         Ok(None)
     }
 
-    fn sign(&self, name: &str, checked: &CertificateRequest, spec: &CertificateSigningRequestSpec) -> Option<Answer> {
+    fn sign(
+        &self,
+        name: &str,
+        checked: &CertificateRequest,
+        spec: &CertificateSigningRequestSpec,
+    ) -> Option<StepOutcome> {
         let wanted = spec.expiration_seconds.map(|seconds| Duration::from_secs(seconds.unsigned_abs().into()));
         let lifetime = wanted.map_or(self.lifetime, |wanted| wanted.min(self.lifetime));
         match self.authority.as_ref()?.sign(checked, &spec.usages, lifetime) {
-            Ok(certificate) => Some(Answer::Signed(certificate)),
+            Ok(certificate) => Some(StepOutcome::Signed(certificate)),
             Err(error @ (tls::Error::Issue { .. } | tls::Error::Pem { .. })) => {
-                Some(Answer::Unsignable(error.to_string()))
+                Some(StepOutcome::Unsignable(error.to_string()))
             }
             Err(error) => {
                 warn!(request = name, %error, "cannot sign a certificate");

@@ -48,7 +48,7 @@ const NODE_CLIENT: AutoApproval = AutoApproval {
 
 /// The answer to [`Step`], as far as there is one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum StepOutcome {
     Allowed(AutoApproval),
     /// The certificate, in PEM.
     Signed(String),
@@ -59,7 +59,7 @@ pub enum Answer {
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     pub request: Arc<CertificateSigningRequest>,
-    pub answer: Option<Answer>,
+    pub answer: Option<StepOutcome>,
     pub now: Timestamp,
 }
 
@@ -111,17 +111,17 @@ pub fn plan(Snapshot { request, answer, now }: &Snapshot) -> Vec<Action> {
     let mut updated = CertificateSigningRequest::clone(request);
     let status = updated.status.get_or_insert_default();
     match (&next_step(request), answer) {
-        (Step::Approve(_), Some(Answer::Allowed(approval))) => {
+        (Step::Approve(_), Some(StepOutcome::Allowed(approval))) => {
             status.conditions.push(condition(condition::APPROVED, "AutoApproved", approval.message, api_time(*now)));
             actions.push(Action::update_part(&updated, "approval").remark("AutoApproved"));
         }
         // Its user may get the permission later. The older the request, the rarer the question.
         (Step::Approve(_), _) => actions.push(Action::WakeAt(later(*now, retry_after(request, *now)))),
-        (Step::Sign(_), Some(Answer::Signed(certificate))) => {
+        (Step::Sign(_), Some(StepOutcome::Signed(certificate))) => {
             status.certificate = certificate.clone().into_bytes();
             actions.push(Action::update_status(&updated).remark("signed"));
         }
-        (Step::Fail(why), _) | (Step::Sign(_), Some(Answer::Unsignable(why))) => {
+        (Step::Fail(why), _) | (Step::Sign(_), Some(StepOutcome::Unsignable(why))) => {
             status.conditions.push(condition(condition::FAILED, "SignerValidationFailure", why, api_time(*now)));
             actions.push(Action::update_status(&updated).remark(format!("Failed: {why}")));
         }

@@ -38,7 +38,7 @@ fn request(signer: &str, user: &str, conditions: &[(&str, i64)]) -> CertificateS
     request
 }
 
-fn planned(request: &CertificateSigningRequest, answer: Option<Answer>) -> Vec<Action> {
+fn planned(request: &CertificateSigningRequest, answer: Option<StepOutcome>) -> Vec<Action> {
     plan(&Snapshot { request: Arc::new(request.clone()), answer, now: now() })
 }
 
@@ -65,7 +65,7 @@ fn a_permitted_request_is_approved_and_another_is_asked_for_again_ever_more_rare
     let pending = request(KUBELET, "system:node:w1", &[]);
     let Step::Approve(approvals) = next_step(&pending) else { panic!("it waits for approval") };
     check(
-        planned(&pending, Some(Answer::Allowed(approvals[0]))),
+        planned(&pending, Some(StepOutcome::Allowed(approvals[0]))),
         expect![[r#"
             wake at 1970-01-13T13:45:40Z
             approval certificatesigningrequest/r AutoApproved
@@ -85,7 +85,7 @@ fn a_permitted_request_is_approved_and_another_is_asked_for_again_ever_more_rare
 fn an_approved_request_is_signed_or_fails_for_good() {
     let approved = request(USER, "jane", &[("Approved", 5)]);
     check(
-        planned(&approved, Some(Answer::Signed("PEM".into()))),
+        planned(&approved, Some(StepOutcome::Signed("PEM".into()))),
         expect![[r#"
             wake at 1970-01-13T13:46:35Z
             status certificatesigningrequest/r signed
@@ -167,8 +167,8 @@ proptest! {
         let observed = |fake_objects: &FakeObjects| {
             let Some(request) = fake_objects.get::<CertificateSigningRequest>("r") else { return Vec::new() };
             let answer = match next_step(&request) {
-                Step::Approve(approvals) if may_be_approved => Some(Answer::Allowed(approvals[0])),
-                Step::Sign(_) if can_sign => Some(Answer::Signed("PEM".into())),
+                Step::Approve(approvals) if may_be_approved => Some(StepOutcome::Allowed(approvals[0])),
+                Step::Sign(_) if can_sign => Some(StepOutcome::Signed("PEM".into())),
                 _ => None,
             };
             plan(&Snapshot { request, answer, now: now() })

@@ -2,10 +2,10 @@
 
 mod renewal;
 mod request;
-mod seal;
 mod service;
 pub mod token;
 mod token_command;
+mod token_hmac;
 
 pub use renewal::keep_certificates;
 pub use request::{as_master, as_node, master_url, retry_until_accepted, status_text};

@@ -11,6 +11,7 @@ use process_runtime::{
 use proto::forestay::cluster::v1::{
     self as api, JoinMasterRequest, JoinNodeRequest, JoinNodeResponse, Terms, cluster_client::ClusterClient,
 };
+use raft_store::state_machine::EtcdError;
 use tonic::{Code, Status, transport::Channel};
 use tracing::info;
 
@@ -188,7 +189,7 @@ fn is_final(status: &Status) -> bool {
             | Code::Unimplemented
             | Code::PermissionDenied
             | Code::Unauthenticated
-    ) || status.message().contains("Peer URLs already exists")
+    ) || status.message().contains(&EtcdError::PeerUrlExists.to_string())
 }
 
 /// Whether the TLS handshake failed because the server's certificate is not trusted.

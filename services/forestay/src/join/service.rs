@@ -32,8 +32,8 @@ use tracing::info;
 
 use super::{
     WITHOUT_KUBELET,
-    seal::SealKey,
     token::{self, MachineKind, TokenError, TokenRecord},
+    token_hmac::HmacKey,
 };
 use crate::{
     certificates::{Holder, node_subjects},
@@ -79,7 +79,7 @@ impl ClusterService {
         record.validate(&token.secret, kind, Timestamp::now()).map_err(rejected)?;
         if kind == MachineKind::Master {
             let key = self.context.certificates().cluster_key().map_err(internal)?;
-            if !SealKey::of(&key).has_sealed(&secret) {
+            if !HmacKey::of(&key).has_signed(&secret) {
                 return Err(rejected(TokenError::Unsealed(token.id.clone())));
             }
         }
@@ -231,7 +231,7 @@ fn require_administrator<T>(request: &Request<T>) -> Result<(), Status> {
 impl Cluster for ClusterService {
     async fn join_node(&self, request: Request<JoinNodeRequest>) -> Result<Response<JoinNodeResponse>, Status> {
         let info = request.extensions().get::<ConnectInfo>().cloned();
-        let info = info.ok_or_else(|| Status::unimplemented("nodes join over the network"))?;
+        let info = info.ok_or_else(|| Status::unimplemented("JoinNode is served only on the API server's TLS port"))?;
         let has_kubelet = !request.metadata().contains_key(WITHOUT_KUBELET);
         let JoinNodeRequest { token, name, address, kubelet_request, proxy_request } = request.into_inner();
         let problems = objects::validate::dns_subdomain(&name);

@@ -9,8 +9,8 @@ use process_runtime::tls::fingerprint;
 use proto::k8s::{core::v1::Secret, meta::v1::DeleteOptions};
 
 use super::{
-    seal::SealKey,
     token::{self, MachineKind, Token, TokenRecord},
+    token_hmac::HmacKey,
 };
 use crate::{
     certificates::Holder,
@@ -76,9 +76,9 @@ pub async fn create(
     let created = client.create(&record.to_secret()).await.context("store the token")?;
     if let Some(key) = key {
         // The data as it was sent: a webhook may have changed what was stored.
-        let mut sealed = Secret { metadata: created.metadata, ..record.to_secret() };
-        SealKey::of(&key).seal(&mut sealed);
-        client.update(&sealed).await.context("seal the token")?;
+        let mut signed = Secret { metadata: created.metadata, ..record.to_secret() };
+        HmacKey::of(&key).sign(&mut signed);
+        client.update(&signed).await.context("sign the token")?;
     }
     for old in list(&client).await?.iter().filter(|record| record.is_expired(now)) {
         // Another master may have deleted it already.

@@ -32,15 +32,15 @@ pub struct DeviceId {
 /// Bounds the work that one attempt to schedule a pod can cause: its user chooses selectors and constraints. In units of
 /// the cost of selectors, of which a million take about a tenth of a second.
 #[derive(Debug)]
-pub struct Budget(AtomicU64);
+pub struct CostBudget(AtomicU64);
 
-impl Default for Budget {
+impl Default for CostBudget {
     fn default() -> Self {
         Self(AtomicU64::new(10_000_000))
     }
 }
 
-impl Budget {
+impl CostBudget {
     /// # Errors
     /// If it is used up.
     pub fn charge(&self, cost: u64) -> Result<(), String> {

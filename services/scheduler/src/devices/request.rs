@@ -11,7 +11,7 @@ use proto::{
     },
 };
 
-use super::{Budget, DEVICES_MAX, capacity::Amounts, constraint::Constraint, pool::PoolDevice};
+use super::{CostBudget, DEVICES_MAX, capacity::Amounts, constraint::Constraint, pool::PoolDevice};
 
 /// Compiled selectors kept at a time. Classes and claim templates have few; more are compiled again.
 const KEPT_MAX: usize = 256;
@@ -77,7 +77,7 @@ impl Alternative {
     ///
     /// # Errors
     /// If one has no result: the user has to correct it, or the device.
-    pub fn selects(&self, device: &PoolDevice, budget: &Budget) -> Result<bool, String> {
+    pub fn selects(&self, device: &PoolDevice, budget: &CostBudget) -> Result<bool, String> {
         for (whose, selector) in &self.selectors {
             let fault = |why: &dyn std::fmt::Display| format!("{whose}: CEL runtime error: {why}");
             let value = device.value.as_ref().map_err(|why| fault(why))?;
@@ -95,7 +95,7 @@ impl Alternative {
 pub fn of_class<'a>(
     class: &DeviceClass,
     known: &Selectors,
-    budget: &'a Budget,
+    budget: &'a CostBudget,
 ) -> impl Fn(&PoolDevice) -> bool + use<'a> {
     let selectors = compile(known, class.spec.iter().flat_map(|spec| &spec.selectors), "").ok();
     move |device: &PoolDevice| {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use super::{
-    Budget, DEVICES_MAX,
+    CostBudget, DEVICES_MAX,
     capacity::{self, Amounts},
     matching::are_enough,
     pool::{Counters, Pool, PoolDevice, Problem},
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::cache::NodeInfo;
 
-/// What trying a device costs, in units of the [`Budget`].
+/// What trying a device costs, in units of the [`CostBudget`].
 const STEP_COST: u64 = 5;
 
 /// The devices that a node can use.
@@ -62,7 +62,7 @@ impl<'a> Offer<'a> {
 
 /// Why the claims get no devices.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum AllocationFailure {
     /// There are too few that fit.
     NotEnough,
     /// There may be some in pools that their drivers have published wrongly.
@@ -99,7 +99,11 @@ struct DeviceIndices {
 ///
 /// # Errors
 /// If there are none, or it cannot be told.
-pub fn search<'a>(claims: &[ClaimRequests], offer: &'a Offer<'a>, budget: &Budget) -> Result<Vec<Choice<'a>>, Refusal> {
+pub fn search<'a>(
+    claims: &[ClaimRequests],
+    offer: &'a Offer<'a>,
+    budget: &CostBudget,
+) -> Result<Vec<Choice<'a>>, AllocationFailure> {
     let mut search = DeviceAllocator {
         claims,
         offer,
@@ -114,10 +118,10 @@ pub fn search<'a>(claims: &[ClaimRequests], offer: &'a Offer<'a>, budget: &Budge
     match search.run() {
         Ok(true) => Ok(search.chosen),
         Ok(false) if offer.pools.iter().any(|pool| pool.problem == Some(Problem::Invalid)) => {
-            Err(Refusal::InvalidPools)
+            Err(AllocationFailure::InvalidPools)
         }
-        Ok(false) => Err(Refusal::NotEnough),
-        Err(why) => Err(Refusal::Fault(why)),
+        Ok(false) => Err(AllocationFailure::NotEnough),
+        Err(why) => Err(AllocationFailure::Fault(why)),
     }
 }
 
@@ -127,7 +131,7 @@ type State = (DeviceIndices, usize, Vec<(usize, Option<DeviceIndices>)>);
 struct DeviceAllocator<'s, 'a> {
     claims: &'s [ClaimRequests],
     offer: &'a Offer<'a>,
-    budget: &'s Budget,
+    budget: &'s CostBudget,
     chosen: Vec<Choice<'a>>,
     /// Whether an alternative selects a device.
     selected: HashMap<(DeviceIndices, usize), bool>,

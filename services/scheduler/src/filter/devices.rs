@@ -15,12 +15,12 @@ use crate::{
     cache::{ClusterCache, DeviceBinding, DeviceCache, NodeInfo, allocation_of, claim_key},
     cycle_state::CycleState,
     devices::{
-        Budget,
+        CostBudget,
         extended::ExtendedClaim,
         readiness::Readiness,
         request::{ClaimRequests, preference},
         result::allocation,
-        search::{Refusal, search},
+        search::{AllocationFailure, search},
     },
     plugin::Plugin,
     requirements::{PodInfo, PodRequirements, ResourceClaimUse},
@@ -48,7 +48,7 @@ pub struct Claims<'a> {
     open: Vec<ClaimRequests>,
     /// The pod and a name for its claim, if classes stand for some of its extended resources.
     extended: Option<(PodRequirements, String)>,
-    budget: Budget,
+    budget: CostBudget,
 }
 
 /// What a pod gets on one node.
@@ -68,7 +68,7 @@ impl<'a> DeviceState<'a> {
             return Self::None;
         }
         let mut claims =
-            Claims { cache: devices, allocated: Vec::new(), open: Vec::new(), extended, budget: Budget::default() };
+            Claims { cache: devices, allocated: Vec::new(), open: Vec::new(), extended, budget: CostBudget::default() };
         match pod.resource_claims.iter().try_for_each(|used| claims.add(pod, used)) {
             Ok(()) => Self::Claims(Arc::new(claims)),
             Err(refusal) => Self::Refused(refusal),
@@ -129,9 +129,9 @@ impl<'a> Claims<'a> {
         }
         let offer = cache.offer(node);
         let chosen = search(&open, &offer, &self.budget).map_err(|refusal| match refusal {
-            Refusal::NotEnough => Reason::NotEnoughDevices,
-            Refusal::InvalidPools => Reason::InvalidPools,
-            Refusal::Fault(why) => Reason::DeviceFault(why),
+            AllocationFailure::NotEnough => Reason::NotEnoughDevices,
+            AllocationFailure::InvalidPools => Reason::InvalidPools,
+            AllocationFailure::Fault(why) => Reason::DeviceFault(why),
         })?;
         let results = open.iter().enumerate().map(|(at, claim)| allocation(claim, at, &chosen, &node.name)).collect();
         Ok(Allocations { results, extended })

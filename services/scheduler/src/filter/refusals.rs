@@ -9,13 +9,13 @@ use std::{
 pub struct Refusals {
     /// By the node's position: one more than the index of the refusal; 0 if nothing is known.
     nodes: Vec<u16>,
-    known: Vec<Refusal>,
+    known: Vec<FilterFailure>,
     /// To write reasons to, before they are compared.
     scratch: String,
 }
 
 #[derive(Clone, Debug)]
-struct Refusal {
+struct FilterFailure {
     /// One reason a line.
     reasons: String,
     is_resolvable: bool,
@@ -37,9 +37,9 @@ impl Refusals {
     pub fn note(&mut self, node: usize, nodes: usize, reasons: &[impl Display], is_resolvable: bool) -> bool {
         self.scratch.clear();
         reasons.iter().for_each(|reason| _ = writeln!(self.scratch, "{reason}"));
-        let is_same = |known: &Refusal| known.reasons == self.scratch && known.is_resolvable == is_resolvable;
+        let is_same = |known: &FilterFailure| known.reasons == self.scratch && known.is_resolvable == is_resolvable;
         let at = self.known.iter().position(is_same).unwrap_or_else(|| {
-            self.known.push(Refusal { reasons: self.scratch.clone(), is_resolvable });
+            self.known.push(FilterFailure { reasons: self.scratch.clone(), is_resolvable });
             self.known.len() - 1
         });
         let Ok(refusal) = u16::try_from(at + 1) else {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use crate::{
     cache::{ClusterCache, DeviceCache, NodeInfo},
-    devices::Budget,
+    devices::CostBudget,
     filter::devices::DeviceState,
     plugin::Plugin,
     requirements::{PodInfo, PodRequirements},
@@ -86,7 +86,7 @@ pub struct ScoreState<'a> {
     images: Vec<images::Image<'a>>,
     devices: DeviceState<'a>,
     /// If classes stand for some of the pod's extended resources: their devices, and a bound on counting them.
-    classes: Option<(&'a DeviceCache, Arc<Budget>)>,
+    classes: Option<(&'a DeviceCache, Arc<CostBudget>)>,
 }
 
 fn always(_: &ScoreState) -> bool {

@@ -2,7 +2,7 @@
 
 /// Values for the placeholders of a message.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Facts<'a> {
+pub struct Placeholders<'a> {
     /// The written object's name.
     pub name: &'a str,
     /// The name of the object that the event is about.
@@ -13,12 +13,12 @@ pub struct Facts<'a> {
 }
 
 /// Replaces the placeholders of a message; without placeholders, appends the values.
-pub fn fill(message: &str, facts: Facts<'_>) -> String {
+pub fn fill(message: &str, values: Placeholders<'_>) -> String {
     if !message.contains('{') {
-        return match facts {
-            Facts { error, .. } if !error.is_empty() => format!("{message}{error}"),
-            Facts { name, remark: "", .. } => format!("{message}{name}"),
-            Facts { name, remark, .. } => format!("{message}{name} {remark}"),
+        return match values {
+            Placeholders { error, .. } if !error.is_empty() => format!("{message}{error}"),
+            Placeholders { name, remark: "", .. } => format!("{message}{name}"),
+            Placeholders { name, remark, .. } => format!("{message}{name} {remark}"),
         };
     }
     let mut text = String::new();
@@ -27,10 +27,10 @@ pub fn fill(message: &str, facts: Facts<'_>) -> String {
         let (placeholder, after) = behind.split_once('}').unwrap_or((behind, ""));
         text.push_str(before);
         text.push_str(match placeholder {
-            "name" => facts.name,
-            "owner" => facts.owner,
-            "remark" => facts.remark,
-            "error" => facts.error,
+            "name" => values.name,
+            "owner" => values.owner,
+            "remark" => values.remark,
+            "error" => values.error,
             other => other,
         });
         rest = after;
@@ -42,19 +42,19 @@ pub fn fill(message: &str, facts: Facts<'_>) -> String {
 mod tests {
     use super::*;
 
-    const FACTS: Facts<'_> = Facts { name: "web-0", owner: "web", remark: "from {owner}", error: "" };
+    const VALUES: Placeholders<'_> = Placeholders { name: "web-0", owner: "web", remark: "from {owner}", error: "" };
 
     #[test]
-    fn facts_stand_in_their_places_and_are_not_read_again() {
-        assert_eq!(fill("create {name} in {owner}: {remark}!", FACTS), "create web-0 in web: from {owner}!");
-        let failed = Facts { error: "no {name}", ..FACTS };
+    fn placeholders_are_replaced_once() {
+        assert_eq!(fill("create {name} in {owner}: {remark}!", VALUES), "create web-0 in web: from {owner}!");
+        let failed = Placeholders { error: "no {name}", ..VALUES };
         assert_eq!(fill("{name} failed: {error}", failed), "web-0 failed: no {name}");
     }
 
     #[test]
-    fn facts_follow_a_message_without_places() {
-        assert_eq!(fill("Created pod: ", Facts { remark: "", ..FACTS }), "Created pod: web-0");
-        assert_eq!(fill("Scaled up ", Facts { remark: "from 1 to 2", ..FACTS }), "Scaled up web-0 from 1 to 2");
-        assert_eq!(fill("Error creating: ", Facts { error: "quota", ..FACTS }), "Error creating: quota");
+    fn values_are_appended_to_a_message_without_placeholders() {
+        assert_eq!(fill("Created pod: ", Placeholders { remark: "", ..VALUES }), "Created pod: web-0");
+        assert_eq!(fill("Scaled up ", Placeholders { remark: "from 1 to 2", ..VALUES }), "Scaled up web-0 from 1 to 2");
+        assert_eq!(fill("Error creating: ", Placeholders { error: "quota", ..VALUES }), "Error creating: quota");
     }
 }

@@ -17,7 +17,7 @@ use tracing::debug;
 use crate::{
     Action,
     action::{Deletion, OutcomeEvent},
-    event_message::{Facts, fill},
+    event_message::{Placeholders, fill},
 };
 
 /// Backpressure: concurrent requests of one executor, so that controllers do not slow down other clients.
@@ -167,7 +167,7 @@ impl Executor {
             Some(error) if error.is_conflict() => return,
             Some(error) => (WARNING, failed, error.to_string()),
         };
-        let message = fill(message, Facts { name, owner: &regarding.name, remark, error: &error });
+        let message = fill(message, Placeholders { name, owner: &regarding.name, remark, error: &error });
         self.recorder.record(EventRecord { regarding, r#type: r#type.to_owned(), reason: reason.to_owned(), message });
     }
 

@@ -17,6 +17,7 @@ use process_runtime::{
 };
 use proto::k8s::{apps::v1::ReplicaSet, core::v1::ReplicationController};
 use tokio::net::TcpListener;
+use tracing::{Instrument, error_span};
 
 use crate::{
     AddressRange, AggregatedClusterRoles, Attachments, AttributesClasses, Autoscalers, BootstrapSigner,
@@ -118,7 +119,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
             let managers = Arc::new(start(&options, &catalog, &changes, &client, &controllers, &term)?);
             explain_service.show(managers.clone());
             let following = discovery::follow(client.clone(), catalog, managers, changes, term.over().clone());
-            controllers.spawn("discovery", following);
+            controllers.spawn("discovery", following.instrument(error_span!("discovery")));
             term.over().triggered().await;
         }
         explain_service.hide();

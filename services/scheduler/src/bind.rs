@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use api_client::{Client, PodBinding};
 use proto::k8s::core::v1::Pod;
-use tracing::{debug, info, warn};
+use tracing::{Level, debug, enabled, info, warn};
 
 use crate::{
     cache::{ClaimBinding, DeviceBinding},
     requirements::PodRequirements,
+    spans,
 };
 
 #[derive(Clone, Debug)]
@@ -62,9 +63,11 @@ pub async fn bind(client: &Client, bindings: Vec<Binding>) -> Vec<BindResult> {
 }
 
 fn result(binding: Binding, failure: Option<String>) -> BindResult {
+    let is_logged = failure.is_some() || enabled!(Level::DEBUG);
+    let _span = is_logged.then(|| spans::bind(&binding.pod.key, &binding.node).entered());
     match &failure {
-        None => debug!(pod = %binding.pod.key, node = %binding.node, "bound"),
-        Some(failure) => info!(pod = %binding.pod.key, node = %binding.node, failure, "binding failed"),
+        None => debug!("bound"),
+        Some(failure) => info!(failure, "binding failed"),
     }
     BindResult { binding, failure }
 }

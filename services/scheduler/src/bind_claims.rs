@@ -17,13 +17,14 @@ use proto::{
     k8s::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod},
 };
 use tokio::{sync::Notify, time::timeout};
-use tracing::info;
+use tracing::{Instrument, info};
 
 use crate::{
     bind::{BindResult, Binding, bind},
     bind_devices::DeviceReserver,
     cache::{ClaimBinding, ClaimVolume, version},
     scheduling_loop::PANICS,
+    spans,
 };
 
 /// How often to check that the pod still exists.
@@ -47,19 +48,21 @@ impl ClaimBinder {
     /// nothing if `shutdown` is triggered first.
     pub async fn bind(&self, mut binding: Binding, shutdown: &Shutdown) -> Vec<BindResult> {
         let pod = binding.pod.key.clone();
+        let span = spans::bind(&pod, &binding.node);
         let prepared = tokio::select! {
             () = shutdown.triggered() => return Vec::new(),
-            prepared = panics::contain_async(PANICS, &pod, self.prepare(&mut binding)) => prepared,
+            prepared = panics::contain_async(PANICS, &pod, self.prepare(&mut binding).instrument(span.clone())) => prepared,
         };
         let mut results = match prepared.unwrap_or_else(|panic| Err(panic.to_string())) {
             Ok(()) => bind(&self.client, vec![binding]).await,
             Err(why) => {
-                info!(pod = %binding.pod.key, node = %binding.node, why, "cannot bind the pod's claims");
+                info!(parent: &span, why, "cannot bind the pod's claims");
                 vec![BindResult { binding, failure: Some(why) }]
             }
         };
         for BindResult { binding, .. } in results.iter_mut().filter(|result| result.failure.is_some()) {
-            let _ = panics::contain_async(PANICS, &pod, self.devices.release(&binding.pod, &mut binding.devices)).await;
+            let released = self.devices.release(&binding.pod, &mut binding.devices).instrument(span.clone());
+            let _ = panics::contain_async(PANICS, &pod, released).await;
         }
         results
     }

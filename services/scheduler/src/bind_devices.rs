@@ -159,7 +159,7 @@ impl DeviceReserver {
             }
             match self.write(binding, |claim| Ok(released(claim, &pod.uid))).await {
                 Ok(claim) => binding.written = Some(version(claim.meta())),
-                Err(error) => info!(pod = %pod.key, claim = binding.claim, error, "cannot release the claim"),
+                Err(error) => info!(claim = binding.claim, error, "cannot release the claim"),
             }
         }
     }
@@ -167,9 +167,9 @@ impl DeviceReserver {
     /// Takes the devices from a claim that no other pod uses.
     pub async fn deallocate(&self, pod: &PodInfo, binding: &DeviceBinding) {
         match self.write(binding, |claim| Ok(deallocated(claim, &pod.uid))).await {
-            Ok(_) => info!(pod = %pod.key, claim = binding.claim, "deallocated an unused ResourceClaim"),
+            Ok(_) => info!(claim = binding.claim, "deallocated an unused ResourceClaim"),
             Err(error) => {
-                warn!(pod = %pod.key, claim = binding.claim, error, "cannot deallocate an unused ResourceClaim")
+                warn!(claim = binding.claim, error, "cannot deallocate an unused ResourceClaim")
             }
         }
     }

@@ -73,13 +73,13 @@ pub async fn discard(client: &Client, pod: &PodInfo, names: BTreeSet<String>) ->
         for name in &names {
             match delete(client, pod, name).await {
                 Err(error) if !error.is_not_found() => return Err(error),
-                _ => info!(pod = %pod.key, claim = name, "discarded the claim of a pod that was not bound"),
+                _ => info!(claim = name, "discarded the claim of a pod that was not bound"),
             }
         }
         Ok::<_, Error>(true)
     };
     discarded.await.unwrap_or_else(|error| {
-        warn!(pod = %pod.key, %error, "cannot discard the claim for the pod's extended resources");
+        warn!(%error, "cannot discard the claim for the pod's extended resources");
         false
     })
 }

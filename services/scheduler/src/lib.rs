@@ -34,6 +34,7 @@ mod run;
 pub mod schedule;
 mod scheduling_loop;
 pub mod score;
+mod spans;
 pub mod spread;
 #[cfg(test)]
 mod testing;

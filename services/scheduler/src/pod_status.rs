@@ -17,9 +17,9 @@ use proto::{
     },
 };
 use tokio::sync::Notify;
-use tracing::{debug, warn};
+use tracing::{Instrument, debug, warn};
 
-use crate::{recorders::Recorders, requirements::PodKey};
+use crate::{recorders::Recorders, requirements::PodKey, spans};
 
 /// Concurrent status writes: enough to hide their latency, few enough not to delay bindings.
 const WRITES_MAX: usize = 16;
@@ -99,7 +99,10 @@ impl StatusWriter {
                 () = shutdown.triggered() => return,
                 updates = self.updates.take() => updates,
             };
-            let writes = stream::iter(updates).map(|(key, update)| self.write(key, update));
+            let writes = stream::iter(updates).map(|(key, update)| {
+                let span = spans::schedule(&key);
+                self.write(key, update).instrument(span)
+            });
             let writes = writes.buffer_unordered(WRITES_MAX);
             let failed: Vec<_> = tokio::select! {
                 () = shutdown.triggered() => return,
@@ -126,7 +129,7 @@ impl StatusWriter {
             let error = match self.client.update_status(&updated).await {
                 Ok(_) => {
                     if let Some(message) = &update.message {
-                        debug!(pod = %key, message, "unschedulable");
+                        debug!(message, "unschedulable");
                         self.recorders.event(&pod, "Warning", reason::FAILED_SCHEDULING, message);
                     }
                     return None;
@@ -143,7 +146,7 @@ impl StatusWriter {
             if error.is_not_found() {
                 return None;
             }
-            warn!(pod = %key, %error, "cannot write the PodScheduled condition; retrying");
+            warn!(%error, "cannot write the PodScheduled condition; retrying");
             if !error.is_transient() {
                 return None;
             }

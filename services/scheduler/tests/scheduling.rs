@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_client::Client;
-use client_testing::fake::FakeApi;
+use client_testing::{Logs, fake::FakeApi};
 use objects::annotation;
 use process_runtime::shutdown::Shutdown;
 use proto::{
@@ -372,6 +372,28 @@ async fn a_pod_that_wants_company_is_bound_once_it_is_there() {
     cluster.client.create(&db).await.unwrap();
     cluster.api.until("both are bound", |_| ["db", "web"].iter().all(|name| cluster.node_of(name) == "n1")).await;
     cluster.stop().await;
+}
+
+#[tokio::test]
+async fn log_lines_name_their_pod_at_each_level() {
+    for (filter, name, cpu, line) in [
+        ("scheduler=debug", "a", "1", "DEBUG schedule{pod=default/a}: selected a node"),
+        ("info", "b", "1", "INFO bind{pod=default/b node=n1}: binding failed"),
+        ("warn", "c", "2", "WARN schedule{pod=default/c}: cannot write the PodScheduled condition"),
+    ] {
+        let logs = Logs::capture(filter);
+        let cluster = Cluster::start(&[node("n1", "1")]).await;
+        #[allow(clippy::result_large_err, reason = "the hook's signature")]
+        let not_now =
+            |verb: &str, target: &api_client::Target, _: Option<&proto::Object>| match (verb, &*target.resource) {
+                ("bind", _) | ("update", "pods") => Err(api_client::error::failure(500, "InternalError", "not now")),
+                _ => Ok(()),
+            };
+        cluster.api.refuse(not_now);
+        cluster.client.create(&pod(name, cpu)).await.unwrap();
+        logs.until(line).await;
+        cluster.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -59,12 +59,7 @@ impl CertificateRequests {
         Ok(None)
     }
 
-    fn sign(
-        &self,
-        name: &str,
-        checked: &CertificateRequest,
-        spec: &CertificateSigningRequestSpec,
-    ) -> Option<StepOutcome> {
+    fn sign(&self, checked: &CertificateRequest, spec: &CertificateSigningRequestSpec) -> Option<StepOutcome> {
         let wanted = spec.expiration_seconds.map(|seconds| Duration::from_secs(seconds.unsigned_abs().into()));
         let lifetime = wanted.map_or(self.lifetime, |wanted| wanted.min(self.lifetime));
         match self.authority.as_ref()?.sign(checked, &spec.usages, lifetime) {
@@ -73,7 +68,7 @@ impl CertificateRequests {
                 Some(StepOutcome::Unsignable(error.to_string()))
             }
             Err(error) => {
-                warn!(request = name, %error, "cannot sign a certificate");
+                warn!(%error, "cannot sign a certificate");
                 None
             }
         }
@@ -115,10 +110,10 @@ impl Controller for CertificateRequests {
         let spec = request.spec.clone().unwrap_or_default();
         let answer = match next_step(&request) {
             Step::Approve(approvals) => self.review(&spec, approvals).await.unwrap_or_else(|error| {
-                warn!(request = key.name, %error, "cannot ask whether a certificate request may be approved");
+                warn!(%error, "cannot ask whether a certificate request may be approved");
                 None
             }),
-            Step::Sign(checked) => self.sign(&key.name, &checked, &spec),
+            Step::Sign(checked) => self.sign(&checked, &spec),
             Step::Fail(_) | Step::None => None,
         };
         if let Some(answer) = answer {

@@ -49,7 +49,7 @@ pub async fn evict(evictor: &Evictor, eviction: &Eviction) -> Vec<Arc<PodInfo>> 
         match evict_one(evictor, eviction, &victim).await {
             Ok(()) => None,
             Err(error) => {
-                warn!(pod = %victim.key, preemptor = %eviction.preemptor.key, %error, "cannot evict a pod of lower priority");
+                warn!(victim = %victim.key, %error, "cannot evict a pod of lower priority");
                 Some(victim)
             }
         }
@@ -67,7 +67,7 @@ async fn evict_one(evictor: &Evictor, eviction: &Eviction, victim: &PodInfo) -> 
             Ok(was_deleted) => {
                 if was_deleted {
                     let Eviction { preemptor, node, .. } = eviction;
-                    info!(pod = %victim.key, preemptor = %preemptor.key, %node, "preempted");
+                    info!(victim = %victim.key, %node, "preempted");
                     let message = format!("Preempted by pod {} on node {node}", preemptor.uid);
                     let by = &preemptor.profile.scheduler_name;
                     evictor.recorders.event_by(by, &pod, "Normal", "Preempted", &message);

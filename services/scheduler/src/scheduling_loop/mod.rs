@@ -24,7 +24,7 @@ use proto::k8s::{
     storage::v1::{CsiDriver, CsiNode, CsiStorageCapacity, StorageClass, VolumeAttachment},
 };
 use tokio::sync::mpsc;
-use tracing::info;
+use tracing::{Instrument, Level, debug, enabled, info};
 
 use crate::{
     bind::{BindResult, Binding, bind},
@@ -40,7 +40,7 @@ use crate::{
     recorders::Recorders,
     requirements::{PodInfo, PodKey, PodRequirements},
     schedule::{Decision, FEASIBLE_MAX_DEFAULT, FitError, NodeSample, schedule},
-    verdicts,
+    spans, verdicts,
 };
 
 /// What the scheduler's panics are counted as.
@@ -156,14 +156,14 @@ impl SchedulingLoop {
                     for (pod, claim) in released {
                         let binder = self.claim_binder.clone();
                         self.tasks.spawn("release devices", async move {
-                            let released = binder.devices.deallocate(&pod, &claim);
+                            let released = binder.devices.deallocate(&pod, &claim).instrument(spans::schedule(&pod.key));
                             let _ = panics::contain_async(PANICS, &pod.key, released).await;
                         });
                     }
                     for (pod, claims) in discarded {
                         let client = self.evictor.client.clone();
                         self.tasks.spawn("discard claims", async move {
-                            let discarded = bind_extended::discard(&client, &pod, claims);
+                            let discarded = bind_extended::discard(&client, &pod, claims).instrument(spans::schedule(&pod.key));
                             let _ = panics::contain_async(PANICS, &pod.key, discarded).await;
                         });
                     }
@@ -172,7 +172,8 @@ impl SchedulingLoop {
                         let (evictor, sender) = (self.evictor.clone(), sender.clone());
                         self.tasks.spawn("preempt", async move {
                             let preemptor = eviction.preemptor.key.clone();
-                            let failed = panics::contain_async(PANICS, &preemptor, evict(&evictor, &eviction)).await;
+                            let evicted = evict(&evictor, &eviction).instrument(spans::schedule(&preemptor));
+                            let failed = panics::contain_async(PANICS, &preemptor, evicted).await;
                             let failed = failed.unwrap_or_else(|_| eviction.victims.clone());
                             let _ = sender.send(Finished::Eviction { preemptor, failed }).await;
                         });
@@ -211,6 +212,7 @@ impl SchedulingLoop {
         batch: &mut Batch,
         changed: &mut ClusterChanges,
     ) {
+        let _span = enabled!(Level::DEBUG).then(|| spans::schedule(&pod.key).entered());
         let left = self.left_claims(cache, pod);
         if !left.is_empty() {
             batch.discarded.push((pod.clone(), left));
@@ -219,6 +221,7 @@ impl SchedulingLoop {
         let feasible_max = pod.profile.feasible_max(cache.nodes().len()).unwrap_or(FEASIBLE_MAX_DEFAULT);
         match schedule(cache, pod, NodeSample { start: *start, feasible_max }) {
             Decision::Bind { node, examined } => {
+                debug!(%node, examined, "selected a node");
                 *start = (*start + examined + 1) % cache.nodes().len().max(1);
                 let devices = match devices::assume(cache, pod, &node) {
                     Ok(devices) => devices,

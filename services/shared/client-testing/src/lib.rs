@@ -4,5 +4,7 @@
 
 pub mod contract;
 pub mod fake;
+mod logs;
 
 pub use fake::FakeApi;
+pub use logs::Logs;

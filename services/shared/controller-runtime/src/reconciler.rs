@@ -14,7 +14,7 @@ use api_client::{
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use process_runtime::{clock::Clock, shutdown::Shutdown};
-use tracing::{debug, warn};
+use tracing::{Instrument, Span, debug, error_span, warn};
 
 use crate::{Controller, Executor, Key, Queue, controller::Explanation};
 
@@ -66,7 +66,8 @@ impl<C: Controller> Reconciler<C> {
                     () = self.shutdown.triggered() => return,
                 }
             }
-            if let Err(panic) = panics::contain_async(C::NAME, &key, self.reconcile(&key)).await {
+            let reconcile = self.reconcile(&key).instrument(span(C::NAME, &key));
+            if let Err(panic) = panics::contain_async(C::NAME, &key, reconcile).await {
                 self.panicked(&key, &panic);
             }
             self.queue.done(&key);
@@ -168,13 +169,18 @@ impl<C: Controller> Reconciler<C> {
 
     fn failed(&self, key: &Key, error: &Error) {
         if error.is_conflict() || error.is_transient() || error.is_namespace_terminating() {
-            debug!(controller = C::NAME, %key, %error, "reconcile failed; retrying");
+            debug!(%error, "reconcile failed; retrying");
         } else {
-            warn!(controller = C::NAME, %key, %error, "reconcile failed; retrying with backoff");
+            warn!(%error, "reconcile failed; retrying with backoff");
         }
         self.failures.lock().insert(key.clone(), error.to_string());
         self.queue.retry(key.clone());
     }
+}
+
+/// The span of one reconcile. Its level is `error`, so that a log line of any level names it.
+fn span(controller: &str, key: &Key) -> Span {
+    error_span!("reconcile", %controller, %key)
 }
 
 impl<C: Controller> Explain for Reconciler<C> {

@@ -10,7 +10,7 @@ use std::{
 };
 
 use api_client::{Client, Reflector, error::failure};
-use client_testing::FakeApi;
+use client_testing::{FakeApi, Logs};
 use controller_runtime::{Action, Controller, Key, Manager, Running, Watches};
 use jiff::Timestamp;
 use process_runtime::shutdown::{Shutdown, Tasks};
@@ -125,6 +125,21 @@ async fn a_plan_can_be_asked_for_without_being_done() {
     let explanation = running.explain("copies", &Key::new("default", "m")).unwrap();
     assert_eq!(explanation.plan, ["create secret/copy-*", "create secret/copy-*"]);
     assert!(running.explain("nobody", &Key::default()).is_none());
+    shutdown.trigger();
+}
+
+#[tokio::test]
+async fn a_warning_names_its_controller_and_key() {
+    let logs = Logs::capture("warn");
+    let (client, fake) = FakeApi::start().await;
+    let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
+    fake.refuse(|verb, target, _| match (verb, &*target.resource) {
+        ("create", "secrets") => Err(failure(403, "Forbidden", "no secrets")),
+        _ => Ok(()),
+    });
+    let _running = start(client.clone(), &tasks, &shutdown);
+    client.create(&copies(1)).await.unwrap();
+    logs.until("WARN reconcile{controller=copies key=default/m}: reconcile failed; retrying with backoff error=").await;
     shutdown.trigger();
 }
 

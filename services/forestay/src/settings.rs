@@ -14,7 +14,7 @@ use clap::{
 };
 use controllers::{AddressRange, Family};
 use jiff::SignedDuration;
-use model::ip_family::{Cidrs, nth_address};
+use objects::ip_family::{Cidrs, nth_address};
 use process_runtime::ports_and_paths::{self, Directories, Port};
 use tracing::{info, warn};
 
@@ -395,7 +395,7 @@ impl Settings {
                 warn!("no Service gets the {family} addresses of --load-balancer-addresses: --service-cidr has none");
             }
         }
-        let problems = model::validate::dns_subdomain(&self.cluster_domain);
+        let problems = objects::validate::dns_subdomain(&self.cluster_domain);
         ensure!(
             problems.is_empty(),
             "--cluster-domain {:?} is no valid domain: {}",
@@ -432,8 +432,11 @@ impl Settings {
     }
 }
 
-/// A duration such as 24h or 1h30m.
+/// A duration in Go's syntax, such as 24h or 1h30m; or in jiff's, such as `1h 30m` or `PT90M`.
 pub fn duration(text: &str) -> Result<Duration, String> {
+    if let Ok(length) = proto::duration::parse_unsigned(text) {
+        return Ok(length);
+    }
     let length: SignedDuration = text.parse().map_err(|error: jiff::Error| error.to_string())?;
     Duration::try_from(length).map_err(|_| "it is negative".to_owned())
 }

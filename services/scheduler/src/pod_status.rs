@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use api_client::{Cache, Client};
 use futures::{StreamExt, stream};
+use objects::{condition, reason};
 use parking_lot::Mutex;
 use process_runtime::{clock::Clock, shutdown::Shutdown};
 use proto::{
@@ -16,12 +17,9 @@ use proto::{
     },
 };
 use tokio::sync::Notify;
-use tracing::{debug, warn};
+use tracing::{Instrument, debug, warn};
 
-use crate::{recorders::Recorders, requirements::PodKey};
-
-const SCHEDULED: &str = "PodScheduled";
-const UNSCHEDULABLE: &str = "Unschedulable";
+use crate::{recorders::Recorders, requirements::PodKey, spans};
 
 /// Concurrent status writes: enough to hide their latency, few enough not to delay bindings.
 const WRITES_MAX: usize = 16;
@@ -101,7 +99,10 @@ impl StatusWriter {
                 () = shutdown.triggered() => return,
                 updates = self.updates.take() => updates,
             };
-            let writes = stream::iter(updates).map(|(key, update)| self.write(key, update));
+            let writes = stream::iter(updates).map(|(key, update)| {
+                let span = spans::schedule(&key);
+                self.write(key, update).instrument(span)
+            });
             let writes = writes.buffer_unordered(WRITES_MAX);
             let failed: Vec<_> = tokio::select! {
                 () = shutdown.triggered() => return,
@@ -128,8 +129,8 @@ impl StatusWriter {
             let error = match self.client.update_status(&updated).await {
                 Ok(_) => {
                     if let Some(message) = &update.message {
-                        debug!(pod = %key, message, "unschedulable");
-                        self.recorders.event(&pod, "Warning", "FailedScheduling", message);
+                        debug!(message, "unschedulable");
+                        self.recorders.event(&pod, "Warning", reason::FAILED_SCHEDULING, message);
                     }
                     return None;
                 }
@@ -145,7 +146,7 @@ impl StatusWriter {
             if error.is_not_found() {
                 return None;
             }
-            warn!(pod = %key, %error, "cannot write the PodScheduled condition; retrying");
+            warn!(%error, "cannot write the PodScheduled condition; retrying");
             if !error.is_transient() {
                 return None;
             }
@@ -164,14 +165,14 @@ fn updated_status(pod: &Pod, update: &Update, now: Time) -> Option<Pod> {
     status.nominated_node_name.clone_from(&update.nominated_node);
     if let Some(message) = &update.message {
         let condition = PodCondition {
-            r#type: SCHEDULED.to_owned(),
-            status: "False".to_owned(),
-            reason: UNSCHEDULABLE.to_owned(),
+            r#type: condition::POD_SCHEDULED.to_owned(),
+            status: condition::FALSE.to_owned(),
+            reason: reason::UNSCHEDULABLE.to_owned(),
             message: message.clone(),
             observed_generation,
             ..PodCondition::default()
         };
-        is_changed |= objects::condition::set(&mut status.conditions, condition, now);
+        is_changed |= condition::set(&mut status.conditions, condition, now);
     }
     is_changed.then_some(pod)
 }

@@ -17,6 +17,7 @@ use apiserver::{
 };
 use futures::{StreamExt, TryStreamExt, stream::BoxStream};
 use jiff::Timestamp;
+use objects::condition;
 use process_runtime::{grpc::ConnectInfo, tls::PeerCertificate};
 use proto::{
     forestay::cluster::v1::{
@@ -31,8 +32,8 @@ use tracing::info;
 
 use super::{
     WITHOUT_KUBELET,
-    seal::SealKey,
     token::{self, MachineKind, TokenError, TokenRecord},
+    token_hmac::HmacKey,
 };
 use crate::{
     certificates::{Holder, node_subjects},
@@ -78,7 +79,7 @@ impl ClusterService {
         record.validate(&token.secret, kind, Timestamp::now()).map_err(rejected)?;
         if kind == MachineKind::Master {
             let key = self.context.certificates().cluster_key().map_err(internal)?;
-            if !SealKey::of(&key).has_sealed(&secret) {
+            if !HmacKey::of(&key).has_signed(&secret) {
                 return Err(rejected(TokenError::Unsealed(token.id.clone())));
             }
         }
@@ -196,7 +197,10 @@ async fn check_name_is_free(client: &Client, name: &str) -> Result<(), Status> {
         Err(error) => return Err(api_unavailable(error)),
     };
     let conditions = node.status.iter().flat_map(|status| &status.conditions);
-    if conditions.into_iter().any(|condition| condition.r#type == "Ready" && condition.status == "True") {
+    if conditions
+        .into_iter()
+        .any(|condition| condition.r#type == condition::READY && condition.status == condition::TRUE)
+    {
         return Err(Status::already_exists(format!(
             "a node named {name} exists and is ready: choose another --node-name; if it is this machine, delete the node first"
         )));
@@ -227,10 +231,10 @@ fn require_administrator<T>(request: &Request<T>) -> Result<(), Status> {
 impl Cluster for ClusterService {
     async fn join_node(&self, request: Request<JoinNodeRequest>) -> Result<Response<JoinNodeResponse>, Status> {
         let info = request.extensions().get::<ConnectInfo>().cloned();
-        let info = info.ok_or_else(|| Status::unimplemented("nodes join over the network"))?;
+        let info = info.ok_or_else(|| Status::unimplemented("JoinNode is served only on the API server's TLS port"))?;
         let has_kubelet = !request.metadata().contains_key(WITHOUT_KUBELET);
         let JoinNodeRequest { token, name, address, kubelet_request, proxy_request } = request.into_inner();
-        let problems = model::validate::dns_subdomain(&name);
+        let problems = objects::validate::dns_subdomain(&name);
         if !problems.is_empty() {
             return Err(Status::invalid_argument(format!("invalid node name {name:?}: {}", problems.join("; "))));
         }

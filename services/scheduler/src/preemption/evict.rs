@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use api_client::{Backoff, Cache, Client, Error};
 use futures::{StreamExt, stream};
+use objects::{condition, reason};
 use process_runtime::clock::Clock;
 use proto::{
     Kind,
@@ -16,7 +17,7 @@ use tracing::{info, warn};
 
 use crate::{
     recorders::Recorders,
-    requirements::{DISRUPTION_TARGET, PREEMPTED, PodInfo, PodRequirements},
+    requirements::{PodInfo, PodRequirements},
 };
 
 /// Concurrent evictions for one pod.
@@ -48,7 +49,7 @@ pub async fn evict(evictor: &Evictor, eviction: &Eviction) -> Vec<Arc<PodInfo>> 
         match evict_one(evictor, eviction, &victim).await {
             Ok(()) => None,
             Err(error) => {
-                warn!(pod = %victim.key, preemptor = %eviction.preemptor.key, %error, "cannot evict a pod of lower priority");
+                warn!(victim = %victim.key, %error, "cannot evict a pod of lower priority");
                 Some(victim)
             }
         }
@@ -66,7 +67,7 @@ async fn evict_one(evictor: &Evictor, eviction: &Eviction, victim: &PodInfo) -> 
             Ok(was_deleted) => {
                 if was_deleted {
                     let Eviction { preemptor, node, .. } = eviction;
-                    info!(pod = %victim.key, preemptor = %preemptor.key, %node, "preempted");
+                    info!(victim = %victim.key, %node, "preempted");
                     let message = format!("Preempted by pod {} on node {node}", preemptor.uid);
                     let by = &preemptor.profile.scheduler_name;
                     evictor.recorders.event_by(by, &pod, "Normal", "Preempted", &message);
@@ -112,12 +113,12 @@ async fn mark_and_delete(evictor: &Evictor, eviction: &Eviction, pod: &Pod, vict
 fn with_disruption_target(pod: &Pod, scheduler_name: &str, now: Time) -> Option<Pod> {
     let mut pod = pod.clone();
     let condition = PodCondition {
-        r#type: DISRUPTION_TARGET.to_owned(),
-        status: "True".to_owned(),
-        reason: PREEMPTED.to_owned(),
+        r#type: condition::DISRUPTION_TARGET.to_owned(),
+        status: condition::TRUE.to_owned(),
+        reason: reason::PREEMPTION_BY_SCHEDULER.to_owned(),
         message: format!("{scheduler_name}: preempting to accommodate a higher priority pod"),
         observed_generation: pod.metadata.as_ref().map_or(0, |meta| meta.generation),
         ..PodCondition::default()
     };
-    objects::condition::set(&mut pod.status.get_or_insert_default().conditions, condition, now).then_some(pod)
+    condition::set(&mut pod.status.get_or_insert_default().conditions, condition, now).then_some(pod)
 }

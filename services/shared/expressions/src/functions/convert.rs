@@ -82,7 +82,9 @@ fn to_bool<'a>(args: &[Value<'a>], _: &Meter) -> Result<'a> {
     match &args[0] {
         Value::Bool(bool) => Ok(Value::Bool(*bool)),
         Value::String(text) => match &**text {
+            // literal: CEL's booleans
             "1" | "t" | "T" | "TRUE" | "true" | "True" => Ok(Value::Bool(true)),
+            // literal: CEL's booleans
             "0" | "f" | "F" | "FALSE" | "false" | "False" => Ok(Value::Bool(false)),
             _ => Err(not_convertible(&args[0], "bool")),
         },
@@ -128,7 +130,7 @@ fn to_duration<'a>(args: &[Value<'a>], _: &Meter) -> Result<'a> {
     Ok(Value::Duration(match &args[0] {
         Value::Duration(nanos) | Value::Int(nanos) => *nanos,
         Value::String(text) => {
-            time::parse_duration(text).ok_or_else(|| format!("time: invalid duration {:?}", &**text))?
+            proto::duration::parse(text).map_err(|_| format!("time: invalid duration {:?}", &**text))?
         }
         _ => return Err(Fault::NoOverload),
     }))

@@ -161,7 +161,7 @@ impl Api {
         meta::fill_system_fields(object.meta_mut(), registered.strategy.has_generation(), now);
         self.fill_token_secret(&mut *object).await?;
         registered.strategy.drop_gated_fields(&mut *object, None).into_iter().for_each(notes::warn);
-        registered.strategy.prepare_create(&mut *object, now);
+        registered.strategy.prepare_create(&mut *object, now).into_iter().for_each(notes::warn);
         self.validate_new(registered, &*object).await?;
         registered.strategy.warnings(&*object, None).into_iter().for_each(notes::warn);
         self.admission().validate(info, &*object, None)?;
@@ -175,6 +175,7 @@ impl Api {
         let mut causes = Causes::default();
         meta::validate(registered.info, object.meta(), |name| registered.strategy.validate_name(name), &mut causes);
         registered.strategy.validate(object, &mut causes);
+        causes.take_warnings().into_iter().for_each(notes::warn);
         if !causes.is_empty() {
             Box::pin(self.forgive_inherited(registered, object, &mut causes)).await?;
         }

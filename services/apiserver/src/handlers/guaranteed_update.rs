@@ -323,6 +323,7 @@ fn prepare(request: &UpdateRequest<'_>, new: &mut dyn AnyObject, old: &dyn AnyOb
 fn validate(request: &UpdateRequest<'_>, new: &dyn AnyObject, old: &dyn AnyObject) -> Result<()> {
     let registered = request.registered;
     let mut causes = mistakes(registered, request.scope, new, old);
+    causes.take_warnings().into_iter().for_each(notes::warn);
     if !causes.is_empty() {
         causes.forgive(&match request.scope {
             // Custom resources ratchet by their schema, and their transition rules never do (KEP-4008).

@@ -9,7 +9,10 @@ const CAUSES_MAX: usize = 1000;
 
 /// The validation errors of one object.
 #[derive(Debug, Default, PartialEq)]
-pub struct Causes(Vec<StatusCause>);
+pub struct Causes {
+    errors: Vec<StatusCause>,
+    warnings: Vec<String>,
+}
 
 impl Causes {
     fn push(&mut self, reason: &str, field: impl Display, message: String) {
@@ -101,48 +104,57 @@ impl Causes {
     /// Adds causes that were worked out elsewhere.
     pub fn extend(&mut self, causes: impl IntoIterator<Item = StatusCause>) {
         for cause in causes {
-            if self.0.len() < CAUSES_MAX {
-                self.0.push(cause);
-            } else if self.0.len() == CAUSES_MAX {
-                self.0.push(others());
+            if self.errors.len() < CAUSES_MAX {
+                self.errors.push(cause);
+            } else if self.errors.len() == CAUSES_MAX {
+                self.errors.push(others());
             }
         }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.errors.is_empty()
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &StatusCause> {
-        self.0.iter()
+        self.errors.iter()
     }
 
     /// Keeps those that `is_kept` selects. It may change them.
     pub fn retain(&mut self, mut is_kept: impl FnMut(&mut StatusCause) -> bool) {
         let others = others();
-        self.0.retain_mut(|cause| *cause == others || is_kept(cause));
+        self.errors.retain_mut(|cause| *cause == others || is_kept(cause));
     }
 
     /// Keeps the first of those that are equal.
     pub fn drop_repeated(&mut self) {
         let mut seen = std::collections::BTreeSet::new();
-        self.0.retain(|cause| seen.insert((cause.field.clone(), cause.message.clone())));
+        self.errors.retain(|cause| seen.insert((cause.field.clone(), cause.message.clone())));
     }
 
     /// Drops those that are known. Those that were not kept may be new.
     pub fn forgive(&mut self, known: &Self) {
         let others = others();
-        self.0.retain(|cause| *cause == others || !known.0.contains(cause));
+        self.errors.retain(|cause| *cause == others || !known.errors.contains(cause));
+    }
+
+    /// For a mistake that does not make the object invalid.
+    pub fn warn(&mut self, text: String) {
+        self.warnings.push(text);
+    }
+
+    pub fn take_warnings(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.warnings)
     }
 
     pub fn into_causes(self) -> Vec<StatusCause> {
-        self.0
+        self.errors
     }
 
     /// `field: message` lines, for tests.
     #[cfg(test)]
     pub fn lines(&self) -> String {
-        self.0.iter().map(|cause| format!("{}: {}\n", cause.field, cause.message)).collect()
+        self.errors.iter().map(|cause| format!("{}: {}\n", cause.field, cause.message)).collect()
     }
 }
 

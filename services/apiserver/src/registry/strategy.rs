@@ -18,6 +18,11 @@ pub trait Strategy: Send + Sync + 'static {
     /// Defaulting: fills in the fields that the user left out.
     fn set_defaults(&self, _object: &mut Self::Object) {}
 
+    /// Gives a new object the fields that replace its deprecated annotations, and returns warnings about those.
+    fn convert_deprecated(&self, _object: &mut Self::Object) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Prepares a new object. Its status is already cleared.
     fn prepare_create(&self, _object: &mut Self::Object, _now: Time) {}
 
@@ -174,7 +179,8 @@ pub trait DynStrategy: Send + Sync {
     }
     fn set_times(&self, _new: &mut dyn AnyObject, _old: &dyn AnyObject, _now: Time) {}
     fn set_defaults(&self, object: &mut dyn AnyObject);
-    fn prepare_create(&self, object: &mut dyn AnyObject, now: Time);
+    /// Returns warnings.
+    fn prepare_create(&self, object: &mut dyn AnyObject, now: Time) -> Vec<String>;
     fn rename(&self, object: &mut dyn AnyObject, name: String);
     /// Keeps the old status. Returns true if the spec changed.
     fn prepare_update(&self, new: &mut dyn AnyObject, old: &dyn AnyObject) -> bool;
@@ -269,12 +275,13 @@ impl<S: Strategy> DynStrategy for Typed<S> {
         set_defaults(&self.0, of_mut::<S>(object));
     }
 
-    fn prepare_create(&self, object: &mut dyn AnyObject, now: Time) {
+    fn prepare_create(&self, object: &mut dyn AnyObject, now: Time) -> Vec<String> {
         let object = of_mut::<S>(object);
         if S::Object::HAS_STATUS && !self.0.keeps_first_status() {
             object.set_status_of(&S::Object::default());
         }
         self.0.prepare_create(object, now);
+        self.0.convert_deprecated(object)
     }
 
     fn rename(&self, object: &mut dyn AnyObject, name: String) {

@@ -21,7 +21,6 @@ use serde_json::Value;
 
 use super::{CustomValue, printer::printer, scale, version_order};
 use crate::{
-    admission::notes,
     api::GroupVersionKind,
     registry::{Allocation, AnyObject, Causes, DecodeError, DynStrategy, Pool},
     webhook::conversion::ConversionWebhook,
@@ -113,7 +112,7 @@ impl CustomStrategy {
                 Some(blocked) => violations.push(blocked),
                 None => {
                     let findings = self.rules.validate(&self.schema, new, old);
-                    findings.warnings.into_iter().for_each(notes::warn);
+                    findings.warnings.into_iter().for_each(|text| causes.warn(text));
                     violations.extend(findings.violations);
                 }
             }
@@ -177,10 +176,11 @@ impl DynStrategy for CustomStrategy {
         self.complete(custom_mut(object));
     }
 
-    fn prepare_create(&self, object: &mut dyn AnyObject, _now: Time) {
+    fn prepare_create(&self, object: &mut dyn AnyObject, _now: Time) -> Vec<String> {
         if self.has_status {
             custom_mut(object).fields.shift_remove("status");
         }
+        Vec::new()
     }
 
     fn rename(&self, object: &mut dyn AnyObject, name: String) {

@@ -15,10 +15,7 @@ use super::{
     security::is_valid_app_armor,
     validation::{Member, members, validate_descending, validate_toleration},
 };
-use crate::{
-    admission::{MIRROR_POD, notes},
-    registry::Causes,
-};
+use crate::{admission::MIRROR_POD, registry::Causes};
 
 /// The container's name follows.
 pub(super) const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
@@ -139,13 +136,14 @@ pub(crate) fn validate_update(new: &Annotations, old: &Annotations, causes: &mut
 
 /// Gives the containers of a new pod the profiles that annotations name: kubelets read only the field. Templates and stored pods
 /// stay as they are, since a change of theirs would replace pods. Follows `applyAppArmorVersionSkew`.
-pub(super) fn convert_app_armor(pod: &mut Pod) {
+pub(super) fn convert_app_armor(pod: &mut Pod) -> Vec<String> {
+    let mut warnings = Vec::new();
     if !pod.meta().annotations.keys().any(|key| key.starts_with(APP_ARMOR)) {
-        return;
+        return warnings;
     }
-    let (Some(meta), Some(spec)) = (&pod.metadata, &mut pod.spec) else { return };
+    let (Some(meta), Some(spec)) = (&pod.metadata, &mut pod.spec) else { return warnings };
     if is_windows(spec) {
-        return;
+        return warnings;
     }
     let of_pod = pod_profile(spec).cloned();
     for container in spec.init_containers.iter_mut().chain(&mut spec.containers) {
@@ -157,11 +155,12 @@ pub(super) fn convert_app_armor(pod: &mut Pod) {
         if profile.is_some() && profile == of_pod {
             continue;
         }
-        notes::warn(format!("metadata.annotations[{key}]: {APP_ARMOR_DEPRECATED}"));
+        warnings.push(format!("metadata.annotations[{key}]: {APP_ARMOR_DEPRECATED}"));
         if profile.is_some() {
             container.security_context.get_or_insert_default().app_armor_profile = profile;
         }
     }
+    warnings
 }
 
 fn seccomp_of(annotation: &str) -> Option<Profile<'_>> {

@@ -83,11 +83,14 @@ impl Strategy for Pods {
         default_spec(pod.spec.get_or_insert_default());
     }
 
+    fn convert_deprecated(&self, pod: &mut Pod) -> Vec<String> {
+        annotations::convert_app_armor(pod)
+    }
+
     fn prepare_create(&self, pod: &mut Pod, now: Time) {
         // A webhook may have replaced the tolerations that admission gave it.
         default_toleration_seconds::add(pod.spec.get_or_insert_default(), self.lost_node_seconds);
         label_keys::merge(pod);
-        annotations::convert_app_armor(pod);
         let spec = model::pod::spec(pod);
         let mut status = PodStatus {
             phase: "Pending".to_owned(),

@@ -31,6 +31,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
 use crate::{
+    address::{is_global, not_allowed, reachable},
     kubelet_client::KubeletClients,
     status_error::{Result, StatusError},
     storage::{Entry, Objects, keys},
@@ -255,27 +256,6 @@ fn candidates<'a>(endpoints: &'a Endpoints, port_name: &str) -> Vec<(&'a Endpoin
         Some((subset, u16::try_from(port.port).ok()?))
     });
     with_port.flat_map(|(subset, port)| subset.addresses.iter().map(move |address| (address, port))).collect()
-}
-
-/// Parses the address of a pod or node. Whoever may write a status must not direct this server to itself.
-///
-/// # Errors
-/// 400 for an address that is none, or only has a meaning on its own machine or link.
-pub(crate) fn reachable(address: &str) -> Result<IpAddr> {
-    address.parse().ok().filter(is_global).ok_or_else(not_allowed)
-}
-
-fn is_global(address: &IpAddr) -> bool {
-    let address = address.to_canonical();
-    let is_link_local = match address {
-        IpAddr::V4(v4) => v4.is_link_local() || v4.is_broadcast(),
-        IpAddr::V6(v6) => v6.is_unicast_link_local(),
-    };
-    !is_link_local && !address.is_loopback() && !address.is_unspecified() && !address.is_multicast()
-}
-
-pub(crate) fn not_allowed() -> StatusError {
-    StatusError::bad_request("address not allowed")
 }
 
 fn no_endpoints(service: &str) -> StatusError {

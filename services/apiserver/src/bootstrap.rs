@@ -23,7 +23,7 @@ use proto::{
 use tracing::{debug, warn};
 
 use crate::{
-    auth::rbac::create_default_roles,
+    default_roles::create_default_roles,
     default_storage_class,
     handlers::{
         Api,

@@ -3,14 +3,17 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
+use proto::{Resource, codec::schema, k8s::apiextensions::v1::CustomResourceDefinition};
 use tokio::time::Instant;
 use tracing::warn;
 
 use crate::{
     handlers::Api,
+    registry::Catalog,
     status_error::{Result, StatusError},
-    storage::{Event, FollowEnd, Objects, keys},
+    storage::{Entry, Event, FollowEnd, Objects, keys},
 };
 
 /// Interval of attempts to read the store at the start, when it may have no leader yet.
@@ -40,7 +43,7 @@ async fn read(api: &Api) -> Result<()> {
     api.authentication.keys.load(api.clock.now()).await?;
     api.revocations().load().await?;
     let revision = api.admission_cache.load(&api.objects).await?;
-    api.catalog.load(&api.objects, revision).await?;
+    api.catalog.replace_definitions(&definitions(&api.objects, revision).await?);
     api.webhooks.configure(&api.admission_cache);
     api.policies.configure(&api.admission_cache);
     api.flow_control.configure(&api.admission_cache);
@@ -51,12 +54,24 @@ async fn read(api: &Api) -> Result<()> {
     Ok(())
 }
 
+/// The keys and messages of all CustomResourceDefinitions.
+async fn definitions(objects: &Objects, revision: u64) -> Result<Vec<(String, Bytes)>> {
+    let info = schema().resource(CustomResourceDefinition::GROUP, CustomResourceDefinition::PLURAL);
+    let prefix = keys::resource_prefix(info.ok_or_else(StatusError::unknown_resource)?);
+    let mut found = Vec::new();
+    let add = |entry: &Entry| found.push((entry.key.clone(), entry.raw.clone()));
+    objects.for_each(&prefix, i64::try_from(revision).unwrap_or(0), add).await?;
+    Ok(found)
+}
+
 /// Applies the changes of the store until the server stops.
 pub(crate) async fn follow(api: Arc<Api>) {
     // The keys of changed objects that a cache needs and could not read.
     let unreadable = Mutex::new(BTreeSet::new());
     let observe = |event: &Event| {
-        api.catalog.observe(event);
+        if Catalog::covers(event.resource) && !event.is_unreadable() {
+            api.catalog.set_definition(&event.name, event.object().map(|object| &*object.raw));
+        }
         api.admission_cache.observe(event);
         api.webhooks.observe(event, &api.admission_cache);
         api.policies.observe(event, &api.admission_cache);

@@ -16,8 +16,8 @@ use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
 use crate::{
-    auth::revocation::NODE_USER,
-    backends::{not_allowed, reachable},
+    address::{not_allowed, reachable},
+    api::user::NODE_USER,
     status_error::{Result, StatusError},
 };
 

@@ -11,6 +11,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod address;
 mod admission;
 mod aggregation;
 pub mod api;
@@ -20,6 +21,7 @@ mod backends;
 mod bootstrap;
 mod caches;
 mod config_file;
+pub(crate) mod default_roles;
 mod default_storage_class;
 mod expiring_cache;
 mod flow_control;

@@ -14,7 +14,10 @@ use crate::{
     handlers::Api,
     registry::Catalog,
     request_info::RequestInfo,
-    storage::{Objects, keys},
+    storage::{
+        Objects, keys,
+        metrics::{counters, gauges, histograms, registered},
+    },
     webhook::metrics::WebhookMetrics,
 };
 
@@ -364,32 +367,6 @@ async fn count(objects: &Objects, metrics: &Metrics, resource: &ResourceInfo) ->
     let count = objects.count(&keys::resource_prefix(resource)).await?;
     metrics.objects.with_label_values(&[crate::status_error::qualified(resource)]).set(count);
     Ok(())
-}
-
-pub(crate) fn counters(registry: &Registry, name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
-    registered(registry, IntCounterVec::new(Opts::new(name, help), labels))
-}
-
-pub(crate) fn gauges(registry: &Registry, name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
-    registered(registry, IntGaugeVec::new(Opts::new(name, help), labels))
-}
-
-pub(crate) fn histograms(
-    registry: &Registry,
-    name: &str,
-    help: &str,
-    labels: &[&str],
-    buckets: &[f64],
-) -> HistogramVec {
-    let options = HistogramOpts::new(name, help).buckets(buckets.to_vec());
-    registered(registry, HistogramVec::new(options, labels))
-}
-
-/// Names, labels and buckets are constants, and every test of the server creates all of them.
-fn registered<C: Collector + Clone + 'static>(registry: &Registry, made: prometheus::Result<C>) -> C {
-    let made = made.expect("the names of metrics are valid");
-    registry.register(Box::new(made.clone())).expect("each metric is registered once");
-    made
 }
 
 #[cfg(test)]

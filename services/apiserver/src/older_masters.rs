@@ -11,7 +11,7 @@ use proto::{Kind, Resource, codec::schema, etcdserverpb::RangeRequest, k8s::coor
 use tracing::info;
 
 use crate::{
-    auth::rbac::set_controller_manager_rights,
+    default_roles::set_controller_manager_rights,
     handlers::Api,
     status_error::{Result, StatusError},
     storage::{keys, store_error},

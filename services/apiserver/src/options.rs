@@ -12,6 +12,7 @@ use crate::{
         authentication::AuthenticationOptions,
         authorization::{DEFAULT_MODES, Mode},
     },
+    registry::Settings,
 };
 
 /// Configuration of an apiserver.
@@ -78,5 +79,15 @@ impl Options {
     pub fn first_service_address(&self) -> IpAddr {
         let range = self.service_cidr.first();
         nth_address(range, 1).unwrap_or(range.network())
+    }
+}
+
+impl From<&Options> for Settings {
+    fn from(options: &Options) -> Self {
+        Self {
+            node_ports: options.node_ports.clone(),
+            lost_node_seconds: options.lost_node_seconds,
+            families: options.service_cidr.families().collect(),
+        }
     }
 }

@@ -5,8 +5,8 @@
 use http::{Method, Uri};
 
 use crate::{
-    api::verbs::CONNECTIONS,
-    http::{percent_decoded, query::Query},
+    api::{percent::percent_decoded, verbs::CONNECTIONS},
+    http::query::Query,
 };
 
 /// What follows a namespace in a path and is no resource in it.

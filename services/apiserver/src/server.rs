@@ -202,7 +202,7 @@ impl Server {
         if let Some(audit) = &self.api.options.audit
             && tokio::time::timeout(GRACE, audit.flush()).await.is_err()
         {
-            warn!("the webhook for audit events has not taken the last ones: they are lost");
+            warn!("timed out sending the last audit events to their webhook: they are lost");
         }
         Ok(self.tasks.check()?)
     }
@@ -259,7 +259,7 @@ impl Server {
                 (None, OpenConnections::default(), AnonymousPermit::default(), is_seated)
             }
         };
-        let certificate = CertificateCheck::new(&self.api, info.as_ref());
+        let certificate = CertificateCheck::new(self.api.revocations(), info.as_ref(), self.api.clock.now());
         let connection = certificate.guard(connection);
         let expiry = info.as_ref().and_then(|info| info.certificate.as_ref()?.ends());
         let service = ConnectionService {

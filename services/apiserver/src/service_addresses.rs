@@ -36,14 +36,16 @@ use crate::{
         Api,
         guaranteed_update::{UpdateRequest, UpdateScope},
     },
-    registry::{Pool, meta},
+    registry::{
+        Pool,
+        ipaddress::{ALLOCATOR, MANAGED_BY, is_of_service},
+        meta,
+    },
     status_error::{Result, StatusError},
     storage::{Write, keys, store_error},
 };
 
 const FAMILY: &str = "ipaddress.kubernetes.io/ip-family";
-const MANAGED_BY: &str = "ipaddress.kubernetes.io/managed-by";
-const ALLOCATOR: &str = "ipallocator.k8s.io";
 const DEFAULT_RANGE: &str = "kubernetes";
 const READY: &str = "Ready";
 /// Time between two comparisons of all addresses.
@@ -65,11 +67,6 @@ pub(crate) fn ranges(own: Cidrs, known: &[Arc<ServiceCidr>]) -> Vec<IpNet> {
     // An address of two ranges is not twice as likely.
     ranges.dedup_by(|next, kept| kept.contains(&*next));
     ranges
-}
-
-/// Whether the apiserver has written this address for a Service.
-pub(crate) fn is_of_service(address: &IpAddress) -> bool {
-    address.meta().labels.get(MANAGED_BY).is_some_and(|by| by == ALLOCATOR)
 }
 
 /// The key of an IPAddress.

@@ -214,3 +214,8 @@ impl std::fmt::Display for StatusError {
 }
 
 impl std::error::Error for StatusError {}
+
+/// 401. `why` is for the client: it names the remedy, and nothing of the token.
+pub(crate) fn unauthorized(why: &str) -> StatusError {
+    StatusError::new(401, "Unauthorized", format!("Unauthorized: {why}"))
+}

@@ -7,11 +7,11 @@ use proto::k8s::meta::v1::StatusCause;
 use tracing::{info, warn};
 
 use crate::{
+    api::Causes,
     handlers::{
         Api,
         guaranteed_update::{UpdateRequest, UpdateScope, stored_mistakes},
     },
-    registry::Causes,
     status_error::Result,
     storage::keys,
 };

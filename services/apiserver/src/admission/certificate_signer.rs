@@ -10,10 +10,10 @@ use proto::{
 };
 
 use crate::{
-    api::{RequestContext, Target},
-    auth::authorization::Attributes,
+    api::{Causes, RequestContext, Target},
+    auth::attributes::Attributes,
     handlers::Api,
-    registry::{AnyObject, Causes, validate_issue_time},
+    registry::{AnyObject, validate_issue_time},
     status_error::{Result, StatusError},
 };
 

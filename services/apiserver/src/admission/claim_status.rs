@@ -9,10 +9,10 @@ use proto::k8s::resource::v1::{
 
 use super::device_access;
 use crate::{
-    api::{RequestContext, Target},
-    auth::authorization::{Attributes, Verb},
+    api::{Causes, RequestContext, Target, verbs::Verb},
+    auth::attributes::Attributes,
     handlers::Api,
-    registry::{AnyObject, Causes, replacement},
+    registry::{AnyObject, replacement},
     status_error::{Result, StatusError},
 };
 

@@ -2,30 +2,11 @@
 
 use proto::k8s::core::v1::{Pod, PodSpec, Toleration};
 
-use crate::registry::AnyObject;
+use crate::registry::{AnyObject, default_tolerations::add};
 
 /// For a new object of any kind.
 pub(crate) fn mutate(object: &mut dyn AnyObject, seconds: i64) {
     if let Some(pod) = object.as_kind_mut::<Pod>() {
         add(pod.spec.get_or_insert_default(), seconds);
-    }
-}
-
-/// Adds the tolerations of both taints, unless the pod has its own.
-pub(crate) fn add(spec: &mut PodSpec, seconds: i64) {
-    for key in ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"] {
-        let is_covered = spec.tolerations.iter().any(|toleration| {
-            (toleration.key == key || toleration.key.is_empty())
-                && matches!(toleration.effect.as_str(), "" | "NoExecute")
-        });
-        if !is_covered {
-            spec.tolerations.push(Toleration {
-                key: key.to_owned(),
-                operator: "Exists".to_owned(),
-                effect: "NoExecute".to_owned(),
-                toleration_seconds: Some(seconds),
-                ..Toleration::default()
-            });
-        }
     }
 }

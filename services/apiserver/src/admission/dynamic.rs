@@ -32,9 +32,9 @@ use super::{
     webhooks::{self, Hook, Phase},
 };
 use crate::{
-    api::GroupVersionKind,
+    api::{CUSTOM_ARM, GroupVersionKind},
     handlers::Api,
-    registry::{AnyObject, RegisteredResource, conversion, custom},
+    registry::{AnyObject, RegisteredResource, conversion},
     status_error::{Result, StatusError},
 };
 
@@ -201,7 +201,7 @@ impl Api {
 
     /// The other versions in which a resource is served.
     pub(crate) fn equivalents(&self, resource: &'static ResourceInfo) -> Vec<&'static ResourceInfo> {
-        if resource.arm == custom::ARM {
+        if resource.arm == CUSTOM_ARM {
             let definition = self.catalog.definition(&resource.resource.group, &resource.resource.plural);
             let versions = definition.iter().flat_map(|definition| definition.served()).map(|found| found.info);
             return versions.filter(|other| !std::ptr::eq(*other, resource)).collect();
@@ -316,7 +316,7 @@ impl Mutation<'_> {
         let Some(registered) = self.subject.registered.filter(|_| request.is_whole()) else {
             return decode_unstored(kind, &raw);
         };
-        if view.resource.arm == custom::ARM {
+        if view.resource.arm == CUSTOM_ARM {
             raw = self.api.custom_in_version(raw, view.resource, request.caller.target.resource).await?;
         }
         let sent = self.api.decode_sent(view.resource, registered, &raw)?;

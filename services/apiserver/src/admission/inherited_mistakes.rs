@@ -17,8 +17,9 @@ use proto::{
 
 use super::pod_security::template;
 use crate::{
+    api::Causes,
     handlers::Api,
-    registry::{AnyObject, Causes, RegisteredResource},
+    registry::{AnyObject, RegisteredResource},
     status_error::{Result, StatusError},
     storage::keys,
 };

@@ -9,9 +9,10 @@ use proto::{
 use serde_json::{Value, json};
 
 use crate::{
+    api::testing::{from_yaml, raw},
     handlers::guaranteed_update::to_storage,
     storage::{Write, keys},
-    tests::{Cluster, cluster, from_yaml, raw},
+    tests::{Cluster, cluster},
 };
 
 /// Version 0.2 ran it: a hook that sleeps beyond the grace period, a header with a blank, half a device.

@@ -38,12 +38,6 @@ mod storage;
 pub(crate) mod topology;
 mod webhooks;
 
-pub(crate) use cache::AdmissionCache;
-pub(crate) use namespace_locks::NamespaceLocks;
-pub(crate) use policy::Policies;
-pub(crate) use quota::{QuotaAdmission, QuotaCharge};
-pub(crate) use webhooks::Webhooks;
-
 use std::sync::Arc;
 
 use prost::Message;
@@ -60,6 +54,13 @@ use proto::{
     },
 };
 
+pub(crate) use self::{
+    cache::AdmissionCache,
+    namespace_locks::NamespaceLocks,
+    policy::Policies,
+    quota::{QuotaAdmission, QuotaCharge},
+    webhooks::Webhooks,
+};
 use crate::{
     registry::{AnyObject, meta},
     status_error::{Result, StatusError},
@@ -283,7 +284,7 @@ impl Admission<'_> {
         let namespace = self.namespace(&new.meta().namespace).await?;
         let checked = device_access::check(&proto::Kind::meta(&*namespace).labels);
         checked.map_err(|why| {
-            let mut causes = crate::registry::Causes::default();
+            let mut causes = crate::api::Causes::default();
             causes.forbidden(format!("spec.devices.requests[{index}].adminAccess"), why);
             StatusError::invalid(info, &new.meta().name, causes.into_causes())
         })

@@ -18,8 +18,8 @@ use proto::{
 
 use super::{MIRROR_POD, node_certificates, storage};
 use crate::{
-    api::{RequestContext, Target},
-    auth::{authorization::node_of, node},
+    api::{RequestContext, Target, user::node_of},
+    auth::node,
     registry::{AnyObject, replacement},
     status_error::{Result, StatusError},
     storage::{Objects, keys},

@@ -2,7 +2,7 @@ use expect_test::{Expect, expect};
 use proto::codec::schema;
 
 use super::*;
-use crate::tests::from_yaml;
+use crate::api::testing::from_yaml;
 
 fn why<T>(result: Result<T, String>) -> String {
     result.err().unwrap_or_else(|| "allowed".to_owned())

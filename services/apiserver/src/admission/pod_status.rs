@@ -17,9 +17,8 @@ use proto::{
 };
 
 use crate::{
-    api::RequestContext,
-    auth::authorization::node_of,
-    registry::{AnyObject, Causes},
+    api::{Causes, RequestContext, user::node_of},
+    registry::AnyObject,
     status_error::{Result, StatusError},
 };
 

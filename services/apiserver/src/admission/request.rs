@@ -15,9 +15,9 @@ use proto::{
 use serde_json::{Map, Value, json};
 
 use crate::{
-    api::{FieldValidation, GroupVersionKind, RequestContext, Target, WriteOptions},
+    api::{CUSTOM_ARM, FieldValidation, GroupVersionKind, RequestContext, Target, WriteOptions},
     handlers::Api,
-    registry::{AnyObject, conversion, custom},
+    registry::{AnyObject, conversion},
     status_error::{Result, StatusError},
 };
 
@@ -207,7 +207,7 @@ impl<'a> AdmissionRequest<'a> {
         }
         let raw = match conversion::of(resource) {
             Some(conversion) => conversion.convert_stored(object).encode(),
-            None if resource.arm == custom::ARM => {
+            None if resource.arm == CUSTOM_ARM => {
                 self.api.custom_in_version(object.encode(), self.caller.target.resource, resource).await?
             }
             None => object.encode(),

@@ -8,13 +8,10 @@ use model::rbac::{COMBINATIONS_MAX, GROUP, combinations, compact, describe, unco
 use proto::k8s::rbac::v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef};
 
 use crate::{
-    api::{RequestContext, Target},
-    auth::{
-        authorization::{Attributes, is_superuser},
-        rbac::missing_role,
-    },
+    api::{Causes, RequestContext, Target, user::is_superuser},
+    auth::{attributes::Attributes, rbac::missing_role},
     handlers::Api,
-    registry::{AnyObject, Causes},
+    registry::AnyObject,
     status_error::{Result, StatusError},
 };
 

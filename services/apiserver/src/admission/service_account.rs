@@ -11,8 +11,8 @@ use proto::k8s::core::v1::{
 };
 
 use crate::{
+    api::protobuf_field,
     auth::node::{self, UsedKind},
-    storage::protobuf_field,
 };
 
 pub(super) const DEFAULT: &str = "default";

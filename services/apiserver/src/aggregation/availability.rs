@@ -18,7 +18,10 @@ use proto::{
 };
 use tracing::{debug, info};
 
-use super::{AggregatedApi, documents, front_proxy::set_identity};
+use super::{
+    AggregatedApi, documents,
+    front_proxy::{request, set_identity},
+};
 use crate::{
     api::RequestContext,
     backends::ready_endpoints,
@@ -143,22 +146,6 @@ async fn answers(api: &Api, aggregated: &AggregatedApi) -> Result<(), String> {
         return Ok(());
     }
     Err(failing(format!("bad status from {location}: {}", answer.status().as_u16())))
-}
-
-/// A request of this server itself, which may read everything.
-///
-/// # Errors
-/// If the path is invalid.
-pub(super) fn request(path: &str, accept: &str) -> Result<Request<Body>> {
-    let user = RequestContext {
-        user: "system:kube-aggregator".to_owned(),
-        groups: vec!["system:masters".to_owned()],
-        ..RequestContext::default()
-    };
-    let request = Request::get(path).header(http::header::ACCEPT, accept).body(Body::empty());
-    let mut request = request.map_err(StatusError::internal)?;
-    set_identity(request.headers_mut(), &user)?;
-    Ok(request)
 }
 
 /// Writes the condition if it differs.

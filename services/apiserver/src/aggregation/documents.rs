@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use tracing::debug;
 
-use super::{AggregatedApi, availability::request};
+use super::{AggregatedApi, front_proxy::request};
 use crate::handlers::Api;
 
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use axum::body::Body;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use process_runtime::tls::{Ca, Identity, Subject};
@@ -171,6 +172,22 @@ fn escaped(key: &str) -> String {
         }
     }
     escaped
+}
+
+/// A request of this server itself, which may read everything.
+///
+/// # Errors
+/// If the path is invalid.
+pub(super) fn request(path: &str, accept: &str) -> Result<Request<Body>> {
+    let user = RequestContext {
+        user: "system:kube-aggregator".to_owned(),
+        groups: vec!["system:masters".to_owned()],
+        ..RequestContext::default()
+    };
+    let request = Request::get(path).header(http::header::ACCEPT, accept).body(Body::empty());
+    let mut request = request.map_err(StatusError::internal)?;
+    set_identity(request.headers_mut(), &user)?;
+    Ok(request)
 }
 
 #[cfg(test)]

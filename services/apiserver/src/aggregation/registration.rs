@@ -13,10 +13,9 @@ use proto::{
 
 use super::OWN_GROUP;
 use crate::{
-    api::{RequestContext, Target},
+    api::{CUSTOM_ARM, RequestContext, Target},
     bootstrap::ensure,
     handlers::Api,
-    registry::custom,
     status_error::{Result, StatusError},
 };
 
@@ -73,7 +72,7 @@ enum Step {
 pub(super) async fn reconcile(api: &Api, is_start: bool) -> Result<()> {
     let served = api.resources().map(|info| {
         let resource = &info.resource;
-        (resource.group.as_str(), resource.version.as_str(), info.arm == custom::ARM)
+        (resource.group.as_str(), resource.version.as_str(), info.arm == CUSTOM_ARM)
     });
     let steps = plan(&wanted(served), &api.aggregation.services.read().clone(), is_start);
     let done = join_all(steps.into_iter().map(|step| carry_out(api, step))).await;

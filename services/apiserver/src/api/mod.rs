@@ -1,6 +1,11 @@
 //! Request and response types, the same for REST and gRPC. Plain data: no rules, no locks, no connections.
 
+pub(crate) mod causes;
 pub(crate) mod interned;
+pub(crate) mod percent;
+pub(crate) mod protobuf_field;
+pub(crate) mod testing;
+pub(crate) mod user;
 pub(crate) mod verbs;
 
 use std::{
@@ -16,6 +21,7 @@ use proto::{
 };
 use tokio::sync::OnceCell;
 
+pub use self::causes::Causes;
 use crate::status_error::{Result, StatusError};
 
 /// The field number of custom objects in `forestay.api.v1.Object`. All custom resources have it.

@@ -3,13 +3,11 @@
 //! The table is the option `k8s.message` of each kind in `proto/`, or the definition of a custom resource; discovery shows it.
 //! Every verb of [`crate::Api`] asks it first, so that a right to a subresource never reaches the object, whatever the protocol.
 
+use futures::FutureExt;
 use proto::codec::ResourceInfo;
 
 use super::Target;
-use crate::{
-    auth::authorization::Verb,
-    status_error::{Result, StatusError},
-};
+use crate::status_error::{Result, StatusError};
 
 /// Subresources that are connections to a pod, service or node. They last as long as their clients want, and have no object.
 pub(crate) const CONNECTIONS: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
@@ -45,6 +43,45 @@ impl Target<'_> {
         match CONNECTIONS.contains(&self.subresource) {
             true => Err(StatusError::method_not_supported(self.resource, verb.as_str())),
             false => Ok(()),
+        }
+    }
+}
+
+/// An API verb.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verb {
+    Get,
+    List,
+    Watch,
+    Create,
+    Update,
+    Patch,
+    Delete,
+    DeleteCollection,
+}
+
+impl Verb {
+    pub const ALL: [Self; 8] = [
+        Self::Get,
+        Self::List,
+        Self::Watch,
+        Self::Create,
+        Self::Update,
+        Self::Patch,
+        Self::Delete,
+        Self::DeleteCollection,
+    ];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Get => "get",
+            Self::List => "list",
+            Self::Watch => "watch",
+            Self::Create => "create",
+            Self::Update => "update",
+            Self::Patch => "patch",
+            Self::Delete => "delete",
+            Self::DeleteCollection => "deletecollection",
         }
     }
 }

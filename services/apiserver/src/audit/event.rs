@@ -16,7 +16,11 @@ use proto::{
 use serde_json::{Map, Value, json};
 
 use super::policy::Level;
-use crate::{api::RequestContext, grpc::PREFIX_BYTES, registry::custom, request_info::RequestInfo};
+use crate::{
+    api::{CUSTOM_ARM, RequestContext},
+    grpc::PREFIX_BYTES,
+    request_info::RequestInfo,
+};
 
 /// Largest body that is recorded: objects are smaller.
 pub(super) const BODY_BYTES_MAX: usize = 4 << 20;
@@ -154,7 +158,7 @@ pub(super) fn object_of_grpc(frame: &[u8], is_request: bool) -> Option<Value> {
     // An UpdateRequest has the same fields.
     let object =
         if is_request { CreateRequest::decode(message).ok()?.object? } else { Object::decode(message).ok()? };
-    if object.arm == custom::ARM {
+    if object.arm == CUSTOM_ARM {
         let type_meta = Some((object.api_version.as_str(), object.kind.as_str()));
         return proto_to_value(schema().custom_object(), &object.raw, type_meta).ok();
     }

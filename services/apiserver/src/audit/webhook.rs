@@ -154,7 +154,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::webhook::client::testing::TestWebhook;
+    use crate::tests::test_webhook::TestWebhook;
 
     fn options(server: &WebhookServer) -> AuditWebhookOptions {
         AuditWebhookOptions {

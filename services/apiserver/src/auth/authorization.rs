@@ -10,183 +10,21 @@ use model::{
 use proto::{codec::ResourceInfo, k8s::rbac::v1::PolicyRule};
 
 use super::{
+    attributes::{Action, Attributes, Decision},
     node::{self, NodeGraph, PodName},
     rbac::{Answer, Rbac},
     webhook::access::{AccessWebhook, Opinion},
 };
 use crate::{
-    api::{RequestContext, Target},
-    metrics::Metrics,
-    status_error::{Result, StatusError},
-    storage::{Event, Objects, protobuf_field},
-};
-
-const MASTERS: &str = "system:masters";
-pub(crate) const UNAUTHENTICATED: &str = "system:unauthenticated";
-const NODES: &str = "system:nodes";
-const NODE_USER: &str = "system:node:";
-/// `spec.nodeName` in a Pod's message.
-const POD_NODE_NAME: &[u32] = &[2, 10];
-
-/// An API verb.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verb {
-    Get,
-    List,
-    Watch,
-    Create,
-    Update,
-    Patch,
-    Delete,
-    DeleteCollection,
-}
-
-impl Verb {
-    pub const ALL: [Self; 8] = [
-        Self::Get,
-        Self::List,
-        Self::Watch,
-        Self::Create,
-        Self::Update,
-        Self::Patch,
-        Self::Delete,
-        Self::DeleteCollection,
-    ];
-
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Get => "get",
-            Self::List => "list",
-            Self::Watch => "watch",
-            Self::Create => "create",
-            Self::Update => "update",
-            Self::Patch => "patch",
-            Self::Delete => "delete",
-            Self::DeleteCollection => "deletecollection",
-        }
-    }
-}
-
-/// The attributes of a request that the rules look at.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Attributes<'a> {
-    pub verb: &'a str,
-    pub group: &'a str,
-    pub version: &'a str,
-    pub resource: &'a str,
-    pub subresource: &'a str,
-    pub namespace: &'a str,
-    /// Empty if the request names no object. A list or watch names the one that its field selector requires.
-    pub name: &'a str,
-    /// The selectors of a request for several objects.
-    pub fields: Option<&'a Fields>,
-    pub labels: Option<&'a Labels>,
-}
-
-impl<'a> Attributes<'a> {
-    /// A request for a Namespace itself is one in that namespace: roles there allow it.
-    pub fn of(verb: Verb, target: &Target<'a>) -> Self {
-        let resource = &target.resource.resource;
-        let is_namespace = resource.group.is_empty() && resource.plural == "namespaces" && !target.name.is_empty();
-        let is_in_it = is_namespace && !matches!(verb, Verb::Create | Verb::List | Verb::DeleteCollection);
-        Self {
-            verb: verb.as_str(),
-            group: &resource.group,
-            version: &resource.version,
-            resource: &resource.plural,
-            subresource: target.subresource,
-            namespace: if is_in_it { target.name } else { target.namespace },
-            name: target.name,
-            fields: None,
-            labels: None,
-        }
-    }
-
-    pub(super) fn reads(&self) -> bool {
-        matches!(self.verb, "get" | "list" | "watch")
-    }
-
-    /// Whether only objects with this value are selected.
-    pub(super) fn selects_field(&self, path: &str, value: &str) -> bool {
-        self.fields.is_some_and(|fields| fields.required(path) == Some(value))
-    }
-
-    /// Whether only objects with this label are selected.
-    pub(super) fn selects_label(&self, key: &str, value: &str) -> bool {
-        let requires = |requirement: &model::selector::Requirement| {
-            requirement.key == key
-                && matches!(requirement.operator, Operator::Equals | Operator::In)
-                && requirement.values == [value]
-        };
-        self.labels.is_some_and(|labels| labels.requirements().iter().any(requires))
-    }
-
-    /// The request as RBAC rules see it.
-    pub(super) fn as_rule_request(&self) -> rbac::Request<'a> {
-        let Self { verb, group, resource, subresource, name, .. } = *self;
-        rbac::Request::Resource { verb, group, resource, subresource, name }
-    }
-}
-
-impl<'a> Action<'a> {
-    /// The namespace, and the request as RBAC rules see it.
-    fn as_rule_request(self) -> (&'a str, rbac::Request<'a>) {
-        match self {
-            Self::Resource(attributes) => (attributes.namespace, attributes.as_rule_request()),
-            Self::Path { verb, path } => ("", rbac::Request::Path { verb, path }),
-        }
-    }
-}
-
-/// What an authorized user may access.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Decision {
-    Allow,
-    /// Only pods that are bound to this node.
-    AllowOnNode(String),
-}
-
-impl Decision {
-    /// Checks the object itself; `raw` is its message.
-    ///
-    /// # Errors
-    /// 403 for a pod of another node.
-    pub fn check(&self, resource: &ResourceInfo, name: &str, raw: &[u8]) -> Result<()> {
-        match self {
-            Self::AllowOnNode(node) if protobuf_field::text(raw, POD_NODE_NAME) != node => {
-                let why = format!("the pod is not bound to node {node:?}");
-                Err(StatusError::forbidden(resource, name, &why))
-            }
-            _ => Ok(()),
-        }
-    }
-}
-
-pub fn is_anonymous(context: &RequestContext) -> bool {
-    context.groups.iter().any(|group| group == UNAUTHENTICATED)
-}
-
-/// Members of `system:masters` may do everything.
-pub fn is_superuser(context: &RequestContext) -> bool {
-    context.groups.iter().any(|group| group == MASTERS)
-}
-
-/// The name of the node, if the user is a kubelet.
-pub fn node_of(context: &RequestContext) -> Option<&str> {
-    let node = context.user.strip_prefix(NODE_USER).filter(|name| !name.is_empty())?;
-    context.groups.iter().any(|group| group == NODES).then_some(node)
-}
-
-/// What somebody wants to do.
-#[derive(Clone, Copy)]
-pub enum Action<'a> {
-    Resource(&'a Attributes<'a>),
-    /// For a path that belongs to no resource: health, version, discovery, OpenAPI.
-    Path {
-        verb: &'a str,
-        path: &'a str,
+    api::{
+        RequestContext, Target, protobuf_field,
+        user::{is_superuser, node_of},
+        verbs::Verb,
     },
-}
+    status_error::{Result, StatusError},
+    storage::{Event, Objects},
+    webhook::metrics::WebhookMetrics,
+};
 
 /// One of the modes that decide, as in `--authorization-mode`.
 #[derive(Clone, Debug)]
@@ -201,12 +39,12 @@ pub struct Authorizer {
     rbac: Rbac,
     graph: NodeGraph,
     modes: Vec<Mode>,
-    metrics: Arc<Metrics>,
+    metrics: WebhookMetrics,
 }
 
 impl Default for Authorizer {
     fn default() -> Self {
-        Self::new(DEFAULT_MODES.to_vec(), Arc::default())
+        Self::new(DEFAULT_MODES.to_vec(), WebhookMetrics::new(&Default::default()))
     }
 }
 
@@ -220,7 +58,7 @@ struct Refusal {
 }
 
 impl Authorizer {
-    pub(crate) fn new(modes: Vec<Mode>, metrics: Arc<Metrics>) -> Self {
+    pub(crate) fn new(modes: Vec<Mode>, metrics: WebhookMetrics) -> Self {
         Self { rbac: Rbac::default(), graph: NodeGraph::default(), modes, metrics }
     }
 

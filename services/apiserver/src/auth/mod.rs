@@ -1,5 +1,6 @@
 //! Authentication: who sends a request. Authorization: whether that user may do it.
 
+pub mod attributes;
 pub mod authentication;
 pub mod authorization;
 pub(crate) mod node;

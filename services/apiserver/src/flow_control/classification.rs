@@ -86,11 +86,11 @@ mod tests {
     use proto::Kind;
 
     use super::*;
-    use crate::flow_control::{configuration::sorted, defaults};
+    use crate::{flow_control::configuration::sorted, registry::flow_defaults};
 
     #[test]
     fn requests_find_their_default_schema() {
-        let schemas = sorted(defaults::flow_schemas());
+        let schemas = sorted(flow_defaults::flow_schemas());
         let group = |name: &str| vec![name.to_owned(), "system:authenticated".to_owned()];
         let of = |user: &str, groups: Vec<String>, method: &str, uri: &str| {
             let context = RequestContext { user: user.to_owned(), groups, ..Default::default() };
@@ -133,7 +133,7 @@ mod tests {
     fn flows_are_told_apart_as_the_schema_says() {
         let user = |name: &str| RequestContext { user: name.to_owned(), ..Default::default() };
         let request = |namespace: &str| RequestInfo { namespace: namespace.to_owned(), ..Default::default() };
-        let schemas = defaults::flow_schemas();
+        let schemas = flow_defaults::flow_schemas();
         let find = |name: &str| schemas.iter().find(|schema| schema.meta().name == name).unwrap();
         let (by_user, by_namespace, as_one) = (find("global-default"), find("kube-scheduler"), find("exempt"));
         let differ = |schema, one: (&str, &str), other: (&str, &str)| {

@@ -8,10 +8,10 @@ use proto::{
 };
 
 use super::{
-    Classification, classification, defaults,
+    Classification, classification,
     seats::{LevelLimits, Queuing},
 };
-use crate::{api::RequestContext, request_info::RequestInfo};
+use crate::{api::RequestContext, registry::flow_defaults, request_info::RequestInfo};
 
 /// The part of its level's seats that one request may take.
 const REQUEST_PERCENT_MAX: i32 = 15;
@@ -45,8 +45,8 @@ impl Configuration {
         mut levels: Vec<Arc<PriorityLevelConfiguration>>,
         seats_total: u32,
     ) -> Self {
-        add_missing(&mut schemas, defaults::flow_schemas());
-        add_missing(&mut levels, defaults::priority_levels());
+        add_missing(&mut schemas, flow_defaults::flow_schemas());
+        add_missing(&mut levels, flow_defaults::priority_levels());
         let position = |schema: &FlowSchema| levels.iter().position(|level| level.meta().name == level_name(schema));
         let schemas = sorted(schemas).into_iter();
         // A schema without its level is left out; its condition says so.
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn levels_have_seats_by_their_shares() {
-        let shared = defaults::priority_levels().into_iter().map(Arc::new).collect();
+        let shared = flow_defaults::priority_levels().into_iter().map(Arc::new).collect();
         let configuration = Configuration::new(Vec::new(), shared, 600);
         let shown = configuration.levels.iter().map(|level| {
             let LevelLimits { name, nominal, least, most, .. } = level;
@@ -201,11 +201,11 @@ mod tests {
 
     #[test]
     fn a_schema_without_its_level_is_skipped() {
-        let mut schema = defaults::flow_schemas().remove(0);
+        let mut schema = flow_defaults::flow_schemas().remove(0);
         schema.meta_mut().name = "dangling".to_owned();
         schema.spec.as_mut().unwrap().priority_level_configuration.as_mut().unwrap().name = "gone".to_owned();
         let configuration = Configuration::new(vec![Arc::new(schema)], Vec::new(), 600);
-        assert_eq!(configuration.schemas.len(), defaults::flow_schemas().len());
+        assert_eq!(configuration.schemas.len(), flow_defaults::flow_schemas().len());
         assert!(configuration.schemas.iter().all(|schema| name(&schema.object) != "dangling"));
     }
 }

@@ -318,6 +318,7 @@ impl RetryAfter {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::registry::flow_defaults;
 
     fn control(seats_total: u32) -> FlowControl {
         FlowControl::new(seats_total, Arc::new(Metrics::default()))
@@ -366,7 +367,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn requests_start_when_the_one_that_held_them_up_gives_up() {
-        let mut levels = defaults::priority_levels();
+        let mut levels = flow_defaults::priority_levels();
         let limited = levels.last_mut().unwrap().spec.as_mut().unwrap().limited.as_mut().unwrap();
         (limited.lendable_percent, limited.borrowing_limit_percent) = (Some(0), Some(0));
         let queuing = limited.limit_response.as_mut().unwrap().queuing.as_mut().unwrap();

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use futures::StreamExt;
-use proto::forestay::node::v1::{self as wire, images_client::ImagesClient};
+use proto::forestay::node::{v1 as wire, v1::images_client::ImagesClient};
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
 use super::{node::until_end, response::status, user};
 use crate::{
-    api::{RequestContext, Target},
-    auth::authorization::Verb,
+    api::{RequestContext, Target, verbs::Verb},
     handlers::Api,
     status_error::{Result, StatusError},
 };

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use proto::forestay::node::v1::{self as wire, network_client::NetworkClient};
+use proto::forestay::node::{v1 as wire, v1::network_client::NetworkClient};
 use tonic::{Request, Response, Status, transport::Channel};
 
 use super::{node::NodeService, response::status, user};
 use crate::{
-    api::{RequestContext, Target},
-    auth::authorization::Verb,
+    api::{RequestContext, Target, verbs::Verb},
     handlers::{Api, connect::Session},
     status_error::{Result, StatusError},
 };

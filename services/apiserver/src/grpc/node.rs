@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use futures::{Stream, StreamExt, stream::BoxStream};
 use process_runtime::shutdown::Shutdown;
-use proto::forestay::node::v1::{self as wire, node_client::NodeClient};
+use proto::forestay::node::{v1 as wire, v1::node_client::NodeClient};
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
 use super::{response::status, user};
 use crate::{
-    api::{RequestContext, Target},
-    auth::authorization::Verb,
+    api::{RequestContext, Target, verbs::Verb},
     handlers::{
         Api,
         connect::{ContainerConnection, Session},

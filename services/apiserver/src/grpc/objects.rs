@@ -2,10 +2,16 @@
 
 use std::sync::Arc;
 
-use futures::{StreamExt, stream, stream::BoxStream};
+use futures::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 use proto::{
     Object, codec,
-    forestay::api::v1::{self as wire, View, objects_server::Objects, patch_request, watch_event},
+    forestay::api::{
+        v1 as wire,
+        v1::{View, objects_server::Objects, patch_request, watch_event},
+    },
     k8s::meta::v1::Status as Outcome,
 };
 use tonic::{Request, Response, Status};
@@ -17,15 +23,13 @@ use super::{
 };
 use crate::{
     api::{
-        self, Batch, ChangeKind, FieldValidation, ListOptions, ObjectList, Patch, PatchKind, StoredObject, WatchSet,
-        WriteOptions,
+        self, Batch, CUSTOM_ARM, ChangeKind, FieldValidation, ListOptions, ObjectList, Patch, PatchKind, StoredObject,
+        WatchSet, WriteOptions, verbs::Verb,
     },
     audit::{Outcomes, Streamed},
-    auth::authorization::Verb,
     flow_control::Seat,
     handlers::{Api, read::ListRest, watch::random_lifetime},
     middleware::take_seat,
-    registry::custom,
     status_error::{Result, StatusError},
 };
 
@@ -206,7 +210,7 @@ fn sent(object: Option<Object>) -> Result<Object> {
     let mut object =
         object.ok_or_else(|| StatusError::bad_request("object is required, with one of its fields set"))?;
     let arm = proto::ARMS.iter().find(|arm| arm.0 == object.arm);
-    let is_custom = object.arm == custom::ARM;
+    let is_custom = object.arm == CUSTOM_ARM;
     let message = if is_custom { Some(codec::schema().custom_object()) } else { None };
     if let Some(message) = message.or_else(|| codec::schema().message(arm?.1)) {
         let canonical = codec::canonical(message, &object.raw);

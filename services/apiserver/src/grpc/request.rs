@@ -16,16 +16,12 @@ use super::{
     target::{OwnedTarget, with_subresource},
 };
 use crate::{
-    api::RequestContext,
-    auth::{
-        authorization::{Verb, is_anonymous},
-        revocation,
-    },
+    api::{RequestContext, protobuf_field, user::is_anonymous, verbs::Verb},
+    auth::revocation,
     handlers::{Api, watch::SETS_MAX},
     http::body::SIZE_BYTES_MAX,
     request_info::RequestInfo,
     status_error::{Result, StatusError},
-    storage::protobuf_field,
 };
 
 /// Largest first message of an anonymous request. It is held in memory before the request is authorized.
@@ -227,7 +223,7 @@ mod tests {
     use proto::{Object, k8s::core::v1::Pod};
 
     use super::*;
-    use crate::{Options, storage::testing::MemoryStore, tests::named};
+    use crate::{Options, api::testing::named, storage::testing::MemoryStore};
 
     fn api() -> Api {
         Api::new(Options::default(), Arc::new(MemoryStore::new()))

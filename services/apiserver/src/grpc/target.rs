@@ -4,9 +4,8 @@ use prost::Message;
 use proto::{codec::ResourceInfo, forestay::api::v1 as wire};
 
 use crate::{
-    api::{Selection, Target},
+    api::{CUSTOM_ARM, Selection, Target},
     handlers::Api,
-    registry::custom,
     status_error::{Result, StatusError},
 };
 
@@ -66,7 +65,7 @@ impl OwnedTarget {
             None => find(api, &target)?,
         };
         let expected = api.kind_of(resource, &target.subresource).ok_or_else(StatusError::unknown_resource)?;
-        let is_other_kind = expected.arm == custom::ARM && object.kind != expected.kind;
+        let is_other_kind = expected.arm == CUSTOM_ARM && object.kind != expected.kind;
         if object.arm != expected.arm || is_other_kind {
             return Err(StatusError::bad_request(format!(
                 "{} takes a {}, the request carries {:?} (field {})",

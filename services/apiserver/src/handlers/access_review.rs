@@ -14,9 +14,12 @@ use proto::{
 };
 
 use crate::{
-    api::{RequestContext, Target},
-    auth::authorization::{Action, Attributes, Authorizer, node_of},
-    registry::{Causes, meta},
+    api::{Causes, RequestContext, Target, user::node_of},
+    auth::{
+        attributes::{Action, Attributes},
+        authorization::Authorizer,
+    },
+    registry::meta,
     status_error::{Result, StatusError},
 };
 

@@ -15,7 +15,8 @@ use proto::k8s::{core::v1::Service, meta::v1::Time};
 
 use super::Api;
 use crate::{
-    registry::{Allocation, AnyObject, Causes, Pool, RegisteredResource, cluster_addresses},
+    api::Causes,
+    registry::{Allocation, AnyObject, Pool, RegisteredResource, cluster_addresses},
     service_addresses,
     status_error::{Result, StatusError},
     storage::{AllocationChanges, AllocationKey, keys},
@@ -181,7 +182,10 @@ pub(super) fn allocation_changes(
 ) -> AllocationChanges {
     let by_key = |object: Option<&dyn AnyObject>| -> BTreeMap<String, Allocation> {
         let allocations = object.map(|object| registered.strategy.allocations(object)).unwrap_or_default();
-        allocations.into_iter().map(|allocation| (allocation.key(), allocation)).collect()
+        allocations
+            .into_iter()
+            .map(|allocation| (keys::allocation(allocation.pool.key(), &allocation.value), allocation))
+            .collect()
     };
     let (new_keys, old_keys) = (by_key(new), by_key(old));
     let mut changes = AllocationChanges::default();

@@ -21,9 +21,11 @@ use crate::{
         request::{Caller, RequestOptions},
         topology,
     },
-    api::{GroupVersionKind, PodBinding, RequestContext, StoredObject, Target, WriteOptions, WriteResult},
-    auth::authorization::Verb,
-    registry::{Causes, meta, validate_pod_annotations},
+    api::{
+        Causes, GroupVersionKind, PodBinding, RequestContext, StoredObject, Target, WriteOptions, WriteResult,
+        verbs::Verb,
+    },
+    registry::{meta, validate_pod_annotations},
     status_error::{Result, StatusError},
 };
 

@@ -12,8 +12,7 @@ use proto::{
 };
 
 use crate::{
-    api::{ListOptions, ObjectList, RequestContext, StoredObject, Target},
-    auth::authorization::Verb,
+    api::{ListOptions, ObjectList, RequestContext, StoredObject, Target, verbs::Verb},
     handlers::Api,
     registry::Filter,
     status_error::{Result, StatusError},

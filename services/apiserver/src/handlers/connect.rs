@@ -13,8 +13,7 @@ use tonic::transport::Channel;
 use super::Api;
 use crate::{
     admission::request::{AdmissionRequest, Caller, RequestOptions},
-    api::{RequestContext, Target},
-    auth::authorization::Verb,
+    api::{RequestContext, Target, verbs::Verb},
     status_error::{Result, StatusError},
     storage::keys,
 };

@@ -21,12 +21,16 @@ use crate::{
         namespace_lifecycle, notes,
         request::{Caller, RequestOptions},
     },
-    api::{RequestContext, StoredObject, Target, WriteOptions, WriteResult},
+    api::{Causes, RequestContext, StoredObject, Target, WriteOptions, WriteResult, verbs::Verb},
     auth::{
-        authorization::{Authorizer, Verb},
-        tokens::{SentToken, forget_token},
+        authentication::{SentToken, forget_token},
+        authorization::Authorizer,
     },
-    registry::{AnyObject, Catalog, Causes, RegisteredResource, conversion, meta, replacement, warnings},
+    registry::{
+        AnyObject, Catalog, RegisteredResource,
+        conversion::{self, Convert},
+        meta, replacement, warnings,
+    },
     status_error::{Result, StatusError},
     storage::{Entry, Outcome, Write, keys},
 };
@@ -159,7 +163,7 @@ impl Api {
         }
         let now = self.now();
         meta::fill_system_fields(object.meta_mut(), registered.strategy.has_generation(), now);
-        self.fill_token_secret(&mut *object).await?;
+        self.authentication.fill_token_secret(&mut *object).await?;
         registered.strategy.drop_gated_fields(&mut *object, None).into_iter().for_each(notes::warn);
         registered.strategy.prepare_create(&mut *object, now).into_iter().for_each(notes::warn);
         self.validate_new(registered, &*object).await?;
@@ -271,7 +275,7 @@ impl Api {
                     let name = meta::generate_name(&object.meta().generate_name);
                     registered.strategy.rename(&mut *object, name);
                     forget_token(&mut *object);
-                    self.fill_token_secret(&mut *object).await?;
+                    self.authentication.fill_token_secret(&mut *object).await?;
                 }
                 Outcome::Conflict(stored) => return Err(name_taken(info, &object.meta().name, stored.as_ref())),
                 Outcome::NamespaceMissing => {

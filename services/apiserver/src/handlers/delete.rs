@@ -16,10 +16,12 @@ use crate::{
         notes,
         request::{AdmissionRequest, Caller, RequestOptions},
     },
-    api::{DeleteResult, GroupVersionKind, ListOptions, ObjectList, RequestContext, Target, verbs::is_resource},
-    auth::authorization::{Decision, Verb},
-    auth::revocation,
-    registry::{AnyObject, Causes, RegisteredResource},
+    api::{
+        Causes, DeleteResult, GroupVersionKind, ListOptions, ObjectList, RequestContext, Target,
+        verbs::{Verb, is_resource},
+    },
+    auth::{attributes::Decision, revocation},
+    registry::{AnyObject, RegisteredResource, conversion::Convert},
     status_error::{Result, StatusError},
     storage::{Entry, Outcome, Write},
 };

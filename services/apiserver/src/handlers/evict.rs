@@ -4,7 +4,11 @@
 use bytes::Bytes;
 use model::disruption;
 use prost::Message;
-use proto::k8s::{core::v1::Pod, meta::v1::DeleteOptions, policy::v1::Eviction, policy::v1::PodDisruptionBudget};
+use proto::k8s::{
+    core::v1::Pod,
+    meta::v1::DeleteOptions,
+    policy::v1::{Eviction, PodDisruptionBudget},
+};
 
 use super::{
     Api,
@@ -16,9 +20,8 @@ use crate::{
         disruption_budget,
         request::{Caller, RequestOptions},
     },
-    api::{GroupVersionKind, RequestContext, StoredObject, Target, WriteOptions, WriteResult},
-    auth::authorization::Verb,
-    registry::{Causes, RegisteredResource, meta},
+    api::{Causes, GroupVersionKind, RequestContext, StoredObject, Target, WriteOptions, WriteResult, verbs::Verb},
+    registry::{RegisteredResource, meta},
     status_error::{Result, StatusError},
     storage::{Outcome, RelatedUpdate, Write, keys},
 };

@@ -19,9 +19,9 @@ use super::{
 };
 use crate::{
     admission::{QuotaCharge, certificate_signer, dynamic::Subject, notes, pod_status, request::Caller},
-    api::{GroupVersionKind, StoredObject},
+    api::{Causes, GroupVersionKind, StoredObject},
     auth::revocation,
-    registry::{AnyObject, Causes, RegisteredResource, conversion, meta, replacement},
+    registry::{AnyObject, RegisteredResource, conversion, meta, replacement},
     status_error::{Result, StatusError},
     storage::{Entry, Outcome, Write},
 };
@@ -169,7 +169,7 @@ impl Api {
             }
             warnings(&request, &*new, &*old).into_iter().for_each(notes::warn);
             if request.scope == UpdateScope::Spec {
-                self.fill_token_secret(&mut *new).await?;
+                self.authentication.fill_token_secret(&mut *new).await?;
                 self.admission().validate(registered.info, &*new, Some(&*old))?;
                 self.admission().check_ephemeral_containers(registered.info, &*new, &*old).await?;
                 self.admission().check_resize(registered.info, &*new, &*old).await?;

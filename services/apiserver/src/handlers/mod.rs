@@ -6,6 +6,7 @@
 mod access_review;
 mod allocation;
 pub(crate) mod apply;
+mod authentication;
 mod bind;
 mod component;
 pub(crate) mod connect;
@@ -45,17 +46,18 @@ use crate::{
     Options,
     admission::{Admission, AdmissionCache, NamespaceLocks, Policies, QuotaAdmission, Webhooks},
     aggregation::Aggregation,
-    api::{GroupVersionKind, RequestContext, Selection, Target},
+    api::{CUSTOM_ARM, GroupVersionKind, RequestContext, Selection, Target, verbs::Verb},
     auth::{
+        attributes::{Attributes, Decision},
         authentication::Authentication,
-        authorization::{Attributes, Authorizer, Decision, Verb},
+        authorization::Authorizer,
     },
     backends::Backends,
     flow_control::FlowControl,
     kubelet_client::KubeletClients,
     kubelet_stats::KubeletStats,
     metrics::Metrics,
-    registry::{Catalog, RegisteredResource, Settings, custom},
+    registry::{Catalog, RegisteredResource, Settings},
     service_client::ServiceClients,
     status_error::{Result, StatusError},
     storage::{Objects, ResourceLookup, Store, TtlLeases, WatchCache},
@@ -101,14 +103,14 @@ impl Api {
         let requests_max = options.requests_max.saturating_add(options.mutating_requests_max);
         Self {
             quotas: QuotaAdmission::new(objects.clone(), catalog.clone(), admission_cache.clone()),
+            authentication: Authentication::new(options.authentication.clone(), objects.clone(), clock::system()),
             objects,
-            authentication: Authentication::new(options.authentication.clone(), store.clone()),
             watch_cache: Arc::new(WatchCache::new(store, resource_lookup(catalog.clone()))),
             catalog,
             admission_cache,
             webhooks: Webhooks::default(),
             policies: Policies::default(),
-            authorizer: Authorizer::new(options.authorization_modes.clone(), metrics.clone()),
+            authorizer: Authorizer::new(options.authorization_modes.clone(), metrics.webhooks.clone()),
             evictions: NamespaceLocks::default(),
             ttl_leases: TtlLeases::default(),
             kubelets,
@@ -142,7 +144,7 @@ impl Api {
 
     /// Finds the resource of an object.
     pub fn resource_of(&self, object: &proto::Object) -> Option<&'static ResourceInfo> {
-        if object.arm == custom::ARM {
+        if object.arm == CUSTOM_ARM {
             return self.catalog.custom().by_kind(&object.api_version, &object.kind);
         }
         proto::codec::schema().resources().iter().find(|info| info.arm == object.arm)
@@ -191,7 +193,7 @@ impl Api {
     fn registered(&self, target: &Target<'_>) -> Result<Arc<RegisteredResource>> {
         let part = self.catalog.part(target.resource, target.subresource);
         let registered = part.or_else(|| self.catalog.of(target.resource)).ok_or_else(|| {
-            if target.resource.arm == custom::ARM {
+            if target.resource.arm == CUSTOM_ARM {
                 // Its definition was removed since the path was read.
                 return StatusError::unknown_resource();
             }

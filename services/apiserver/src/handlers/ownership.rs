@@ -13,8 +13,8 @@ use proto::{
 
 use super::guaranteed_update::OBJECT_BYTES_MAX;
 use crate::{
-    api::{GroupVersionKind, Target, WriteOptions},
-    registry::{AnyObject, Causes, RegisteredResource, conversion},
+    api::{Causes, GroupVersionKind, Target, WriteOptions},
+    registry::{AnyObject, RegisteredResource, conversion},
     status_error::{Result, StatusError},
 };
 

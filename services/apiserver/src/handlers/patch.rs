@@ -15,9 +15,13 @@ use super::{
 };
 use crate::{
     admission::request::{Caller, RequestOptions},
-    api::{GroupVersionKind, Patch, PatchKind, RequestContext, Target, WriteOptions, WriteResult},
-    auth::authorization::{Decision, Verb},
-    registry::{Causes, RegisteredResource, conversion, meta, warnings},
+    api::{Causes, GroupVersionKind, Patch, PatchKind, RequestContext, Target, WriteOptions, WriteResult, verbs::Verb},
+    auth::attributes::Decision,
+    registry::{
+        RegisteredResource,
+        conversion::{self, Convert},
+        meta, warnings,
+    },
     status_error::{Result, StatusError},
 };
 

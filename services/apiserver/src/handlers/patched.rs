@@ -5,8 +5,7 @@ use serde_json::{Value, json};
 
 use super::apply::AppliedKind;
 use crate::{
-    api::{FieldValidation, GroupVersionKind, Patch, PatchKind, WriteOptions},
-    registry::Causes,
+    api::{Causes, FieldValidation, GroupVersionKind, Patch, PatchKind, WriteOptions},
     status_error::{Result, StatusError},
 };
 

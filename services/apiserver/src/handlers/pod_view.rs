@@ -7,12 +7,15 @@ use model::selector::Fields;
 use proto::codec::ResourceInfo;
 
 use crate::{
-    api::{RequestContext, Selection, StoredObject, verbs::is_resource},
-    status_error::{Result, StatusError},
-    storage::protobuf_field::{
-        self,
-        Mask::{self, Part, Whole},
+    api::{
+        RequestContext, Selection, StoredObject,
+        protobuf_field::{
+            self,
+            Mask::{self, Part, Whole},
+        },
+        verbs::is_resource,
     },
+    status_error::{Result, StatusError},
 };
 
 /// The user in the certificate of every node's proxy.

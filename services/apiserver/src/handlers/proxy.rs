@@ -7,9 +7,10 @@ use tonic::transport::Channel;
 
 use super::Api;
 use crate::{
-    api::{RequestContext, Target},
-    auth::authorization::{Attributes, Verb},
-    backends::{Endpoint, port_name, reachable},
+    address::reachable,
+    api::{RequestContext, Target, verbs::Verb},
+    auth::attributes::Attributes,
+    backends::{Endpoint, port_name},
     kubelet_client,
     status_error::{Result, StatusError},
 };

@@ -8,10 +8,9 @@ use std::sync::Arc;
 use proto::codec::ResourceInfo;
 
 use crate::{
-    api::{ListOptions, ObjectList, RequestContext, StoredObject, Target},
-    auth::authorization::Verb,
+    api::{ListOptions, ObjectList, RequestContext, StoredObject, Target, verbs::Verb},
     handlers::{Api, pod_view::PodView},
-    registry::{Filter, RegisteredResource},
+    registry::{Filter, RegisteredResource, conversion::Convert},
     status_error::{Result, StatusError},
     storage::{ContinueToken, Entry, keys},
 };
@@ -43,7 +42,7 @@ impl Api {
         if target.subresource == "scale" {
             return self.get_scale(registered, &entry);
         }
-        registered.read(&entry)?.converted_to(target.resource)
+        entry.object(registered.info)?.converted_to(target.resource)
     }
 
     pub(super) async fn entry(&self, registered: &RegisteredResource, namespace: &str, name: &str) -> Result<Entry> {
@@ -127,7 +126,7 @@ impl Api {
                 read_bytes += entry.raw.len();
                 if filter.matches_object(&entry.raw) {
                     listed_bytes += entry.raw.len();
-                    listed.items.push(registered.read(&entry)?);
+                    listed.items.push(entry.object(registered.info)?);
                 }
                 after = entry.key;
                 if is_full(&listed) || listed_bytes >= PART_BYTES {
@@ -171,7 +170,7 @@ impl Api {
         let entries = page.entries.into_iter().filter(|entry| entry.key == key).collect();
         let entries = self.version_converter().entries(registered, entries).await?;
         let found = entries.into_iter().filter(|entry| filter.matches_object(&entry.raw));
-        let items = found.map(|entry| registered.read(&entry)).collect::<Result<Vec<_>>>()?;
+        let items = found.map(|entry| entry.object(registered.info)).collect::<Result<Vec<_>>>()?;
         Ok(ObjectList { revision: page.revision.unsigned_abs(), items, ..ObjectList::default() })
     }
 

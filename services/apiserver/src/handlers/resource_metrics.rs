@@ -27,12 +27,10 @@ use proto::{
 use super::Api;
 use crate::{
     aggregation::AggregatedApi,
-    api::{CUSTOM_ARM, ListOptions, ObjectList, RequestContext, StoredObject, Target},
-    auth::authorization::Verb,
+    api::{CUSTOM_ARM, ListOptions, ObjectList, RequestContext, StoredObject, Target, protobuf_field, verbs::Verb},
     kubelet_client::kubelet_error,
     registry::RegisteredResource,
     status_error::{Result, StatusError},
-    storage::protobuf_field,
 };
 
 /// `spec.nodeName` in a Pod's message.
@@ -54,7 +52,7 @@ impl Api {
         }
         let measured = self.measured_resource(target.resource)?;
         let entry = self.entry(&measured, target.namespace, target.name).await?;
-        let metrics = self.metrics_of(target.resource, vec![measured.read(&entry)?]).await?.pop();
+        let metrics = self.metrics_of(target.resource, vec![entry.object(measured.info)?]).await?.pop();
         metrics.ok_or_else(|| {
             let name = if target.namespace.is_empty() { String::new() } else { format!("{}/", target.namespace) };
             let (kind, group) = (target.resource.resource.kind.to_lowercase(), &target.resource.resource.group);

@@ -11,8 +11,7 @@ use proto::{
 use super::{access_review, token_review::user_info};
 use crate::{
     admission::request::{Caller, RequestOptions},
-    api::{RequestContext, StoredObject, Target, WriteOptions, WriteResult},
-    auth::authorization::Verb,
+    api::{RequestContext, StoredObject, Target, WriteOptions, WriteResult, verbs::Verb},
     handlers::Api,
     status_error::{Result, StatusError},
 };

@@ -18,8 +18,8 @@ use super::{
 };
 use crate::{
     admission::request::{Caller, RequestOptions},
-    api::{GroupVersionKind, RequestContext, StoredObject, Target, WriteOptions, WriteResult},
-    registry::{AnyObject, Causes, RegisteredResource, meta},
+    api::{Causes, GroupVersionKind, RequestContext, StoredObject, Target, WriteOptions, WriteResult},
+    registry::{AnyObject, RegisteredResource, meta},
     status_error::{Result, StatusError},
     storage::Entry,
 };

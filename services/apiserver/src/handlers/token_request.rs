@@ -20,12 +20,14 @@ use uuid::Uuid;
 use super::Api;
 use crate::{
     admission::request::{Caller, RequestOptions},
-    api::{GroupVersionKind, RequestContext, StoredObject, Target, WriteOptions, WriteResult},
+    api::{
+        Causes, GroupVersionKind, RequestContext, StoredObject, Target, WriteOptions, WriteResult, user::node_of,
+        verbs::Verb,
+    },
     auth::{
-        authorization::{Attributes, Verb, node_of},
+        attributes::Attributes,
         tokens::claims::{Binding, Claims, Reference, account_user},
     },
-    registry::Causes,
     status_error::{Result, StatusError},
 };
 
@@ -50,7 +52,7 @@ impl Api {
         let mut request = TokenRequest::decode(raw)
             .map_err(|error| StatusError::bad_request(format!("the object is not a v1 TokenRequest: {error}")))?;
         check_names(request.metadata.get_or_insert_default(), &target)?;
-        let account = self.stored::<ServiceAccount>(target.namespace, target.name).await?;
+        let account = self.objects.read::<ServiceAccount>(target.namespace, target.name).await?;
         let account = account.ok_or_else(|| StatusError::not_found(target.resource, target.name))?;
         complete_meta(request.metadata.get_or_insert_default(), &account, self.now(), &target)?;
         let caller = Caller { user: context, target, options: RequestOptions::Write(options) };
@@ -138,7 +140,7 @@ impl Api {
 
     async fn bound<K: Resource>(&self, namespace: &str, bound: &BoundObjectReference) -> Result<K> {
         let info = schema().resource(K::GROUP, K::PLURAL).ok_or_else(StatusError::unknown_resource)?;
-        let found = self.stored::<K>(namespace, &bound.name).await?;
+        let found = self.objects.read::<K>(namespace, &bound.name).await?;
         let found = found.ok_or_else(|| StatusError::not_found(info, &bound.name))?;
         if !bound.uid.is_empty() && bound.uid != found.meta().uid {
             let why = format!(
@@ -157,7 +159,7 @@ impl Api {
         if name.is_empty() {
             return Ok(None);
         }
-        let node = self.stored::<Node>("", name).await?;
+        let node = self.objects.read::<Node>("", name).await?;
         let gone = || Reference { name: name.clone(), uid: String::new() };
         Ok(Some(node.as_ref().map_or_else(gone, reference)))
     }
@@ -168,16 +170,16 @@ impl Api {
         let mut drivers: BTreeSet<String> =
             volumes.filter_map(|source| source.csi.as_ref()).map(|source| source.driver.clone()).collect();
         for used in claims_of(pod) {
-            let claim = self.stored::<PersistentVolumeClaim>(&pod.meta().namespace, &used.claim).await?;
+            let claim = self.objects.read::<PersistentVolumeClaim>(&pod.meta().namespace, &used.claim).await?;
             let volume = claim.and_then(|claim| claim.spec).map(|spec| spec.volume_name).unwrap_or_default();
             if volume.is_empty() {
                 continue;
             }
-            let volume = self.stored::<PersistentVolume>("", &volume).await?;
+            let volume = self.objects.read::<PersistentVolume>("", &volume).await?;
             drivers.extend(volume.as_ref().and_then(csi::source).map(|source| source.driver.clone()));
         }
         for driver in drivers {
-            let driver = self.stored::<CsiDriver>("", &driver).await?;
+            let driver = self.objects.read::<CsiDriver>("", &driver).await?;
             let requests = driver.and_then(|driver| driver.spec).map(|spec| spec.token_requests).unwrap_or_default();
             if requests.iter().any(|request| request.audience == audience) {
                 return Ok(true);

@@ -17,7 +17,7 @@ impl Api {
         let own = &self.authentication.options.audiences;
         let wanted = if spec.audiences.is_empty() { own.clone() } else { spec.audiences };
         let rejected = |error: String| TokenReviewStatus { error, ..TokenReviewStatus::default() };
-        review.status = Some(match self.verify_token(&spec.token).await {
+        review.status = Some(match self.authentication.verify_token(&spec.token, self).await {
             Ok(token) => match token.accepted_by(&wanted, own) {
                 audiences if audiences.is_empty() => {
                     rejected(format!("the token is not for the audiences {}", wanted.join(", ")))

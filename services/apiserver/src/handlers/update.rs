@@ -12,9 +12,12 @@ use super::{
 };
 use crate::{
     admission::request::{Caller, RequestOptions},
-    api::{RequestContext, Target, WriteOptions, WriteResult},
-    auth::authorization::Verb,
-    registry::{AnyObject, Causes, approve, complete_status, conversion, meta, replacement, warnings},
+    api::{Causes, RequestContext, Target, WriteOptions, WriteResult, verbs::Verb},
+    registry::{
+        AnyObject, approve, complete_status,
+        conversion::{self, Convert},
+        meta, replacement, warnings,
+    },
     status_error::{Result, StatusError},
 };
 

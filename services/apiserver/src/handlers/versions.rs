@@ -9,13 +9,13 @@ use serde_json::Value;
 
 use super::{Api, guaranteed_update::to_storage};
 use crate::{
-    api::{GroupVersionKind, StoredObject},
+    api::{CUSTOM_ARM, GroupVersionKind, StoredObject},
     metrics::Metrics,
-    registry::{RegisteredResource, custom},
+    registry::RegisteredResource,
     service_client::ServiceClients,
     status_error::{Result, StatusError},
     storage::Entry,
-    webhook::conversion::ConversionRequest,
+    webhook::conversion::{ConversionRequest, ConversionWebhook},
 };
 
 /// Converts objects by the webhooks of their definitions. Clones share connections and metrics.
@@ -46,7 +46,7 @@ impl VersionConverter {
             desired_api_version: desired.to_owned(),
             objects: objects.iter().map(as_json).collect::<Result<Vec<Value>>>()?,
         };
-        let converted = webhook.convert(&self.clients, &self.metrics.webhooks, request).await?;
+        let converted = ConversionWebhook::new(webhook).convert(&self.clients, &self.metrics.webhooks, request).await?;
         let encode = |object: &Value| {
             value_to_proto(message, object).map(|decoded| decoded.bytes.into()).map_err(StatusError::internal)
         };
@@ -55,7 +55,7 @@ impl VersionConverter {
 
     /// Stored objects in the version of `registered`.
     pub async fn entries(&self, registered: &RegisteredResource, mut entries: Vec<Entry>) -> Result<Vec<Entry>> {
-        if registered.info.arm != custom::ARM {
+        if registered.info.arm != CUSTOM_ARM {
             return Ok(entries);
         }
         let desired = GroupVersionKind::of(registered.info).api_version;
@@ -73,7 +73,7 @@ impl VersionConverter {
         registered: &Arc<RegisteredResource>,
         object: &Arc<StoredObject>,
     ) -> Result<Arc<StoredObject>> {
-        if registered.info.arm != custom::ARM {
+        if registered.info.arm != CUSTOM_ARM {
             return Ok(object.clone());
         }
         let convert = || async {
@@ -114,7 +114,7 @@ impl Api {
 
     /// A stored object in the version of `registered`.
     pub(super) async fn in_version(&self, registered: &RegisteredResource, entry: Entry) -> Result<Entry> {
-        if registered.info.arm != custom::ARM {
+        if registered.info.arm != CUSTOM_ARM {
             return Ok(entry);
         }
         let mut converted = self.version_converter().entries(registered, vec![entry]).await?;

@@ -14,11 +14,15 @@ use tonic::Status;
 
 use super::{Api, node_pods::PodsOnNode, pod_view::PodView, read::effective_namespace, versions::VersionConverter};
 use crate::{
-    api::{Batch, Change, ChangeKind, RequestContext, StoredObject, Target, WatchSet, WatchStream},
-    auth::authorization::Verb,
+    api::{
+        Batch, CUSTOM_ARM, Change, ChangeKind, RequestContext, StoredObject, Target, WatchSet, WatchStream, verbs::Verb,
+    },
     flow_control::Seat,
     middleware::take_seat,
-    registry::{Filter, RegisteredResource, conversion, custom},
+    registry::{
+        Filter, RegisteredResource,
+        conversion::{self, Convert},
+    },
     status_error::{Result, StatusError},
     storage::{CacheRead, Event, Interest, Objects, Revision, Subscription, WatchCache, keys},
 };
@@ -162,7 +166,7 @@ impl Api {
         let target = Target { resource: set.resource, namespace: &set.namespace, name: &set.name, subresource: "" };
         target.check_object_verb(Verb::Watch)?;
         let named = &set.resource.resource;
-        let (registered, replaced) = if set.resource.arm == custom::ARM {
+        let (registered, replaced) = if set.resource.arm == CUSTOM_ARM {
             // Both of the same definition.
             let definition = self.catalog.definition(&named.group, &named.plural);
             let definition = definition.ok_or_else(StatusError::unknown_resource)?;
@@ -344,7 +348,7 @@ impl Watcher {
                 bytes_read += entry.raw.len();
                 let is_named = set.name.is_empty() || entry.key.rsplit('/').next() == Some(set.name.as_str());
                 if is_named && set.filter.matches_object(&entry.raw) {
-                    let object = Arc::new(set.registered.read(&entry)?);
+                    let object = Arc::new(entry.object(set.registered.info)?);
                     changes.push(Change { kind: ChangeKind::Added, set: index, object });
                     bytes += entry.raw.len();
                 }

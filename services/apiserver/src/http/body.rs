@@ -10,9 +10,8 @@ use proto::{codec, envelope};
 
 use super::accept::Encoding;
 use crate::{
-    api::{CUSTOM_ARM, FieldValidation, GroupVersionKind},
+    api::{CUSTOM_ARM, Causes, FieldValidation, GroupVersionKind},
     handlers::apply::duplicate_keys,
-    registry::Causes,
     status_error::{Result, StatusError},
 };
 

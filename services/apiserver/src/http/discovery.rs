@@ -11,11 +11,10 @@ use sha2::{Digest, Sha256};
 
 use super::path::is_served;
 use crate::{
-    VERSION_MAJOR, VERSION_MINOR, git_version,
-    registry::{
-        Catalog,
-        custom::{self, version_order},
-    },
+    VERSION_MAJOR, VERSION_MINOR,
+    api::CUSTOM_ARM,
+    git_version,
+    registry::{Catalog, custom::version_order},
 };
 
 /// Paths of no resource.
@@ -271,7 +270,7 @@ fn aggregated_resource(info: &ResourceInfo) -> Value {
     let resource = &info.resource;
     // Built-in resources leave out their own group and version.
     let response_kind = |group: &str, version: &str, kind: &str| {
-        let is_implied = info.arm != custom::ARM && group == resource.group && version == resource.version;
+        let is_implied = info.arm != CUSTOM_ARM && group == resource.group && version == resource.version;
         let (group, version) = if is_implied { ("", "") } else { (group, version) };
         json!({ "group": group, "version": version, "kind": kind })
     };

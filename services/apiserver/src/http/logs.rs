@@ -8,13 +8,12 @@ use proto::{forestay::node::v1::LogsRequest, k8s::meta::v1::Time, time};
 
 use super::{query::Query, response};
 use crate::{
-    api::{RequestContext, Target},
+    api::{Causes, RequestContext, Target},
     handlers::{
         Api,
         connect::{ContainerConnection, Session, unscheduled},
     },
     kubelet_client::kubelet_error,
-    registry::Causes,
     status_error::{Result, StatusError},
 };
 

@@ -42,7 +42,6 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header, request::Parts};
 use proto::{codec, envelope};
 use serde_json::Value;
 
-pub(crate) use self::path::percent_decoded;
 use self::{
     accept::{DiscoveryFormat, Encoding},
     discovery::Discovery,
@@ -52,8 +51,7 @@ use self::{
 };
 use crate::{
     aggregation::discovery::Form,
-    api::RequestContext,
-    auth::authorization::is_anonymous,
+    api::{RequestContext, user::is_anonymous},
     handlers::Api,
     request_info::RequestInfo,
     status_error::{Result, StatusError},

@@ -25,12 +25,11 @@ use super::{
 use crate::{
     admission::notes,
     api::{
-        DeleteResult, GroupVersionKind, Patch, PatchKind, RequestContext, Target, WatchSet, WriteOptions, WriteResult,
-        verbs::{CONNECTIONS, is_resource},
+        CUSTOM_ARM, Causes, DeleteResult, GroupVersionKind, Patch, PatchKind, RequestContext, Target, WatchSet,
+        WriteOptions, WriteResult,
+        verbs::{CONNECTIONS, Verb, is_resource},
     },
-    auth::authorization::Verb,
     handlers::{Api, patch::check_name},
-    registry::{Causes, custom},
     request_info::RequestInfo,
     status_error::{Result, StatusError},
 };
@@ -85,15 +84,15 @@ pub async fn serve(
     }
     let gvk = api.kind_of(path.resource, &path.subresource).ok_or_else(StatusError::unknown_resource)?;
     let negotiate = match path.resource.resource.verbs.iter().any(|verb| verb == "get") {
-        _ if gvk.arm == custom::ARM => accept::negotiate_for_custom,
+        _ if gvk.arm == CUSTOM_ARM => accept::negotiate_for_custom,
         true => accept::negotiate,
         false => accept::negotiate_without_table,
     };
     let accepted = negotiate(text(&parts.headers, header::ACCEPT))?;
     let mut format = ResponseFormat::accepted(accepted, &parts.headers, &query, super::now(api))?;
-    let registered = if path.resource.arm == custom::ARM { api.catalog.of(path.resource) } else { None };
+    let registered = if path.resource.arm == CUSTOM_ARM { api.catalog.of(path.resource) } else { None };
     let definition = registered.as_ref().and_then(|registered| registered.strategy.custom());
-    if gvk.arm == custom::ARM {
+    if gvk.arm == CUSTOM_ARM {
         format.printer = definition.map(|definition| definition.printer);
     }
     let request = ObjectRequest { api, context, path, parts, query, format, gvk };
@@ -216,7 +215,7 @@ impl ObjectRequest<'_> {
     async fn create(self, body: &mut Body) -> Result<Response> {
         let options = self.write_options("CreateOptions", Causes::default())?;
         let received = self.read_object(body, &options).await?;
-        let is_action = self.gvk.arm != custom::ARM && matches!(self.gvk.kind, "Binding" | "Eviction");
+        let is_action = self.gvk.arm != CUSTOM_ARM && matches!(self.gvk.kind, "Binding" | "Eviction");
         if is_action && !self.path.name.is_empty() && sent_name(&received.raw) != self.path.name {
             let why = format!("name in URL does not match name in {} object", self.gvk.kind);
             return Err(StatusError::bad_request(why));

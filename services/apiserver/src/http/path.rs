@@ -1,6 +1,8 @@
 //! Parses the paths of Kubernetes' REST API.
 
 use proto::codec::ResourceInfo;
+
+use crate::api::percent::percent_decoded;
 #[cfg(test)]
 use proto::codec::schema;
 
@@ -106,28 +108,6 @@ fn segments(path: &str) -> Option<Vec<String>> {
     let path = path.strip_prefix('/')?;
     let path = path.strip_suffix('/').unwrap_or(path);
     path.split('/').map(|segment| if segment.is_empty() { None } else { percent_decoded(segment) }).collect()
-}
-
-/// `system%3Anode` is `system:node`.
-pub(crate) fn percent_decoded(segment: &str) -> Option<String> {
-    String::from_utf8(percent_decoded_bytes(segment)?).ok()
-}
-
-/// As [`percent_decoded`], for text in any encoding.
-pub(super) fn percent_decoded_bytes(text: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((&byte, tail)) = rest.split_first() {
-        rest = tail;
-        if byte != b'%' {
-            bytes.push(byte);
-            continue;
-        }
-        let digit = |at: usize| char::from(*tail.get(at)?).to_digit(16);
-        bytes.push(u8::try_from(digit(0)? * 16 + digit(1)?).ok()?);
-        rest = &tail[2..];
-    }
-    Some(bytes)
 }
 
 fn object(request: &RequestInfo, resource: Lookup<'_>) -> Option<ObjectPath> {

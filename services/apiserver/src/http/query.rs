@@ -5,9 +5,8 @@ use http::Uri;
 use proto::k8s::meta::v1::{DeleteOptions, Preconditions};
 
 use crate::{
-    api::{FieldValidation, ListOptions, Selection, WriteOptions},
+    api::{Causes, FieldValidation, ListOptions, Selection, WriteOptions},
     handlers::ownership::{dry_run_causes, invalid_options},
-    registry::Causes,
     status_error::{Result, StatusError},
 };
 

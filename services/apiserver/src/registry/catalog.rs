@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use bytes::Bytes;
 use prost::Message as _;
 use proto::{
     Resource as _,
@@ -13,43 +14,14 @@ use tracing::warn;
 
 use super::{
     DynStrategy, Settings, conversion,
-    custom::{self, CustomResources, Definition, SharedCustomResources, version_order},
+    custom::{CustomResources, Definition, SharedCustomResources, version_order},
     kind,
+    resource::RegisteredResource,
 };
 use crate::{
-    api::StoredObject,
+    api::{CUSTOM_ARM, StoredObject},
     status_error::{Result, StatusError},
-    storage::{Entry, Event, Objects, keys},
 };
-
-/// A stored resource in one version, and the rules of its kind.
-pub struct RegisteredResource {
-    pub info: &'static ResourceInfo,
-    /// In the version that is written to the store.
-    pub stored: &'static ResourceInfo,
-    pub strategy: Box<dyn DynStrategy>,
-}
-
-impl RegisteredResource {
-    /// A stored object with its resourceVersion.
-    ///
-    /// # Errors
-    /// If the stored bytes cannot be decoded.
-    pub fn read(&self, entry: &Entry) -> Result<StoredObject> {
-        let revision = entry.revision.unsigned_abs();
-        let raw = splice_resource_version(&entry.raw, revision).map_err(StatusError::internal)?;
-        Ok(StoredObject::new(self.info, revision, raw))
-    }
-
-    /// Whether an object of this resource, in any version, belongs to this one.
-    pub fn is_same(&self, other: &ResourceInfo) -> bool {
-        if self.info.arm != custom::ARM {
-            return std::ptr::eq(self.info, other);
-        }
-        let (own, other) = (&self.info.resource, &other.resource);
-        own.plural == other.plural && own.group == other.group
-    }
-}
 
 /// All stored resources. Other API versions of a built-in resource lead to the stored one.
 pub struct Catalog {
@@ -101,7 +73,7 @@ impl Catalog {
 
     /// The rules for a version of a resource.
     pub fn of(&self, resource: &ResourceInfo) -> Option<Arc<RegisteredResource>> {
-        if resource.arm == custom::ARM {
+        if resource.arm == CUSTOM_ARM {
             let named = &resource.resource;
             return self.definition(&named.group, &named.plural)?.version(&named.version).cloned();
         }
@@ -148,37 +120,25 @@ impl Catalog {
         })
     }
 
-    /// Reads all CustomResourceDefinitions.
-    ///
-    /// # Errors
-    /// If the store cannot be read.
-    pub async fn load(&self, objects: &Objects, revision: u64) -> Result<()> {
-        let Some(info) = schema().resource(CustomResourceDefinition::GROUP, CustomResourceDefinition::PLURAL) else {
-            return Ok(());
-        };
+    /// Replaces all CustomResourceDefinitions. Each is given by its name and its message.
+    pub fn replace_definitions(&self, definitions: &[(String, Bytes)]) {
         let mut found = CustomResources::default();
-        let revision = i64::try_from(revision).unwrap_or(0);
-        let add = |entry: &Entry| {
-            set(&mut found, &entry.key, &entry.raw);
-        };
-        objects.for_each(&keys::resource_prefix(info), revision, add).await?;
+        for (name, raw) in definitions {
+            set(&mut found, name, raw);
+        }
         let before = std::mem::replace(&mut *self.custom.write(), Arc::new(found));
         for definition in before.all() {
             definition.replaced.trigger();
         }
-        Ok(())
     }
 
-    /// Applies a change of a CustomResourceDefinition.
-    pub fn observe(&self, event: &Event) {
-        if !Self::covers(event.resource) || event.is_unreadable() {
-            return;
-        }
+    /// Applies a change of a CustomResourceDefinition; `None` removes it.
+    pub fn set_definition(&self, name: &str, raw: Option<&[u8]>) {
         // One task calls this. Schemas are compiled while others read the catalog.
         let mut changed = CustomResources::clone(&self.custom());
-        let before = match event.object() {
-            Some(object) => set(&mut changed, &event.name, &object.raw),
-            None => changed.remove(&event.name),
+        let before = match raw {
+            Some(raw) => set(&mut changed, name, raw),
+            None => changed.remove(name),
         };
         *self.custom.write() = Arc::new(changed);
         if let Some(before) = before {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use model::validate;
 use proto::k8s::meta::v1::{Condition, Time};
 
-use super::Causes;
+use crate::api::Causes;
 
 const STATUSES: &[&str] = &["False", "True", "Unknown"];
 const REASON_BYTES_MAX: usize = 1 << 10;

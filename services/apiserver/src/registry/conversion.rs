@@ -9,12 +9,9 @@ use proto::{
     k8s::{self, certificates, storagemigration as migration},
 };
 
-use super::{
-    causes::Causes,
-    object::{AnyObject, DecodeError},
-};
+use super::object::{AnyObject, DecodeError};
 use crate::{
-    api::StoredObject,
+    api::{StoredObject, causes::Causes},
     status_error::{Result, StatusError},
 };
 
@@ -137,12 +134,17 @@ pub fn of(resource: &ResourceInfo) -> Option<&'static dyn Conversion> {
     }
 }
 
-impl StoredObject {
+/// Gives a stored object the version that a client has asked for.
+pub trait Convert: Sized {
     /// Converts the object to the version of the requested resource.
     ///
     /// # Errors
     /// If the stored bytes cannot be decoded.
-    pub fn converted_to(self, resource: &'static ResourceInfo) -> Result<Self> {
+    fn converted_to(self, resource: &'static ResourceInfo) -> Result<Self>;
+}
+
+impl Convert for StoredObject {
+    fn converted_to(self, resource: &'static ResourceInfo) -> Result<Self> {
         let Some(conversion) = of(resource) else { return Ok(self) };
         let raw = conversion.bytes_from_storage(&self.raw).map_err(StatusError::internal)?;
         Ok(Self::new(resource, self.revision, raw.into()))

@@ -6,9 +6,11 @@ use serde_json::Value;
 
 use super::{RegisteredResource, custom::CustomValue};
 use crate::{
-    api::Selection,
+    api::{
+        Selection,
+        protobuf_field::{self, FieldValue},
+    },
     status_error::{Result, StatusError},
-    storage::protobuf_field::{self, FieldValue},
 };
 
 /// Supported field selectors: group, resource, fields. All resources also support metadata.name and metadata.namespace.

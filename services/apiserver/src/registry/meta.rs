@@ -9,9 +9,8 @@ use proto::{
 };
 use uuid::Uuid;
 
-use super::{Causes, custom};
 use crate::{
-    api::Target,
+    api::{CUSTOM_ARM, Causes, Target},
     status_error::{Result, StatusError},
 };
 
@@ -152,7 +151,7 @@ pub fn validate(
         causes.invalid_json("metadata.finalizers", serde_json::json!(meta.finalizers), detail);
     }
     let (group, plural) = (resource.resource.group.as_str(), resource.resource.plural.as_str());
-    if resource.arm != custom::ARM && !PLAIN_FINALIZERS.contains(&group) && plural != "events" {
+    if resource.arm != CUSTOM_ARM && !PLAIN_FINALIZERS.contains(&group) && plural != "events" {
         validate_finalizer_paths(&meta.finalizers, "metadata.finalizers", causes);
     }
 }

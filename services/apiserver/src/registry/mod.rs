@@ -3,30 +3,36 @@
 //! A kind has a [`Strategy`] if it needs rules of its own. All rules are pure functions.
 
 mod catalog;
-mod causes;
 mod conditions;
 pub(crate) mod conversion;
 pub(crate) mod custom;
+pub(crate) mod default_tolerations;
 mod deprecated_labels;
 mod field_rules;
 mod filter;
+pub(crate) mod flow_defaults;
 mod kind;
 pub(crate) mod meta;
 mod object;
+pub(crate) mod policy;
 pub(crate) mod replacement;
+mod resource;
 mod strategy;
 pub(crate) mod warnings;
 
-pub use catalog::{Catalog, RegisteredResource};
-pub use causes::Causes;
-pub use filter::Filter;
-pub use kind::Settings;
-pub(crate) use kind::{
+pub(crate) use self::kind::{
     certificate_request::{approve, complete_status},
+    ipaddress,
     pod_certificate::validate_issue_time,
     priorityclass::SYSTEM_CLASSES,
     service::cluster_addresses,
     validate_pod_annotations,
 };
-pub use object::{AnyObject, DecodeError, Shape};
-pub use strategy::{Allocation, DynStrategy, Pool, Strategy, Typed};
+pub use self::{
+    catalog::Catalog,
+    filter::Filter,
+    kind::Settings,
+    object::{AnyObject, DecodeError, Shape},
+    resource::RegisteredResource,
+    strategy::{Allocation, DynStrategy, Pool, Strategy, Typed},
+};

@@ -5,8 +5,10 @@ use proto::{
     k8s::meta::v1::{ObjectMeta, StatusCause},
 };
 
-use super::custom::ARM;
-use crate::status_error::{Result, StatusError};
+use crate::{
+    api::CUSTOM_ARM,
+    status_error::{Result, StatusError},
+};
 
 /// Resources whose objects a PUT creates if they are missing.
 const CREATED: &[(&str, &str)] = &[
@@ -92,33 +94,11 @@ mod tests {
     };
 
     use super::*;
-    use crate::tests::{cluster, named};
 
     #[test]
     fn the_tables_name_existing_resources() {
         for (group, plural) in CREATED.iter().chain(VERSIONED).chain(VERSIONED_IN_REST) {
             assert!(proto::codec::schema().resource(group, plural).is_some(), "{group}/{plural}");
         }
-    }
-
-    #[tokio::test]
-    async fn a_put_creates_missing_leases_and_replaces_them_at_a_version_only() {
-        let cluster = cluster().await;
-        let lease = named("default", "a", Lease::default());
-        let created = cluster.update(&lease).await.unwrap();
-        let error = cluster.update(&lease).await.unwrap_err();
-        let expected = "Lease.coordination.k8s.io \"a\" is invalid: metadata.resourceVersion: Invalid value: 0: must be \
-                        specified for an update";
-        assert_eq!((error.code(), error.message()), (422, expected));
-        let mut renewed = created.clone();
-        Kind::meta_mut(&mut renewed).labels.insert("a".into(), "b".into());
-        cluster.update(&renewed).await.unwrap();
-        assert_eq!(cluster.update(&created).await.unwrap_err().code(), 409);
-        let map = cluster.update(&named("default", "a", ConfigMap::default())).await.unwrap_err();
-        assert_eq!(map.code(), 404);
-        // "0" is no version, either.
-        let mut other = named("default", "b", Lease::default());
-        Kind::meta_mut(&mut other).resource_version = "0".into();
-        cluster.update(&other).await.unwrap();
     }
 }

@@ -1,14 +1,15 @@
 //! [`Strategy`]: defaults, validation and deletion rules of a kind. [`DynStrategy`]: the same for a kind known at run time only.
 
+use std::any::Any;
+
 use model::{ip_family::Family, structural::Structural};
 use proto::{Kind as _, k8s::meta::v1::Time};
 
 use super::{
-    causes::Causes,
-    custom::CustomStrategy,
     field_rules::{self, Part},
     object::{AnyObject, DecodeError, Shape},
 };
+use crate::api::causes::Causes;
 
 /// The rules of one kind, beyond those that its fields have as the option `k8s.rules`. All functions are pure; most kinds
 /// need only a few of them.
@@ -117,7 +118,7 @@ pub enum Pool {
 }
 
 impl Pool {
-    /// The pool's part of the key, below [`crate::storage::keys::RANGES`].
+    /// The pool's part of the keys of its values in the store.
     pub fn key(self) -> &'static str {
         match self {
             Self::ServiceAddresses(_) => "serviceips",
@@ -134,26 +135,16 @@ pub struct Allocation {
     pub field: String,
 }
 
-impl Allocation {
-    pub fn key(&self) -> String {
-        format!("{}{}/{}", crate::storage::keys::RANGES, self.pool.key(), self.value)
-    }
-}
-
 /// A [`Strategy`] whose kind is known at run time only.
-pub trait DynStrategy: Send + Sync {
+pub trait DynStrategy: Any + Send + Sync {
     fn has_status(&self) -> bool;
     fn has_generation(&self) -> bool;
     /// # Errors
     /// If the bytes cannot be decoded.
     fn decode(&self, raw: &[u8]) -> Result<Box<dyn AnyObject>, DecodeError>;
-    /// What the definition of a custom resource says; `None` for built-in ones.
-    fn custom(&self) -> Option<&CustomStrategy> {
-        None
-    }
     /// The schema of a custom resource.
     fn structural(&self) -> Option<&Structural> {
-        self.custom().map(|custom| &custom.schema)
+        None
     }
     /// Removes fields that the schema does not have from a sent object, and returns them: `unknown field "spec.size"`.
     /// Built-in kinds lose theirs when they are decoded.

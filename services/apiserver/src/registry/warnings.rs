@@ -7,10 +7,7 @@ use std::{collections::HashMap, sync::LazyLock};
 use proto::codec::{Cardinality, Field, FieldType, MessageId, ResourceInfo, proto_to_value, schema};
 use serde_json::Value;
 
-use crate::{
-    api::{RequestContext, StoredObject, Target},
-    storage::protobuf_field,
-};
+use crate::api::{RequestContext, StoredObject, Target, protobuf_field};
 
 /// Ignored fields of other resources: group, resource, path, effect. `[]` means each element, `=` requires a value.
 const FIELDS: &[(&str, &str, &str, &str)] = &[
@@ -173,13 +170,12 @@ mod tests {
     use proto::{
         Object,
         codec::{Scalar, value_to_proto},
-        forestay::api::v1::{self as wire, objects_client::ObjectsClient},
+        forestay::api::{v1 as wire, v1::objects_client::ObjectsClient},
         k8s::storage::v1::{CsiDriver, CsiDriverSpec},
     };
     use serde_json::json;
 
     use super::*;
-    use crate::tests::{cluster, named, pod};
 
     #[test]
     fn the_tables_name_existing_resources_and_fields() {
@@ -247,54 +243,5 @@ mod tests {
             find(&object, path, "", &mut places);
             assert_eq!(places, expected, "{path}");
         }
-    }
-
-    #[tokio::test]
-    async fn users_are_warned_of_fields_without_effect() {
-        let cluster = cluster().await;
-        let spec = CsiDriverSpec { se_linux_mount: Some(true), ..Default::default() };
-        let driver = CsiDriver { spec: Some(spec), ..Default::default() };
-        let object = |name: &str| Some(Object::of(&named("", name, driver.clone())));
-        let create = |name: &str| wire::CreateRequest { object: object(name), ..Default::default() };
-        let mut user = ObjectsClient::new(cluster.server.channel_as(RequestContext {
-            user: "jane".into(),
-            groups: vec!["system:masters".into()],
-            ..Default::default()
-        }));
-        let answer = user.create(create("a")).await.unwrap();
-        let expected = "spec.seLinuxMount: is ignored: volumes are relabelled file by file";
-        assert_eq!(answer.metadata().get("warning").unwrap(), expected);
-        let target = wire::Target {
-            group: "storage.k8s.io".into(),
-            resource: "csidrivers".into(),
-            name: "a".into(),
-            ..Default::default()
-        };
-        let kind = wire::patch_request::Type::Merge.into();
-        let patch = wire::PatchRequest { target: Some(target), r#type: kind, patch: "{}".into(), ..Default::default() };
-        assert_eq!(user.patch(patch).await.unwrap().metadata().get("warning").unwrap(), expected);
-        let stored = cluster.get::<CsiDriver>("", "a").await.unwrap();
-        let update = wire::UpdateRequest { object: Some(Object::of(&stored)), ..Default::default() };
-        assert_eq!(user.update(update).await.unwrap().metadata().get("warning").unwrap(), expected);
-
-        let mut unsafe_pod = pod("unsafe");
-        unsafe_pod.spec.as_mut().unwrap().host_users = Some(false);
-        let request = wire::CreateRequest { object: Some(Object::of(&unsafe_pod)), ..Default::default() };
-        let answer = user.create(request).await.unwrap();
-        let expected = "spec.hostUsers: is refused by nodes: Docker has no user namespaces for single pods";
-        assert_eq!(answer.metadata().get("warning").unwrap(), expected);
-
-        // A pod without ignored fields, and components of the control plane, get no warnings.
-        let request = wire::CreateRequest { object: Some(Object::of(&pod("plain"))), ..Default::default() };
-        assert!(user.create(request).await.unwrap().metadata().get("warning").is_none());
-        assert!(
-            ObjectsClient::new(cluster.server.channel_as(RequestContext::apiserver()))
-                .create(create("own"))
-                .await
-                .unwrap()
-                .metadata()
-                .get("warning")
-                .is_none()
-        );
     }
 }

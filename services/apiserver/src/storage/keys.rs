@@ -92,6 +92,11 @@ pub fn parse<'a>(key: &'a str, is_namespaced: impl Fn(&str, &str) -> Option<bool
     Some(Parsed { group, plural, namespace, name })
 }
 
+/// The key of an allocated cluster IP or node port.
+pub fn allocation(pool: &str, value: &str) -> String {
+    format!("{RANGES}{pool}/{value}")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

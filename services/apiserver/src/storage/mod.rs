@@ -5,13 +5,13 @@
 pub(crate) mod compaction;
 mod encryption;
 mod etcd;
+mod event;
 mod group_commit;
 pub mod keys;
+pub(crate) mod metrics;
 mod objects;
 mod pagination;
-pub(crate) mod protobuf_field;
-#[cfg(test)]
-pub(crate) mod testing;
+pub mod testing;
 mod ttl_leases;
 mod watch_cache;
 mod watch_index;
@@ -23,16 +23,17 @@ use proto::etcdserverpb::{
 };
 use tonic::{Code, Status};
 
-pub use encryption::EncryptedStore;
-#[cfg(test)]
-pub(crate) use encryption::kms_testing;
-pub use etcd::EtcdStore;
-pub(crate) use objects::store_error;
-pub use objects::{AllocationChanges, AllocationKey, Entry, Objects, Outcome, Page, RelatedUpdate, Write};
-pub use pagination::ContinueToken;
-pub(crate) use ttl_leases::TtlLeases;
-pub use watch_cache::{CacheRead, Event, FollowEnd, ResourceLookup, Revision, WatchCache};
-pub use watch_index::{Interest, Subscription, WatchIndex};
+pub use self::encryption::EncryptedStore;
+pub use self::{
+    etcd::EtcdStore,
+    event::{Event, ResourceLookup, Revision},
+    objects::{AllocationChanges, AllocationKey, Entry, Objects, Outcome, Page, RelatedUpdate, Write},
+    pagination::ContinueToken,
+    watch_cache::{CacheRead, FollowEnd, WatchCache},
+    watch_index::{Interest, Subscription, WatchIndex},
+};
+pub(crate) use self::{objects::store_error, ttl_leases::TtlLeases};
+pub use encryption::kms_testing;
 
 /// Whether the store, or this member of it, is unavailable.
 fn is_outage(status: &Status) -> bool {

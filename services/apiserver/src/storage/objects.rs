@@ -6,6 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use process_runtime::message_size::MessageTooLarge;
 use proto::{
+    Resource,
+    codec::{ResourceInfo, schema},
     envelope,
     etcdserverpb::{
         Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, ResponseOp, TxnRequest,
@@ -18,7 +20,10 @@ use proto::{
 use tonic::Code;
 
 use super::{Store, group_commit::GroupCommit, keys};
-use crate::status_error::{Result, StatusError};
+use crate::{
+    api::StoredObject,
+    status_error::{Result, StatusError},
+};
 
 /// Objects that are read at once, where all are.
 const PAGE: i64 = 1000;
@@ -39,6 +44,16 @@ impl Entry {
             .map_err(|error| StatusError::internal(format!("read the stored object {key}: {error}")))?;
         let (api_version, raw) = (pair.value.slice_ref(api_version.as_bytes()), pair.value.slice_ref(raw));
         Ok(Self { key, revision: pair.mod_revision, api_version, raw })
+    }
+
+    /// The object with its resourceVersion.
+    ///
+    /// # Errors
+    /// If the stored bytes cannot be decoded.
+    pub fn object(&self, resource: &'static ResourceInfo) -> Result<StoredObject> {
+        let revision = self.revision.unsigned_abs();
+        let raw = envelope::splice_resource_version(&self.raw, revision).map_err(StatusError::internal)?;
+        Ok(StoredObject::new(resource, revision, raw))
     }
 
     /// The version in which it was stored: "v1", "apps/v1".
@@ -137,6 +152,13 @@ impl Objects {
     /// The newest state of one object.
     pub async fn get(&self, key: &str) -> Result<Option<Entry>> {
         self.get_at(key, 0).await
+    }
+
+    /// The newest state of an object of a built-in kind, without its resourceVersion.
+    pub async fn read<K: Resource>(&self, namespace: &str, name: &str) -> Result<Option<K>> {
+        let info = schema().resource(K::GROUP, K::PLURAL).ok_or_else(StatusError::unknown_resource)?;
+        let Some(entry) = self.get(&keys::object(info, namespace, name)).await? else { return Ok(None) };
+        K::decode(entry.raw).map(Some).map_err(StatusError::internal)
     }
 
     /// One object at a revision; at the newest one if that is 0.

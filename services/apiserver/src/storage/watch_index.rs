@@ -17,7 +17,7 @@ use proto::codec::ResourceInfo;
 use tokio::sync::Notify;
 
 use super::{Event, Revision};
-use crate::registry::custom::ARM;
+use crate::api::CUSTOM_ARM;
 
 /// The objects of one resource that a watcher wants. Each further field narrows it.
 #[derive(Clone)]

@@ -5,17 +5,14 @@ use std::time::Duration;
 use proto::k8s::{authorization::v1::SubjectAccessReview, core::v1::ConfigMap, rbac::v1::Role};
 use serde_json::{Value, json};
 
-use super::*;
-use crate::{
-    auth::{
-        authentication::AuthenticationOptions,
-        authorization::Mode,
-        webhook::{
-            access::{AccessWebhook, AccessWebhookOptions},
-            tokens::{TokenWebhook, TokenWebhookOptions},
-        },
+use super::{test_webhook::TestWebhook, *};
+use crate::auth::{
+    authentication::AuthenticationOptions,
+    authorization::Mode,
+    webhook::{
+        access::{AccessWebhook, AccessWebhookOptions},
+        tokens::{TokenWebhook, TokenWebhookOptions},
     },
-    webhook::client::testing::TestWebhook,
 };
 
 #[tokio::test]

@@ -12,6 +12,7 @@ mod encryption;
 mod evictions;
 mod grpc;
 pub mod https;
+mod kind_rules;
 mod least_privilege;
 mod listing;
 mod oidc;
@@ -26,6 +27,7 @@ mod routes;
 mod services;
 pub mod stopping;
 mod storage;
+pub mod test_webhook;
 mod watching;
 mod webhooks;
 mod wire;
@@ -45,7 +47,10 @@ use proto::{
 
 use crate::{
     Api, Options, Server,
-    api::{ListOptions, RequestContext, StoredObject, Target, WriteOptions},
+    api::{
+        ListOptions, RequestContext, StoredObject, Target, WriteOptions,
+        testing::{from_yaml, named, namespace, pod, raw, typed},
+    },
     status_error::Result,
     storage::{Store, testing::MemoryStore},
 };
@@ -125,41 +130,4 @@ impl Cluster {
         let listed = self.api().list(&self.context, self.target::<K>(namespace, ""), options).await?;
         Ok(listed.items.iter().map(typed).collect())
     }
-}
-
-/// An object of a manifest.
-pub fn from_yaml<K: Resource>(manifest: &str) -> K {
-    let document = model::yaml::parse(manifest, "manifest").unwrap().remove(0);
-    let message = proto::codec::schema().message(K::MESSAGE).unwrap();
-    let decoded = proto::codec::value_to_proto(message, &document.value).unwrap();
-    assert_eq!(decoded.issues, []);
-    K::decode(decoded.bytes.as_slice()).unwrap()
-}
-
-pub fn raw<K: Message>(object: &K) -> Bytes {
-    object.encode_to_vec().into()
-}
-
-pub fn typed<K: Resource>(stored: &StoredObject) -> K {
-    K::decode(stored.raw.clone()).unwrap()
-}
-
-pub fn pod(name: &str) -> Pod {
-    let container = Container { name: "c".into(), image: "nginx:1".into(), ..Default::default() };
-    named(
-        "default",
-        name,
-        Pod { spec: Some(PodSpec { containers: vec![container], ..Default::default() }), ..Default::default() },
-    )
-}
-
-pub fn named<K: Resource>(namespace: &str, name: &str, mut object: K) -> K {
-    let meta = proto::Kind::meta_mut(&mut object);
-    meta.namespace = namespace.into();
-    meta.name = name.into();
-    object
-}
-
-pub fn namespace(name: &str) -> Namespace {
-    named("", name, Namespace::default())
 }

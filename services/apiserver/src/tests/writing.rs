@@ -335,7 +335,10 @@ async fn a_stored_mistake_does_not_hinder_other_changes() {
     let service = Some(IngressServiceBackend { name: "web".into(), port });
     let default_backend = Some(IngressBackend { service, ..Default::default() });
     let spec = Some(IngressSpec { default_backend, ..Default::default() });
-    cluster.create(&super::named("default", "web", Ingress { spec, ..Default::default() })).await.unwrap();
+    cluster
+        .create(&crate::api::testing::named("default", "web", Ingress { spec, ..Default::default() }))
+        .await
+        .unwrap();
     let request = UpdateRequest {
         registered: &cluster.api().catalog.find("networking.k8s.io", "ingresses").unwrap(),
         namespace: "default",
@@ -364,11 +367,12 @@ async fn objects_of_an_earlier_version_get_the_defaults_of_their_kind() {
     let cluster = super::cluster().await;
     let template = PodTemplateSpec {
         metadata: Some(ObjectMeta { labels: [("app".into(), "web".into())].into(), ..Default::default() }),
-        spec: super::pod("web").spec,
+        spec: crate::api::testing::pod("web").spec,
     };
     let selector = LabelSelector { match_labels: [("app".into(), "web".into())].into(), ..Default::default() };
     let spec = DeploymentSpec { selector: Some(selector), template: Some(template), ..Default::default() };
-    let deployment = super::named("default", "web", Deployment { spec: Some(spec.clone()), ..Default::default() });
+    let deployment =
+        crate::api::testing::named("default", "web", Deployment { spec: Some(spec.clone()), ..Default::default() });
     let complete = cluster.create(&deployment).await.unwrap();
     let request = UpdateRequest {
         registered: &cluster.api().catalog.find("apps", "deployments").unwrap(),

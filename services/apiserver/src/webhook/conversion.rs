@@ -10,7 +10,8 @@ use uuid::Uuid;
 
 use super::{Webhook, metrics::WebhookMetrics};
 use crate::{
-    registry::{Causes, meta},
+    api::Causes,
+    registry::meta,
     service_client::ServiceClients,
     status_error::{Result, StatusError},
 };

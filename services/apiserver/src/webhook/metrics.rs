@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use prometheus::{HistogramVec, IntCounterVec, Registry};
 
-use crate::metrics::{counters, histograms};
+use crate::storage::metrics::{counters, histograms};
 
 const ADMISSION_DURATIONS: [f64; 8] = [0.005, 0.025, 0.1, 0.5, 1.0, 2.5, 10.0, 25.0];
 const CONVERSION_DURATIONS: [f64; 15] =
@@ -12,6 +12,7 @@ const CONVERSION_DURATIONS: [f64; 15] =
 /// Higher codes are counted as this one: a webhook cannot make new labels without end.
 const CODE_MAX: u16 = 600;
 
+#[derive(Clone)]
 pub(crate) struct WebhookMetrics {
     durations: HistogramVec,
     requests: IntCounterVec,

@@ -21,11 +21,13 @@ use proto::{
     },
 };
 
-use self::checks::{Violation, violations};
 pub(crate) use self::policy::Policy;
-use self::policy::{Level, PREFIX, Standard};
+use self::{
+    checks::{Violation, violations},
+    policy::{Level, PREFIX, Standard},
+};
 use super::notes;
-use crate::registry::{self, Causes};
+use crate::{api::Causes, registry};
 
 /// Pods that are checked when the label of their namespace changes.
 pub(super) const PODS_MAX: usize = 3000;

@@ -6,7 +6,7 @@ use proto::k8s::meta::v1::OwnerReference;
 use super::{checks::violations, policy::Version, *};
 use crate::{
     admission::notes::{Notes, collect},
-    tests::{from_yaml, named},
+    api::testing::{from_yaml, named},
 };
 
 /// `STANDARD | FIELDS OF THE SPEC | FIELDS OF A CONTAINER`: what the pod breaks. Its other fields keep the level restricted.

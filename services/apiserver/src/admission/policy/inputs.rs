@@ -8,11 +8,14 @@ use prost::Message as _;
 use proto::codec::{proto_to_value, schema};
 use serde_json::Value;
 
-use super::evaluation::Inputs;
 use crate::{
     admission::request::{AdmissionRequest, View, is_namespaces},
     api::RequestContext,
-    auth::authorization::{Action, Attributes, Authorizer as Rights},
+    auth::{
+        attributes::{Action, Attributes},
+        authorization::Authorizer as Rights,
+    },
+    registry::policy::evaluation::Inputs,
     status_error::{Result, StatusError},
 };
 

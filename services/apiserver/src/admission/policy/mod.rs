@@ -3,18 +3,12 @@
 //! Policies are compiled when they change. For a request, constraints and bindings decide which ones apply; `validation` and
 //! `mutation` are pure, and say what those want.
 
-pub(crate) mod conditions;
 mod constraints;
-mod evaluation;
 mod inputs;
-mod merge;
 mod mutating;
-mod mutation;
 pub(crate) mod param_access;
 mod params;
-pub(crate) mod type_checking;
 mod validating;
-mod validation;
 mod webhook_conditions;
 
 use std::sync::{
@@ -33,10 +27,12 @@ use proto::{
     },
 };
 
-pub(crate) use self::evaluation::Mistake;
-use self::{constraints::Constraints, mutation::Mutations, validation::Validations};
+use self::constraints::Constraints;
 use super::AdmissionCache;
-use crate::storage::Event;
+use crate::{
+    registry::policy::{mutation::Mutations, validation::Validations},
+    storage::Event,
+};
 
 const GROUP: &str = "admissionregistration.k8s.io";
 /// No policy applies to these groups. Whoever configures admission must not be locked out, and other servers ask with the reviews
@@ -197,14 +193,4 @@ fn mutating(
         Rules { constraints: &spec.match_constraints, params: &spec.param_kind, failure_policy: &spec.failure_policy };
     let prepared = Policy::new(policy, rules, bindings, before, || Mutations::compile(spec))?;
     Some(Policy { is_reinvoked: spec.reinvocation_policy == "IfNeeded", ..prepared })
-}
-
-/// The expressions of a policy that are none.
-pub(crate) fn mistakes_of_validating(spec: &ValidatingAdmissionPolicySpec) -> Vec<Mistake> {
-    Validations::mistakes(spec)
-}
-
-/// The expressions of a policy that are none.
-pub(crate) fn mistakes_of_mutating(spec: &MutatingAdmissionPolicySpec) -> Vec<Mistake> {
-    Mutations::mistakes(spec)
 }

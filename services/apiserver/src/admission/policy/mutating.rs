@@ -7,9 +7,10 @@ use proto::k8s::meta::v1::StatusCause;
 use serde_json::Value;
 use tracing::warn;
 
-use super::{Binding, MutatingPolicy, evaluation::Inputs, inputs::Prepared};
+use super::{Binding, MutatingPolicy, inputs::Prepared};
 use crate::{
     admission::request::{AdmissionRequest, View},
+    registry::policy::evaluation::Inputs,
     status_error::{Result, StatusError},
 };
 

@@ -9,10 +9,10 @@ use proto::k8s::admissionregistration::v1::{
 
 use super::params;
 use crate::{
-    api::{RequestContext, Target},
-    auth::authorization::Attributes,
+    api::{Causes, RequestContext, Target},
+    auth::attributes::Attributes,
     handlers::Api,
-    registry::{AnyObject, Causes},
+    registry::AnyObject,
     status_error::{Result, StatusError},
 };
 

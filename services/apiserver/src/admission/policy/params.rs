@@ -89,7 +89,7 @@ fn namespace<'a>(
 }
 
 fn read(registered: &RegisteredResource, entry: &Entry) -> Result<Value, String> {
-    let stored = registered.read(entry).map_err(|error| error.message().to_owned())?;
+    let stored = entry.object(registered.info).map_err(|error| error.message().to_owned())?;
     let gvk = stored.gvk;
     proto_to_value(gvk.message, &stored.raw, Some((gvk.api_version, gvk.kind))).map_err(|error| error.to_string())
 }

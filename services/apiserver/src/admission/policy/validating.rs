@@ -4,9 +4,10 @@ use proto::k8s::meta::v1::StatusCause;
 use serde_json::json;
 use tracing::warn;
 
-use super::{Binding, Policies, ValidatingPolicy, inputs::Prepared, params, validation::Denial};
+use super::{Binding, Policies, ValidatingPolicy, inputs::Prepared, params};
 use crate::{
     admission::{notes, request::AdmissionRequest},
+    registry::policy::validation::Denial,
     status_error::{Result, StatusError},
 };
 

@@ -3,9 +3,10 @@
 use proto::codec::ResourceInfo;
 use tracing::warn;
 
-use super::{conditions::Conditions, inputs::Prepared};
+use super::inputs::Prepared;
 use crate::{
     admission::request::AdmissionRequest,
+    registry::policy::conditions::Conditions,
     status_error::{Result, StatusError},
 };
 

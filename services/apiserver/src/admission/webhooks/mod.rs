@@ -23,8 +23,9 @@ use proto::{
 };
 
 pub(super) use self::call::validate;
-use super::{AdmissionCache, matching::Matching, policy::conditions::Conditions, request::AdmissionRequest};
+use super::{AdmissionCache, matching::Matching, request::AdmissionRequest};
 use crate::{
+    registry::policy::conditions::Conditions,
     status_error::{Result, StatusError},
     storage::Event,
     webhook::Webhook,

@@ -4,8 +4,7 @@
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use http::{HeaderMap, HeaderValue, header};
 
-use super::unauthorized;
-use crate::status_error::Result;
+use crate::status_error::{Result, unauthorized};
 
 /// Begins the subprotocol that is a token.
 const PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";

@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use http::{HeaderMap, HeaderName};
 use model::validate;
 
-use super::{AUTHENTICATED, SERVICE_ACCOUNTS};
 use crate::{
-    api::RequestContext,
-    auth::authorization::{Attributes, UNAUTHENTICATED},
-    http::percent_decoded,
+    api::{
+        RequestContext,
+        percent::percent_decoded,
+        user::{AUTHENTICATED, SERVICE_ACCOUNTS, UNAUTHENTICATED},
+    },
+    auth::attributes::Attributes,
     status_error::{Result, StatusError},
 };
 

@@ -4,15 +4,22 @@
 
 mod bearer;
 mod impersonation;
+mod secret;
+mod service_account;
+mod verify;
 
 use std::sync::Arc;
 
 use http::HeaderMap;
-use process_runtime::tls::Peer;
+use process_runtime::{clock::Clock, tls::Peer};
 
 use self::impersonation::Impersonation;
+pub(crate) use self::{
+    secret::{SentToken, forget_token},
+    service_account::SecretLabels,
+};
 use super::{
-    authorization::is_anonymous,
+    authorization::Authorizer,
     revocation::Revocations,
     tokens::{
         oidc::{OidcIssuer, OidcOptions},
@@ -23,16 +30,13 @@ use super::{
     webhook::tokens::TokenWebhook,
 };
 use crate::{
-    api::RequestContext,
-    handlers::Api,
-    status_error::{Result, StatusError},
-    storage::Store,
+    api::{
+        RequestContext,
+        user::{AUTHENTICATED, is_anonymous},
+    },
+    status_error::{Result, StatusError, unauthorized},
+    storage::{Objects, Store},
 };
-
-/// The group of all users who are known.
-pub(crate) const AUTHENTICATED: &str = "system:authenticated";
-/// The group of all service accounts, and the beginning of those of a namespace.
-pub(crate) const SERVICE_ACCOUNTS: &str = "system:serviceaccounts";
 
 /// Who may log in besides the owners of certificates, and what the cluster's own tokens say.
 #[derive(Clone, Debug)]
@@ -72,17 +76,21 @@ pub(crate) struct Authentication {
     pub keys: SigningKeys,
     pub revocations: Revocations,
     pub verified: VerifiedTokens,
-    pub oidc: Option<OidcIssuer>,
+    oidc: Option<OidcIssuer>,
+    objects: Objects,
+    clock: Arc<dyn Clock>,
 }
 
 impl Authentication {
-    pub fn new(options: AuthenticationOptions, store: Arc<dyn Store>) -> Self {
+    pub fn new(options: AuthenticationOptions, objects: Objects, clock: Arc<dyn Clock>) -> Self {
         Self {
-            keys: SigningKeys::new(store.clone()),
-            revocations: Revocations::new(store),
+            keys: SigningKeys::new(objects.store().clone()),
+            revocations: Revocations::new(objects.store().clone()),
             verified: VerifiedTokens::default(),
             oidc: options.oidc.clone().map(OidcIssuer::new),
             options,
+            objects,
+            clock,
         }
     }
 }
@@ -106,12 +114,7 @@ pub fn of_certificate(peer: Option<&Peer>) -> RequestContext {
     RequestContext { user: peer.common_name.clone(), groups, ..Default::default() }
 }
 
-/// 401. `why` is for the client: it names the remedy, and nothing of the token.
-pub(crate) fn unauthorized(why: &str) -> StatusError {
-    StatusError::new(401, "Unauthorized", format!("Unauthorized: {why}"))
-}
-
-impl Api {
+impl Authentication {
     /// Finds the user of one request. `connected` is the user of its connection. Removes the credentials from the headers once
     /// they are checked.
     ///
@@ -121,39 +124,42 @@ impl Api {
         &self,
         connected: &Arc<RequestContext>,
         headers: &mut HeaderMap,
+        labels: &dyn SecretLabels,
     ) -> Result<Arc<RequestContext>> {
         match is_anonymous(connected) {
-            true => Ok(self.bearer(headers).await?.unwrap_or_else(|| connected.clone())),
+            true => Ok(self.bearer(headers, labels).await?.unwrap_or_else(|| connected.clone())),
             false => Ok(connected.clone()),
         }
     }
 
-    /// Finds as whom an authenticated user acts, and removes the headers that say so.
-    ///
-    /// # Errors
-    /// 403 if the user may not act as the one that the headers name, 400 if they name nobody.
-    pub(crate) async fn impersonate(&self, user: Arc<RequestContext>, headers: &mut HeaderMap) -> Result<Requester> {
-        let Some(impersonation) = Impersonation::take(headers)? else {
-            return Ok(Requester { user, impersonator: None });
-        };
-        for attributes in impersonation.attributes() {
-            self.authorize_attributes(&user, &attributes)
-                .await
-                .map_err(|_| impersonation::forbidden(&user, &attributes))?;
-        }
-        Ok(Requester { user: Arc::new(impersonation.into_context()), impersonator: Some(user) })
-    }
-
-    async fn bearer(&self, headers: &mut HeaderMap) -> Result<Option<Arc<RequestContext>>> {
+    async fn bearer(&self, headers: &mut HeaderMap, labels: &dyn SecretLabels) -> Result<Option<Arc<RequestContext>>> {
         let Some(token) = bearer::take_token(headers)? else { return Ok(None) };
-        let verified = self.verify_token(&token).await?;
-        let own = &self.authentication.options.audiences;
+        let verified = self.verify_token(&token, labels).await?;
+        let own = &self.options.audiences;
         if verified.accepted_by(own, own).is_empty() {
             let why = format!("the token is not for this API: request one for the audience {}", own.join(" or "));
             return Err(unauthorized(&why));
         }
         Ok(Some(verified.user.clone()))
     }
+}
+
+/// Finds as whom an authenticated user acts, and removes the headers that say so.
+///
+/// # Errors
+/// 403 if the user may not act as the one that the headers name, 400 if they name nobody.
+pub(crate) async fn impersonate(
+    authorizer: &Authorizer,
+    user: Arc<RequestContext>,
+    headers: &mut HeaderMap,
+) -> Result<Requester> {
+    let Some(impersonation) = Impersonation::take(headers)? else {
+        return Ok(Requester { user, impersonator: None });
+    };
+    for attributes in impersonation.attributes() {
+        authorizer.authorize(&user, &attributes).await.map_err(|_| impersonation::forbidden(&user, &attributes))?;
+    }
+    Ok(Requester { user: Arc::new(impersonation.into_context()), impersonator: Some(user) })
 }
 
 #[cfg(test)]

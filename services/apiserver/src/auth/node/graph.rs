@@ -17,8 +17,9 @@ use tracing::warn;
 use super::references::{UsedKind, UsedObject, of_pod, secrets_of_volume};
 use crate::{
     admission::MIRROR_POD,
+    api::protobuf_field,
     status_error::Result,
-    storage::{Entry, Event, Objects, keys, protobuf_field},
+    storage::{Entry, Event, Objects, keys},
 };
 
 /// Group and plural.

@@ -15,7 +15,7 @@ pub use self::{
     references::{UsedKind, of_pod},
 };
 use super::{
-    authorization::{Attributes, Decision},
+    attributes::{Attributes, Decision},
     rbac::node_rules,
 };
 

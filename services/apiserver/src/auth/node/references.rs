@@ -151,7 +151,7 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
-    use crate::tests::from_yaml;
+    use crate::api::testing::from_yaml;
 
     #[test]
     fn a_pod_uses_what_its_spec_and_status_name() {

@@ -7,7 +7,7 @@ use proto::{
 };
 
 use super::*;
-use crate::tests::from_yaml;
+use crate::api::testing::from_yaml;
 
 /// A graph of these objects.
 fn graph(pods: &[&str], volumes: &[&str]) -> NodeGraph {

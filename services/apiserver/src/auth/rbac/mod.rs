@@ -2,8 +2,7 @@
 //!
 //! An index of all roles and bindings by subject follows the store, so that a decision reads no object and copies nothing.
 
-mod bootstrap;
-mod defaults;
+pub(crate) mod defaults;
 mod index;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,10 +15,7 @@ use proto::{
 };
 
 pub(super) use self::defaults::node_rules;
-pub(crate) use self::{
-    bootstrap::{create_default_roles, set_controller_manager_rights},
-    index::missing_role,
-};
+pub(crate) use self::index::missing_role;
 use self::{defaults::Defaults, index::Index};
 use crate::{
     api::RequestContext,

@@ -18,7 +18,7 @@ use process_runtime::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{Certificate, Revocations};
-use crate::{auth::authentication::unauthorized, handlers::Api, status_error::Result};
+use crate::status_error::{Result, unauthorized};
 
 /// How long a connection stays open after its certificate is refused: the client is to hear why.
 const CUT_AFTER: Duration = Duration::from_secs(2);
@@ -53,12 +53,12 @@ impl Fault {
 }
 
 impl CertificateCheck {
-    pub fn new(api: &Api, connection: Option<&ConnectInfo>) -> Self {
+    pub fn new(revocations: &Revocations, connection: Option<&ConnectInfo>, now: Timestamp) -> Self {
         Self(connection.and_then(|info| info.certificate.as_ref()).map(|certificate| {
             Arc::new(Checked {
-                revocations: api.revocations().clone(),
+                revocations: revocations.clone(),
                 certificate: Certificate::of(certificate),
-                fault: Fault::of(certificate, api.clock.now()),
+                fault: Fault::of(certificate, now),
             })
         }))
     }
@@ -164,16 +164,17 @@ mod tests {
     use process_runtime::tls::{Ca, Subject};
 
     use super::*;
-    use crate::{Options, storage::testing::MemoryStore};
+    use crate::storage::testing::MemoryStore;
 
     #[tokio::test]
     async fn a_certificate_of_the_future_may_only_ask_for_a_new_one() {
-        let api = Api::new(Options::default(), Arc::new(MemoryStore::new()));
+        let (revocations, now) =
+            (Revocations::new(Arc::new(MemoryStore::new())), process_runtime::clock::system().now());
         let (subject, hour) = (Subject::client("system:node:w1", &[]), Duration::from_secs(3600));
-        let identity = Ca::create("test").unwrap().issue_at(&subject, hour, api.clock.now() + hour).unwrap();
+        let identity = Ca::create("test").unwrap().issue_at(&subject, hour, now + hour).unwrap();
         let certificate = Some(identity.certificate().unwrap());
         let info = ConnectInfo { address: ([127, 0, 0, 1], 1).into(), peer: None, certificate };
-        let check = CertificateCheck::new(&api, Some(&info));
+        let check = CertificateCheck::new(&revocations, Some(&info), now);
         assert!(check.check(RENEWAL).is_ok());
         assert!(check.check("/api/v1/nodes/w1").unwrap_err().message().contains("is not valid until"));
     }

@@ -6,8 +6,8 @@ use jiff::Timestamp;
 use process_runtime::tls::PeerCertificate;
 use serde::{Deserialize, Serialize};
 
-/// Begins the name of a node's user.
-pub const NODE_USER: &str = "system:node:";
+use crate::api::user::NODE_USER;
+
 /// Begins the group by which the certificate of a node's proxy names its node.
 pub const NODE_GROUP: &str = "forestay:node:";
 /// RFC 5280 allows 20 bytes, and some programs exceed that.

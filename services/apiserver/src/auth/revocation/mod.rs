@@ -21,12 +21,11 @@ use tokio::sync::watch;
 use tracing::warn;
 
 pub(crate) use self::connection::CertificateCheck;
-pub use self::list::{Certificate, InvalidName, List, NODE_GROUP, NODE_USER, Name, Revocation};
-use super::authentication::unauthorized;
+pub use self::list::{Certificate, InvalidName, List, NODE_GROUP, Name, Revocation};
+pub use crate::api::user::NODE_USER;
 use crate::{
-    handlers::Api,
     registry::AnyObject,
-    status_error::{Result, StatusError},
+    status_error::{Result, StatusError, unauthorized},
     storage::{Store, keys, store_error},
 };
 
@@ -46,12 +45,6 @@ const CATCH_UP: Duration = Duration::from_secs(2);
 pub struct Revocations {
     store: Arc<dyn Store>,
     list: watch::Sender<List>,
-}
-
-impl Api {
-    pub fn revocations(&self) -> &Revocations {
-        &self.authentication.revocations
-    }
 }
 
 /// The key and value that the transaction which removes an object also stores: a node's certificates end with its Node.

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use proto::{Kind, k8s::core::v1::Secret};
 
 use super::same_text;
-use crate::{api::RequestContext, auth::authentication::AUTHENTICATED};
+use crate::api::{RequestContext, user::AUTHENTICATED};
 
 pub const NAMESPACE: &str = "kube-system";
 const TYPE: &str = "bootstrap.kubernetes.io/token";

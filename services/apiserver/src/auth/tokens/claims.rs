@@ -4,9 +4,11 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    api::RequestContext,
-    auth::authentication::{AUTHENTICATED, SERVICE_ACCOUNTS, unauthorized},
-    status_error::Result,
+    api::{
+        RequestContext,
+        user::{AUTHENTICATED, SERVICE_ACCOUNTS},
+    },
+    status_error::{Result, unauthorized},
 };
 
 /// The issuer in tokens of Secrets.

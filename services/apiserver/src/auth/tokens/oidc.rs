@@ -30,9 +30,8 @@ use super::{
     verified::VerifiedToken,
 };
 use crate::{
-    api::RequestContext,
-    auth::authentication::{AUTHENTICATED, unauthorized},
-    status_error::{Result, StatusError},
+    api::{RequestContext, user::AUTHENTICATED},
+    status_error::{Result, StatusError, unauthorized},
 };
 
 /// How long the issuer may take to answer.

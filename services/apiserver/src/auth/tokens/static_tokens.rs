@@ -5,7 +5,7 @@ use std::{collections::HashMap, fmt, sync::Arc};
 use sha2::{Digest, Sha256};
 
 use super::verified::TokenHash;
-use crate::{api::RequestContext, auth::authentication::AUTHENTICATED};
+use crate::api::{RequestContext, user::AUTHENTICATED};
 
 /// Users by the hash of their token.
 #[derive(Clone, Default)]

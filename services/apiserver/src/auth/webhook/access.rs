@@ -12,10 +12,9 @@ use tracing::warn;
 use super::{FIRST_PAUSE, Group, answer_of, review_of};
 use crate::{
     api::RequestContext,
-    auth::authorization::{Action, Attributes},
+    auth::attributes::{Action, Attributes},
     expiring_cache::ExpiringCache,
-    metrics::Metrics,
-    webhook::{CallError, WebhookServer, client::WebhookClient},
+    webhook::{CallError, WebhookServer, client::WebhookClient, metrics::WebhookMetrics},
 };
 
 const CACHE_SIZE_MAX: usize = 8192;
@@ -73,7 +72,12 @@ impl AccessWebhook {
     }
 
     /// A webhook that does not answer has no opinion, as in Kubernetes.
-    pub(in crate::auth) async fn ask(&self, user: &RequestContext, action: Action<'_>, metrics: &Metrics) -> Opinion {
+    pub(in crate::auth) async fn ask(
+        &self,
+        user: &RequestContext,
+        action: Action<'_>,
+        metrics: &WebhookMetrics,
+    ) -> Opinion {
         let review = Bytes::from(review_of(GROUP, &self.options.version, spec(&self.options.version, user, action)));
         let ask = async {
             let status = self.call(&review, metrics).await?;
@@ -97,7 +101,7 @@ impl AccessWebhook {
         }
     }
 
-    async fn call(&self, review: &Bytes, metrics: &Metrics) -> Result<ReviewStatus, String> {
+    async fn call(&self, review: &Bytes, metrics: &WebhookMetrics) -> Result<ReviewStatus, String> {
         let began = Instant::now();
         let answer = self.client.post_with_retries(review, FIRST_PAUSE, CallError::may_pass).await;
         let is_timeout = answer.as_ref().is_err_and(|error| error.code == 504);
@@ -107,7 +111,7 @@ impl AccessWebhook {
             Err(_) if is_timeout => "timeout",
             Err(_) => "error",
         };
-        metrics.webhooks.authorized(result, began.elapsed());
+        metrics.authorized(result, began.elapsed());
         status
     }
 }

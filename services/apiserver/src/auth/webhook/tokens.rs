@@ -9,13 +9,10 @@ use tracing::warn;
 
 use super::{FIRST_PAUSE, Group, UserInfo, answer_of, or_empty, review_of};
 use crate::{
-    api::RequestContext,
-    auth::{
-        authentication::{AUTHENTICATED, unauthorized},
-        tokens::verified::{TokenHash, VerifiedToken},
-    },
+    api::{RequestContext, user::AUTHENTICATED},
+    auth::tokens::verified::{TokenHash, VerifiedToken},
     expiring_cache::ExpiringCache,
-    status_error::{Result, StatusError},
+    status_error::{Result, StatusError, unauthorized},
     webhook::{CallError, WebhookServer, client::WebhookClient},
 };
 

@@ -8,11 +8,11 @@ use hyper::upgrade::OnUpgrade;
 use model::selector::{Fields, Labels};
 use process_runtime::grpc::ConnectInfo;
 
-use super::{super::path::percent_decoded_bytes, headers, until_server_stops, upgrade};
+use super::{headers, until_server_stops, upgrade};
 use crate::{
     aggregation::{AggregatedApi, front_proxy::set_identity},
-    api::RequestContext,
-    auth::authorization::Attributes,
+    api::{RequestContext, percent::percent_decoded_bytes},
+    auth::attributes::Attributes,
     handlers::Api,
     http::query::Query,
     middleware::take_seat,

@@ -20,12 +20,9 @@ use process_runtime::{
 use tokio::io::AsyncWriteExt;
 
 use self::{links::Links, page::Page};
-use super::{
-    path::{ObjectPath, percent_decoded_bytes},
-    text,
-};
+use super::{path::ObjectPath, text};
 use crate::{
-    api::RequestContext,
+    api::{RequestContext, percent::percent_decoded_bytes},
     handlers::Api,
     status_error::{Result, StatusError},
 };

@@ -5,12 +5,18 @@ use std::{collections::BTreeMap, sync::Arc};
 use axum::Extension;
 use bytes::Bytes;
 use expect_test::expect;
-use futures::{SinkExt, StreamExt, stream, stream::BoxStream};
+use futures::{
+    SinkExt, StreamExt,
+    stream::{self, BoxStream},
+};
 use http_body_util::Empty;
 use hyper::upgrade::Upgraded;
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use proto::{
-    forestay::node::v1::{self as wire, node_server, stream_request::Input, stream_response::Output as StreamOutput},
+    forestay::node::{
+        v1 as wire,
+        v1::{node_server, stream_request::Input, stream_response::Output as StreamOutput},
+    },
     k8s::core::v1::ConfigMap,
 };
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, DuplexStream};
@@ -22,8 +28,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::spdy::tests::Client as SpdyClient;
 use crate::{
-    api::RequestContext,
-    tests::{Cluster, named, stopping::with_kubelet},
+    api::{RequestContext, testing::named},
+    tests::{Cluster, stopping::with_kubelet},
 };
 
 type RpcStream<T> = BoxStream<'static, Result<T, Status>>;

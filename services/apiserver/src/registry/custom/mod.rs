@@ -7,9 +7,9 @@ mod scale;
 mod strategy;
 mod version;
 
-pub use definition::{CustomResources, Definition, SharedCustomResources};
-pub use object::CustomValue;
-pub use strategy::CustomStrategy;
-pub(crate) use version::version_order;
-
-pub use crate::api::CUSTOM_ARM as ARM;
+pub(crate) use self::version::version_order;
+pub use self::{
+    definition::{CustomResources, Definition, SharedCustomResources},
+    object::CustomValue,
+    strategy::CustomStrategy,
+};

@@ -4,7 +4,7 @@ use proto::k8s::apiextensions::v1::CustomResourceSubresourceScale;
 use serde_json::Value;
 
 use super::CustomValue;
-use crate::registry::Causes;
+use crate::api::Causes;
 
 const OBJECT: &str = "map[string]interface {}";
 

@@ -1,6 +1,6 @@
 //! The rules of a custom resource's objects, as its definition has them.
 
-use std::collections::BTreeSet;
+use std::{any::Any, collections::BTreeSet};
 
 use expressions::rules::Rules;
 use model::{
@@ -13,6 +13,7 @@ use proto::{
     k8s::{
         apiextensions::v1::{
             CustomResourceDefinition, CustomResourceDefinitionVersion, CustomResourceSubresourceScale,
+            WebhookConversion,
         },
         meta::v1::Time,
     },
@@ -21,9 +22,8 @@ use serde_json::Value;
 
 use super::{CustomValue, printer::printer, scale, version_order};
 use crate::{
-    api::GroupVersionKind,
-    registry::{Allocation, AnyObject, Causes, DecodeError, DynStrategy, Pool},
-    webhook::conversion::ConversionWebhook,
+    api::{Causes, GroupVersionKind},
+    registry::{Allocation, AnyObject, DecodeError, DynStrategy, Pool},
 };
 
 const STANDARD_FINALIZERS: [&str; 3] = ["foregroundDeletion", "kubernetes", "orphan"];
@@ -41,7 +41,7 @@ pub struct CustomStrategy {
     has_status: bool,
     pub scale: Option<CustomResourceSubresourceScale>,
     /// Converts between versions; `None` if only their apiVersion differs.
-    pub(crate) conversion: Option<ConversionWebhook>,
+    pub(crate) conversion: Option<WebhookConversion>,
     /// The definition has one version and was never changed: stored objects have no unknown fields, and all defaults.
     is_original: bool,
     /// No new objects are wanted.
@@ -69,7 +69,7 @@ impl CustomStrategy {
         let conversion = conversion.filter(|conversion| conversion.strategy == "Webhook");
         Self {
             gvk,
-            conversion: conversion.and_then(|conversion| conversion.webhook.as_ref()).map(ConversionWebhook::new),
+            conversion: conversion.and_then(|conversion| conversion.webhook.clone()),
             schema,
             rules: Rules::default(),
             printer: printer(&version.additional_printer_columns),
@@ -142,9 +142,16 @@ fn custom_mut(object: &mut dyn AnyObject) -> &mut CustomValue {
     object.as_custom_mut().expect(DECODED)
 }
 
+impl dyn DynStrategy {
+    /// What the definition of a custom resource says; `None` for built-in ones.
+    pub fn custom(&self) -> Option<&CustomStrategy> {
+        (self as &dyn Any).downcast_ref()
+    }
+}
+
 impl DynStrategy for CustomStrategy {
-    fn custom(&self) -> Option<&CustomStrategy> {
-        Some(self)
+    fn structural(&self) -> Option<&Structural> {
+        Some(&self.schema)
     }
 
     fn has_status(&self) -> bool {

@@ -12,7 +12,7 @@ use super::{
     formats,
     tree::{Branch, Path, Tree, fields, map_entry, text},
 };
-use crate::registry::{AnyObject, Causes};
+use crate::{api::Causes, registry::AnyObject};
 
 static TREE: LazyLock<Tree> = LazyLock::new(|| {
     Tree::new(|rules| {

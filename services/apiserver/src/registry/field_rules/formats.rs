@@ -6,7 +6,7 @@ use model::validate;
 use proto::schema::Format;
 
 use super::tree::Path;
-use crate::registry::Causes;
+use crate::api::Causes;
 
 const DRIVER_BYTES_MAX: usize = 63;
 const POOL_BYTES_MAX: usize = 253;

@@ -17,8 +17,13 @@ use serde_json::json;
 
 use super::admission_rule::{name_warnings, validate_choice, validate_conditions, validate_rule};
 use crate::{
-    admission::policy::{self, Mistake},
-    registry::{Causes, Strategy, conditions, custom::SharedCustomResources, meta},
+    api::Causes,
+    registry::{
+        Strategy, conditions,
+        custom::SharedCustomResources,
+        meta,
+        policy::{evaluation::Mistake, mutation::Mutations, type_checking, validation::Validations},
+    },
 };
 
 const MUTATING_OPERATIONS: &[&str] = &["*", "CONNECT", "CREATE", "UPDATE"];
@@ -68,7 +73,7 @@ impl Strategy for ValidatingPolicies {
             validate_validation(validation, &format!("spec.validations[{index}]"), causes);
         }
         validate_annotations(&policy.meta().name, &spec.audit_annotations, causes);
-        refuse_mistakes(policy::mistakes_of_validating(&spec), causes);
+        refuse_mistakes(Validations::mistakes(&spec), causes);
     }
 
     /// Follows `validateValidatingAdmissionPolicyStatus`.
@@ -115,7 +120,7 @@ impl Strategy for MutatingPolicies {
         for (index, mutation) in spec.mutations.iter().enumerate() {
             validate_mutation(mutation, &format!("spec.mutations[{index}]"), causes);
         }
-        refuse_mistakes(policy::mistakes_of_mutating(&spec), causes);
+        refuse_mistakes(Mutations::mistakes(&spec), causes);
     }
 
     fn warnings(&self, new: &MutatingAdmissionPolicy, _old: Option<&MutatingAdmissionPolicy>) -> Vec<String> {
@@ -181,7 +186,7 @@ impl Strategy for MutatingPolicyBindings {
 /// Notes in the status which types of objects do not fit the expressions. In Kubernetes a controller does.
 fn check_types(policy: &mut ValidatingAdmissionPolicy, generation: i64, custom: &SharedCustomResources) {
     let custom = custom.read().clone();
-    let type_checking = policy.spec.as_ref().map(|spec| policy::type_checking::check(spec, &custom));
+    let type_checking = policy.spec.as_ref().map(|spec| type_checking::check(spec, &custom));
     let status = policy.status.get_or_insert_default();
     (status.observed_generation, status.type_checking) = (generation, type_checking);
 }

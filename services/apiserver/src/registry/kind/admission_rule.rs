@@ -9,7 +9,7 @@ use proto::{
 };
 use serde_json::json;
 
-use crate::registry::Causes;
+use crate::api::Causes;
 
 const CONDITIONS_MAX: usize = 64;
 /// Of configurations that Kubernetes can read from files.

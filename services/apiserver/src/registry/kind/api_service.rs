@@ -9,7 +9,10 @@ use proto::{
     },
 };
 
-use crate::registry::{Causes, Strategy, meta};
+use crate::{
+    api::Causes,
+    registry::{Strategy, meta},
+};
 
 const GROUP_PRIORITY_MAX: i32 = 20_000;
 const VERSION_PRIORITY_MAX: i32 = 1000;

@@ -15,7 +15,7 @@ use proto::k8s::{
 };
 use x509_parser::{certificate::X509Certificate, parse_x509_certificate, pem::Pem};
 
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 const USAGES: &[&str] = &[
     "any",

@@ -2,7 +2,7 @@
 
 use proto::k8s::apps::v1::ControllerRevision;
 
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 pub(super) struct ControllerRevisions;
 

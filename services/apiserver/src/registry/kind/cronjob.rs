@@ -7,7 +7,7 @@ use proto::{
 };
 
 use super::{job, workload};
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 /// The names of its Jobs are longer by 11 letters, and the pods' labels have 63 at most.
 const NAME_MAX: usize = 52;

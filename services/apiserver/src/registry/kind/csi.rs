@@ -5,17 +5,22 @@ use std::collections::BTreeSet;
 use model::{meta::add_finalizer, validate};
 use proto::{
     Kind,
-    k8s::meta::v1::Time,
-    k8s::storage::v1::{CsiDriver, CsiNode, CsiStorageCapacity, VolumeAttachment, VolumeAttributesClass},
+    k8s::{
+        meta::v1::Time,
+        storage::v1::{CsiDriver, CsiNode, CsiStorageCapacity, VolumeAttachment, VolumeAttributesClass},
+    },
     quantity,
 };
 
 use super::{
-    persistentvolume::source::validate_token_seconds,
     persistentvolume::{default_spec, validate_inline_spec},
     storageclass::{validate_parameters, validate_provisioner},
+    volume_source::validate_token_seconds,
 };
-use crate::registry::{Causes, Strategy, deprecated_labels, meta, strategy::set_defaults};
+use crate::{
+    api::Causes,
+    registry::{Strategy, deprecated_labels, meta, strategy::set_defaults},
+};
 
 /// Holds a class while claims or volumes name it.
 const ATTRIBUTES_CLASS_PROTECTION: &str = "kubernetes.io/vac-protection";

@@ -10,7 +10,7 @@ use proto::{
 };
 
 use super::workload;
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 const ROLLING_UPDATE: &str = "RollingUpdate";
 const ON_DELETE: &str = "OnDelete";

@@ -6,7 +6,7 @@ use proto::{
 };
 
 use super::workload::{self, Counts};
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 const RECREATE: &str = "Recreate";
 const ROLLING_UPDATE: &str = "RollingUpdate";

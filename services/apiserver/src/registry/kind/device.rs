@@ -10,15 +10,20 @@ use std::collections::BTreeSet;
 
 use expressions::devices::Selector;
 use model::validate;
-use proto::Kind;
-use proto::k8s::resource::v1::{
-    DeviceClass, DeviceConfiguration, DeviceRequest, DeviceSelector, DeviceToleration, ResourceClaim,
-    ResourceClaimSpec, ResourceClaimTemplate,
+use proto::{
+    Kind,
+    k8s::resource::v1::{
+        DeviceClass, DeviceConfiguration, DeviceRequest, DeviceSelector, DeviceToleration, ResourceClaim,
+        ResourceClaimSpec, ResourceClaimTemplate,
+    },
 };
 
 pub(super) use self::slice::ResourceSlices;
 use super::{persistentvolumeclaim::validate_template_metadata, quota::is_extended};
-use crate::registry::{Causes, Strategy, meta, strategy::set_defaults};
+use crate::{
+    api::Causes,
+    registry::{Strategy, meta, strategy::set_defaults},
+};
 
 /// Longer lists and expressions are refused by the rules of their fields, and are not compiled.
 const LIST_MAX: usize = 32;

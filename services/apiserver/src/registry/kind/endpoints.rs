@@ -12,7 +12,7 @@ use proto::{
     },
 };
 
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 /// The rules of these fields refuse longer lists, whose elements are not looked at.
 const ENDPOINTS_MAX: usize = 1000;

@@ -6,7 +6,10 @@ use proto::k8s::{
     events::v1::{Event as Renamed, EventSeries as RenamedSeries},
 };
 
-use crate::registry::{Causes, Strategy, conversion::ApiVersion, meta};
+use crate::{
+    api::Causes,
+    registry::{Strategy, conversion::ApiVersion, meta},
+};
 
 const TTL_SECONDS: i64 = 3600;
 const WORD_BYTES_MAX: usize = 128;

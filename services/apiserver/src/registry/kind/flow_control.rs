@@ -13,8 +13,12 @@ use proto::{
 use serde_json::json;
 
 use crate::{
-    flow_control::defaults::{self, MANDATORY},
-    registry::{Causes, Strategy, meta},
+    api::Causes,
+    registry::{
+        Strategy,
+        flow_defaults::{self, MANDATORY},
+        meta,
+    },
 };
 
 const EXEMPT: &str = "exempt";
@@ -47,7 +51,7 @@ impl Strategy for FlowSchemas {
     fn validate(&self, schema: &FlowSchema, causes: &mut Causes) {
         validate_schema(&schema.spec.clone().unwrap_or_default(), &schema.meta().name, causes);
         let name = &schema.meta().name;
-        if mandatory(name, defaults::flow_schemas).is_some_and(|fixed| fixed.spec != schema.spec) {
+        if mandatory(name, flow_defaults::flow_schemas).is_some_and(|fixed| fixed.spec != schema.spec) {
             causes.inconsistent("spec", format!("spec of '{name}' must equal the fixed value"));
         }
     }
@@ -261,7 +265,7 @@ impl Strategy for PriorityLevels {
             causes.forbidden("metadata.annotations", format!("annotation '{KEEP_ZERO_SHARES}' is forbidden"));
         }
         let name = &level.meta().name;
-        if let Some(mut fixed) = mandatory(name, defaults::priority_levels).and_then(|fixed| fixed.spec) {
+        if let Some(mut fixed) = mandatory(name, flow_defaults::priority_levels).and_then(|fixed| fixed.spec) {
             let except = if name == EXEMPT { " except the 'spec.exempt' field" } else { "" };
             if name == EXEMPT {
                 fixed.exempt = spec.exempt;

@@ -17,7 +17,7 @@ use proto::{
 };
 
 use super::autoscaler::annotations;
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 /// Percent of the requested CPU, where no metric is given.
 const CPU_PERCENT: i32 = 80;

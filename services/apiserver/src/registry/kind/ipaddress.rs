@@ -9,9 +9,12 @@ use proto::{
 };
 
 use crate::{
-    registry::{Allocation, Causes, Pool, Strategy},
-    service_addresses::is_of_service,
+    api::Causes,
+    registry::{Allocation, Pool, Strategy},
 };
+
+pub(crate) const MANAGED_BY: &str = "ipaddress.kubernetes.io/managed-by";
+pub(crate) const ALLOCATOR: &str = "ipallocator.k8s.io";
 
 const PARENT: &str = "spec.parentRef";
 
@@ -49,11 +52,17 @@ fn parent(address: &IpAddress) -> Option<&ParentReference> {
     address.spec.as_ref().and_then(|spec| spec.parent_ref.as_ref())
 }
 
+/// Whether the apiserver has written this address for a Service.
+pub(crate) fn is_of_service(address: &IpAddress) -> bool {
+    address.meta().labels.get(MANAGED_BY).is_some_and(|by| by == ALLOCATOR)
+}
+
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
 
-    use super::{super::testing::check, *};
+    use super::super::testing::check;
+    use crate::registry::ipaddress::*;
 
     #[test]
     fn an_address_belongs_to_something() {

@@ -3,7 +3,7 @@
 use model::validate;
 use proto::k8s::coordination::v1::Lease;
 
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 /// How the candidates for a lease choose its holder, other than by names of their own with a domain.
 const STRATEGIES: &[&str] = &["OldestEmulationVersion"];

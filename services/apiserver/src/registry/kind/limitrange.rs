@@ -19,7 +19,7 @@ use super::{
     pod::round_up,
     quota::{is_extended, is_native, is_standard},
 };
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 const CONTAINER: &str = "Container";
 const POD: &str = "Pod";

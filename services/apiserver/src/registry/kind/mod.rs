@@ -5,6 +5,7 @@ mod admission_rule;
 mod api_service;
 mod autoscaler;
 pub(crate) mod certificate_request;
+pub(crate) mod cloud_volume;
 mod config;
 mod controllerrevision;
 mod cronjob;
@@ -18,7 +19,7 @@ mod event;
 mod flow_control;
 mod horizontalpodautoscaler;
 mod ingress;
-mod ipaddress;
+pub(crate) mod ipaddress;
 mod job;
 mod lease;
 mod limitrange;
@@ -46,6 +47,7 @@ mod storageclass;
 #[cfg(test)]
 mod testing;
 mod trust_bundle;
+pub(crate) mod volume_source;
 mod webhook;
 mod webhook_configuration;
 mod workload;
@@ -139,16 +141,6 @@ pub struct Settings {
     pub lost_node_seconds: i64,
     /// The IP families of Services, the default one first.
     pub families: Vec<Family>,
-}
-
-impl From<&crate::Options> for Settings {
-    fn from(options: &crate::Options) -> Self {
-        Self {
-            node_ports: options.node_ports.clone(),
-            lost_node_seconds: options.lost_node_seconds,
-            families: options.service_cidr.families().collect(),
-        }
-    }
 }
 
 type ByArm = HashMap<u32, Box<dyn DynStrategy>>;

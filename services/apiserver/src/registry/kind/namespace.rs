@@ -2,7 +2,10 @@
 
 use proto::k8s::{core::v1::Namespace, meta::v1::Time};
 
-use crate::registry::{Causes, Strategy, meta};
+use crate::{
+    api::Causes,
+    registry::{Strategy, meta},
+};
 
 const FINALIZER: &str = "kubernetes";
 /// A label with the namespace's name, for label selectors.

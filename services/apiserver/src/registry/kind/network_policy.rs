@@ -3,7 +3,10 @@
 use model::validate;
 use proto::k8s::networking::v1::{IpBlock, NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec};
 
-use crate::registry::{Causes, Strategy, meta};
+use crate::{
+    api::Causes,
+    registry::{Strategy, meta},
+};
 
 const INGRESS: &str = "Ingress";
 const EGRESS: &str = "Egress";

@@ -12,7 +12,7 @@ use proto::{
 use serde_json::{Value, json};
 
 use super::{pod::round_up, quota::validate_amount};
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 const EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
 const TAINTS: &str = "scheduler.alpha.kubernetes.io/taints";

@@ -1,8 +1,5 @@
 //! PersistentVolumes: what they are made of stays; claim, size and policies may change.
 
-pub(super) mod cloud;
-pub(super) mod source;
-
 use model::{
     pod::defaults::round_up,
     validate,
@@ -24,7 +21,10 @@ use super::{
     persistentvolumeclaim::{CLASS_ANNOTATION_WARNING, VOLUME_MODES, validate_access_modes, validate_positive},
     pod::validate_node_selector,
 };
-use crate::registry::{Causes, Strategy, deprecated_labels, strategy::set_defaults};
+use crate::{
+    api::Causes,
+    registry::{Strategy, deprecated_labels, strategy::set_defaults},
+};
 
 const RECLAIM_POLICIES: &[&str] = &["Delete", "Recycle", "Retain"];
 const PENDING: &str = "Pending";
@@ -183,7 +183,7 @@ fn csi(spec: &PersistentVolumeSpec) -> Option<&CsiPersistentVolumeSource> {
 
 fn sources(spec: &PersistentVolumeSpec) -> Vec<&'static str> {
     let encoded = spec.persistent_volume_source.as_ref().map(Message::encode_to_vec).unwrap_or_default();
-    source::sources("k8s.api.core.v1.PersistentVolumeSource", &encoded, SOURCES)
+    volume_source::sources("k8s.api.core.v1.PersistentVolumeSource", &encoded, SOURCES)
 }
 
 fn is_same_affinity(new: Option<&VolumeNodeAffinity>, mut old: VolumeNodeAffinity) -> bool {
@@ -243,7 +243,7 @@ fn validate_spec(spec: &PersistentVolumeSpec, causes: &mut Causes) {
 /// The spec in a VolumeAttachment, which stands for a volume in a pod's spec.
 pub(super) fn validate_inline_spec(spec: &PersistentVolumeSpec, field: &str, causes: &mut Causes) {
     let affinity = format!("{field}.nodeAffinity");
-    causes.retain(|cause| !source::is_below(&cause.field, &affinity));
+    causes.retain(|cause| !volume_source::is_below(&cause.field, &affinity));
     for (name, is_set) in [
         ("claimRef", spec.claim_ref.is_some()),
         ("capacity", !spec.capacity.is_empty()),
@@ -275,14 +275,14 @@ pub(super) fn validate_inline_spec(spec: &PersistentVolumeSpec, field: &str, cau
 fn validate_source(spec: &PersistentVolumeSpec, name: &str, field: &str, causes: &mut Causes) -> Vec<&'static str> {
     let none = PersistentVolumeSource::default();
     let source = spec.persistent_volume_source.as_ref().unwrap_or(&none);
-    source::validate_nfs(source.nfs.as_ref(), field, causes);
-    cloud::validate(source, name, field, causes);
+    volume_source::validate_nfs(source.nfs.as_ref(), field, causes);
+    cloud_volume::validate(source, name, field, causes);
     source.csi.iter().for_each(|csi| validate_secrets(csi, field, causes));
     let mut sources = sources(spec);
     // Kubernetes takes a flexVolume beside another source.
     let first = sources.first().copied();
     sources.retain(|source| *source != "flexVolume" || first == Some(*source));
-    source::require_one(&sources, field, causes);
+    volume_source::require_one(&sources, field, causes);
     sources
 }
 

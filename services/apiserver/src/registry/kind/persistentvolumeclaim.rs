@@ -16,8 +16,11 @@ use proto::{
     },
 };
 
-use super::persistentvolume::source::sources;
-use crate::registry::{Causes, Strategy, meta};
+use super::volume_source::sources;
+use crate::{
+    api::Causes,
+    registry::{Strategy, meta},
+};
 
 const ACCESS_MODES: &[&str] = &["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", READ_WRITE_ONCE_POD];
 pub(super) const VOLUME_MODES: &[&str] = &["Block", FILESYSTEM];

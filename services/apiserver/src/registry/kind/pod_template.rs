@@ -3,7 +3,7 @@
 use proto::k8s::core::v1::PodTemplate;
 
 use super::workload;
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 pub(super) struct PodTemplates;
 

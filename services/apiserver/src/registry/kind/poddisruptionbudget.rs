@@ -4,7 +4,10 @@
 use proto::k8s::policy::v1::PodDisruptionBudget;
 
 use super::workload;
-use crate::registry::{Causes, Strategy, conditions, meta};
+use crate::{
+    api::Causes,
+    registry::{Strategy, conditions, meta},
+};
 
 pub(super) struct PodDisruptionBudgets;
 

@@ -5,7 +5,7 @@ use proto::{
     k8s::{meta::v1::Time, scheduling::v1::PriorityClass},
 };
 
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 /// The classes of every cluster: name, value and description.
 pub(crate) const SYSTEM_CLASSES: [(&str, i32, &str); 2] = [

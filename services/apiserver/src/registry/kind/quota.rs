@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use model::{
+    pod::defaults::round_up,
     resources::{Amount, Quantities},
     validate,
 };
@@ -14,8 +15,7 @@ use proto::{
     quantity,
 };
 
-use super::pod::round_up;
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 const SCOPES: &[&str] = &[
     "Terminating",

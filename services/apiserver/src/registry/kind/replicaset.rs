@@ -3,7 +3,7 @@
 use proto::k8s::apps::v1::ReplicaSet;
 
 use super::workload::{self, Counts};
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 pub(super) struct ReplicaSets;
 

@@ -4,7 +4,7 @@ use model::selector::Labels;
 use proto::k8s::core::v1::ReplicationController;
 
 use super::workload::{self, Counts};
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 pub(super) struct ReplicationControllers;
 

@@ -6,7 +6,10 @@ use model::{
 };
 use proto::k8s::rbac::v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject};
 
-use crate::registry::{Causes, Strategy, meta};
+use crate::{
+    api::Causes,
+    registry::{Strategy, meta},
+};
 
 const SUBJECT_KINDS: &[&str] = &["ServiceAccount", "User", "Group"];
 

@@ -6,7 +6,10 @@ use model::validate;
 use proto::k8s::{core::v1::ResourceRequirements, node::v1::RuntimeClass};
 
 use super::pod;
-use crate::registry::{Causes, Strategy, deprecated_labels, meta};
+use crate::{
+    api::Causes,
+    registry::{Strategy, deprecated_labels, meta},
+};
 
 pub(super) struct RuntimeClasses;
 

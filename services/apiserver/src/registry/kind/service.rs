@@ -17,7 +17,10 @@ use proto::k8s::{
 
 pub(super) use self::status::{ingress_warnings, validate_ingress_point};
 use super::Settings;
-use crate::registry::{Allocation, Causes, Pool, Strategy};
+use crate::{
+    api::Causes,
+    registry::{Allocation, Pool, Strategy},
+};
 
 const HEADLESS: &str = "None";
 const TRAFFIC_POLICIES: &[&str] = &["Cluster", "Local"];

@@ -3,7 +3,10 @@
 use model::validate;
 use proto::{Kind, k8s::networking::v1::ServiceCidr};
 
-use crate::registry::{Causes, Strategy, meta};
+use crate::{
+    api::Causes,
+    registry::{Strategy, meta},
+};
 
 const FIELD: &str = "spec.cidrs";
 

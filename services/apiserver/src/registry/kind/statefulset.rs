@@ -15,9 +15,12 @@ use super::{
     persistentvolumeclaim::{claim_spec_warnings, validate_claim_spec},
     workload::{self, Counts},
 };
-use crate::registry::{
-    Causes, Strategy,
-    field_rules::{self, Part},
+use crate::{
+    api::Causes,
+    registry::{
+        Strategy,
+        field_rules::{self, Part},
+    },
 };
 
 const ORDERED_READY: &str = "OrderedReady";

@@ -7,7 +7,10 @@ use proto::{
 };
 use serde_json::json;
 
-use crate::registry::{Causes, Strategy, conditions, meta};
+use crate::{
+    api::Causes,
+    registry::{Strategy, conditions, meta},
+};
 
 const CONDITIONS: &str = "status.conditions";
 const REVISION: &str = "status.resourceVersion";

@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::validate;
 use proto::k8s::{core::v1::TopologySelectorTerm, storage::v1::StorageClass};
 
-use crate::registry::{Causes, Strategy, deprecated_labels, strategy::set_defaults};
+use crate::{
+    api::Causes,
+    registry::{Strategy, deprecated_labels, strategy::set_defaults},
+};
 
 const RECLAIM_POLICIES: &[&str] = &["Delete", "Retain"];
 /// Parameters of a provisioner: their number, and their size together.

@@ -4,9 +4,12 @@ use expect_test::Expect;
 use prost::Message;
 use proto::{Kind, codec};
 
-use crate::registry::{
-    Causes, Strategy,
-    strategy::{set_defaults, validate},
+use crate::{
+    api::Causes,
+    registry::{
+        Strategy,
+        strategy::{set_defaults, validate},
+    },
 };
 
 /// The objects of a manifest, with their defaults. The text may be indented as a whole.

@@ -6,7 +6,10 @@ use model::{certificates::bundle_prefix, pem, validate};
 use proto::{Kind, k8s::certificates::v1::ClusterTrustBundle};
 
 use super::certificate_request::{parse_certificate, validate_signer};
-use crate::registry::{Causes, Strategy, meta};
+use crate::{
+    api::Causes,
+    registry::{Strategy, meta},
+};
 
 const BUNDLE_BYTES_MAX: usize = 1 << 20;
 

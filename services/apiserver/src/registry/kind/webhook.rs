@@ -2,7 +2,7 @@
 
 use model::validate;
 
-use crate::registry::Causes;
+use crate::api::Causes;
 
 const FORM: &str = "; desired format: https://host[/path]";
 

@@ -18,8 +18,8 @@ use super::{
     webhook::{self, ServiceAddress},
 };
 use crate::{
-    admission::policy::conditions::Conditions,
-    registry::{Causes, Strategy, meta},
+    api::Causes,
+    registry::{Strategy, meta, policy::conditions::Conditions},
 };
 
 /// Webhooks with other side effects would have them in dry runs, too.

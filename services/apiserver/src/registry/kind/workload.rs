@@ -21,7 +21,7 @@ use proto::{
 
 use self::legacy::Version;
 use super::pod;
-use crate::registry::{Causes, meta};
+use crate::{api::Causes, registry::meta};
 
 /// A kind with a pod template.
 pub(super) trait Workload: Kind {

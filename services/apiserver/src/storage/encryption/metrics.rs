@@ -6,7 +6,7 @@ use prometheus::{Encoder, HistogramVec, IntCounterVec, IntGaugeVec, Registry, Te
 use sha2::{Digest, Sha256};
 use tonic::Code;
 
-use crate::metrics::{counters, gauges, histograms};
+use crate::storage::metrics::{counters, gauges, histograms};
 
 pub(super) struct EncryptionMetrics {
     registry: Registry,

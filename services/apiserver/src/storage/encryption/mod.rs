@@ -16,8 +16,7 @@ use parking_lot::RwLock;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-#[cfg(test)]
-pub(crate) use self::kms::testing as kms_testing;
+pub use self::kms::testing as kms_testing;
 pub use self::store::EncryptedStore;
 use self::{cipher::Cipher, kms::KmsPlugin, metrics::EncryptionMetrics};
 

@@ -15,8 +15,8 @@ use proto::{
 
 use crate::{
     admission::MIRROR_POD,
-    api::PodBinding,
-    auth::authorization::{Attributes, Verb},
+    api::{PodBinding, verbs::Verb},
+    auth::attributes::Attributes,
     older_masters,
     storage::keys,
     tests::*,

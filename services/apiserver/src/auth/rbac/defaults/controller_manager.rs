@@ -18,7 +18,7 @@ use super::{
 };
 
 /// The service accounts in `kube-system` that controllers act as. They need not exist.
-pub(super) const ACCOUNTS: &str = "attachdetach-controller bootstrap-signer certificate-controller \
+pub(crate) const ACCOUNTS: &str = "attachdetach-controller bootstrap-signer certificate-controller \
     clusterrole-aggregation-controller cronjob-controller customresourcedefinition-controller \
     daemon-set-controller deployment-controller device-taint-eviction-controller disruption-controller \
     endpointslice-controller ephemeral-volume-controller generic-garbage-collector horizontal-pod-autoscaler \

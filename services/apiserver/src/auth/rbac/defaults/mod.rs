@@ -4,7 +4,7 @@
 //! The API server creates them when it starts, and adds what they lack.
 
 mod cluster_roles;
-pub(super) mod controller_manager;
+pub(crate) mod controller_manager;
 mod controller_roles;
 
 use model::rbac::{AUTO_UPDATE, GROUP, aggregated as aggregated_rules};

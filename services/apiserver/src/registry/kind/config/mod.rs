@@ -10,7 +10,7 @@ use proto::k8s::{
     meta::v1::Time,
 };
 
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 /// Total size of an object's values.
 const VALUES_BYTES_MAX: usize = 1 << 20;

@@ -6,7 +6,7 @@ use rustls::pki_types::{CertificateDer, pem::PemObject};
 use serde_json::json;
 
 use super::super::webhook::{self, ServiceAddress};
-use crate::registry::Causes;
+use crate::api::Causes;
 
 const STRATEGIES: &[&str] = &["None", "Webhook"];
 const REVIEW_VERSIONS: &[&str] = &["v1", "v1beta1"];

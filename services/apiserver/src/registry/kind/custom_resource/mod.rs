@@ -23,7 +23,7 @@ use proto::{
 };
 use serde_json::json;
 
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 const SCOPES: &[&str] = &["Cluster", "Namespaced"];
 /// Groups of the Kubernetes project want its approval.

@@ -6,7 +6,7 @@ use proto::k8s::apiextensions::v1::JsonSchemaProps;
 use serde_json::json;
 
 use super::structure;
-use crate::registry::Causes;
+use crate::api::Causes;
 
 const TYPES: &[&str] = &["array", "boolean", "integer", "number", "object", "string"];
 const LIST_TYPES: &[&str] = &["atomic", "set", "map"];

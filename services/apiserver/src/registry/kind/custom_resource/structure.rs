@@ -4,7 +4,7 @@
 use model::re2;
 use proto::k8s::apiextensions::v1::JsonSchemaProps;
 
-use crate::registry::Causes;
+use crate::api::Causes;
 
 /// Where a schema stands.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use proto::k8s::apiextensions::v1::{
 };
 
 use super::schema;
-use crate::registry::Causes;
+use crate::api::Causes;
 
 const COLUMN_TYPES: &[&str] = &["boolean", "date", "integer", "number", "string"];
 const COLUMN_FORMATS: &[&str] = &["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];

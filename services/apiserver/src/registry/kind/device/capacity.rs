@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use model::resources::Amount;
-use proto::k8s::{
-    resource::Quantity,
-    resource::v1::{CapacityRequestPolicy, CapacityRequestPolicyRange},
+use proto::k8s::resource::{
+    Quantity,
+    v1::{CapacityRequestPolicy, CapacityRequestPolicyRange},
 };
 
-use crate::registry::Causes;
+use crate::api::Causes;
 
 const VALUES_MAX: usize = 10;
 

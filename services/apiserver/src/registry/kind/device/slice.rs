@@ -7,7 +7,10 @@ use proto::k8s::{
 };
 
 use super::{capacity, validate_binding_conditions};
-use crate::registry::{Causes, Strategy, kind::pod::validate_node_selector};
+use crate::{
+    api::Causes,
+    registry::{Strategy, kind::pod::validate_node_selector},
+};
 
 /// Of a slice whose devices have taints or consume counters.
 const ADVANCED_DEVICES_MAX: usize = 64;

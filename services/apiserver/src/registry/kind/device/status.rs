@@ -8,7 +8,10 @@ use proto::{
 };
 
 use super::{RequestNames, validate_binding_conditions, validate_configuration, validate_json_object};
-use crate::registry::{Causes, conditions, kind::pod::validate_node_selector};
+use crate::{
+    api::Causes,
+    registry::{conditions, kind::pod::validate_node_selector},
+};
 
 /// Driver, pool, device and share.
 type DeviceId<'a> = (&'a str, &'a str, &'a str, &'a str);

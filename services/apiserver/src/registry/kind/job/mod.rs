@@ -16,10 +16,9 @@ use proto::{
     },
 };
 
-pub(super) use spec::{default_template, validate as validate_spec, warning as spec_warning};
-
+pub(super) use self::spec::{default_template, validate as validate_spec, warning as spec_warning};
 use super::workload;
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 pub(super) struct Jobs;
 

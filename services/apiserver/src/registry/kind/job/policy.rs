@@ -8,7 +8,7 @@ use proto::k8s::batch::v1::{
     PodFailurePolicyRule, SuccessPolicy, SuccessPolicyRule,
 };
 
-use crate::registry::Causes;
+use crate::api::Causes;
 
 const RULES_MAX: usize = 20;
 const EXIT_CODES_MAX: usize = 255;

@@ -4,7 +4,7 @@ use model::validate;
 use proto::k8s::batch::v1::JobSpec;
 
 use super::policy;
-use crate::registry::{Causes, kind::workload};
+use crate::{api::Causes, registry::kind::workload};
 
 /// The status lists indexes as text, which must not grow too long.
 const INDEXED_PARALLELISM_MAX: i32 = 100_000;

@@ -10,7 +10,7 @@ use model::job::{
 };
 use proto::k8s::batch::v1::{Job, JobStatus};
 
-use crate::registry::Causes;
+use crate::api::Causes;
 
 pub(super) fn validate(new: &Job, old: &Job, causes: &mut Causes) {
     validate_uncounted(status(new), causes);

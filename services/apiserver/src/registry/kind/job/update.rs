@@ -11,7 +11,7 @@ use proto::k8s::{
     core::v1::{Affinity, PodSpec, PodTemplateSpec},
 };
 
-use crate::registry::{Causes, kind::workload};
+use crate::{api::Causes, registry::kind::workload};
 
 const IMMUTABLE: &str = "field is immutable";
 

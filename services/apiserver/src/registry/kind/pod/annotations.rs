@@ -11,11 +11,12 @@ use proto::{
 use serde_json::{Value, json};
 
 use super::{
+    members::{Member, members},
     os::is_windows,
     security::is_valid_app_armor,
-    validation::{Member, members, validate_descending, validate_toleration},
+    values::{validate_descending, validate_toleration},
 };
-use crate::{admission::MIRROR_POD, registry::Causes};
+use crate::{admission::MIRROR_POD, api::Causes};
 
 /// The container's name follows.
 pub(super) const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";

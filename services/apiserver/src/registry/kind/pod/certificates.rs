@@ -2,15 +2,17 @@
 
 use proto::k8s::core::v1::{ClusterTrustBundleProjection, PodCertificateProjection};
 
-use crate::registry::{
-    Causes,
-    field_rules::unreserved_path,
-    kind::{
-        certificate_request::validate_signer,
-        pod_certificate::{LIFETIME_SECONDS_MIN, lifetime_seconds_max, validate_user_annotations},
-        trust_bundle::name_problems,
+use crate::{
+    api::Causes,
+    registry::{
+        field_rules::unreserved_path,
+        kind::{
+            certificate_request::validate_signer,
+            pod_certificate::{LIFETIME_SECONDS_MIN, lifetime_seconds_max, validate_user_annotations},
+            trust_bundle::name_problems,
+        },
+        meta::validate_selector,
     },
-    meta::validate_selector,
 };
 
 const KEY_TYPES: &[&str] = &["RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"];

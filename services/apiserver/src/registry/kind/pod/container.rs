@@ -6,10 +6,12 @@ use std::collections::BTreeSet;
 use proto::k8s::core::v1::{Container, PodSpec, ResourceRequirements};
 
 use super::{
-    env, mounts, probe, resources,
-    validation::{Member, Role, Volumes, validate_supported},
+    env,
+    members::{Member, Role, Volumes},
+    mounts, probe, resources,
+    values::validate_supported,
 };
-use crate::registry::Causes;
+use crate::api::Causes;
 
 const RESTART_POLICIES: &[&str] = &["Always", "Never", "OnFailure"];
 const RESTART_ACTIONS: &[&str] = &["Restart", "RestartAllContainers"];

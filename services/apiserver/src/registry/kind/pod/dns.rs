@@ -4,7 +4,7 @@ use model::validate;
 use proto::k8s::core::v1::PodSpec;
 use serde_json::json;
 
-use crate::registry::Causes;
+use crate::api::Causes;
 
 const NAMESERVERS_MAX: usize = 3;
 const SEARCHES_MAX: usize = 32;

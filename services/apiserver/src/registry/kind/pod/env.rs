@@ -7,8 +7,8 @@ use proto::k8s::core::v1::{
     Container, EnvVar, LocalObjectReference, ObjectFieldSelector, PodSpec, ResourceFieldSelector,
 };
 
-use super::validation::Member;
-use crate::registry::Causes;
+use super::members::Member;
+use crate::api::Causes;
 
 /// Pod fields for environment variables, besides single labels and annotations.
 const ENV_FIELDS: &[&str] = &[

@@ -8,7 +8,7 @@ use super::{
     default_spec, defaulted, defaults, is_mirror, keep_metadata,
     validation::{NO_FIELD, validate_pod},
 };
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 pub(in crate::registry::kind) struct EphemeralContainers;
 

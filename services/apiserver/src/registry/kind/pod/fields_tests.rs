@@ -15,9 +15,9 @@ use proto::{
 use serde_json::{Value, json};
 
 use super::{EphemeralContainers, Pods};
-use crate::registry::{
-    Causes,
-    strategy::{set_defaults, validate},
+use crate::{
+    api::Causes,
+    registry::strategy::{set_defaults, validate},
 };
 
 const FIELDS: &str = include_str!("fields.tsv");

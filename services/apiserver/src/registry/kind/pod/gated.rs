@@ -6,7 +6,7 @@ use proto::{
     k8s::core::v1::{Affinity, NodeAffinity, NodeSelectorTerm, PodSpec},
 };
 
-use crate::registry::Causes;
+use crate::api::Causes;
 
 /// Validates the changes that only a gated pod may have, and takes them back in `new`.
 pub(super) fn check_and_undo(new: &mut PodSpec, old: &PodSpec, causes: &mut Causes) {

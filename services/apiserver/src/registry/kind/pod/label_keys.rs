@@ -9,7 +9,7 @@ use proto::k8s::{
     meta::v1::{LabelSelector, LabelSelectorRequirement},
 };
 
-use crate::registry::Causes;
+use crate::api::Causes;
 
 /// Adds the pod's own values to its selectors. An absent selector selects nothing, whatever the keys.
 pub(super) fn merge(pod: &mut Pod) {

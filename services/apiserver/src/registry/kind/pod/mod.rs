@@ -11,6 +11,7 @@ mod ephemeral;
 mod fields_tests;
 mod gated;
 mod label_keys;
+mod members;
 mod mounts;
 mod os;
 mod overlap;
@@ -23,7 +24,9 @@ mod status;
 mod sysctl;
 mod update;
 mod validation;
+mod values;
 mod volume;
+mod warning_list;
 mod warnings;
 
 use proto::{
@@ -34,18 +37,21 @@ use proto::{
     },
 };
 
-pub(crate) use annotations::validate_update as validate_pod_annotations;
-pub(super) use defaults::{default_spec, round_up};
-pub(super) use ephemeral::EphemeralContainers;
-pub(super) use placement::validate_node_selector;
-pub(super) use resize::Resize;
-pub(super) use resources::validate_resources;
-pub(super) use validation::{validate_template, validate_toleration};
-pub(super) use warnings::template_warnings;
-
+pub(crate) use self::annotations::validate_update as validate_pod_annotations;
+pub(super) use self::{
+    defaults::{default_spec, round_up},
+    ephemeral::EphemeralContainers,
+    placement::validate_node_selector,
+    resize::Resize,
+    resources::validate_resources,
+    validation::validate_template,
+    values::validate_toleration,
+    warnings::template_warnings,
+};
 use crate::{
-    admission::{MIRROR_POD, default_toleration_seconds},
-    registry::{Causes, Strategy, strategy::set_defaults},
+    admission::MIRROR_POD,
+    api::Causes,
+    registry::{Strategy, default_tolerations, strategy::set_defaults},
 };
 
 /// For subresources, which change nothing of the metadata.
@@ -89,7 +95,7 @@ impl Strategy for Pods {
 
     fn prepare_create(&self, pod: &mut Pod, now: Time) {
         // A webhook may have replaced the tolerations that admission gave it.
-        default_toleration_seconds::add(pod.spec.get_or_insert_default(), self.lost_node_seconds);
+        default_tolerations::add(pod.spec.get_or_insert_default(), self.lost_node_seconds);
         label_keys::merge(pod);
         let spec = model::pod::spec(pod);
         let mut status = PodStatus {
@@ -113,7 +119,7 @@ impl Strategy for Pods {
     fn prepare_update(&self, new: &mut Pod, old: &Pod) {
         let (spec, old) = (new.spec.get_or_insert_default(), model::pod::spec(old));
         // Admission has set these; a client that sends its manifest again leaves them out.
-        default_toleration_seconds::add(spec, self.lost_node_seconds);
+        default_tolerations::add(spec, self.lost_node_seconds);
         spec.priority = spec.priority.or(old.priority);
         spec.preemption_policy = spec.preemption_policy.take().or_else(|| old.preemption_policy.clone());
         defaults::keep_stored(spec, old);

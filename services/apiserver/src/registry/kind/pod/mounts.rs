@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use proto::k8s::core::v1::{Container, VolumeMount};
 
-use super::validation::{Volumes, validate_descending};
-use crate::registry::Causes;
+use super::{members::Volumes, values::validate_descending};
+use crate::api::Causes;
 
 const PROPAGATIONS: &[&str] = &["Bidirectional", "HostToContainer", "None"];
 const RECURSIVE_READ_ONLY: &[&str] = &["Disabled", "Enabled", "IfPossible"];

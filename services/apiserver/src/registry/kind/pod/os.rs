@@ -3,8 +3,8 @@
 use model::validate;
 use proto::k8s::core::v1::{PodSecurityContext, PodSpec, SecurityContext, WindowsSecurityContextOptions};
 
-use super::validation::Member;
-use crate::registry::Causes;
+use super::members::Member;
+use crate::api::Causes;
 
 const NOT_FOR_WINDOWS: &str = "cannot be set for a windows pod";
 const CREDENTIAL_SPEC_BYTES_MAX: usize = 64 << 10;

@@ -5,7 +5,7 @@ use std::fmt;
 
 use proto::k8s::core::v1::{KeyToPath, LocalObjectReference, VolumeProjection, VolumeSource};
 
-use super::warnings::{COMPARED_MAX, Warnings};
+use super::warning_list::{COMPARED_MAX, Warnings};
 
 /// A file of a volume.
 struct File<'a> {

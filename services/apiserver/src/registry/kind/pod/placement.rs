@@ -9,7 +9,7 @@ use proto::k8s::core::v1::{
 };
 
 use super::label_keys;
-use crate::registry::{Causes, meta};
+use crate::{api::Causes, registry::meta};
 
 pub(super) const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 pub(super) const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";

@@ -6,8 +6,8 @@ use proto::k8s::{
     intstr::IntOrString,
 };
 
-use super::validation::validate_supported;
-use crate::registry::Causes;
+use super::values::validate_supported;
+use crate::api::Causes;
 
 const SCHEMES: &[&str] = &["HTTP", "HTTPS"];
 const READINESS: &str = "readinessProbe";

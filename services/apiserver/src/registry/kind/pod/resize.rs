@@ -7,7 +7,7 @@ use super::{
     resources::{COMPUTE, qos},
     validation::{NO_FIELD, validate_pod},
 };
-use crate::registry::{Causes, Strategy};
+use crate::{api::Causes, registry::Strategy};
 
 pub(in crate::registry::kind) struct Resize;
 

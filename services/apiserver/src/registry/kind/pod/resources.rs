@@ -16,8 +16,10 @@ use proto::{
 };
 
 use super::os;
-use crate::registry::Causes;
-use crate::registry::kind::quota::{is_extended, is_native};
+use crate::{
+    api::Causes,
+    registry::kind::quota::{is_extended, is_native},
+};
 
 const HUGE_PAGES: &str = "hugepages-";
 /// The resources that decide the QoS class.

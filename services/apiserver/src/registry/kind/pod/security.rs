@@ -2,8 +2,8 @@
 
 use proto::k8s::core::v1::{AppArmorProfile, PodSpec, SeccompProfile, SecurityContext};
 
-use super::validation::{Member, validate_descending};
-use crate::registry::Causes;
+use super::{members::Member, values::validate_descending};
+use crate::api::Causes;
 
 const LOCALHOST: &str = "Localhost";
 /// The longest path of the kernel.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proto::k8s::core::v1::PodSpec;
 
-use crate::registry::Causes;
+use crate::api::Causes;
 
 const NAME_LENGTH_MAX: usize = 253;
 /// The parameters of the IPC namespace, besides those below `fs.mqueue`.

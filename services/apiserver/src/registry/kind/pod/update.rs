@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::k8s::core::v1::{PodSpec, Toleration};
 
 use super::gated;
-use crate::registry::Causes;
+use crate::api::Causes;
 
 const FORBIDDEN: &str = "pod updates may not change fields other than `spec.containers[*].image`,\
                          `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions \

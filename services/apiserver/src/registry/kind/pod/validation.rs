@@ -11,59 +11,18 @@ use proto::{
     k8s::core::v1::{Container, Pod, PodSpec, PodTemplateSpec, Toleration, VolumeSource},
 };
 
-use super::{annotations, container, dns, env, os, placement, resources, security, sysctl, volume};
-use crate::{
-    admission::MIRROR_POD,
-    registry::{Causes, meta},
+use super::{
+    annotations, container, dns, env,
+    members::{Member, Volumes, members},
+    os, placement, resources, security, sysctl,
+    values::validate_toleration,
+    volume,
 };
+use crate::{admission::MIRROR_POD, api::Causes, registry::meta};
 
-const EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
 const PREEMPTION_POLICIES: &[&str] = &["PreemptLowerPriority", "Never"];
 /// How Kubernetes writes the path of a mistake that no field is blamed for.
 pub(super) const NO_FIELD: &str = "[]";
-
-/// The valid volumes of a pod, by name.
-pub(super) type Volumes<'a> = BTreeMap<&'a str, &'a VolumeSource>;
-
-/// The list of a pod's spec that has a container.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Role {
-    Init,
-    Main,
-    Ephemeral,
-}
-
-/// A container of any role, and its path.
-pub(super) struct Member<'a> {
-    pub role: Role,
-    pub field: String,
-    pub container: Cow<'a, Container>,
-}
-
-/// All containers of the spec at `field`, in the order in which they start.
-pub(super) fn members<'a>(spec: &'a PodSpec, field: &str) -> Vec<Member<'a>> {
-    let mut members = Vec::new();
-    for (role, list, containers) in
-        [(Role::Init, "initContainers", &spec.init_containers), (Role::Main, "containers", &spec.containers)]
-    {
-        for (index, container) in containers.iter().enumerate() {
-            members.push(Member {
-                role,
-                field: format!("{field}.{list}[{index}]"),
-                container: Cow::Borrowed(container),
-            });
-        }
-    }
-    for (index, container) in spec.ephemeral_containers.iter().enumerate() {
-        let container = Cow::Owned(model::pod::ephemeral_container(container));
-        members.push(Member {
-            role: Role::Ephemeral,
-            field: format!("{field}.ephemeralContainers[{index}]"),
-            container,
-        });
-    }
-    members
-}
 
 /// Follows `ValidatePodTemplateSpec`, whose paths leave out `metadata`.
 pub(in crate::registry::kind) fn validate_template(template: &PodTemplateSpec, field: &str, causes: &mut Causes) {
@@ -186,46 +145,5 @@ fn validate_gates(spec: &PodSpec, field: &str, causes: &mut Causes) {
         if !names.insert(&gate.name) {
             causes.duplicate(field, &gate.name);
         }
-    }
-}
-
-/// Follows `ValidateTolerations`, which blames the operator for a wrong value.
-pub(in crate::registry::kind) fn validate_toleration(toleration: &Toleration, field: &str, causes: &mut Causes) {
-    let Toleration { key, operator, value, effect, toleration_seconds } = toleration;
-    let at_operator = format!("{field}.operator");
-    if !key.is_empty() {
-        causes.invalid_each(format!("{field}.key"), key, validate::qualified_name(key));
-    } else if operator != "Exists" {
-        let detail = "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
-        causes.invalid(&at_operator, operator, detail);
-    }
-    if toleration_seconds.is_some() && effect != "NoExecute" {
-        causes.invalid(format!("{field}.effect"), effect, "effect must be 'NoExecute' when `tolerationSeconds` is set");
-    }
-    match operator.as_str() {
-        "" | "Equal" => causes.invalid_each(at_operator, value, validate::label_value(value)),
-        "Exists" if value.is_empty() => {}
-        "Exists" => causes.invalid(at_operator, value, "value must be empty when `operator` is 'Exists'"),
-        other => causes.not_supported(at_operator, other, &["Equal", "Exists"]),
-    }
-    if !effect.is_empty() {
-        causes.one_of(format!("{field}.effect"), effect, EFFECTS);
-    }
-}
-
-/// Unlike [`Causes::one_of`], this calls an empty value unsupported too.
-pub(super) fn validate_supported(value: &str, supported: &[&str], field: impl std::fmt::Display, causes: &mut Causes) {
-    if !supported.contains(&value) {
-        causes.not_supported(field, value, supported);
-    }
-}
-
-/// A path that stays below its directory. Follows `validateLocalDescendingPath`.
-pub(super) fn validate_descending(path: &str, field: &str, causes: &mut Causes) {
-    if path.starts_with('/') {
-        causes.invalid(field, path, "must be a relative path");
-    }
-    if path.split('/').any(|step| step == "..") {
-        causes.invalid(field, path, "must not contain '..'");
     }
 }

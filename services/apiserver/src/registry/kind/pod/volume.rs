@@ -16,15 +16,15 @@ use super::{
     certificates::{validate_bundle, validate_certificate},
     env::{validate_field, validate_resource},
 };
-use crate::registry::{
-    Causes,
-    field_rules::unreserved_path,
-    kind::{
-        persistentvolume::{
-            cloud,
-            source::{is_below, require_one, sources, validate_nfs, validate_token_seconds},
+use crate::{
+    api::Causes,
+    registry::{
+        field_rules::unreserved_path,
+        kind::{
+            cloud_volume,
+            persistentvolumeclaim::{validate_claim_spec, validate_template_metadata},
+            volume_source::{is_below, require_one, sources, validate_nfs, validate_token_seconds},
         },
-        persistentvolumeclaim::{validate_claim_spec, validate_template_metadata},
     },
 };
 
@@ -46,7 +46,7 @@ pub(super) fn validate(volumes: &[Volume], field: &str, causes: &mut Causes) {
         let field = format!("{field}[{index}]");
         let source = volume.volume_source.as_ref().unwrap_or(&none);
         validate_source(source, &field, causes);
-        cloud::validate_of_pod(source, &volume.name, &field, causes);
+        cloud_volume::validate_of_pod(source, &volume.name, &field, causes);
         require_one(&sources("k8s.api.core.v1.VolumeSource", &source.encode_to_vec(), SOURCES), &field, causes);
         // An invalid volume does not take its name.
         if names

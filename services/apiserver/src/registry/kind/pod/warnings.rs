@@ -13,17 +13,14 @@ use proto::{
 
 use super::{
     annotations::{self, APP_ARMOR, APP_ARMOR_DEPRECATED, Annotations, SECCOMP, SECCOMP_OF_POD},
+    members::{Member, members},
     overlap,
     placement::{self, PREFERRED, REQUIRED},
     resources::is_fraction,
-    validation::{Member, members},
+    warning_list::{COMPARED_MAX, Warnings},
 };
 use crate::registry::{deprecated_labels, kind::persistentvolumeclaim::claim_spec_warnings};
 
-/// Elements of a list that are compared each with each.
-pub(super) const COMPARED_MAX: usize = 256;
-/// More than the headers of an answer hold.
-const WARNINGS_MAX: usize = 256;
 const IN_BYTES: &[&str] = &["memory", "ephemeral-storage"];
 const NO_SELECTOR: &str = "a null labelSelector results in matching no pod";
 const SECCOMP_REMOVED: &str = "non-functional in v1.27+; use the \"seccompProfile\" field instead";
@@ -36,22 +33,6 @@ const REMOVED_ANNOTATIONS: &[(&str, &str)] = &[
     ("security.alpha.kubernetes.io/sysctls", SYSCTLS_REMOVED),
     ("security.alpha.kubernetes.io/unsafe-sysctls", SYSCTLS_REMOVED),
 ];
-
-/// The warnings about one object. Those beyond a limit cost nothing.
-#[derive(Default)]
-pub(super) struct Warnings(Vec<String>);
-
-impl Warnings {
-    pub fn add(&mut self, warning: fmt::Arguments<'_>) {
-        if self.0.len() < WARNINGS_MAX {
-            self.0.push(warning.to_string());
-        }
-    }
-
-    fn extend(&mut self, warnings: Vec<String>) {
-        self.0.extend(warnings.into_iter().take(WARNINGS_MAX - self.0.len()));
-    }
-}
 
 /// The warnings about the template at `field`. Follows `GetWarningsForPodTemplate`.
 pub(in crate::registry::kind) fn template_warnings(template: Option<&PodTemplateSpec>, field: &str) -> Vec<String> {

@@ -11,7 +11,7 @@ use x509_parser::{
 };
 
 use super::beta::Proof;
-use crate::registry::Causes;
+use crate::api::Causes;
 
 const STUB: &str = "spec.stubPKCS10Request";
 const PUBLIC_KEY: &str = "spec.pkixPublicKey";

@@ -14,7 +14,10 @@ use proto::{
 
 pub(crate) use self::status::validate_issue_time;
 use super::certificate_request::validate_signer;
-use crate::registry::{Causes, Strategy, meta};
+use crate::{
+    api::Causes,
+    registry::{Strategy, meta},
+};
 
 pub(super) const LIFETIME_SECONDS_MIN: i32 = 3600;
 const DAY_SECONDS: i32 = 24 * 3600;

@@ -11,7 +11,10 @@ use proto::k8s::{
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName};
 
 use super::{LIFETIME_SECONDS_MIN, key};
-use crate::registry::{Causes, conditions, kind::certificate_request::parse_certificate};
+use crate::{
+    api::Causes,
+    registry::{conditions, kind::certificate_request::parse_certificate},
+};
 
 const CHAIN: &str = "status.certificateChain";
 const NOT_BEFORE: &str = "status.notBefore";

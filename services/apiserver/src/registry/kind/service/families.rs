@@ -11,7 +11,7 @@ use proto::k8s::core::v1::ServiceSpec;
 use serde_json::json;
 
 use super::{HEADLESS, has_address};
-use crate::registry::Causes;
+use crate::api::Causes;
 
 const FAMILIES: &[&str] = &["IPv4", "IPv6"];
 const POLICIES: &[&str] = &[PREFER, REQUIRE, SINGLE];

@@ -8,7 +8,10 @@ use std::{
 use proto::k8s::core::v1::ServiceSpec;
 
 use super::{has_node_ports, is_balanced, needs_health_port};
-use crate::registry::{Allocation, Causes, Pool};
+use crate::{
+    api::Causes,
+    registry::{Allocation, Pool},
+};
 
 const HEALTH_PORT: &str = "spec.healthCheckNodePort";
 const ALLOCATED: &str = "provided port is already allocated";

@@ -4,7 +4,7 @@ use model::{load_balancer, validate};
 use proto::k8s::core::v1::Service;
 
 use super::is_balanced;
-use crate::registry::Causes;
+use crate::api::Causes;
 
 const INGRESS: &str = "status.loadBalancer.ingress";
 const IP_MODES: &[&str] = &["Proxy", "VIP"];

@@ -16,7 +16,7 @@ use super::{
     super::endpoints::validate_reachable, HEADLESS, Settings, TRAFFIC_POLICIES, families, has_address, has_node_ports,
     is_balanced, is_external, needs_health_port, node_ports,
 };
-use crate::registry::{Causes, meta};
+use crate::{api::Causes, registry::meta};
 
 pub const TOPOLOGY_MODE: &str = "service.kubernetes.io/topology-mode";
 /// The former name of [`TOPOLOGY_MODE`].

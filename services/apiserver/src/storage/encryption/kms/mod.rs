@@ -5,8 +5,7 @@
 
 pub(super) mod api;
 mod data_key;
-#[cfg(test)]
-pub(crate) mod testing;
+pub mod testing;
 
 use std::{
     collections::BTreeMap,

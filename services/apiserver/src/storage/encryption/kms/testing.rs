@@ -1,5 +1,7 @@
 //! A KMS plugin over a real socket, for tests. What it calls encrypted is the secret backwards, behind the name of its key.
 
+#![allow(clippy::unwrap_used)]
+
 use std::{path::Path, sync::Arc};
 
 use parking_lot::Mutex;

@@ -6,13 +6,13 @@ use proto::{
     k8s::core::v1::{Secret, ServiceAccount},
 };
 
-use super::{
-    claims::{LEGACY_ISSUER, LegacyClaims, account_user},
-    signing_keys::SigningKey,
-};
+use super::Authentication;
 use crate::{
     api::StoredObject,
-    handlers::Api,
+    auth::tokens::{
+        claims::{LEGACY_ISSUER, LegacyClaims, account_user},
+        signing_keys::SigningKey,
+    },
     registry,
     status_error::{Result, StatusError},
 };
@@ -25,15 +25,15 @@ pub(super) const TOKEN: &str = "token";
 const CA: &str = "ca.crt";
 const NAMESPACE: &str = "namespace";
 
-impl Api {
+impl Authentication {
     /// Completes a Secret of this type that is about to be written, if its account exists. Others stay as they are.
     pub(crate) async fn fill_token_secret(&self, object: &mut dyn registry::AnyObject) -> Result<()> {
         let Some(secret) = object.as_kind_mut::<Secret>().filter(|secret| is_incomplete(secret)) else { return Ok(()) };
         let (namespace, account) = (secret.meta().namespace.clone(), account_of(secret).to_owned());
-        let Some(account) = self.stored::<ServiceAccount>(&namespace, &account).await? else { return Ok(()) };
-        let keys = self.authentication.keys.current();
+        let Some(account) = self.objects.read::<ServiceAccount>(&namespace, &account).await? else { return Ok(()) };
+        let keys = self.keys.current();
         let key = keys.signing().ok_or_else(|| StatusError::unavailable("the signing keys are not read yet"))?;
-        fill(secret, &account, key, &self.authentication.options.root_ca_pem)
+        fill(secret, &account, key, &self.options.root_ca_pem)
     }
 }
 

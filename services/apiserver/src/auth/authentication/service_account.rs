@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use jsonwebtoken::{Algorithm, DecodingKey};
 use proto::{
     Kind, Resource,
@@ -13,19 +14,17 @@ use proto::{
 use serde::de::DeserializeOwned;
 use tracing::debug;
 
-use super::{
-    claims::{Binding, Claims, LEEWAY_SECONDS, LEGACY_ISSUER, LegacyClaims, Reference, account_context, account_user},
-    jose::{self, UnverifiedClaims},
-    same_text, secret,
-    verified::{ObjectKey, VerifiedToken},
-};
+use super::{Authentication, secret};
 use crate::{
-    auth::authentication::unauthorized,
-    handlers::{
-        Api,
-        guaranteed_update::{UpdateRequest, UpdateScope},
+    auth::tokens::{
+        claims::{
+            Binding, Claims, LEEWAY_SECONDS, LEGACY_ISSUER, LegacyClaims, Reference, account_context, account_user,
+        },
+        jose::{self, UnverifiedClaims},
+        same_text,
+        verified::{ObjectKey, VerifiedToken},
     },
-    status_error::Result,
+    status_error::{Result, unauthorized},
 };
 
 /// On a Secret whose token is no longer accepted, with the date since when.
@@ -33,26 +32,36 @@ const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
 /// On a Secret, with the date when its token was last used.
 const LAST_USED: &str = "kubernetes.io/legacy-token-last-used";
 
-impl Api {
+/// Labels Secrets: the one write that authentication needs.
+#[async_trait]
+pub(crate) trait SecretLabels: Sync {
+    async fn set_label(&self, namespace: &str, name: &str, key: &str, value: &str) -> Result<()>;
+}
+
+impl Authentication {
     /// `None` if the token is not of this cluster's own issuers.
     ///
     /// # Errors
     /// 401 for an invalid token, 5xx if the store does not answer.
-    pub(super) async fn verify_account_token(&self, token: &str) -> Result<Option<VerifiedToken>> {
+    pub(super) async fn verify_account_token(
+        &self,
+        token: &str,
+        labels: &dyn SecretLabels,
+    ) -> Result<Option<VerifiedToken>> {
         let Some(unverified) = UnverifiedClaims::of(token) else { return Ok(None) };
         let is_legacy = unverified.issuer == LEGACY_ISSUER;
-        if !is_legacy && !self.authentication.options.issuers.contains(&unverified.issuer) {
+        if !is_legacy && !self.options.issuers.contains(&unverified.issuer) {
             return Ok(None);
         }
         let key = match &unverified.key_id {
             Some(id) if unverified.algorithm == Algorithm::ES256 => {
-                self.authentication.keys.find(id, self.now_seconds()).await?
+                self.keys.find(id, self.clock.now().as_second()).await?
             }
             _ => None,
         };
         let key = key.ok_or_else(|| unauthorized("no key of this cluster has signed the token: request a new one"))?;
         let verified = if is_legacy {
-            self.verify_legacy(read(token, &key)?, token).await?
+            self.verify_legacy(read(token, &key)?, token, labels).await?
         } else {
             self.verify_bound(read(token, &key)?).await?
         };
@@ -61,10 +70,10 @@ impl Api {
 
     /// A token from a TokenRequest.
     async fn verify_bound(&self, claims: Claims) -> Result<VerifiedToken> {
-        let now = self.now_seconds();
+        let now = self.clock.now().as_second();
         claims.check_times(now)?;
         let Binding { namespace, serviceaccount, pod, secret, node, .. } = &claims.kubernetes;
-        let account = self.stored::<ServiceAccount>(namespace, &serviceaccount.name).await?;
+        let account = self.objects.read::<ServiceAccount>(namespace, &serviceaccount.name).await?;
         check(account.as_ref(), serviceaccount, now)?;
         let mut depends_on = vec![ObjectKey::of::<ServiceAccount>(namespace, &serviceaccount.name)];
         if let Some(bound) = secret {
@@ -84,14 +93,19 @@ impl Api {
     }
 
     async fn check_bound<K: Resource>(&self, namespace: &str, bound: &Reference, now: i64) -> Result<ObjectKey> {
-        check(self.stored::<K>(namespace, &bound.name).await?.as_ref(), bound, now)?;
+        check(self.objects.read::<K>(namespace, &bound.name).await?.as_ref(), bound, now)?;
         Ok(ObjectKey::of::<K>(namespace, &bound.name))
     }
 
     /// A token that a Secret holds: valid as long as it does.
-    async fn verify_legacy(&self, claims: LegacyClaims, token: &str) -> Result<VerifiedToken> {
+    async fn verify_legacy(
+        &self,
+        claims: LegacyClaims,
+        token: &str,
+        labels: &dyn SecretLabels,
+    ) -> Result<VerifiedToken> {
         let LegacyClaims { namespace, secret: name, account, account_uid, sub, .. } = &claims;
-        let found = self.stored::<Secret>(namespace, name).await?;
+        let found = self.objects.read::<Secret>(namespace, name).await?;
         let kept = found.as_ref().and_then(|kept| kept.data.get(secret::TOKEN)).map(Vec::as_slice).unwrap_or_default();
         let kept = std::str::from_utf8(kept).unwrap_or_default();
         let meta = found.as_ref().map(Kind::meta).filter(|meta| meta.deletion_timestamp.is_none());
@@ -103,8 +117,12 @@ impl Api {
             return Err(unauthorized(&why));
         }
         let bound = Reference { name: account.clone(), uid: account_uid.clone() };
-        check(self.stored::<ServiceAccount>(namespace, account).await?.as_ref(), &bound, self.now_seconds())?;
-        self.record_use(namespace, name, meta.labels.get(LAST_USED)).await;
+        check(
+            self.objects.read::<ServiceAccount>(namespace, account).await?.as_ref(),
+            &bound,
+            self.clock.now().as_second(),
+        )?;
+        self.record_use(namespace, name, meta.labels.get(LAST_USED), labels).await;
         Ok(VerifiedToken {
             user: Arc::new(account_context(namespace, account, account_uid)),
             audiences: None,
@@ -115,23 +133,13 @@ impl Api {
             ],
         })
     }
-}
 
-impl Api {
     /// Notes the date on a Secret whose token is used, so that unused ones can be found.
-    async fn record_use(&self, namespace: &str, name: &str, last: Option<&String>) {
+    async fn record_use(&self, namespace: &str, name: &str, last: Option<&String>, labels: &dyn SecretLabels) {
         let today = self.clock.now().strftime("%Y-%m-%d").to_string();
-        let Some(registered) = self.catalog.find(Secret::GROUP, Secret::PLURAL).filter(|_| last != Some(&today)) else {
-            return;
-        };
-        let scope = UpdateScope::Internal;
-        let request = UpdateRequest { registered: &registered, namespace, name, scope, dry_run: false };
-        let updated = self.guaranteed_update(request, |secret, _| {
-            let mut used = secret.duplicate();
-            used.meta_mut().labels.insert(LAST_USED.to_owned(), today.clone());
-            Ok(used)
-        });
-        if let Err(error) = updated.await {
+        if last != Some(&today)
+            && let Err(error) = labels.set_label(namespace, name, LAST_USED, &today).await
+        {
             debug!(namespace, name, %error, "cannot note the use of a Secret's token");
         }
     }

@@ -17,7 +17,7 @@ impl Conditions {
         Self::compile(conditions, &environment(Scope { has_authorizer: true, ..Scope::default() }))
     }
 
-    pub(super) fn compile(conditions: &[MatchCondition], environment: &expressions::Environment) -> Self {
+    pub(crate) fn compile(conditions: &[MatchCondition], environment: &expressions::Environment) -> Self {
         let compiled =
             |condition: &MatchCondition| Expression::compile(&condition.expression, environment, &[Type::Bool]);
         Self(conditions.iter().map(compiled).collect())
@@ -41,7 +41,7 @@ impl Conditions {
         self.hold_with(inputs, &NO_VARIABLES)
     }
 
-    pub(super) fn hold_with(&self, inputs: Inputs<'_>, composition: &Composition) -> Result<bool, String> {
+    pub(crate) fn hold_with(&self, inputs: Inputs<'_>, composition: &Composition) -> Result<bool, String> {
         if self.is_empty() {
             return Ok(true);
         }

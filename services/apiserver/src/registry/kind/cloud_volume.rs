@@ -9,7 +9,7 @@ use proto::k8s::core::v1::{
     VolumeSource,
 };
 
-use crate::registry::Causes;
+use crate::api::Causes;
 
 /// A volume's name, a colon and its iSCSI portal.
 const ISCSI_INTERFACE_BYTES_MAX: usize = 64;

@@ -6,9 +6,9 @@ use futures::future::join_all;
 use model::rbac::{Binding, Difference, Extras, Operation, Rules, reconcile_binding, reconcile_role};
 use proto::{Resource, k8s::meta::v1::DeleteOptions};
 
-use super::defaults::{Defaults, controller_manager};
 use crate::{
     api::{RequestContext, Target},
+    auth::rbac::defaults::{Defaults, controller_manager},
     bootstrap::ensure,
     handlers::Api,
     status_error::{Result, StatusError},

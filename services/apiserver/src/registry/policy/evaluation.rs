@@ -296,7 +296,7 @@ mod tests {
     use super::*;
 
     /// Allows everybody to read.
-    pub(in super::super) struct Reading;
+    pub(crate) struct Reading;
 
     impl Authorizer for Reading {
         fn authorize(&self, question: &Question<'_>) -> Decision {

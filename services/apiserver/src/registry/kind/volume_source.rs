@@ -2,7 +2,7 @@
 
 use proto::{codec::schema, k8s::core::v1::NfsVolumeSource, wire::Fields};
 
-use crate::registry::Causes;
+use crate::api::Causes;
 
 /// Lifetimes of a service account's token.
 const TOKEN_SECONDS_MIN: i64 = 600;

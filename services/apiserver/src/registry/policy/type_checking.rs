@@ -12,7 +12,7 @@ use proto::{
 };
 
 use super::evaluation::{Composition, Expression, Scope, environment};
-use crate::registry::custom::{self, CustomResources};
+use crate::{api::CUSTOM_ARM, registry::custom::CustomResources};
 
 /// Kinds that a policy is checked with.
 const KINDS_MAX: usize = 10;
@@ -87,7 +87,7 @@ struct Shapes {
 impl Shapes {
     /// `None` for a custom resource whose schema has no type.
     fn of_resource(&mut self, info: &ResourceInfo, custom: &CustomResources) -> Option<Arc<Shape>> {
-        if info.arm != custom::ARM {
+        if info.arm != CUSTOM_ARM {
             return Some(self.of(info.message));
         }
         let named = &info.resource;

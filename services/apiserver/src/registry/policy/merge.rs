@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 ///
 /// # Errors
 /// If the object has no such field, or the configuration would replace a value that can only be replaced whole.
-pub(super) fn merge<'s, S: Schema<'s>>(schema: S, object: &mut Value, configuration: Value) -> Result<(), String> {
+pub(crate) fn merge<'s, S: Schema<'s>>(schema: S, object: &mut Value, configuration: Value) -> Result<(), String> {
     let mut atomics = Vec::new();
     check(schema, &configuration, "", &mut atomics)?;
     if !atomics.is_empty() {

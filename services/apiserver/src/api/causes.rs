@@ -152,7 +152,6 @@ impl Causes {
     }
 
     /// `field: message` lines, for tests.
-    #[cfg(test)]
     pub fn lines(&self) -> String {
         self.errors.iter().map(|cause| format!("{}: {}\n", cause.field, cause.message)).collect()
     }

@@ -1,0 +1,22 @@
+//! The tolerations with which a pod stays for a while on a node that is not ready or unreachable.
+
+use proto::k8s::core::v1::{PodSpec, Toleration};
+
+/// Adds the tolerations of both taints, unless the pod has its own.
+pub(crate) fn add(spec: &mut PodSpec, seconds: i64) {
+    for key in ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"] {
+        let is_covered = spec.tolerations.iter().any(|toleration| {
+            (toleration.key == key || toleration.key.is_empty())
+                && matches!(toleration.effect.as_str(), "" | "NoExecute")
+        });
+        if !is_covered {
+            spec.tolerations.push(Toleration {
+                key: key.to_owned(),
+                operator: "Exists".to_owned(),
+                effect: "NoExecute".to_owned(),
+                toleration_seconds: Some(seconds),
+                ..Toleration::default()
+            });
+        }
+    }
+}

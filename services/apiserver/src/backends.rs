@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::anyhow;
 use futures::StreamExt;
+use objects::label;
 use prost::Message as _;
 use proto::{
     Kind, Resource,
@@ -43,8 +44,6 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const BUFFER_BYTES: usize = 64 << 10;
 /// Messages buffered for the kubelet.
 const REQUEST_QUEUE: usize = 8;
-/// The label of an EndpointSlice with the name of its Service.
-pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
@@ -120,7 +119,7 @@ impl Backends {
         let add = |entry: &Entry| slices.push(EndpointSlice::decode(entry.raw.clone()));
         self.objects.for_each(&keys::prefix(info, namespace), 0, add).await?;
         let mut slices = slices.into_iter().collect::<Result<Vec<_>, _>>().map_err(StatusError::internal)?;
-        slices.retain(|slice| slice.meta().labels.get(SERVICE_NAME).is_some_and(|name| name == service));
+        slices.retain(|slice| slice.meta().labels.get(label::SERVICE_NAME).is_some_and(|name| name == service));
         Ok(slices)
     }
 
@@ -128,7 +127,7 @@ impl Backends {
     async fn pod_at(&self, namespace: &str, address: &str, target: Option<&ObjectReference>) -> Option<Pod> {
         let reference = target.filter(|reference| reference.namespace == namespace)?;
         let pod: Pod = self.read(namespace, &reference.name).await.ok()?;
-        let status = model::pod::status(&pod);
+        let status = objects::pod::status(&pod);
         let has_address = status.pod_ip == address || status.pod_ips.iter().any(|ip| ip.ip == address);
         has_address.then_some(pod)
     }
@@ -138,7 +137,7 @@ impl Backends {
     /// # Errors
     /// 404, 503 if the kubelet cannot be reached.
     pub async fn of_pod(&self, pod: &Pod, address: SocketAddr) -> Result<Endpoint> {
-        let node_name = &model::pod::spec(pod).node_name;
+        let node_name = &objects::pod::spec(pod).node_name;
         let node: Node = self.read("", node_name).await?;
         let kubelet = self.kubelets.client(node_name, &node)?;
         let meta = pod.meta();

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use objects::label;
 use proto::{
     Kind, Resource,
     etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op::Request},
@@ -312,7 +313,7 @@ fn endpoints(apiservers: &[SocketAddr]) -> Endpoints {
     let mut endpoints = Endpoints { subsets: by_port.into_iter().map(subset).collect(), ..Endpoints::default() };
     let meta = endpoints.meta_mut();
     (meta.namespace, meta.name) = (DEFAULT.to_owned(), KUBERNETES.to_owned());
-    meta.labels.insert("endpointslice.kubernetes.io/skip-mirror".to_owned(), "true".to_owned());
+    meta.labels.insert(label::SKIP_MIRROR.to_owned(), "true".to_owned());
     endpoints
 }
 
@@ -365,7 +366,7 @@ fn slice(name: String, apiservers: &[SocketAddr]) -> EndpointSlice {
     };
     let meta = slice.meta_mut();
     (meta.namespace, meta.name) = (DEFAULT.to_owned(), name);
-    meta.labels.insert("kubernetes.io/service-name".to_owned(), KUBERNETES.to_owned());
+    meta.labels.insert(label::SERVICE_NAME.to_owned(), KUBERNETES.to_owned());
     slice
 }
 

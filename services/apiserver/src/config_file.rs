@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use anyhow::{Context, Result, bail, ensure};
-use model::yaml::{self, Document};
+use objects::yaml::{self, Document};
 use serde::de::DeserializeOwned;
 
 /// Reads the single document of a file.

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use futures::future::join_all;
-use model::rbac::{Binding, Difference, Extras, Operation, Rules, reconcile_binding, reconcile_role};
+use objects::rbac::{Binding, Difference, Extras, Operation, Rules, reconcile_binding, reconcile_role};
 use proto::{Resource, k8s::meta::v1::DeleteOptions};
 
 use crate::{

@@ -2,7 +2,7 @@
 //!
 //! It is created once in the life of a cluster. Users may change, replace or delete it.
 
-use model::volume::{IS_DEFAULT_CLASS, WAIT_FOR_FIRST_CONSUMER, is_default_class, local};
+use objects::volume::{IS_DEFAULT_CLASS, WAIT_FOR_FIRST_CONSUMER, is_default_class, local};
 use proto::{
     Kind, Resource,
     etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op::Request},

@@ -6,6 +6,7 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use objects::annotation;
 use prost::Message;
 use proto::{Kind, Resource, codec::schema, etcdserverpb::RangeRequest, k8s::coordination::v1::Lease};
 use tracing::info;
@@ -18,8 +19,6 @@ use crate::{
 };
 
 const ELECTIONS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
-/// On a leader's lease: `VERSION@SECONDS` of its last renewal. Older leaders leave it as it is.
-const RENEWED_BY: &str = "forestay.dev/renewed-by";
 
 /// What an API server stores below [`keys::MASTER_LEASES`]. Older ones store the address alone.
 pub(crate) fn registration(address: std::net::SocketAddr) -> String {
@@ -67,6 +66,10 @@ async fn exist(api: &Api) -> Result<bool> {
 
 fn has_older_leader(lease: &Lease) -> bool {
     let Some(spec) = lease.spec.as_ref().filter(|spec| !spec.holder_identity().is_empty()) else { return false };
-    let noted = lease.meta().annotations.get(RENEWED_BY).and_then(|text| text.split_once('@')?.1.parse::<i64>().ok());
+    let noted = lease
+        .meta()
+        .annotations
+        .get(annotation::RENEWED_BY)
+        .and_then(|text| text.split_once('@')?.1.parse::<i64>().ok());
     noted.is_none() || noted != spec.renew_time.map(|time| time.seconds)
 }

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, ops::RangeInclusive, time::Duration};
 
 use ipnet::Ipv4Net;
-use model::ip_family::{Cidrs, nth_address};
+use objects::ip_family::{Cidrs, nth_address};
 use process_runtime::tls::ClientTls;
 
 use crate::{

@@ -15,7 +15,7 @@ use std::{
 
 use bytes::Bytes;
 use ipnet::IpNet;
-use model::{
+use objects::{
     condition,
     ip_family::{Cidrs, Family},
 };
@@ -47,7 +47,6 @@ use crate::{
 
 const FAMILY: &str = "ipaddress.kubernetes.io/ip-family";
 const DEFAULT_RANGE: &str = "kubernetes";
-const READY: &str = "Ready";
 /// Time between two comparisons of all addresses.
 const PERIOD: Duration = Duration::from_secs(180);
 const RETRY: Duration = Duration::from_secs(1);
@@ -56,7 +55,8 @@ const RETRY: Duration = Duration::from_secs(1);
 pub(crate) fn ranges(own: Cidrs, known: &[Arc<ServiceCidr>]) -> Vec<IpNet> {
     let is_ready = |range: &&Arc<ServiceCidr>| {
         let conditions = range.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
-        let is_refused = condition::find(conditions, READY).is_some_and(|ready| ready.status != "True");
+        let is_refused =
+            condition::find(conditions, condition::READY).is_some_and(|ready| ready.status != condition::TRUE);
         range.meta().deletion_timestamp.is_none() && !is_refused
     };
     let has_own = known.iter().any(|range| range.meta().name == DEFAULT_RANGE);
@@ -185,10 +185,10 @@ pub(crate) async fn ensure_default_range(api: &Api) -> Result<()> {
         let mut new = old.duplicate();
         if let Some(range) = new.as_kind_mut::<ServiceCidr>() {
             let conditions = &mut range.status.get_or_insert_default().conditions;
-            if condition::find(conditions, READY).is_none() {
+            if condition::find(conditions, condition::READY).is_none() {
                 let ready = Condition {
-                    r#type: READY.to_owned(),
-                    status: "True".to_owned(),
+                    r#type: condition::READY.to_owned(),
+                    status: condition::TRUE.to_owned(),
                     message: "Kubernetes default Service CIDR is ready".to_owned(),
                     ..Condition::default()
                 };

@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 use axum::body::Body;
 use futures::future::select_ok;
 use http::Request;
-use model::condition;
+use objects::condition;
 use proto::{
     Resource,
     k8s::{
@@ -52,7 +52,7 @@ struct Problem {
 
 impl Problem {
     fn new(reason: &'static str, message: String) -> Self {
-        Self { status: "False", reason, message }
+        Self { status: condition::FALSE, reason, message }
     }
 }
 
@@ -82,7 +82,7 @@ async fn check(api: &Api, aggregated: &AggregatedApi) -> Result<(), Problem> {
     let (namespace, name) = (&reference.namespace, &reference.name);
     let unknown = |reason: &'static str| {
         let message = format!("service/{name} in {namespace:?} cannot be checked due to: ");
-        move |error: StatusError| Problem { status: "Unknown", reason, message: format!("{message}{error}") }
+        move |error: StatusError| Problem { status: condition::UNKNOWN, reason, message: format!("{message}{error}") }
     };
     let service = found(api.backends.read::<Service>(namespace, name).await).map_err(unknown("ServiceAccessError"))?;
     let slices = api.backends.slices(namespace, name).await.map_err(unknown("EndpointsAccessError"))?;
@@ -150,22 +150,22 @@ async fn answers(api: &Api, aggregated: &AggregatedApi) -> Result<(), String> {
 
 /// Writes the condition if it differs.
 async fn report(api: &Api, aggregated: &AggregatedApi, problem: Option<Problem>) -> Result<()> {
-    let passed = Problem { status: "True", reason: "Passed", message: "all checks passed".to_owned() };
+    let passed = Problem { status: condition::TRUE, reason: "Passed", message: "all checks passed".to_owned() };
     let Problem { status, reason, message } = problem.unwrap_or(passed);
     let Some(service) = api.aggregation.service(&aggregated.name) else { return Ok(()) };
     let conditions = service.status.as_ref().map_or(&[][..], |status| &status.conditions);
-    let known = condition::find(conditions, "Available");
+    let known = condition::find(conditions, condition::AVAILABLE);
     if known.is_some_and(|known| known.status == status && known.reason == reason && known.message == message) {
         return Ok(());
     }
     if known.is_none_or(|known| known.status != status) {
         info!(name = aggregated.name, status, reason, message, "the availability of an APIService changes");
-        if status != "True" {
+        if status != condition::TRUE {
             api.metrics.lost_apis.with_label_values(&[aggregated.name.as_str(), reason]).inc();
         }
     }
     let wanted = ApiServiceCondition {
-        r#type: "Available".to_owned(),
+        r#type: condition::AVAILABLE.to_owned(),
         status: status.to_owned(),
         reason: reason.to_owned(),
         message,

@@ -127,7 +127,7 @@ async fn openapi_v3(api: &Api, aggregated: &AggregatedApi) -> Option<String> {
 async fn openapi_v2(api: &Api, aggregated: &AggregatedApi) -> Option<OpenApiPart> {
     let document = get(api, aggregated, "/openapi/v2", "application/json").await?;
     let document = part_of_v2(&document, &aggregated.path());
-    let hash = Sha256::digest(document.to_string()).iter().map(|byte| format!("{byte:02X}")).collect();
+    let hash = hex::encode_upper(Sha256::digest(document.to_string()));
     Some(OpenApiPart { path: aggregated.path().trim_start_matches('/').to_owned(), hash, document })
 }
 

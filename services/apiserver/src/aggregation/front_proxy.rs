@@ -9,6 +9,7 @@ use std::{collections::BTreeMap, time::Duration};
 use axum::body::Body;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use process_runtime::tls::{Ca, Identity, Subject};
 use proto::{
     Kind,
@@ -163,15 +164,22 @@ pub(crate) fn set_identity(headers: &mut HeaderMap, context: &RequestContext) ->
 
 /// Escapes what a header's name cannot have: `a/b` is `a%2Fb`. Names of headers have no upper case.
 fn escaped(key: &str) -> String {
-    let mut escaped = String::with_capacity(key.len());
-    for byte in key.bytes() {
-        if byte.is_ascii_alphanumeric() || b"!#$&'*+-.^_`|~".contains(&byte) {
-            escaped.push(char::from(byte.to_ascii_lowercase()));
-        } else {
-            escaped.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    escaped
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'!')
+        .remove(b'#')
+        .remove(b'$')
+        .remove(b'&')
+        .remove(b'\'')
+        .remove(b'*')
+        .remove(b'+')
+        .remove(b'-')
+        .remove(b'.')
+        .remove(b'^')
+        .remove(b'_')
+        .remove(b'`')
+        .remove(b'|')
+        .remove(b'~');
+    utf8_percent_encode(&key.to_ascii_lowercase(), ESCAPED).to_string()
 }
 
 /// A request of this server itself, which may read everything.

@@ -8,7 +8,7 @@ mod availability;
 pub(crate) mod discovery;
 pub(crate) mod documents;
 pub(crate) mod front_proxy;
-mod objects;
+mod read;
 mod registration;
 
 use std::{
@@ -20,7 +20,7 @@ use std::{
     time::Duration,
 };
 
-use model::condition;
+use objects::{condition, label::SERVICE_NAME};
 use parking_lot::RwLock;
 use prost::Message;
 use proto::{
@@ -39,7 +39,6 @@ use tracing::{debug, warn};
 
 use self::{documents::Documents, front_proxy::FrontProxy};
 use crate::{
-    backends::SERVICE_NAME,
     handlers::Api,
     service_client::{Location, ServerAddress, ServiceClient},
     status_error::{Result, StatusError},
@@ -132,7 +131,7 @@ impl Aggregation {
     fn set(&self, name: &str, object: ApiService) {
         let spec = object.spec.clone().unwrap_or_default();
         let conditions = object.status.as_ref().map_or(&[][..], |status| &status.conditions);
-        let is_available = condition::is_true(conditions, "Available");
+        let is_available = condition::is_true(conditions, condition::AVAILABLE);
         let is_aggregated = spec.service.is_some() && !spec.group.is_empty() && spec.group != OWN_GROUP;
         self.services.write().insert(name.to_owned(), Arc::new(object));
         let mut apis = self.apis.write();

@@ -43,7 +43,7 @@ impl Causes {
         self.push("FieldValueInvalid", field, format!("Invalid value: {detail}"));
     }
 
-    /// One cause per problem that a function of `model::validate` found.
+    /// One cause per problem that a function of `objects::validate` found.
     pub fn invalid_each(&mut self, field: impl Display, value: &str, problems: Vec<String>) {
         let field = field.to_string();
         for problem in problems {

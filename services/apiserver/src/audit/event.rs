@@ -143,7 +143,7 @@ pub(super) fn object_of_rest(headers: &HeaderMap, body: &Bytes) -> Option<Value>
     }
     let is_yaml = headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().ends_with(b"yaml"));
     let text = std::str::from_utf8(&body).ok().filter(|_| is_yaml)?;
-    Some(model::yaml::parse(text, "body").ok()?.pop()?.value)
+    Some(objects::yaml::parse(text, "body").ok()?.pop()?.value)
 }
 
 fn decompressed(body: &Bytes) -> Option<Bytes> {

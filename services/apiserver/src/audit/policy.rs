@@ -1,6 +1,6 @@
 //! The audit policy: what is recorded of a request. Pure.
 
-use model::yaml::Document;
+use objects::yaml::Document;
 use serde::Deserialize;
 
 use crate::{api::RequestContext, request_info::RequestInfo};

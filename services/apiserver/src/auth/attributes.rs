@@ -1,7 +1,7 @@
 //! What a user wants to do, and how far an authorizer allows it.
 
 use futures::FutureExt;
-use model::{
+use objects::{
     rbac,
     selector::{Fields, Labels, Operator},
 };
@@ -61,7 +61,7 @@ impl<'a> Attributes<'a> {
 
     /// Whether only objects with this label are selected.
     pub(super) fn selects_label(&self, key: &str, value: &str) -> bool {
-        let requires = |requirement: &model::selector::Requirement| {
+        let requires = |requirement: &objects::selector::Requirement| {
             requirement.key == key
                 && matches!(requirement.operator, Operator::Equals | Operator::In)
                 && requirement.values == [value]

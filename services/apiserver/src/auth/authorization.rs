@@ -3,24 +3,22 @@
 use std::{pin::pin, sync::Arc};
 
 use futures::FutureExt;
-use model::{
+use objects::{
     rbac,
     selector::{Fields, Labels, Operator},
 };
 use proto::{codec::ResourceInfo, k8s::rbac::v1::PolicyRule};
 
+pub use super::attributes::Attributes;
 use super::{
-    attributes::{Action, Attributes, Decision},
+    attributes::{Action, Decision},
     node::{self, NodeGraph, PodName},
-    rbac::{Answer, Rbac},
+    rbac::{AccessDecision, Rbac},
     webhook::access::{AccessWebhook, Opinion},
 };
+pub use crate::api::user::{is_anonymous, is_superuser};
 use crate::{
-    api::{
-        RequestContext, Target, protobuf_field,
-        user::{is_superuser, node_of},
-        verbs::Verb,
-    },
+    api::{RequestContext, Target, protobuf_field, user::node_of, verbs::Verb},
     status_error::{Result, StatusError},
     storage::{Event, Objects},
     webhook::metrics::WebhookMetrics,
@@ -51,7 +49,7 @@ impl Default for Authorizer {
 pub const DEFAULT_MODES: [Mode; 2] = [Mode::Node, Mode::Rbac];
 
 /// Why somebody may not do something.
-struct Refusal {
+struct Denial {
     reason: String,
     /// A webhook has forbidden it, whatever roles allow.
     is_denied: bool,
@@ -116,15 +114,15 @@ impl Authorizer {
     }
 
     /// For an access review: the decision with its reason.
-    pub async fn explain(&self, context: &RequestContext, action: Action<'_>) -> Answer {
+    pub async fn explain(&self, context: &RequestContext, action: Action<'_>) -> AccessDecision {
         match self.decide(context, action, true).await {
-            Ok((_, reason)) => Answer { is_allowed: true, is_denied: false, reason },
-            Err(Refusal { reason, is_denied }) => Answer { is_allowed: false, is_denied, reason },
+            Ok((_, reason)) => AccessDecision { is_allowed: true, is_denied: false, reason },
+            Err(Denial { reason, is_denied }) => AccessDecision { is_allowed: false, is_denied, reason },
         }
     }
 
     /// As [`Self::explain`], for code that cannot wait.
-    pub fn explain_now(&self, context: &RequestContext, action: Action<'_>) -> Answer {
+    pub fn explain_now(&self, context: &RequestContext, action: Action<'_>) -> AccessDecision {
         now(self.explain(context, action))
     }
 
@@ -134,7 +132,7 @@ impl Authorizer {
         context: &RequestContext,
         action: Action<'_>,
         explains: bool,
-    ) -> Result<(Decision, String), Refusal> {
+    ) -> Result<(Decision, String), Denial> {
         if is_superuser(context) {
             return Ok((Decision::Allow, String::new()));
         }
@@ -160,14 +158,14 @@ impl Authorizer {
                 Mode::Webhook(webhook) => match Box::pin(webhook.ask(context, action, &self.metrics)).await {
                     Opinion::Allowed(reason) => return Ok((Decision::Allow, reason)),
                     Opinion::Denied(reason) => {
-                        return Err(Refusal { reason: joined(reasons, &reason), is_denied: true });
+                        return Err(Denial { reason: joined(reasons, &reason), is_denied: true });
                     }
                     Opinion::None(why) => why,
                 },
             };
             reasons = joined(reasons, &why);
         }
-        Err(Refusal { reason: reasons, is_denied: false })
+        Err(Denial { reason: reasons, is_denied: false })
     }
 
     /// What a node may do by being that node.

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use objects::condition;
 use proto::{
     Kind, Resource,
     k8s::flowcontrol::v1::{
@@ -104,8 +105,11 @@ fn follows_defaults(stored: &impl Kind) -> bool {
 
 /// Says whether the schema's priority level exists.
 fn dangling(level: &str, exists: bool) -> FlowSchemaCondition {
-    let (status, reason, end) =
-        if exists { ("False", "Found", "and it exists") } else { ("True", "NotFound", "but there is no such object") };
+    let (status, reason, end) = if exists {
+        (condition::FALSE, "Found", "and it exists")
+    } else {
+        (condition::TRUE, "NotFound", "but there is no such object")
+    };
     FlowSchemaCondition {
         r#type: "Dangling".to_owned(),
         status: status.to_owned(),

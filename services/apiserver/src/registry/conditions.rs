@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use model::validate;
+use objects::{condition, validate};
 use proto::k8s::meta::v1::{Condition, Time};
 
 use crate::api::Causes;
 
-const STATUSES: &[&str] = &["False", "True", "Unknown"];
+const STATUSES: &[&str] = &[condition::FALSE, condition::TRUE, condition::UNKNOWN];
 const REASON_BYTES_MAX: usize = 1 << 10;
 const MESSAGE_BYTES_MAX: usize = 32 << 10;
 

@@ -1,24 +1,19 @@
 //! Warnings about labels of nodes that Kubernetes has deprecated. Follows `pkg/api/node/util.go`.
 
+use objects::label;
 use proto::k8s::{core::v1::NodeSelectorTerm, meta::v1::LabelSelector};
 
 /// What Kubernetes says about a label, if it is deprecated.
 pub(crate) fn advice(key: &str) -> Option<&'static str> {
     Some(match key {
-        "beta.kubernetes.io/arch" => r#"deprecated since v1.14; use "kubernetes.io/arch" instead"#,
-        "beta.kubernetes.io/os" => r#"deprecated since v1.14; use "kubernetes.io/os" instead"#,
-        "beta.kubernetes.io/instance-type" => {
-            r#"deprecated since v1.17; use "node.kubernetes.io/instance-type" instead"#
-        }
-        "failure-domain.beta.kubernetes.io/region" => {
-            r#"deprecated since v1.17; use "topology.kubernetes.io/region" instead"#
-        }
-        "failure-domain.beta.kubernetes.io/zone" => {
-            r#"deprecated since v1.17; use "topology.kubernetes.io/zone" instead"#
-        }
+        label::BETA_ARCH => r#"deprecated since v1.14; use "kubernetes.io/arch" instead"#,
+        label::BETA_OS => r#"deprecated since v1.14; use "kubernetes.io/os" instead"#,
+        label::BETA_INSTANCE_TYPE => r#"deprecated since v1.17; use "node.kubernetes.io/instance-type" instead"#,
+        label::BETA_REGION => r#"deprecated since v1.17; use "topology.kubernetes.io/region" instead"#,
+        label::BETA_ZONE => r#"deprecated since v1.17; use "topology.kubernetes.io/zone" instead"#,
         "app.kubernetes.io/created-by" => "deprecated since v1.9",
         "scheduler.alpha.kubernetes.io/preferAvoidPods" => "deprecated since v1.22; use Taints and Tolerations instead",
-        "node-role.kubernetes.io/master" => r#"use "node-role.kubernetes.io/control-plane" instead"#,
+        label::MASTER_ROLE => r#"use "node-role.kubernetes.io/control-plane" instead"#,
         _ => return None,
     })
 }

@@ -1,6 +1,6 @@
 //! Label and field selectors of lists and watches. Fields are read without decoding the whole object.
 
-use model::selector::{Fields, Labels};
+use objects::selector::{Fields, Labels};
 use proto::codec::{FieldType, ResourceInfo, Scalar, schema};
 use serde_json::Value;
 

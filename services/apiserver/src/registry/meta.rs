@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::validate;
+use objects::{finalizer, validate};
 use proto::{
     codec::ResourceInfo,
     k8s::meta::v1::{LabelSelector, ObjectMeta, OwnerReference, Time},
@@ -16,7 +16,7 @@ use crate::{
 
 /// Keys and values of an object's annotations together.
 const ANNOTATIONS_BYTES_MAX: usize = 256 << 10;
-const FINALIZERS: &[&str] = &["kubernetes", "orphan", "foregroundDeletion"];
+const FINALIZERS: &[&str] = &[finalizer::NAMESPACE, finalizer::ORPHAN, finalizer::FOREGROUND_DELETION];
 /// Groups whose finalizers need no path, such as "customresourcecleanup.apiextensions.k8s.io". Those of custom resources and of
 /// core's events need none either.
 const PLAIN_FINALIZERS: &[&str] = &[
@@ -118,7 +118,7 @@ fn clear_unstored(meta: &mut ObjectMeta) {
 pub fn generate_name(base: &str) -> String {
     let letter = |_| char::from(SUFFIX_LETTERS[rand::random_range(0..SUFFIX_LETTERS.len())]);
     let suffix: String = (0..SUFFIX_LENGTH).map(letter).collect();
-    model::meta::generated_name(base, &suffix)
+    objects::meta::generated_name(base, &suffix)
 }
 
 /// Validates the metadata of any kind. Follows `ValidateObjectMeta`.
@@ -146,7 +146,10 @@ pub fn validate(
     for finalizer in &meta.finalizers {
         causes.invalid_each("metadata.finalizers", finalizer, validate::qualified_name(finalizer));
     }
-    if ["orphan", "foregroundDeletion"].iter().all(|name| meta.finalizers.iter().any(|set| set == name)) {
+    if [finalizer::ORPHAN, finalizer::FOREGROUND_DELETION]
+        .iter()
+        .all(|name| meta.finalizers.iter().any(|set| set == name))
+    {
         let detail = "finalizer orphan and foregroundDeletion cannot be both set";
         causes.invalid_json("metadata.finalizers", serde_json::json!(meta.finalizers), detail);
     }

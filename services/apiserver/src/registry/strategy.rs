@@ -2,7 +2,8 @@
 
 use std::any::Any;
 
-use model::{ip_family::Family, structural::Structural};
+use model::structural::Structural;
+use objects::ip_family::Family;
 use proto::{Kind as _, k8s::meta::v1::Time};
 
 use super::{
@@ -60,7 +61,7 @@ pub trait Strategy: Send + Sync + 'static {
     }
 
     fn validate_name(&self, name: &str) -> Vec<String> {
-        model::validate::dns_subdomain(name)
+        objects::validate::dns_subdomain(name)
     }
 
     /// Whether a create may set the status, as for a Node that registers itself.

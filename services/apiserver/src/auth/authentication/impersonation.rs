@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use http::{HeaderMap, HeaderName};
-use model::validate;
+use objects::validate;
 
 use crate::{
     api::{

@@ -1,5 +1,6 @@
 //! Secrets of the type `kubernetes.io/service-account-token`: the API server fills in a token that does not expire.
 
+use objects::{annotation, secret_type};
 use prost::Message;
 use proto::{
     Kind,
@@ -17,9 +18,6 @@ use crate::{
     status_error::{Result, StatusError},
 };
 
-const TYPE: &str = "kubernetes.io/service-account-token";
-const ACCOUNT: &str = "kubernetes.io/service-account.name";
-const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 /// Keys in its data.
 pub(super) const TOKEN: &str = "token";
 const CA: &str = "ca.crt";
@@ -39,7 +37,9 @@ impl Authentication {
 
 /// Removes the token, which is for a Secret of another name.
 pub(crate) fn forget_token(object: &mut dyn registry::AnyObject) {
-    if let Some(secret) = object.as_kind_mut::<Secret>().filter(|secret| secret.r#type == TYPE) {
+    if let Some(secret) =
+        object.as_kind_mut::<Secret>().filter(|secret| secret.r#type == secret_type::SERVICE_ACCOUNT_TOKEN)
+    {
         secret.data.remove(TOKEN);
     }
 }
@@ -61,7 +61,7 @@ impl SentToken {
             return Ok(created);
         }
         let mut secret = Secret::decode(created.raw.clone()).map_err(StatusError::internal)?;
-        if secret.r#type != TYPE || secret.data.remove(TOKEN) == self.0 {
+        if secret.r#type != secret_type::SERVICE_ACCOUNT_TOKEN || secret.data.remove(TOKEN) == self.0 {
             return Ok(created);
         }
         Ok(StoredObject::new(created.resource, created.revision, secret.encode_to_vec().into()))
@@ -69,22 +69,24 @@ impl SentToken {
 }
 
 fn account_of(secret: &Secret) -> &str {
-    secret.meta().annotations.get(ACCOUNT).map(String::as_str).unwrap_or_default()
+    secret.meta().annotations.get(annotation::SERVICE_ACCOUNT_NAME).map(String::as_str).unwrap_or_default()
 }
 
 fn is_incomplete(secret: &Secret) -> bool {
     let lacks = |key: &str| secret.data.get(key).is_none_or(Vec::is_empty);
-    secret.r#type == TYPE && !account_of(secret).is_empty() && [TOKEN, CA, NAMESPACE].iter().any(|key| lacks(key))
+    secret.r#type == secret_type::SERVICE_ACCOUNT_TOKEN
+        && !account_of(secret).is_empty()
+        && [TOKEN, CA, NAMESPACE].iter().any(|key| lacks(key))
 }
 
 fn fill(secret: &mut Secret, account: &ServiceAccount, key: &SigningKey, ca_pem: &str) -> Result<()> {
     let (namespace, uid) = (secret.meta().namespace.clone(), account.meta().uid.clone());
     let annotations = &mut secret.meta_mut().annotations;
-    if annotations.get(ACCOUNT_UID).is_some_and(|wanted| !wanted.is_empty() && *wanted != uid) {
+    if annotations.get(annotation::SERVICE_ACCOUNT_UID).is_some_and(|wanted| !wanted.is_empty() && *wanted != uid) {
         // It belongs to an earlier account of that name.
         return Ok(());
     }
-    annotations.insert(ACCOUNT_UID.to_owned(), uid.clone());
+    annotations.insert(annotation::SERVICE_ACCOUNT_UID.to_owned(), uid.clone());
     let claims = LegacyClaims {
         iss: LEGACY_ISSUER.to_owned(),
         sub: account_user(&namespace, &account.meta().name),

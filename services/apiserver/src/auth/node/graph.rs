@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use model::volume::local;
+use objects::{annotation::CONFIG_MIRROR, volume::local};
 use parking_lot::RwLock;
 use prost::Message;
 use proto::{
@@ -16,7 +16,6 @@ use tracing::warn;
 
 use super::references::{UsedKind, UsedObject, of_pod, secrets_of_volume};
 use crate::{
-    admission::MIRROR_POD,
     api::protobuf_field,
     status_error::Result,
     storage::{Entry, Event, Objects, keys},
@@ -230,12 +229,12 @@ impl Relations {
                 return warn!(namespace, name, %error, "cannot decode a pod: its node may not read what it uses");
             }
         };
-        let node = model::pod::spec(&pod).node_name.as_str();
+        let node = objects::pod::spec(&pod).node_name.as_str();
         let node = self.pods_by_node.get_key_value(node).map_or_else(|| node.into(), |(known, _)| known.clone());
         self.pods_by_node.entry(node.clone()).or_default().insert(key.clone());
         let meta = proto::Kind::meta(&pod);
         // A node can create mirror pods: they must not give it access to anything.
-        let used = if meta.annotations.contains_key(MIRROR_POD) { Vec::new() } else { of_pod(&pod) };
+        let used = if meta.annotations.contains_key(CONFIG_MIRROR) { Vec::new() } else { of_pod(&pod) };
         let mut uses = Vec::with_capacity(used.len());
         for used in used {
             // Pods that use the same object share its name.

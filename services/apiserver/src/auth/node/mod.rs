@@ -7,7 +7,7 @@ mod references;
 
 use std::sync::LazyLock;
 
-use model::{rbac, volume::local};
+use objects::{rbac, volume::local};
 use proto::k8s::rbac::v1::PolicyRule;
 
 pub use self::{

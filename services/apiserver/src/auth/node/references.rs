@@ -1,6 +1,6 @@
 //! Which objects a node has to read to run a pod or to mount a volume.
 
-use model::{pod::spec, volume};
+use objects::{pod::spec, volume};
 use proto::{
     Kind,
     k8s::core::v1::{
@@ -68,7 +68,7 @@ pub fn of_pod(pod: &Pod) -> Vec<UsedObject> {
 
 /// The pod's ResourceClaims: named in its spec, or made for it and named in its status.
 fn resource_claims(pod: &Pod) -> impl Iterator<Item = &str> {
-    let status = model::pod::status(pod);
+    let status = objects::pod::status(pod);
     let named = spec(pod).resource_claims.iter().filter_map(|claim| claim.resource_claim_name.as_deref());
     let made = status.resource_claim_statuses.iter().filter_map(|claim| claim.resource_claim_name.as_deref());
     let extended = status.extended_resource_claim_status.iter().map(|claim| claim.resource_claim_name.as_str());

@@ -1,5 +1,5 @@
 use expect_test::expect;
-use model::selector::{Fields, Labels};
+use objects::selector::{Fields, Labels};
 use proto::{
     Resource,
     codec::schema,

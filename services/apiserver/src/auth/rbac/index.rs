@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use model::rbac::{self, Request};
+use objects::rbac::{self, Request};
 use prost::Message;
 use proto::{
     Kind,
@@ -13,7 +13,7 @@ use proto::{
 };
 use tracing::warn;
 
-use super::{Answer, defaults::Defaults};
+use super::{AccessDecision, defaults::Defaults};
 use crate::api::RequestContext;
 
 const SERVICE_ACCOUNT: &str = "system:serviceaccount:";
@@ -188,13 +188,13 @@ impl Index {
             .any(|rules| rules.iter().any(|rule| rbac::allows(rule, request)))
     }
 
-    pub fn explain(&self, user: &RequestContext, namespace: &str, request: &Request<'_>) -> Answer {
+    pub fn explain(&self, user: &RequestContext, namespace: &str, request: &Request<'_>) -> AccessDecision {
         let mut errors = Vec::new();
         for binding in self.bindings_of(user, namespace) {
             match self.rules_of(binding) {
                 Some(rules) if rules.iter().any(|rule| rbac::allows(rule, request)) => {
                     let reason = format!("RBAC: allowed by {}", binding.describe(user));
-                    return Answer { is_allowed: true, is_denied: false, reason };
+                    return AccessDecision { is_allowed: true, is_denied: false, reason };
                 }
                 Some(_) => {}
                 None => add(&mut errors, missing_role(&binding.role)),
@@ -205,7 +205,7 @@ impl Index {
             [only] => format!("RBAC: {only}"),
             all => format!("RBAC: [{}]", all.join(", ")),
         };
-        Answer { is_allowed: false, is_denied: false, reason }
+        AccessDecision { is_allowed: false, is_denied: false, reason }
     }
 
     pub fn rules(&self, user: &RequestContext, namespace: &str) -> (Vec<PolicyRule>, Vec<String>) {

@@ -1,5 +1,5 @@
 use expect_test::expect;
-use model::yaml;
+use objects::yaml;
 use proptest::prelude::*;
 use proto::codec::{schema, value_to_proto};
 

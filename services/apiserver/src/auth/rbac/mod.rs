@@ -7,7 +7,7 @@ mod index;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use model::rbac::{GROUP, Request};
+use objects::rbac::{GROUP, Request};
 use parking_lot::RwLock;
 use proto::{
     codec::{ResourceInfo, schema},
@@ -39,7 +39,7 @@ impl Default for Rbac {
 
 /// What the roles of a user say about a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct AccessDecision {
     pub is_allowed: bool,
     /// Nobody else may allow it.
     pub is_denied: bool,
@@ -94,7 +94,7 @@ impl Rbac {
     }
 
     /// As [`Self::allows`], with the reason.
-    pub fn explain(&self, context: &RequestContext, namespace: &str, request: &Request<'_>) -> Answer {
+    pub fn explain(&self, context: &RequestContext, namespace: &str, request: &Request<'_>) -> AccessDecision {
         self.index.read().explain(context, namespace, request)
     }
 

@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
+use objects::secret_type;
 use proto::{Kind, k8s::core::v1::Secret};
 
 use super::same_text;
 use crate::api::{RequestContext, user::AUTHENTICATED};
 
 pub const NAMESPACE: &str = "kube-system";
-const TYPE: &str = "bootstrap.kubernetes.io/token";
 const GROUP: &str = "system:bootstrappers";
 const ID_LENGTH: usize = 6;
 const SECRET_LENGTH: usize = 16;
@@ -50,7 +50,7 @@ impl<'a> BootstrapToken<'a> {
             // A time that cannot be read has passed.
             expires => !expires.parse().is_ok_and(|expires: Timestamp| now < expires),
         };
-        if kept.r#type != TYPE || kept.meta().deletion_timestamp.is_some() {
+        if kept.r#type != secret_type::BOOTSTRAP_TOKEN || kept.meta().deletion_timestamp.is_some() {
             return Err("the bootstrap token was deleted: create a new one");
         }
         if text("token-id") != self.id || !same_text(text("token-secret"), self.secret) {
@@ -97,7 +97,7 @@ mod tests {
             ("expiration", "2026-01-02T00:00:00Z"),
         ];
         let data = data.iter().chain(changed).map(|(key, value)| ((*key).to_owned(), value.as_bytes().to_vec()));
-        Secret { r#type: TYPE.into(), data: data.collect(), ..Secret::default() }
+        Secret { r#type: secret_type::BOOTSTRAP_TOKEN.into(), data: data.collect(), ..Secret::default() }
     }
 
     #[test]

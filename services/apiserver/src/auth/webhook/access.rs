@@ -3,7 +3,7 @@
 use std::{fmt, time::Duration};
 
 use bytes::Bytes;
-use model::selector::{Fields, Labels, Operator};
+use objects::selector::{Fields, Labels, Operator};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
@@ -166,7 +166,7 @@ fn resource_attributes(attributes: &Attributes<'_>) -> Value {
 }
 
 fn field_requirements(fields: &Fields) -> Vec<Value> {
-    let requirement = |term: &model::selector::FieldTerm| {
+    let requirement = |term: &objects::selector::FieldTerm| {
         let operator = if term.is_negated { "NotIn" } else { "In" };
         json!({ "key": term.path, "operator": operator, "values": [term.value] })
     };
@@ -175,7 +175,7 @@ fn field_requirements(fields: &Fields) -> Vec<Value> {
 
 /// A requirement that the review has no word for is left out: the question is about more objects then.
 fn label_requirements(labels: &Labels) -> Vec<Value> {
-    let requirement = |requirement: &model::selector::Requirement| {
+    let requirement = |requirement: &objects::selector::Requirement| {
         let (key, values) = (&requirement.key, &requirement.values);
         Some(match requirement.operator {
             Operator::Equals | Operator::In => json!({ "key": key, "operator": "In", "values": values }),

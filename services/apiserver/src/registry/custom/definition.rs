@@ -7,6 +7,7 @@ use std::{
 };
 
 use model::structural::Structural;
+use objects::condition;
 use parking_lot::RwLock;
 use process_runtime::shutdown::Shutdown;
 use prost::Message;
@@ -22,8 +23,7 @@ use proto::{
 use tracing::warn;
 
 use super::CustomStrategy;
-use crate::api::interned;
-use crate::registry::RegisteredResource;
+use crate::{api::interned, registry::RegisteredResource};
 
 const VERBS: [&str; 8] = ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
 const SUBRESOURCE_VERBS: [&str; 3] = ["get", "patch", "update"];
@@ -47,8 +47,10 @@ impl Definition {
     /// The resource that a definition describes; `None` unless it is established.
     pub fn of(definition: &CustomResourceDefinition) -> Option<Self> {
         let (spec, status) = (definition.spec.as_ref()?, definition.status.as_ref()?);
-        let is_established =
-            status.conditions.iter().any(|condition| condition.r#type == "Established" && condition.status == "True");
+        let is_established = status
+            .conditions
+            .iter()
+            .any(|condition| condition.r#type == condition::ESTABLISHED && condition.status == condition::TRUE);
         let names = status.accepted_names.as_ref().filter(|names| is_established && !names.plural.is_empty())?;
         let storage = spec.versions.iter().position(|version| version.storage)?;
         let described = |version: &CustomResourceDefinitionVersion| {
@@ -94,8 +96,9 @@ fn fingerprint(definition: &CustomResourceDefinition) -> u64 {
     definition.spec.as_ref().map(Message::encode_to_vec).hash(&mut hasher);
     let status = definition.status.as_ref();
     status.and_then(|status| Some(status.accepted_names.as_ref()?.encode_to_vec())).hash(&mut hasher);
-    let is_established =
-        |condition: &CustomResourceDefinitionCondition| condition.r#type == "Established" && condition.status == "True";
+    let is_established = |condition: &CustomResourceDefinitionCondition| {
+        condition.r#type == condition::ESTABLISHED && condition.status == condition::TRUE
+    };
     status.is_some_and(|status| status.conditions.iter().any(is_established)).hash(&mut hasher);
     definition.meta().deletion_timestamp.is_some().hash(&mut hasher);
     hasher.finish()

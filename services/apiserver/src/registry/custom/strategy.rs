@@ -6,8 +6,8 @@ use expressions::rules::Rules;
 use model::{
     structural::{Structural, Violation, rules_blocked},
     table::custom::CustomPrinter,
-    validate,
 };
+use objects::{finalizer, validate};
 use proto::{
     codec::ResourceInfo,
     k8s::{
@@ -26,7 +26,7 @@ use crate::{
     registry::{Allocation, AnyObject, DecodeError, DynStrategy, Pool},
 };
 
-const STANDARD_FINALIZERS: [&str; 3] = ["foregroundDeletion", "kubernetes", "orphan"];
+const STANDARD_FINALIZERS: [&str; 3] = [finalizer::FOREGROUND_DELETION, finalizer::NAMESPACE, finalizer::ORPHAN];
 
 /// One version of a custom resource.
 pub struct CustomStrategy {

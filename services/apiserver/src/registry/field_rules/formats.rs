@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use model::validate;
+use objects::validate;
 use proto::schema::Format;
 
 use super::tree::Path;

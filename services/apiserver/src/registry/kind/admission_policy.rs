@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::validate;
+use objects::validate;
 use proto::{
     Kind,
     k8s::{
@@ -22,7 +22,7 @@ use crate::{
         Strategy, conditions,
         custom::SharedCustomResources,
         meta,
-        policy::{evaluation::Mistake, mutation::Mutations, type_checking, validation::Validations},
+        policy::{evaluation::InvalidExpression, mutation::Mutations, type_checking, validation::Validations},
     },
 };
 
@@ -192,8 +192,8 @@ fn check_types(policy: &mut ValidatingAdmissionPolicy, generation: i64, custom: 
 }
 
 /// Refuses expressions that cannot be compiled, unless they are refused already.
-pub(super) fn refuse_mistakes(mistakes: Vec<Mistake>, causes: &mut Causes) {
-    for Mistake { field, text, why } in mistakes {
+pub(super) fn refuse_mistakes(mistakes: Vec<InvalidExpression>, causes: &mut Causes) {
+    for InvalidExpression { field, text, why } in mistakes {
         if !causes.iter().any(|cause| cause.field == field) {
             causes.invalid(field, &text, why);
         }

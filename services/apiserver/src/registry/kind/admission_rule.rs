@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::validate;
+use objects::validate;
 use proto::{
     Kind,
     k8s::admissionregistration::v1::{MatchCondition, Rule, RuleWithOperations},

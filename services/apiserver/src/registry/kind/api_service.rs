@@ -1,6 +1,6 @@
 //! APIServices: who serves a version of an API group. The API server itself serves those without a Service.
 
-use model::validate;
+use objects::{condition, validate};
 use proto::{
     Kind,
     k8s::{
@@ -16,7 +16,7 @@ use crate::{
 
 const GROUP_PRIORITY_MAX: i32 = 20_000;
 const VERSION_PRIORITY_MAX: i32 = 1000;
-const STATUSES: &[&str] = &["True", "False", "Unknown"];
+const STATUSES: &[&str] = &[condition::TRUE, condition::FALSE, condition::UNKNOWN];
 const HTTPS: i32 = 443;
 
 pub(super) struct ApiServices;
@@ -104,8 +104,8 @@ impl Strategy for ApiServices {
 /// The condition of a group that this server serves.
 pub(crate) fn local_condition(now: Time) -> ApiServiceCondition {
     ApiServiceCondition {
-        r#type: "Available".to_owned(),
-        status: "True".to_owned(),
+        r#type: condition::AVAILABLE.to_owned(),
+        status: condition::TRUE.to_owned(),
         last_transition_time: Some(now),
         reason: "Local".to_owned(),
         message: "Local APIServices are always available".to_owned(),
@@ -142,7 +142,7 @@ mod tests {
     fn a_group_of_this_server_is_available_from_the_start() {
         let mut local = ApiService::default();
         ApiServices.prepare_create(&mut local, Time { seconds: 1, nanos: 0 });
-        assert!(model::condition::is_true(&local.status.unwrap().conditions, "Available"));
+        assert!(objects::condition::is_true(&local.status.unwrap().conditions, "Available"));
         let mut other = ApiService::default();
         other.spec.get_or_insert_default().service = Some(Default::default());
         ApiServices.prepare_create(&mut other, Time { seconds: 1, nanos: 0 });

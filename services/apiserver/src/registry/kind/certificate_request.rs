@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use model::validate;
+use objects::{condition, signer, validate};
 use process_runtime::tls::CertificateRequest;
 use proto::k8s::{
     certificates::v1::{
@@ -42,10 +42,10 @@ const USAGES: &[&str] = &[
     "signing",
     "timestamping",
 ];
-const STATUSES: &[&str] = &["False", "True", "Unknown"];
-const DECISIONS: &[&str] = &["Approved", "Denied"];
+const STATUSES: &[&str] = &[condition::FALSE, condition::TRUE, condition::UNKNOWN];
+const DECISIONS: &[&str] = &[condition::APPROVED, condition::DENIED];
 /// Conditions that are never taken back.
-const FINAL: &[&str] = &["Approved", "Denied", "Failed"];
+const FINAL: &[&str] = &[condition::APPROVED, condition::DENIED, condition::FAILED];
 const LIFETIME_SECONDS_MIN: i32 = 600;
 const SIGNER_DOMAIN_BYTES_MAX: usize = 253;
 const SIGNER_BYTES_MAX: usize = 571;
@@ -164,7 +164,7 @@ fn validate_spec(spec: &CertificateSigningRequestSpec, causes: &mut Causes) {
             causes.duplicate(format!("spec.usages[{index}]"), usage);
         }
     }
-    if spec.signer_name == "kubernetes.io/legacy-unknown" {
+    if spec.signer_name == signer::LEGACY_UNKNOWN {
         let detail = "the legacy signerName is not allowed via this API version";
         causes.invalid("spec.signerName", &spec.signer_name, detail);
     }
@@ -236,7 +236,7 @@ fn validate_conditions(
         if kind.is_empty() {
             causes.required(format!("{field}.type"), "");
         }
-        let statuses = if FINAL.contains(&kind) { &["True"] } else { STATUSES };
+        let statuses = if FINAL.contains(&kind) { &[condition::TRUE] } else { STATUSES };
         causes.one_of(format!("{field}.status"), &condition.status, statuses);
         if DECISIONS.iter().any(|decision| *decision != kind && DECISIONS.contains(&kind) && known.contains(decision)) {
             let detail = "Approved and Denied conditions are mutually exclusive";

@@ -1,6 +1,6 @@
 //! CronJobs: Jobs of a template, started by a schedule.
 
-use model::cron;
+use objects::cron;
 use proto::{
     Kind,
     k8s::batch::v1::{CronJob, CronJobSpec},

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{meta::add_finalizer, validate};
+use objects::{finalizer, meta::add_finalizer, validate};
 use proto::{
     Kind,
     k8s::{
@@ -22,8 +22,6 @@ use crate::{
     registry::{Strategy, deprecated_labels, meta, strategy::set_defaults},
 };
 
-/// Holds a class while claims or volumes name it.
-const ATTRIBUTES_CLASS_PROTECTION: &str = "kubernetes.io/vac-protection";
 const LIFECYCLE_MODES: &[&str] = &["Persistent", "Ephemeral"];
 /// A driver's name for a node.
 const NODE_ID_BYTES_MAX: usize = 256;
@@ -220,7 +218,7 @@ impl Strategy for VolumeAttributesClasses {
     type Object = VolumeAttributesClass;
 
     fn prepare_create(&self, class: &mut VolumeAttributesClass, _now: Time) {
-        add_finalizer(class.meta_mut(), ATTRIBUTES_CLASS_PROTECTION);
+        add_finalizer(class.meta_mut(), finalizer::ATTRIBUTES_CLASS_PROTECTION);
     }
 
     fn validate(&self, class: &VolumeAttributesClass, causes: &mut Causes) {

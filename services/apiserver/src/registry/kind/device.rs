@@ -9,7 +9,7 @@ mod status;
 use std::collections::BTreeSet;
 
 use expressions::devices::Selector;
-use model::validate;
+use objects::validate;
 use proto::{
     Kind,
     k8s::resource::v1::{

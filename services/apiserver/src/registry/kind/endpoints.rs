@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use model::validate;
+use objects::{label, validate};
 use proto::{
     Kind,
     k8s::{
@@ -19,7 +19,6 @@ const ENDPOINTS_MAX: usize = 1000;
 const PORTS_MAX: usize = 20_000;
 
 const HINTS_MAX: usize = 8;
-const HOSTNAME: &str = "kubernetes.io/hostname";
 const SLICE_CONTROLLERS: &[&str] = &["endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"];
 
 type Problems = fn(&str) -> Vec<String>;
@@ -45,7 +44,7 @@ impl Strategy for AllEndpoints {
     /// Follows `endpointsWarnings`.
     fn warnings(&self, new: &Endpoints, _old: Option<&Endpoints>) -> Vec<String> {
         let mut warnings = Vec::new();
-        if is_managed_by(new, "endpoints.kubernetes.io/managed-by", &["endpoint-controller"]) {
+        if is_managed_by(new, label::ENDPOINTS_MANAGED_BY, &["endpoint-controller"]) {
             return warnings;
         }
         for (index, subset) in new.subsets.iter().enumerate() {
@@ -161,7 +160,7 @@ impl Strategy for EndpointSlices {
         if old.is_none() && new.address_type == "FQDN" {
             warnings.push("spec.addressType: FQDN endpoints are deprecated".to_owned());
         }
-        if is_managed_by(new, "endpointslice.kubernetes.io/managed-by", SLICE_CONTROLLERS) {
+        if is_managed_by(new, label::ENDPOINT_SLICE_MANAGED_BY, SLICE_CONTROLLERS) {
             return warnings;
         }
         for (index, endpoint) in new.endpoints.iter().enumerate() {
@@ -176,9 +175,10 @@ impl Strategy for EndpointSlices {
 /// `deprecatedTopology` cannot be written. A node that the stored endpoints name only there becomes `nodeName`. Follows
 /// `dropTopologyOnV1`.
 fn drop_topology(slice: &mut EndpointSlice, stored: &[Endpoint]) {
-    let nodes: BTreeSet<&String> = stored.iter().filter_map(|old| old.deprecated_topology.get(HOSTNAME)).collect();
+    let nodes: BTreeSet<&String> =
+        stored.iter().filter_map(|old| old.deprecated_topology.get(label::HOSTNAME)).collect();
     for endpoint in &mut slice.endpoints {
-        let node = std::mem::take(&mut endpoint.deprecated_topology).remove(HOSTNAME);
+        let node = std::mem::take(&mut endpoint.deprecated_topology).remove(label::HOSTNAME);
         if endpoint.node_name.is_none() {
             endpoint.node_name = node.filter(|node| nodes.contains(node) && validate::dns_subdomain(node).is_empty());
         }

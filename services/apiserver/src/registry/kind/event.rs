@@ -1,6 +1,6 @@
 //! Events expire after an hour. They are stored as core `v1`; this converts `events.k8s.io/v1`, which renames fields.
 
-use model::validate;
+use objects::validate;
 use proto::k8s::{
     core::v1::{Event, EventSeries},
     events::v1::{Event as Renamed, EventSeries as RenamedSeries},

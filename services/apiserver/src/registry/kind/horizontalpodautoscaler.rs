@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::validate::{dns_label, path_segment, qualified_name};
+use objects::validate::{dns_label, path_segment, qualified_name};
 use proto::{
     Kind,
     k8s::{

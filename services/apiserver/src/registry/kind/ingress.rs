@@ -1,6 +1,6 @@
 //! Ingresses and their classes: validation of hosts, paths, backends and TLS.
 
-use model::validate;
+use objects::{annotation::INGRESS_CLASS, validate};
 use proto::{
     Kind,
     k8s::{
@@ -15,7 +15,6 @@ use proto::{
 use super::service::{ingress_warnings, validate_ingress_point};
 use crate::{api::Causes, registry::Strategy};
 
-const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 const PATH_TYPES: &[&str] = &["Exact", "ImplementationSpecific", "Prefix"];
 /// Servers and proxies read these in different ways.
 const AMBIGUOUS: &[&str] = &["//", "/./", "/../", "%2f", "%2F"];
@@ -32,11 +31,11 @@ impl Strategy for Ingresses {
         let spec = ingress.spec.clone().unwrap_or_default();
         validate_spec(&spec, causes);
         if let (Some(annotation), Some(class)) =
-            (ingress.meta().annotations.get(CLASS_ANNOTATION), &spec.ingress_class_name)
+            (ingress.meta().annotations.get(INGRESS_CLASS), &spec.ingress_class_name)
             && annotation != class
         {
             let detail = "must match `ingressClassName` when both are specified";
-            causes.invalid(format!("annotations.{CLASS_ANNOTATION}"), annotation, detail);
+            causes.invalid(format!("annotations.{INGRESS_CLASS}"), annotation, detail);
         }
     }
 
@@ -53,10 +52,10 @@ impl Strategy for Ingresses {
 
     fn warnings(&self, new: &Ingress, old: Option<&Ingress>) -> Vec<String> {
         let has_class = new.spec.as_ref().is_some_and(|spec| spec.ingress_class_name.is_some());
-        if old.is_some() || has_class || !new.meta().annotations.contains_key(CLASS_ANNOTATION) {
+        if old.is_some() || has_class || !new.meta().annotations.contains_key(INGRESS_CLASS) {
             return Vec::new();
         }
-        vec![format!("annotation {CLASS_ANNOTATION:?} is deprecated, please use 'spec.ingressClassName' instead")]
+        vec![format!("annotation {INGRESS_CLASS:?} is deprecated, please use 'spec.ingressClassName' instead")]
     }
 
     fn status_warnings(&self, new: &Ingress, _old: &Ingress) -> Vec<String> {

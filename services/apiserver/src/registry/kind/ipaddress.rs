@@ -2,7 +2,7 @@
 //!
 //! The apiserver writes those of Services. One that a user creates reserves its address.
 
-use model::{ip_family::Family, validate};
+use objects::{ip_family::Family, validate};
 use proto::{
     Kind,
     k8s::networking::v1::{IpAddress, ParentReference},

@@ -1,6 +1,6 @@
 //! Leases, for leader election and node heartbeats.
 
-use model::validate;
+use objects::validate;
 use proto::k8s::coordination::v1::Lease;
 
 use crate::{api::Causes, registry::Strategy};

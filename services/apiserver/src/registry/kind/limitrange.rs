@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{
+use objects::{
     resources::{Amount, Quantities},
     validate,
 };

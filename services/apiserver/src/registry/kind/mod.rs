@@ -54,7 +54,7 @@ mod workload;
 
 use std::{collections::HashMap, ops::RangeInclusive};
 
-use model::ip_family::Family;
+use objects::ip_family::Family;
 use proto::k8s::{
     admissionregistration::v1 as admissionregistration, apiextensions::v1 as apiextensions,
     apiregistration::v1 as apiregistration, apps::v1 as apps, autoscaling::v2 as autoscaling, batch::v1 as batch,

@@ -1,15 +1,12 @@
 //! Namespaces: the finalizer `kubernetes` delays the deletion until all objects of the namespace are deleted.
 
+use objects::{finalizer, label, phase};
 use proto::k8s::{core::v1::Namespace, meta::v1::Time};
 
 use crate::{
     api::Causes,
     registry::{Strategy, meta},
 };
-
-const FINALIZER: &str = "kubernetes";
-/// A label with the namespace's name, for label selectors.
-const NAME_LABEL: &str = "kubernetes.io/metadata.name";
 
 pub(super) struct Namespaces;
 
@@ -18,10 +15,10 @@ impl Strategy for Namespaces {
 
     fn prepare_create(&self, namespace: &mut Namespace, _now: Time) {
         let spec = namespace.spec.get_or_insert_default();
-        if !spec.finalizers.iter().any(|name| name == FINALIZER) {
-            spec.finalizers.push(FINALIZER.to_owned());
+        if !spec.finalizers.iter().any(|name| name == finalizer::NAMESPACE) {
+            spec.finalizers.push(finalizer::NAMESPACE.to_owned());
         }
-        namespace.status.get_or_insert_default().phase = "Active".to_owned();
+        namespace.status.get_or_insert_default().phase = phase::namespace::ACTIVE.to_owned();
         label(namespace);
     }
 
@@ -39,7 +36,7 @@ impl Strategy for Namespaces {
     fn prepare_status(&self, new: &mut Namespace, _old: &Namespace) {
         let status = new.status.get_or_insert_default();
         if status.phase.is_empty() {
-            status.phase = "Active".to_owned();
+            status.phase = phase::namespace::ACTIVE.to_owned();
         }
         label(new);
     }
@@ -53,9 +50,9 @@ impl Strategy for Namespaces {
     fn validate_status(&self, new: &Namespace, _old: &Namespace, causes: &mut Causes) {
         let phase = new.status.as_ref().map_or("", |status| status.phase.as_str());
         let (expected, why) = if proto::Kind::meta(new).deletion_timestamp.is_some() {
-            ("Terminating", "is not empty")
+            (phase::namespace::TERMINATING, "is not empty")
         } else {
-            ("Active", "is empty")
+            (phase::namespace::ACTIVE, "is empty")
         };
         if phase != expected {
             let detail = format!("may only be '{expected}' if `deletionTimestamp` {why}");
@@ -64,11 +61,11 @@ impl Strategy for Namespaces {
     }
 
     fn validate_name(&self, name: &str) -> Vec<String> {
-        model::validate::dns_label(name)
+        objects::validate::dns_label(name)
     }
 
     fn mark_deleted(&self, namespace: &mut Namespace) {
-        namespace.status.get_or_insert_default().phase = "Terminating".to_owned();
+        namespace.status.get_or_insert_default().phase = phase::namespace::TERMINATING.to_owned();
     }
 
     fn is_held(&self, namespace: &Namespace) -> bool {
@@ -79,7 +76,7 @@ impl Strategy for Namespaces {
 fn label(namespace: &mut Namespace) {
     let meta = proto::Kind::meta_mut(namespace);
     if !meta.name.is_empty() {
-        meta.labels.insert(NAME_LABEL.to_owned(), meta.name.clone());
+        meta.labels.insert(label::NAMESPACE_NAME.to_owned(), meta.name.clone());
     }
 }
 

@@ -1,6 +1,6 @@
 //! NetworkPolicies: defaults and validation of peers, ports and policy types.
 
-use model::validate;
+use objects::validate;
 use proto::k8s::networking::v1::{IpBlock, NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec};
 
 use crate::{

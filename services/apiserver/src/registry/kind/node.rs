@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::validate;
+use objects::{taint, validate};
 use prost::Message;
 use proto::{
     Kind,
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::{pod::round_up, quota::validate_amount};
 use crate::{api::Causes, registry::Strategy};
 
-const EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
+const EFFECTS: &[&str] = &[taint::NO_SCHEDULE, taint::PREFER_NO_SCHEDULE, taint::NO_EXECUTE];
 const TAINTS: &str = "scheduler.alpha.kubernetes.io/taints";
 const AVOIDED_PODS: &str = "scheduler.alpha.kubernetes.io/preferAvoidPods";
 const FEATURE_BYTES_MAX: usize = 253;

@@ -1,6 +1,7 @@
 //! PersistentVolumes: what they are made of stays; claim, size and policies may change.
 
-use model::{
+use objects::{
+    label, phase,
     pod::defaults::round_up,
     validate,
     volume::{CLASS_ANNOTATION, FILESYSTEM, STORAGE},
@@ -27,7 +28,6 @@ use crate::{
 };
 
 const RECLAIM_POLICIES: &[&str] = &["Delete", "Recycle", "Retain"];
-const PENDING: &str = "Pending";
 const MOUNT_OPTIONS_ANNOTATION: &str = "volume.beta.kubernetes.io/mount-options";
 /// Of several sources, the first one here counts.
 #[rustfmt::skip]
@@ -41,11 +41,11 @@ const WITHOUT_MOUNT_OPTIONS: &[&str] =
     &["hostPath", "flocker", "fc", "flexVolume", "portworxVolume", "scaleIO", "local", "storageos", "csi"];
 /// Labels of nodes that a volume's affinity may change from and to.
 const RENAMED_LABELS: &[(&str, &str)] = &[
-    ("failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone"),
-    ("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"),
-    ("beta.kubernetes.io/os", "kubernetes.io/os"),
-    ("beta.kubernetes.io/arch", "kubernetes.io/arch"),
-    ("beta.kubernetes.io/instance-type", "node.kubernetes.io/instance-type"),
+    (label::BETA_ZONE, label::ZONE),
+    (label::BETA_REGION, label::REGION),
+    (label::BETA_OS, label::OS),
+    (label::BETA_ARCH, label::ARCH),
+    (label::BETA_INSTANCE_TYPE, label::INSTANCE_TYPE),
 ];
 
 pub(super) struct PersistentVolumes;
@@ -65,7 +65,7 @@ impl Strategy for PersistentVolumes {
 
     fn prepare_create(&self, volume: &mut PersistentVolume, now: Time) {
         let status = volume.status.get_or_insert_default();
-        (status.phase, status.last_phase_transition_time) = (PENDING.to_owned(), Some(now));
+        (status.phase, status.last_phase_transition_time) = (phase::volume::PENDING.to_owned(), Some(now));
     }
 
     fn prepare_status(&self, new: &mut PersistentVolume, _old: &PersistentVolume) {
@@ -158,7 +158,7 @@ impl Strategy for PersistentVolumes {
 
 fn default_phase(volume: &mut PersistentVolume) {
     if volume.status.as_ref().is_none_or(|status| status.phase.is_empty()) {
-        volume.status.get_or_insert_default().phase = PENDING.to_owned();
+        volume.status.get_or_insert_default().phase = phase::volume::PENDING.to_owned();
     }
 }
 

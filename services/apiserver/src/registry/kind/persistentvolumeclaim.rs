@@ -1,6 +1,7 @@
 //! PersistentVolumeClaims: a claim stays as it was made, but for its size and what the binder fills in.
 
-use model::{
+use objects::{
+    phase,
     pod::defaults::round_up,
     resources::{Amount, Quantities},
     validate,
@@ -24,7 +25,6 @@ use crate::{
 
 const ACCESS_MODES: &[&str] = &["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", READ_WRITE_ONCE_POD];
 pub(super) const VOLUME_MODES: &[&str] = &["Block", FILESYSTEM];
-const PENDING: &str = "Pending";
 const RESIZE_STATUSES: &[&str] = &[
     "ControllerResizeInProgress",
     "ControllerResizeInfeasible",
@@ -91,7 +91,7 @@ impl Strategy for PersistentVolumeClaims {
             let detail = format!("update to {to} is forbidden when status.currentVolumeAttributesClassName is not nil");
             causes.forbidden("spec.volumeAttributesClassName", detail);
         }
-        if allowed(before, &now, status.phase == "Bound") != now {
+        if allowed(before, &now, status.phase == phase::claim::BOUND) != now {
             let detail = "spec is immutable after creation except resources.requests and volumeAttributesClassName for \
                           bound claims";
             causes.forbidden("spec", detail);
@@ -176,7 +176,7 @@ fn allowed(
 fn default_status(claim: &mut PersistentVolumeClaim) {
     let status = claim.status.get_or_insert_default();
     if status.phase.is_empty() {
-        PENDING.clone_into(&mut status.phase);
+        phase::claim::PENDING.clone_into(&mut status.phase);
     }
     round_up(&mut status.capacity);
     round_up(&mut status.allocated_resources);

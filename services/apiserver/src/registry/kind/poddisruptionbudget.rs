@@ -15,7 +15,7 @@ impl Strategy for PodDisruptionBudgets {
     type Object = PodDisruptionBudget;
 
     fn validate_name(&self, name: &str) -> Vec<String> {
-        model::validate::path_segment(name)
+        objects::validate::path_segment(name)
     }
 
     fn validate(&self, budget: &PodDisruptionBudget, causes: &mut Causes) {

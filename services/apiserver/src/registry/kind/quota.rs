@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{
+use objects::{
     pod::defaults::round_up,
     resources::{Amount, Quantities},
     validate,

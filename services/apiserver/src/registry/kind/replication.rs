@@ -1,6 +1,6 @@
 //! ReplicationControllers: defaults and validation of selector and pod template.
 
-use model::selector::Labels;
+use objects::selector::Labels;
 use proto::k8s::core::v1::ReplicationController;
 
 use super::workload::{self, Counts};

@@ -1,6 +1,6 @@
 //! Roles and their bindings: validation of rules, subjects and the role, which a binding keeps for good.
 
-use model::{
+use objects::{
     rbac::{GROUP, set_default_groups},
     validate,
 };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::validate;
+use objects::validate;
 use proto::k8s::{core::v1::ResourceRequirements, node::v1::RuntimeClass};
 
 use super::pod;

@@ -8,7 +8,7 @@ mod warnings;
 
 use std::{net::IpAddr, slice};
 
-use model::{ip_family::Family, validate};
+use objects::{ip_family::Family, validate};
 use proto::k8s::{
     core::v1::{Service, ServicePort, ServiceSpec},
     intstr::IntOrString,
@@ -92,7 +92,7 @@ impl Strategy for Services {
     }
 
     fn status_warnings(&self, new: &Service, _old: &Service) -> Vec<String> {
-        ingress_warnings(model::load_balancer::ingress(new).iter().map(|point| point.ip.as_str()))
+        ingress_warnings(objects::load_balancer::ingress(new).iter().map(|point| point.ip.as_str()))
     }
 
     fn validate_name(&self, name: &str) -> Vec<String> {

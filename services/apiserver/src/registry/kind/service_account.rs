@@ -1,13 +1,12 @@
 //! ServiceAccounts: of the secrets that they refer to, only the names are kept.
 
+use objects::annotation::ENFORCE_MOUNTABLE_SECRETS;
 use proto::k8s::{
     core::v1::{ObjectReference, ServiceAccount},
     meta::v1::Time,
 };
 
 use crate::registry::Strategy;
-
-const MOUNTABLE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
 
 pub(super) struct ServiceAccounts;
 
@@ -23,12 +22,13 @@ impl Strategy for ServiceAccounts {
     }
 
     fn warnings(&self, new: &ServiceAccount, old: Option<&ServiceAccount>) -> Vec<String> {
-        let has_it = |account: &ServiceAccount| proto::Kind::meta(account).annotations.contains_key(MOUNTABLE_SECRETS);
+        let has_it =
+            |account: &ServiceAccount| proto::Kind::meta(account).annotations.contains_key(ENFORCE_MOUNTABLE_SECRETS);
         if !has_it(new) || old.is_some_and(has_it) {
             return Vec::new();
         }
         let advice = "deprecated in v1.32+; prefer separate namespaces to isolate access to mounted secrets";
-        vec![format!("metadata.annotations[{MOUNTABLE_SECRETS}]: {advice}")]
+        vec![format!("metadata.annotations[{ENFORCE_MOUNTABLE_SECRETS}]: {advice}")]
     }
 }
 

@@ -1,6 +1,6 @@
 //! ServiceCIDRs: ranges from which Services get their cluster IPs.
 
-use model::validate;
+use objects::validate;
 use proto::{Kind, k8s::networking::v1::ServiceCidr};
 
 use crate::{

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use model::pod::defaults::{legacy::pair_data_sources, round_up, set_in_claim_template};
+use objects::{
+    phase,
+    pod::defaults::{legacy::pair_data_sources, round_up, set_in_claim_template},
+};
 use proto::{
     Kind,
     k8s::{
@@ -56,7 +59,7 @@ impl Strategy for StatefulSets {
         for claim in &mut spec.volume_claim_templates {
             set_in_claim_template(claim.spec.get_or_insert_default());
             let status = claim.status.get_or_insert_default();
-            default_text(&mut status.phase, "Pending");
+            default_text(&mut status.phase, phase::claim::PENDING);
             round_up(&mut status.capacity);
             round_up(&mut status.allocated_resources);
         }
@@ -71,7 +74,7 @@ impl Strategy for StatefulSets {
 
     /// The names of its pods are host names.
     fn validate_name(&self, name: &str) -> Vec<String> {
-        model::validate::dns_label(name)
+        objects::validate::dns_label(name)
     }
 
     fn validate(&self, set: &StatefulSet, causes: &mut Causes) {
@@ -81,7 +84,7 @@ impl Strategy for StatefulSets {
             validate_claim_spec(&claim.spec.clone().unwrap_or_default(), &field, causes);
         }
         if !spec.service_name.is_empty() {
-            let problems = model::validate::dns_label(&spec.service_name);
+            let problems = objects::validate::dns_label(&spec.service_name);
             causes.invalid_each("spec.serviceName", &spec.service_name, problems);
         }
         validate_spec(&spec, causes);

@@ -1,6 +1,6 @@
 //! StorageVersionMigrations (KEP-4192): requests to write all objects of a resource again.
 
-use model::{condition, validate};
+use objects::{condition, validate};
 use proto::{
     Kind,
     k8s::{meta::v1::GroupResource, storagemigration::v1::StorageVersionMigration},
@@ -59,10 +59,10 @@ impl Strategy for StorageMigrations {
         }
         conditions::validate(&new.conditions, CONDITIONS, causes);
         let holds = |kind: &str| condition::is_true(&new.conditions, kind);
-        if holds("Succeeded") && holds("Failed") {
+        if holds(condition::SUCCEEDED) && holds(condition::FAILED) {
             causes.inconsistent(CONDITIONS, "Both success and failed conditions cannot be true at the same time");
         }
-        for (kind, name) in [("Succeeded", "Success"), ("Failed", "Failed")] {
+        for (kind, name) in [(condition::SUCCEEDED, "Success"), (condition::FAILED, "Failed")] {
             if condition::is_true(&old.conditions, kind) && !holds(kind) {
                 causes.inconsistent(CONDITIONS, format!("{name} condition cannot be set to false once it is true"));
             }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::validate;
+use objects::validate;
 use proto::k8s::{core::v1::TopologySelectorTerm, storage::v1::StorageClass};
 
 use crate::{

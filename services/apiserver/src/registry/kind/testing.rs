@@ -18,14 +18,14 @@ pub fn objects<S: Strategy>(strategy: &S, manifest: &str) -> Vec<S::Object> {
     let indent = lines().map(|line| line.len() - line.trim_start().len()).min().unwrap_or(0);
     let text: String = lines().map(|line| format!("{}\n", &line[indent..])).collect();
     let message = codec::schema().message(S::Object::MESSAGE).unwrap();
-    let object = |document: model::yaml::Document| {
+    let object = |document: objects::yaml::Document| {
         let decoded = codec::value_to_proto(message, &document.value).unwrap();
         assert_eq!(decoded.issues, []);
         let mut object = S::Object::decode(decoded.bytes.as_slice()).unwrap();
         set_defaults(strategy, &mut object);
         object
     };
-    model::yaml::parse(&text, "manifest").unwrap().into_iter().map(object).collect()
+    objects::yaml::parse(&text, "manifest").unwrap().into_iter().map(object).collect()
 }
 
 /// Compares the causes for which each new object is refused, with `---` between the objects.
@@ -54,7 +54,7 @@ pub fn check_defaults<S: Strategy>(strategy: &S, manifest: &str, expected: Expec
     let message = codec::schema().message(S::Object::MESSAGE).unwrap();
     let text = |object: &S::Object| {
         let value = codec::proto_to_value(message, &object.encode_to_vec(), None).unwrap();
-        model::yaml::to_string(&value)
+        objects::yaml::to_string(&value)
     };
     expected.assert_eq(&objects(strategy, manifest).iter().map(text).collect::<Vec<_>>().join("---\n"));
 }

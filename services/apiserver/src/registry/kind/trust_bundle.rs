@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::{certificates::bundle_prefix, pem, validate};
+use objects::{certificates::bundle_prefix, pem, validate};
 use proto::{Kind, k8s::certificates::v1::ClusterTrustBundle};
 
 use super::certificate_request::{parse_certificate, validate_signer};

@@ -1,6 +1,6 @@
 //! Addresses of webhooks: a URL, or a Service of the cluster.
 
-use model::validate;
+use objects::validate;
 
 use crate::api::Causes;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::validate;
+use objects::validate;
 use proto::k8s::{
     admissionregistration::v1::{
         MatchCondition, MutatingWebhookConfiguration, RuleWithOperations, ValidatingWebhookConfiguration,

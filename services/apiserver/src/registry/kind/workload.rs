@@ -7,7 +7,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use model::{int_or_percent::percent, pod::defaults, selector::Labels};
+use objects::{int_or_percent::percent, pod::defaults, selector::Labels};
 use proto::{
     Kind,
     k8s::{
@@ -98,7 +98,7 @@ pub(super) fn template_warnings<W: Workload>(new: &W, old: Option<&W>) -> Vec<St
 
 /// The warnings of a workload whose pods are named after it.
 pub(super) fn warnings<W: Workload>(new: &W, old: Option<&W>) -> Vec<String> {
-    let problems = if old.is_none() { model::validate::dns_label(&new.meta().name) } else { Vec::new() };
+    let problems = if old.is_none() { objects::validate::dns_label(&new.meta().name) } else { Vec::new() };
     let of_name = (!problems.is_empty()).then(|| {
         format!(
             "metadata.name: this is used in Pod names and hostnames, which can result in surprising behavior; a DNS label \

@@ -3,7 +3,7 @@
 use expressions::{CONDITIONS_COST_MAX, Type, Value as CelValue};
 use proto::k8s::admissionregistration::v1::MatchCondition;
 
-use super::evaluation::{Composition, Evaluation, Expression, Failure, Inputs, Mistake, Scope, environment};
+use super::evaluation::{Composition, Evaluation, Expression, Failure, Inputs, InvalidExpression, Scope, environment};
 
 /// The conditions of one webhook or policy, compiled.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ impl Conditions {
     }
 
     /// What is wrong with the conditions in a field.
-    pub fn mistakes(&self, field: &str) -> Vec<Mistake> {
+    pub fn mistakes(&self, field: &str) -> Vec<InvalidExpression> {
         let conditions = self.0.iter().enumerate();
         conditions.filter_map(|(index, condition)| condition.mistake(format!("{field}[{index}].expression"))).collect()
     }

@@ -36,7 +36,7 @@ pub(crate) struct Expression {
 
 /// An expression that a policy or webhook cannot have.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Mistake {
+pub(crate) struct InvalidExpression {
     pub field: String,
     pub text: String,
     pub why: String,
@@ -44,9 +44,9 @@ pub(crate) struct Mistake {
 
 impl Expression {
     /// What is wrong with the expression in this field.
-    pub fn mistake(&self, field: String) -> Option<Mistake> {
+    pub fn mistake(&self, field: String) -> Option<InvalidExpression> {
         let why = self.program.as_ref().err()?.clone();
-        Some(Mistake { field, text: self.text.clone(), why })
+        Some(InvalidExpression { field, text: self.text.clone(), why })
     }
 
     /// Compiles an expression whose result must be of one of these types.
@@ -78,7 +78,7 @@ impl Composition {
     pub const NONE: Self = Self { variables: BTreeMap::new() };
 
     /// The declared variables that are no expressions.
-    pub fn mistakes(&self, variables: &[Variable]) -> Vec<Mistake> {
+    pub fn mistakes(&self, variables: &[Variable]) -> Vec<InvalidExpression> {
         let mistake = |(index, variable): (usize, &Variable)| {
             let compiled = self.variables.get(&format!("variables.{}", variable.name))?;
             compiled.mistake(format!("spec.variables[{index}].expression"))

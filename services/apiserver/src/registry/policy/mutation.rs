@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{
     conditions::Conditions,
-    evaluation::{Composition, Evaluation, Expression, Failure, Inputs, Mistake, Scope, environment},
+    evaluation::{Composition, Evaluation, Expression, Failure, Inputs, InvalidExpression, Scope, environment},
     merge::merge,
 };
 
@@ -50,7 +50,7 @@ impl Mutations {
     }
 
     /// The expressions of a policy that are none.
-    pub fn mistakes(spec: &MutatingAdmissionPolicySpec) -> Vec<Mistake> {
+    pub fn mistakes(spec: &MutatingAdmissionPolicySpec) -> Vec<InvalidExpression> {
         // Only the expression that the type of a mutation names counts.
         let mut spec = spec.clone();
         for mutation in &mut spec.mutations {

@@ -5,7 +5,7 @@ use proto::k8s::admissionregistration::v1::{AuditAnnotation, ValidatingAdmission
 
 use super::{
     conditions::Conditions,
-    evaluation::{Composition, Evaluation, Expression, Failure, Inputs, Mistake, Scope, environment},
+    evaluation::{Composition, Evaluation, Expression, Failure, Inputs, InvalidExpression, Scope, environment},
 };
 
 /// The longest message that an expression may make.
@@ -78,7 +78,7 @@ impl Validations {
     }
 
     /// The expressions of a policy that are none.
-    pub fn mistakes(spec: &ValidatingAdmissionPolicySpec) -> Vec<Mistake> {
+    pub fn mistakes(spec: &ValidatingAdmissionPolicySpec) -> Vec<InvalidExpression> {
         let compiled = Self::compile(spec);
         let mut mistakes = compiled.conditions.mistakes("spec.matchConditions");
         mistakes.extend(compiled.composition.mistakes(&spec.variables));

@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use base64::{Engine, prelude::BASE64_STANDARD};
-use model::yaml::Document;
+use objects::yaml::Document;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -182,12 +182,11 @@ fn kms_options(value: &Value) -> Result<KmsOptions, String> {
     };
     // Linux has sockets without a file.
     let socket = path.strip_prefix("/@").map_or_else(|| path.to_owned(), |name| format!("\0{name}"));
-    let timeout = match timeout.as_deref().map(expressions::parse_duration) {
+    let timeout = match timeout.as_deref().map(proto::duration::parse_unsigned) {
         None => KMS_TIMEOUT,
-        Some(nanos) => nanos
-            .and_then(|nanos| u64::try_from(nanos).ok())
-            .filter(|nanos| *nanos > 0)
-            .map(Duration::from_nanos)
+        Some(parsed) => parsed
+            .ok()
+            .filter(|timeout| !timeout.is_zero())
             .ok_or("the timeout must be a duration above 0, such as 3s")?,
     };
     Ok(KmsOptions { name, socket: socket.into(), timeout })

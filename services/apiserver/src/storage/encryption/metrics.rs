@@ -95,6 +95,6 @@ impl EncryptionMetrics {
 
 /// Key ids may say more than dashboards should show.
 fn hash(key_id: &str) -> String {
-    let hex: String = Sha256::digest(key_id).iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(Sha256::digest(key_id));
     format!("sha256:{hex}")
 }

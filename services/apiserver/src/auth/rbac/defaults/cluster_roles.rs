@@ -1,5 +1,7 @@
 //! Roles for users and for the components of the control plane.
 
+use objects::signer;
+
 use super::{DefaultRole, EVENTS, READ, READ_WRITE, WRITE, aggregated, named, on, paths, role};
 
 pub(super) const CLUSTER_ROLES: &[DefaultRole] = &[
@@ -110,19 +112,19 @@ pub(super) const CLUSTER_ROLES: &[DefaultRole] = &[
     ),
     role(
         "system:certificates.k8s.io:kube-apiserver-client-approver",
-        &[named("approve", "certificates.k8s.io", "signers", "kubernetes.io/kube-apiserver-client")],
+        &[named("approve", "certificates.k8s.io", "signers", signer::APISERVER_CLIENT)],
     ),
     role(
         "system:certificates.k8s.io:kube-apiserver-client-kubelet-approver",
-        &[named("approve", "certificates.k8s.io", "signers", "kubernetes.io/kube-apiserver-client-kubelet")],
+        &[named("approve", "certificates.k8s.io", "signers", signer::KUBELET_CLIENT)],
     ),
     role(
         "system:certificates.k8s.io:kubelet-serving-approver",
-        &[named("approve", "certificates.k8s.io", "signers", "kubernetes.io/kubelet-serving")],
+        &[named("approve", "certificates.k8s.io", "signers", signer::KUBELET_SERVING)],
     ),
     role(
         "system:certificates.k8s.io:legacy-unknown-approver",
-        &[named("approve", "certificates.k8s.io", "signers", "kubernetes.io/legacy-unknown")],
+        &[named("approve", "certificates.k8s.io", "signers", signer::LEGACY_UNKNOWN)],
     ),
     role("system:cluster-trust-bundle-discovery", &[on(READ, "certificates.k8s.io", "clustertrustbundles")]),
     role(

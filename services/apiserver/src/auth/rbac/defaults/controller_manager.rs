@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use model::rbac::{AUTO_UPDATE, compact, uncovered};
+use objects::rbac::{AUTO_UPDATE, compact, uncovered};
 use proto::{
     Kind,
     k8s::{
@@ -98,7 +98,7 @@ fn rules_of_all_controllers() -> Vec<PolicyRule> {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use model::rbac::describe;
+    use objects::rbac::describe;
 
     use super::*;
 

@@ -1,5 +1,7 @@
 //! The roles of Kubernetes' controllers. Each is bound to the service account of its name in `kube-system`.
 
+use objects::signer;
+
 use super::{DefaultRole, DefaultRule, EVENTS, READ, named, on, role};
 
 pub(super) const CONTROLLER_ROLES: &[DefaultRole] = &[
@@ -25,7 +27,7 @@ pub(super) const CONTROLLER_ROLES: &[DefaultRole] = &[
                 "certificates.k8s.io",
                 "certificatesigningrequests/approval certificatesigningrequests/status",
             ),
-            named("approve", "certificates.k8s.io", "signers", "kubernetes.io/kube-apiserver-client-kubelet"),
+            named("approve", "certificates.k8s.io", "signers", signer::KUBELET_CLIENT),
             named(
                 "sign",
                 "certificates.k8s.io",
@@ -176,7 +178,7 @@ pub(super) const CONTROLLER_ROLES: &[DefaultRole] = &[
     role(
         "kube-apiserver-serving-clustertrustbundle-publisher",
         &[
-            named("attest", "certificates.k8s.io", "signers", "kubernetes.io/kube-apiserver-serving"),
+            named("attest", "certificates.k8s.io", "signers", signer::APISERVER_SERVING),
             on("create delete list update watch", "certificates.k8s.io", "clustertrustbundles"),
             EVENTS,
         ],

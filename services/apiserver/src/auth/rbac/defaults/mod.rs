@@ -7,7 +7,7 @@ mod cluster_roles;
 pub(crate) mod controller_manager;
 mod controller_roles;
 
-use model::rbac::{AUTO_UPDATE, GROUP, aggregated as aggregated_rules};
+use objects::rbac::{AUTO_UPDATE, GROUP, aggregated as aggregated_rules};
 use proto::{
     Kind,
     k8s::{
@@ -346,7 +346,7 @@ fn metadata(namespace: &str, name: &str) -> ObjectMeta {
 
 #[cfg(test)]
 mod tests {
-    use model::rbac::uncovered;
+    use objects::rbac::uncovered;
 
     use super::*;
 

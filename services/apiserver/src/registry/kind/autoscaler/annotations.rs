@@ -109,7 +109,7 @@ pub(super) fn of_behavior(behavior: &HorizontalPodAutoscalerBehavior) -> String 
             "Tolerance": rules.tolerance.as_ref().map(|tolerance| &tolerance.string),
         }))
     });
-    model::json::compact(&json!({"ScaleUp": up, "ScaleDown": down}))
+    objects::json::compact(&json!({"ScaleUp": up, "ScaleDown": down}))
 }
 
 pub(super) fn to_behavior(text: &str) -> Option<HorizontalPodAutoscalerBehavior> {
@@ -181,7 +181,7 @@ fn with_target_types(mut metric: Value) -> Value {
 }
 
 fn list(elements: Vec<Value>) -> Option<String> {
-    (!elements.is_empty()).then(|| model::json::compact(&Value::Array(elements)))
+    (!elements.is_empty()).then(|| objects::json::compact(&Value::Array(elements)))
 }
 
 fn elements(text: &str) -> Option<Vec<Value>> {

@@ -4,7 +4,7 @@ mod key_pair;
 
 use std::collections::BTreeMap;
 
-use model::validate;
+use objects::{annotation, secret_type, validate};
 use proto::k8s::{
     core::v1::{ConfigMap, Secret},
     meta::v1::Time,
@@ -64,7 +64,7 @@ impl Strategy for Secrets {
         let plain = std::mem::take(&mut secret.string_data);
         secret.data.extend(plain.into_iter().map(|(key, value)| (key, value.into_bytes())));
         if secret.r#type.is_empty() {
-            secret.r#type = "Opaque".to_owned();
+            secret.r#type = secret_type::OPAQUE.to_owned();
         }
     }
 
@@ -98,7 +98,7 @@ impl Strategy for Secrets {
     }
 
     fn warnings(&self, new: &Secret, _old: Option<&Secret>) -> Vec<String> {
-        if new.r#type != "kubernetes.io/tls" {
+        if new.r#type != secret_type::TLS {
             return Vec::new();
         }
         let value = |key: &str| new.data.get(key).map(Vec::as_slice).unwrap_or_default();
@@ -114,23 +114,21 @@ fn validate_type(secret: &Secret, causes: &mut Causes) {
         }
     };
     match secret.r#type.as_str() {
-        "kubernetes.io/service-account-token" => {
+        secret_type::SERVICE_ACCOUNT_TOKEN => {
             let meta = proto::Kind::meta(secret);
-            if meta.annotations.get("kubernetes.io/service-account.name").is_none_or(String::is_empty) {
+            if meta.annotations.get(annotation::SERVICE_ACCOUNT_NAME).is_none_or(String::is_empty) {
                 causes.required("metadata.annotations[kubernetes.io/service-account.name]", "");
             }
         }
-        "kubernetes.io/dockercfg" => validate_json(secret, ".dockercfg", causes),
-        "kubernetes.io/dockerconfigjson" => validate_json(secret, ".dockerconfigjson", causes),
-        "kubernetes.io/basic-auth"
-            if !secret.data.contains_key("username") && !secret.data.contains_key("password") =>
-        {
+        secret_type::DOCKERCFG => validate_json(secret, ".dockercfg", causes),
+        secret_type::DOCKER_CONFIG_JSON => validate_json(secret, ".dockerconfigjson", causes),
+        secret_type::BASIC_AUTH if !secret.data.contains_key("username") && !secret.data.contains_key("password") => {
             require(&["username", "password"]);
         }
-        "kubernetes.io/ssh-auth" if secret.data.get("ssh-privatekey").is_none_or(Vec::is_empty) => {
+        secret_type::SSH_AUTH if secret.data.get("ssh-privatekey").is_none_or(Vec::is_empty) => {
             causes.required("data[ssh-privatekey]", "");
         }
-        "kubernetes.io/tls" => require(&["tls.crt", "tls.key"]),
+        secret_type::TLS => require(&["tls.crt", "tls.key"]),
         _ => {}
     }
 }

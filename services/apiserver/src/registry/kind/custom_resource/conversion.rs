@@ -1,6 +1,6 @@
 //! How a custom resource is converted between its versions.
 
-use model::validate;
+use objects::validate;
 use proto::k8s::apiextensions::v1::{CustomResourceConversion, WebhookConversion};
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 use serde_json::json;

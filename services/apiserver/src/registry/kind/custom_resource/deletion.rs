@@ -1,16 +1,14 @@
 //! A deleted definition stays until its objects are gone: a controller deletes them, and then removes the finalizer.
 
-use model::custom_resource::is_established;
+use objects::{condition, custom_resource::is_established, finalizer};
 use proto::{
     Kind,
     k8s::apiextensions::v1::{CustomResourceDefinition, CustomResourceDefinitionCondition},
 };
 
-const FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
-
 /// Whether the definition cannot go at once. One that was never served has no objects.
 pub fn is_held(definition: &CustomResourceDefinition) -> bool {
-    !model::meta::is_deleting(definition.meta()) && is_established(definition)
+    !objects::meta::is_deleting(definition.meta()) && is_established(definition)
 }
 
 /// Marks a definition that begins to be deleted.
@@ -19,22 +17,22 @@ pub fn mark(definition: &mut CustomResourceDefinition) {
         return;
     }
     let meta = definition.meta_mut();
-    model::meta::add_finalizer(meta, FINALIZER);
+    objects::meta::add_finalizer(meta, finalizer::CUSTOM_RESOURCE_CLEANUP);
     let now = meta.deletion_timestamp.unwrap_or_default();
     let message = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon";
     let terminating = CustomResourceDefinitionCondition {
-        r#type: "Terminating".to_owned(),
-        status: "True".to_owned(),
+        r#type: condition::TERMINATING.to_owned(),
+        status: condition::TRUE.to_owned(),
         reason: "InstanceDeletionPending".to_owned(),
         message: message.to_owned(),
         ..CustomResourceDefinitionCondition::default()
     };
-    model::condition::set(&mut definition.status.get_or_insert_default().conditions, terminating, now);
+    objects::condition::set(&mut definition.status.get_or_insert_default().conditions, terminating, now);
 }
 
 #[cfg(test)]
 mod tests {
-    use model::custom_resource::ESTABLISHED;
+    use objects::custom_resource::ESTABLISHED;
 
     use super::*;
 
@@ -53,6 +51,6 @@ mod tests {
         definition.meta_mut().deletion_timestamp = Some(Default::default());
         mark(&mut definition);
         assert!(!is_held(&definition), "the finalizer holds it from now on");
-        assert_eq!(definition.meta().finalizers, [FINALIZER]);
+        assert_eq!(definition.meta().finalizers, [finalizer::CUSTOM_RESOURCE_CLEANUP]);
     }
 }

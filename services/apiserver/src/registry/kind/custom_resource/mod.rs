@@ -9,7 +9,7 @@ mod version;
 
 use std::collections::BTreeSet;
 
-use model::validate;
+use objects::{annotation::API_APPROVED, condition, validate};
 use proto::{
     Kind,
     k8s::{
@@ -26,8 +26,6 @@ use serde_json::json;
 use crate::{api::Causes, registry::Strategy};
 
 const SCOPES: &[&str] = &["Cluster", "Namespaced"];
-/// Groups of the Kubernetes project want its approval.
-const APPROVAL: &str = "api-approved.kubernetes.io";
 const APPROVAL_RULES: &str = "see https://github.com/kubernetes/enhancements/pull/1111";
 
 pub(super) struct CustomResourceDefinitions;
@@ -103,7 +101,7 @@ impl Strategy for CustomResourceDefinitions {
             .status
             .iter()
             .flat_map(|status| &status.conditions)
-            .any(|condition| condition.r#type == "Established" && condition.status == "True");
+            .any(|condition| condition.r#type == condition::ESTABLISHED && condition.status == condition::TRUE);
         // The first two are part of the keys of stored objects.
         for (field, value, old_value, is_fixed) in [
             ("spec.scope", &spec.scope, &old_spec.scope, is_established),
@@ -119,7 +117,7 @@ impl Strategy for CustomResourceDefinitions {
             conversion::validate_bundle(spec.conversion.as_ref(), old_spec.conversion.as_ref(), causes);
         }
         validate_stored_versions(&new.status.clone().unwrap_or_default(), &spec.versions, causes);
-        if new.meta().annotations.get(APPROVAL) != old.meta().annotations.get(APPROVAL) {
+        if new.meta().annotations.get(API_APPROVED) != old.meta().annotations.get(API_APPROVED) {
             validate_approval(new, &spec.group, causes);
         }
     }
@@ -252,10 +250,10 @@ fn validate_approval(definition: &CustomResourceDefinition, group: &str, causes:
     if !is_protected {
         return;
     }
-    let field = format!("metadata.annotations[{APPROVAL}]");
-    match definition.meta().annotations.get(APPROVAL).map(String::as_str).unwrap_or_default() {
+    let field = format!("metadata.annotations[{API_APPROVED}]");
+    match definition.meta().annotations.get(API_APPROVED).map(String::as_str).unwrap_or_default() {
         "" => {
-            let detail = format!("protected groups must have approval annotation {APPROVAL:?}, {APPROVAL_RULES}");
+            let detail = format!("protected groups must have approval annotation {API_APPROVED:?}, {APPROVAL_RULES}");
             causes.required(field, &detail);
         }
         approval if approval.starts_with("unapproved") => {}
@@ -263,7 +261,7 @@ fn validate_approval(definition: &CustomResourceDefinition, group: &str, causes:
         }
         approval => {
             let detail = format!(
-                "protected groups must have approval annotation {APPROVAL:?} with either a URL or a reason starting \
+                "protected groups must have approval annotation {API_APPROVED:?} with either a URL or a reason starting \
                  with \"unapproved\", {APPROVAL_RULES}"
             );
             causes.invalid(field, approval, detail);

@@ -288,7 +288,7 @@ mod tests {
 
     fn check(yaml: &str, expected: Expect) {
         let message = codec::schema().message("k8s.api.apiextensions.v1.JSONSchemaProps").unwrap();
-        let value = model::yaml::parse(yaml, "schema").unwrap().remove(0).value;
+        let value = objects::yaml::parse(yaml, "schema").unwrap().remove(0).value;
         let schema = JsonSchemaProps::decode(codec::value_to_proto(message, &value).unwrap().bytes.as_slice()).unwrap();
         let mut causes = Causes::default();
         validate(&schema, false, "schema", &mut causes);

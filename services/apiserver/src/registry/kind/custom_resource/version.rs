@@ -2,10 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use model::{
-    structural::{Structural, ValueType},
-    validate,
-};
+use model::structural::{Structural, ValueType};
+use objects::validate;
 use proto::k8s::apiextensions::v1::{
     CustomResourceColumnDefinition, CustomResourceDefinitionVersion, CustomResourceSubresourceScale, SelectableField,
 };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::resources::Amount;
+use objects::resources::Amount;
 use proto::k8s::resource::{
     Quantity,
     v1::{CapacityRequestPolicy, CapacityRequestPolicyRange},

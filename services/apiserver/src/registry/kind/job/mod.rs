@@ -7,7 +7,7 @@ mod status;
 mod tests;
 mod update;
 
-use model::job::{CONTROLLER_UID, JOB_NAME, LEGACY_CONTROLLER_UID, LEGACY_JOB_NAME};
+use objects::job::{CONTROLLER_UID, JOB_NAME, LEGACY_CONTROLLER_UID, LEGACY_JOB_NAME};
 use proto::{
     Kind,
     k8s::{
@@ -45,7 +45,7 @@ impl Strategy for Jobs {
         let has_own_labels = !update::template_labels(job).is_empty();
         generate_selector(job);
         // A name that is no label's value is blamed in the template alone.
-        if has_own_labels || model::validate::label_value(&job.meta().name).is_empty() {
+        if has_own_labels || objects::validate::label_value(&job.meta().name).is_empty() {
             default_labels(job);
         }
     }
@@ -64,7 +64,7 @@ impl Strategy for Jobs {
 
     fn prepare_update(&self, new: &mut Job, old: &Job) {
         workload::prepare_update(new, old);
-        if model::job::spec(old).selector.is_none() {
+        if objects::job::spec(old).selector.is_none() {
             // Stored before Jobs had selectors.
             generate_selector(new);
         }
@@ -85,7 +85,7 @@ impl Strategy for Jobs {
         let (mut new, mut old) = (new.clone(), old.clone());
         self.set_defaults(&mut old);
         self.set_defaults(&mut new);
-        if model::job::spec(&old).selector.is_none() {
+        if objects::job::spec(&old).selector.is_none() {
             generate_selector(&mut old);
             generate_selector(&mut new);
         }
@@ -104,7 +104,8 @@ impl Strategy for Jobs {
 
     fn warnings(&self, new: &Job, old: Option<&Job>) -> Vec<String> {
         let mut warnings = workload::warnings(new, old);
-        warnings.extend(spec_warning(model::job::spec(new), "spec").filter(|_| workload::is_new_generation(new, old)));
+        warnings
+            .extend(spec_warning(objects::job::spec(new), "spec").filter(|_| workload::is_new_generation(new, old)));
         warnings
     }
 }
@@ -135,7 +136,7 @@ fn default_labels(job: &mut Job) {
 
 /// A generated selector and its labels are as they were generated: users may have written others in their place.
 fn validate_generated_selector(job: &Job, uid_labels: &[&str], name_labels: &[&str], causes: &mut Causes) {
-    let spec = model::job::spec(job);
+    let spec = objects::job::spec(job);
     let Some(selector) = spec.selector.as_ref().filter(|_| !spec.manual_selector()) else { return };
     let (meta, labels) = (job.meta(), update::template_labels(job));
     let mut expected = std::collections::BTreeMap::new();
@@ -158,14 +159,14 @@ fn validate_generated_selector(job: &Job, uid_labels: &[&str], name_labels: &[&s
 }
 
 fn validate_job(job: &Job, causes: &mut Causes) {
-    let spec: &JobSpec = model::job::spec(job);
+    let spec: &JobSpec = objects::job::spec(job);
     spec::validate(spec, "spec", causes);
     spec::validate_selector(spec, causes);
     let completions = spec.completions.unwrap_or(0);
-    if model::job::is_indexed(spec) && completions > 0 {
+    if objects::job::is_indexed(spec) && completions > 0 {
         let name = &job.meta().name;
         let longest = format!("{name}-{}", completions - 1);
-        if !model::validate::dns_label(&longest).is_empty() {
+        if !objects::validate::dns_label(&longest).is_empty() {
             let detail = format!("will not able to create pod with invalid DNS label: {longest}");
             causes.invalid("metadata.name", name, detail);
         }

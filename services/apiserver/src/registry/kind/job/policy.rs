@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{job::Indexes, validate};
+use objects::{condition, job::Indexes, validate};
 use proto::k8s::batch::v1::{
     JobSpec, PodFailurePolicy, PodFailurePolicyOnExitCodesRequirement, PodFailurePolicyOnPodConditionsPattern,
     PodFailurePolicyRule, SuccessPolicy, SuccessPolicyRule,
@@ -16,7 +16,7 @@ const CONDITIONS_MAX: usize = 20;
 const INDEXES_BYTES_MAX: usize = 64 << 10;
 const ACTIONS: &[&str] = &["Count", "FailIndex", "FailJob", "Ignore"];
 const OPERATORS: &[&str] = &["In", "NotIn"];
-const STATES: &[&str] = &["False", "True", "Unknown"];
+const STATES: &[&str] = &[condition::FALSE, condition::TRUE, condition::UNKNOWN];
 
 pub(super) fn validate_failures(policy: &PodFailurePolicy, spec: &JobSpec, field: &str, causes: &mut Causes) {
     let field = format!("{field}.rules");
@@ -113,7 +113,7 @@ fn validate_conditions(patterns: &[PodFailurePolicyOnPodConditionsPattern], fiel
 }
 
 pub(super) fn validate_success(policy: &SuccessPolicy, spec: &JobSpec, field: &str, causes: &mut Causes) {
-    if !model::job::is_indexed(spec) {
+    if !objects::job::is_indexed(spec) {
         causes.inconsistent(field, "requires indexed completion mode");
         return;
     }

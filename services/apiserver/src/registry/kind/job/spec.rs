@@ -1,6 +1,6 @@
 //! The rules of a Job's spec, which CronJobs have in their template, too.
 
-use model::validate;
+use objects::{condition, validate};
 use proto::k8s::batch::v1::JobSpec;
 
 use super::policy;
@@ -20,7 +20,7 @@ pub(in crate::registry::kind) fn default_template(spec: &mut JobSpec) {
     workload::default_template(spec.template.get_or_insert_default());
     let rules = spec.pod_failure_policy.iter_mut().flat_map(|policy| &mut policy.rules);
     for pattern in rules.flat_map(|rule| &mut rule.on_pod_conditions).filter(|pattern| pattern.status.is_empty()) {
-        pattern.status = "True".to_owned();
+        pattern.status = condition::TRUE.to_owned();
     }
 }
 
@@ -142,7 +142,7 @@ pub(super) fn validate_selector(spec: &JobSpec, causes: &mut Causes) {
 /// Follows `WarningsForJobSpec`, but for the template.
 pub(in crate::registry::kind) fn warning(spec: &JobSpec, field: &str) -> Option<String> {
     let is_large = spec.completions > Some(MANY_COMPLETIONS) && spec.parallelism > Some(FOR_MANY_COMPLETIONS_MAX);
-    (is_large && model::job::is_indexed(spec)).then(|| {
+    (is_large && objects::job::is_indexed(spec)).then(|| {
         format!(
             "{field}: In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than 10^4, \
              Kubernetes might not be able to track completedIndexes when a big number of indexes fail"

@@ -3,10 +3,13 @@
 //!
 //! A rule holds where an update touches what it is about, so that other changes of a status that breaks it remain possible.
 
-use model::job::{
-    Indexes,
-    conditions::{COMPLETE, FAILED, FAILURE_TARGET, SUCCESS_CRITERIA_MET, SUSPENDED},
-    end, is_indexed, is_true, spec, status,
+use objects::{
+    condition,
+    job::{
+        Indexes,
+        conditions::{COMPLETE, FAILED, FAILURE_TARGET, SUCCESS_CRITERIA_MET, SUSPENDED},
+        end, is_indexed, is_true, spec, status,
+    },
 };
 use proto::k8s::batch::v1::{Job, JobStatus};
 
@@ -97,7 +100,7 @@ fn validate_times(new: &Job, old: &Job, causes: &mut Causes) {
         causes.inconsistent("status.completionTime", "field is immutable");
     }
     let is_resumed = is_true(old, SUSPENDED)
-        && now.conditions.iter().any(|condition| condition.r#type == SUSPENDED && condition.status == "False");
+        && now.conditions.iter().any(|condition| condition.r#type == SUSPENDED && condition.status == condition::FALSE);
     if before.start_time.is_some() && has_new_start && !spec(new).suspend() && !is_resumed {
         causes.inconsistent("status.startTime", "field is immutable for unsuspended job once set");
     }

@@ -251,7 +251,7 @@ fn a_job_stored_without_a_selector_gets_one() {
     Jobs.set_defaults(&mut new);
     Jobs.prepare_update(&mut new, &old);
     assert_eq!(update(&old, &new), "");
-    assert_eq!(model::job::spec(&new).selector.as_ref().unwrap().match_labels[CONTROLLER_UID], "u1");
+    assert_eq!(objects::job::spec(&new).selector.as_ref().unwrap().match_labels[CONTROLLER_UID], "u1");
 }
 
 #[test]

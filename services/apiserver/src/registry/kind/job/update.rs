@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::{
+use objects::{
     job::{conditions, is_indexed, is_true, spec, status},
     pod::defaults::legacy,
 };

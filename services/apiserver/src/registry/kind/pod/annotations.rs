@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use objects::annotation::{self, CONFIG_MIRROR};
 use prost::Message;
 use proto::{
     Kind,
@@ -16,7 +17,7 @@ use super::{
     security::is_valid_app_armor,
     values::{validate_descending, validate_toleration},
 };
-use crate::{admission::MIRROR_POD, api::Causes};
+use crate::api::Causes;
 
 /// The container's name follows.
 pub(super) const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
@@ -24,7 +25,6 @@ pub(super) const APP_ARMOR_DEPRECATED: &str = "deprecated since v1.30; use the \
 /// The container's name follows.
 pub(super) const SECCOMP: &str = "container.seccomp.security.alpha.kubernetes.io/";
 pub(super) const SECCOMP_OF_POD: &str = "seccomp.security.alpha.kubernetes.io/pod";
-const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 const TOLERATIONS: &str = "scheduler.alpha.kubernetes.io/tolerations";
 
 pub(super) type Annotations = BTreeMap<String, String>;
@@ -34,9 +34,9 @@ pub(super) fn validate(annotations: &Annotations, spec: &PodSpec, field: &str, c
     let mut containers: Option<BTreeSet<String>> = None;
     for (key, value) in annotations {
         let at_key = || format!("{field}[{key}]");
-        if key == MIRROR_POD && spec.node_name.is_empty() {
+        if key == CONFIG_MIRROR && spec.node_name.is_empty() {
             causes.invalid(at_key(), value, "must set spec.nodeName if mirror pod annotation is set");
-        } else if key == DELETION_COST && !is_cost(value) {
+        } else if key == annotation::POD_DELETION_COST && !is_cost(value) {
             causes.invalid(at_key(), value, "must be a 32bit integer");
         } else if key == TOLERATIONS && !value.is_empty() {
             validate_tolerations(value, field, causes);
@@ -127,7 +127,7 @@ pub(crate) fn validate_update(new: &Annotations, old: &Annotations, causes: &mut
     let added = new.keys().filter(|key| !old.contains_key(*key)).map(|key| (key, "add"));
     for (key, change) in removed.chain(added) {
         let what = match key.as_str() {
-            MIRROR_POD => "mirror pod annotation",
+            CONFIG_MIRROR => "mirror pod annotation",
             key if key.starts_with(APP_ARMOR) => "AppArmor annotations",
             _ => continue,
         };

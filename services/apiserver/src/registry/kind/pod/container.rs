@@ -41,7 +41,7 @@ pub(super) fn validate_all(
         validate_resize_policy(container, &spec.restart_policy, field, causes);
         match role {
             Role::Ephemeral => validate_ephemeral(container, field, causes),
-            Role::Init if !model::pod::is_sidecar(container) => validate_init(container, field, causes),
+            Role::Init if !objects::pod::is_sidecar(container) => validate_init(container, field, causes),
             Role::Init | Role::Main => probe::validate(container, spec.termination_grace_period_seconds, field, causes),
         }
         if *role != Role::Ephemeral {
@@ -173,7 +173,7 @@ fn validate_resize_policy(container: &Container, pod_policy: &str, field: &str, 
 fn validate_port_names(container: &Container, field: &str, causes: &mut Causes) {
     let mut names = BTreeSet::new();
     for (index, port) in container.ports.iter().enumerate() {
-        if !names.insert(&port.name) && model::validate::port_name(&port.name).is_empty() {
+        if !names.insert(&port.name) && objects::validate::port_name(&port.name).is_empty() {
             causes.duplicate(format!("{field}.ports[{index}].name"), &port.name);
         }
     }

@@ -1,9 +1,8 @@
 //! Defaults of Pods.
 
+pub(super) use objects::pod::defaults::GRACE_SECONDS as GRACE;
+pub(in crate::registry::kind) use objects::pod::defaults::{round_up, set_in_pod as default_spec};
 use proto::k8s::core::v1::PodSpec;
-
-pub(super) use model::pod::defaults::GRACE_SECONDS as GRACE;
-pub(in crate::registry::kind) use model::pod::defaults::{round_up, set_in_pod as default_spec};
 
 /// Takes back defaults that an earlier version did not give to a stored pod: kubelets restart a container whose spec changes.
 pub(super) fn keep_stored(new: &mut PodSpec, old: &PodSpec) {

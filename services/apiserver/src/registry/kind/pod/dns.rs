@@ -1,6 +1,6 @@
 //! Validation of `dnsConfig`, which becomes the pod's resolv.conf.
 
-use model::validate;
+use objects::validate;
 use proto::k8s::core::v1::PodSpec;
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::validate;
+use objects::validate;
 use proto::k8s::core::v1::{
     Container, EnvVar, LocalObjectReference, ObjectFieldSelector, PodSpec, ResourceFieldSelector,
 };

@@ -22,8 +22,8 @@ impl Strategy for EphemeralContainers {
     /// Everything else stays as it is.
     fn prepare_update(&self, new: &mut Pod, old: &Pod) {
         let wanted = new.spec.take().unwrap_or_default().ephemeral_containers;
-        let spec = new.spec.insert(PodSpec { ephemeral_containers: wanted, ..model::pod::spec(old).clone() });
-        defaults::keep_stored(spec, model::pod::spec(old));
+        let spec = new.spec.insert(PodSpec { ephemeral_containers: wanted, ..objects::pod::spec(old).clone() });
+        defaults::keep_stored(spec, objects::pod::spec(old));
         keep_metadata(new, old);
     }
 
@@ -35,9 +35,9 @@ impl Strategy for EphemeralContainers {
             return causes.forbidden(NO_FIELD, "static pods do not support ephemeral containers");
         }
         validate_pod(&new, causes);
-        let wanted = &model::pod::spec(&new).ephemeral_containers;
+        let wanted = &objects::pod::spec(&new).ephemeral_containers;
         let wanted: BTreeMap<&str, _> = wanted.iter().map(|container| (name(container), container)).collect();
-        for known in &model::pod::spec(&old).ephemeral_containers {
+        for known in &objects::pod::spec(&old).ephemeral_containers {
             let problem = match wanted.get(name(known)) {
                 Some(same) if *same == known => continue,
                 Some(_) => "changed",

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::validate;
+use objects::validate;
 use proto::k8s::{
     core::v1::{Pod, PodAffinityTerm, WeightedPodAffinityTerm},
     meta::v1::{LabelSelector, LabelSelectorRequirement},

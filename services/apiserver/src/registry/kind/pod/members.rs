@@ -37,7 +37,7 @@ pub(super) fn members<'a>(spec: &'a PodSpec, field: &str) -> Vec<Member<'a>> {
         }
     }
     for (index, container) in spec.ephemeral_containers.iter().enumerate() {
-        let container = Cow::Owned(model::pod::ephemeral_container(container));
+        let container = Cow::Owned(objects::pod::ephemeral_container(container));
         members.push(Member {
             role: Role::Ephemeral,
             field: format!("{field}.ephemeralContainers[{index}]"),

@@ -29,6 +29,7 @@ mod volume;
 mod warning_list;
 mod warnings;
 
+use objects::{annotation::CONFIG_MIRROR, condition, phase, reason};
 use proto::{
     Kind,
     k8s::{
@@ -49,7 +50,6 @@ pub(super) use self::{
     warnings::template_warnings,
 };
 use crate::{
-    admission::MIRROR_POD,
     api::Causes,
     registry::{Strategy, default_tolerations, strategy::set_defaults},
 };
@@ -64,7 +64,7 @@ fn keep_metadata(new: &mut Pod, old: &Pod) {
 }
 
 fn is_mirror(pod: &Pod) -> bool {
-    pod.meta().annotations.contains_key(MIRROR_POD)
+    pod.meta().annotations.contains_key(CONFIG_MIRROR)
 }
 
 /// Both pods of an update with all defaults: a pod that an earlier version has stored stays without some.
@@ -85,7 +85,7 @@ impl Strategy for Pods {
     type Object = Pod;
 
     fn set_defaults(&self, pod: &mut Pod) {
-        model::pod::defaults::remove_init_container_annotations(pod.meta_mut());
+        objects::pod::defaults::remove_init_container_annotations(pod.meta_mut());
         default_spec(pod.spec.get_or_insert_default());
     }
 
@@ -97,17 +97,17 @@ impl Strategy for Pods {
         // A webhook may have replaced the tolerations that admission gave it.
         default_tolerations::add(pod.spec.get_or_insert_default(), self.lost_node_seconds);
         label_keys::merge(pod);
-        let spec = model::pod::spec(pod);
+        let spec = objects::pod::spec(pod);
         let mut status = PodStatus {
-            phase: "Pending".to_owned(),
+            phase: phase::pod::PENDING.to_owned(),
             qos_class: resources::qos(spec).as_str().to_owned(),
             ..PodStatus::default()
         };
         if !spec.scheduling_gates.is_empty() {
             status.conditions.push(PodCondition {
-                r#type: "PodScheduled".to_owned(),
-                status: "False".to_owned(),
-                reason: "SchedulingGated".to_owned(),
+                r#type: condition::POD_SCHEDULED.to_owned(),
+                status: condition::FALSE.to_owned(),
+                reason: reason::SCHEDULING_GATED.to_owned(),
                 message: "Scheduling is blocked due to non-empty scheduling gates".to_owned(),
                 last_transition_time: Some(now),
                 ..PodCondition::default()
@@ -117,7 +117,7 @@ impl Strategy for Pods {
     }
 
     fn prepare_update(&self, new: &mut Pod, old: &Pod) {
-        let (spec, old) = (new.spec.get_or_insert_default(), model::pod::spec(old));
+        let (spec, old) = (new.spec.get_or_insert_default(), objects::pod::spec(old));
         // Admission has set these; a client that sends its manifest again leaves them out.
         default_tolerations::add(spec, self.lost_node_seconds);
         spec.priority = spec.priority.or(old.priority);
@@ -126,12 +126,12 @@ impl Strategy for Pods {
     }
 
     fn prepare_status(&self, new: &mut Pod, old: &Pod) {
-        status::prepare(new.status.get_or_insert_default(), model::pod::status(old));
+        status::prepare(new.status.get_or_insert_default(), objects::pod::status(old));
     }
 
     /// Follows `ValidatePodCreate`.
     fn validate(&self, pod: &Pod, causes: &mut Causes) {
-        let spec = model::pod::spec(pod);
+        let spec = objects::pod::spec(pod);
         validation::validate_pod(pod, causes);
         annotations::validate_profiles_agree(&pod.meta().annotations, spec, "spec", causes);
         if !spec.ephemeral_containers.is_empty() {
@@ -146,14 +146,14 @@ impl Strategy for Pods {
         let [new, old] = defaulted(self, [new, old]);
         annotations::validate_update(&new.meta().annotations, &old.meta().annotations, causes);
         validation::validate_pod(&new, causes);
-        update::validate(model::pod::spec(&new), model::pod::spec(&old), causes);
+        update::validate(objects::pod::spec(&new), objects::pod::spec(&old), causes);
     }
 
     /// The status itself is checked by `admission::pod_status`, which knows who writes it.
     fn validate_status(&self, new: &Pod, old: &Pod, causes: &mut Causes) {
         let annotations = &new.meta().annotations;
         annotations::validate_update(annotations, &old.meta().annotations, causes);
-        annotations::validate(annotations, model::pod::spec(new), "metadata.annotations", causes);
+        annotations::validate(annotations, objects::pod::spec(new), "metadata.annotations", causes);
     }
 
     /// Updates bring none: most of what they are about cannot be changed.
@@ -167,7 +167,7 @@ impl Strategy for Pods {
 
     fn grace_seconds(&self, pod: &Pod, requested: Option<i64>) -> Option<i64> {
         // Without running containers there is nothing to wait for.
-        if !model::pod::is_scheduled(pod) || model::pod::is_terminal(pod) {
+        if !objects::pod::is_scheduled(pod) || objects::pod::is_terminal(pod) {
             return Some(0);
         }
         let own = pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds).unwrap_or(defaults::GRACE);

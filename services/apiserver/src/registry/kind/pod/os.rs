@@ -1,6 +1,6 @@
 //! Validation of a pod's operating system, and of the fields that only one system has.
 
-use model::validate;
+use objects::validate;
 use proto::k8s::core::v1::{PodSecurityContext, PodSpec, SecurityContext, WindowsSecurityContextOptions};
 
 use super::members::Member;

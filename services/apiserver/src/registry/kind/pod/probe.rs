@@ -1,6 +1,6 @@
 //! Validation of probes and lifecycle hooks. Follows `validateProbe`, `validateLifecycle` and `validateHandler`.
 
-use model::validate;
+use objects::validate;
 use proto::k8s::{
     core::v1::{Container, ExecAction, HttpGetAction, LifecycleHandler, Probe, ProbeHandler},
     intstr::IntOrString,

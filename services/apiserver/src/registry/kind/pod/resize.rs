@@ -20,7 +20,7 @@ impl Strategy for Resize {
 
     /// Takes the resources of all containers and of the pod. Everything else stays as it is.
     fn prepare_update(&self, new: &mut Pod, old: &Pod) {
-        let old_spec = model::pod::spec(old);
+        let old_spec = objects::pod::spec(old);
         let wanted = new.spec.take().unwrap_or_default();
         let names = |containers: &[Container]| containers.iter().map(|one| one.name.clone()).collect::<Vec<_>>();
         let is_same = names(&wanted.containers) == names(&old_spec.containers)
@@ -34,7 +34,7 @@ impl Strategy for Resize {
     /// Follows `ValidatePodResize` (KEP-1287).
     fn validate_update(&self, new: &Pod, old: &Pod, causes: &mut Causes) {
         let [new, old] = defaulted(self, [new, old]);
-        let (new_spec, old_spec) = (model::pod::spec(&new), model::pod::spec(&old));
+        let (new_spec, old_spec) = (objects::pod::spec(&new), objects::pod::spec(&old));
         // What a pod that does not change has is forgiven.
         if new_spec == old_spec {
             return validate_pod(&new, causes);
@@ -45,8 +45,8 @@ impl Strategy for Resize {
         }
         validate_pod(&new, causes);
         // The second class is that of the pod's cgroup.
-        if qos(new_spec) != qos(old_spec) || model::pod::qos(new_spec) != model::pod::qos(old_spec) {
-            let class = &model::pod::status(&old).qos_class;
+        if qos(new_spec) != qos(old_spec) || objects::pod::qos(new_spec) != objects::pod::qos(old_spec) {
+            let class = &objects::pod::status(&old).qos_class;
             causes.invalid("spec", class, "Pod QOS Class may not change as a result of resizing");
         }
         if !is_supported(&old) {
@@ -71,7 +71,7 @@ fn with_resources(old: &PodSpec, wanted: PodSpec) -> PodSpec {
 
 /// A kubelet that reports no resources of running containers cannot change them.
 fn is_supported(pod: &Pod) -> bool {
-    let mut statuses = model::pod::status(pod).container_statuses.iter();
+    let mut statuses = objects::pod::status(pod).container_statuses.iter();
     let running = statuses.find(|status| status.state.as_ref().is_some_and(|state| state.running.is_some()));
     running.is_none_or(|status| status.resources.is_some())
 }
@@ -126,7 +126,7 @@ fn check_containers(new: &PodSpec, old: &PodSpec, causes: &mut Causes) {
                 }
             }
             let restarts = new.resize_policy.iter().any(|policy| policy.restart_policy == "RestartContainer");
-            if is_init && restarts && !model::pod::is_sidecar(new) && new != old {
+            if is_init && restarts && !objects::pod::is_sidecar(new) && new != old {
                 let detail = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
                 causes.forbidden(field, detail);
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{
+use objects::{
     pod::{Qos, is_sidecar},
     resources::{Amount, Quantities, Resources},
     validate,
@@ -63,7 +63,7 @@ pub(super) fn qos(spec: &PodSpec) -> Qos {
         Some(whole) => is_zero(whole),
         None => spec.init_containers.iter().chain(&spec.containers).flat_map(|it| &it.resources).any(is_zero),
     };
-    match model::pod::qos(spec) {
+    match objects::pod::qos(spec) {
         Qos::Guaranteed if has_zero => Qos::Burstable,
         class => class,
     }

@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use model::validate;
+use objects::{annotation::CONFIG_MIRROR, validate};
 use proto::{
     Kind,
     k8s::core::v1::{Container, Pod, PodSpec, PodTemplateSpec, Toleration, VolumeSource},
@@ -18,7 +18,7 @@ use super::{
     values::validate_toleration,
     volume,
 };
-use crate::{admission::MIRROR_POD, api::Causes, registry::meta};
+use crate::{api::Causes, registry::meta};
 
 const PREEMPTION_POLICIES: &[&str] = &["PreemptLowerPriority", "Never"];
 /// How Kubernetes writes the path of a mistake that no field is blamed for.
@@ -46,13 +46,13 @@ pub(in crate::registry::kind) fn validate_template(template: &PodTemplateSpec, f
 
 /// What holds for a pod at any time. Follows `validatePodMetadataAndSpec`.
 pub(super) fn validate_pod(pod: &Pod, causes: &mut Causes) {
-    let (spec, meta) = (model::pod::spec(pod), pod.meta());
+    let (spec, meta) = (objects::pod::spec(pod), pod.meta());
     let members = members(spec, "spec");
     annotations::validate(&meta.annotations, spec, "metadata.annotations", causes);
     validate_volumes_of_pod(spec, &meta.name, causes);
     validate_spec(spec, &members, "spec", causes);
     validate_claims_in_volumes(spec, &meta.name, causes);
-    if !meta.annotations.contains_key(MIRROR_POD) {
+    if !meta.annotations.contains_key(CONFIG_MIRROR) {
         resources::validate_pod_claims(spec, "spec", causes);
     } else if !spec.resource_claims.is_empty() {
         causes.forbidden(NO_FIELD, "static pods do not support resource claims");

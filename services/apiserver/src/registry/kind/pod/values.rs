@@ -1,11 +1,11 @@
 //! Validation of values that several parts of a pod have.
 
-use model::validate;
+use objects::{taint, validate};
 use proto::k8s::core::v1::Toleration;
 
 use crate::api::Causes;
 
-const EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
+const EFFECTS: &[&str] = &[taint::NO_SCHEDULE, taint::PREFER_NO_SCHEDULE, taint::NO_EXECUTE];
 
 /// Follows `ValidateTolerations`, which blames the operator for a wrong value.
 pub(in crate::registry::kind) fn validate_toleration(toleration: &Toleration, field: &str, causes: &mut Causes) {
@@ -17,7 +17,7 @@ pub(in crate::registry::kind) fn validate_toleration(toleration: &Toleration, fi
         let detail = "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
         causes.invalid(&at_operator, operator, detail);
     }
-    if toleration_seconds.is_some() && effect != "NoExecute" {
+    if toleration_seconds.is_some() && effect != taint::NO_EXECUTE {
         causes.invalid(format!("{field}.effect"), effect, "effect must be 'NoExecute' when `tolerationSeconds` is set");
     }
     match operator.as_str() {

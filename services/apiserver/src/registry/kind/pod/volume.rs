@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::validate;
+use objects::validate;
 use prost::Message;
 use proto::{
     k8s::core::v1::{

@@ -5,7 +5,7 @@ use std::{
     fmt,
 };
 
-use model::{resources::Quantities, validate};
+use objects::{resources::Quantities, validate};
 use proto::{
     Kind,
     k8s::core::v1::{Container, ContainerPort, NodeSelectorTerm, Pod, PodSpec, PodTemplateSpec, VolumeSource},
@@ -54,13 +54,13 @@ pub(super) fn of_pod(pod: &Pod) -> Vec<String> {
             problems.join(" ").replace(" bytes", " characters")
         ));
     }
-    of_spec(model::pod::spec(pod), &pod.meta().annotations, "", &mut warnings);
+    of_spec(objects::pod::spec(pod), &pod.meta().annotations, "", &mut warnings);
     warnings.0
 }
 
 /// The warnings about a pod's status.
 pub(super) fn of_status(pod: &Pod) -> Vec<String> {
-    let (status, mut warnings) = (model::pod::status(pod), Warnings::default());
+    let (status, mut warnings) = (objects::pod::status(pod), Warnings::default());
     for (index, address) in status.pod_ips.iter().enumerate() {
         warnings.extend(validate::ip_warnings(format_args!("status.podIPs[{index}].ip"), &address.ip));
     }

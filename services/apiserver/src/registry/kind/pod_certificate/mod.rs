@@ -6,7 +6,7 @@ mod status;
 
 use std::collections::BTreeMap;
 
-use model::validate;
+use objects::validate;
 use proto::{
     Kind,
     k8s::certificates::v1::{PodCertificateRequest, PodCertificateRequestSpec},

@@ -1,8 +1,8 @@
 //! The signer's answer to a PodCertificateRequest. Follows `ValidatePodCertificateRequestStatusUpdate`.
 
-use model::{
+use objects::{
     certificates::{ANSWERS, ISSUED, answer},
-    pem,
+    condition, pem,
 };
 use proto::k8s::{
     certificates::v1::{PodCertificateRequest, PodCertificateRequestStatus},
@@ -59,8 +59,8 @@ fn validate_conditions(all: &[Condition], causes: &mut Causes) {
             let detail = r#"There may be at most one condition with type "Issued", "Denied", or "Failed""#;
             causes.invalid(format!("{field}.type"), &condition.r#type, detail);
         }
-        if condition.status != "True" {
-            causes.not_supported(format!("{field}.status"), &condition.status, &["True"]);
+        if condition.status != condition::TRUE {
+            causes.not_supported(format!("{field}.status"), &condition.status, &[condition::TRUE]);
         }
     }
     conditions::validate(all, "status.conditions", causes);

@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use model::{ip_family::Family, validate};
+use objects::{ip_family::Family, validate};
 use proto::k8s::core::v1::ServiceSpec;
 use serde_json::json;
 

@@ -1,6 +1,6 @@
 //! The status of a Service: the addresses of its load balancer. Ingresses have the same.
 
-use model::{load_balancer, validate};
+use objects::{load_balancer, validate};
 use proto::k8s::core::v1::Service;
 
 use super::is_balanced;

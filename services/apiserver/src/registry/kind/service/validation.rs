@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use model::validate;
+use objects::{
+    annotation::{TOPOLOGY_AWARE_HINTS, TOPOLOGY_MODE},
+    validate,
+};
 use proto::{
     Kind,
     k8s::{
@@ -18,9 +21,6 @@ use super::{
 };
 use crate::{api::Causes, registry::meta};
 
-pub const TOPOLOGY_MODE: &str = "service.kubernetes.io/topology-mode";
-/// The former name of [`TOPOLOGY_MODE`].
-pub const TOPOLOGY_HINTS: &str = "service.kubernetes.io/topology-aware-hints";
 const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 const DISTRIBUTIONS: &[&str] = &["PreferClose", "PreferSameZone", "PreferSameNode"];
 const AFFINITY_SECONDS_MAX: i32 = 86_400;
@@ -42,10 +42,10 @@ pub fn validate_service(service: &Service, stored: Option<&Service>, settings: &
         causes.extend(wrong.into_causes());
     }
     let annotation = |name: &str| service.meta().annotations.get(name);
-    if let (Some(mode), Some(hints)) = (annotation(TOPOLOGY_MODE), annotation(TOPOLOGY_HINTS))
+    if let (Some(mode), Some(hints)) = (annotation(TOPOLOGY_MODE), annotation(TOPOLOGY_AWARE_HINTS))
         && mode != hints
     {
-        let detail = format!("must match annotations[{TOPOLOGY_HINTS}] when both are specified");
+        let detail = format!("must match annotations[{TOPOLOGY_AWARE_HINTS}] when both are specified");
         causes.invalid(format!("metadata.annotations[{TOPOLOGY_MODE}]"), mode, detail);
     }
     validate_type(spec, causes);

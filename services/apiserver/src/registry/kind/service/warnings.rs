@@ -1,12 +1,12 @@
 //! Warnings about Services. Follows `GetWarningsForService`.
 
-use model::validate::{cidr_warnings, ip_warnings};
+use objects::{
+    annotation::{TOPOLOGY_AWARE_HINTS, TOPOLOGY_MODE},
+    validate::{cidr_warnings, ip_warnings},
+};
 use proto::{Kind, k8s::core::v1::Service};
 
-use super::{
-    HEADLESS, has_address,
-    validation::{TOPOLOGY_HINTS, TOPOLOGY_MODE},
-};
+use super::{HEADLESS, has_address};
 
 pub fn of_service(service: &Service) -> Vec<String> {
     let Some(spec) = &service.spec else { return Vec::new() };
@@ -14,8 +14,8 @@ pub fn of_service(service: &Service) -> Vec<String> {
     let has_external_ips = !spec.external_ips.is_empty();
     let when = |is_so: bool, warning: &str| is_so.then(|| warning.to_owned());
     let mut warnings = Vec::new();
-    if service.meta().annotations.contains_key(TOPOLOGY_HINTS) {
-        warnings.push(format!("annotation {TOPOLOGY_HINTS} is deprecated, please use {TOPOLOGY_MODE} instead"));
+    if service.meta().annotations.contains_key(TOPOLOGY_AWARE_HINTS) {
+        warnings.push(format!("annotation {TOPOLOGY_AWARE_HINTS} is deprecated, please use {TOPOLOGY_MODE} instead"));
     }
     for (index, ip) in spec.cluster_ips.iter().enumerate() {
         warnings.extend(ip_warnings(format_args!("spec.clusterIPs[{index}]"), ip));

@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use model::{
+use objects::{
     pod::defaults::{self, legacy},
     resources::Amount,
 };

@@ -121,7 +121,7 @@ impl Source {
         if size > ANNOTATIONS_BYTES_MAX {
             return Err(format!("annotations of {size} bytes: at most {ANNOTATIONS_BYTES_MAX} are allowed"));
         }
-        let is_domain = |key: &&String| key.contains('.') && model::validate::dns_subdomain(key).is_empty();
+        let is_domain = |key: &&String| key.contains('.') && objects::validate::dns_subdomain(key).is_empty();
         match annotations.keys().find(|key| !is_domain(key)) {
             Some(key) => Err(format!("the annotation {key:?}, whose name is no domain")),
             None => Ok(self),

@@ -8,6 +8,9 @@ use std::{
     time::Duration,
 };
 
+use apiserver_kinds::SYSTEM_CLASSES;
+use apiserver_request::status_error::{Result, StatusError};
+use apiserver_storage::{keys, store_error};
 use objects::label;
 use proto::{
     Kind, Resource,
@@ -30,11 +33,7 @@ use crate::{
         Api,
         guaranteed_update::{UpdateRequest, UpdateScope},
     },
-    older_masters,
-    registry::SYSTEM_CLASSES,
-    service_addresses,
-    status_error::{Result, StatusError},
-    storage::{keys, store_error},
+    older_masters, service_addresses,
 };
 
 const NAMESPACES: &[&str] = &["default", "kube-system", "kube-public", "kube-node-lease"];

@@ -3,18 +3,16 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use apiserver_kinds::Catalog;
+use apiserver_request::status_error::{Result, StatusError};
+use apiserver_storage::{Entry, Event, FollowEnd, Objects, keys};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proto::{Resource, codec::schema, k8s::apiextensions::v1::CustomResourceDefinition};
 use tokio::time::Instant;
 use tracing::warn;
 
-use crate::{
-    handlers::Api,
-    registry::Catalog,
-    status_error::{Result, StatusError},
-    storage::{Entry, Event, FollowEnd, Objects, keys},
-};
+use crate::handlers::Api;
 
 /// Interval of attempts to read the store at the start, when it may have no leader yet.
 const RETRY: Duration = Duration::from_millis(200);

@@ -2,18 +2,17 @@
 
 use std::collections::HashMap;
 
+use apiserver_auth::rbac::defaults::{Defaults, controller_manager};
+use apiserver_request::{
+    RequestContext, Target,
+    status_error::{Result, StatusError},
+};
+use apiserver_storage::{Entry, keys};
 use futures::future::join_all;
 use objects::rbac::{Binding, Difference, Extras, Operation, Rules, reconcile_binding, reconcile_role};
 use proto::{Resource, k8s::meta::v1::DeleteOptions};
 
-use crate::{
-    api::{RequestContext, Target},
-    auth::rbac::defaults::{Defaults, controller_manager},
-    bootstrap::ensure,
-    handlers::Api,
-    status_error::{Result, StatusError},
-    storage::{Entry, keys},
-};
+use crate::{bootstrap::ensure, handlers::Api};
 
 /// Compares a present object with the default one.
 type Compare<K> = fn(Option<&K>, &K) -> Difference<K>;

@@ -2,6 +2,8 @@
 //!
 //! It is created once in the life of a cluster. Users may change, replace or delete it.
 
+use apiserver_request::status_error::{Result, StatusError};
+use apiserver_storage::store_error;
 use objects::volume::{IS_DEFAULT_CLASS, WAIT_FOR_FIRST_CONSUMER, is_default_class, local};
 use proto::{
     Kind, Resource,
@@ -9,11 +11,7 @@ use proto::{
     k8s::storage::v1::StorageClass,
 };
 
-use crate::{
-    handlers::Api,
-    status_error::{Result, StatusError},
-    storage::store_error,
-};
+use crate::handlers::Api;
 
 const NAME: &str = "standard";
 /// The key that says that the class was created.

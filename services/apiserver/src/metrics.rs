@@ -2,6 +2,12 @@
 
 use std::time::Duration;
 
+use apiserver_kinds::Catalog;
+use apiserver_outbound::webhook::metrics::WebhookMetrics;
+use apiserver_storage::{
+    Objects, keys,
+    metrics::{counters, gauges, histograms, registered},
+};
 use http::StatusCode;
 use prometheus::{
     Encoder, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
@@ -10,16 +16,7 @@ use prometheus::{
 use proto::codec::{ResourceInfo, schema};
 use tracing::debug;
 
-use crate::{
-    handlers::Api,
-    registry::Catalog,
-    request_info::RequestInfo,
-    storage::{
-        Objects, keys,
-        metrics::{counters, gauges, histograms, registered},
-    },
-    webhook::metrics::WebhookMetrics,
-};
+use crate::{handlers::Api, request_info::RequestInfo};
 
 /// Upper bounds of request durations in seconds.
 const DURATIONS: [f64; 23] = [
@@ -318,7 +315,7 @@ impl Metrics {
     /// The number of stored objects at the last count; 0 for an unknown resource.
     pub fn stored_objects(&self, info: &RequestInfo) -> u64 {
         let Some(resource) = schema().resource(&info.group, &info.resource) else { return 0 };
-        self.objects.with_label_values(&[crate::status_error::qualified(resource)]).get().unsigned_abs()
+        self.objects.with_label_values(&[apiserver_request::status_error::qualified(resource)]).get().unsigned_abs()
     }
 
     fn text(&self) -> String {
@@ -363,9 +360,13 @@ pub(crate) async fn count_objects(api: &Api) {
     }
 }
 
-async fn count(objects: &Objects, metrics: &Metrics, resource: &ResourceInfo) -> crate::status_error::Result<()> {
+async fn count(
+    objects: &Objects,
+    metrics: &Metrics,
+    resource: &ResourceInfo,
+) -> apiserver_request::status_error::Result<()> {
     let count = objects.count(&keys::resource_prefix(resource)).await?;
-    metrics.objects.with_label_values(&[crate::status_error::qualified(resource)]).set(count);
+    metrics.objects.with_label_values(&[apiserver_request::status_error::qualified(resource)]).set(count);
     Ok(())
 }
 

@@ -2,6 +2,12 @@
 
 use std::{cell::RefCell, convert::Infallible, future::Future, panic::AssertUnwindSafe, sync::Arc};
 
+use apiserver_auth::authentication::{Impersonator, Requester};
+use apiserver_kinds::warnings::printable;
+use apiserver_request::{
+    RequestContext,
+    status_error::{Result, StatusError},
+};
 use axum::body::{Body, HttpBody};
 use futures::FutureExt;
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header};
@@ -14,16 +20,13 @@ use crate::{
         deadline,
         notes::{self, Notes},
     },
-    api::RequestContext,
-    auth::authentication::{Impersonator, Requester},
     flow_control::{Classification, Rejected, Seat},
     grpc,
     handlers::Api,
-    http::{self as rest, query::Query},
+    http as rest,
+    http::query::Query,
     metrics::RequestLabels,
-    registry::warnings::printable,
     request_info::RequestInfo,
-    status_error::{Result, StatusError},
 };
 
 const SCHEMA_UID: HeaderName = HeaderName::from_static("x-kubernetes-pf-flowschema-uid");

@@ -5,18 +5,15 @@
 
 use std::sync::atomic::Ordering;
 
+use apiserver_request::status_error::{Result, StatusError};
+use apiserver_storage::{keys, store_error};
 use bytes::Bytes;
 use objects::annotation;
 use prost::Message;
 use proto::{Kind, Resource, codec::schema, etcdserverpb::RangeRequest, k8s::coordination::v1::Lease};
 use tracing::info;
 
-use crate::{
-    default_roles::set_controller_manager_rights,
-    handlers::Api,
-    status_error::{Result, StatusError},
-    storage::{keys, store_error},
-};
+use crate::{default_roles::set_controller_manager_rights, handlers::Api};
 
 const ELECTIONS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
 

@@ -2,18 +2,16 @@
 
 use std::{net::IpAddr, ops::RangeInclusive, time::Duration};
 
+use apiserver_auth::{
+    authentication::AuthenticationOptions,
+    authorization::{DEFAULT_MODES, Mode},
+};
+use apiserver_kinds::Settings;
 use ipnet::Ipv4Net;
 use objects::ip_family::{Cidrs, nth_address};
 use process_runtime::tls::ClientTls;
 
-use crate::{
-    audit::AuditLog,
-    auth::{
-        authentication::AuthenticationOptions,
-        authorization::{DEFAULT_MODES, Mode},
-    },
-    registry::Settings,
-};
+use crate::audit::AuditLog;
 
 /// Configuration of an apiserver.
 #[derive(Clone, Debug)]

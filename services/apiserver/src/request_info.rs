@@ -2,12 +2,10 @@
 //!
 //! Paths are read by their form alone, whether the resource exists or not. `grpc::request` reads the same from messages.
 
+use apiserver_request::{percent::percent_decoded, verbs::CONNECTIONS};
 use http::{Method, Uri};
 
-use crate::{
-    api::{percent::percent_decoded, verbs::CONNECTIONS},
-    http::query::Query,
-};
+use crate::http::query::Query;
 
 /// What follows a namespace in a path and is no resource in it.
 const NAMESPACE_SUBRESOURCES: [&str; 2] = ["status", "finalize"];

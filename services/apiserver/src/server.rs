@@ -11,6 +11,9 @@ use std::{
     time::Duration,
 };
 
+use apiserver_auth::{authentication, revocation::CertificateCheck};
+use apiserver_request::{RequestContext, status_error::StatusError};
+use apiserver_storage::{Store, WatchCache, compaction};
 use axum::{Router, body::Body};
 use futures::{Stream, StreamExt, stream};
 use http::{Request, Response, header};
@@ -42,15 +45,8 @@ use tracing::{debug, info, warn};
 
 use self::anonymous::{AnonymousConnections, AnonymousPermit};
 use crate::{
-    Options, aggregation,
-    api::RequestContext,
-    auth::{authentication, revocation::CertificateCheck},
-    bootstrap, caches, flow_control, grpc,
-    handlers::Api,
-    http as rest, metrics, middleware, service_addresses,
-    status_error::StatusError,
-    storage::{Store, WatchCache, compaction},
-    stored_defaults,
+    Options, aggregation, bootstrap, caches, flow_control, grpc, handlers::Api, http as rest, metrics, middleware,
+    service_addresses, stored_defaults,
 };
 
 /// How long running requests may take when the server stops.
@@ -440,6 +436,7 @@ impl hyper::service::Service<Request<hyper::body::Incoming>> for ConnectionServi
 
 #[cfg(test)]
 mod tests {
+    use apiserver_storage::testing::MemoryStore;
     use bytes::Bytes;
     use http_body_util::Empty;
     use process_runtime::{
@@ -450,7 +447,6 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::storage::testing::MemoryStore;
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_without_a_request_is_closed() {

@@ -13,6 +13,13 @@ use std::{
     time::Duration,
 };
 
+use apiserver_kinds::{
+    Pool,
+    ipaddress::{ALLOCATOR, MANAGED_BY, is_of_service},
+    meta,
+};
+use apiserver_request::status_error::{Result, StatusError};
+use apiserver_storage::{Write, keys, store_error};
 use bytes::Bytes;
 use ipnet::IpNet;
 use objects::{
@@ -36,13 +43,6 @@ use crate::{
         Api,
         guaranteed_update::{UpdateRequest, UpdateScope},
     },
-    registry::{
-        Pool,
-        ipaddress::{ALLOCATOR, MANAGED_BY, is_of_service},
-        meta,
-    },
-    status_error::{Result, StatusError},
-    storage::{Write, keys, store_error},
 };
 
 const FAMILY: &str = "ipaddress.kubernetes.io/ip-family";

@@ -3,17 +3,14 @@
 
 use std::time::Duration;
 
+use apiserver_request::{Causes, status_error::Result};
+use apiserver_storage::keys;
 use proto::k8s::meta::v1::StatusCause;
 use tracing::{info, warn};
 
-use crate::{
-    api::Causes,
-    handlers::{
-        Api,
-        guaranteed_update::{UpdateRequest, UpdateScope, stored_mistakes},
-    },
-    status_error::Result,
-    storage::keys,
+use crate::handlers::{
+    Api,
+    guaranteed_update::{UpdateRequest, UpdateScope, stored_mistakes},
 };
 
 /// Resources that got their defaults after the first release.

@@ -9,6 +9,8 @@ use std::{
     },
 };
 
+use apiserver_request::status_error::{Result, StatusError};
+use apiserver_storage::{Entry, Event, Objects, keys};
 use parking_lot::RwLock;
 use prost::Message;
 use proto::{
@@ -31,10 +33,6 @@ use proto::{
 use tracing::warn;
 
 use super::{pod_security, service_account, topology};
-use crate::{
-    status_error::{Result, StatusError},
-    storage::{Entry, Event, Objects, keys},
-};
 
 const PAGE: i64 = 1000;
 

@@ -1,15 +1,13 @@
 //! Built-in rules about who writes: nodes, and users who give rights or certificates to others.
 
+use apiserver_kinds::AnyObject;
+use apiserver_request::{RequestContext, Target, status_error::Result};
+
 use super::{
     certificate_requester, certificate_signer, deny_external_ips, node_restriction, policy::param_access,
     role_escalation,
 };
-use crate::{
-    api::{RequestContext, Target},
-    handlers::Api,
-    registry::AnyObject,
-    status_error::Result,
-};
+use crate::handlers::Api;
 
 impl Api {
     /// Checks a new object in its stored version, and notes its user where the object has a field for that.

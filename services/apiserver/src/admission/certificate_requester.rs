@@ -1,8 +1,8 @@
 //! A CertificateSigningRequest names the user who created it. Signers rely on it: a client cannot claim another name.
 
+use apiserver_kinds::AnyObject;
+use apiserver_request::RequestContext;
 use proto::k8s::certificates::v1::{CertificateSigningRequest, ExtraValue};
-
-use crate::{api::RequestContext, registry::AnyObject};
 
 pub(crate) fn set(context: &RequestContext, object: &mut dyn AnyObject) {
     let Some(request) = object.as_kind_mut::<CertificateSigningRequest>() else { return };

@@ -3,19 +3,19 @@
 //! Kubernetes has a plugin for each: CertificateApproval, CertificateSigning, ClusterTrustBundleAttest, and
 //! CertificateSubjectRestriction.
 
+use apiserver_auth::attributes::Attributes;
+use apiserver_kinds::{AnyObject, validate_issue_time};
+use apiserver_request::{
+    Causes, RequestContext, Target,
+    status_error::{Result, StatusError},
+};
 use process_runtime::tls::CertificateRequest;
 use proto::{
     codec::ResourceInfo,
     k8s::certificates::v1::{CertificateSigningRequest, ClusterTrustBundle, PodCertificateRequest},
 };
 
-use crate::{
-    api::{Causes, RequestContext, Target},
-    auth::attributes::Attributes,
-    handlers::Api,
-    registry::{AnyObject, validate_issue_time},
-    status_error::{Result, StatusError},
-};
+use crate::handlers::Api;
 
 const API_CLIENT: &str = "kubernetes.io/kube-apiserver-client";
 const MASTERS: &str = "system:masters";

@@ -3,18 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use apiserver_auth::attributes::Attributes;
+use apiserver_kinds::{AnyObject, replacement};
+use apiserver_request::{
+    Causes, RequestContext, Target,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
 use proto::k8s::resource::v1::{
     AllocatedDeviceStatus, DeviceRequestAllocationResult, ResourceClaim, ResourceClaimStatus,
 };
 
 use super::device_access;
-use crate::{
-    api::{Causes, RequestContext, Target, verbs::Verb},
-    auth::attributes::Attributes,
-    handlers::Api,
-    registry::{AnyObject, replacement},
-    status_error::{Result, StatusError},
-};
+use crate::handlers::Api;
 
 /// In the user's extra: the node of the pod to which its token is bound.
 const NODE_NAME: &str = "authentication.kubernetes.io/node-name";

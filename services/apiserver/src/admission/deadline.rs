@@ -4,9 +4,8 @@
 
 use std::time::Duration;
 
+use apiserver_request::status_error::{Result, StatusError};
 use tokio::time::Instant;
-
-use crate::status_error::{Result, StatusError};
 
 tokio::task_local! {
     static DEADLINE: Instant;

@@ -1,8 +1,7 @@
 //! DefaultTolerationSeconds admission: a pod stays for a while on a node that is not ready or unreachable, and is then evicted.
 
+use apiserver_kinds::{AnyObject, default_tolerations::add};
 use proto::k8s::core::v1::{Pod, PodSpec, Toleration};
-
-use crate::registry::{AnyObject, default_tolerations::add};
 
 /// For a new object of any kind.
 pub(crate) fn mutate(object: &mut dyn AnyObject, seconds: i64) {

@@ -3,13 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use proto::k8s::core::v1::Service;
-
-use crate::{
-    api::Target,
-    registry::{AnyObject, replacement},
+use apiserver_kinds::{AnyObject, replacement};
+use apiserver_request::{
+    Target,
     status_error::{Result, StatusError},
 };
+use proto::k8s::core::v1::Service;
 
 /// # Errors
 /// 403 for an external IP that the Service did not have.

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use apiserver_kinds::AnyObject;
 use proto::k8s::resource::v1::{DeviceRequest, ResourceClaim, ResourceClaimTemplate};
-
-use crate::registry::AnyObject;
 
 const LABEL: &str = "resource.kubernetes.io/admin-access";
 

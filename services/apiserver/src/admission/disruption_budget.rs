@@ -1,5 +1,6 @@
 //! Disruption budgets in evictions: whether a pod's budget allows one more, and what the budget says after it.
 
+use apiserver_request::status_error::{Result, StatusError};
 use model::{
     condition,
     disruption::{self, DISRUPTION_ALLOWED, SYNC_FAILED},
@@ -9,8 +10,6 @@ use proto::k8s::{
     meta::v1::{StatusCause, Time},
     policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus},
 };
-
-use crate::status_error::{Result, StatusError};
 
 /// Evicted pods that the disruption controller has not counted off yet, per budget.
 const DISRUPTED_PODS_MAX: usize = 2000;

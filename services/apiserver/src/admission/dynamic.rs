@@ -7,6 +7,11 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
+use apiserver_kinds::{AnyObject, RegisteredResource, conversion};
+use apiserver_request::{
+    CUSTOM_ARM, GroupVersionKind,
+    status_error::{Result, StatusError},
+};
 use model::managed_fields::are_valid;
 use prost::Message;
 use proto::{
@@ -31,12 +36,7 @@ use super::{
     request::{AdmissionRequest, Caller, Operation, View},
     webhooks::{self, Hook, Phase},
 };
-use crate::{
-    api::{CUSTOM_ARM, GroupVersionKind},
-    handlers::Api,
-    registry::{AnyObject, RegisteredResource, conversion},
-    status_error::{Result, StatusError},
-};
+use crate::handlers::Api;
 
 /// What is written: an object of a resource, or of another kind at a subresource.
 #[derive(Clone, Copy)]

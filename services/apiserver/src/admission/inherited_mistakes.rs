@@ -5,6 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use apiserver_kinds::{AnyObject, RegisteredResource};
+use apiserver_request::{
+    Causes,
+    status_error::{Result, StatusError},
+};
+use apiserver_storage::keys;
 use prost::Message;
 use proto::{
     codec::{schema, value_to_proto},
@@ -16,13 +22,7 @@ use proto::{
 };
 
 use super::pod_security::template;
-use crate::{
-    api::Causes,
-    handlers::Api,
-    registry::{AnyObject, RegisteredResource},
-    status_error::{Result, StatusError},
-    storage::keys,
-};
+use crate::handlers::Api;
 
 /// What a kind is made of: its name, the controller's kind, group and resource, and what the paths of the controller have in
 /// front of its own.

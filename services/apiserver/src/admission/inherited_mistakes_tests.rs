@@ -1,3 +1,5 @@
+use apiserver_request::testing::{from_yaml, raw};
+use apiserver_storage::{Write, keys};
 use proto::{
     Kind, Resource,
     k8s::{
@@ -9,9 +11,7 @@ use proto::{
 use serde_json::{Value, json};
 
 use crate::{
-    api::testing::{from_yaml, raw},
     handlers::guaranteed_update::to_storage,
-    storage::{Write, keys},
     tests::{Cluster, cluster},
 };
 

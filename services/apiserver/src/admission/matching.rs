@@ -2,6 +2,7 @@
 //!
 //! Prepared once per configuration. A request that matches nothing costs a few comparisons.
 
+use apiserver_request::status_error::Result;
 use model::selector::{Error, Labels};
 use proto::{
     codec::ResourceInfo,
@@ -9,7 +10,6 @@ use proto::{
 };
 
 use super::request::{AdmissionRequest, Caller, Operation, is_namespaces};
-use crate::status_error::Result;
 
 /// The rules and selectors of a webhook or policy.
 pub(crate) struct Matching {

@@ -8,6 +8,7 @@ mod caller;
 pub(crate) mod certificate_requester;
 pub(crate) mod certificate_signer;
 mod claim_status;
+pub(crate) mod conversion_webhook;
 pub(crate) mod deadline;
 mod default_ingress_class;
 pub(crate) mod default_toleration_seconds;
@@ -40,6 +41,9 @@ mod webhooks;
 
 use std::sync::Arc;
 
+use apiserver_kinds::{AnyObject, meta};
+use apiserver_request::status_error::{Result, StatusError};
+use apiserver_storage::{Objects, keys};
 use prost::Message;
 use proto::{
     Resource,
@@ -60,11 +64,6 @@ pub(crate) use self::{
     policy::Policies,
     quota::{QuotaAdmission, QuotaCharge},
     webhooks::Webhooks,
-};
-use crate::{
-    registry::{AnyObject, meta},
-    status_error::{Result, StatusError},
-    storage::{Objects, keys},
 };
 
 /// A pod that a kubelet shows in the API for a manifest of its own.
@@ -284,7 +283,7 @@ impl Admission<'_> {
         let namespace = self.namespace(&new.meta().namespace).await?;
         let checked = device_access::check(&proto::Kind::meta(&*namespace).labels);
         checked.map_err(|why| {
-            let mut causes = crate::api::Causes::default();
+            let mut causes = apiserver_request::Causes::default();
             causes.forbidden(format!("spec.devices.requests[{index}].adminAccess"), why);
             StatusError::invalid(info, &new.meta().name, causes.into_causes())
         })

@@ -2,14 +2,12 @@
 //!
 //! The transaction that stores the object checks again that the namespace exists.
 
+use apiserver_kinds::{AnyObject, Catalog};
+use apiserver_request::status_error::{Result, StatusError};
+use apiserver_storage::{Objects, keys};
 use proto::{codec::ResourceInfo, k8s::meta::v1::StatusCause};
 
 use super::AdmissionCache;
-use crate::{
-    registry::{AnyObject, Catalog},
-    status_error::{Result, StatusError},
-    storage::{Objects, keys},
-};
 
 /// # Errors
 /// 404 if the namespace is missing, 403 if it is terminating.

@@ -1,6 +1,8 @@
 //! NodeRestriction for PodCertificateRequests: signers believe what a request says about node, pod and service account.
 //! Follows `admitPodCertificateRequest`.
 
+use apiserver_request::status_error::{Result, StatusError};
+use apiserver_storage::{Objects, keys};
 use proto::{
     Kind, Resource,
     codec::{ResourceInfo, schema},
@@ -11,10 +13,6 @@ use proto::{
 };
 
 use super::MIRROR_POD;
-use crate::{
-    status_error::{Result, StatusError},
-    storage::{Objects, keys},
-};
 
 /// # Errors
 /// 403 unless the request is for a pod of this node, as the store has it. 500 if an object that it names is missing or has

@@ -4,6 +4,14 @@
 //! Which objects it may write at all is up to the node authorizer, `auth/node`, and which tokens it gets to
 //! `handlers/token_request.rs`.
 
+use apiserver_auth::node;
+use apiserver_kinds::{AnyObject, replacement};
+use apiserver_request::{
+    RequestContext, Target,
+    status_error::{Result, StatusError},
+    user::node_of,
+};
+use apiserver_storage::{Objects, keys};
 use process_runtime::tls::CertificateRequest;
 use proto::{
     Resource,
@@ -17,13 +25,6 @@ use proto::{
 };
 
 use super::{MIRROR_POD, node_certificates, storage};
-use crate::{
-    api::{RequestContext, Target, user::node_of},
-    auth::node,
-    registry::{AnyObject, replacement},
-    status_error::{Result, StatusError},
-    storage::{Objects, keys},
-};
 
 const NODE_RESTRICTION: &str = "node-restriction.kubernetes.io";
 /// Labels of Kubernetes that a node may give itself, and the ends of names below which it may choose any.

@@ -1,8 +1,8 @@
+use apiserver_request::testing::from_yaml;
 use expect_test::{Expect, expect};
 use proto::codec::schema;
 
 use super::*;
-use crate::api::testing::from_yaml;
 
 fn why<T>(result: Result<T, String>) -> String {
     result.err().unwrap_or_else(|| "allowed".to_owned())

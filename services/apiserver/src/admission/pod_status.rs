@@ -8,18 +8,18 @@ use std::{
     net::IpAddr,
 };
 
+use apiserver_kinds::AnyObject;
+use apiserver_request::{
+    Causes, RequestContext,
+    status_error::{Result, StatusError},
+    user::node_of,
+};
 use model::validate;
 use proto::{
     codec::ResourceInfo,
     k8s::core::v1::{
         Container, ContainerRestartRule, ContainerStatus, Pod, PodSpec, PodStatus, ResourceHealth, ResourceStatus,
     },
-};
-
-use crate::{
-    api::{Causes, RequestContext, user::node_of},
-    registry::AnyObject,
-    status_error::{Result, StatusError},
 };
 
 const HEALTH: &[&str] = &["Healthy", "Unhealthy", "Unknown"];

@@ -8,6 +8,12 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use apiserver_kinds::{AnyObject, Catalog};
+use apiserver_request::{
+    GroupVersionKind,
+    status_error::{Result, StatusError},
+};
+use apiserver_storage::{Objects, RelatedUpdate, keys};
 use bytes::Bytes;
 use model::{
     meta::controller_of,
@@ -28,12 +34,6 @@ use tokio::sync::OwnedMutexGuard;
 use super::{
     NamespaceLocks,
     cache::{AdmissionCache, Quota},
-};
-use crate::{
-    api::GroupVersionKind,
-    registry::{AnyObject, Catalog},
-    status_error::{Result, StatusError},
-    storage::{Objects, RelatedUpdate, keys},
 };
 
 /// Checks objects against the quotas of their namespace.

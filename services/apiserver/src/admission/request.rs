@@ -5,6 +5,11 @@
 
 use std::sync::{Arc, OnceLock};
 
+use apiserver_kinds::{AnyObject, conversion};
+use apiserver_request::{
+    CUSTOM_ARM, FieldValidation, GroupVersionKind, RequestContext, Target, WriteOptions,
+    status_error::{Result, StatusError},
+};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -14,12 +19,7 @@ use proto::{
 };
 use serde_json::{Map, Value, json};
 
-use crate::{
-    api::{CUSTOM_ARM, FieldValidation, GroupVersionKind, RequestContext, Target, WriteOptions},
-    handlers::Api,
-    registry::{AnyObject, conversion},
-    status_error::{Result, StatusError},
-};
+use crate::handlers::Api;
 
 /// The version of the options of requests.
 const META_VERSION: &str = "meta.k8s.io/v1";

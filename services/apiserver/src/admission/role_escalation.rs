@@ -4,16 +4,17 @@
 
 use std::collections::BTreeSet;
 
+use apiserver_auth::{attributes::Attributes, rbac::missing_role};
+use apiserver_kinds::AnyObject;
+use apiserver_request::{
+    Causes, RequestContext, Target,
+    status_error::{Result, StatusError},
+    user::is_superuser,
+};
 use model::rbac::{COMBINATIONS_MAX, GROUP, combinations, compact, describe, uncovered};
 use proto::k8s::rbac::v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef};
 
-use crate::{
-    api::{Causes, RequestContext, Target, user::is_superuser},
-    auth::{attributes::Attributes, rbac::missing_role},
-    handlers::Api,
-    registry::AnyObject,
-    status_error::{Result, StatusError},
-};
+use crate::handlers::Api;
 
 /// # Errors
 /// 403 if the new role or binding grants what the user does not have; 404 if the role of a binding does not exist.

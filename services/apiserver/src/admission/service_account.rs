@@ -3,16 +3,13 @@
 
 use std::collections::BTreeSet;
 
+use apiserver_auth::node::{self, UsedKind};
+use apiserver_request::protobuf_field;
 use prost::Message;
 use proto::k8s::core::v1::{
     ConfigMapProjection, DownwardApiProjection, DownwardApiVolumeFile, EnvFromSource, EnvVar, KeyToPath,
     LocalObjectReference, Node, ObjectFieldSelector, Pod, PodSpec, ProjectedVolumeSource, ServiceAccount,
     ServiceAccountTokenProjection, Volume, VolumeMount, VolumeProjection, VolumeSource,
-};
-
-use crate::{
-    api::protobuf_field,
-    auth::node::{self, UsedKind},
 };
 
 pub(super) const DEFAULT: &str = "default";

@@ -4,6 +4,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use apiserver_outbound::backends::ready_endpoints;
+use apiserver_request::{
+    RequestContext,
+    status_error::{Result, StatusError},
+};
 use axum::body::Body;
 use futures::future::select_ok;
 use http::Request;
@@ -22,14 +27,9 @@ use super::{
     AggregatedApi, documents,
     front_proxy::{request, set_identity},
 };
-use crate::{
-    api::RequestContext,
-    backends::ready_endpoints,
-    handlers::{
-        Api,
-        guaranteed_update::{UpdateRequest, UpdateScope},
-    },
-    status_error::{Result, StatusError},
+use crate::handlers::{
+    Api,
+    guaranteed_update::{UpdateRequest, UpdateScope},
 };
 
 /// Interval of checks. Changes of a Service and its endpoints lead to a check at once.

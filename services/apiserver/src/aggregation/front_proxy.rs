@@ -6,6 +6,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use apiserver_request::{
+    RequestContext,
+    status_error::{Result, StatusError},
+};
+use apiserver_storage::{Objects, keys, store_error};
 use axum::body::Body;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -22,13 +27,7 @@ use proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    api::RequestContext,
-    bootstrap::ensure,
-    handlers::Api,
-    status_error::{Result, StatusError},
-    storage::{Objects, keys, store_error},
-};
+use crate::{bootstrap::ensure, handlers::Api};
 
 const USER: &str = "x-remote-user";
 const UID: &str = "x-remote-uid";
@@ -202,8 +201,9 @@ pub(super) fn request(path: &str, accept: &str) -> Result<Request<Body>> {
 mod tests {
     use std::sync::Arc;
 
+    use apiserver_storage::{Store, testing::MemoryStore};
+
     use super::*;
-    use crate::storage::{Store, testing::MemoryStore};
 
     #[test]
     fn the_caller_is_told_and_cannot_claim_to_be_another() {

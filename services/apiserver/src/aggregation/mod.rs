@@ -20,6 +20,9 @@ use std::{
     time::Duration,
 };
 
+use apiserver_outbound::service_client::{Location, ServerAddress, ServiceClient};
+use apiserver_request::status_error::{Result, StatusError};
+use apiserver_storage::{Event, Objects, keys};
 use objects::{condition, label::SERVICE_NAME};
 use parking_lot::RwLock;
 use prost::Message;
@@ -38,12 +41,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, warn};
 
 use self::{documents::Documents, front_proxy::FrontProxy};
-use crate::{
-    handlers::Api,
-    service_client::{Location, ServerAddress, ServiceClient},
-    status_error::{Result, StatusError},
-    storage::{Event, Objects, keys},
-};
+use crate::handlers::Api;
 
 /// The group of APIServices themselves. No other server serves it.
 const OWN_GROUP: &str = "apiregistration.k8s.io";
@@ -84,7 +82,7 @@ impl Aggregation {
         let info =
             schema().resource(ApiService::GROUP, ApiService::PLURAL).ok_or_else(StatusError::unknown_resource)?;
         let (prefix, mut found) = (keys::resource_prefix(info), BTreeMap::new());
-        let add = |entry: &crate::storage::Entry| {
+        let add = |entry: &apiserver_storage::Entry| {
             if let Some(object) = decoded(&entry.key[prefix.len()..], &entry.raw) {
                 found.insert(object.meta().name.clone(), object);
             }

@@ -3,6 +3,10 @@
 
 use std::time::Duration;
 
+use apiserver_request::{
+    ListOptions, ObjectList, RequestContext, StoredObject, Target,
+    status_error::{Result, StatusError},
+};
 use bytes::Bytes;
 use http::{Request, Response, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -10,11 +14,7 @@ use proto::codec::value_to_proto;
 use serde_json::Value;
 
 use super::{AggregatedApi, front_proxy::set_identity};
-use crate::{
-    api::{ListOptions, ObjectList, RequestContext, StoredObject, Target},
-    handlers::Api,
-    status_error::{Result, StatusError},
-};
+use crate::handlers::Api;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 64 << 20;

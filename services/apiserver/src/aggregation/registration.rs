@@ -2,6 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use apiserver_request::{
+    CUSTOM_ARM, RequestContext, Target,
+    status_error::{Result, StatusError},
+};
 use futures::future::join_all;
 use proto::{
     Kind, Resource,
@@ -12,12 +16,7 @@ use proto::{
 };
 
 use super::OWN_GROUP;
-use crate::{
-    api::{CUSTOM_ARM, RequestContext, Target},
-    bootstrap::ensure,
-    handlers::Api,
-    status_error::{Result, StatusError},
-};
+use crate::{bootstrap::ensure, handlers::Api};
 
 /// Says when an APIService is kept by the API server: at its start, or always.
 const MANAGED: &str = "kube-aggregator.kubernetes.io/automanaged";

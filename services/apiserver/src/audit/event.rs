@@ -2,6 +2,7 @@
 
 use std::io::Read;
 
+use apiserver_request::{CUSTOM_ARM, RequestContext};
 use bytes::Bytes;
 use http::{HeaderMap, header};
 use jiff::Timestamp;
@@ -16,11 +17,7 @@ use proto::{
 use serde_json::{Map, Value, json};
 
 use super::policy::Level;
-use crate::{
-    api::{CUSTOM_ARM, RequestContext},
-    grpc::PREFIX_BYTES,
-    request_info::RequestInfo,
-};
+use crate::{grpc::PREFIX_BYTES, request_info::RequestInfo};
 
 /// Largest body that is recorded: objects are smaller.
 pub(super) const BODY_BYTES_MAX: usize = 4 << 20;

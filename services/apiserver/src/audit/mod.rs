@@ -15,12 +15,13 @@ use std::{
 };
 
 use anyhow::Result;
+use apiserver_storage::config_file;
 use bytes::Bytes;
 
 pub(crate) use self::record::{Outcomes, Streamed};
 use self::{log::Log, policy::Policy, webhook::Webhook};
 pub use self::{log::LogOptions, webhook::AuditWebhookOptions};
-use crate::{config_file, metrics::Metrics};
+use crate::metrics::Metrics;
 
 const API_VERSIONS: [&str; 1] = ["audit.k8s.io/v1"];
 

@@ -1,9 +1,10 @@
 //! The audit policy: what is recorded of a request. Pure.
 
+use apiserver_request::RequestContext;
 use objects::yaml::Document;
 use serde::Deserialize;
 
-use crate::{api::RequestContext, request_info::RequestInfo};
+use crate::request_info::RequestInfo;
 
 /// Resources whose bodies are secret. A rule records them only if it names them.
 const SECRET: [(&str, &str, &str); 3] =
@@ -217,10 +218,10 @@ impl GroupResources {
 
 #[cfg(test)]
 mod tests {
+    use apiserver_storage::config_file;
     use expect_test::expect;
 
     use super::*;
-    use crate::config_file;
 
     fn policy(rules: &str) -> anyhow::Result<Policy> {
         let text = format!("apiVersion: audit.k8s.io/v1\nkind: Policy\nrules:\n{rules}");

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use apiserver_auth::authentication::Impersonator;
+use apiserver_request::RequestContext;
 use axum::body::Body;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
@@ -17,10 +19,7 @@ use super::{
     event::{self, BODY_BYTES_MAX, Received},
     policy::{Level, Recording, Stage},
 };
-use crate::{
-    admission::notes::Annotation, api::RequestContext, auth::authentication::Impersonator, grpc,
-    request_info::RequestInfo,
-};
+use crate::{admission::notes::Annotation, grpc, request_info::RequestInfo};
 
 /// Names the event in requests and answers.
 const AUDIT_ID: &str = "audit-id";

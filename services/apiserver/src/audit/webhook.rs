@@ -12,6 +12,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use apiserver_outbound::webhook::{WebhookServer, client::WebhookClient};
 use bytes::Bytes;
 use tokio::{
     runtime,
@@ -19,8 +20,6 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 use tracing::warn;
-
-use crate::webhook::{WebhookServer, client::WebhookClient};
 
 /// Size of the events that wait for the webhook.
 const QUEUED_BYTES_MAX: usize = 64 << 20;

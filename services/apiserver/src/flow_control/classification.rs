@@ -1,11 +1,12 @@
 //! Which flow schema a request belongs to, and which flow of it. Pure.
 
+use apiserver_request::RequestContext;
 use proto::k8s::flowcontrol::v1::{
     FlowSchema, NonResourcePolicyRule, PolicyRulesWithSubjects, ResourcePolicyRule, Subject,
 };
 use sha2::{Digest, Sha256};
 
-use crate::{api::RequestContext, request_info::RequestInfo};
+use crate::request_info::RequestInfo;
 
 const ALL: &str = "*";
 const SERVICE_ACCOUNT: &str = "system:serviceaccount:";
@@ -82,11 +83,12 @@ pub(super) fn flow(schema: &FlowSchema, user: &RequestContext, request: &Request
 
 #[cfg(test)]
 mod tests {
+    use apiserver_kinds::flow_defaults;
     use expect_test::expect;
     use proto::Kind;
 
     use super::*;
-    use crate::{flow_control::configuration::sorted, registry::flow_defaults};
+    use crate::flow_control::configuration::sorted;
 
     #[test]
     fn requests_find_their_default_schema() {

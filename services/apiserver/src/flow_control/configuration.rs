@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use apiserver_kinds::flow_defaults;
+use apiserver_request::RequestContext;
 use proto::{
     Kind,
     k8s::flowcontrol::v1::{FlowSchema, PriorityLevelConfiguration},
@@ -11,7 +13,7 @@ use super::{
     Classification, classification,
     seats::{LevelLimits, Queuing},
 };
-use crate::{api::RequestContext, registry::flow_defaults, request_info::RequestInfo};
+use crate::request_info::RequestInfo;
 
 /// The part of its level's seats that one request may take.
 const REQUEST_PERCENT_MAX: i32 = 15;

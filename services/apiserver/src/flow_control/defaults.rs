@@ -2,6 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use apiserver_kinds::flow_defaults::{AUTO_UPDATE, MANDATORY, flow_schemas, priority_levels};
+use apiserver_request::status_error::{Result, StatusError};
 use objects::condition;
 use proto::{
     Kind, Resource,
@@ -22,8 +24,6 @@ use crate::{
         Api,
         guaranteed_update::{UpdateRequest, UpdateScope},
     },
-    registry::flow_defaults::{AUTO_UPDATE, MANDATORY, flow_schemas, priority_levels},
-    status_error::{Result, StatusError},
 };
 
 /// Interval of the comparison with the defaults.

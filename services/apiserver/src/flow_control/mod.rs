@@ -18,6 +18,8 @@ use std::{
     time::Duration,
 };
 
+use apiserver_request::RequestContext;
+use apiserver_storage::Event;
 use parking_lot::{Mutex, RwLock};
 use tokio::{
     sync::{Notify, oneshot},
@@ -30,10 +32,8 @@ use self::{
 };
 use crate::{
     admission::AdmissionCache,
-    api::RequestContext,
     metrics::{FlowMetrics, Metrics},
     request_info::RequestInfo,
-    storage::Event,
 };
 
 pub(crate) const GROUP: &str = "flowcontrol.apiserver.k8s.io";
@@ -317,8 +317,9 @@ impl RetryAfter {
 
 #[cfg(test)]
 mod tests {
+    use apiserver_kinds::flow_defaults;
+
     use super::*;
-    use crate::registry::flow_defaults;
 
     fn control(seats_total: u32) -> FlowControl {
         FlowControl::new(seats_total, Arc::new(Metrics::default()))

@@ -1,10 +1,9 @@
 //! Reads the first message of a gRPC request from its body, before the service does.
 
+use apiserver_request::status_error::{Result, StatusError};
 use axum::body::{Body, BodyDataStream};
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, stream};
-
-use crate::status_error::{Result, StatusError};
 
 /// A byte that says whether the message is compressed, and four with its length.
 pub(crate) const PREFIX_BYTES: usize = 5;

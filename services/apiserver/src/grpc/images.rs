@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use apiserver_request::{
+    RequestContext, Target,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
 use futures::StreamExt;
 use proto::forestay::node::{v1 as wire, v1::images_client::ImagesClient};
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
 use super::{node::until_end, response::status, user};
-use crate::{
-    api::{RequestContext, Target, verbs::Verb},
-    handlers::Api,
-    status_error::{Result, StatusError},
-};
+use crate::handlers::Api;
 
 pub struct ImagesService {
     api: Arc<Api>,

@@ -48,15 +48,15 @@ pub async fn routes(api: Arc<Api>, routes: Routes) -> Routes {
 }
 
 /// The answer to a request whose user is unknown, or may not act as another one.
-pub(crate) fn refused(error: crate::StatusError) -> http::Response<axum::body::Body> {
+pub(crate) fn refused(error: apiserver_request::status_error::StatusError) -> http::Response<axum::body::Body> {
     response::status(error).into_http()
 }
 
 /// The user of the request.
-fn user<T>(request: &tonic::Request<T>) -> Arc<crate::api::RequestContext> {
+fn user<T>(request: &tonic::Request<T>) -> Arc<apiserver_request::RequestContext> {
     request
         .extensions()
-        .get::<Arc<crate::api::RequestContext>>()
+        .get::<Arc<apiserver_request::RequestContext>>()
         .cloned()
-        .unwrap_or_else(|| Arc::new(crate::api::RequestContext::anonymous()))
+        .unwrap_or_else(|| Arc::new(apiserver_request::RequestContext::anonymous()))
 }

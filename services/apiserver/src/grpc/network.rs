@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use apiserver_request::{
+    RequestContext, Target,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
 use proto::forestay::node::{v1 as wire, v1::network_client::NetworkClient};
 use tonic::{Request, Response, Status, transport::Channel};
 
 use super::{node::NodeService, response::status, user};
-use crate::{
-    api::{RequestContext, Target, verbs::Verb},
-    handlers::{Api, connect::Session},
-    status_error::{Result, StatusError},
-};
+use crate::handlers::{Api, connect::Session};
 
 pub struct NetworkService {
     api: Arc<Api>,

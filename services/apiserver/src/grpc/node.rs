@@ -2,19 +2,20 @@
 
 use std::sync::Arc;
 
+use apiserver_request::{
+    RequestContext, Target,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
 use futures::{Stream, StreamExt, stream::BoxStream};
 use process_runtime::shutdown::Shutdown;
 use proto::forestay::node::{v1 as wire, v1::node_client::NodeClient};
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
 use super::{response::status, user};
-use crate::{
-    api::{RequestContext, Target, verbs::Verb},
-    handlers::{
-        Api,
-        connect::{ContainerConnection, Session},
-    },
-    status_error::{Result, StatusError},
+use crate::handlers::{
+    Api,
+    connect::{ContainerConnection, Session},
 };
 
 pub struct NodeService {

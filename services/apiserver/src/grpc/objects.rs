@@ -2,6 +2,12 @@
 
 use std::sync::Arc;
 
+use apiserver_request::{
+    Batch, CUSTOM_ARM, ChangeKind, FieldValidation, ListOptions, ObjectList, Patch, PatchKind, PodBinding,
+    StoredObject, WatchSet, WriteOptions,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
 use futures::{
     StreamExt,
     stream::{self, BoxStream},
@@ -22,15 +28,10 @@ use super::{
     user,
 };
 use crate::{
-    api::{
-        self, Batch, CUSTOM_ARM, ChangeKind, FieldValidation, ListOptions, ObjectList, Patch, PatchKind, StoredObject,
-        WatchSet, WriteOptions, verbs::Verb,
-    },
     audit::{Outcomes, Streamed},
     flow_control::Seat,
     handlers::{Api, read::ListRest, watch::random_lifetime},
     middleware::take_seat,
-    status_error::{Result, StatusError},
 };
 
 /// Largest number of objects in one message of a list.
@@ -158,7 +159,7 @@ impl Objects for ObjectsService {
 
     async fn bind(&self, request: Request<wire::BindRequest>) -> RpcResult<wire::BindResponse> {
         let context = user(&request);
-        let bindings = request.into_inner().bindings.into_iter().map(|binding| api::PodBinding {
+        let bindings = request.into_inner().bindings.into_iter().map(|binding| PodBinding {
             namespace: binding.namespace,
             name: binding.name,
             uid: binding.uid,

@@ -5,6 +5,13 @@
 
 use std::time::Duration;
 
+use apiserver_auth::revocation;
+use apiserver_request::{
+    RequestContext, protobuf_field,
+    status_error::{Result, StatusError},
+    user::is_anonymous,
+    verbs::Verb,
+};
 use axum::body::Body;
 use bytes::Bytes;
 use http::Request;
@@ -16,12 +23,9 @@ use super::{
     target::{OwnedTarget, with_subresource},
 };
 use crate::{
-    api::{RequestContext, protobuf_field, user::is_anonymous, verbs::Verb},
-    auth::revocation,
     handlers::{Api, watch::SETS_MAX},
     http::body::SIZE_BYTES_MAX,
     request_info::RequestInfo,
-    status_error::{Result, StatusError},
 };
 
 /// Largest first message of an anonymous request. It is held in memory before the request is authorized.
@@ -218,12 +222,14 @@ fn info(verb: Verb, target: wire::Target) -> RequestInfo {
 mod tests {
     use std::{convert::Infallible, sync::Arc};
 
+    use apiserver_request::testing::named;
+    use apiserver_storage::testing::MemoryStore;
     use expect_test::expect;
     use futures::{StreamExt, stream};
     use proto::{Object, k8s::core::v1::Pod};
 
     use super::*;
-    use crate::{Options, api::testing::named, storage::testing::MemoryStore};
+    use crate::Options;
 
     fn api() -> Api {
         Api::new(Options::default(), Arc::new(MemoryStore::new()))

@@ -1,16 +1,15 @@
 //! Encodes errors as gRPC statuses, and objects as `forestay.api.v1.Object`.
 
+use apiserver_kinds::warnings::printable;
+use apiserver_request::{
+    StoredObject, WriteResult,
+    status_error::{Result, StatusError},
+};
 use bytes::Bytes;
 use prost::Message;
 use prost_types::Any;
 use proto::{Object, forestay::api::v1::View, rpc};
 use tonic::{Code, Response, Status, metadata::MetadataValue};
-
-use crate::{
-    api::{StoredObject, WriteResult},
-    registry::warnings::printable,
-    status_error::{Result, StatusError},
-};
 
 /// Response metadata with warnings, as the `Warning` headers in REST.
 const WARNING: &str = "warning";

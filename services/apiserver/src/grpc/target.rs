@@ -1,13 +1,13 @@
 //! Decodes the target of gRPC requests.
 
+use apiserver_request::{
+    CUSTOM_ARM, Selection, Target,
+    status_error::{Result, StatusError},
+};
 use prost::Message;
 use proto::{codec::ResourceInfo, forestay::api::v1 as wire};
 
-use crate::{
-    api::{CUSTOM_ARM, Selection, Target},
-    handlers::Api,
-    status_error::{Result, StatusError},
-};
+use crate::handlers::Api;
 
 /// An owned [`Target`].
 pub struct OwnedTarget {

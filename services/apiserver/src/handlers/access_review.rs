@@ -1,5 +1,15 @@
 //! Access reviews: may this user do that, and what may it do at all?
 
+use apiserver_auth::{
+    attributes::{Action, Attributes},
+    authorization::Authorizer,
+};
+use apiserver_kinds::meta;
+use apiserver_request::{
+    Causes, RequestContext, Target,
+    status_error::{Result, StatusError},
+    user::node_of,
+};
 use model::selector::{FieldTerm, Fields, Labels};
 use proto::{
     codec::ResourceInfo,
@@ -11,16 +21,6 @@ use proto::{
         },
         meta::v1::{FieldSelectorRequirement, LabelSelector, LabelSelectorRequirement, ObjectMeta},
     },
-};
-
-use crate::{
-    api::{Causes, RequestContext, Target, user::node_of},
-    auth::{
-        attributes::{Action, Attributes},
-        authorization::Authorizer,
-    },
-    registry::meta,
-    status_error::{Result, StatusError},
 };
 
 pub(super) async fn answer_self(

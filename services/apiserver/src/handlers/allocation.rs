@@ -9,18 +9,18 @@ use std::{
     ops::Range,
 };
 
+use apiserver_kinds::{Allocation, AnyObject, Pool, RegisteredResource, cluster_addresses};
+use apiserver_request::{
+    Causes,
+    status_error::{Result, StatusError},
+};
+use apiserver_storage::{AllocationChanges, AllocationKey, keys};
 use ipnet::IpNet;
 use model::ip_family::Family;
 use proto::k8s::{core::v1::Service, meta::v1::Time};
 
 use super::Api;
-use crate::{
-    api::Causes,
-    registry::{Allocation, AnyObject, Pool, RegisteredResource, cluster_addresses},
-    service_addresses,
-    status_error::{Result, StatusError},
-    storage::{AllocationChanges, AllocationKey, keys},
-};
+use crate::service_addresses;
 
 /// Random picks before a pool is searched from its start.
 const RANDOM_PICKS: usize = 16;

@@ -1,5 +1,9 @@
 //! Server-side apply: merges a configuration into an object. The verb patch stores the result.
 
+use apiserver_request::{
+    FieldValidation, GroupVersionKind, Patch, Target,
+    status_error::{Result, StatusError},
+};
 use model::{
     managed_fields::{self, Application, Applied, BEFORE_FIRST_APPLY, Conflict, Error, Writer},
     schema::{Protobuf, Schema},
@@ -12,11 +16,7 @@ use proto::{
 use serde_json::Value;
 
 use super::{guaranteed_update::OBJECT_BYTES_MAX, ownership::changes};
-use crate::{
-    admission::notes,
-    api::{FieldValidation, GroupVersionKind, Patch, Target},
-    status_error::{Result, StatusError},
-};
+use crate::admission::notes;
 
 /// Values in a configuration. An object that fits into the store hardly has more.
 const VALUES_MAX: usize = 100_000;

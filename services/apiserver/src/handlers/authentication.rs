@@ -2,6 +2,14 @@
 
 use std::sync::Arc;
 
+use apiserver_auth::{
+    authentication::{Requester, SecretLabels, impersonate},
+    revocation::Revocations,
+};
+use apiserver_request::{
+    RequestContext,
+    status_error::{Result, StatusError},
+};
 use async_trait::async_trait;
 use http::HeaderMap;
 use proto::{Resource, k8s::core::v1::Secret};
@@ -9,14 +17,6 @@ use proto::{Resource, k8s::core::v1::Secret};
 use super::{
     Api,
     guaranteed_update::{UpdateRequest, UpdateScope},
-};
-use crate::{
-    api::RequestContext,
-    auth::{
-        authentication::{Requester, SecretLabels, impersonate},
-        revocation::Revocations,
-    },
-    status_error::{Result, StatusError},
 };
 
 impl Api {

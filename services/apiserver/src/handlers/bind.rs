@@ -1,5 +1,11 @@
 //! bind: creating a Binding assigns a pod to a node.
 
+use apiserver_kinds::{meta, validate_pod_annotations};
+use apiserver_request::{
+    Causes, GroupVersionKind, PodBinding, RequestContext, StoredObject, Target, WriteOptions, WriteResult,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
 use bytes::Bytes;
 use futures::StreamExt;
 use model::condition;
@@ -16,17 +22,9 @@ use super::{
     Api,
     guaranteed_update::{UpdateRequest, UpdateScope},
 };
-use crate::{
-    admission::{
-        request::{Caller, RequestOptions},
-        topology,
-    },
-    api::{
-        Causes, GroupVersionKind, PodBinding, RequestContext, StoredObject, Target, WriteOptions, WriteResult,
-        verbs::Verb,
-    },
-    registry::{meta, validate_pod_annotations},
-    status_error::{Result, StatusError},
+use crate::admission::{
+    request::{Caller, RequestOptions},
+    topology,
 };
 
 /// Bindings of one call that are written concurrently: the store batches them into one append and fsync.

@@ -1,5 +1,12 @@
 //! componentstatuses: health of scheduler, controller-manager and store. Computed for each request, not stored.
 
+use apiserver_kinds::Filter;
+use apiserver_request::{
+    ListOptions, ObjectList, RequestContext, StoredObject, Target,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
+use apiserver_storage::keys;
 use prost::Message;
 use proto::{
     Resource,
@@ -11,13 +18,7 @@ use proto::{
     },
 };
 
-use crate::{
-    api::{ListOptions, ObjectList, RequestContext, StoredObject, Target, verbs::Verb},
-    handlers::Api,
-    registry::Filter,
-    status_error::{Result, StatusError},
-    storage::keys,
-};
+use crate::handlers::Api;
 
 /// Components with leader election: name in Kubernetes, and leader election lease.
 const ELECTED: [(&str, &str); 2] = [("controller-manager", "kube-controller-manager"), ("scheduler", "kube-scheduler")];

@@ -1,5 +1,11 @@
 //! connect: finds the kubelet and container for log, exec, attach and port-forward.
 
+use apiserver_request::{
+    RequestContext, Target,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
+use apiserver_storage::keys;
 use prost::Message;
 use proto::{
     forestay::node::v1::{Container, StreamStart, node_client::NodeClient},
@@ -11,12 +17,7 @@ use proto::{
 use tonic::transport::Channel;
 
 use super::Api;
-use crate::{
-    admission::request::{AdmissionRequest, Caller, RequestOptions},
-    api::{RequestContext, Target, verbs::Verb},
-    status_error::{Result, StatusError},
-    storage::keys,
-};
+use crate::admission::request::{AdmissionRequest, Caller, RequestOptions};
 
 /// A container, and a client for the kubelet that runs it.
 pub struct ContainerConnection {

@@ -2,6 +2,21 @@
 
 use std::time::Duration;
 
+use apiserver_auth::{
+    authentication::{SentToken, forget_token},
+    authorization::Authorizer,
+};
+use apiserver_kinds::{
+    AnyObject, Catalog, RegisteredResource,
+    conversion::{self, Convert},
+    meta, replacement, warnings,
+};
+use apiserver_request::{
+    Causes, RequestContext, StoredObject, Target, WriteOptions, WriteResult,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
+use apiserver_storage::{Entry, Outcome, Write, keys};
 use bytes::Bytes;
 use proto::codec::ResourceInfo;
 
@@ -14,25 +29,11 @@ use super::{
     review,
     unknown_fields::drop_unknown_fields,
 };
-use crate::{
-    admission::{
-        AdmissionCache, default_toleration_seconds,
-        dynamic::{Mutation, Subject},
-        namespace_lifecycle, notes,
-        request::{Caller, RequestOptions},
-    },
-    api::{Causes, RequestContext, StoredObject, Target, WriteOptions, WriteResult, verbs::Verb},
-    auth::{
-        authentication::{SentToken, forget_token},
-        authorization::Authorizer,
-    },
-    registry::{
-        AnyObject, Catalog, RegisteredResource,
-        conversion::{self, Convert},
-        meta, replacement, warnings,
-    },
-    status_error::{Result, StatusError},
-    storage::{Entry, Outcome, Write, keys},
+use crate::admission::{
+    AdmissionCache, default_toleration_seconds,
+    dynamic::{Mutation, Subject},
+    namespace_lifecycle, notes,
+    request::{Caller, RequestOptions},
 };
 
 /// Names tried for `generateName`.

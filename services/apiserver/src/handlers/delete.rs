@@ -1,5 +1,13 @@
 //! delete: removes an object at once, or marks it as terminating until its finalizers and grace period are over.
 
+use apiserver_auth::{attributes::Decision, revocation};
+use apiserver_kinds::{AnyObject, RegisteredResource, conversion::Convert};
+use apiserver_request::{
+    Causes, DeleteResult, GroupVersionKind, ListOptions, ObjectList, RequestContext, Target,
+    status_error::{Result, StatusError},
+    verbs::{Verb, is_resource},
+};
+use apiserver_storage::{Entry, Outcome, Write};
 use proto::{
     codec::ResourceInfo,
     k8s::meta::v1::{DeleteOptions, ObjectMeta, Time},
@@ -11,19 +19,9 @@ use super::{
     guaranteed_update::{is_deletion_complete, written_object},
     ownership::{dry_run_causes, invalid_options},
 };
-use crate::{
-    admission::{
-        notes,
-        request::{AdmissionRequest, Caller, RequestOptions},
-    },
-    api::{
-        Causes, DeleteResult, GroupVersionKind, ListOptions, ObjectList, RequestContext, Target,
-        verbs::{Verb, is_resource},
-    },
-    auth::{attributes::Decision, revocation},
-    registry::{AnyObject, RegisteredResource, conversion::Convert},
-    status_error::{Result, StatusError},
-    storage::{Entry, Outcome, Write},
+use crate::admission::{
+    notes,
+    request::{AdmissionRequest, Caller, RequestOptions},
 };
 
 const ATTEMPTS: usize = 32;

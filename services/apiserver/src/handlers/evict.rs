@@ -1,6 +1,13 @@
 //! evict: deletes a pod if its disruption budget allows that. Pod and budget are written in one transaction, so that evictions
 //! at the same time never exceed a budget.
 
+use apiserver_kinds::{RegisteredResource, meta};
+use apiserver_request::{
+    Causes, GroupVersionKind, RequestContext, StoredObject, Target, WriteOptions, WriteResult,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
+use apiserver_storage::{Outcome, RelatedUpdate, Write, keys};
 use bytes::Bytes;
 use model::disruption;
 use prost::Message;
@@ -15,15 +22,9 @@ use super::{
     delete::{Deletion, check_options, check_preconditions, plan},
     guaranteed_update::{to_storage, written_object},
 };
-use crate::{
-    admission::{
-        disruption_budget,
-        request::{Caller, RequestOptions},
-    },
-    api::{Causes, GroupVersionKind, RequestContext, StoredObject, Target, WriteOptions, WriteResult, verbs::Verb},
-    registry::{RegisteredResource, meta},
-    status_error::{Result, StatusError},
-    storage::{Outcome, RelatedUpdate, Write, keys},
+use crate::admission::{
+    disruption_budget,
+    request::{Caller, RequestOptions},
 };
 
 /// Attempts, if others change the pod or its budget.

@@ -3,6 +3,13 @@
 //!
 //! All updates of stored objects go through here: update, patch, scale, bind, finalize.
 
+use apiserver_auth::revocation;
+use apiserver_kinds::{AnyObject, RegisteredResource, conversion, meta, replacement};
+use apiserver_request::{
+    Causes, GroupVersionKind, StoredObject,
+    status_error::{Result, StatusError},
+};
+use apiserver_storage::{Entry, Outcome, Write};
 use bytes::Bytes;
 use model::footprint::Footprint;
 use proto::{
@@ -17,14 +24,7 @@ use super::{
     ownership::{Ownership, encode_within_limit, record_update},
     scale::{scale_of, set_replicas},
 };
-use crate::{
-    admission::{QuotaCharge, certificate_signer, dynamic::Subject, notes, pod_status, request::Caller},
-    api::{Causes, GroupVersionKind, StoredObject},
-    auth::revocation,
-    registry::{AnyObject, RegisteredResource, conversion, meta, replacement},
-    status_error::{Result, StatusError},
-    storage::{Entry, Outcome, Write},
-};
+use crate::admission::{QuotaCharge, certificate_signer, dynamic::Subject, notes, pod_status, request::Caller};
 
 /// Largest encoded object: etcd's limit for a request.
 pub(crate) const OBJECT_BYTES_MAX: usize = 1_572_864;

@@ -34,6 +34,21 @@ pub(crate) mod watch;
 
 use std::sync::Arc;
 
+use apiserver_auth::{
+    attributes::{Attributes, Decision},
+    authentication::Authentication,
+    authorization::Authorizer,
+};
+use apiserver_kinds::{Catalog, RegisteredResource, Settings};
+use apiserver_outbound::{
+    backends::Backends, kubelet_client::KubeletClients, kubelet_stats::KubeletStats, service_client::ServiceClients,
+};
+use apiserver_request::{
+    CUSTOM_ARM, GroupVersionKind, RequestContext, Selection, Target,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
+use apiserver_storage::{Objects, ResourceLookup, Store, TtlLeases, WatchCache};
 use model::selector::{Fields, Labels};
 use process_runtime::{
     clock::{self, Clock},
@@ -46,21 +61,8 @@ use crate::{
     Options,
     admission::{Admission, AdmissionCache, NamespaceLocks, Policies, QuotaAdmission, Webhooks},
     aggregation::Aggregation,
-    api::{CUSTOM_ARM, GroupVersionKind, RequestContext, Selection, Target, verbs::Verb},
-    auth::{
-        attributes::{Attributes, Decision},
-        authentication::Authentication,
-        authorization::Authorizer,
-    },
-    backends::Backends,
     flow_control::FlowControl,
-    kubelet_client::KubeletClients,
-    kubelet_stats::KubeletStats,
     metrics::Metrics,
-    registry::{Catalog, RegisteredResource, Settings},
-    service_client::ServiceClients,
-    status_error::{Result, StatusError},
-    storage::{Objects, ResourceLookup, Store, TtlLeases, WatchCache},
 };
 
 /// The API on top of one store.

@@ -3,12 +3,11 @@
 
 use std::time::Duration;
 
+use apiserver_kinds::{Filter, RegisteredResource};
+use apiserver_request::status_error::Result;
+use apiserver_storage::{Objects, Page, keys};
+
 use super::Api;
-use crate::{
-    registry::{Filter, RegisteredResource},
-    status_error::Result,
-    storage::{Objects, Page, keys},
-};
 
 /// How long the names may take to reach the store's newest revision. After that all pods are read.
 const WAIT_MAX: Duration = Duration::from_millis(500);

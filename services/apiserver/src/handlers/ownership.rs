@@ -2,6 +2,11 @@
 
 use std::borrow::Cow;
 
+use apiserver_kinds::{AnyObject, RegisteredResource, conversion};
+use apiserver_request::{
+    Causes, GroupVersionKind, Target, WriteOptions,
+    status_error::{Result, StatusError},
+};
 use model::{
     managed_fields::{self, Changes, Writer, are_equal_but_for_times, are_valid, is_reset},
     structural::Structural,
@@ -12,11 +17,6 @@ use proto::{
 };
 
 use super::guaranteed_update::OBJECT_BYTES_MAX;
-use crate::{
-    api::{Causes, GroupVersionKind, Target, WriteOptions},
-    registry::{AnyObject, RegisteredResource, conversion},
-    status_error::{Result, StatusError},
-};
 
 /// The longest name of a field manager, in bytes.
 const MANAGER_BYTES_MAX: usize = 128;

@@ -1,6 +1,17 @@
 //! patch: applies a JSON, merge or strategic merge patch to the stored object, and updates it. Server-side apply also creates
 //! an object that is missing.
 
+use apiserver_auth::attributes::Decision;
+use apiserver_kinds::{
+    RegisteredResource,
+    conversion::{self, Convert},
+    meta, warnings,
+};
+use apiserver_request::{
+    Causes, GroupVersionKind, Patch, PatchKind, RequestContext, Target, WriteOptions, WriteResult,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
 use model::managed_fields::Writer;
 use prost::Message;
 use proto::k8s::autoscaling::v1::Scale;
@@ -13,17 +24,7 @@ use super::{
     ownership::{self, Ownership, invalid_options, unwritten_fields},
     patched::patched,
 };
-use crate::{
-    admission::request::{Caller, RequestOptions},
-    api::{Causes, GroupVersionKind, Patch, PatchKind, RequestContext, Target, WriteOptions, WriteResult, verbs::Verb},
-    auth::attributes::Decision,
-    registry::{
-        RegisteredResource,
-        conversion::{self, Convert},
-        meta, warnings,
-    },
-    status_error::{Result, StatusError},
-};
+use crate::admission::request::{Caller, RequestOptions};
 
 /// Attempts to create an applied object or to change the one that somebody else has created meanwhile.
 const ATTEMPTS: usize = 8;

@@ -1,13 +1,13 @@
 //! The result of a JSON, merge or strategic merge patch, and what is wrong with it. Pure.
 
+use apiserver_request::{
+    Causes, FieldValidation, GroupVersionKind, Patch, PatchKind, WriteOptions,
+    status_error::{Result, StatusError},
+};
 use proto::codec::{self, abridged, duplicate_keys, proto_to_value, value_to_proto};
 use serde_json::{Value, json};
 
 use super::apply::AppliedKind;
-use crate::{
-    api::{Causes, FieldValidation, GroupVersionKind, Patch, PatchKind, WriteOptions},
-    status_error::{Result, StatusError},
-};
 
 /// Warnings per response; each becomes a header.
 const WARNINGS_MAX: usize = 10;

@@ -3,20 +3,17 @@
 //! Every node's proxy follows all pods of the cluster, for NetworkPolicies. It gets their addresses, labels and ports, and not
 //! their environment, commands, volumes or annotations.
 
-use model::selector::Fields;
-use proto::codec::ResourceInfo;
-
-use crate::{
-    api::{
-        RequestContext, Selection, StoredObject,
-        protobuf_field::{
-            self,
-            Mask::{self, Part, Whole},
-        },
-        verbs::is_resource,
+use apiserver_request::{
+    RequestContext, Selection, StoredObject,
+    protobuf_field::{
+        self,
+        Mask::{self, Part, Whole},
     },
     status_error::{Result, StatusError},
+    verbs::is_resource,
 };
+use model::selector::Fields;
+use proto::codec::ResourceInfo;
 
 /// The user in the certificate of every node's proxy.
 const PROXY: &str = "system:kube-proxy";

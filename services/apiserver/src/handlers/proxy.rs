@@ -2,18 +2,21 @@
 
 use std::net::SocketAddr;
 
+use apiserver_auth::attributes::Attributes;
+use apiserver_outbound::{
+    address::reachable,
+    backends::{Endpoint, port_name},
+    kubelet_client,
+};
+use apiserver_request::{
+    RequestContext, Target,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
 use proto::k8s::core::v1::{Node, Pod, Service};
 use tonic::transport::Channel;
 
 use super::Api;
-use crate::{
-    address::reachable,
-    api::{RequestContext, Target, verbs::Verb},
-    auth::attributes::Attributes,
-    backends::{Endpoint, port_name},
-    kubelet_client,
-    status_error::{Result, StatusError},
-};
 
 /// What a kubelet measures. The right to `nodes/stats` suffices for it, as at the kubelet itself.
 const SUMMARY: &str = "/stats/summary";

@@ -5,15 +5,16 @@
 
 use std::sync::Arc;
 
+use apiserver_kinds::{Filter, RegisteredResource, conversion::Convert};
+use apiserver_request::{
+    ListOptions, ObjectList, RequestContext, StoredObject, Target,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
+use apiserver_storage::{ContinueToken, Entry, keys};
 use proto::codec::ResourceInfo;
 
-use crate::{
-    api::{ListOptions, ObjectList, RequestContext, StoredObject, Target, verbs::Verb},
-    handlers::{Api, pod_view::PodView},
-    registry::{Filter, RegisteredResource, conversion::Convert},
-    status_error::{Result, StatusError},
-    storage::{ContinueToken, Entry, keys},
-};
+use crate::handlers::{Api, pod_view::PodView};
 
 /// Objects read at once at first, while their size is not known.
 const FIRST_READ: i64 = 500;

@@ -10,6 +10,13 @@ use std::{
     sync::Arc,
 };
 
+use apiserver_kinds::RegisteredResource;
+use apiserver_outbound::kubelet_client::kubelet_error;
+use apiserver_request::{
+    CUSTOM_ARM, ListOptions, ObjectList, RequestContext, StoredObject, Target, protobuf_field,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
 use prost::Message;
 use proto::{
     Resource as _,
@@ -25,13 +32,7 @@ use proto::{
 };
 
 use super::Api;
-use crate::{
-    aggregation::AggregatedApi,
-    api::{CUSTOM_ARM, ListOptions, ObjectList, RequestContext, StoredObject, Target, protobuf_field, verbs::Verb},
-    kubelet_client::kubelet_error,
-    registry::RegisteredResource,
-    status_error::{Result, StatusError},
-};
+use crate::aggregation::AggregatedApi;
 
 /// `spec.nodeName` in a Pod's message.
 const POD_NODE_NAME: &[u32] = &[2, 10];

@@ -1,5 +1,10 @@
 //! Access reviews (`kubectl auth can-i`, `whoami`) and token reviews: objects that are answered and not stored.
 
+use apiserver_request::{
+    RequestContext, StoredObject, Target, WriteOptions, WriteResult,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
 use bytes::Bytes;
 use prost::Message;
 use proto::{
@@ -11,9 +16,7 @@ use proto::{
 use super::{access_review, token_review::user_info};
 use crate::{
     admission::request::{Caller, RequestOptions},
-    api::{RequestContext, StoredObject, Target, WriteOptions, WriteResult, verbs::Verb},
     handlers::Api,
-    status_error::{Result, StatusError},
 };
 
 /// Whether objects of this resource are answered and not stored.

@@ -1,5 +1,11 @@
 //! The scale subresource: replicas of a workload, as an `autoscaling/v1` Scale.
 
+use apiserver_kinds::{AnyObject, RegisteredResource, meta};
+use apiserver_request::{
+    Causes, GroupVersionKind, RequestContext, StoredObject, Target, WriteOptions, WriteResult,
+    status_error::{Result, StatusError},
+};
+use apiserver_storage::Entry;
 use bytes::Bytes;
 use model::managed_fields::{REPLICAS, scale_entries, with_scale_entries};
 use prost::Message;
@@ -16,13 +22,7 @@ use super::{
     guaranteed_update::{UpdateRequest, UpdateScope},
     ownership::{self, Ownership},
 };
-use crate::{
-    admission::request::{Caller, RequestOptions},
-    api::{Causes, GroupVersionKind, RequestContext, StoredObject, Target, WriteOptions, WriteResult},
-    registry::{AnyObject, RegisteredResource, meta},
-    status_error::{Result, StatusError},
-    storage::Entry,
-};
+use crate::admission::request::{Caller, RequestOptions};
 
 impl Api {
     pub(super) fn get_scale(&self, registered: &RegisteredResource, entry: &Entry) -> Result<StoredObject> {

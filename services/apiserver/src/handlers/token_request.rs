@@ -2,6 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use apiserver_auth::{
+    attributes::Attributes,
+    tokens::claims::{Binding, Claims, Reference, account_user},
+};
+use apiserver_request::{
+    Causes, GroupVersionKind, RequestContext, StoredObject, Target, WriteOptions, WriteResult,
+    status_error::{Result, StatusError},
+    user::node_of,
+    verbs::Verb,
+};
 use bytes::Bytes;
 use model::volume::{claims_of, csi};
 use prost::Message;
@@ -18,18 +28,7 @@ use proto::{
 use uuid::Uuid;
 
 use super::Api;
-use crate::{
-    admission::request::{Caller, RequestOptions},
-    api::{
-        Causes, GroupVersionKind, RequestContext, StoredObject, Target, WriteOptions, WriteResult, user::node_of,
-        verbs::Verb,
-    },
-    auth::{
-        attributes::Attributes,
-        tokens::claims::{Binding, Claims, Reference, account_user},
-    },
-    status_error::{Result, StatusError},
-};
+use crate::admission::request::{Caller, RequestOptions};
 
 const GROUP: &str = "authentication.k8s.io";
 const SECONDS_DEFAULT: i64 = 3600;
@@ -244,7 +243,7 @@ fn reference<K: Kind>(object: &K) -> Reference {
 /// # Errors
 /// 400 if the request names another namespace than its path, 422 if another account.
 fn check_names(meta: &mut ObjectMeta, target: &Target<'_>) -> Result<()> {
-    crate::registry::meta::set_namespace_and_name(meta, &Target { name: "", ..*target })?;
+    apiserver_kinds::meta::set_namespace_and_name(meta, &Target { name: "", ..*target })?;
     let mut causes = Causes::default();
     if !matches!(&meta.name, name if name.is_empty() || name == target.name) {
         causes.invalid("metadata.name", &meta.name, "must match the service account name if specified");

@@ -1,12 +1,12 @@
 //! TokenReview: whose token is this? And the user of a request as an API object.
 
-use proto::k8s::authentication::v1::{ExtraValue, TokenReview, TokenReviewStatus, UserInfo};
-
-use crate::{
-    api::RequestContext,
-    handlers::Api,
+use apiserver_request::{
+    RequestContext,
     status_error::{Result, StatusError},
 };
+use proto::k8s::authentication::v1::{ExtraValue, TokenReview, TokenReviewStatus, UserInfo};
+
+use crate::handlers::Api;
 
 impl Api {
     pub(super) async fn review_token(&self, mut review: TokenReview) -> Result<TokenReview> {

@@ -1,8 +1,8 @@
 //! Fields that a custom resource's schema does not have. Those of built-in kinds are found when a body is decoded.
 
-use crate::{
-    api::{FieldValidation, GroupVersionKind},
-    registry::{AnyObject, RegisteredResource},
+use apiserver_kinds::{AnyObject, RegisteredResource};
+use apiserver_request::{
+    FieldValidation, GroupVersionKind,
     status_error::{Result, StatusError},
 };
 

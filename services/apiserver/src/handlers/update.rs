@@ -1,5 +1,15 @@
 //! update: replaces an object, or its subresource status, scale or finalize.
 
+use apiserver_kinds::{
+    AnyObject, approve, complete_status,
+    conversion::{self, Convert},
+    meta, replacement, warnings,
+};
+use apiserver_request::{
+    Causes, RequestContext, Target, WriteOptions, WriteResult,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
 use bytes::Bytes;
 use proto::k8s::{certificates::v1::CertificateSigningRequest, core::v1::Namespace, meta::v1::Time};
 
@@ -10,16 +20,7 @@ use super::{
     ownership::{self, Ownership},
     unknown_fields::drop_unknown_fields,
 };
-use crate::{
-    admission::request::{Caller, RequestOptions},
-    api::{Causes, RequestContext, Target, WriteOptions, WriteResult, verbs::Verb},
-    registry::{
-        AnyObject, approve, complete_status,
-        conversion::{self, Convert},
-        meta, replacement, warnings,
-    },
-    status_error::{Result, StatusError},
-};
+use crate::admission::request::{Caller, RequestOptions};
 
 impl Api {
     /// Replaces an object or a subresource.

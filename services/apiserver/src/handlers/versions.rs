@@ -3,19 +3,21 @@
 
 use std::sync::Arc;
 
+use apiserver_kinds::RegisteredResource;
+use apiserver_outbound::service_client::ServiceClients;
+use apiserver_request::{
+    CUSTOM_ARM, GroupVersionKind, StoredObject,
+    status_error::{Result, StatusError},
+};
+use apiserver_storage::Entry;
 use bytes::Bytes;
 use proto::codec::{ResourceInfo, proto_to_value, schema, value_to_proto};
 use serde_json::Value;
 
 use super::{Api, guaranteed_update::to_storage};
 use crate::{
-    api::{CUSTOM_ARM, GroupVersionKind, StoredObject},
+    admission::conversion_webhook::{ConversionRequest, ConversionWebhook},
     metrics::Metrics,
-    registry::RegisteredResource,
-    service_client::ServiceClients,
-    status_error::{Result, StatusError},
-    storage::Entry,
-    webhook::conversion::{ConversionRequest, ConversionWebhook},
 };
 
 /// Converts objects by the webhooks of their definitions. Clones share connections and metrics.

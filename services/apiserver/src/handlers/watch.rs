@@ -5,6 +5,16 @@
 
 use std::{sync::Arc, time::Duration};
 
+use apiserver_kinds::{
+    Filter, RegisteredResource,
+    conversion::{self, Convert},
+};
+use apiserver_request::{
+    Batch, CUSTOM_ARM, Change, ChangeKind, RequestContext, StoredObject, Target, WatchSet, WatchStream,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
+use apiserver_storage::{CacheRead, Event, Interest, Objects, Revision, Subscription, WatchCache, keys};
 use futures::{StreamExt, stream::BoxStream};
 use process_runtime::shutdown::Shutdown;
 use prometheus::IntCounter;
@@ -13,19 +23,7 @@ use tokio::{sync::mpsc, time::Instant};
 use tonic::Status;
 
 use super::{Api, node_pods::PodsOnNode, pod_view::PodView, read::effective_namespace, versions::VersionConverter};
-use crate::{
-    api::{
-        Batch, CUSTOM_ARM, Change, ChangeKind, RequestContext, StoredObject, Target, WatchSet, WatchStream, verbs::Verb,
-    },
-    flow_control::Seat,
-    middleware::take_seat,
-    registry::{
-        Filter, RegisteredResource,
-        conversion::{self, Convert},
-    },
-    status_error::{Result, StatusError},
-    storage::{CacheRead, Event, Interest, Objects, Revision, Subscription, WatchCache, keys},
-};
+use crate::{flow_control::Seat, middleware::take_seat};
 
 /// Batches buffered for one client. Small: a slow client waits as a position in the watch cache, not as a queue.
 const BUFFERED_BATCHES: usize = 16;
@@ -238,7 +236,7 @@ impl From<StatusError> for WatchEnd {
 
 impl From<Status> for WatchEnd {
     fn from(status: Status) -> Self {
-        Self::Failed(crate::storage::store_error(status))
+        Self::Failed(apiserver_storage::store_error(status))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Content negotiation: the encoding of request bodies and responses.
 
-use crate::status_error::{Result, StatusError};
+use apiserver_request::status_error::{Result, StatusError};
 
 pub const JSON: &str = "application/json";
 pub const YAML: &str = "application/yaml";

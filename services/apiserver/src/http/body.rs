@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+use apiserver_request::{
+    CUSTOM_ARM, Causes, FieldValidation, GroupVersionKind,
+    status_error::{Result, StatusError},
+};
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, header};
@@ -9,11 +13,7 @@ use http_body_util::BodyExt;
 use proto::{codec, envelope};
 
 use super::accept::Encoding;
-use crate::{
-    api::{CUSTOM_ARM, Causes, FieldValidation, GroupVersionKind},
-    handlers::apply::duplicate_keys,
-    status_error::{Result, StatusError},
-};
+use crate::handlers::apply::duplicate_keys;
 
 /// Largest request body.
 pub const SIZE_BYTES_MAX: usize = 3 * 1024 * 1024;

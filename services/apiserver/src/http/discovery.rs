@@ -4,18 +4,15 @@
 
 use std::collections::BTreeSet;
 
+use apiserver_kinds::{Catalog, custom::version_order};
+use apiserver_request::CUSTOM_ARM;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use proto::{codec::ResourceInfo, schema::Resource};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::path::is_served;
-use crate::{
-    VERSION_MAJOR, VERSION_MINOR,
-    api::CUSTOM_ARM,
-    git_version,
-    registry::{Catalog, custom::version_order},
-};
+use crate::{VERSION_MAJOR, VERSION_MINOR, git_version};
 
 /// Paths of no resource.
 const ROOT_PATHS: [&str; 10] = [

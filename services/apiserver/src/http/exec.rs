@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+use apiserver_outbound::kubelet_client::kubelet_error;
+use apiserver_request::{
+    RequestContext,
+    status_error::{Result, StatusError},
+};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::{FutureExt, Stream, StreamExt};
@@ -28,14 +33,9 @@ use super::{
         websocket::{self, Format},
     },
 };
-use crate::{
-    api::RequestContext,
-    handlers::{
-        Api,
-        connect::{ContainerConnection, Session as Wanted},
-    },
-    kubelet_client::kubelet_error,
-    status_error::{Result, StatusError},
+use crate::handlers::{
+    Api,
+    connect::{ContainerConnection, Session as Wanted},
 };
 
 /// Subprotocols of WebSockets.

@@ -2,14 +2,12 @@
 
 use std::fs;
 
+use apiserver_request::{FieldValidation, GroupVersionKind};
+use apiserver_storage::ContinueToken;
 use bytes::Bytes;
 use fuzzing::fuzz;
 
 use super::{accept, body, path, query};
-use crate::{
-    api::{FieldValidation, GroupVersionKind},
-    storage::ContinueToken,
-};
 
 fn text(bytes: &[u8]) -> &str {
     std::str::from_utf8(bytes).unwrap_or_default()

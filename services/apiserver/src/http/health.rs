@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use apiserver_request::status_error::StatusError;
 use axum::response::Response;
 use http::{StatusCode, request::Parts};
 
 use super::{plain, query::Query};
-use crate::{handlers::Api, status_error::StatusError};
+use crate::handlers::Api;
 
 /// The server is not ready if the store takes longer than this to answer.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -2,6 +2,10 @@
 
 use std::{io, sync::Arc, time::Duration};
 
+use apiserver_request::{
+    CUSTOM_ARM, GroupVersionKind, ListOptions, ObjectList, RequestContext, StoredObject, Target,
+    status_error::{Result, StatusError},
+};
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use futures::{Stream, stream};
@@ -20,11 +24,9 @@ use super::{
     table,
 };
 use crate::{
-    api::{CUSTOM_ARM, GroupVersionKind, ListOptions, ObjectList, RequestContext, StoredObject, Target},
     audit::Streamed,
     handlers::{Api, read::ListRest},
     middleware::take_seat,
-    status_error::{Result, StatusError},
 };
 
 /// Bytes that are sent at once.

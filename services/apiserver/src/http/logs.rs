@@ -1,5 +1,10 @@
 //! `kubectl logs`: streams a container's log from the kubelet.
 
+use apiserver_outbound::kubelet_client::kubelet_error;
+use apiserver_request::{
+    Causes, RequestContext, Target,
+    status_error::{Result, StatusError},
+};
 use axum::{body::Body, response::Response};
 use futures::StreamExt;
 use http::StatusCode;
@@ -7,14 +12,9 @@ use process_runtime::long_running::{stopping, until_shutdown};
 use proto::{forestay::node::v1::LogsRequest, k8s::meta::v1::Time, time};
 
 use super::{query::Query, response};
-use crate::{
-    api::{Causes, RequestContext, Target},
-    handlers::{
-        Api,
-        connect::{ContainerConnection, Session, unscheduled},
-    },
-    kubelet_client::kubelet_error,
-    status_error::{Result, StatusError},
+use crate::handlers::{
+    Api,
+    connect::{ContainerConnection, Session, unscheduled},
 };
 
 pub async fn serve(api: &Api, context: &RequestContext, target: Target<'_>, query: &Query) -> Result<Response> {

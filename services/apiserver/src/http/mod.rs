@@ -31,6 +31,11 @@ mod watch;
 
 use std::{sync::Arc, time::Duration};
 
+use apiserver_request::{
+    RequestContext,
+    status_error::{Result, StatusError},
+    user::is_anonymous,
+};
 use axum::{
     Router,
     body::Body,
@@ -49,13 +54,7 @@ use self::{
     query::Query,
     response::ResponseFormat,
 };
-use crate::{
-    aggregation::discovery::Form,
-    api::{RequestContext, user::is_anonymous},
-    handlers::Api,
-    request_info::RequestInfo,
-    status_error::{Result, StatusError},
-};
+use crate::{aggregation::discovery::Form, handlers::Api, request_info::RequestInfo};
 
 /// How long a request for one of the other routes may hold its seat.
 const OTHER_ROUTE_TIMEOUT: Duration = Duration::from_secs(60);

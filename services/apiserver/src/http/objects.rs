@@ -2,6 +2,12 @@
 
 use std::sync::Arc;
 
+use apiserver_request::{
+    CUSTOM_ARM, Causes, DeleteResult, GroupVersionKind, Patch, PatchKind, RequestContext, Target, WatchSet,
+    WriteOptions, WriteResult,
+    status_error::{Result, StatusError},
+    verbs::{CONNECTIONS, Verb, is_resource},
+};
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use http::{Method, StatusCode, header, request::Parts};
@@ -24,14 +30,8 @@ use super::{
 };
 use crate::{
     admission::notes,
-    api::{
-        CUSTOM_ARM, Causes, DeleteResult, GroupVersionKind, Patch, PatchKind, RequestContext, Target, WatchSet,
-        WriteOptions, WriteResult,
-        verbs::{CONNECTIONS, Verb, is_resource},
-    },
     handlers::{Api, patch::check_name},
     request_info::RequestInfo,
-    status_error::{Result, StatusError},
 };
 
 /// A request for an object or a collection.

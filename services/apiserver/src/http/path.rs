@@ -1,12 +1,13 @@
 //! Parses the paths of Kubernetes' REST API.
 
+use apiserver_request::percent::percent_decoded;
 use proto::codec::ResourceInfo;
-
-use crate::api::percent::percent_decoded;
 #[cfg(test)]
 use proto::codec::schema;
 
-use crate::{api::verbs::is_resource, request_info::RequestInfo};
+use apiserver_request::verbs::is_resource;
+
+use crate::request_info::RequestInfo;
 
 /// A parsed path.
 #[derive(Debug)]
@@ -63,7 +64,7 @@ impl std::fmt::Debug for ObjectPath {
         write!(
             f,
             "{watch}{} in {namespace:?} name {name:?} part {subresource:?}{proxied}",
-            crate::status_error::qualified(resource)
+            apiserver_request::status_error::qualified(resource)
         )
     }
 }

@@ -5,6 +5,10 @@
 
 use std::collections::HashMap;
 
+use apiserver_request::{
+    RequestContext,
+    status_error::{Result, StatusError},
+};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::StreamExt;
@@ -28,13 +32,9 @@ use super::{
         websocket::{self, Format},
     },
 };
-use crate::{
-    api::RequestContext,
-    handlers::{
-        Api,
-        connect::{ContainerConnection, Session},
-    },
-    status_error::{Result, StatusError},
+use crate::handlers::{
+    Api,
+    connect::{ContainerConnection, Session},
 };
 
 const SPDY: &str = "portforward.k8s.io";

@@ -1,14 +1,14 @@
 //! Query parameters of requests: options of lists, watches and writes.
 
+use apiserver_request::{
+    Causes, FieldValidation, ListOptions, Selection, WriteOptions,
+    status_error::{Result, StatusError},
+};
 use axum::extract;
 use http::Uri;
 use proto::k8s::meta::v1::{DeleteOptions, Preconditions};
 
-use crate::{
-    api::{Causes, FieldValidation, ListOptions, Selection, WriteOptions},
-    handlers::ownership::{dry_run_causes, invalid_options},
-    status_error::{Result, StatusError},
-};
+use crate::handlers::ownership::{dry_run_causes, invalid_options};
 
 const MATCH: &str = "resourceVersionMatch";
 

@@ -1,5 +1,10 @@
 //! Encodes responses: objects, lists and errors as JSON, YAML, protobuf or Table.
 
+use apiserver_kinds::warnings::printable;
+use apiserver_request::{
+    StoredObject,
+    status_error::{Result, StatusError},
+};
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -16,11 +21,6 @@ use super::{
     accept::{self, Accepted, Encoding, View},
     query::Query,
     table::{self, IncludeObject},
-};
-use crate::{
-    api::StoredObject,
-    registry::warnings::printable,
-    status_error::{Result, StatusError},
 };
 
 /// The representation that a client requests.

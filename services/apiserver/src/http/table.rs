@@ -1,5 +1,9 @@
 //! Server-side printing: objects as rows of a Table, as `kubectl get` requests them.
 
+use apiserver_request::{
+    GroupVersionKind, StoredObject,
+    status_error::{Result, StatusError},
+};
 use bytes::Bytes;
 use model::table::{self, custom::CustomColumn};
 use proto::k8s::meta::v1::ListMeta;
@@ -8,10 +12,6 @@ use serde_json::{Value, json};
 use super::{
     accept::META,
     response::{ResponseFormat, list_meta_json, partial_metadata_json},
-};
-use crate::{
-    api::{GroupVersionKind, StoredObject},
-    status_error::{Result, StatusError},
 };
 
 /// How much of an object is sent with its row.

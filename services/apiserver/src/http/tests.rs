@@ -2,6 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use apiserver_request::RequestContext;
+use apiserver_storage::testing::MemoryStore;
 use axum::{Router, body::Body};
 use bytes::Bytes;
 use expect_test::expect;
@@ -13,7 +15,7 @@ use proto::{envelope, k8s::core::v1::Namespace};
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-use crate::{Options, Server, admission::notes, api::RequestContext, storage::testing::MemoryStore};
+use crate::{Options, Server, admission::notes};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";

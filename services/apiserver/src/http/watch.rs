@@ -2,6 +2,10 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
+use apiserver_request::{
+    Batch, ChangeKind, GroupVersionKind, StoredObject, WatchStream,
+    status_error::{Result, StatusError},
+};
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
@@ -21,11 +25,7 @@ use super::{
     response::{self, ResponseFormat},
     table::{self, IncludeObject},
 };
-use crate::{
-    api::{Batch, ChangeKind, GroupVersionKind, StoredObject, WatchStream},
-    handlers::watch::random_lifetime,
-    status_error::{Result, StatusError},
-};
+use crate::handlers::watch::random_lifetime;
 
 /// Interval of bookmarks, for clients that request them.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
@@ -259,11 +259,11 @@ fn frame(kind: &str, object: &[u8], out: &mut Vec<u8>) {
 
 #[cfg(test)]
 mod tests {
+    use apiserver_request::Change;
     use expect_test::expect;
     use proto::k8s::{core::v1::ConfigMap, meta::v1::WatchEvent};
 
     use super::{super::path, *};
-    use crate::api::Change;
 
     fn gvk() -> GroupVersionKind {
         GroupVersionKind::of(path::resource("", "v1", "configmaps").unwrap())
@@ -299,7 +299,7 @@ mod tests {
     }
 
     fn watch(from: u64, initial: InitialEvents, bookmarks: bool) -> Watch {
-        Watch { selection: crate::api::Selection::default(), from, initial, bookmarks, timeout_seconds: None }
+        Watch { selection: apiserver_request::Selection::default(), from, initial, bookmarks, timeout_seconds: None }
     }
 
     #[tokio::test]

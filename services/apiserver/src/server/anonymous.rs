@@ -2,10 +2,9 @@
 
 use std::{net::IpAddr, sync::Arc};
 
+use apiserver_request::{RequestContext, user::is_anonymous};
 use parking_lot::Mutex;
 use process_runtime::connection_limit::{ClientLimiter, Permit};
-
-use crate::api::{RequestContext, user::is_anonymous};
 
 const CONNECTIONS_MAX: usize = 16_384;
 /// As many as the pods of a node may have through its proxy.

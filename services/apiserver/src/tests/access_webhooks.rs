@@ -2,11 +2,7 @@
 
 use std::time::Duration;
 
-use proto::k8s::{authorization::v1::SubjectAccessReview, core::v1::ConfigMap, rbac::v1::Role};
-use serde_json::{Value, json};
-
-use super::{test_webhook::TestWebhook, *};
-use crate::auth::{
+use apiserver_auth::{
     authentication::AuthenticationOptions,
     authorization::Mode,
     webhook::{
@@ -14,6 +10,10 @@ use crate::auth::{
         tokens::{TokenWebhook, TokenWebhookOptions},
     },
 };
+use proto::k8s::{authorization::v1::SubjectAccessReview, core::v1::ConfigMap, rbac::v1::Role};
+use serde_json::{Value, json};
+
+use super::{test_webhook::TestWebhook, *};
 
 #[tokio::test]
 async fn a_webhook_knows_the_users_of_other_tokens() {

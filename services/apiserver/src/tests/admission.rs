@@ -1,5 +1,6 @@
 mod privileges;
 
+use apiserver_request::PodBinding;
 use proto::{
     Kind,
     k8s::{
@@ -14,7 +15,6 @@ use proto::{
 };
 
 use super::*;
-use crate::api::PodBinding;
 
 fn amounts(pairs: &[(&str, &str)]) -> model::resources::Quantities {
     pairs.iter().map(|(name, text)| ((*name).to_owned(), Quantity { string: (*text).to_owned() })).collect()

@@ -1,5 +1,6 @@
 //! Field ownership and server-side apply.
 
+use apiserver_request::{Patch, PatchKind, WriteResult};
 use expect_test::{Expect, expect};
 use proto::{
     Kind,
@@ -11,7 +12,6 @@ use proto::{
 };
 
 use super::*;
-use crate::api::{Patch, PatchKind, WriteResult};
 
 fn options(manager: &str) -> WriteOptions {
     WriteOptions { field_manager: manager.to_owned(), ..Default::default() }

@@ -1,5 +1,6 @@
 //! Who is it: tokens of all kinds and impersonation, by requests over REST and gRPC.
 
+use apiserver_auth::tokens::jose;
 use bytes::Bytes;
 use expect_test::expect;
 use http::{Request, StatusCode};
@@ -9,7 +10,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use jsonwebtoken::{Algorithm, DecodingKey, jwk::JwkSet};
 use proto::{
     Kind,
-    forestay::api::v1::{self as wire, objects_client::ObjectsClient},
+    forestay::api::{v1 as wire, v1::objects_client::ObjectsClient},
     k8s::{
         core::v1::{CsiVolumeSource, Node, Secret, ServiceAccount, Volume, VolumeSource},
         storage::v1::{CsiDriver, CsiDriverSpec, TokenRequest},
@@ -19,7 +20,6 @@ use serde_json::{Value, json};
 use tonic::{Code, metadata::MetadataValue};
 
 use super::*;
-use crate::auth::tokens::jose;
 
 const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
 const WHOAMI: &str = "/apis/authentication.k8s.io/v1/selfsubjectreviews";

@@ -1,5 +1,6 @@
 //! Roles and bindings, from the view of the users who get them.
 
+use apiserver_request::{Patch, PatchKind, Selection};
 use proto::{
     Kind,
     k8s::{
@@ -13,7 +14,6 @@ use proto::{
 };
 
 use super::*;
-use crate::api::{Patch, PatchKind, Selection};
 
 impl Cluster {
     /// The same cluster, for a user in the groups of all authenticated users.

@@ -1,3 +1,5 @@
+use apiserver_request::{PodBinding, Selection};
+use apiserver_storage::{Write, keys};
 use proto::{
     Kind,
     k8s::{
@@ -8,11 +10,7 @@ use proto::{
 };
 
 use super::*;
-use crate::{
-    api::{PodBinding, Selection},
-    handlers::guaranteed_update::to_storage,
-    storage::{Write, keys},
-};
+use crate::handlers::guaranteed_update::to_storage;
 
 async fn bound(cluster: &Cluster, name: &str) -> Pod {
     cluster.create(&pod(name)).await.unwrap();

@@ -1,5 +1,7 @@
 use std::{fs, path::Path, time::Duration};
 
+use apiserver_request::{WatchSet, status_error::StatusError};
+use apiserver_storage::{EncryptedStore, Store, keys, kms_testing::TestPlugin};
 use futures::StreamExt;
 use proto::{
     Kind,
@@ -12,11 +14,6 @@ use proto::{
 };
 
 use super::*;
-use crate::{
-    api::WatchSet,
-    status_error::StatusError,
-    storage::{EncryptedStore, Store, keys, kms_testing::TestPlugin},
-};
 
 const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
 

@@ -1,5 +1,9 @@
 //! Rules of kinds as clients meet them: what a PUT may do, and warnings.
 
+use apiserver_request::{
+    RequestContext,
+    testing::{named, pod},
+};
 use proto::{
     Kind, Object,
     forestay::api::{v1 as wire, v1::objects_client::ObjectsClient},
@@ -11,10 +15,6 @@ use proto::{
 };
 
 use super::cluster;
-use crate::api::{
-    RequestContext,
-    testing::{named, pod},
-};
 
 #[tokio::test]
 async fn a_put_creates_missing_leases_and_replaces_them_at_a_version_only() {

@@ -1,5 +1,6 @@
 //! A right, a route or a fault reaches no further than it must.
 
+use apiserver_request::{Selection, WatchSet};
 use axum::{Router, routing::get};
 use futures::StreamExt;
 use proto::{
@@ -13,7 +14,6 @@ use super::{
     wire::{Connection, rest, user},
     *,
 };
-use crate::api::{Selection, WatchSet};
 
 #[tokio::test]
 async fn the_proxy_of_a_node_sees_addresses_labels_and_ports_of_pods() {

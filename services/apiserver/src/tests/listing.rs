@@ -1,17 +1,17 @@
 use std::time::Duration;
 
+use apiserver_request::Selection;
 use axum::body::Body;
 use http_body_util::BodyExt;
 use proto::{
     Kind, envelope,
-    forestay::api::v1::{self as wire, objects_client::ObjectsClient},
+    forestay::api::{v1 as wire, v1::objects_client::ObjectsClient},
     k8s::core::v1::{ConfigMap, ConfigMapList, Pod},
 };
 use serde_json::Value;
 use tower::ServiceExt;
 
 use super::*;
-use crate::api::Selection;
 
 fn names<K: Kind>(objects: &[K]) -> Vec<String> {
     objects.iter().map(|object| proto::Kind::meta(object).name.clone()).collect()
@@ -94,9 +94,9 @@ async fn old_revisions_are_listed_until_they_are_compacted() {
     let ahead = ListOptions { revision: now + 100, ..Default::default() };
     assert_eq!(cluster.list::<ConfigMap>("default", ahead).await.unwrap_err().code(), 504);
 
-    let (version, revision) = crate::storage::compaction::compact_once(&cluster.store, 0, 0).await.unwrap();
+    let (version, revision) = apiserver_storage::compaction::compact_once(&cluster.store, 0, 0).await.unwrap();
     assert_eq!(version, 1);
-    crate::storage::compaction::compact_once(&cluster.store, version, revision).await.unwrap();
+    apiserver_storage::compaction::compact_once(&cluster.store, version, revision).await.unwrap();
     let error = cluster.list::<ConfigMap>("default", exact).await.unwrap_err();
     assert_eq!((error.code(), error.reason()), (410, "Expired"));
 }
@@ -127,8 +127,8 @@ async fn an_expired_continue_token_can_be_replaced() {
     let first = ListOptions { limit: 1, ..Default::default() };
     let page = cluster.api().list(&cluster.context, target, first).await.unwrap();
     cluster.delete::<ConfigMap>("default", "b", DeleteOptions::default()).await.unwrap();
-    let (version, revision) = crate::storage::compaction::compact_once(&cluster.store, 0, 0).await.unwrap();
-    crate::storage::compaction::compact_once(&cluster.store, version, revision).await.unwrap();
+    let (version, revision) = apiserver_storage::compaction::compact_once(&cluster.store, 0, 0).await.unwrap();
+    apiserver_storage::compaction::compact_once(&cluster.store, version, revision).await.unwrap();
     let next = ListOptions { continue_: page.continue_, ..Default::default() };
     let error = cluster.list::<ConfigMap>("default", next).await.unwrap_err();
     assert_eq!((error.code(), error.reason()), (410, "Expired"));

@@ -35,6 +35,12 @@ mod writing;
 
 use std::sync::Arc;
 
+use apiserver_request::{
+    ListOptions, RequestContext, StoredObject, Target, WriteOptions,
+    status_error::Result,
+    testing::{from_yaml, named, namespace, pod, raw, typed},
+};
+use apiserver_storage::{Store, testing::MemoryStore};
 use bytes::Bytes;
 use prost::Message;
 use proto::{
@@ -45,15 +51,7 @@ use proto::{
     },
 };
 
-use crate::{
-    Api, Options, Server,
-    api::{
-        ListOptions, RequestContext, StoredObject, Target, WriteOptions,
-        testing::{from_yaml, named, namespace, pod, raw, typed},
-    },
-    status_error::Result,
-    storage::{Store, testing::MemoryStore},
-};
+use crate::{Api, Options, Server};
 
 /// A running apiserver, with verbs for typed objects.
 pub struct Cluster {

@@ -2,6 +2,10 @@
 
 use std::{convert::Infallible, time::Duration};
 
+use apiserver_auth::{
+    authentication::AuthenticationOptions,
+    tokens::{discovery, oidc::OidcOptions, signing_keys::SigningKeys},
+};
 use http::{Request, Response};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -11,10 +15,6 @@ use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
-use crate::auth::{
-    authentication::AuthenticationOptions,
-    tokens::{discovery, oidc::OidcOptions, signing_keys::SigningKeys},
-};
 
 /// Starts an issuer. Returns its URL, the authority of its certificate, and its keys.
 async fn issuer() -> (String, String, SigningKeys) {

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use apiserver_request::Selection;
 use expect_test::{Expect, expect};
 use futures::stream::BoxStream;
 use process_runtime::{
@@ -9,7 +10,7 @@ use process_runtime::{
     tls::{Ca, ClientAuth, ClientTls, Subject, server_config},
 };
 use proto::{
-    forestay::node::v1::{self as wire, node_server::NodeServer},
+    forestay::node::{v1 as wire, v1::node_server::NodeServer},
     k8s::{
         core::v1::{DaemonEndpoint, Node, NodeAddress, NodeDaemonEndpoints, NodeStatus},
         metrics::v1beta1::{NodeMetrics, PodMetrics},
@@ -18,7 +19,6 @@ use proto::{
 use tonic::{Request, Response, Status, Streaming, service::RoutesBuilder};
 
 use super::*;
-use crate::api::Selection;
 
 /// Reports a node with the pods "web", of two containers, and "ended", of none.
 #[derive(Clone, Default)]

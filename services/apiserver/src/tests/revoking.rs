@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
+use apiserver_auth::revocation::{Certificate, Name, Revocation};
 use process_runtime::tls::{Identity, KUBELET_CLIENT};
 use proto::{
     Kind,
-    forestay::api::v1::{self as wire, objects_client::ObjectsClient},
+    forestay::api::{v1 as wire, v1::objects_client::ObjectsClient},
     k8s::core::v1::Node,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::{Code, transport::Channel};
 
 use super::{one_port::serve, *};
-use crate::auth::revocation::{Certificate, Name, Revocation};
 
 fn facts(identity: &Identity) -> Certificate {
     Certificate::of(&identity.certificate().unwrap())

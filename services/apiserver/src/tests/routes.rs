@@ -5,6 +5,11 @@
 
 use std::{collections::BTreeSet, fmt::Write};
 
+use apiserver_request::{
+    GroupVersionKind,
+    status_error::StatusError,
+    verbs::{CONNECTIONS, Verb},
+};
 use expect_test::expect_file;
 use prost_types::FileDescriptorSet;
 use proto::{
@@ -22,13 +27,6 @@ use serde_json::json;
 use super::{
     wire::{Answer, Audited, Connection, framed, grpc, rest, user},
     *,
-};
-use crate::{
-    StatusError,
-    api::{
-        GroupVersionKind,
-        verbs::{CONNECTIONS, Verb},
-    },
 };
 
 /// Of all objects, and of the node.
@@ -289,7 +287,7 @@ async fn walk(audited: &mut Audited, context: RequestContext, role: Option<&str>
                     verbs.push(verb.as_str());
                 }
             }
-            let name = [crate::status_error::qualified(info).as_str(), part].join("/");
+            let name = [apiserver_request::status_error::qualified(info).as_str(), part].join("/");
             lines.extend((!verbs.is_empty()).then(|| format!("{}: {}", name.trim_end_matches('/'), verbs.join(" "))));
         }
     }

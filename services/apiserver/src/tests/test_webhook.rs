@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use apiserver_outbound::webhook::WebhookServer;
 use axum::Router;
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
@@ -9,7 +10,7 @@ use process_runtime::tls::{Ca, ClientAuth, Subject, server_config};
 use serde_json::Value;
 use tokio::net::TcpListener;
 
-use crate::{tests::https::serve_https, webhook::WebhookServer};
+use crate::tests::https::serve_https;
 
 /// A running webhook, and what it was asked.
 pub struct TestWebhook {

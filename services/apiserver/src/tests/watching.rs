@@ -1,9 +1,10 @@
 use std::time::Duration;
 
+use apiserver_request::{Batch, ChangeKind, Selection, WatchSet, WatchStream};
 use futures::StreamExt;
 use proto::{
     Kind,
-    forestay::api::v1::{self as wire, objects_client::ObjectsClient},
+    forestay::api::{v1 as wire, v1::objects_client::ObjectsClient},
     k8s::{
         coordination::v1::Lease,
         core::v1::{ConfigMap, Namespace, Pod},
@@ -11,7 +12,6 @@ use proto::{
 };
 
 use super::*;
-use crate::api::{Batch, ChangeKind, Selection, WatchSet, WatchStream};
 
 fn set<K: Resource>(cluster: &Cluster, labels: &str, from: u64) -> WatchSet {
     WatchSet {
@@ -157,7 +157,7 @@ async fn a_watch_from_a_compacted_revision_expires() {
     cluster.create(&map("b", "yes")).await.unwrap();
     let head = cluster.store.revision();
     assert!(cluster.api().watch_cache.wait_for_revision(head.unsigned_abs(), std::time::Duration::from_secs(5)).await);
-    crate::storage::Store::compact(&cluster.store, head).await.unwrap();
+    apiserver_storage::Store::compact(&cluster.store, head).await.unwrap();
     cluster.api().watch_cache.reset(head.unsigned_abs());
     let mut watch_stream = watch(&cluster, vec![set::<ConfigMap>(&cluster, "", 2)]).await;
     let error = watch_stream.next().await.unwrap().unwrap_err();

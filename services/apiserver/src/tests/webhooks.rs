@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use apiserver_request::{Patch, PatchKind};
 use axum::{Router, extract::Request as HttpRequest, response::IntoResponse};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use expect_test::expect;
@@ -10,7 +11,7 @@ use parking_lot::Mutex;
 use process_runtime::tls::{Ca, ClientAuth, Subject, server_config};
 use proto::{
     Kind, Object,
-    forestay::api::v1::{self as wire, objects_client::ObjectsClient},
+    forestay::api::{v1 as wire, v1::objects_client::ObjectsClient},
     k8s::{
         admissionregistration::v1::{
             MutatingWebhookConfiguration, ValidatingWebhookConfiguration, WebhookClientConfig,
@@ -24,10 +25,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::{https::serve_https, *};
-use crate::{
-    api::{Patch, PatchKind},
-    audit::{AuditLog, LogOptions},
-};
+use crate::audit::{AuditLog, LogOptions};
 
 /// What a webhook answers, by the path of its URL and the request.
 type Answer = fn(&str, &Value) -> Value;
@@ -419,7 +417,7 @@ async fn a_webhook_that_does_not_answer_is_given_up() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://{}/x", silent.local_addr().unwrap());
     let config = WebhookClientConfig { url: Some(url.clone()), ..WebhookClientConfig::default() };
-    let webhook = crate::webhook::Webhook::for_admission(&config).unwrap();
+    let webhook = apiserver_outbound::webhook::Webhook::for_admission(&config).unwrap();
     let error = webhook.call(&cluster.api().service_clients, Vec::new(), Duration::from_millis(50)).await.unwrap_err();
     assert_eq!(error.message, format!("Post \"{url}?timeout=0s\": context deadline exceeded"));
 

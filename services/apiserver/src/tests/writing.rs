@@ -1,3 +1,5 @@
+use apiserver_request::{FieldValidation, Patch, PatchKind, PodBinding, status_error::StatusError};
+use apiserver_storage::Entry;
 use proto::{
     Kind,
     k8s::{
@@ -10,12 +12,7 @@ use proto::{
 };
 
 use super::*;
-use crate::{
-    api::{FieldValidation, Patch, PatchKind, PodBinding},
-    handlers::guaranteed_update::{UpdateRequest, UpdateScope},
-    status_error::StatusError,
-    storage::Entry,
-};
+use crate::handlers::guaranteed_update::{UpdateRequest, UpdateScope};
 
 #[tokio::test]
 async fn a_new_pod_gets_system_fields_and_defaults() {
@@ -336,7 +333,7 @@ async fn a_stored_mistake_does_not_hinder_other_changes() {
     let default_backend = Some(IngressBackend { service, ..Default::default() });
     let spec = Some(IngressSpec { default_backend, ..Default::default() });
     cluster
-        .create(&crate::api::testing::named("default", "web", Ingress { spec, ..Default::default() }))
+        .create(&apiserver_request::testing::named("default", "web", Ingress { spec, ..Default::default() }))
         .await
         .unwrap();
     let request = UpdateRequest {
@@ -346,7 +343,7 @@ async fn a_stored_mistake_does_not_hinder_other_changes() {
         scope: UpdateScope::Internal,
         dry_run: false,
     };
-    let without_backend = |old: &dyn crate::registry::AnyObject, _: &Entry| {
+    let without_backend = |old: &dyn apiserver_kinds::AnyObject, _: &Entry| {
         let mut broken = old.duplicate();
         broken.as_kind_mut::<Ingress>().unwrap().spec = Some(IngressSpec::default());
         Ok(broken)
@@ -367,12 +364,15 @@ async fn objects_of_an_earlier_version_get_the_defaults_of_their_kind() {
     let cluster = super::cluster().await;
     let template = PodTemplateSpec {
         metadata: Some(ObjectMeta { labels: [("app".into(), "web".into())].into(), ..Default::default() }),
-        spec: crate::api::testing::pod("web").spec,
+        spec: apiserver_request::testing::pod("web").spec,
     };
     let selector = LabelSelector { match_labels: [("app".into(), "web".into())].into(), ..Default::default() };
     let spec = DeploymentSpec { selector: Some(selector), template: Some(template), ..Default::default() };
-    let deployment =
-        crate::api::testing::named("default", "web", Deployment { spec: Some(spec.clone()), ..Default::default() });
+    let deployment = apiserver_request::testing::named(
+        "default",
+        "web",
+        Deployment { spec: Some(spec.clone()), ..Default::default() },
+    );
     let complete = cluster.create(&deployment).await.unwrap();
     let request = UpdateRequest {
         registered: &cluster.api().catalog.find("apps", "deployments").unwrap(),
@@ -381,7 +381,7 @@ async fn objects_of_an_earlier_version_get_the_defaults_of_their_kind() {
         scope: UpdateScope::Internal,
         dry_run: false,
     };
-    let bare = |old: &dyn crate::registry::AnyObject, _: &Entry| {
+    let bare = |old: &dyn apiserver_kinds::AnyObject, _: &Entry| {
         let mut old_object = old.duplicate();
         old_object.as_kind_mut::<Deployment>().unwrap().spec = Some(spec.clone());
         Ok(old_object)

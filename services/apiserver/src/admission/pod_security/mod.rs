@@ -11,6 +11,8 @@ mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use apiserver_kinds::AnyObject;
+use apiserver_request::Causes;
 use proto::{
     Kind,
     k8s::{
@@ -27,7 +29,6 @@ use self::{
     policy::{Level, PREFIX, Standard},
 };
 use super::notes;
-use crate::{api::Causes, registry};
 
 /// Pods that are checked when the label of their namespace changes.
 pub(super) const PODS_MAX: usize = 3000;
@@ -46,7 +47,7 @@ pub(super) fn is_significant(new: &Pod, old: &Pod) -> bool {
 }
 
 /// The template of a workload, whose pods will be checked later.
-pub(super) fn template(workload: &dyn registry::AnyObject) -> Option<&PodTemplateSpec> {
+pub(super) fn template(workload: &dyn AnyObject) -> Option<&PodTemplateSpec> {
     macro_rules! of {
         ($($kind:ty)+) => {
             $(if let Some(found) = workload.as_kind::<$kind>() {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use crate::api::Causes;
+use apiserver_request::Causes;
 
 /// Begins the labels of namespaces, and the keys of audit annotations.
 pub(super) const PREFIX: &str = "pod-security.kubernetes.io/";

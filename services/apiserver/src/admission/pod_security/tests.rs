@@ -1,13 +1,11 @@
 //! What passes and fails, as in Kubernetes' own examples.
 
+use apiserver_request::testing::{from_yaml, named};
 use expect_test::{Expect, expect};
 use proto::k8s::meta::v1::OwnerReference;
 
 use super::{checks::violations, policy::Version, *};
-use crate::{
-    admission::notes::{Notes, collect},
-    api::testing::{from_yaml, named},
-};
+use crate::admission::notes::{Notes, collect};
 
 /// `STANDARD | FIELDS OF THE SPEC | FIELDS OF A CONTAINER`: what the pod breaks. Its other fields keep the level restricted.
 fn check(cases: &str, expected: Expect) {

@@ -2,22 +2,22 @@
 
 use std::sync::Arc;
 
+use apiserver_auth::{
+    attributes::{Action, Attributes},
+    authorization::Authorizer as Rights,
+};
+use apiserver_kinds::policy::evaluation::Inputs;
+use apiserver_request::{
+    RequestContext,
+    status_error::{Result, StatusError},
+};
 use expressions::{Authorizer, Decision, Question, Target};
 use model::selector::{Fields, Labels};
 use prost::Message as _;
 use proto::codec::{proto_to_value, schema};
 use serde_json::Value;
 
-use crate::{
-    admission::request::{AdmissionRequest, View, is_namespaces},
-    api::RequestContext,
-    auth::{
-        attributes::{Action, Attributes},
-        authorization::Authorizer as Rights,
-    },
-    registry::policy::evaluation::Inputs,
-    status_error::{Result, StatusError},
-};
+use crate::admission::request::{AdmissionRequest, View, is_namespaces};
 
 /// The values of a request's variables, in the version that a policy wants.
 pub(crate) struct Prepared<'a> {

@@ -16,6 +16,8 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
+use apiserver_kinds::policy::{mutation::Mutations, validation::Validations};
+use apiserver_storage::Event;
 use parking_lot::RwLock;
 use proto::{
     Kind,
@@ -29,10 +31,6 @@ use proto::{
 
 use self::constraints::Constraints;
 use super::AdmissionCache;
-use crate::{
-    registry::policy::{mutation::Mutations, validation::Validations},
-    storage::Event,
-};
 
 const GROUP: &str = "admissionregistration.k8s.io";
 /// No policy applies to these groups. Whoever configures admission must not be locked out, and other servers ask with the reviews

@@ -2,17 +2,15 @@
 
 use std::sync::Arc;
 
+use apiserver_kinds::policy::evaluation::Inputs;
+use apiserver_request::status_error::{Result, StatusError};
 use model::schema::Protobuf;
 use proto::k8s::meta::v1::StatusCause;
 use serde_json::Value;
 use tracing::warn;
 
 use super::{Binding, MutatingPolicy, inputs::Prepared};
-use crate::{
-    admission::request::{AdmissionRequest, View},
-    registry::policy::evaluation::Inputs,
-    status_error::{Result, StatusError},
-};
+use crate::admission::request::{AdmissionRequest, View};
 
 impl MutatingPolicy {
     /// The view with the changed object, if the policy applies to the request. The object is `None` if it stays as it is.

@@ -2,19 +2,19 @@
 //!
 //! Follows `authorize` of the strategies of policies and bindings.
 
+use apiserver_auth::attributes::Attributes;
+use apiserver_kinds::AnyObject;
+use apiserver_request::{
+    Causes, RequestContext, Target,
+    status_error::{Result, StatusError},
+};
 use proto::k8s::admissionregistration::v1::{
     MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, ParamKind, ParamRef, ValidatingAdmissionPolicy,
     ValidatingAdmissionPolicyBinding,
 };
 
 use super::params;
-use crate::{
-    api::{Causes, RequestContext, Target},
-    auth::attributes::Attributes,
-    handlers::Api,
-    registry::AnyObject,
-    status_error::{Result, StatusError},
-};
+use crate::handlers::Api;
 
 /// The parameters that an object names.
 #[derive(PartialEq)]

@@ -1,5 +1,7 @@
 //! The parameters of a policy: objects that its bindings name.
 
+use apiserver_kinds::RegisteredResource;
+use apiserver_storage::{Entry, keys};
 use model::selector::Labels;
 use proto::{
     codec::{ResourceInfo, proto_to_value, schema},
@@ -7,12 +9,7 @@ use proto::{
 };
 use serde_json::Value;
 
-use crate::{
-    admission::request::AdmissionRequest,
-    handlers::Api,
-    registry::RegisteredResource,
-    storage::{Entry, keys},
-};
+use crate::{admission::request::AdmissionRequest, handlers::Api};
 
 /// Parameters that one selector may select.
 const PARAMS_MAX: usize = 1000;

@@ -1,15 +1,13 @@
 //! Asks the validating policies about a request, and does what their bindings say.
 
+use apiserver_kinds::policy::validation::Denial;
+use apiserver_request::status_error::{Result, StatusError};
 use proto::k8s::meta::v1::StatusCause;
 use serde_json::json;
 use tracing::warn;
 
 use super::{Binding, Policies, ValidatingPolicy, inputs::Prepared, params};
-use crate::{
-    admission::{notes, request::AdmissionRequest},
-    registry::policy::validation::Denial,
-    status_error::{Result, StatusError},
-};
+use crate::admission::{notes, request::AdmissionRequest};
 
 const FAILURE: &str = "validation.policy.admission.k8s.io/validation_failure";
 

@@ -1,14 +1,12 @@
 //! `matchConditions` of webhooks.
 
+use apiserver_kinds::policy::conditions::Conditions;
+use apiserver_request::status_error::{Result, StatusError};
 use proto::codec::ResourceInfo;
 use tracing::warn;
 
 use super::inputs::Prepared;
-use crate::{
-    admission::request::AdmissionRequest,
-    registry::policy::conditions::Conditions,
-    status_error::{Result, StatusError},
-};
+use crate::admission::request::AdmissionRequest;
 
 impl Conditions {
     /// Whether a webhook whose rules match is called. If that cannot be told, it is not (`fails_open`), or the request is

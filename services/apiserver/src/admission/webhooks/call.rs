@@ -2,6 +2,8 @@
 
 use std::time::Instant;
 
+use apiserver_outbound::webhook::CallError;
+use apiserver_request::status_error::{Result, StatusError};
 use futures::future::join_all;
 use serde_json::{Value, json};
 use tracing::warn;
@@ -11,13 +13,9 @@ use super::{
     Hook, Phase,
     review::{self, Verdict},
 };
-use crate::{
-    admission::{
-        deadline, notes,
-        request::{AdmissionRequest, View},
-    },
-    status_error::{Result, StatusError},
-    webhook::CallError,
+use crate::admission::{
+    deadline, notes,
+    request::{AdmissionRequest, View},
 };
 
 const MUTATION: &str = "mutation.webhook.admission.k8s.io/";

@@ -13,6 +13,10 @@ use std::{
     time::Duration,
 };
 
+use apiserver_kinds::policy::conditions::Conditions;
+use apiserver_outbound::webhook::Webhook;
+use apiserver_request::status_error::{Result, StatusError};
+use apiserver_storage::Event;
 use parking_lot::RwLock;
 use proto::{
     Kind,
@@ -24,12 +28,6 @@ use proto::{
 
 pub(super) use self::call::validate;
 use super::{AdmissionCache, matching::Matching, request::AdmissionRequest};
-use crate::{
-    registry::policy::conditions::Conditions,
-    status_error::{Result, StatusError},
-    storage::Event,
-    webhook::Webhook,
-};
 
 const GROUP: &str = "admissionregistration.k8s.io";
 const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];

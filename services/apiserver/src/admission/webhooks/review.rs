@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use apiserver_request::status_error::{Result, StatusError};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use prost::Message;
 use proto::{
@@ -12,10 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, value::RawValue};
 
 use super::Phase;
-use crate::{
-    admission::request::{AdmissionRequest, JsonObject, View},
-    status_error::{Result, StatusError},
-};
+use crate::admission::request::{AdmissionRequest, JsonObject, View};
 
 const GROUP: &str = "admission.k8s.io";
 const KIND: &str = "AdmissionReview";

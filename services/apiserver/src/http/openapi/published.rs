@@ -5,6 +5,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use apiserver_kinds::custom::CustomResources;
+use apiserver_request::status_error::{Result, StatusError};
+use apiserver_storage::keys;
 use axum::response::Response;
 use http::HeaderMap;
 use prost::Message;
@@ -24,12 +27,7 @@ use super::{
     document::{hexadecimal, is_known, not_modified},
     sections, v2,
 };
-use crate::{
-    handlers::Api,
-    registry::custom::CustomResources,
-    status_error::{Result, StatusError},
-    storage::keys,
-};
+use crate::handlers::Api;
 
 /// The documents of one API server.
 #[derive(Default)]

@@ -2,6 +2,12 @@
 
 use std::{future::Future, time::Duration};
 
+use apiserver_auth::attributes::Attributes;
+use apiserver_request::{
+    RequestContext,
+    percent::percent_decoded_bytes,
+    status_error::{Result, StatusError},
+};
 use axum::{body::Body, response::Response};
 use http::{Request, StatusCode, header, request::Parts};
 use hyper::upgrade::OnUpgrade;
@@ -11,13 +17,10 @@ use process_runtime::grpc::ConnectInfo;
 use super::{headers, until_server_stops, upgrade};
 use crate::{
     aggregation::{AggregatedApi, front_proxy::set_identity},
-    api::{RequestContext, percent::percent_decoded_bytes},
-    auth::attributes::Attributes,
     handlers::Api,
     http::query::Query,
     middleware::take_seat,
     request_info::RequestInfo,
-    status_error::{Result, StatusError},
 };
 
 /// How long a server may take to begin its answer. Clients ask for the resources of all servers at once, so that one without an

@@ -1,5 +1,6 @@
 //! Connections to the backends of proxied requests. Each carries one request.
 
+use apiserver_outbound::backends::{CONNECT_TIMEOUT, Stream};
 use axum::{body::Body, response::Response};
 use http::{Request, header};
 use hyper_util::rt::TokioIo;
@@ -8,10 +9,7 @@ use tonic::transport::Channel;
 use tower::ServiceExt;
 use tracing::debug;
 
-use crate::{
-    backends::{CONNECT_TIMEOUT, Stream},
-    handlers::proxy::{Backend, Route},
-};
+use crate::handlers::proxy::{Backend, Route};
 
 /// Sends a request to its backend.
 ///
@@ -46,10 +44,10 @@ async fn send_to_kubelet(kubelet: Channel, mut request: Request<Body>) -> anyhow
 
 #[cfg(test)]
 mod tests {
+    use apiserver_outbound::backends::Endpoint;
     use tokio::{net::TcpListener, time::error::Elapsed};
 
     use super::*;
-    use crate::backends::Endpoint;
 
     #[tokio::test(start_paused = true)]
     async fn a_server_that_never_answers_the_handshake_is_given_up() {

@@ -7,6 +7,11 @@ mod headers;
 mod links;
 mod page;
 
+use apiserver_request::{
+    RequestContext,
+    percent::percent_decoded_bytes,
+    status_error::{Result, StatusError},
+};
 use axum::{body::Body, response::Response};
 use http::{HeaderValue, Method, Request, StatusCode, Uri, header, request::Parts};
 use http_body_util::{BodyStream, StreamBody};
@@ -21,11 +26,7 @@ use tokio::io::AsyncWriteExt;
 
 use self::{links::Links, page::Page};
 use super::{path::ObjectPath, text};
-use crate::{
-    api::{RequestContext, percent::percent_decoded_bytes},
-    handlers::Api,
-    status_error::{Result, StatusError},
-};
+use crate::handlers::Api;
 
 pub async fn serve(
     api: &Api,

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use apiserver_request::{RequestContext, testing::named};
 use axum::Extension;
 use bytes::Bytes;
 use expect_test::expect;
@@ -27,10 +28,7 @@ use tokio_tungstenite::{
 use tonic::{Request, Response, Status, Streaming};
 
 use super::spdy::tests::Client as SpdyClient;
-use crate::{
-    api::{RequestContext, testing::named},
-    tests::{Cluster, stopping::with_kubelet},
-};
+use crate::tests::{Cluster, stopping::with_kubelet};
 
 type RpcStream<T> = BoxStream<'static, Result<T, Status>>;
 

@@ -1,5 +1,6 @@
 //! Selects the protocol of a connection by the headers of the request that upgrades it.
 
+use apiserver_request::status_error::{Result, StatusError};
 use axum::{
     body::Body,
     extract::{FromRequestParts, ws::WebSocketUpgrade},
@@ -15,7 +16,6 @@ use hyper_util::rt::TokioIo;
 use tokio_util::task::TaskTracker;
 
 use super::super::text;
-use crate::status_error::{Result, StatusError};
 
 const SPDY: &str = "SPDY/3.1";
 /// The header by which client and server agree on what they say over SPDY.

@@ -1,5 +1,8 @@
 //! Rules that keep users, nodes and controllers from gaining privileges.
 
+use apiserver_auth::attributes::Attributes;
+use apiserver_request::{PodBinding, verbs::Verb};
+use apiserver_storage::keys;
 use expect_test::expect;
 use proto::{
     Kind,
@@ -13,14 +16,7 @@ use proto::{
     },
 };
 
-use crate::{
-    admission::MIRROR_POD,
-    api::{PodBinding, verbs::Verb},
-    auth::attributes::Attributes,
-    older_masters,
-    storage::keys,
-    tests::*,
-};
+use crate::{admission::MIRROR_POD, older_masters, tests::*};
 
 const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/c";
 

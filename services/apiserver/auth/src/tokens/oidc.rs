@@ -1,0 +1,350 @@
+//! Users of an OpenID Connect issuer outside of the cluster.
+//!
+//! The issuer is asked for its public keys alone: at the first token, and when a token names a key that is not known yet.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use anyhow::{Context, Result as AnyResult, bail, ensure};
+use apiserver_request::{
+    RequestContext,
+    status_error::{Result, StatusError, unauthorized},
+    user::AUTHENTICATED,
+};
+use bytes::Bytes;
+use http::{Request, StatusCode, Uri, header};
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper_util::rt::TokioIo;
+use jsonwebtoken::{
+    Algorithm, DecodingKey,
+    jwk::{JwkSet, PublicKeyUse},
+};
+use parking_lot::RwLock;
+use rustls::{
+    ClientConfig, RootCertStore,
+    crypto::ring,
+    pki_types::{CertificateDer, ServerName, pem::PemObject},
+};
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+use tokio::{net::TcpStream, sync::Mutex};
+use tokio_rustls::TlsConnector;
+use tracing::warn;
+
+use super::{
+    jose::{self, UnverifiedClaims},
+    verified::VerifiedToken,
+};
+
+/// How long the issuer may take to answer.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Keys are not read again within this time, whatever tokens name.
+const ASK_INTERVAL_SECONDS: i64 = 10;
+/// The issuer's documents are shorter.
+const DOCUMENT_BYTES_MAX: usize = 1 << 20;
+
+/// An issuer, and how its tokens become users. The fields have the names of kube-apiserver's flags.
+#[derive(Clone, Debug)]
+pub struct OidcOptions {
+    /// "https://accounts.example.com"
+    pub issuer_url: String,
+    /// The audience that tokens must have.
+    pub client_id: String,
+    pub username_claim: String,
+    pub username_prefix: Option<String>,
+    /// Empty: users have no groups.
+    pub groups_claim: String,
+    pub groups_prefix: String,
+    pub required_claims: BTreeMap<String, String>,
+    /// "RS256"
+    pub signing_algs: Vec<String>,
+    /// The authority of the issuer's certificate, in PEM; `None`: those that the machine trusts.
+    pub ca_pem: Option<String>,
+}
+
+impl OidcOptions {
+    /// # Errors
+    /// Names the flag with a wrong value.
+    pub fn check(&self) -> AnyResult<()> {
+        let uri: Option<Uri> = self.issuer_url.parse().ok();
+        let is_https = uri.is_some_and(|uri| uri.scheme_str() == Some("https") && uri.query().is_none());
+        ensure!(is_https, "--oidc-issuer-url {:?} is no URL of the form https://host/path", self.issuer_url);
+        ensure!(!self.client_id.is_empty(), "--oidc-issuer-url needs --oidc-client-id: the audience of the tokens");
+        ensure!(!self.username_claim.is_empty(), "--oidc-username-claim must name a claim, such as sub");
+        self.algorithms()?;
+        self.tls().map(drop)
+    }
+
+    fn algorithms(&self) -> AnyResult<Vec<Algorithm>> {
+        let read = |name: &String| {
+            let known = name.parse::<Algorithm>().ok().filter(|_| !name.starts_with("HS"));
+            known.with_context(|| {
+                format!("--oidc-signing-algs {name} is not supported: choose of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA")
+            })
+        };
+        self.signing_algs.iter().map(read).collect()
+    }
+
+    fn tls(&self) -> AnyResult<Arc<ClientConfig>> {
+        let mut roots = RootCertStore::empty();
+        match &self.ca_pem {
+            Some(pem) => {
+                for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+                    roots.add(certificate.context("read --oidc-ca-file")?)?;
+                }
+                ensure!(!roots.is_empty(), "--oidc-ca-file has no certificates");
+            }
+            None => {
+                roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+                ensure!(
+                    !roots.is_empty(),
+                    "this machine trusts no certificate authorities: install ca-certificates, or pass --oidc-ca-file"
+                );
+            }
+        }
+        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let config = builder.with_safe_default_protocol_versions()?.with_root_certificates(roots);
+        Ok(Arc::new(config.with_no_client_auth()))
+    }
+
+    /// The user whom the claims of a verified token describe.
+    fn context(&self, claims: &Map<String, Value>, now: i64) -> Result<RequestContext> {
+        self.check_claims(claims, now)?;
+        let name = claims.get(&self.username_claim).and_then(Value::as_str).filter(|name| !name.is_empty());
+        let name = name.ok_or_else(|| {
+            let why = format!("the token has no claim {:?} with the name of its user", self.username_claim);
+            unauthorized(&why)
+        })?;
+        if self.username_claim == "email" && claims.get("email_verified").is_some_and(|verified| *verified != true) {
+            return Err(unauthorized("the issuer has not verified the user's mail address"));
+        }
+        let prefix = match &self.username_prefix {
+            Some(prefix) if prefix == "-" => String::new(),
+            Some(prefix) => prefix.clone(),
+            None if self.username_claim == "email" => String::new(),
+            // Names of other issuers, and of the cluster itself, cannot be taken.
+            None => format!("{}#", self.issuer_url),
+        };
+        let groups = texts(claims.get(&self.groups_claim).filter(|_| !self.groups_claim.is_empty()));
+        let groups = groups.iter().map(|group| format!("{}{group}", self.groups_prefix));
+        let mut context = RequestContext {
+            user: format!("{prefix}{name}"),
+            groups: groups.chain([AUTHENTICATED.to_owned()]).collect(),
+            ..RequestContext::default()
+        };
+        if let Some(id) = claims.get("jti").and_then(Value::as_str) {
+            let key = "authentication.kubernetes.io/credential-id".to_owned();
+            context.extra.insert(key, vec![format!("JTI={id}")]);
+        }
+        Ok(context)
+    }
+
+    fn check_claims(&self, claims: &Map<String, Value>, now: i64) -> Result<()> {
+        let expires = expiry(claims).ok_or_else(|| unauthorized("the token does not say when it expires"))?;
+        if expires <= now {
+            return Err(unauthorized("the token has expired: log in again"));
+        }
+        if !texts(claims.get("aud")).contains(&self.client_id.as_str()) {
+            return Err(unauthorized("the token is for another client: request one for this cluster's client id"));
+        }
+        for (claim, value) in &self.required_claims {
+            if claims.get(claim).and_then(Value::as_str) != Some(value.as_str()) {
+                return Err(unauthorized(&format!("the token lacks the claim {claim:?} with the required value")));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// When a token expires, in seconds since 1970. Some issuers write a fraction.
+fn expiry(claims: &Map<String, Value>) -> Option<i64> {
+    let value = claims.get("exp")?;
+    value.as_i64().or_else(|| value.as_f64().map(|seconds| seconds as i64))
+}
+
+/// A claim with one text or several.
+fn texts(claim: Option<&Value>) -> Vec<&str> {
+    match claim {
+        Some(Value::String(text)) => vec![text],
+        Some(Value::Array(texts)) => texts.iter().filter_map(Value::as_str).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// An issuer with its public keys.
+pub(crate) struct OidcIssuer {
+    options: OidcOptions,
+    keys: RwLock<JwkSet>,
+    /// When the keys were last asked for, in seconds since 1970. Held by the one request that asks.
+    asked: Mutex<i64>,
+}
+
+impl OidcIssuer {
+    pub fn new(options: OidcOptions) -> Self {
+        Self { options, keys: RwLock::default(), asked: Mutex::default() }
+    }
+
+    /// `None` if the token is of another issuer.
+    ///
+    /// # Errors
+    /// 401 for an invalid token, 503 if the issuer's keys cannot be read.
+    pub async fn verify(&self, token: &str, now: i64) -> Result<Option<VerifiedToken>> {
+        let Some(unverified) = UnverifiedClaims::of(token).filter(|token| token.issuer == self.options.issuer_url)
+        else {
+            return Ok(None);
+        };
+        let allowed = self.options.algorithms().map_err(StatusError::internal)?;
+        if !allowed.contains(&unverified.algorithm) {
+            return Err(unauthorized("the token is signed with an algorithm that --oidc-signing-algs does not list"));
+        }
+        let key = self.key(&unverified, now).await?;
+        let claims: Map<String, Value> = jose::verify(token, &key, unverified.algorithm)
+            .map_err(|_| unauthorized("the token's signature is wrong: log in again"))?;
+        let context = self.options.context(&claims, now)?;
+        Ok(Some(VerifiedToken {
+            user: Arc::new(context),
+            audiences: None,
+            expires: expiry(&claims),
+            depends_on: Vec::new(),
+        }))
+    }
+
+    async fn key(&self, unverified: &UnverifiedClaims, now: i64) -> Result<DecodingKey> {
+        let known = self.known_key(unverified);
+        if let Some(key) = known {
+            return Ok(key);
+        }
+        let mut asked = self.asked.lock().await;
+        if now.saturating_sub(*asked) >= ASK_INTERVAL_SECONDS {
+            *asked = now;
+            match self.fetch_keys().await {
+                Ok(keys) => *self.keys.write() = keys,
+                Err(error) => {
+                    let issuer = &self.options.issuer_url;
+                    warn!(issuer, error = format!("{error:#}"), "cannot read the issuer's keys");
+                }
+            }
+        }
+        drop(asked);
+        if self.keys.read().keys.is_empty() {
+            let message = format!("the keys of {} cannot be read: try again later", self.options.issuer_url);
+            return Err(StatusError::unavailable(message));
+        }
+        let known = self.known_key(unverified);
+        known.ok_or_else(|| unauthorized("no key of the issuer has signed the token: log in again"))
+    }
+
+    fn known_key(&self, unverified: &UnverifiedClaims) -> Option<DecodingKey> {
+        let keys = self.keys.read();
+        let mut keys =
+            keys.keys.iter().filter(|key| !matches!(key.common.public_key_use, Some(PublicKeyUse::Encryption)));
+        // An issuer with a single key need not name it.
+        let key = match &unverified.key_id {
+            Some(id) => keys.find(|key| key.common.key_id.as_ref() == Some(id)),
+            None => keys.next(),
+        };
+        DecodingKey::from_jwk(key?).ok()
+    }
+
+    async fn fetch_keys(&self) -> AnyResult<JwkSet> {
+        let issuer = &self.options.issuer_url;
+        let configuration = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
+        let configuration: Value = self.fetch(&configuration).await?;
+        let named = configuration["issuer"].as_str().unwrap_or_default();
+        ensure!(named == issuer, "the issuer calls itself {named:?}: correct --oidc-issuer-url");
+        let keys = configuration["jwks_uri"].as_str().context("the issuer's configuration has no jwks_uri")?;
+        self.fetch(keys).await
+    }
+
+    async fn fetch<T: DeserializeOwned>(&self, url: &str) -> AnyResult<T> {
+        let fetched = tokio::time::timeout(TIMEOUT, get(url, self.options.tls()?)).await;
+        let body = fetched.context("no answer in time").flatten().with_context(|| format!("get {url}"))?;
+        serde_json::from_slice(&body).with_context(|| format!("read {url}"))
+    }
+}
+
+/// Gets a document by HTTP/1.1 over TLS.
+async fn get(url: &str, tls: Arc<ClientConfig>) -> AnyResult<Bytes> {
+    let uri: Uri = url.parse()?;
+    let (Some("https"), Some(authority)) = (uri.scheme_str(), uri.authority()) else { bail!("it is no https URL") };
+    let host = authority.host().trim_matches(['[', ']']).to_owned();
+    let stream = TcpStream::connect((host.as_str(), authority.port_u16().unwrap_or(443))).await?;
+    let stream = TlsConnector::from(tls).connect(ServerName::try_from(host)?, stream).await?;
+    let (mut requests, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    // It ends with the sender.
+    tokio::spawn(connection);
+    let path = uri.path_and_query().map_or("/", |path| path.as_str());
+    let request =
+        Request::get(path).header(header::HOST, authority.as_str()).header(header::ACCEPT, "application/json");
+    let response = requests.send_request(request.body(Empty::<Bytes>::new())?).await?;
+    ensure!(response.status() == StatusCode::OK, "the answer is {}", response.status());
+    let body = Limited::new(response.into_body(), DOCUMENT_BYTES_MAX).collect().await;
+    Ok(body.map_err(|error| anyhow::anyhow!(error))?.to_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn options() -> OidcOptions {
+        OidcOptions {
+            issuer_url: "https://issuer.example".into(),
+            client_id: "cluster".into(),
+            username_claim: "sub".into(),
+            username_prefix: None,
+            groups_claim: "groups".into(),
+            groups_prefix: "oidc:".into(),
+            required_claims: BTreeMap::from([("team".to_owned(), "a".to_owned())]),
+            signing_algs: vec!["RS256".into()],
+            ca_pem: None,
+        }
+    }
+
+    fn context(options: &OidcOptions, claims: Value) -> Result<RequestContext> {
+        options.context(claims.as_object().unwrap(), 1000)
+    }
+
+    #[test]
+    fn claims_become_a_user_with_prefixes() {
+        let claims = json!({ "sub": "jane", "aud": ["x", "cluster"], "exp": 1001.5, "team": "a", "groups": "devs" });
+        let jane = context(&options(), claims.clone()).unwrap();
+        assert_eq!(jane.user, "https://issuer.example#jane");
+        assert_eq!(jane.groups, ["oidc:devs", AUTHENTICATED]);
+        let plain = OidcOptions { username_prefix: Some("-".into()), ..options() };
+        assert_eq!(context(&plain, claims).unwrap().user, "jane");
+    }
+
+    #[test]
+    fn claims_that_do_not_suit_are_rejected() {
+        let good = json!({ "sub": "jane", "aud": "cluster", "exp": 1001, "team": "a" });
+        assert!(context(&options(), good.clone()).is_ok());
+        let wrong = [
+            ("exp", json!(1000)),
+            ("exp", json!("soon")),
+            ("aud", json!("other")),
+            ("team", json!("b")),
+            ("sub", json!(7)),
+        ];
+        for (claim, value) in wrong {
+            let mut claims = good.clone();
+            claims[claim] = value;
+            assert_eq!(context(&options(), claims.clone()).unwrap_err().code(), 401, "{claims}");
+        }
+        let by_mail = OidcOptions { username_claim: "email".into(), ..options() };
+        let mut claims = good;
+        claims["email"] = json!("jane@example.com");
+        assert_eq!(context(&by_mail, claims.clone()).unwrap().user, "jane@example.com");
+        claims["email_verified"] = json!(false);
+        assert!(context(&by_mail, claims).is_err());
+    }
+
+    #[test]
+    fn wrong_flags_are_named() {
+        let problem = |options: OidcOptions| options.check().unwrap_err().to_string();
+        assert!(problem(OidcOptions { issuer_url: "http://issuer".into(), ..options() }).contains("--oidc-issuer-url"));
+        assert!(problem(OidcOptions { client_id: String::new(), ..options() }).contains("--oidc-client-id"));
+        assert!(problem(OidcOptions { signing_algs: vec!["HS256".into()], ..options() }).contains("HS256"));
+        assert!(problem(OidcOptions { ca_pem: Some("none".into()), ..options() }).contains("--oidc-ca-file"));
+    }
+}

@@ -1,0 +1,15 @@
+//! Custom resources: what CustomResourceDefinitions say, as resources like all others.
+
+mod definition;
+mod object;
+mod printer;
+mod scale;
+mod strategy;
+mod version;
+
+pub use self::{definition::CustomResources, version::version_order};
+pub(crate) use self::{
+    definition::{Definition, SharedCustomResources},
+    object::CustomValue,
+    strategy::CustomStrategy,
+};

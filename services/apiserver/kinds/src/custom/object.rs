@@ -1,0 +1,141 @@
+//! [`CustomValue`]: a decoded object of a custom resource.
+
+use std::any::Any;
+
+use apiserver_request::GroupVersionKind;
+use prost::Message;
+use proto::{
+    codec::{proto_to_value, schema},
+    forestay::api::v1::CustomObject,
+    k8s::meta::v1::ObjectMeta,
+};
+use serde_json::{Map, Value};
+
+use crate::{AnyObject, DecodeError};
+
+/// The metadata and all other fields.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct CustomValue {
+    pub meta: ObjectMeta,
+    pub fields: Map<String, Value>,
+}
+
+impl CustomValue {
+    /// # Errors
+    /// If the bytes are not a `CustomObject`, or its JSON is no object.
+    pub fn decode(raw: &[u8]) -> Result<Self, DecodeError> {
+        let CustomObject { metadata, json } = CustomObject::decode(raw)?;
+        let fields = match json.as_ref() {
+            b"" => Map::new(),
+            json => serde_json::from_slice(json)?,
+        };
+        Ok(Self { meta: metadata.unwrap_or_default(), fields })
+    }
+
+    /// The whole object as JSON.
+    pub(crate) fn to_json(&self, gvk: GroupVersionKind) -> Value {
+        let metadata = proto_to_value(schema().object_meta(), &self.meta.encode_to_vec(), None).unwrap_or_default();
+        self.with_metadata(gvk, metadata)
+    }
+
+    /// As [`Self::to_json`], without the metadata's fields: for rules that do not look at them.
+    pub(crate) fn to_json_without_metadata(&self, gvk: GroupVersionKind) -> Value {
+        self.with_metadata(gvk, Value::Object(Map::new()))
+    }
+
+    fn with_metadata(&self, gvk: GroupVersionKind, metadata: Value) -> Value {
+        let mut whole = Map::new();
+        whole.insert("apiVersion".to_owned(), gvk.api_version.into());
+        whole.insert("kind".to_owned(), gvk.kind.into());
+        whole.insert("metadata".to_owned(), metadata);
+        whole.extend(self.fields.clone());
+        Value::Object(whole)
+    }
+
+    /// Takes over all fields of a whole object but apiVersion, kind and metadata.
+    pub(crate) fn set_fields(&mut self, whole: Value) {
+        let Value::Object(mut fields) = whole else { return };
+        for name in ["apiVersion", "kind", "metadata"] {
+            fields.shift_remove(name);
+        }
+        self.fields = fields;
+    }
+
+    /// The value at a path of fields: `spec.replicas`.
+    pub fn field(&self, path: &str) -> Option<&Value> {
+        let mut parts = path.trim_start_matches('.').split('.');
+        let first = self.fields.get(parts.next()?)?;
+        parts.try_fold(first, |value, part| value.get(part))
+    }
+
+    /// Sets the value at a path. Missing objects on the way are made; false if another value is there.
+    pub fn set_field(&mut self, path: &str, value: Value) -> bool {
+        let path = path.trim_start_matches('.');
+        let (parents, last) = path.rsplit_once('.').map_or((None, path), |(parents, last)| (Some(parents), last));
+        let mut fields = &mut self.fields;
+        for part in parents.into_iter().flat_map(|parents| parents.split('.')) {
+            let inner = fields.entry(part).or_insert_with(|| Value::Object(Map::new()));
+            let Value::Object(inner) = inner else { return false };
+            fields = inner;
+        }
+        fields.insert(last.to_owned(), value);
+        true
+    }
+}
+
+impl AnyObject for CustomValue {
+    fn meta(&self) -> &ObjectMeta {
+        &self.meta
+    }
+
+    fn meta_mut(&mut self) -> &mut ObjectMeta {
+        &mut self.meta
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let json = if self.fields.is_empty() {
+            Vec::new()
+        } else {
+            // Equal objects are equal bytes.
+            let mut fields = Value::Object(self.fields.clone());
+            fields.sort_all_objects();
+            fields.to_string().into_bytes()
+        };
+        CustomObject { metadata: Some(self.meta.clone()), json: json.into() }.encode_to_vec()
+    }
+
+    fn duplicate(&self) -> Box<dyn AnyObject> {
+        Box::new(self.clone())
+    }
+}
+
+impl dyn AnyObject {
+    /// The object as one of a custom resource.
+    pub fn as_custom(&self) -> Option<&CustomValue> {
+        (self as &dyn Any).downcast_ref()
+    }
+
+    pub fn as_custom_mut(&mut self) -> Option<&mut CustomValue> {
+        (self as &mut dyn Any).downcast_mut()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn fields_are_found_and_set_by_path() {
+        let mut object = CustomValue::default();
+        object.set_fields(json!({ "kind": "Widget", "metadata": {}, "spec": { "size": 3 }, "status": null }));
+        assert_eq!(object.fields.len(), 2);
+        assert_eq!(object.field(".spec.size"), Some(&json!(3)));
+        assert_eq!(object.field("spec.color.name"), None);
+        assert!(object.set_field(".spec.color.name", json!("red")));
+        assert!(!object.set_field(".spec.size.unit", json!("m")));
+        assert_eq!(object.field("spec.color.name"), Some(&json!("red")));
+        assert_eq!(CustomValue::decode(&object.encode()).unwrap().field("spec"), object.field("spec"));
+    }
+}

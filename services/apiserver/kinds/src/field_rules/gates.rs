@@ -1,0 +1,77 @@
+//! Fields that Kubernetes drops because their feature gate is off. Follows the `dropDisabledFields` of its kinds.
+
+use std::sync::LazyLock;
+
+use proto::{codec::Cardinality, wire::Value};
+
+use super::tree::{Branch, Path, Tree, fields, put_bytes};
+use crate::AnyObject;
+
+static TREE: LazyLock<Tree> = LazyLock::new(|| Tree::new(|rules| !rules.feature_gate.is_empty()));
+
+/// An encoded object without some fields.
+pub(crate) struct Pruned {
+    pub raw: Vec<u8>,
+    /// One for each gate, which names its first field.
+    pub warnings: Vec<String>,
+}
+
+/// The object without the fields of gates that the stored object does not use; `None` if it has no such field.
+pub(crate) fn without_gated_fields(message: &str, new: &dyn AnyObject, old: Option<&dyn AnyObject>) -> Option<Pruned> {
+    let (root, raw) = (TREE.root(message)?, new.encode());
+    let mut walk = Walk::default();
+    let mut pruned = walk.pruned(root, &raw, &Path::Root)?;
+    if let Some(old) = old {
+        let mut stored = Walk::default();
+        stored.pruned(root, &old.encode(), &Path::Root);
+        walk = Walk { kept: stored.dropped.into_iter().map(|(gate, _)| gate).collect(), dropped: Vec::new() };
+        pruned = walk.pruned(root, &raw, &Path::Root)?;
+    }
+    let warning = |(gate, field)| format!("{field}: is ignored: it belongs to the feature gate {gate}, which is off");
+    Some(Pruned { raw: pruned, warnings: walk.dropped.into_iter().map(warning).collect() })
+}
+
+#[derive(Default)]
+struct Walk {
+    /// Gates whose fields stay.
+    kept: Vec<&'static str>,
+    /// Gates whose fields were dropped, each with the first of them.
+    dropped: Vec<(&'static str, String)>,
+}
+
+impl Walk {
+    /// `None` if nothing is dropped.
+    fn pruned(&mut self, branches: &'static [Branch], message: &[u8], parent: &Path<'_>) -> Option<Vec<u8>> {
+        let (mut out, mut previous, mut index) = (Vec::with_capacity(message.len()), 0, 0);
+        for field in fields(message) {
+            index = if field.number == previous { index + 1 } else { 0 };
+            previous = field.number;
+            let Some(branch) = branches.iter().find(|branch| branch.field.number == field.number) else {
+                out.extend_from_slice(field.bytes);
+                continue;
+            };
+            let path = Path::Field(parent, branch.field);
+            let gate = branch.rules.as_ref().map(|rules| rules.feature_gate.as_str());
+            if let Some(gate) = gate.filter(|gate| !self.kept.contains(gate)) {
+                if !self.dropped.iter().any(|(known, _)| *known == gate) {
+                    self.dropped.push((gate, path.to_string()));
+                }
+                continue;
+            }
+            let changed = match (TREE.below(branch), field.value, branch.field.cardinality) {
+                (Some(inner), Value::Bytes(value), Cardinality::List) => {
+                    self.pruned(inner, value, &Path::Index(&path, index))
+                }
+                (Some(inner), Value::Bytes(value), Cardinality::Single | Cardinality::Optional) => {
+                    self.pruned(inner, value, &path)
+                }
+                _ => None,
+            };
+            match changed {
+                Some(value) => put_bytes(field.number, &value, &mut out),
+                None => out.extend_from_slice(field.bytes),
+            }
+        }
+        (out.len() < message.len()).then_some(out)
+    }
+}

@@ -1,0 +1,170 @@
+//! Validation of a pod's volumes. Follows `ValidateVolumes`, as far as the rules of single fields do not.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use apiserver_request::Causes;
+use objects::validate;
+use prost::Message;
+use proto::{
+    k8s::core::v1::{
+        CsiVolumeSource, DownwardApiVolumeFile, LocalObjectReference, ProjectedVolumeSource, Volume, VolumeProjection,
+        VolumeSource,
+    },
+    quantity,
+};
+
+use super::{
+    certificates::{validate_bundle, validate_certificate},
+    env::{validate_field, validate_resource},
+};
+use crate::{
+    field_rules::unreserved_path,
+    kind::{
+        cloud_volume,
+        persistentvolumeclaim::{validate_claim_spec, validate_template_metadata},
+        volume_source::{is_below, require_one, sources, validate_nfs, validate_token_seconds},
+    },
+};
+
+/// Of several sources, the first one here counts.
+#[rustfmt::skip]
+const SOURCES: &[&str] = &[
+    "emptyDir", "hostPath", "gitRepo", "gcePersistentDisk", "awsElasticBlockStore", "secret", "nfs", "iscsi", "glusterfs", "flocker",
+    "persistentVolumeClaim", "rbd", "cinder", "cephfs", "quobyte", "downwardAPI", "fc", "flexVolume", "configMap", "azureFile",
+    "vsphereVolume", "photonPersistentDisk", "portworxVolume", "azureDisk", "storageos", "projected", "scaleIO", "csi", "ephemeral",
+    "image",
+];
+/// Pod fields for files (downward API).
+const FILE_FIELDS: &[&str] =
+    &["metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid"];
+
+pub(super) fn validate(volumes: &[Volume], field: &str, causes: &mut Causes) {
+    let (mut names, none) = (BTreeMap::<&str, String>::new(), VolumeSource::default());
+    for (index, volume) in volumes.iter().enumerate() {
+        let field = format!("{field}[{index}]");
+        let source = volume.volume_source.as_ref().unwrap_or(&none);
+        validate_source(source, &field, causes);
+        cloud_volume::validate_of_pod(source, &volume.name, &field, causes);
+        require_one(&sources("k8s.api.core.v1.VolumeSource", &source.encode_to_vec(), SOURCES), &field, causes);
+        // An invalid volume does not take its name.
+        if names
+            .get(volume.name.as_str())
+            .is_some_and(|first| !causes.iter().any(|cause| is_below(&cause.field, first)))
+        {
+            causes.duplicate(format!("{field}.name"), &volume.name);
+        } else {
+            names.insert(&volume.name, field);
+        }
+    }
+}
+
+fn validate_source(source: &VolumeSource, field: &str, causes: &mut Causes) {
+    let limit = source.empty_dir.as_ref().and_then(|directory| directory.size_limit.as_ref());
+    if limit.is_some_and(|limit| quantity::parse(&limit.string).is_ok_and(|limit| limit.is_negative())) {
+        causes.forbidden(format!("{field}.emptyDir.sizeLimit"), "SizeLimit field must be a valid resource quantity");
+    }
+    validate_nfs(source.nfs.as_ref(), field, causes);
+    if let Some(map) = &source.config_map {
+        require_name(map.local_object_reference.as_ref(), &format!("{field}.configMap"), causes);
+    }
+    if let Some(fields) = &source.downward_api {
+        validate_files(&fields.items, &format!("{field}.downwardAPI"), causes);
+    }
+    if let Some(projected) = &source.projected {
+        validate_projected(projected, &format!("{field}.projected"), causes);
+    }
+    if let Some(CsiVolumeSource { node_publish_secret_ref: Some(secret), .. }) = &source.csi {
+        require_name(Some(secret), &format!("{field}.csi.nodePublishSecretRef"), causes);
+        if !secret.name.is_empty() {
+            causes.invalid_each(format!("{field}.csi.name"), &secret.name, validate::dns_subdomain(&secret.name));
+        }
+    }
+    if let Some(template) = source.ephemeral.as_ref().and_then(|ephemeral| ephemeral.volume_claim_template.as_ref()) {
+        let field = format!("{field}.ephemeral.volumeClaimTemplate");
+        validate_template_metadata(template.metadata.as_ref(), &format!("{field}.metadata"), causes);
+        validate_claim_spec(&template.spec.clone().unwrap_or_default(), &format!("{field}.spec"), causes);
+    }
+}
+
+fn validate_projected(projected: &ProjectedVolumeSource, volume: &str, causes: &mut Causes) {
+    let mut paths = BTreeSet::new();
+    for (index, projection) in projected.sources.iter().enumerate() {
+        let field = format!("{volume}.sources[{index}]");
+        if sources("k8s.api.core.v1.VolumeProjection", &projection.encode_to_vec(), &[]).len() > 1 {
+            causes.forbidden(&field, "may not specify more than 1 volume type per source");
+        }
+        if let Some(secret) = &projection.secret {
+            require_name(secret.local_object_reference.as_ref(), &format!("{field}.secret"), causes);
+        }
+        if let Some(map) = &projection.config_map {
+            require_name(map.local_object_reference.as_ref(), &format!("{field}.configMap"), causes);
+        }
+        if let Some(fields) = &projection.downward_api {
+            validate_files(&fields.items, &format!("{field}.downwardAPI"), causes);
+        }
+        if let Some(token) = &projection.service_account_token {
+            validate_token_seconds(token.expiration_seconds, &format!("{field}.serviceAccountToken"), causes);
+            if token.path.is_empty() {
+                causes.required(format!("{volume}.path"), "");
+            }
+            causes.invalid_each(format!("{volume}.path"), &token.path, unreserved_path(&token.path));
+        }
+        if let Some(bundle) = &projection.cluster_trust_bundle {
+            validate_bundle(bundle, &format!("{field}.clusterTrustBundle"), causes);
+        }
+        if let Some(certificate) = &projection.pod_certificate {
+            validate_certificate(certificate, &format!("{field}.podCertificate"), causes);
+        }
+        for path in paths_of(projection).filter(|path| !path.is_empty()) {
+            if !paths.insert(path) {
+                causes.invalid(volume, path, "conflicting duplicate paths");
+            }
+        }
+    }
+}
+
+/// The files that a source names. Those of a ConfigMap or Secret without items are unknown here, and tokens do not count.
+fn paths_of(projection: &VolumeProjection) -> impl Iterator<Item = &str> {
+    let VolumeProjection { secret, config_map, downward_api, cluster_trust_bundle, pod_certificate, .. } = projection;
+    let secret = secret.iter().flat_map(|secret| &secret.items).map(|item| &item.path);
+    let config_map = config_map.iter().flat_map(|map| &map.items).map(|item| &item.path);
+    let fields = downward_api.iter().flat_map(|fields| &fields.items).map(|item| &item.path);
+    let bundle = cluster_trust_bundle.iter().map(|bundle| &bundle.path);
+    let certificate = pod_certificate
+        .iter()
+        .flat_map(|source| [&source.credential_bundle_path, &source.key_path, &source.certificate_chain_path]);
+    secret.chain(config_map).chain(fields).chain(bundle).chain(certificate).map(String::as_str)
+}
+
+/// Kubernetes blames these files without `items` and their index.
+fn validate_files(files: &[DownwardApiVolumeFile], field: &str, causes: &mut Causes) {
+    let items = format!("{field}.items[");
+    causes.retain(|cause| {
+        let rest =
+            cause.field.strip_prefix(&items).and_then(|rest| rest.split_once(']')).map(|(_, rest)| rest.to_owned());
+        cause.field = rest.map_or_else(|| std::mem::take(&mut cause.field), |rest| format!("{field}{rest}"));
+        true
+    });
+    for file in files {
+        match (&file.field_ref, &file.resource_field_ref) {
+            (Some(reference), other) => {
+                validate_field(reference, FILE_FIELDS, &format!("{field}.fieldRef"), causes);
+                if other.is_some() {
+                    causes.invalid(
+                        field,
+                        "resource",
+                        "fieldRef and resourceFieldRef can not be specified simultaneously",
+                    );
+                }
+            }
+            (None, Some(reference)) => validate_resource(reference, true, &format!("{field}.resourceFieldRef"), causes),
+            (None, None) => causes.required(field, "one of fieldRef and resourceFieldRef is required"),
+        }
+    }
+}
+
+fn require_name(reference: Option<&LocalObjectReference>, field: &str, causes: &mut Causes) {
+    if reference.is_none_or(|reference| reference.name.is_empty()) {
+        causes.required(format!("{field}.name"), "");
+    }
+}

@@ -1,0 +1,124 @@
+//! How a MutatingAdmissionPolicy changes an object.
+
+use expressions::{REQUEST_COST_MAX, Type, Value as CelValue};
+use model::schema::Schema;
+use proto::k8s::admissionregistration::v1::{MutatingAdmissionPolicySpec, Mutation};
+use serde_json::Value;
+
+use super::{
+    conditions::Conditions,
+    evaluation::{Composition, Evaluation, Expression, Failure, Inputs, InvalidExpression, Scope, environment},
+    merge::merge,
+};
+
+/// A JSON patch ends with this where a `test` does not hold: then it changes nothing.
+const TEST_FAILED: &str = "value did not match";
+
+/// The expressions of a policy, compiled.
+#[derive(Debug, Default)]
+pub struct Mutations {
+    composition: Composition,
+    pub conditions: Conditions,
+    mutations: Vec<Compiled>,
+}
+
+#[derive(Debug)]
+enum Compiled {
+    Apply(Expression),
+    Patch(Expression),
+}
+
+impl Mutations {
+    pub fn compile(spec: &MutatingAdmissionPolicySpec) -> Self {
+        let scope = Scope { has_params: spec.param_kind.is_some(), has_authorizer: true, writes_objects: false };
+        let mut own = environment(scope);
+        let composition = Composition::compile(&spec.variables, &mut own);
+        let conditions = Conditions::compile(&spec.match_conditions, &own);
+        let own = own.writing_objects();
+        let object = Type::of_constructed("Object");
+        let patches = Type::list(Type::of_constructed("JSONPatch"));
+        let compiled = |mutation: &Mutation| match (&mutation.apply_configuration, &mutation.json_patch) {
+            (Some(apply), _) => {
+                Some(Compiled::Apply(Expression::compile(&apply.expression, &own, std::slice::from_ref(&object))))
+            }
+            (None, Some(patch)) => {
+                Some(Compiled::Patch(Expression::compile(&patch.expression, &own, std::slice::from_ref(&patches))))
+            }
+            (None, None) => None,
+        };
+        Self { composition, conditions, mutations: spec.mutations.iter().filter_map(compiled).collect() }
+    }
+
+    /// The expressions of a policy that are none.
+    pub(crate) fn mistakes(spec: &MutatingAdmissionPolicySpec) -> Vec<InvalidExpression> {
+        // Only the expression that the type of a mutation names counts.
+        let mut spec = spec.clone();
+        for mutation in &mut spec.mutations {
+            mutation.apply_configuration.take_if(|_| mutation.patch_type != "ApplyConfiguration");
+            mutation.json_patch.take_if(|_| mutation.patch_type != "JSONPatch");
+        }
+        let compiled = Self::compile(&spec);
+        let mut mistakes = compiled.conditions.mistakes("spec.matchConditions");
+        mistakes.extend(compiled.composition.mistakes(&spec.variables));
+        let has_expression =
+            |mutation: &Mutation| mutation.apply_configuration.is_some() || mutation.json_patch.is_some();
+        let indexes = (0..spec.mutations.len()).filter(|index| has_expression(&spec.mutations[*index]));
+        for (index, mutation) in indexes.zip(&compiled.mutations) {
+            let (expression, name) = match mutation {
+                Compiled::Apply(expression) => (expression, "applyConfiguration"),
+                Compiled::Patch(expression) => (expression, "jsonPatch"),
+            };
+            mistakes.extend(expression.mistake(format!("spec.mutations[{index}].{name}.expression")));
+        }
+        mistakes
+    }
+
+    /// Whether the conditions of the policy hold.
+    ///
+    /// # Errors
+    /// If one cannot be evaluated.
+    pub fn apply_to(&self, inputs: Inputs<'_>) -> Result<bool, String> {
+        self.conditions.hold_with(inputs, &self.composition)
+    }
+
+    /// The object after all mutations; each sees what those before it have changed.
+    ///
+    /// # Errors
+    /// Why one cannot be carried out.
+    pub fn changed<'s, S: Schema<'s>>(&self, inputs: Inputs<'_>, schema: S) -> Result<Option<Value>, String> {
+        let Some(original) = inputs.object else { return Ok(None) };
+        let mut object = original.clone();
+        for mutation in &self.mutations {
+            object = self.changed_by(mutation, Inputs { object: Some(&object), ..inputs }, schema)?;
+        }
+        Ok((object != *original).then_some(object))
+    }
+
+    fn changed_by<'s, S: Schema<'s>>(
+        &self,
+        mutation: &Compiled,
+        inputs: Inputs<'_>,
+        schema: S,
+    ) -> Result<Value, String> {
+        let object = inputs.object.cloned().unwrap_or_default();
+        let (Compiled::Apply(expression) | Compiled::Patch(expression)) = mutation;
+        let mut evaluation = Evaluation::new(inputs, &self.composition, REQUEST_COST_MAX);
+        let result = evaluation.run(expression).map_err(Failure::message)?;
+        let json = result.to_json().ok_or("the expression evaluated to a type that could not marshal to JSON")?;
+        match mutation {
+            Compiled::Apply(_) => {
+                let mut merged = object;
+                merge(schema, &mut merged, json)?;
+                Ok(merged)
+            }
+            Compiled::Patch(_) if matches!(result, CelValue::List(_)) => {
+                match model::patch::json(&object, json.to_string().as_bytes()) {
+                    Ok(patched) => Ok(patched),
+                    Err(error) if error.to_string().ends_with(TEST_FAILED) => Ok(object),
+                    Err(error) => Err(format!("JSON Patch: {error}")),
+                }
+            }
+            Compiled::Patch(_) => Err("type mismatch: JSONPatchType.expression should evaluate to array".to_owned()),
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! Connections that the API server opens: to kubelets, to the pods behind Services, and to webhooks.
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+pub mod address;
+pub mod backends;
+pub mod kubelet_client;
+pub mod kubelet_stats;
+pub mod service_client;
+pub mod webhook;

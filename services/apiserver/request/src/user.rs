@@ -1,0 +1,30 @@
+//! Well-known users and groups, and what they say about the user of a request.
+
+use futures::FutureExt;
+
+use crate::RequestContext;
+
+pub(crate) const MASTERS: &str = "system:masters";
+pub const UNAUTHENTICATED: &str = "system:unauthenticated";
+pub(crate) const NODES: &str = "system:nodes";
+pub const NODE_USER: &str = "system:node:";
+
+/// The group of all users who are known.
+pub const AUTHENTICATED: &str = "system:authenticated";
+/// The group of all service accounts, and the beginning of those of a namespace.
+pub const SERVICE_ACCOUNTS: &str = "system:serviceaccounts";
+
+pub fn is_anonymous(context: &RequestContext) -> bool {
+    context.groups.iter().any(|group| group == UNAUTHENTICATED)
+}
+
+/// Members of `system:masters` may do everything.
+pub fn is_superuser(context: &RequestContext) -> bool {
+    context.groups.iter().any(|group| group == MASTERS)
+}
+
+/// The name of the node, if the user is a kubelet.
+pub fn node_of(context: &RequestContext) -> Option<&str> {
+    let node = context.user.strip_prefix(NODE_USER).filter(|name| !name.is_empty())?;
+    context.groups.iter().any(|group| group == NODES).then_some(node)
+}

@@ -1,0 +1,170 @@
+//! Changes of objects as the watch cache has them. Each is decoded once, when first needed.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
+
+use apiserver_request::{GroupVersionKind, StoredObject, protobuf_field};
+use bytes::Bytes;
+use futures::StreamExt;
+use proto::{
+    codec::ResourceInfo,
+    envelope,
+    etcdserverpb::WatchResponse,
+    mvccpb::{self, event::EventType},
+};
+use tracing::warn;
+
+use crate::keys;
+
+/// Field numbers of `spec.nodeName` in a pod.
+const POD_NODE_NAME: [u32; 2] = [2, 10];
+
+/// Finds a resource by group and plural.
+pub type ResourceLookup = Arc<dyn Fn(&str, &str) -> Option<&'static ResourceInfo> + Send + Sync>;
+
+/// One change of one object.
+pub struct Event {
+    pub resource: &'static ResourceInfo,
+    pub namespace: String,
+    pub name: String,
+    pub revision: u64,
+    creates: bool,
+    value: Option<Bytes>,
+    previous_value: Option<Bytes>,
+    // Decoded from the values when first needed.
+    object: OnceLock<Option<Arc<StoredObject>>>,
+    previous_object: OnceLock<Option<Arc<StoredObject>>>,
+    labels: OnceLock<BTreeMap<String, String>>,
+    previous_labels: OnceLock<BTreeMap<String, String>>,
+}
+
+impl Event {
+    fn read(event: mvccpb::Event, resource_lookup: &ResourceLookup) -> Option<Self> {
+        let is_deleted = event.r#type() == EventType::Delete;
+        let pair = event.kv?;
+        let key = std::str::from_utf8(&pair.key).ok()?;
+        let scope = |group: &str, plural: &str| resource_lookup(group, plural).map(|found| found.resource.namespaced);
+        let parsed = keys::parse(key, scope)?;
+        Some(Self {
+            resource: resource_lookup(parsed.group, parsed.plural)?,
+            namespace: parsed.namespace.to_owned(),
+            name: parsed.name.to_owned(),
+            revision: u64::try_from(pair.mod_revision).ok()?,
+            creates: !is_deleted && pair.create_revision == pair.mod_revision,
+            value: (!is_deleted).then_some(pair.value),
+            // A value without the prefix is still encrypted, or was emptied for that.
+            previous_value: event.prev_kv.map(|pair| pair.value).filter(|value| value.starts_with(envelope::MAGIC)),
+            object: OnceLock::new(),
+            previous_object: OnceLock::new(),
+            labels: OnceLock::new(),
+            previous_labels: OnceLock::new(),
+        })
+    }
+
+    /// The object after the change; `None` for a deletion, or if it is unreadable.
+    pub fn object(&self) -> Option<&Arc<StoredObject>> {
+        self.object.get_or_init(|| self.decode(self.value.as_ref()?)).as_ref()
+    }
+
+    /// The object before the change, with the revision of the change. `None` for a creation, or if the store did not send
+    /// it.
+    pub fn previous_object(&self) -> Option<&Arc<StoredObject>> {
+        self.previous_object.get_or_init(|| self.decode(self.previous_value.as_ref()?)).as_ref()
+    }
+
+    pub fn is_creation(&self) -> bool {
+        self.creates
+    }
+
+    /// Whether there is an object after the change, but it is damaged or this server lacks its encryption key.
+    pub fn is_unreadable(&self) -> bool {
+        !self.is_deletion() && self.object().is_none()
+    }
+
+    /// Whether somebody has needed the object after the change, and it is unreadable.
+    pub fn has_failed(&self) -> bool {
+        !self.is_deletion() && self.object.get().is_some_and(Option::is_none)
+    }
+
+    /// Whether the object before the change is unknown: it was compacted, the revision was too large to send it, or this
+    /// server lacks its encryption key.
+    pub fn lacks_previous_object(&self) -> bool {
+        !self.creates && self.previous_value.is_none()
+    }
+
+    pub fn is_deletion(&self) -> bool {
+        self.value.is_none()
+    }
+
+    /// Labels after the change.
+    pub fn labels(&self) -> &BTreeMap<String, String> {
+        self.labels.get_or_init(|| labels_of(self.object()))
+    }
+
+    /// Labels before the change.
+    pub fn previous_labels(&self) -> &BTreeMap<String, String> {
+        self.previous_labels.get_or_init(|| labels_of(self.previous_object()))
+    }
+
+    /// The node of a pod after and before the change; "" for a pod without one, `None` where there was no pod.
+    pub(super) fn node_names(&self) -> (Option<&str>, Option<&str>) {
+        fn node(object: Option<&Arc<StoredObject>>) -> Option<&str> {
+            object.map(|pod| protobuf_field::text(&pod.raw, &POD_NODE_NAME))
+        }
+        (node(self.object()), node(self.previous_object()))
+    }
+
+    fn decode(&self, value: &Bytes) -> Option<Arc<StoredObject>> {
+        let read = envelope::parts(value).and_then(|(api_version, _, raw)| {
+            Ok((api_version, envelope::splice_resource_version(&value.slice_ref(raw), self.revision)?))
+        });
+        match read {
+            Ok((api_version, raw)) => {
+                let kind = GroupVersionKind::of_stored(self.resource, api_version);
+                Some(Arc::new(StoredObject::with_kind(self.resource, kind, self.revision, raw)))
+            }
+            Err(error) => {
+                warn!(name = self.name, revision = self.revision, %error, "cannot decode a changed object of the store");
+                None
+            }
+        }
+    }
+
+    fn size_bytes(&self) -> usize {
+        // Cached JSON and table rows are not counted; JSON is about four times as large as the value.
+        256 + self.value.as_ref().map_or(0, Bytes::len) + self.previous_value.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+/// All changes of one revision.
+pub struct Revision {
+    pub revision: u64,
+    pub events: Vec<Event>,
+    pub(super) size_bytes: usize,
+}
+
+impl Revision {
+    /// Splits a watch response of the store into revisions. Each is read when it is asked for: the ones before may define the
+    /// resources of its objects.
+    pub(super) fn read(response: WatchResponse, resource_lookup: &ResourceLookup) -> impl Iterator<Item = Arc<Self>> {
+        let revision_of =
+            |event: &mvccpb::Event| event.kv.as_ref().map_or(0, |pair| u64::try_from(pair.mod_revision).unwrap_or(0));
+        let mut events = response.events.into_iter().peekable();
+        std::iter::from_fn(move || {
+            let mut read = Self { revision: revision_of(events.peek()?), events: Vec::new(), size_bytes: 64 };
+            while let Some(event) = events.next_if(|event| revision_of(event) == read.revision) {
+                if let Some(event) = Event::read(event, resource_lookup) {
+                    read.size_bytes += event.size_bytes();
+                    read.events.push(event);
+                }
+            }
+            Some(Arc::new(read))
+        })
+    }
+}
+
+fn labels_of(object: Option<&Arc<StoredObject>>) -> BTreeMap<String, String> {
+    object.and_then(|stored| envelope::metadata(&stored.raw).ok()).map(|meta| meta.labels).unwrap_or_default()
+}

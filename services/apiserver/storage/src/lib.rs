@@ -1,0 +1,77 @@
+//! Storage of objects in etcd's v3 API: keys, optimistic concurrency, watch cache, list pagination, compaction.
+//!
+//! This crate knows keys, envelopes and revisions, but not what an object means.
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+pub mod compaction;
+pub mod config_file;
+mod encryption;
+mod etcd;
+mod event;
+pub mod expiring_cache;
+mod group_commit;
+pub mod keys;
+pub mod metrics;
+mod objects;
+mod pagination;
+pub mod testing;
+mod ttl_leases;
+mod watch_cache;
+mod watch_index;
+
+use async_trait::async_trait;
+use futures::stream::BoxStream;
+use proto::etcdserverpb::{
+    RangeRequest, RangeResponse, StatusResponse, TxnRequest, TxnResponse, WatchCreateRequest, WatchResponse,
+};
+use tonic::{Code, Status};
+
+pub(crate) use self::watch_index::WatchIndex;
+pub use self::{
+    encryption::{EncryptedStore, kms_testing},
+    etcd::EtcdStore,
+    event::{Event, ResourceLookup, Revision},
+    objects::{AllocationChanges, AllocationKey, Entry, Objects, Outcome, Page, RelatedUpdate, Write, store_error},
+    pagination::ContinueToken,
+    ttl_leases::TtlLeases,
+    watch_cache::{CacheRead, FollowEnd, WatchCache},
+    watch_index::{Interest, Subscription},
+};
+
+/// Whether the store, or this member of it, is unavailable.
+fn is_outage(status: &Status) -> bool {
+    matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::DataLoss)
+}
+
+/// A consistent key-value store with the operations of etcd's v3 API.
+#[async_trait]
+pub trait Store: Send + Sync + 'static {
+    async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status>;
+    async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Status>;
+    async fn compact(&self, revision: i64) -> Result<(), Status>;
+    /// The first response is `created` or `canceled`. All events of a revision are in one response. The stream ends when
+    /// the store has no leader.
+    async fn watch(
+        &self,
+        create: WatchCreateRequest,
+    ) -> Result<BoxStream<'static, Result<WatchResponse, Status>>, Status>;
+    /// Returns the lease's id.
+    async fn lease_grant(&self, ttl_seconds: i64) -> Result<i64, Status>;
+    /// Returns the remaining time to live in seconds; 0 if the lease does not exist.
+    async fn lease_keep_alive(&self, id: i64) -> Result<i64, Status>;
+    async fn lease_revoke(&self, id: i64) -> Result<(), Status>;
+    async fn status(&self) -> Result<StatusResponse, Status>;
+    /// Whether a value is stored in another form than it would be written now, as with an old encryption key.
+    async fn is_stale(&self, _key: &str) -> Result<bool, Status> {
+        Ok(false)
+    }
+    /// The store's metrics in Prometheus' text format, if it runs in this process. Another process shows its own.
+    async fn metrics_text(&self) -> String {
+        String::new()
+    }
+    /// Whether the KMS plugins are healthy that encrypt what is stored; `None` without any.
+    fn plugin_health(&self) -> Option<Result<(), String>> {
+        None
+    }
+}

@@ -1,0 +1,374 @@
+//! Reads and writes objects. Writes use optimistic concurrency: one transaction compares the revisions and stores the
+//! object together with its allocations and quota updates.
+
+use std::sync::Arc;
+
+use apiserver_request::{
+    StoredObject,
+    status_error::{Result, StatusError},
+};
+use bytes::Bytes;
+use process_runtime::message_size::MessageTooLarge;
+use proto::{
+    Resource,
+    codec::{ResourceInfo, schema},
+    envelope,
+    etcdserverpb::{
+        Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, ResponseOp, TxnRequest,
+        compare::{CompareResult, CompareTarget, TargetUnion},
+        request_op::Request,
+        response_op::Response,
+    },
+    mvccpb::KeyValue,
+};
+use tonic::Code;
+
+use crate::{Store, group_commit::GroupCommit, keys};
+
+/// Objects that are read at once, where all are.
+const PAGE: i64 = 1000;
+
+/// A stored object: key, revision, and the message without resourceVersion.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Entry {
+    pub key: String,
+    pub revision: i64,
+    api_version: Bytes,
+    pub raw: Bytes,
+}
+
+impl Entry {
+    fn read(pair: KeyValue) -> Result<Self> {
+        let key = String::from_utf8(pair.key.to_vec()).map_err(StatusError::internal)?;
+        let (api_version, _, raw) = envelope::parts(&pair.value)
+            .map_err(|error| StatusError::internal(format!("read the stored object {key}: {error}")))?;
+        let (api_version, raw) = (pair.value.slice_ref(api_version.as_bytes()), pair.value.slice_ref(raw));
+        Ok(Self { key, revision: pair.mod_revision, api_version, raw })
+    }
+
+    /// The object with its resourceVersion.
+    ///
+    /// # Errors
+    /// If the stored bytes cannot be decoded.
+    pub fn object(&self, resource: &'static ResourceInfo) -> Result<StoredObject> {
+        let revision = self.revision.unsigned_abs();
+        let raw = envelope::splice_resource_version(&self.raw, revision).map_err(StatusError::internal)?;
+        Ok(StoredObject::new(resource, revision, raw))
+    }
+
+    /// The version in which it was stored: "v1", "apps/v1".
+    pub fn api_version(&self) -> &str {
+        std::str::from_utf8(&self.api_version).unwrap_or_default()
+    }
+}
+
+/// One page of a range.
+#[derive(Debug)]
+pub struct Page {
+    pub revision: i64,
+    pub entries: Vec<Entry>,
+    /// Keys after this page.
+    pub remaining: i64,
+}
+
+/// Cluster IPs and node ports that an object allocates and releases. Each is a key of its own.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AllocationChanges {
+    pub allocate: Vec<AllocationKey>,
+    pub release: Vec<String>,
+}
+
+/// The key of an allocated value, and what is stored there: the object that has the value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AllocationKey {
+    pub key: String,
+    pub value: Bytes,
+}
+
+/// An update of another object in the same transaction.
+#[derive(Clone, Debug)]
+pub struct RelatedUpdate {
+    pub key: String,
+    pub expected_revision: i64,
+    /// The new envelope.
+    pub value: Bytes,
+}
+
+/// The transaction that writes one object.
+#[derive(Clone, Debug, Default)]
+pub struct Write {
+    pub key: String,
+    /// The revision that the object must have; 0: it must not exist.
+    pub expected_revision: i64,
+    /// The new envelope; `None` deletes the object.
+    pub value: Option<Bytes>,
+    /// The key of the object's namespace, if that must exist.
+    pub namespace_key: Option<String>,
+    pub allocations: AllocationChanges,
+    pub related: Vec<RelatedUpdate>,
+    /// A key that is no object, and its value, which replaces any earlier one.
+    pub record: Option<(String, Bytes)>,
+    /// The lease that expires the object; 0 for none.
+    pub lease: i64,
+}
+
+impl Write {
+    fn is_lease_renewal(&self) -> bool {
+        self.expected_revision != 0 && self.value.is_some() && self.key.starts_with(keys::NODE_LEASES)
+    }
+}
+
+/// The result of a [`Write`]. All but `Written` changed nothing.
+#[derive(Debug)]
+pub enum Outcome {
+    Written {
+        revision: i64,
+    },
+    /// The object does not have the expected revision. This is the current one.
+    Conflict(Option<Entry>),
+    NamespaceMissing,
+    /// Another object has allocated the value with this key.
+    AlreadyAllocated(String),
+    /// A related object does not have its expected revision.
+    RelatedConflict,
+}
+
+/// The objects in a store.
+#[derive(Clone)]
+pub struct Objects {
+    store: Arc<dyn Store>,
+    lease_renewals: Arc<GroupCommit>,
+}
+
+impl Objects {
+    pub fn new(store: Arc<dyn Store>) -> Self {
+        Self { store, lease_renewals: Arc::default() }
+    }
+
+    pub fn store(&self) -> &Arc<dyn Store> {
+        &self.store
+    }
+
+    /// The newest state of one object.
+    pub async fn get(&self, key: &str) -> Result<Option<Entry>> {
+        self.get_at(key, 0).await
+    }
+
+    /// The newest state of an object of a built-in kind, without its resourceVersion.
+    pub async fn read<K: Resource>(&self, namespace: &str, name: &str) -> Result<Option<K>> {
+        let info = schema().resource(K::GROUP, K::PLURAL).ok_or_else(StatusError::unknown_resource)?;
+        let Some(entry) = self.get(&keys::object(info, namespace, name)).await? else { return Ok(None) };
+        K::decode(entry.raw).map(Some).map_err(StatusError::internal)
+    }
+
+    /// One object at a revision; at the newest one if that is 0.
+    pub async fn get_at(&self, key: &str, revision: i64) -> Result<Option<Entry>> {
+        let request = RangeRequest { key: key.as_bytes().to_vec().into(), revision, ..RangeRequest::default() };
+        let answer = self.store.range(request).await.map_err(store_error)?;
+        answer.kvs.into_iter().next().map(Entry::read).transpose()
+    }
+
+    /// Objects whose keys begin with `prefix` and follow `after`, in key order. A `limit` of 0 returns all, a `revision` of
+    /// 0 reads the newest one.
+    pub async fn list(&self, prefix: &str, after: &str, limit: i64, revision: i64) -> Result<Page> {
+        let key = if after.is_empty() {
+            Bytes::copy_from_slice(prefix.as_bytes())
+        } else {
+            let mut key = after.as_bytes().to_vec();
+            key.push(0);
+            key.into()
+        };
+        let range_end = keys::prefix_end(prefix.as_bytes());
+        let request = RangeRequest { key, range_end, limit, revision, ..RangeRequest::default() };
+        let answer = self.store.range(request).await.map_err(store_error)?;
+        let head = answer.header.map_or(0, |header| header.revision);
+        let remaining = if answer.more { answer.count - answer.kvs.len() as i64 } else { 0 };
+        let entries = answer.kvs.into_iter().map(Entry::read).collect::<Result<Vec<_>>>()?;
+        Ok(Page { revision: if revision > 0 { revision } else { head }, entries, remaining: remaining.max(0) })
+    }
+
+    /// Calls `with` for each object whose key begins with `prefix`, at one revision (0: the newest one). Reads page by page,
+    /// and returns the revision.
+    pub async fn for_each(&self, prefix: &str, revision: i64, mut with: impl FnMut(&Entry) + Send) -> Result<i64> {
+        let (mut after, mut revision) = (String::new(), revision);
+        loop {
+            let mut page = self.list(prefix, &after, PAGE, revision).await?;
+            revision = page.revision;
+            page.entries.iter().for_each(&mut with);
+            match page.entries.pop() {
+                Some(last) if page.remaining > 0 => after = last.key,
+                _ => return Ok(revision),
+            }
+        }
+    }
+
+    /// The keys that begin with `prefix`.
+    pub async fn keys(&self, prefix: &str) -> Result<Vec<String>> {
+        let request = RangeRequest {
+            key: Bytes::copy_from_slice(prefix.as_bytes()),
+            range_end: keys::prefix_end(prefix.as_bytes()),
+            keys_only: true,
+            ..RangeRequest::default()
+        };
+        let answer = self.store.range(request).await.map_err(store_error)?;
+        Ok(answer.kvs.into_iter().filter_map(|pair| String::from_utf8(pair.key.to_vec()).ok()).collect())
+    }
+
+    /// The number of keys that begin with `prefix`.
+    pub async fn count(&self, prefix: &str) -> Result<i64> {
+        let request = RangeRequest {
+            key: Bytes::copy_from_slice(prefix.as_bytes()),
+            range_end: keys::prefix_end(prefix.as_bytes()),
+            count_only: true,
+            ..RangeRequest::default()
+        };
+        Ok(self.store.range(request).await.map_err(store_error)?.count)
+    }
+
+    /// Whether the object should be written again although nothing of it changes: its encryption key was replaced.
+    pub async fn is_stale(&self, key: &str) -> Result<bool> {
+        self.store.is_stale(key).await.map_err(store_error)
+    }
+
+    /// Writes a value that is no object again, if its encryption key was replaced.
+    pub async fn rewrite_if_stale(&self, key: &str) -> Result<()> {
+        if !self.is_stale(key).await? {
+            return Ok(());
+        }
+        let request = RangeRequest { key: Bytes::copy_from_slice(key.as_bytes()), ..RangeRequest::default() };
+        let Some(pair) = self.store.range(request).await.map_err(store_error)?.kvs.into_iter().next() else {
+            return Ok(());
+        };
+        let compare = vec![has_revision(key, pair.mod_revision)];
+        let transaction = TxnRequest { compare, success: vec![put(key, pair.value, pair.lease)], failure: Vec::new() };
+        // Where another apiserver was faster, there is nothing left to do.
+        self.store.txn(transaction).await.map_err(store_error).map(drop)
+    }
+
+    /// The store's newest revision, confirmed by a quorum.
+    pub async fn revision(&self) -> Result<i64> {
+        let request =
+            RangeRequest { key: Bytes::from_static(b"\0"), count_only: true, limit: 1, ..RangeRequest::default() };
+        let answer = self.store.range(request).await.map_err(store_error)?;
+        Ok(answer.header.map_or(0, |header| header.revision))
+    }
+
+    /// Writes one object if nothing conflicts.
+    pub async fn commit(&self, write: &Write) -> Result<Outcome> {
+        if write.is_lease_renewal() {
+            self.lease_renewals.join().await;
+        }
+        let answer = self.store.txn(transaction(write)).await.map_err(store_error)?;
+        let revision = answer.header.as_ref().map_or(0, |header| header.revision);
+        if answer.succeeded {
+            return Ok(Outcome::Written { revision });
+        }
+        let mut found = answer.responses.into_iter().map(|op| match op {
+            ResponseOp { response: Some(Response::ResponseRange(range)) } => range.kvs.into_iter().next(),
+            _ => None,
+        });
+        let object = found.next().flatten();
+        if object.as_ref().map_or(0, |pair| pair.mod_revision) != write.expected_revision {
+            return Ok(Outcome::Conflict(object.map(Entry::read).transpose()?));
+        }
+        if write.namespace_key.is_some() && found.next().flatten().is_none() {
+            return Ok(Outcome::NamespaceMissing);
+        }
+        for allocation in &write.allocations.allocate {
+            if found.next().flatten().is_some() {
+                return Ok(Outcome::AlreadyAllocated(allocation.key.clone()));
+            }
+        }
+        Ok(Outcome::RelatedConflict)
+    }
+}
+
+fn transaction(write: &Write) -> TxnRequest {
+    let mut compare = vec![has_revision(&write.key, write.expected_revision)];
+    let mut failure = vec![get(&write.key, false)];
+    if let Some(namespace) = &write.namespace_key {
+        compare.push(Compare {
+            result: CompareResult::Greater.into(),
+            target: CompareTarget::Create.into(),
+            key: namespace.clone().into(),
+            target_union: Some(TargetUnion::CreateRevision(0)),
+            range_end: Bytes::new(),
+        });
+        failure.push(get(namespace, true));
+    }
+    let mut success = vec![match &write.value {
+        Some(value) => put(&write.key, value.clone(), write.lease),
+        None => delete(&write.key),
+    }];
+    for AllocationKey { key, value } in &write.allocations.allocate {
+        compare.push(has_revision(key, 0));
+        failure.push(get(key, true));
+        success.push(put(key, value.clone(), 0));
+    }
+    success.extend(write.allocations.release.iter().map(|key| delete(key)));
+    success.extend(write.record.iter().map(|(key, value)| put(key, value.clone(), 0)));
+    for RelatedUpdate { key, expected_revision, value } in &write.related {
+        compare.push(has_revision(key, *expected_revision));
+        success.push(put(key, value.clone(), 0));
+    }
+    TxnRequest { compare, success, failure }
+}
+
+fn has_revision(key: &str, revision: i64) -> Compare {
+    Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Mod.into(),
+        key: Bytes::copy_from_slice(key.as_bytes()),
+        target_union: Some(TargetUnion::ModRevision(revision)),
+        range_end: Bytes::new(),
+    }
+}
+
+fn get(key: &str, keys_only: bool) -> RequestOp {
+    let key = Bytes::copy_from_slice(key.as_bytes());
+    RequestOp { request: Some(Request::RequestRange(RangeRequest { key, keys_only, ..RangeRequest::default() })) }
+}
+
+fn put(key: &str, value: Bytes, lease: i64) -> RequestOp {
+    let key = Bytes::copy_from_slice(key.as_bytes());
+    RequestOp { request: Some(Request::RequestPut(PutRequest { key, value, lease, ..PutRequest::default() })) }
+}
+
+fn delete(key: &str) -> RequestOp {
+    let key = Bytes::copy_from_slice(key.as_bytes());
+    RequestOp { request: Some(Request::RequestDeleteRange(DeleteRangeRequest { key, ..Default::default() })) }
+}
+
+/// Converts an error of the store into an API error.
+pub fn store_error(status: tonic::Status) -> StatusError {
+    if let Some(too_large) = MessageTooLarge::of(&status) {
+        return StatusError::internal(format!("the store: {too_large}"));
+    }
+    match status.code() {
+        Code::OutOfRange if status.message().contains("compacted") => StatusError::expired(
+            "The resourceVersion for the provided list or watch is too old; start again from a fresh list",
+        ),
+        Code::OutOfRange => StatusError::resource_version_too_large(status.message()),
+        Code::Unavailable => StatusError::unavailable(format!("the store does not answer: {}", status.message())),
+        Code::DeadlineExceeded | Code::Cancelled => {
+            StatusError::timeout(format!("the store did not answer in time: {}", status.message()))
+        }
+        Code::ResourceExhausted => StatusError::too_many_requests(format!("the store: {}", status.message()), 1),
+        _ => StatusError::internal(format!("the store: {}", status.message())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_over_the_size_limit_is_no_compacted_or_future_revision() {
+        let message = "Error, decoded message length too large: found 300 bytes, the limit is: 200 bytes";
+        let error = store_error(tonic::Status::out_of_range(message));
+        assert_eq!(
+            (error.code(), error.message()),
+            (500, "Internal error occurred: the store: a gRPC message of 300 bytes is over the limit of 200 bytes")
+        );
+    }
+}

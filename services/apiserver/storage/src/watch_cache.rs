@@ -1,0 +1,258 @@
+//! Watch cache: one watch of the whole store, in a ring buffer of recent revisions that serves all clients' watches.
+//!
+//! A client's watch is a position in the buffer, not a queue: a slow client needs no memory. Once the buffer has evicted
+//! its position, its events are replayed from the store's history. Objects are encoded once for all clients.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use apiserver_request::{GroupVersionKind, StoredObject, protobuf_field};
+use bytes::Bytes;
+use futures::{StreamExt, stream::BoxStream};
+use parking_lot::RwLock;
+use process_runtime::shutdown::Shutdown;
+use proto::{
+    codec::ResourceInfo,
+    envelope,
+    etcdserverpb::{RangeRequest, WatchCreateRequest, WatchResponse},
+    mvccpb::{self, event::EventType},
+};
+use tokio::{sync::watch, time::Instant};
+use tonic::Status;
+use tracing::{info, warn};
+
+use crate::{
+    Interest, Store, Subscription, WatchIndex,
+    event::{Event, ResourceLookup, Revision},
+    is_outage, keys,
+};
+
+/// Revisions in the buffer: at 1,000 writes per second the last 8 seconds.
+const REVISIONS_MAX: usize = 8192;
+/// Size of the values in the buffer.
+const BYTES_MAX: usize = 32 << 20;
+/// Interval of the reads that check whether the store answers again.
+const RETRY: Duration = Duration::from_millis(200);
+/// Timeout of these reads.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// After this long without an answer the store counts as lost: clients should use another apiserver.
+const OUTAGE_MAX: Duration = Duration::from_secs(2);
+
+/// What the cache has after a given revision.
+pub enum CacheRead {
+    Revisions(Vec<Arc<Revision>>),
+    /// Nothing newer.
+    UpToDate,
+    /// The next revisions are no longer in the buffer: replay them from the store.
+    Evicted,
+}
+
+/// Why the cache stopped following the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FollowEnd {
+    Stopped,
+    /// The store compacted revisions that the cache has not seen: it must be filled again.
+    Compacted,
+}
+
+struct Ring {
+    revisions: VecDeque<Arc<Revision>>,
+    /// The buffer has all changes after this revision.
+    floor: u64,
+    size_bytes: usize,
+}
+
+/// Recent changes of the store, for all watches of this apiserver.
+pub struct WatchCache {
+    store: Arc<dyn Store>,
+    resource_lookup: ResourceLookup,
+    ring: RwLock<Ring>,
+    /// The newest revision seen.
+    head: watch::Sender<u64>,
+    index: Arc<WatchIndex>,
+    is_store_lost: watch::Sender<bool>,
+}
+
+impl WatchCache {
+    pub fn new(store: Arc<dyn Store>, resource_lookup: ResourceLookup) -> Self {
+        Self {
+            store,
+            resource_lookup,
+            ring: RwLock::new(Ring { revisions: VecDeque::new(), floor: 0, size_bytes: 0 }),
+            head: watch::Sender::new(0),
+            index: Arc::default(),
+            is_store_lost: watch::Sender::new(false),
+        }
+    }
+
+    /// Follows the store from the newest revision seen. Calls `observe` with each event before clients can see it.
+    pub async fn follow(&self, observe: impl Fn(&Event) + Send + Sync, shutdown: &Shutdown) -> FollowEnd {
+        // An earlier call may have been dropped during an outage.
+        self.is_store_lost.send_replace(false);
+        loop {
+            let after = self.head();
+            let ended = tokio::select! {
+                () = shutdown.triggered() => return FollowEnd::Stopped,
+                ended = self.follow_once(after, &observe) => ended,
+            };
+            match ended {
+                Ok(FollowEnd::Stopped) => info!(revision = after, "the store closed the watch, watching again"),
+                Ok(FollowEnd::Compacted) => return FollowEnd::Compacted,
+                Err(error) => warn!(revision = after, %error, "the watch of the store failed, watching again"),
+            }
+            tokio::select! {
+                () = shutdown.triggered() => return FollowEnd::Stopped,
+                () = self.wait_for_store() => {}
+            }
+        }
+    }
+
+    /// Returns once the store answers again. After [`OUTAGE_MAX`] it counts as lost.
+    async fn wait_for_store(&self) {
+        let since = Instant::now();
+        loop {
+            tokio::time::sleep(RETRY).await;
+            let probe = RangeRequest { key: Bytes::from_static(keys::ROOT.as_bytes()), ..RangeRequest::default() };
+            let result = tokio::time::timeout(PROBE_TIMEOUT, self.store.range(probe)).await;
+            let is_available = result.is_ok_and(|result| !result.is_err_and(|status| is_outage(&status)));
+            if is_available || since.elapsed() > OUTAGE_MAX {
+                self.is_store_lost.send_replace(!is_available);
+            }
+            if is_available {
+                return;
+            }
+        }
+    }
+
+    /// Returns once the store counts as lost: clients should use another apiserver.
+    pub async fn store_lost(&self) {
+        // This cannot fail: the cache owns the sender.
+        let _ = self.is_store_lost.subscribe().wait_for(|is_lost| *is_lost).await;
+    }
+
+    async fn follow_once(&self, after: u64, observe: &(impl Fn(&Event) + Send + Sync)) -> Result<FollowEnd, Status> {
+        let mut responses = self.store.watch(watch_after(after)).await?;
+        while let Some(response) = responses.next().await {
+            let response = response?;
+            if response.compact_revision > 0 {
+                let compacted = response.compact_revision;
+                warn!(
+                    revision = after,
+                    compacted, "the store compacted changes that were not read yet, reading all again"
+                );
+                return Ok(FollowEnd::Compacted);
+            }
+            if response.canceled {
+                return Err(Status::unavailable(response.cancel_reason));
+            }
+            for revision in Revision::read(response, &self.resource_lookup) {
+                revision.events.iter().for_each(observe);
+                self.push(revision);
+            }
+        }
+        Ok(FollowEnd::Stopped)
+    }
+
+    fn push(&self, revision: Arc<Revision>) {
+        let head = revision.revision;
+        {
+            let mut ring = self.ring.write();
+            if head <= ring.revisions.back().map_or(ring.floor, |last| last.revision) {
+                return;
+            }
+            ring.size_bytes += revision.size_bytes;
+            ring.revisions.push_back(revision.clone());
+            while ring.revisions.len() > REVISIONS_MAX || (ring.size_bytes > BYTES_MAX && ring.revisions.len() > 1) {
+                if let Some(oldest) = ring.revisions.pop_front() {
+                    ring.size_bytes -= oldest.size_bytes;
+                    ring.floor = oldest.revision;
+                }
+            }
+        }
+        self.index.publish(&revision);
+        self.head.send_replace(head);
+    }
+
+    /// Empties the buffer; it continues after revision `floor`.
+    pub fn reset(&self, floor: u64) {
+        *self.ring.write() = Ring { revisions: VecDeque::new(), floor, size_bytes: 0 };
+        self.index.reset(floor);
+        self.head.send_replace(floor);
+    }
+
+    /// The newest revision seen.
+    pub fn head(&self) -> u64 {
+        *self.head.borrow()
+    }
+
+    /// Watchers of this apiserver, and what wakes them.
+    pub fn index(&self) -> &WatchIndex {
+        &self.index
+    }
+
+    /// Notifies of changes that concern a watcher who has everything up to `position`.
+    pub fn subscribe_to(&self, interests: Vec<Interest>, position: u64) -> Subscription {
+        self.index.subscribe(interests, position)
+    }
+
+    /// Notifies of every new revision. For short waits: watchers use [`WatchCache::subscribe_to`].
+    pub fn subscribe(&self) -> watch::Receiver<u64> {
+        self.head.subscribe()
+    }
+
+    /// Waits until the cache has seen `revision`; false after `timeout`.
+    pub async fn wait_for_revision(&self, revision: u64, timeout: Duration) -> bool {
+        let mut heads = self.subscribe();
+        matches!(tokio::time::timeout(timeout, heads.wait_for(|head| *head >= revision)).await, Ok(Ok(_)))
+    }
+
+    /// At most `limit` revisions after `position`.
+    pub fn read_after(&self, position: u64, limit: usize) -> CacheRead {
+        let ring = self.ring.read();
+        if position < ring.floor {
+            return CacheRead::Evicted;
+        }
+        let start = ring.revisions.partition_point(|revision| revision.revision <= position);
+        if start == ring.revisions.len() {
+            return CacheRead::UpToDate;
+        }
+        CacheRead::Revisions(ring.revisions.iter().skip(start).take(limit).cloned().collect())
+    }
+
+    /// Revisions after `position` from the store's history, for watches whose position was evicted.
+    ///
+    /// # Errors
+    /// `OutOfRange` if the history is compacted.
+    pub async fn replay(
+        &self,
+        position: u64,
+    ) -> Result<BoxStream<'static, Result<Vec<Arc<Revision>>, Status>>, Status> {
+        let responses = self.store.watch(watch_after(position)).await?;
+        let resource_lookup = self.resource_lookup.clone();
+        Ok(responses
+            .map(move |response| {
+                let response = response?;
+                if response.compact_revision > 0 {
+                    return Err(Status::out_of_range("mvcc: required revision has been compacted"));
+                }
+                if response.canceled {
+                    return Err(Status::unavailable(response.cancel_reason));
+                }
+                Ok(Revision::read(response, &resource_lookup).collect())
+            })
+            .boxed())
+    }
+}
+
+fn watch_after(revision: u64) -> WatchCreateRequest {
+    WatchCreateRequest {
+        key: Bytes::from_static(keys::ROOT.as_bytes()),
+        range_end: keys::prefix_end(keys::ROOT.as_bytes()),
+        start_revision: i64::try_from(revision).unwrap_or(i64::MAX).saturating_add(1),
+        prev_kv: true,
+        ..WatchCreateRequest::default()
+    }
+}

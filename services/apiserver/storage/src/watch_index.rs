@@ -1,0 +1,242 @@
+//! Which watchers a change concerns, found by resource, namespace, name and node. All others sleep on.
+//!
+//! A watcher is a position in the watch cache. The index marks the revisions that it has to read, and wakes it; what lies
+//! between them it may skip.
+
+use std::{
+    collections::HashMap,
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, AtomicUsize, Ordering},
+    },
+};
+
+use apiserver_request::CUSTOM_ARM;
+use parking_lot::Mutex;
+use proto::codec::ResourceInfo;
+use tokio::sync::Notify;
+
+use crate::{Event, Revision};
+
+/// The objects of one resource that a watcher wants. Each further field narrows it.
+#[derive(Clone)]
+pub struct Interest {
+    pub resource: &'static ResourceInfo,
+    /// Empty: all namespaces, or a cluster-scoped resource.
+    pub namespace: String,
+    pub name: Option<String>,
+    /// Only for pods: those whose `spec.nodeName` is or was this.
+    pub node: Option<String>,
+}
+
+/// Revisions that a watcher has to read.
+#[derive(Default)]
+struct Unread {
+    /// First and last.
+    range: Mutex<Option<(u64, u64)>>,
+    marked: Notify,
+}
+
+type Watchers = Vec<Arc<Unread>>;
+
+/// The field number of the kind. Custom resources share one, so theirs is a hash of their names; watchers of two resources
+/// with the same hash would only wake in vain.
+fn resource_key(resource: &ResourceInfo) -> u64 {
+    if resource.arm != ARM {
+        return resource.arm.into();
+    }
+    let mut hasher = DefaultHasher::new();
+    (&resource.resource.group, &resource.resource.plural).hash(&mut hasher);
+    hasher.finish()
+}
+
+/// The watchers of one resource. Each is in one place for each of its interests.
+#[derive(Default)]
+struct ByResource {
+    /// The namespace "" has the watchers of all namespaces.
+    by_namespace: HashMap<String, ByNamespace>,
+    by_node: HashMap<String, Watchers>,
+}
+
+#[derive(Default)]
+struct ByNamespace {
+    of_all: Watchers,
+    by_name: HashMap<String, Watchers>,
+}
+
+/// All watchers of this apiserver.
+#[derive(Default)]
+pub struct WatchIndex {
+    /// By [`resource_key`].
+    resources: Mutex<HashMap<u64, ByResource>>,
+    /// The newest revision whose watchers have been marked. Written while `resources` is locked.
+    head: AtomicU64,
+    watchers: AtomicUsize,
+    wake_ups: AtomicU64,
+}
+
+/// A watcher's place in the index. Dropping it removes the watcher.
+pub struct Subscription {
+    index: Arc<WatchIndex>,
+    interests: Vec<Interest>,
+    unread: Arc<Unread>,
+}
+
+impl WatchIndex {
+    /// Adds a watcher that has everything up to `position`.
+    pub fn subscribe(self: &Arc<Self>, interests: Vec<Interest>, position: u64) -> Subscription {
+        let unread = Arc::<Unread>::default();
+        let mut resources = self.resources.lock();
+        for interest in &interests {
+            resources.entry(resource_key(interest.resource)).or_default().place(interest).push(unread.clone());
+        }
+        // What came before the subscription is not marked: the watcher reads all of it.
+        let head = self.head.load(Ordering::Acquire);
+        if head > position {
+            *unread.range.lock() = Some((position + 1, head));
+        }
+        drop(resources);
+        self.watchers.fetch_add(1, Ordering::Relaxed);
+        Subscription { index: self.clone(), interests, unread }
+    }
+
+    /// Wakes the watchers that a revision concerns. It must be in the watch cache already.
+    pub(super) fn publish(&self, revision: &Revision) {
+        let resources = self.resources.lock();
+        let mut wake_ups = 0;
+        for event in &revision.events {
+            if let Some(watchers) = resources.get(&resource_key(event.resource)) {
+                watchers.concerned(event, |unread| wake_ups += u64::from(unread.mark(revision.revision)));
+            }
+        }
+        self.head.store(revision.revision, Ordering::Release);
+        self.wake_ups.fetch_add(wake_ups, Ordering::Relaxed);
+    }
+
+    /// Wakes everybody: the cache has missed changes, and continues after `floor`.
+    pub(super) fn reset(&self, floor: u64) {
+        let resources = self.resources.lock();
+        let first = self.head.load(Ordering::Acquire) + 1;
+        for unread in resources.values().flat_map(ByResource::all) {
+            unread.mark(first);
+            unread.mark(floor.max(first));
+        }
+        self.head.store(floor, Ordering::Release);
+    }
+
+    pub fn watchers(&self) -> usize {
+        self.watchers.load(Ordering::Relaxed)
+    }
+
+    /// How often a change has woken a watcher since the start.
+    pub fn wake_ups(&self) -> u64 {
+        self.wake_ups.load(Ordering::Relaxed)
+    }
+}
+
+impl Unread {
+    /// Adds a revision; true if this wakes the watcher.
+    fn mark(&self, revision: u64) -> bool {
+        let mut range = self.range.lock();
+        // A watcher with unread revisions is awake, or waits for its client.
+        let wakes = range.is_none();
+        *range = Some(range.map_or((revision, revision), |(first, last)| (first, last.max(revision))));
+        if wakes {
+            self.marked.notify_one();
+        }
+        wakes
+    }
+}
+
+impl ByResource {
+    /// Where the watchers of an interest are.
+    fn place(&mut self, interest: &Interest) -> &mut Watchers {
+        match (&interest.name, &interest.node) {
+            (None, Some(node)) => self.by_node.entry(node.clone()).or_default(),
+            (name, _) => {
+                let namespace = self.by_namespace.entry(interest.namespace.clone()).or_default();
+                match name {
+                    Some(name) => namespace.by_name.entry(name.clone()).or_default(),
+                    None => &mut namespace.of_all,
+                }
+            }
+        }
+    }
+
+    fn concerned(&self, event: &Event, mut wake: impl FnMut(&Unread)) {
+        let namespaces = [Some(""), Some(event.namespace.as_str()).filter(|namespace| !namespace.is_empty())];
+        for found in namespaces.into_iter().flatten().filter_map(|namespace| self.by_namespace.get(namespace)) {
+            let named = found.by_name.get(&event.name).into_iter().flatten();
+            found.of_all.iter().chain(named).for_each(|unread| wake(unread));
+        }
+        if self.by_node.is_empty() {
+            return;
+        }
+        if event.lacks_previous_object() || event.is_unreadable() {
+            // It may have been on any node.
+            return self.by_node.values().flatten().for_each(|unread| wake(unread));
+        }
+        let (new, old) = event.node_names();
+        for node in new.into_iter().chain(old.filter(|old| Some(*old) != new)) {
+            self.by_node.get(node).into_iter().flatten().for_each(|unread| wake(unread));
+        }
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Arc<Unread>> {
+        let in_namespaces = self.by_namespace.values();
+        in_namespaces
+            .flat_map(|namespace| namespace.of_all.iter().chain(namespace.by_name.values().flatten()))
+            .chain(self.by_node.values().flatten())
+    }
+
+    fn remove(&mut self, interest: &Interest, unread: &Arc<Unread>) {
+        self.place(interest).retain(|other| !Arc::ptr_eq(other, unread));
+        if let Some(namespace) = self.by_namespace.get_mut(&interest.namespace) {
+            if let Some(name) = &interest.name
+                && namespace.by_name.get(name).is_some_and(Vec::is_empty)
+            {
+                namespace.by_name.remove(name);
+            }
+            if namespace.of_all.is_empty() && namespace.by_name.is_empty() {
+                self.by_namespace.remove(&interest.namespace);
+            }
+        }
+        if let Some(node) = &interest.node
+            && self.by_node.get(node).is_some_and(Vec::is_empty)
+        {
+            self.by_node.remove(node);
+        }
+    }
+}
+
+impl Subscription {
+    /// Takes the marked revisions: first and last. Without any, nothing up to the returned head concerns the watcher.
+    pub fn take_unread(&self) -> (u64, Option<(u64, u64)>) {
+        // In this order: all watchers of the head have been marked.
+        let head = self.index.head.load(Ordering::Acquire);
+        (head, self.unread.range.lock().take())
+    }
+
+    /// Waits for a change that concerns the watcher. It may also return without one.
+    pub async fn marked(&self) {
+        self.unread.marked.notified().await;
+    }
+
+    /// The number of watchers beside this one, itself included.
+    pub fn watchers(&self) -> usize {
+        self.index.watchers()
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        let mut resources = self.index.resources.lock();
+        for interest in &self.interests {
+            if let Some(watchers) = resources.get_mut(&resource_key(interest.resource)) {
+                watchers.remove(interest, &self.unread);
+            }
+        }
+        self.index.watchers.fetch_sub(1, Ordering::Relaxed);
+    }
+}

@@ -10,11 +10,11 @@ use tokio::time::Instant;
 use tracing::error;
 
 use crate::{
-    admission::{
-        deadline,
+    admission::deadline,
+    api::{
+        RequestContext,
         notes::{self, Notes},
     },
-    api::RequestContext,
     auth::authentication::{Impersonator, Requester},
     flow_control::{Classification, Rejected, Seat},
     grpc,

@@ -30,7 +30,10 @@ use proto::{
 };
 use tracing::warn;
 
-use super::{pod_security, service_account, topology};
+use super::{
+    pod_security,
+    rules::{service_account, topology},
+};
 use crate::{
     status_error::{Result, StatusError},
     storage::{Entry, Event, Objects, keys},

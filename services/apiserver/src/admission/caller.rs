@@ -1,8 +1,7 @@
 //! Built-in rules about who writes: nodes, and users who give rights or certificates to others.
 
-use super::{
-    certificate_requester, certificate_signer, deny_external_ips, node_restriction, policy::param_access,
-    role_escalation,
+use super::rules::{
+    certificate_requester, certificate_signer, deny_external_ips, node_restriction, param_access, role_escalation,
 };
 use crate::{
     api::{RequestContext, Target},

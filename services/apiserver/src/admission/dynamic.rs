@@ -26,13 +26,13 @@ use proto::{
 use serde_json::Value;
 
 use super::{
-    Admission, notes,
+    Admission,
     policy::MutatingPolicy,
     request::{AdmissionRequest, Caller, Operation, View},
     webhooks::{self, Hook, Phase},
 };
 use crate::{
-    api::GroupVersionKind,
+    api::{GroupVersionKind, notes},
     handlers::Api,
     registry::{AnyObject, RegisteredResource, conversion, custom},
     status_error::{Result, StatusError},

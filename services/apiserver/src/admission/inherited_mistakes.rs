@@ -177,7 +177,3 @@ fn without_indexes(path: &str) -> String {
     });
     parts.collect::<Vec<_>>().join("[")
 }
-
-#[cfg(test)]
-#[path = "inherited_mistakes_tests.rs"]
-mod tests;

@@ -5,37 +5,17 @@
 
 mod cache;
 mod caller;
-pub(crate) mod certificate_requester;
-pub(crate) mod certificate_signer;
-mod claim_status;
 pub(crate) mod deadline;
-mod default_ingress_class;
-pub(crate) mod default_toleration_seconds;
-mod deny_external_ips;
-mod device_access;
 pub(crate) mod disruption_budget;
 pub(crate) mod dynamic;
 mod inherited_mistakes;
-mod limit_ranger;
 mod matching;
-pub(crate) mod namespace_lifecycle;
 mod namespace_locks;
-mod node_certificates;
-pub(crate) mod node_restriction;
-mod node_taint;
-pub(crate) mod notes;
-mod pod_resize;
 mod pod_security;
-pub(crate) mod pod_status;
 pub(crate) mod policy;
-mod priority;
 mod quota;
 pub(crate) mod request;
-pub(crate) mod role_escalation;
-mod runtime_class;
-mod service_account;
-mod storage;
-pub(crate) mod topology;
+pub(crate) mod rules;
 mod webhooks;
 
 pub(crate) use cache::AdmissionCache;
@@ -60,7 +40,12 @@ use proto::{
     },
 };
 
+use self::rules::{
+    default_ingress_class, device_access, limit_ranger, node_taint, pod_resize, priority, runtime_class,
+    service_account, storage, topology,
+};
 use crate::{
+    api::notes,
     registry::{AnyObject, meta},
     status_error::{Result, StatusError},
     storage::{Objects, keys},

@@ -1,6 +1,7 @@
 //! Request and response types, the same for REST and gRPC. Plain data: no rules, no locks, no connections.
 
 pub(crate) mod interned;
+pub(crate) mod notes;
 pub(crate) mod verbs;
 
 use std::{

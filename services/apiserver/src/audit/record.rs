@@ -18,7 +18,9 @@ use super::{
     policy::{Level, Recording, Stage},
 };
 use crate::{
-    admission::notes::Annotation, api::RequestContext, auth::authentication::Impersonator, grpc,
+    api::{RequestContext, notes::Annotation},
+    auth::authentication::Impersonator,
+    grpc,
     request_info::RequestInfo,
 };
 

@@ -13,8 +13,7 @@ use serde_json::Value;
 
 use super::{guaranteed_update::OBJECT_BYTES_MAX, ownership::changes};
 use crate::{
-    admission::notes,
-    api::{FieldValidation, GroupVersionKind, Patch, Target},
+    api::{FieldValidation, GroupVersionKind, Patch, Target, notes},
     status_error::{Result, StatusError},
 };
 

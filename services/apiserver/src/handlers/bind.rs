@@ -19,7 +19,7 @@ use super::{
 use crate::{
     admission::{
         request::{Caller, RequestOptions},
-        topology,
+        rules::topology,
     },
     api::{GroupVersionKind, PodBinding, RequestContext, StoredObject, Target, WriteOptions, WriteResult},
     auth::authorization::Verb,

@@ -16,12 +16,12 @@ use super::{
 };
 use crate::{
     admission::{
-        AdmissionCache, default_toleration_seconds,
+        AdmissionCache,
         dynamic::{Mutation, Subject},
-        namespace_lifecycle, notes,
         request::{Caller, RequestOptions},
+        rules::{default_toleration_seconds, namespace_lifecycle},
     },
-    api::{RequestContext, StoredObject, Target, WriteOptions, WriteResult},
+    api::{RequestContext, StoredObject, Target, WriteOptions, WriteResult, notes},
     auth::{
         authorization::{Authorizer, Verb},
         tokens::{SentToken, forget_token},

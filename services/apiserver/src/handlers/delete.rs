@@ -12,13 +12,12 @@ use super::{
     ownership::{dry_run_causes, invalid_options},
 };
 use crate::{
-    admission::{
-        notes,
-        request::{AdmissionRequest, Caller, RequestOptions},
+    admission::request::{AdmissionRequest, Caller, RequestOptions},
+    api::{DeleteResult, GroupVersionKind, ListOptions, ObjectList, RequestContext, Target, notes, verbs::is_resource},
+    auth::{
+        authorization::{Decision, Verb},
+        revocation,
     },
-    api::{DeleteResult, GroupVersionKind, ListOptions, ObjectList, RequestContext, Target, verbs::is_resource},
-    auth::authorization::{Decision, Verb},
-    auth::revocation,
     registry::{AnyObject, Causes, RegisteredResource},
     status_error::{Result, StatusError},
     storage::{Entry, Outcome, Write},

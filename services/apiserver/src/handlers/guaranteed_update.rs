@@ -18,8 +18,13 @@ use super::{
     scale::{scale_of, set_replicas},
 };
 use crate::{
-    admission::{QuotaCharge, certificate_signer, dynamic::Subject, notes, pod_status, request::Caller},
-    api::{GroupVersionKind, StoredObject},
+    admission::{
+        QuotaCharge,
+        dynamic::Subject,
+        request::Caller,
+        rules::{certificate_signer, pod_status},
+    },
+    api::{GroupVersionKind, StoredObject, notes},
     auth::revocation,
     registry::{AnyObject, Causes, RegisteredResource, conversion, meta, replacement},
     status_error::{Result, StatusError},

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use prost::Message;
 use proto::k8s::meta::v1::ObjectMeta;
 
-use crate::admission::notes;
+use crate::api::notes;
 
 /// Where the duplicates come from.
 #[derive(Clone, Copy)]

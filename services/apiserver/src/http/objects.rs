@@ -23,9 +23,9 @@ use super::{
     text, watch,
 };
 use crate::{
-    admission::notes,
     api::{
         DeleteResult, GroupVersionKind, Patch, PatchKind, RequestContext, Target, WatchSet, WriteOptions, WriteResult,
+        notes,
         verbs::{CONNECTIONS, is_resource},
     },
     auth::authorization::Verb,

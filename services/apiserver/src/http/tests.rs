@@ -13,7 +13,11 @@ use proto::{envelope, k8s::core::v1::Namespace};
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-use crate::{Options, Server, admission::notes, api::RequestContext, storage::testing::MemoryStore};
+use crate::{
+    Options, Server,
+    api::{RequestContext, notes},
+    storage::testing::MemoryStore,
+};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";

@@ -12,6 +12,7 @@ mod encryption;
 mod evictions;
 mod grpc;
 pub mod https;
+mod inherited_mistakes;
 mod least_privilege;
 mod listing;
 mod oidc;

@@ -15,7 +15,7 @@ use proto::{
 };
 
 use super::*;
-use crate::admission::notes;
+use crate::api::notes;
 
 fn config_map(name: &str, data: &[(&str, &str)]) -> ConfigMap {
     let data = data.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();

@@ -21,11 +21,15 @@ use proto::{
     },
 };
 
-use self::checks::{Violation, violations};
 pub(crate) use self::policy::Policy;
-use self::policy::{Level, PREFIX, Standard};
-use super::notes;
-use crate::registry::{self, Causes};
+use self::{
+    checks::{Violation, violations},
+    policy::{Level, PREFIX, Standard},
+};
+use crate::{
+    api::notes,
+    registry::{self, Causes},
+};
 
 /// Pods that are checked when the label of their namespace changes.
 pub(super) const PODS_MAX: usize = 3000;

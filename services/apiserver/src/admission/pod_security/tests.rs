@@ -5,7 +5,7 @@ use proto::k8s::meta::v1::OwnerReference;
 
 use super::{checks::violations, policy::Version, *};
 use crate::{
-    admission::notes::{Notes, collect},
+    api::notes::{Notes, collect},
     tests::{from_yaml, named},
 };
 

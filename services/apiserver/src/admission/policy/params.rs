@@ -65,7 +65,7 @@ async fn selected(api: &Api, prefix: &str, selector: &Labels) -> Result<Vec<Entr
     Ok(selected)
 }
 
-pub(super) fn resource(api: &Api, kind: &ParamKind) -> Option<&'static ResourceInfo> {
+pub(crate) fn resource(api: &Api, kind: &ParamKind) -> Option<&'static ResourceInfo> {
     let is_meant = |info: &&ResourceInfo| info.resource.kind == kind.kind && info.api_version() == kind.api_version;
     let built_in = schema().resources().iter().find(is_meant);
     built_in.or_else(|| api.catalog.custom().by_kind(&kind.api_version, &kind.kind))

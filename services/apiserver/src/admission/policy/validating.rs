@@ -6,7 +6,8 @@ use tracing::warn;
 
 use super::{Binding, Policies, ValidatingPolicy, inputs::Prepared, params, validation::Denial};
 use crate::{
-    admission::{notes, request::AdmissionRequest},
+    admission::request::AdmissionRequest,
+    api::notes,
     status_error::{Result, StatusError},
 };
 

@@ -13,9 +13,10 @@ use super::{
 };
 use crate::{
     admission::{
-        deadline, notes,
+        deadline,
         request::{AdmissionRequest, View},
     },
+    api::notes,
     status_error::{Result, StatusError},
     webhook::CallError,
 };

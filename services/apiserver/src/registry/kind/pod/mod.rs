@@ -34,6 +34,11 @@ use proto::{
     },
 };
 
+use crate::{
+    admission::{MIRROR_POD, rules::default_toleration_seconds},
+    registry::{Causes, Strategy, strategy::set_defaults},
+};
+
 pub(crate) use annotations::validate_update as validate_pod_annotations;
 pub(super) use defaults::{default_spec, round_up};
 pub(super) use ephemeral::EphemeralContainers;
@@ -42,11 +47,6 @@ pub(super) use resize::Resize;
 pub(super) use resources::validate_resources;
 pub(super) use validation::{validate_template, validate_toleration};
 pub(super) use warnings::template_warnings;
-
-use crate::{
-    admission::{MIRROR_POD, default_toleration_seconds},
-    registry::{Causes, Strategy, strategy::set_defaults},
-};
 
 /// For subresources, which change nothing of the metadata.
 fn keep_metadata(new: &mut Pod, old: &Pod) {

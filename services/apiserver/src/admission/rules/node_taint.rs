@@ -5,7 +5,7 @@ use proto::k8s::core::v1::{Node, Taint};
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const NO_SCHEDULE: &str = "NoSchedule";
 
-pub(super) fn mutate(node: &mut Node) {
+pub(crate) fn mutate(node: &mut Node) {
     let taints = &mut node.spec.get_or_insert_default().taints;
     if !taints.iter().any(|taint| taint.key == NOT_READY && taint.effect == NO_SCHEDULE) {
         taints.push(Taint { key: NOT_READY.to_owned(), effect: NO_SCHEDULE.to_owned(), ..Taint::default() });

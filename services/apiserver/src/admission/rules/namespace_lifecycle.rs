@@ -4,8 +4,8 @@
 
 use proto::{codec::ResourceInfo, k8s::meta::v1::StatusCause};
 
-use super::AdmissionCache;
 use crate::{
+    admission::AdmissionCache,
     registry::{AnyObject, Catalog},
     status_error::{Result, StatusError},
     storage::{Objects, keys},

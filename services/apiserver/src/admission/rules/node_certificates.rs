@@ -10,8 +10,8 @@ use proto::{
     },
 };
 
-use super::MIRROR_POD;
 use crate::{
+    admission::MIRROR_POD,
     status_error::{Result, StatusError},
     storage::{Objects, keys},
 };
@@ -19,7 +19,7 @@ use crate::{
 /// # Errors
 /// 403 unless the request is for a pod of this node, as the store has it. 500 if an object that it names is missing or has
 /// another uid: the node may be behind, and should try again.
-pub(super) async fn validate(
+pub(crate) async fn validate(
     objects: &Objects,
     node: &str,
     request: &PodCertificateRequest,

@@ -9,14 +9,14 @@ use proto::k8s::{
 const OWN_OVERHEAD: &str = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
 
 /// Why a new pod without a RuntimeClass is forbidden.
-pub(super) fn violation(pod: &Pod) -> Option<&'static str> {
+pub(crate) fn violation(pod: &Pod) -> Option<&'static str> {
     let spec = model::pod::spec(pod);
     (spec.runtime_class_name.is_none() && !spec.overhead.is_empty()).then_some(OWN_OVERHEAD)
 }
 
 /// # Errors
 /// If the pod contradicts its RuntimeClass.
-pub(super) fn mutate(pod: &mut Pod, class: Option<&RuntimeClass>) -> Result<(), String> {
+pub(crate) fn mutate(pod: &mut Pod, class: Option<&RuntimeClass>) -> Result<(), String> {
     let spec = pod.spec.get_or_insert_default();
     match class.and_then(|class| class.overhead.as_ref()) {
         Some(overhead) if spec.overhead.is_empty() => spec.overhead.clone_from(&overhead.pod_fixed),

@@ -1,3 +1,5 @@
+//! Workloads that an earlier version stored go on making their objects.
+
 use proto::{
     Kind, Resource,
     k8s::{

@@ -15,7 +15,7 @@ use proto::{
 };
 
 /// A claim that does not say which class it wants gets the default one.
-pub(super) fn set_default_class(claim: &mut PersistentVolumeClaim, classes: &[Arc<StorageClass>]) {
+pub(crate) fn set_default_class(claim: &mut PersistentVolumeClaim, classes: &[Arc<StorageClass>]) {
     if !has_class(claim) {
         let default = default_class(classes).map(|class| class.meta().name.clone());
         claim.spec.get_or_insert_default().storage_class_name = default;
@@ -23,17 +23,17 @@ pub(super) fn set_default_class(claim: &mut PersistentVolumeClaim, classes: &[Ar
 }
 
 /// A deleted claim stays while pods use it.
-pub(super) fn protect_claim(claim: &mut PersistentVolumeClaim) {
+pub(crate) fn protect_claim(claim: &mut PersistentVolumeClaim) {
     add_finalizer(claim.meta_mut(), CLAIM_PROTECTION);
 }
 
 /// A deleted volume stays while it is bound.
-pub(super) fn protect_volume(volume: &mut PersistentVolume) {
+pub(crate) fn protect_volume(volume: &mut PersistentVolume) {
     add_finalizer(volume.meta_mut(), VOLUME_PROTECTION);
 }
 
 /// Why a claim may not grow; `None` if it does not, or may. `class` is that of the claim.
-pub(super) fn forbidden_growth(
+pub(crate) fn forbidden_growth(
     new: &PersistentVolumeClaim,
     old: &PersistentVolumeClaim,
     class: Option<&StorageClass>,
@@ -53,7 +53,7 @@ pub(super) fn forbidden_growth(
 }
 
 /// Whether an update of a volume says nothing but that its folder on this node was made or deleted.
-pub(super) fn reports_folder(new: &PersistentVolume, old: &PersistentVolume, node: &str) -> bool {
+pub(crate) fn reports_folder(new: &PersistentVolume, old: &PersistentVolume, node: &str) -> bool {
     let others = |volume: &PersistentVolume| {
         let finalizers = volume.meta().finalizers.iter().filter(|name| *name != local::FOLDER);
         finalizers.cloned().collect::<Vec<_>>()

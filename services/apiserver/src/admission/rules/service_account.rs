@@ -15,7 +15,7 @@ use crate::{
     storage::protobuf_field,
 };
 
-pub(super) const DEFAULT: &str = "default";
+pub(crate) const DEFAULT: &str = "default";
 /// Begins the name of the volume with the token, the cluster's CA and the namespace.
 const VOLUME: &str = "kube-api-access-";
 /// Where client libraries look for these files.
@@ -31,7 +31,7 @@ const KUBELET_VERSION: &[u32] = &[3, 7, 7];
 const ENFORCE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
 
 /// Fills in the account's name, and returns it.
-pub(super) fn set_default(pod: &mut Pod) -> String {
+pub(crate) fn set_default(pod: &mut Pod) -> String {
     let spec = pod.spec.get_or_insert_default();
     if spec.service_account_name.is_empty() {
         let old_name = std::mem::take(&mut spec.service_account);
@@ -43,18 +43,18 @@ pub(super) fn set_default(pod: &mut Pod) -> String {
 }
 
 /// Whether the kubelet of an encoded Node refuses pods that mount a token, by its own report.
-pub(super) fn lacks_tokens(node: &[u8]) -> bool {
+pub(crate) fn lacks_tokens(node: &[u8]) -> bool {
     protobuf_field::text(node, KUBELET_VERSION) == KUBELET_WITHOUT_TOKENS
 }
 
 /// Whether an encoded Node may get pods.
-pub(super) fn is_ready(node: &[u8]) -> bool {
+pub(crate) fn is_ready(node: &[u8]) -> bool {
     let conditions = Node::decode(node).ok().and_then(|node| node.status).unwrap_or_default().conditions;
     conditions.iter().any(|condition| condition.r#type == "Ready" && condition.status == "True")
 }
 
 /// Undoes [`mount_token`], for a pod that has not started.
-pub(super) fn unmount_token(pod: &mut Pod) {
+pub(crate) fn unmount_token(pod: &mut Pod) {
     let spec = pod.spec.get_or_insert_default();
     let is_token = |volume: &Volume| {
         let projected = volume.volume_source.as_ref().and_then(|source| source.projected.as_ref());
@@ -74,7 +74,7 @@ pub(super) fn unmount_token(pod: &mut Pod) {
 ///
 /// # Errors
 /// If it names an account, a Secret or a token.
-pub(super) fn check_mirror(pod: &Pod) -> Result<(), String> {
+pub(crate) fn check_mirror(pod: &Pod) -> Result<(), String> {
     let spec = model::pod::spec(pod);
     let projected = spec.volumes.iter().filter_map(|volume| volume.volume_source.as_ref()?.projected.as_ref());
     let mut projections = projected.flat_map(|projected| &projected.sources);
@@ -92,7 +92,7 @@ pub(super) fn check_mirror(pod: &Pod) -> Result<(), String> {
 
 /// Mounts the account's token for the API into all containers, unless the pod or else its account opts out. A container that
 /// mounts something else there keeps it. `suffix` completes the name of the volume.
-pub(super) fn mount_token(pod: &mut Pod, account: Option<&ServiceAccount>, suffix: &str) {
+pub(crate) fn mount_token(pod: &mut Pod, account: Option<&ServiceAccount>, suffix: &str) {
     let spec = pod.spec.get_or_insert_default();
     let of_account = || account.and_then(|account| account.automount_service_account_token);
     if !spec.automount_service_account_token.or_else(of_account).unwrap_or(true) {
@@ -146,7 +146,7 @@ fn credentials() -> ProjectedVolumeSource {
 /// # Errors
 /// If the account does not exist, or does not allow a Secret of the pod. The account `default` may be missing: a controller
 /// creates it soon after the namespace.
-pub(super) fn mutate(pod: &mut Pod, namespace: &str, account: Option<&ServiceAccount>) -> Result<(), String> {
+pub(crate) fn mutate(pod: &mut Pod, namespace: &str, account: Option<&ServiceAccount>) -> Result<(), String> {
     let spec = pod.spec.get_or_insert_default();
     let Some(account) = account else {
         let name = &spec.service_account_name;
@@ -165,7 +165,7 @@ pub(super) fn mutate(pod: &mut Pod, namespace: &str, account: Option<&ServiceAcc
 ///
 /// # Errors
 /// If the pod's account does not exist, or does not allow a Secret of theirs.
-pub(super) fn check_ephemeral(pod: &Pod, account: Option<&ServiceAccount>) -> Result<(), String> {
+pub(crate) fn check_ephemeral(pod: &Pod, account: Option<&ServiceAccount>) -> Result<(), String> {
     let (spec, meta) = (model::pod::spec(pod), proto::Kind::meta(pod));
     if spec.service_account_name.is_empty() {
         return Err(format!("no service account specified for pod {}/{}", meta.namespace, meta.name));

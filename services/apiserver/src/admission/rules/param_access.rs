@@ -7,8 +7,8 @@ use proto::k8s::admissionregistration::v1::{
     ValidatingAdmissionPolicyBinding,
 };
 
-use super::params;
 use crate::{
+    admission::policy::params,
     api::{RequestContext, Target},
     auth::authorization::Attributes,
     handlers::Api,

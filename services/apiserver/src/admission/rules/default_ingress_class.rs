@@ -11,7 +11,7 @@ use proto::{
 const CLASS: &str = "kubernetes.io/ingress.class";
 const IS_DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
 
-pub(super) fn set(ingress: &mut Ingress, classes: &[Arc<IngressClass>]) {
+pub(crate) fn set(ingress: &mut Ingress, classes: &[Arc<IngressClass>]) {
     let has_class = ingress.spec.as_ref().is_some_and(|spec| spec.ingress_class_name.is_some());
     if has_class || ingress.meta().annotations.contains_key(CLASS) {
         return;

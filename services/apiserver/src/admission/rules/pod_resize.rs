@@ -7,7 +7,7 @@ use proto::{
 };
 
 /// Why a node cannot resize a pod.
-pub(super) struct Refusal {
+pub(crate) struct Refusal {
     /// The type of the cause in the answer.
     pub reason: &'static str,
     pub message: String,
@@ -15,7 +15,7 @@ pub(super) struct Refusal {
 
 /// # Errors
 /// If the node cannot resize pods, or is smaller than this one.
-pub(super) fn validate(pod: &Pod, node: &Node) -> Result<(), Refusal> {
+pub(crate) fn validate(pod: &Pod, node: &Node) -> Result<(), Refusal> {
     let meta = node.meta();
     if let Some(os) = meta.labels.get("kubernetes.io/os").filter(|os| *os != "linux") {
         let message = format!("pod resize is only supported on linux nodes, node {:?} is {os:?}", meta.name);

@@ -9,7 +9,7 @@ use proto::{
 };
 
 /// The class of pods that name none. If several are marked as the default, it is the one of the lowest value.
-pub(super) fn default_class(classes: &[Arc<PriorityClass>]) -> Option<Arc<PriorityClass>> {
+pub(crate) fn default_class(classes: &[Arc<PriorityClass>]) -> Option<Arc<PriorityClass>> {
     classes.iter().filter(|class| class.global_default).min_by_key(|class| class.value).cloned()
 }
 
@@ -17,7 +17,7 @@ pub(super) fn default_class(classes: &[Arc<PriorityClass>]) -> Option<Arc<Priori
 ///
 /// # Errors
 /// Why the pod is forbidden: it has a priority or policy that is not that of its class.
-pub(super) fn mutate(pod: &mut Pod, class: Option<&PriorityClass>) -> Result<(), String> {
+pub(crate) fn mutate(pod: &mut Pod, class: Option<&PriorityClass>) -> Result<(), String> {
     let spec = pod.spec.get_or_insert_default();
     let (priority, policy) =
         class.map_or((0, "PreemptLowerPriority"), |class| (class.value, class.preemption_policy()));
@@ -45,7 +45,7 @@ pub(super) fn mutate(pod: &mut Pod, class: Option<&PriorityClass>) -> Result<(),
 }
 
 /// Why a class may not be the default, if another one is.
-pub(super) fn violation(class: &PriorityClass, classes: &[Arc<PriorityClass>]) -> Option<String> {
+pub(crate) fn violation(class: &PriorityClass, classes: &[Arc<PriorityClass>]) -> Option<String> {
     let other =
         default_class(classes).filter(|other| class.global_default && other.meta().name != class.meta().name)?;
     let name = &other.meta().name;

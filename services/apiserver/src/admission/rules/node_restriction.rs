@@ -16,8 +16,9 @@ use proto::{
     },
 };
 
-use super::{MIRROR_POD, node_certificates, storage};
+use super::{node_certificates, storage};
 use crate::{
+    admission::MIRROR_POD,
     api::{RequestContext, Target},
     auth::{authorization::node_of, node},
     registry::{AnyObject, replacement},

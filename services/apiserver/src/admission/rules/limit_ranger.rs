@@ -13,7 +13,7 @@ const CLAIM: &str = "PersistentVolumeClaim";
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";
 
 /// Fills in the requests and limits that a pod's containers do not have.
-pub(super) fn set_defaults(range: &LimitRange, pod: &mut Pod) {
+pub(crate) fn set_defaults(range: &LimitRange, pod: &mut Pod) {
     let (mut requests, mut limits) = (Quantities::new(), Quantities::new());
     for item in items(range, CONTAINER) {
         requests.extend(item.default_request.clone());
@@ -42,7 +42,7 @@ pub(super) fn set_defaults(range: &LimitRange, pod: &mut Pod) {
 }
 
 /// What a new pod breaks of the ranges, a sentence each.
-pub(super) fn violations_of_pod(ranges: &[Arc<LimitRange>], pod: &Pod) -> Vec<String> {
+pub(crate) fn violations_of_pod(ranges: &[Arc<LimitRange>], pod: &Pod) -> Vec<String> {
     let mut found = Violations::default();
     let spec = model::pod::spec(pod);
     for range in ranges {
@@ -59,7 +59,7 @@ pub(super) fn violations_of_pod(ranges: &[Arc<LimitRange>], pod: &Pod) -> Vec<St
 }
 
 /// What a new or changed claim breaks of the ranges. Only its request counts.
-pub(super) fn violations_of_claim(ranges: &[Arc<LimitRange>], claim: &PersistentVolumeClaim) -> Vec<String> {
+pub(crate) fn violations_of_claim(ranges: &[Arc<LimitRange>], claim: &PersistentVolumeClaim) -> Vec<String> {
     let resources = claim.spec.as_ref().and_then(|spec| spec.resources.as_ref());
     let requests = resources.map(|resources| Resources::of(&resources.requests)).unwrap_or_default();
     let mut found = Violations::default();
@@ -161,7 +161,7 @@ impl Violations {
 }
 
 /// Whether the containers of a pod, or the pod itself, have other requests or limits than before.
-pub(super) fn is_resized(new: &Pod, old: &Pod) -> bool {
+pub(crate) fn is_resized(new: &Pod, old: &Pod) -> bool {
     let resources = |pod: &Pod| {
         let containers = model::pod::containers(pod).map(|container| container.resources.clone());
         containers.chain([model::pod::spec(pod).resources.clone()]).collect::<Vec<_>>()

@@ -142,7 +142,7 @@ mod tests {
     fn nobody_asks_to_become_an_administrator() {
         let requests = schema().resource(CertificateSigningRequest::GROUP, CertificateSigningRequest::PLURAL).unwrap();
         // `openssl req -new -newkey ec -subj /O=testers/O=system:masters/CN=jane`
-        let request = include_bytes!("../../testdata/request-for-masters.csr").to_vec();
+        let request = include_bytes!("../../../testdata/request-for-masters.csr").to_vec();
         let refusal = |signer_name: &str| {
             let spec = CertificateSigningRequestSpec {
                 request: request.clone(),

@@ -13,14 +13,14 @@ use crate::{
 
 /// # Errors
 /// 403 for an external IP that the Service did not have.
-pub(super) fn validate(target: &Target<'_>, new: &dyn AnyObject, old: Option<&dyn AnyObject>) -> Result<()> {
+pub(crate) fn validate(target: &Target<'_>, new: &dyn AnyObject, old: Option<&dyn AnyObject>) -> Result<()> {
     // An outdated update is answered with a conflict.
     let is_stored = old.is_none_or(|old| !replacement::is_outdated(new.meta(), old.meta()));
     if !is_stored || !target.subresource.is_empty() || addresses(Some(new)).is_subset(&addresses(old)) {
         return Ok(());
     }
     let why = "Use of external IPs is denied by admission control";
-    Err(StatusError::forbidden(target.resource, super::shown_name(new.meta()), why))
+    Err(StatusError::forbidden(target.resource, crate::admission::shown_name(new.meta()), why))
 }
 
 fn addresses(object: Option<&dyn AnyObject>) -> BTreeSet<&String> {

@@ -93,7 +93,7 @@ async fn reconcile(
         }
     }
     for (name, value, description) in SYSTEM_CLASSES {
-        if api.admission_cache.get::<PriorityClass>("", name).is_none() {
+        if api.admission.cache().get::<PriorityClass>("", name).is_none() {
             let mut class = PriorityClass { value, description: description.to_owned(), ..PriorityClass::default() };
             class.meta_mut().name = name.to_owned();
             ensure(api, class, |_, _| false).await?;

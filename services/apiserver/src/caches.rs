@@ -39,11 +39,10 @@ pub(crate) async fn fill(api: &Api) {
 async fn read(api: &Api) -> Result<()> {
     api.authentication.keys.load(api.clock.now()).await?;
     api.revocations().load().await?;
-    let revision = api.admission_cache.load(&api.objects).await?;
+    let revision = api.admission.cache().load(&api.objects).await?;
     api.catalog.load(&api.objects, revision).await?;
-    api.webhooks.configure(&api.admission_cache);
-    api.policies.configure(&api.admission_cache);
-    api.flow_control.configure(&api.admission_cache);
+    api.admission.dynamic.configure();
+    api.flow_control.configure(api.admission.cache());
     api.aggregation.load(&api.objects, revision).await?;
     api.authorizer.load(&api.objects, revision).await?;
     api.authentication.verified.clear();
@@ -57,10 +56,8 @@ pub(crate) async fn follow(api: Arc<Api>) {
     let unreadable = Mutex::new(BTreeSet::new());
     let observe = |event: &Event| {
         api.catalog.observe(event);
-        api.admission_cache.observe(event);
-        api.webhooks.observe(event, &api.admission_cache);
-        api.policies.observe(event, &api.admission_cache);
-        api.flow_control.observe(event, &api.admission_cache);
+        api.admission.observe(event);
+        api.flow_control.observe(event, api.admission.cache());
         api.aggregation.observe(event);
         api.authorizer.observe(event);
         api.authentication.verified.observe(event);

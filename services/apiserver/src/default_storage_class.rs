@@ -28,7 +28,7 @@ pub async fn create_once(api: &Api) -> Result<()> {
     let registered =
         &*api.catalog.find(StorageClass::GROUP, StorageClass::PLURAL).ok_or_else(StatusError::unknown_resource)?;
     // An earlier version stored classes, and had none of its own.
-    let has_default = api.admission_cache.list::<StorageClass>("").iter().any(|class| is_default_class(class));
+    let has_default = api.admission.cache().list::<StorageClass>("").iter().any(|class| is_default_class(class));
     match api.create_object(registered, Box::new(class(!has_default)), false).await {
         Ok(_) => {}
         Err(error) if error.reason() == "AlreadyExists" => {}

@@ -1,19 +1,22 @@
 //! What every request passes, REST and gRPC alike, before its route: impersonation, audit, priority and fairness, metrics.
 
-use std::{cell::RefCell, convert::Infallible, future::Future, panic::AssertUnwindSafe, sync::Arc};
+use std::{panic::AssertUnwindSafe, sync::Arc};
 
-use axum::body::{Body, HttpBody};
+use axum::{
+    Router,
+    body::{Body, HttpBody},
+};
 use futures::FutureExt;
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
 use tokio::time::Instant;
-use tracing::error;
+use tower::ServiceExt;
+use tracing::{Instrument, Span, error, error_span};
 
 use crate::{
-    admission::deadline,
     api::{
         RequestContext,
-        notes::{self, Notes},
+        state::{self, RequestState},
     },
     auth::authentication::{Impersonator, Requester},
     flow_control::{Classification, Rejected, Seat},
@@ -26,19 +29,10 @@ use crate::{
     status_error::{Result, StatusError},
 };
 
+/// Of each field of a request's span.
+const LOGGED_BYTES_MAX: usize = 512;
 const SCHEMA_UID: HeaderName = HeaderName::from_static("x-kubernetes-pf-flowschema-uid");
 const LEVEL_UID: HeaderName = HeaderName::from_static("x-kubernetes-pf-prioritylevel-uid");
-
-tokio::task_local! {
-    /// The seat of the running request.
-    static SEAT: RefCell<Option<Seat>>;
-}
-
-/// The seat of the current request, for a watch that goes on after the answer has begun. It keeps the seat until it has
-/// sent the objects that exist.
-pub(crate) fn take_seat() -> Option<Seat> {
-    SEAT.try_with(|seat| seat.borrow_mut().take()).ok().flatten()
-}
 
 /// How a request has come.
 #[derive(Clone, Copy)]
@@ -48,17 +42,14 @@ pub(crate) struct Arrival {
     pub is_seated: bool,
 }
 
-/// Serves a request with `next`, if its user is known and there is room for it. Refusals are audited, too.
-pub(crate) async fn serve<F>(
+/// Serves a request with `router`, if its user is known and there is room for it. Refusals are audited, too.
+pub(crate) async fn serve(
     api: &Arc<Api>,
     mut request: Request<Body>,
     authenticated: Result<Arc<RequestContext>>,
     arrival: Arrival,
-    next: impl FnOnce(Request<Body>) -> F,
-) -> Response<Body>
-where
-    F: Future<Output = Result<Response<Body>, Infallible>>,
-{
+    router: Router,
+) -> Response<Body> {
     let (arrived, is_grpc) = (Instant::now(), arrival.is_grpc);
     // A failed login is audited without a user.
     let login = authenticated.as_ref().map_or_else(|_| Arc::default(), Arc::clone);
@@ -80,7 +71,7 @@ where
     let audit = api.options.audit.as_ref();
     let record = audit.and_then(|audit| audit.begin(&mut request, &infos, &user, &api.clock, is_grpc));
     let query = request.uri().query().and_then(|_| Query::of(request.uri()).ok()).unwrap_or_default();
-    let timeout = deadline::timeout(query.get("timeout").filter(|_| !infos.iter().any(RequestInfo::is_long_running)));
+    let timeout = state::timeout(query.get("timeout").filter(|_| !infos.iter().any(RequestInfo::is_long_running)));
     if let Some(error) = refusal.or(unreadable).or_else(|| timeout.clone().err()) {
         let response = refuse(error, request, is_grpc).await;
         return match record {
@@ -97,16 +88,19 @@ where
     let (classification, seat) = if arrival.is_seated { (None, Ok(None)) } else { admit(api, &user, &info).await };
     let waited = arrived.elapsed();
     let running = api.metrics.running(&info, labels);
-    let (mut response, notes) = match seat {
+    let deadline = (!info.is_long_running()).then(|| arrived + timeout.unwrap_or_default());
+    let state = Arc::new(RequestState::new(user, deadline));
+    let mut response = match seat {
         Ok(seat) => {
-            let answer = SEAT.scope(RefCell::new(seat), contained(api, &info, is_grpc, next(request)));
-            if info.is_long_running() {
-                notes::collect(answer).await
-            } else {
-                notes::collect(deadline::scope(arrived + timeout.unwrap_or_default(), answer)).await
+            if let Some(seat) = seat {
+                state.hold_seat(Box::new(seat));
             }
+            request.extensions_mut().insert(state.clone());
+            let response = contained(api, router, request, is_grpc).instrument(span(&info, &state)).await;
+            drop(state.take_seat());
+            response
         }
-        Err(rejected) => (reject(rejected, request, is_grpc).await, Notes::default()),
+        Err(rejected) => reject(rejected, request, is_grpc).await,
     };
     if let Some(classification) = classification {
         set_headers(&mut response, &classification);
@@ -116,10 +110,10 @@ where
     let code = code.unwrap_or(response.status());
     api.metrics.answered(&info, labels, is_dry_run, code, [arrived.elapsed(), waited]);
     if let Some(mut record) = record {
-        record.annotate(&notes.annotations);
+        record.annotate(&state.notes.take_annotations());
         response = record.answered(response, info.is_long_running()).await;
     }
-    warn(&mut response, &notes.sent_warnings(), is_grpc);
+    warn(&mut response, &state.notes.take_warnings(), is_grpc);
     if info.is_long_running() && !response.body().is_end_stream() {
         response = response.map(|body| {
             Body::new(body.map_frame(move |frame| {
@@ -152,18 +146,22 @@ async fn read(
     }
 }
 
+/// Names the request in each log line that it causes, at every level. The query and a proxied path may hold secrets, and are left
+/// out.
+fn span(info: &RequestInfo, user: &RequestContext) -> Span {
+    let path = info.path.strip_suffix(&info.remainder).unwrap_or(&info.path);
+    let [verb, path, user] =
+        [info.verb.as_str(), path, &user.user].map(|text| &text[..text.floor_char_boundary(LOGGED_BYTES_MAX)]);
+    error_span!("request", ?verb, ?path, ?user)
+}
+
 /// A panic fails this request alone, with 500.
-async fn contained(
-    api: &Api,
-    info: &RequestInfo,
-    is_grpc: bool,
-    answer: impl Future<Output = Result<Response<Body>, Infallible>>,
-) -> Response<Body> {
-    match AssertUnwindSafe(answer).catch_unwind().await {
+async fn contained(api: &Api, router: Router, request: Request<Body>, is_grpc: bool) -> Response<Body> {
+    match AssertUnwindSafe(router.oneshot(request)).catch_unwind().await {
         Ok(Ok(response)) => response,
         Err(_) => {
             api.metrics.request_panics.inc();
-            error!(verb = info.verb, path = ?info.path, "a request panicked: this is a bug, please report it");
+            error!("a request panicked: this is a bug, please report it");
             refuse(StatusError::internal("the request panicked: see the server's log"), Request::default(), is_grpc)
                 .await
         }

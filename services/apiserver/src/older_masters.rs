@@ -32,7 +32,7 @@ pub(crate) fn registration(address: std::net::SocketAddr) -> String {
 /// The store's, and refused writes.
 pub(crate) async fn follow(api: &Api, known: &mut Option<bool>) -> Result<()> {
     let exist = exist(api).await?;
-    api.admission_cache.has_older_masters.store(exist, Ordering::Relaxed);
+    api.admission.cache().has_older_masters.store(exist, Ordering::Relaxed);
     if *known == Some(exist) {
         return Ok(());
     }

@@ -37,7 +37,6 @@ use tonic::{
     service::Routes,
     transport::{Channel, Endpoint},
 };
-use tower::ServiceExt;
 use tracing::{debug, info, warn};
 
 use self::anonymous::{AnonymousConnections, AnonymousPermit};
@@ -190,8 +189,8 @@ impl Server {
         // Watches, followed logs and exec sessions end at once; other requests may finish within the grace period.
         self.api.shutdown.trigger();
         closing.spawn(open.close());
-        self.api.exec_sessions.close();
-        let ended = async { tokio::join!(closing.join_all(), self.api.exec_sessions.wait()) };
+        self.api.connections.exec_sessions.close();
+        let ended = async { tokio::join!(closing.join_all(), self.api.connections.exec_sessions.wait()) };
         if tokio::time::timeout(GRACE, ended).await.is_err() {
             warn!(
                 seconds = GRACE.as_secs(),
@@ -427,8 +426,7 @@ impl hyper::service::Service<Request<hyper::body::Incoming>> for ConnectionServi
             if let Ok(user) = &authenticated {
                 permit.release_for(user);
             }
-            let next = |request: Request<Body>| router.oneshot(request);
-            let response = middleware::serve(&api, request, authenticated, arrival, next).await;
+            let response = middleware::serve(&api, request, authenticated, arrival, router).await;
             Ok(if is_grpc {
                 response.map(|body| Body::new(grpc_until_shutdown(body, api.shutdown.clone())))
             } else {

@@ -30,10 +30,7 @@ use proto::{
 };
 use tracing::warn;
 
-use super::{
-    pod_security,
-    rules::{service_account, topology},
-};
+use super::{nodes, pod_security};
 use crate::{
     status_error::{Result, StatusError},
     storage::{Entry, Event, Objects, keys},
@@ -120,10 +117,10 @@ pub struct AdmissionCache {
     objects: RwLock<HashMap<u32, ObjectsByName>>,
     /// Nodes that refuse pods with a token, and whether each is ready.
     nodes_without_tokens: RwLock<BTreeMap<String, bool>>,
-    /// See [`crate::older_masters`].
+    /// Whether API servers of an earlier version use the same store.
     pub has_older_masters: AtomicBool,
     /// Node -> the labels that its pods get. Only nodes that have such labels.
-    topology: RwLock<HashMap<String, Arc<topology::Labels>>>,
+    topology: RwLock<HashMap<String, Arc<nodes::Labels>>>,
 }
 
 impl AdmissionCache {
@@ -150,13 +147,13 @@ impl AdmissionCache {
 
         let nodes_prefix = format!("{}nodes/", keys::ROOT);
         let (nodes, _) = list_all(objects, &nodes_prefix, revision).await?;
-        let without_tokens = nodes.iter().filter(|entry| service_account::lacks_tokens(&entry.raw));
-        let without_tokens = without_tokens
-            .map(|entry| (entry.key[nodes_prefix.len()..].to_owned(), service_account::is_ready(&entry.raw)));
+        let without_tokens = nodes.iter().filter(|entry| nodes::lacks_tokens(&entry.raw));
+        let without_tokens =
+            without_tokens.map(|entry| (entry.key[nodes_prefix.len()..].to_owned(), nodes::is_ready(&entry.raw)));
         *self.nodes_without_tokens.write() = without_tokens.collect();
         let topology = nodes
             .iter()
-            .map(|entry| (entry.key[nodes_prefix.len()..].to_owned(), Arc::new(topology::labels(&entry.raw))));
+            .map(|entry| (entry.key[nodes_prefix.len()..].to_owned(), Arc::new(nodes::topology(&entry.raw))));
         let topology = topology.filter(|(_, labels)| !labels.is_empty()).collect();
         *self.topology.write() = topology;
 
@@ -254,7 +251,7 @@ impl AdmissionCache {
         }
     }
 
-    fn set_topology(&self, node: &str, labels: topology::Labels) {
+    fn set_topology(&self, node: &str, labels: nodes::Labels) {
         let known = self.topology.read().get(node).cloned().unwrap_or_default();
         // Nodes change often, and hardly ever this.
         if *known == labels {
@@ -269,7 +266,7 @@ impl AdmissionCache {
     }
 
     /// The topology labels that pods on a node get; `None` if it has none.
-    pub(super) fn topology(&self, node: &str) -> Option<Arc<topology::Labels>> {
+    pub(super) fn topology(&self, node: &str) -> Option<Arc<nodes::Labels>> {
         self.topology.read().get(node).cloned()
     }
 
@@ -277,10 +274,10 @@ impl AdmissionCache {
         if event.is_unreadable() {
             return;
         }
-        let topology = event.object().map(|node| topology::labels(&node.raw));
+        let topology = event.object().map(|node| nodes::topology(&node.raw));
         self.set_topology(&event.name, topology.unwrap_or_default());
-        let without_tokens = event.object().filter(|node| service_account::lacks_tokens(&node.raw));
-        let is_ready = without_tokens.map(|node| service_account::is_ready(&node.raw));
+        let without_tokens = event.object().filter(|node| nodes::lacks_tokens(&node.raw));
+        let is_ready = without_tokens.map(|node| nodes::is_ready(&node.raw));
         // Nodes change often, and hardly ever this.
         if is_ready != self.nodes_without_tokens.read().get(&event.name).copied() {
             let mut nodes = self.nodes_without_tokens.write();

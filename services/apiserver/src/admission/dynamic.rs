@@ -2,23 +2,21 @@
 //!
 //! Without any configuration a write pays for one look at a flag.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, LazyLock},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
+use futures::future::BoxFuture;
 use model::managed_fields::are_valid;
 use prost::Message;
 use proto::{
     Kind,
-    codec::{ResourceInfo, schema, value_to_proto},
+    codec::{ResourceInfo, value_to_proto},
     k8s::{
         authentication::v1::{SelfSubjectReview, TokenRequest, TokenReview},
         authorization::v1::{
             LocalSubjectAccessReview, SelfSubjectAccessReview, SelfSubjectRulesReview, SubjectAccessReview,
         },
         autoscaling::v1::Scale,
-        core::v1::{Binding, Namespace},
+        core::v1::Binding,
         meta::v1::{ManagedFieldsEntry, ObjectMeta},
         policy::v1::Eviction,
     },
@@ -26,16 +24,17 @@ use proto::{
 use serde_json::Value;
 
 use super::{
-    Admission,
-    policy::MutatingPolicy,
+    cluster::Cluster,
+    decode::decode_sent,
+    policy::{MutatingPolicy, Policies},
     request::{AdmissionRequest, Caller, Operation, View},
-    webhooks::{self, Hook, Phase},
+    webhooks::{self, Hook, Phase, Webhooks},
 };
 use crate::{
-    api::{GroupVersionKind, notes},
-    handlers::Api,
+    api::GroupVersionKind,
     registry::{AnyObject, RegisteredResource, conversion, custom},
     status_error::{Result, StatusError},
+    storage::Event,
 };
 
 /// What is written: an object of a resource, or of another kind at a subresource.
@@ -57,7 +56,7 @@ impl<'a> Subject<'a> {
 
 /// Mutating admission of one write. It runs again after others have changed the object, for those webhooks that asked for it.
 pub(crate) struct Mutation<'a> {
-    api: &'a Api,
+    cluster: &'a Cluster,
     subject: Subject<'a>,
     /// They run before the webhooks.
     policies: Arc<Vec<MutatingPolicy>>,
@@ -85,11 +84,34 @@ impl Reinvocation {
     }
 }
 
-impl Api {
+/// The policies and webhooks of the cluster.
+pub(crate) struct DynamicAdmission {
+    cluster: Arc<Cluster>,
+    policies: Policies,
+    webhooks: Webhooks,
+}
+
+impl DynamicAdmission {
+    pub(super) fn new(cluster: Arc<Cluster>) -> Self {
+        Self { cluster, policies: Policies::default(), webhooks: Webhooks::default() }
+    }
+
+    /// Prepares all that the admission cache has.
+    pub(crate) fn configure(&self) {
+        self.webhooks.configure(&self.cluster.cache);
+        self.policies.configure(&self.cluster.cache);
+    }
+
+    /// Applies a change that the admission cache has.
+    pub(super) fn observe(&self, event: &Event) {
+        self.webhooks.observe(event, &self.cluster.cache);
+        self.policies.observe(event, &self.cluster.cache);
+    }
+
     /// The mutating admission of a write; `None` if nothing is configured that could change it.
     pub(crate) fn mutation<'a>(&'a self, subject: Subject<'a>) -> Option<Mutation<'a>> {
         let requested = subject.caller.target.resource;
-        if !self.has_dynamic_admission(requested) {
+        if !self.applies_to(requested) {
             return None;
         }
         let (policies, hooks) = (self.policies.mutating(requested), self.webhooks.of(Phase::Mutating, requested));
@@ -97,7 +119,7 @@ impl Api {
             return None;
         }
         Some(Mutation {
-            api: self,
+            cluster: &self.cluster,
             subject,
             policies,
             hooks: hooks.unwrap_or_default(),
@@ -112,18 +134,17 @@ impl Api {
     ///
     /// # Errors
     /// Their refusal.
-    pub(crate) async fn validate_dynamically(
+    pub(crate) async fn validate(
         &self,
         subject: Subject<'_>,
         object: Option<&dyn AnyObject>,
         old_object: Option<&dyn AnyObject>,
     ) -> Result<()> {
-        if !self.has_dynamic_admission(subject.caller.target.resource) {
+        if !self.applies_to(subject.caller.target.resource) {
             return Ok(());
         }
-        let request = AdmissionRequest::new(self, subject.caller, subject.kind, object, old_object);
-        // Boxed, so that other writes have no room for it.
-        Box::pin(self.validate_by_all(&request)).await
+        let request = AdmissionRequest::new(&self.cluster, subject.caller, subject.kind, object, old_object);
+        self.validate_by_all(&request).await
     }
 
     /// Admission of an object that is not stored, such as a Binding.
@@ -131,21 +152,31 @@ impl Api {
     /// # Errors
     /// The refusal of a policy or webhook.
     pub(crate) async fn admit_unstored<K: Kind>(&self, caller: Caller<'_>, object: &mut K) -> Result<()> {
-        if !self.has_dynamic_admission(caller.target.resource) {
+        if !self.applies_to(caller.target.resource) {
             return Ok(());
         }
-        let kind = GroupVersionKind::by_field_number(K::ARM).ok_or_else(StatusError::unknown_resource)?;
-        let subject = Subject { caller, kind, registered: None };
-        if let Some(mut mutation) = self.mutation(subject) {
-            let mut changed: Box<dyn AnyObject> = Box::new(object.clone());
-            if mutation.run(&mut changed, None).await? {
-                mutation.run(&mut changed, None).await?;
+        let admitted = self.admitted(caller, K::ARM, Box::new(object.clone())).await?;
+        object.clone_from(admitted.as_kind().ok_or_else(|| StatusError::internal("admission changed the kind"))?);
+        Ok(())
+    }
+
+    fn admitted<'a>(
+        &'a self,
+        caller: Caller<'a>,
+        arm: u32,
+        mut object: Box<dyn AnyObject>,
+    ) -> BoxFuture<'a, Result<Box<dyn AnyObject>>> {
+        Box::pin(async move {
+            let kind = GroupVersionKind::by_field_number(arm).ok_or_else(StatusError::unknown_resource)?;
+            let subject = Subject { caller, kind, registered: None };
+            if let Some(mut mutation) = self.mutation(subject)
+                && mutation.run(&mut object, None).await?
+            {
+                mutation.run(&mut object, None).await?;
             }
-            if let Some(changed) = changed.as_kind::<K>() {
-                object.clone_from(changed);
-            }
-        }
-        self.validate_dynamically(subject, Some(&*object), None).await
+            self.validate(subject, Some(&*object), None).await?;
+            Ok(object)
+        })
     }
 
     /// Admission of a request that changes no object: it is deleted, or somebody connects to it.
@@ -153,69 +184,47 @@ impl Api {
     /// # Errors
     /// The refusal of a policy or webhook. 403 if one wants to change the options of a connection: they are those that the client
     /// has sent.
-    pub(crate) async fn admit_unchanged(&self, request: &AdmissionRequest<'_>) -> Result<()> {
-        let target = &request.caller.target;
-        let requested = target.resource;
-        let unchangeable = |by: String| {
-            let why =
-                format!("{by} changes the options of this connection, which is not supported: it may only refuse it");
-            Err(StatusError::forbidden(requested, target.name, &why))
-        };
-        if request.operation == Operation::Connect {
-            for policy in self.policies.mutating(requested).iter() {
-                if let Some((_, Some(_))) = policy.mutate(request).await? {
-                    return unchangeable(format!("MutatingAdmissionPolicy {:?}", policy.name));
+    pub(crate) fn admit_unchanged<'a>(&'a self, request: &'a AdmissionRequest<'a>) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let target = &request.caller.target;
+            let requested = target.resource;
+            let unchangeable = |by: String| {
+                let why = format!(
+                    "{by} changes the options of this connection, which is not supported: it may only refuse it"
+                );
+                Err(StatusError::forbidden(requested, target.name, &why))
+            };
+            if request.operation == Operation::Connect {
+                for policy in self.policies.mutating(requested).iter() {
+                    if let Some((_, Some(_))) = policy.mutate(request).await? {
+                        return unchangeable(format!("MutatingAdmissionPolicy {:?}", policy.name));
+                    }
                 }
             }
-        }
-        if let Some(hooks) = self.webhooks.of(Phase::Mutating, requested) {
-            for (index, hook) in hooks.iter().enumerate() {
-                if let Some((_, Some(_))) = hook.mutate(request, 0, index).await? {
-                    return unchangeable(format!("admission webhook {:?}", hook.name));
+            if let Some(hooks) = self.webhooks.of(Phase::Mutating, requested) {
+                for (index, hook) in hooks.iter().enumerate() {
+                    if let Some((_, Some(_))) = hook.mutate(request, 0, index).await? {
+                        return unchangeable(format!("admission webhook {:?}", hook.name));
+                    }
                 }
             }
-        }
-        self.validate_by_all(request).await
+            self.validate_by_all(request).await
+        })
     }
 
-    async fn validate_by_all(&self, request: &AdmissionRequest<'_>) -> Result<()> {
-        self.policies.validate(request).await?;
-        match self.webhooks.of(Phase::Validating, request.caller.target.resource) {
-            Some(hooks) => webhooks::validate(&hooks, request).await,
-            None => Ok(()),
-        }
+    fn validate_by_all<'a>(&'a self, request: &'a AdmissionRequest<'a>) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            self.policies.validate(request).await?;
+            match self.webhooks.of(Phase::Validating, request.caller.target.resource) {
+                Some(hooks) => webhooks::validate(&hooks, request).await,
+                None => Ok(()),
+            }
+        })
     }
 
     /// Whether anything is configured that may look at requests for this resource.
-    pub(crate) fn has_dynamic_admission(&self, resource: &ResourceInfo) -> bool {
+    pub(crate) fn applies_to(&self, resource: &ResourceInfo) -> bool {
         self.webhooks.exist(resource) || self.policies.exist(resource)
-    }
-
-    /// A namespace, from the cache if that has it.
-    ///
-    /// # Errors
-    /// 404.
-    pub(crate) async fn namespace(&self, name: &str) -> Result<Arc<Namespace>> {
-        Admission { cache: &self.admission_cache, objects: &self.objects }.namespace(name).await
-    }
-
-    /// The other versions in which a resource is served.
-    pub(crate) fn equivalents(&self, resource: &'static ResourceInfo) -> Vec<&'static ResourceInfo> {
-        if resource.arm == custom::ARM {
-            let definition = self.catalog.definition(&resource.resource.group, &resource.resource.plural);
-            let versions = definition.iter().flat_map(|definition| definition.served()).map(|found| found.info);
-            return versions.filter(|other| !std::ptr::eq(*other, resource)).collect();
-        }
-        static CONVERTED: LazyLock<Vec<&ResourceInfo>> =
-            LazyLock::new(|| schema().resources().iter().filter(|info| conversion::of(info).is_some()).collect());
-        let stored = |info: &ResourceInfo| conversion::of(info).map_or(info.arm, |found| found.storage_arm());
-        let storage = stored(resource);
-        let own = CONVERTED.iter().copied().filter(|other| stored(other) == storage).collect::<Vec<_>>();
-        if own.is_empty() {
-            return own;
-        }
-        let whole = schema().resources().iter().filter(|info| info.arm == storage);
-        own.into_iter().chain(whole).filter(|other| !std::ptr::eq(*other, resource)).collect()
     }
 }
 
@@ -225,23 +234,29 @@ impl Mutation<'_> {
     ///
     /// # Errors
     /// The refusal of a policy or webhook.
-    pub async fn run(&mut self, object: &mut Box<dyn AnyObject>, old: Option<&dyn AnyObject>) -> Result<bool> {
-        let is_again = self.round > 0;
-        if is_again && object.encode() != self.left {
-            self.reinvocation.object_changed();
-        }
-        let (policies, hooks) = (self.policies.clone(), self.hooks.clone());
-        let (mut next, mut is_changed) = (0, false);
-        while let Some(changed) = self.next_change(&policies, &hooks, &mut next, &**object, old).await? {
-            let mut before = std::mem::replace(object, changed);
-            self.owners.get_or_insert_with(|| std::mem::take(&mut before.meta_mut().managed_fields));
-            is_changed = true;
-        }
-        self.round += 1;
-        if is_changed {
-            self.left = object.encode();
-        }
-        Ok(is_changed)
+    pub fn run<'a>(
+        &'a mut self,
+        object: &'a mut Box<dyn AnyObject>,
+        old: Option<&'a dyn AnyObject>,
+    ) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let is_again = self.round > 0;
+            if is_again && object.encode() != self.left {
+                self.reinvocation.object_changed();
+            }
+            let (policies, hooks) = (self.policies.clone(), self.hooks.clone());
+            let (mut next, mut is_changed) = (0, false);
+            while let Some(changed) = self.next_change(&policies, &hooks, &mut next, &**object, old).await? {
+                let mut before = std::mem::replace(object, changed);
+                self.owners.get_or_insert_with(|| std::mem::take(&mut before.meta_mut().managed_fields));
+                is_changed = true;
+            }
+            self.round += 1;
+            if is_changed {
+                self.left = object.encode();
+            }
+            Ok(is_changed)
+        })
     }
 
     /// Restores the owners of fields if a change has broken them: webhooks may write managedFields like all others.
@@ -251,7 +266,7 @@ impl Mutation<'_> {
             return;
         }
         meta.managed_fields = before;
-        notes::warn(
+        self.subject.caller.state.notes.warn(
             ".metadata.managedFields was in an invalid state after admission; this could be caused by an outdated mutating \
              admission controller; please fix your requests",
         );
@@ -267,7 +282,7 @@ impl Mutation<'_> {
         old: Option<&dyn AnyObject>,
     ) -> Result<Option<Box<dyn AnyObject>>> {
         let Subject { caller, kind, .. } = self.subject;
-        let request = AdmissionRequest::new(self.api, caller, kind, Some(object), old);
+        let request = AdmissionRequest::new(self.cluster, caller, kind, Some(object), old);
         while *next < policies.len() + hooks.len() {
             let place = *next;
             *next += 1;
@@ -317,9 +332,9 @@ impl Mutation<'_> {
             return decode_unstored(kind, &raw);
         };
         if view.resource.arm == custom::ARM {
-            raw = self.api.custom_in_version(raw, view.resource, request.caller.target.resource).await?;
+            raw = self.cluster.custom_in_version(raw, view.resource, request.caller.target.resource).await?;
         }
-        let sent = self.api.decode_sent(view.resource, registered, &raw)?;
+        let sent = decode_sent(view.resource, registered, &raw)?;
         let mut object = match conversion::of(view.resource) {
             None => sent,
             Some(conversion) => conversion.to_storage(&*sent, request.object).map_err(|causes| {

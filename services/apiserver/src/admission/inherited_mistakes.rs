@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use futures::future::BoxFuture;
 use prost::Message;
 use proto::{
     codec::{schema, value_to_proto},
@@ -15,9 +16,8 @@ use proto::{
     },
 };
 
-use super::pod_security::template;
+use super::{cluster::Cluster, pod_security::template};
 use crate::{
-    handlers::Api,
     registry::{AnyObject, Causes, RegisteredResource},
     status_error::{Result, StatusError},
     storage::keys,
@@ -90,49 +90,52 @@ const HARMLESS: &[(&str, &str)] = &[
     (".volumeMounts[].subPathExpr", "mutually exclusive"),
 ];
 
-impl Api {
+impl Cluster {
     /// Removes the causes that a new object has from its controller. It reads at most two objects, and only for one that would be
     /// refused.
     ///
     /// # Errors
     /// If the store cannot be read.
-    pub(crate) async fn forgive_inherited(
-        &self,
-        registered: &RegisteredResource,
-        object: &dyn AnyObject,
-        causes: &mut Causes,
-    ) -> Result<()> {
-        let meta = object.meta();
-        let Some(owner) = model::meta::controller_of(meta) else { return Ok(()) };
-        let kinds = (registered.info.resource.kind.as_str(), owner.kind.as_str());
-        let Some((.., group, plural, prefix)) = CONTROLLERS.iter().find(|row| (row.0, row.1) == kinds) else {
-            return Ok(());
-        };
-        let Some(kind) = self.catalog.find(group, plural) else { return Ok(()) };
-        let stored = self.read_stored(&kind, &meta.namespace, &owner.name).await?;
-        let Some(mut controller) = stored.filter(|stored| stored.meta().uid == owner.uid) else { return Ok(()) };
-        if let Some(spec) = controller.as_kind_mut::<StatefulSet>().and_then(|set| set.spec.as_mut())
-            && let Some(earlier) = self.template_of_revision(object, &owner.uid).await?
-        {
-            spec.template = Some(earlier);
-        }
-        let mut known = mistakes(&kind, &mut *controller);
-        let is_pod = object.as_kind::<Pod>().is_some();
-        if is_pod && !known.is_empty() {
-            // Its pods have further defaults, and with them further mistakes.
-            let PodTemplateSpec { metadata, spec } = template(&*controller).cloned().unwrap_or_default();
-            known = mistakes(registered, &mut Pod { metadata, spec, status: None });
-        }
-        let known = known.iter().filter_map(|cause| {
-            Some((without_indexes(&cause.field).strip_prefix(prefix)?.to_owned(), cause.message.clone()))
-        });
-        let known: BTreeSet<(String, String)> = known.collect();
-        causes.retain(|StatusCause { field, message, .. }| {
-            let cause = (without_indexes(field), message.clone());
-            let is_harmless = || HARMLESS.iter().any(|(path, text)| cause.0.contains(path) && cause.1.contains(text));
-            !(known.contains(&cause) && (!is_pod || is_harmless()))
-        });
-        Ok(())
+    pub(crate) fn forgive_inherited<'a>(
+        &'a self,
+        registered: &'a RegisteredResource,
+        object: &'a dyn AnyObject,
+        causes: &'a mut Causes,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let meta = object.meta();
+            let Some(owner) = model::meta::controller_of(meta) else { return Ok(()) };
+            let kinds = (registered.info.resource.kind.as_str(), owner.kind.as_str());
+            let Some((.., group, plural, prefix)) = CONTROLLERS.iter().find(|row| (row.0, row.1) == kinds) else {
+                return Ok(());
+            };
+            let Some(kind) = self.catalog.find(group, plural) else { return Ok(()) };
+            let stored = self.read_stored(&kind, &meta.namespace, &owner.name).await?;
+            let Some(mut controller) = stored.filter(|stored| stored.meta().uid == owner.uid) else { return Ok(()) };
+            if let Some(spec) = controller.as_kind_mut::<StatefulSet>().and_then(|set| set.spec.as_mut())
+                && let Some(earlier) = self.template_of_revision(object, &owner.uid).await?
+            {
+                spec.template = Some(earlier);
+            }
+            let mut known = mistakes(&kind, &mut *controller);
+            let is_pod = object.as_kind::<Pod>().is_some();
+            if is_pod && !known.is_empty() {
+                // Its pods have further defaults, and with them further mistakes.
+                let PodTemplateSpec { metadata, spec } = template(&*controller).cloned().unwrap_or_default();
+                known = mistakes(registered, &mut Pod { metadata, spec, status: None });
+            }
+            let known = known.iter().filter_map(|cause| {
+                Some((without_indexes(&cause.field).strip_prefix(prefix)?.to_owned(), cause.message.clone()))
+            });
+            let known: BTreeSet<(String, String)> = known.collect();
+            causes.retain(|StatusCause { field, message, .. }| {
+                let cause = (without_indexes(field), message.clone());
+                let is_harmless =
+                    || HARMLESS.iter().any(|(path, text)| cause.0.contains(path) && cause.1.contains(text));
+                !(known.contains(&cause) && (!is_pod || is_harmless()))
+            });
+            Ok(())
+        })
     }
 
     /// A StatefulSet makes a pod of an earlier template as long as a rollout has not reached it.

@@ -70,7 +70,7 @@ impl Matching {
         if !self.matches_equivalents {
             return None;
         }
-        let equivalents = request.api.equivalents(requested);
+        let equivalents = request.cluster.equivalents(requested);
         let mut found = self.rules.iter().flat_map(|rule| equivalents.iter().map(move |other| (rule, *other)));
         found.find(|(rule, other)| is_meant(rule, operation, caller, other)).map(|(_, other)| other)
     }
@@ -88,7 +88,7 @@ impl Matching {
         if request.caller.namespace().is_empty() {
             return Ok(true);
         }
-        let namespace = request.api.namespace(request.caller.namespace()).await?;
+        let namespace = request.cluster.namespace(request.caller.namespace()).await?;
         Ok(self.namespaces.matches(labels_of(&namespace)))
     }
 }

@@ -9,6 +9,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use model::{
     meta::controller_of,
     quota::{covers, covers_all, covers_claim, usage},
@@ -26,8 +27,8 @@ use proto::{
 use tokio::sync::OwnedMutexGuard;
 
 use super::{
-    NamespaceLocks,
     cache::{AdmissionCache, Quota},
+    namespace_locks::NamespaceLocks,
 };
 use crate::{
     api::GroupVersionKind,
@@ -64,66 +65,69 @@ impl QuotaAdmission {
     ///
     /// # Errors
     /// 403 if a quota would be exceeded.
-    pub(crate) async fn charge(
-        &self,
-        info: &ResourceInfo,
-        new: &dyn AnyObject,
-        old: Option<&dyn AnyObject>,
+    pub(crate) fn charge<'a>(
+        &'a self,
+        info: &'a ResourceInfo,
+        new: &'a dyn AnyObject,
+        old: Option<&'a dyn AnyObject>,
         now: i64,
-    ) -> Result<QuotaCharge> {
-        let namespace = &new.meta().namespace;
-        let is_countable = usage::is_countable(&info.resource.group, &info.resource.plural);
-        if namespace.is_empty() || !is_countable || self.cache.quotas(namespace).is_empty() {
-            return Ok(QuotaCharge::default());
-        }
-        let mut whole = used(info, new, now);
-        let growth = old.map(|old| increase(whole.clone(), &used(info, old, now)));
-        if let (Some(old), Some(growth)) = (old, &growth)
-            && growth.0.is_empty()
-            && self.cache.quotas(namespace).iter().all(|(_, quota)| {
-                // Nothing grows, and no quota starts to count the object.
-                counts(&quota.object, old) || !counts(&quota.object, new)
-            })
-        {
-            return Ok(QuotaCharge::default());
-        }
-        let lock = self.locks.lock(namespace).await;
-        // The requests of a claim never change.
-        if let (None, Some(claim)) = (old, new.as_kind::<ResourceClaim>())
-            && self.cache.quotas(namespace).iter().any(|(_, quota)| limits_claimed_resources(&quota.object))
-        {
-            let others = if extended_claim_owner(claim).is_some() { self.claims(namespace).await? } else { Vec::new() };
-            // It comes after all others, also those of this second.
-            let mut newest = claim.clone();
-            proto::Kind::meta_mut(&mut newest).creation_timestamp = None;
-            whole.add(&self.extended_resources(&newest, &others, now).await?);
-        }
-        let name = &new.meta().name;
-        let mut matching = Vec::new();
-        for (quota_name, quota) in self.cache.quotas(namespace) {
-            // Creating a quota that exists fails because of its name; it must not be written twice.
-            let is_itself = is_quota(info) && quota_name == *name;
-            if is_itself || !counts(&quota.object, new) {
-                continue;
+    ) -> BoxFuture<'a, Result<QuotaCharge>> {
+        Box::pin(async move {
+            let namespace = &new.meta().namespace;
+            let is_countable = usage::is_countable(&info.resource.group, &info.resource.plural);
+            if namespace.is_empty() || !is_countable || self.cache.quotas(namespace).is_empty() {
+                return Ok(QuotaCharge::default());
             }
-            // An update may bring the object into the quota's scopes.
-            let was_counted = old.is_some_and(|old| counts(&quota.object, old));
-            let added = growth.as_ref().filter(|_| was_counted).unwrap_or(&whole);
-            let delta = limited_by(&quota.object, added);
-            if old.is_none() {
-                check_required_resources(info, &quota_name, &quota.object, new)?;
+            let mut whole = used(info, new, now);
+            let growth = old.map(|old| increase(whole.clone(), &used(info, old, now)));
+            if let (Some(old), Some(growth)) = (old, &growth)
+                && growth.0.is_empty()
+                && self.cache.quotas(namespace).iter().all(|(_, quota)| {
+                    // Nothing grows, and no quota starts to count the object.
+                    counts(&quota.object, old) || !counts(&quota.object, new)
+                })
+            {
+                return Ok(QuotaCharge::default());
             }
-            if !delta.0.is_empty() {
-                matching.push((quota_name, quota, delta));
+            let lock = self.locks.lock(namespace).await;
+            // The requests of a claim never change.
+            if let (None, Some(claim)) = (old, new.as_kind::<ResourceClaim>())
+                && self.cache.quotas(namespace).iter().any(|(_, quota)| limits_claimed_resources(&quota.object))
+            {
+                let others =
+                    if extended_claim_owner(claim).is_some() { self.claims(namespace).await? } else { Vec::new() };
+                // It comes after all others, also those of this second.
+                let mut newest = claim.clone();
+                proto::Kind::meta_mut(&mut newest).creation_timestamp = None;
+                whole.add(&self.extended_resources(&newest, &others, now).await?);
             }
-        }
-        let mut charge = QuotaCharge { namespace: namespace.clone(), updated: Vec::new(), _lock: Some(lock) };
-        for (quota_name, quota, delta) in matching {
-            let Quota { revision, object } = self.with_usage(namespace, &quota_name, quota, now).await?;
-            let object = Arc::new(add_usage(info, name, &quota_name, &object, &delta)?);
-            charge.updated.push((quota_name, Quota { revision, object }));
-        }
-        Ok(charge)
+            let name = &new.meta().name;
+            let mut matching = Vec::new();
+            for (quota_name, quota) in self.cache.quotas(namespace) {
+                // Creating a quota that exists fails because of its name; it must not be written twice.
+                let is_itself = is_quota(info) && quota_name == *name;
+                if is_itself || !counts(&quota.object, new) {
+                    continue;
+                }
+                // An update may bring the object into the quota's scopes.
+                let was_counted = old.is_some_and(|old| counts(&quota.object, old));
+                let added = growth.as_ref().filter(|_| was_counted).unwrap_or(&whole);
+                let delta = limited_by(&quota.object, added);
+                if old.is_none() {
+                    check_required_resources(info, &quota_name, &quota.object, new)?;
+                }
+                if !delta.0.is_empty() {
+                    matching.push((quota_name, quota, delta));
+                }
+            }
+            let mut charge = QuotaCharge { namespace: namespace.clone(), updated: Vec::new(), _lock: Some(lock) };
+            for (quota_name, quota, delta) in matching {
+                let Quota { revision, object } = self.with_usage(namespace, &quota_name, quota, now).await?;
+                let object = Arc::new(add_usage(info, name, &quota_name, &object, &delta)?);
+                charge.updated.push((quota_name, Quota { revision, object }));
+            }
+            Ok(charge)
+        })
     }
 
     /// Call this after the object and its charge have been stored, at `revision`.

@@ -14,9 +14,9 @@ use proto::{
 };
 use serde_json::{Map, Value, json};
 
+use super::cluster::Cluster;
 use crate::{
-    api::{FieldValidation, GroupVersionKind, RequestContext, Target, WriteOptions},
-    handlers::Api,
+    api::{FieldValidation, GroupVersionKind, RequestContext, Target, WriteOptions, notes::Notes, state::RequestState},
     registry::{AnyObject, conversion, custom},
     status_error::{Result, StatusError},
 };
@@ -58,7 +58,7 @@ pub(crate) enum RequestOptions<'a> {
 /// Who writes what: the part of an [`AdmissionRequest`] that stays the same while a write is tried again.
 #[derive(Clone, Copy)]
 pub(crate) struct Caller<'a> {
-    pub user: &'a RequestContext,
+    pub state: &'a RequestState,
     /// The resource in the version that the client asked for. The name is empty for a new object without one.
     pub target: Target<'a>,
     pub options: RequestOptions<'a>,
@@ -66,7 +66,7 @@ pub(crate) struct Caller<'a> {
 
 /// One attempt to write an object, or to connect to one.
 pub(crate) struct AdmissionRequest<'a> {
-    pub api: &'a Api,
+    pub cluster: &'a Cluster,
     pub caller: Caller<'a>,
     pub operation: Operation,
     /// The kind of the objects: that of the resource, or of its subresource, such as Scale.
@@ -145,7 +145,7 @@ impl<'a> Caller<'a> {
 impl<'a> AdmissionRequest<'a> {
     /// A request that writes an object: `object` is new, `old_object` is stored.
     pub fn new(
-        api: &'a Api,
+        cluster: &'a Cluster,
         caller: Caller<'a>,
         kind: GroupVersionKind,
         object: Option<&'a dyn AnyObject>,
@@ -156,17 +156,21 @@ impl<'a> AdmissionRequest<'a> {
             (Some(_), Some(_)) => Operation::Update,
             (None, _) => Operation::Delete,
         };
-        Self { api, caller, operation, kind, object, old_object, views: Mutex::default() }
+        Self { cluster, caller, operation, kind, object, old_object, views: Mutex::default() }
     }
 
     /// A request that connects to an object, with the options of the connection: a `PodExecOptions`, for example.
-    pub fn connect(api: &'a Api, caller: Caller<'a>, message: &'static str, options: Vec<u8>) -> Result<Self> {
+    pub fn connect(cluster: &'a Cluster, caller: Caller<'a>, message: &'static str, options: Vec<u8>) -> Result<Self> {
         let id = schema().message(message).ok_or_else(|| StatusError::internal(format!("no message {message}")))?;
         let kind = GroupVersionKind { message: id, arm: 0, api_version: "v1", kind: schema()[id].name };
         let options = JsonObject::new(kind, options);
         let view = View { resource: caller.target.resource, object: Some(options), old_object: None };
         let views = Mutex::new(vec![Arc::new(view)]);
-        Ok(Self { api, caller, operation: Operation::Connect, kind, object: None, old_object: None, views })
+        Ok(Self { cluster, caller, operation: Operation::Connect, kind, object: None, old_object: None, views })
+    }
+
+    pub fn notes(&self) -> &'a Notes {
+        &self.caller.state.notes
     }
 
     /// The metadata of the new and of the stored object.
@@ -208,7 +212,7 @@ impl<'a> AdmissionRequest<'a> {
         let raw = match conversion::of(resource) {
             Some(conversion) => conversion.convert_stored(object).encode(),
             None if resource.arm == custom::ARM => {
-                self.api.custom_in_version(object.encode(), self.caller.target.resource, resource).await?
+                self.cluster.custom_in_version(object.encode(), self.caller.target.resource, resource).await?
             }
             None => object.encode(),
         };
@@ -218,7 +222,7 @@ impl<'a> AdmissionRequest<'a> {
     /// An `AdmissionRequest` of `admission.k8s.io` without uid, object and oldObject, for a webhook or policy that gets the
     /// objects in the version of `view`.
     pub fn describe(&self, view: &View) -> Map<String, Value> {
-        let Caller { user, target, .. } = self.caller;
+        let Caller { state, target, .. } = self.caller;
         let seen = if self.is_whole() { GroupVersionKind::of(view.resource) } else { self.kind };
         let mut request = Map::new();
         request.insert("kind".to_owned(), group_version_kind(seen));
@@ -230,7 +234,7 @@ impl<'a> AdmissionRequest<'a> {
         set_text(&mut request, "name", target.name);
         set_text(&mut request, "namespace", self.caller.namespace());
         set_text(&mut request, "operation", self.operation.as_str());
-        request.insert("userInfo".to_owned(), user_info(user));
+        request.insert("userInfo".to_owned(), user_info(state));
         request.insert("dryRun".to_owned(), json!(self.caller.is_dry_run()));
         request.insert("options".to_owned(), self.options());
         request

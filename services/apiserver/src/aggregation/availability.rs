@@ -81,8 +81,9 @@ async fn check(api: &Api, aggregated: &AggregatedApi) -> Result<(), Problem> {
         let message = format!("service/{name} in {namespace:?} cannot be checked due to: ");
         move |error: StatusError| Problem { status: "Unknown", reason, message: format!("{message}{error}") }
     };
-    let service = found(api.backends.read::<Service>(namespace, name).await).map_err(unknown("ServiceAccessError"))?;
-    let slices = api.backends.slices(namespace, name).await.map_err(unknown("EndpointsAccessError"))?;
+    let service = found(api.connections.backends.read::<Service>(namespace, name).await)
+        .map_err(unknown("ServiceAccessError"))?;
+    let slices = api.connections.backends.slices(namespace, name).await.map_err(unknown("EndpointsAccessError"))?;
     assess(&reference, service.as_ref(), &slices)?;
     let Err(first) = answers(api, aggregated).await else { return Ok(()) };
     let others = select_ok((0..ATTEMPTS).map(|_| Box::pin(answers(api, aggregated)))).await;

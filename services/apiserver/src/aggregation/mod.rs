@@ -224,7 +224,7 @@ impl AggregatedApi {
         }
         let front_proxy = api.aggregation.front_proxy.get();
         let front_proxy = front_proxy.ok_or_else(|| StatusError::unavailable("this server is starting: try again"))?;
-        let client = api.service_clients.client_as(&self.address(), Some(&front_proxy.identity));
+        let client = api.connections.service_clients.client_as(&self.address(), Some(&front_proxy.identity));
         let client = client.map_err(|error| StatusError::internal(format!("APIService {}: {error:#}", self.name)))?;
         Ok(self.client.get_or_init(|| client).clone())
     }

@@ -13,7 +13,7 @@ use proto::{
 
 use super::OWN_GROUP;
 use crate::{
-    api::{RequestContext, Target},
+    api::{Target, state::RequestState},
     bootstrap::ensure,
     handlers::Api,
     registry::custom,
@@ -97,7 +97,7 @@ async fn carry_out(api: &Api, step: Step) -> Result<()> {
             let target = Target { resource, namespace: "", name: &name, subresource: "" };
             let preconditions = Some(Preconditions { uid: Some(uid), ..Preconditions::default() });
             let options = DeleteOptions { preconditions, ..DeleteOptions::default() };
-            match api.delete(&RequestContext::apiserver(), target, &options).await {
+            match api.delete(&RequestState::apiserver(), target, &options).await {
                 // Deleted or replaced in the meantime.
                 Err(error) if !matches!(error.code(), 404 | 409) => Err(error),
                 _ => Ok(()),

@@ -1,7 +1,8 @@
 //! Request and response types, the same for REST and gRPC. Plain data: no rules, no locks, no connections.
 
 pub(crate) mod interned;
-pub(crate) mod notes;
+pub mod notes;
+pub mod state;
 pub(crate) mod verbs;
 
 use std::{
@@ -21,6 +22,8 @@ use crate::status_error::{Result, StatusError};
 
 /// The field number of custom objects in `forestay.api.v1.Object`. All custom resources have it.
 pub const CUSTOM_ARM: u32 = 9;
+/// Largest request body, and largest gRPC message of a request.
+pub const BODY_BYTES_MAX: usize = 3 * 1024 * 1024;
 
 /// The user that a request runs as. The server adds it to each request's extensions, as `Arc<RequestContext>`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

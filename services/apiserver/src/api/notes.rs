@@ -1,84 +1,73 @@
-//! What admission tells about a request besides its answer: warnings for the user, and annotations for the audit log.
+//! What is told about a request besides its answer: warnings for the user, and annotations for the audit log.
 //!
-//! The middleware gives every request a place for them, and adds them to the answer, also to a refusal.
+//! The middleware adds them to the answer, also to a refusal.
 
-use std::cell::RefCell;
-
-tokio::task_local! {
-    static NOTES: RefCell<Notes>;
-}
+use parking_lot::Mutex;
 
 /// Characters of all warnings of a request: clients limit the size of headers.
 const WARNING_CHARS_MAX: usize = 4 << 10;
 /// Characters of each warning, if all together have more.
 const SHORT_WARNING_CHARS: usize = 256;
 
-/// The notes of one request.
-#[derive(Debug, Default, PartialEq)]
-pub(crate) struct Notes {
-    pub warnings: Vec<String>,
-    pub annotations: Vec<Annotation>,
+/// The notes of one request. Webhooks that run at the same time share them.
+#[derive(Debug, Default)]
+pub struct Notes {
+    warnings: Mutex<Vec<String>>,
+    annotations: Mutex<Vec<Annotation>>,
 }
 
 /// An annotation of the audit event.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Annotation {
+pub struct Annotation {
     pub key: String,
     pub value: String,
     /// It shows parts of the object: the audit log has it at the level Request and above.
     pub shows_object: bool,
 }
 
-/// Runs a request, and returns its notes beside its result.
-pub(crate) async fn collect<T>(request: impl Future<Output = T>) -> (T, Notes) {
-    NOTES
-        .scope(RefCell::default(), async {
-            let result = request.await;
-            (result, NOTES.with(RefCell::take))
-        })
-        .await
-}
-
-/// Warns the user. Equal warnings are shown once.
-pub(crate) fn warn(text: impl Into<String>) {
-    let text = text.into();
-    // Requests of the server itself have no user.
-    let _ = NOTES.try_with(|notes| {
-        let warnings = &mut notes.borrow_mut().warnings;
+impl Notes {
+    /// Warns the user. Equal warnings are shown once.
+    pub fn warn(&self, text: impl Into<String>) {
+        let (text, mut warnings) = (text.into(), self.warnings.lock());
         if !text.is_empty() && !warnings.contains(&text) {
             warnings.push(text);
         }
-    });
-}
+    }
 
-/// Adds an annotation to the audit event of the request. The first value of a key stays.
-pub(crate) fn annotate(key: impl Into<String>, value: impl Into<String>) {
-    push(Annotation { key: key.into(), value: value.into(), shows_object: false });
-}
+    pub fn warn_all(&self, texts: Vec<String>) {
+        texts.into_iter().for_each(|text| self.warn(text));
+    }
 
-/// As [`annotate`], for a value that shows parts of the object.
-pub(crate) fn annotate_object(key: impl Into<String>, value: impl Into<String>) {
-    push(Annotation { key: key.into(), value: value.into(), shows_object: true });
-}
+    /// Adds an annotation to the audit event of the request. The first value of a key stays.
+    pub fn annotate(&self, key: impl Into<String>, value: impl Into<String>) {
+        self.push(Annotation { key: key.into(), value: value.into(), shows_object: false });
+    }
 
-fn push(annotation: Annotation) {
-    let _ = NOTES.try_with(|notes| {
-        let annotations = &mut notes.borrow_mut().annotations;
+    /// As [`Self::annotate`], for a value that shows parts of the object.
+    pub fn annotate_object(&self, key: impl Into<String>, value: impl Into<String>) {
+        self.push(Annotation { key: key.into(), value: value.into(), shows_object: true });
+    }
+
+    fn push(&self, annotation: Annotation) {
+        let mut annotations = self.annotations.lock();
         if annotations.iter().all(|known| known.key != annotation.key) {
             annotations.push(annotation);
         }
-    });
-}
+    }
 
-impl Notes {
+    pub fn take_annotations(&self) -> Vec<Annotation> {
+        std::mem::take(&mut *self.annotations.lock())
+    }
+
     /// The warnings as they are sent: cut, if they are too long for headers.
-    pub fn sent_warnings(self) -> Vec<String> {
+    pub fn take_warnings(&self) -> Vec<String> {
+        let warnings = std::mem::take(&mut *self.warnings.lock());
         let size = |text: &String| text.chars().count();
-        if self.warnings.iter().map(size).sum::<usize>() <= WARNING_CHARS_MAX {
-            return self.warnings;
+        if warnings.iter().map(size).sum::<usize>() <= WARNING_CHARS_MAX {
+            return warnings;
         }
         let short = |text: &String| text.chars().take(SHORT_WARNING_CHARS).collect::<String>();
-        self.warnings.iter().take(WARNING_CHARS_MAX / SHORT_WARNING_CHARS).map(short).collect()
+        warnings.iter().take(WARNING_CHARS_MAX / SHORT_WARNING_CHARS).map(short).collect()
     }
 }
 
@@ -86,26 +75,27 @@ impl Notes {
 mod tests {
     use super::*;
 
-    #[tokio::test]
-    async fn a_request_collects_its_own_notes() {
-        warn("outside of a request");
-        let ((), notes) = collect(async {
-            warn("a");
-            warn("a");
-            warn("");
-            annotate("k", "first");
-            annotate_object("k", "second");
-        })
-        .await;
-        let annotation = Annotation { key: "k".into(), value: "first".into(), shows_object: false };
-        assert_eq!(notes, Notes { warnings: vec!["a".into()], annotations: vec![annotation] });
+    #[test]
+    fn a_note_is_kept_once() {
+        let notes = Notes::default();
+        notes.warn("a");
+        notes.warn("a");
+        notes.warn("");
+        notes.annotate("k", "first");
+        notes.annotate_object("k", "second");
+        assert_eq!(notes.take_warnings(), ["a"]);
+        assert_eq!(
+            notes.take_annotations(),
+            [Annotation { key: "k".into(), value: "first".into(), shows_object: false }]
+        );
     }
 
     #[test]
     fn long_warnings_are_cut_if_together_they_are_too_long_for_headers() {
         let sizes = |warnings: Vec<String>| {
-            let notes = Notes { warnings, ..Notes::default() };
-            notes.sent_warnings().iter().map(String::len).collect::<Vec<_>>()
+            let notes = Notes::default();
+            notes.warn_all(warnings);
+            notes.take_warnings().iter().map(String::len).collect::<Vec<_>>()
         };
         assert_eq!(sizes(vec!["a".repeat(4000), "b".repeat(96)]), [4000, 96]);
         assert_eq!(sizes(vec!["a".repeat(4000), "b".repeat(97)]), [256, 97]);

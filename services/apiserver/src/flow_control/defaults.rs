@@ -59,7 +59,7 @@ pub(crate) async fn run(api: Arc<Api>) {
 }
 
 async fn reconcile(api: &Api) -> Result<()> {
-    let cache = &api.admission_cache;
+    let cache = api.admission.cache();
     for mut level in priority_levels() {
         let stored = cache.get::<PriorityLevelConfiguration>("", &level.meta().name);
         // The shares of the level `exempt` are the operator's.
@@ -91,7 +91,7 @@ async fn reconcile(api: &Api) -> Result<()> {
 }
 
 async fn set_conditions(api: &Api) -> Result<()> {
-    let cache = &api.admission_cache;
+    let cache = api.admission.cache();
     for schema in cache.list::<FlowSchema>("") {
         let level = level_name(&schema);
         let condition = dangling(level, cache.get::<PriorityLevelConfiguration>("", level).is_some());

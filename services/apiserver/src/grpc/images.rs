@@ -6,9 +6,9 @@ use futures::StreamExt;
 use proto::forestay::node::v1::{self as wire, images_client::ImagesClient};
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
-use super::{node::until_end, response::status, user};
+use super::{node::until_end, response::status};
 use crate::{
-    api::{RequestContext, Target},
+    api::{Target, state::RequestState},
     auth::authorization::Verb,
     handlers::Api,
     status_error::{Result, StatusError},
@@ -26,14 +26,12 @@ impl ImagesService {
     }
 
     /// Connects to the kubelet of a node. As for other requests to kubelets, this needs the right to `nodes/proxy`.
-    async fn kubelet(&self, context: &RequestContext, node: &str, verb: Verb) -> Result<ImagesClient<Channel>> {
+    async fn kubelet(&self, state: &RequestState, node: &str, verb: Verb) -> Result<ImagesClient<Channel>> {
         if node.is_empty() {
             return Err(StatusError::bad_request("node is required: the name of a node"));
         }
         let resource = self.api.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
-        self.api
-            .authorize(context, verb, &Target { resource, namespace: "", name: node, subresource: "proxy" })
-            .await?;
+        self.api.authorize(state, verb, &Target { resource, namespace: "", name: node, subresource: "proxy" }).await?;
         self.api.kubelet_channel(node).await.map(ImagesClient::new)
     }
 }
@@ -41,25 +39,25 @@ impl ImagesService {
 #[tonic::async_trait]
 impl wire::images_server::Images for ImagesService {
     async fn list(&self, request: Request<wire::ListImagesRequest>) -> RpcResult<wire::ListImagesResponse> {
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let request = request.into_inner();
-        let mut kubelet = self.kubelet(&context, &request.node, Verb::Get).await.map_err(status)?;
+        let mut kubelet = self.kubelet(&state, &request.node, Verb::Get).await.map_err(status)?;
         kubelet.list(request).await
     }
 
     async fn load(&self, request: Request<Streaming<wire::LoadImagesRequest>>) -> RpcResult<wire::LoadImagesResponse> {
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let mut requests = request.into_inner();
         let first = requests.message().await?.unwrap_or_default();
-        let mut kubelet = self.kubelet(&context, &first.node, Verb::Create).await.map_err(status)?;
+        let mut kubelet = self.kubelet(&state, &first.node, Verb::Create).await.map_err(status)?;
         let requests = futures::stream::iter([first]).chain(until_end(requests, self.api.shutdown.clone()));
         kubelet.load(requests).await
     }
 
     async fn remove(&self, request: Request<wire::RemoveImageRequest>) -> RpcResult<wire::RemoveImageResponse> {
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let request = request.into_inner();
-        let mut kubelet = self.kubelet(&context, &request.node, Verb::Delete).await.map_err(status)?;
+        let mut kubelet = self.kubelet(&state, &request.node, Verb::Delete).await.map_err(status)?;
         kubelet.remove(request).await
     }
 }

@@ -21,7 +21,7 @@ use proto::forestay::{
 use tonic::service::Routes;
 
 pub(crate) use self::{framing::PREFIX_BYTES, request::read, response::status_of};
-use crate::{handlers::Api, http::body::SIZE_BYTES_MAX};
+use crate::{api::BODY_BYTES_MAX, handlers::Api};
 
 /// Largest request of the services that need no authorization.
 const OPEN_REQUEST_BYTES_MAX: usize = 64 << 10;
@@ -33,12 +33,12 @@ pub async fn routes(api: Arc<Api>, routes: Routes) -> Routes {
     let (health, health_service) = tonic_health::server::health_reporter();
     let health_service = health_service.max_decoding_message_size(OPEN_REQUEST_BYTES_MAX);
     let objects = ObjectsServer::new(objects::ObjectsService::new(api.clone()))
-        .max_decoding_message_size(SIZE_BYTES_MAX)
+        .max_decoding_message_size(BODY_BYTES_MAX)
         .max_encoding_message_size(RESPONSE_BYTES_MAX);
-    let images = ImagesServer::new(images::ImagesService::new(api.clone())).max_decoding_message_size(SIZE_BYTES_MAX);
+    let images = ImagesServer::new(images::ImagesService::new(api.clone())).max_decoding_message_size(BODY_BYTES_MAX);
     let network =
         NetworkServer::new(network::NetworkService::new(api.clone())).max_decoding_message_size(OPEN_REQUEST_BYTES_MAX);
-    let node = NodeServer::new(node::NodeService::new(api)).max_decoding_message_size(SIZE_BYTES_MAX);
+    let node = NodeServer::new(node::NodeService::new(api)).max_decoding_message_size(BODY_BYTES_MAX);
     health.set_serving::<ObjectsServer<objects::ObjectsService>>().await;
     health.set_serving::<NodeServer<node::NodeService>>().await;
     health.set_serving::<ImagesServer<images::ImagesService>>().await;
@@ -50,13 +50,4 @@ pub async fn routes(api: Arc<Api>, routes: Routes) -> Routes {
 /// The answer to a request whose user is unknown, or may not act as another one.
 pub(crate) fn refused(error: crate::StatusError) -> http::Response<axum::body::Body> {
     response::status(error).into_http()
-}
-
-/// The user of the request.
-fn user<T>(request: &tonic::Request<T>) -> Arc<crate::api::RequestContext> {
-    request
-        .extensions()
-        .get::<Arc<crate::api::RequestContext>>()
-        .cloned()
-        .unwrap_or_else(|| Arc::new(crate::api::RequestContext::anonymous()))
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use proto::forestay::node::v1::{self as wire, network_client::NetworkClient};
 use tonic::{Request, Response, Status, transport::Channel};
 
-use super::{node::NodeService, response::status, user};
+use super::{node::NodeService, response::status};
 use crate::{
-    api::{RequestContext, Target},
+    api::{Target, state::RequestState},
     auth::authorization::Verb,
     handlers::{Api, connect::Session},
     status_error::{Result, StatusError},
@@ -24,14 +24,10 @@ impl NetworkService {
 
     /// Connects to the kubelet. From a pod one connects to what a command in it could, so this needs the right to run one;
     /// from a node, that to `nodes/proxy`.
-    async fn kubelet(
-        &self,
-        context: &RequestContext,
-        request: &mut wire::ProbeRequest,
-    ) -> Result<NetworkClient<Channel>> {
+    async fn kubelet(&self, state: &RequestState, request: &mut wire::ProbeRequest) -> Result<NetworkClient<Channel>> {
         if let Some(pod) = request.pod.take() {
             let command = wire::StreamStart::default();
-            let found = NodeService::new(self.api.clone()).connect(context, Some(pod), Session::Exec(&command)).await?;
+            let found = NodeService::new(self.api.clone()).connect(state, Some(pod), Session::Exec(&command)).await?;
             request.pod = Some(found.target);
             request.node = found.node;
         } else if request.node.is_empty() {
@@ -39,7 +35,7 @@ impl NetworkService {
         } else {
             let resource = self.api.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
             let target = Target { resource, namespace: "", name: &request.node, subresource: "proxy" };
-            self.api.authorize(context, Verb::Create, &target).await?;
+            self.api.authorize(state, Verb::Create, &target).await?;
         }
         self.api.kubelet_channel(&request.node).await.map(NetworkClient::new)
     }
@@ -51,9 +47,9 @@ impl wire::network_server::Network for NetworkService {
         &self,
         request: Request<wire::ProbeRequest>,
     ) -> std::result::Result<Response<wire::ProbeResponse>, Status> {
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let mut request = request.into_inner();
-        let mut kubelet = self.kubelet(&context, &mut request).await.map_err(status)?;
+        let mut kubelet = self.kubelet(&state, &mut request).await.map_err(status)?;
         kubelet.probe(request).await
     }
 }

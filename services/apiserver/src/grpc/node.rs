@@ -7,9 +7,9 @@ use process_runtime::shutdown::Shutdown;
 use proto::forestay::node::v1::{self as wire, node_client::NodeClient};
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
-use super::{response::status, user};
+use super::response::status;
 use crate::{
-    api::{RequestContext, Target},
+    api::{Target, state::RequestState},
     auth::authorization::Verb,
     handlers::{
         Api,
@@ -30,7 +30,7 @@ impl NodeService {
     /// Connects to the container that a request names.
     pub(super) async fn connect(
         &self,
-        context: &RequestContext,
+        state: &RequestState,
         requested: Option<wire::Container>,
         session: Session<'_>,
     ) -> Result<ContainerConnection> {
@@ -40,7 +40,7 @@ impl NodeService {
         let pods = self.api.find("", "pods").ok_or_else(StatusError::unknown_resource)?;
         let (namespace, name, subresource) = (&requested.namespace, &requested.pod, session.subresource());
         let target = Target { resource: pods, namespace, name, subresource };
-        let found = self.api.connect(context, target, &requested.container, session).await?;
+        let found = self.api.connect(state, target, &requested.container, session).await?;
         if !requested.uid.is_empty() && requested.uid != found.target.uid {
             let why = format!("the pod of that name has the uid {}, not {}", found.target.uid, requested.uid);
             return Err(StatusError::conflict(pods, &requested.pod, &why));
@@ -49,12 +49,12 @@ impl NodeService {
     }
 
     /// Connects to the kubelet of a node.
-    async fn kubelet(&self, context: &RequestContext, name: &str, subresource: &str) -> Result<NodeClient<Channel>> {
+    async fn kubelet(&self, state: &RequestState, name: &str, subresource: &str) -> Result<NodeClient<Channel>> {
         if name.is_empty() {
             return Err(StatusError::bad_request("node is required: the name of a node"));
         }
         let resource = self.api.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
-        self.api.authorize(context, Verb::Get, &Target { resource, namespace: "", name, subresource }).await?;
+        self.api.authorize(state, Verb::Get, &Target { resource, namespace: "", name, subresource }).await?;
         self.api.kubelet(name).await
     }
 }
@@ -67,9 +67,9 @@ impl wire::node_server::Node for NodeService {
     type LogsStream = RpcStream<wire::LogsResponse>;
 
     async fn logs(&self, request: Request<wire::LogsRequest>) -> RpcResult<Self::LogsStream> {
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let request = request.into_inner();
-        let mut found = self.connect(&context, request.target.clone(), Session::Logs).await.map_err(status)?;
+        let mut found = self.connect(&state, request.target.clone(), Session::Logs).await.map_err(status)?;
         let request = wire::LogsRequest { target: Some(found.target), ..request };
         let responses = found.client.logs(request).await?.into_inner();
         Ok(Response::new(responses.boxed()))
@@ -95,21 +95,21 @@ impl wire::node_server::Node for NodeService {
         &self,
         request: Request<Streaming<wire::PortForwardRequest>>,
     ) -> RpcResult<Self::PortForwardStream> {
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let mut requests = request.into_inner();
         let mut first = requests.message().await?.unwrap_or_default();
         let ports: Vec<u16> = u16::try_from(first.port).into_iter().collect();
         let mut found =
-            self.connect(&context, first.target.take(), Session::PortForward(&ports)).await.map_err(status)?;
+            self.connect(&state, first.target.take(), Session::PortForward(&ports)).await.map_err(status)?;
         first.target = Some(found.target.clone());
         let requests = futures::stream::iter([first]).chain(until_end(requests, self.api.shutdown.clone()));
         Ok(Response::new(found.client.port_forward(requests).await?.into_inner().boxed()))
     }
 
     async fn stats(&self, request: Request<wire::StatsRequest>) -> RpcResult<wire::StatsResponse> {
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let request = request.into_inner();
-        let mut kubelet = self.kubelet(&context, &request.node, "stats").await.map_err(status)?;
+        let mut kubelet = self.kubelet(&state, &request.node, "stats").await.map_err(status)?;
         kubelet.stats(request).await
     }
 
@@ -130,14 +130,14 @@ impl NodeService {
     ) -> std::result::Result<(ContainerConnection, impl Stream<Item = wire::StreamRequest> + Send + 'static), Status>
     {
         use wire::stream_request::Input;
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let mut requests = request.into_inner();
         let Some(wire::StreamRequest { input: Some(Input::Start(mut start)) }) = requests.message().await? else {
             return Err(Status::invalid_argument("the first message must carry `start`"));
         };
         let container = start.target.take();
         let session = if is_exec { Session::Exec(&start) } else { Session::Attach(&start) };
-        let found = self.connect(&context, container, session).await.map_err(status)?;
+        let found = self.connect(&state, container, session).await.map_err(status)?;
         start.target = Some(found.target.clone());
         let first = wire::StreamRequest { input: Some(Input::Start(start)) };
         Ok((found, futures::stream::iter([first]).chain(until_end(requests, self.api.shutdown.clone()))))

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use futures::{StreamExt, stream, stream::BoxStream};
+use futures::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 use proto::{
     Object, codec,
     forestay::api::v1::{self as wire, View, objects_server::Objects, patch_request, watch_event},
@@ -13,18 +16,16 @@ use tonic::{Request, Response, Status};
 use super::{
     response::{object, status, written},
     target::{OwnedTarget, selection, with_subresource},
-    user,
 };
 use crate::{
     api::{
         self, Batch, ChangeKind, FieldValidation, ListOptions, ObjectList, Patch, PatchKind, StoredObject, WatchSet,
         WriteOptions,
+        state::{RequestState, Seat},
     },
     audit::{Outcomes, Streamed},
     auth::authorization::Verb,
-    flow_control::Seat,
     handlers::{Api, read::ListRest, watch::random_lifetime},
-    middleware::take_seat,
     registry::custom,
     status_error::{Result, StatusError},
 };
@@ -50,18 +51,18 @@ type RpcStream<T> = BoxStream<'static, std::result::Result<T, Status>>;
 #[tonic::async_trait]
 impl Objects for ObjectsService {
     async fn get(&self, request: Request<wire::GetRequest>) -> RpcResult<Object> {
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let request = request.into_inner();
         let view = request.view();
         let target = OwnedTarget::one(&self.api, request.target).map_err(status)?;
-        let stored = self.api.get(&context, target.target()).await.map_err(status)?;
+        let stored = self.api.get(&state, target.target()).await.map_err(status)?;
         Ok(Response::new(object(&stored, view).map_err(status)?))
     }
 
     type ListStream = RpcStream<wire::ListResponse>;
 
     async fn list(&self, request: Request<wire::ListRequest>) -> RpcResult<Self::ListStream> {
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let request = request.into_inner();
         let view = request.view();
         let target = OwnedTarget::read(&self.api, request.target).map_err(status)?;
@@ -72,11 +73,11 @@ impl Objects for ObjectsService {
             revision: request.revision,
             exact: request.exact,
         };
-        let first = self.api.list(&context, target.target(), options.clone()).await.map_err(status)?;
-        let rest = ListRest::of(&self.api, &context, &target.target(), options, &first).map_err(status)?;
+        let first = self.api.list(&state, target.target(), options.clone()).await.map_err(status)?;
+        let rest = ListRest::of(&self.api, &state, &target.target(), options, &first).map_err(status)?;
         let is_long = rest.is_some();
         let messages =
-            ListMessages { revision: first.revision, part: PartLeft::of(first), rest, view, _seat: take_seat() };
+            ListMessages { revision: first.revision, part: PartLeft::of(first), rest, view, _seat: state.take_seat() };
         let mut response = Response::new(stream::try_unfold(Some(messages), ListMessages::next).boxed());
         if is_long {
             response.extensions_mut().insert(Streamed);
@@ -87,11 +88,11 @@ impl Objects for ObjectsService {
     type WatchStream = RpcStream<wire::WatchResponse>;
 
     async fn watch(&self, request: Request<wire::WatchRequest>) -> RpcResult<Self::WatchStream> {
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let request = request.into_inner();
         let views: Vec<View> = request.sets.iter().map(wire::WatchSet::view).collect();
         let sets = request.sets.into_iter().map(|set| watch_set(&self.api, set)).collect::<Result<Vec<_>>>();
-        let batches = self.api.watch(&context, sets.map_err(status)?).await.map_err(status)?;
+        let batches = self.api.watch(&state, sets.map_err(status)?).await.map_err(status)?;
         // Clients resume from the last revision, if they may still read.
         let batches = batches.take_until(tokio::time::sleep(random_lifetime()));
         let messages = batches.map(move |batch| batch.and_then(|batch| message(batch, &views)).map_err(status));
@@ -99,13 +100,13 @@ impl Objects for ObjectsService {
     }
 
     async fn create(&self, request: Request<wire::CreateRequest>) -> RpcResult<Object> {
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let user_agent = user_agent(&request);
         let request = request.into_inner();
         let sent = sent(request.object).map_err(status)?;
         let target = OwnedTarget::of_write(&self.api, request.target, &sent).map_err(status)?;
         let options = write_options(request.options, user_agent);
-        written(&self.api.create(&context, target.target(), sent.raw, &options).await.map_err(status)?)
+        written(&self.api.create(&state, target.target(), sent.raw, &options).await.map_err(status)?)
     }
 
     async fn update(&self, request: Request<wire::UpdateRequest>) -> RpcResult<Object> {
@@ -117,22 +118,22 @@ impl Objects for ObjectsService {
     }
 
     async fn patch(&self, request: Request<wire::PatchRequest>) -> RpcResult<Object> {
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let user_agent = user_agent(&request);
         let request = request.into_inner();
         let kind = patch_kind(request.r#type()).map_err(status)?;
         let target = OwnedTarget::one(&self.api, request.target).map_err(status)?;
         let options = write_options(request.options, user_agent);
         let patch = Patch { kind, body: &request.patch, force: request.force };
-        written(&self.api.patch(&context, target.target(), patch, &options).await.map_err(status)?)
+        written(&self.api.patch(&state, target.target(), patch, &options).await.map_err(status)?)
     }
 
     async fn delete(&self, request: Request<wire::DeleteRequest>) -> RpcResult<wire::DeleteResponse> {
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let request = request.into_inner();
         let target = OwnedTarget::one(&self.api, request.target).map_err(status)?;
         let options = request.options.unwrap_or_default();
-        let deleted = self.api.delete(&context, target.target(), &options).await.map_err(status)?;
+        let deleted = self.api.delete(&state, target.target(), &options).await.map_err(status)?;
         let last = object(&deleted.object, View::Full).map_err(status)?;
         Ok(Response::new(wire::DeleteResponse { object: Some(last), gone: deleted.gone }))
     }
@@ -141,26 +142,25 @@ impl Objects for ObjectsService {
         &self,
         request: Request<wire::DeleteCollectionRequest>,
     ) -> RpcResult<wire::DeleteCollectionResponse> {
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let request = request.into_inner();
         let target = OwnedTarget::read(&self.api, request.target).map_err(status)?;
         let selected = ListOptions { selection: selection(request.selection), ..ListOptions::default() };
         let options = request.options.unwrap_or_default();
-        let deleted =
-            self.api.delete_collection(&context, target.target(), selected, &options).await.map_err(status)?;
+        let deleted = self.api.delete_collection(&state, target.target(), selected, &options).await.map_err(status)?;
         let deleted = i64::try_from(deleted.items.len()).unwrap_or(i64::MAX);
         Ok(Response::new(wire::DeleteCollectionResponse { deleted }))
     }
 
     async fn bind(&self, request: Request<wire::BindRequest>) -> RpcResult<wire::BindResponse> {
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let bindings = request.into_inner().bindings.into_iter().map(|binding| api::PodBinding {
             namespace: binding.namespace,
             name: binding.name,
             uid: binding.uid,
             node: binding.node,
         });
-        let results = self.api.bind(&context, bindings.collect()).await;
+        let results = self.api.bind(&state, bindings.collect()).await;
         let success = || Outcome { status: "Success".to_owned(), code: 200, ..Outcome::default() };
         let results = results.into_iter().map(|result| result.map_or_else(StatusError::into_status, |()| success()));
         let mut response = Response::new(wire::BindResponse { results: results.collect() });
@@ -172,13 +172,19 @@ impl Objects for ObjectsService {
     }
 
     async fn resources(&self, request: Request<wire::ResourcesRequest>) -> RpcResult<wire::ResourcesResponse> {
-        self.api.authorize_path(&user(&request), "get", "/apis").await.map_err(status)?;
+        self.api
+            .authorize_path(&RequestState::of_extensions(request.extensions()), "get", "/apis")
+            .await
+            .map_err(status)?;
         let resources = self.api.resources().map(|info| info.resource.clone()).collect();
         Ok(Response::new(wire::ResourcesResponse { resources }))
     }
 
     async fn version(&self, request: Request<wire::VersionRequest>) -> RpcResult<wire::VersionResponse> {
-        self.api.authorize_path(&user(&request), "get", "/version").await.map_err(status)?;
+        self.api
+            .authorize_path(&RequestState::of_extensions(request.extensions()), "get", "/version")
+            .await
+            .map_err(status)?;
         Ok(Response::new(wire::VersionResponse {
             major: crate::VERSION_MAJOR.to_owned(),
             minor: crate::VERSION_MINOR.to_owned(),
@@ -189,14 +195,14 @@ impl Objects for ObjectsService {
 
 impl ObjectsService {
     async fn replace(&self, request: Request<wire::UpdateRequest>, subresource: Option<&str>) -> RpcResult<Object> {
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let user_agent = user_agent(&request);
         let request = request.into_inner();
         let sent = sent(request.object).map_err(status)?;
         let target = with_subresource(request.target, subresource);
         let target = OwnedTarget::of_update(&self.api, target, &sent).map_err(status)?;
         let options = write_options(request.options, user_agent);
-        written(&self.api.update(&context, target.target(), sent.raw, &options).await.map_err(status)?)
+        written(&self.api.update(&state, target.target(), sent.raw, &options).await.map_err(status)?)
     }
 }
 

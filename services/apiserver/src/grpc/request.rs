@@ -16,13 +16,12 @@ use super::{
     target::{OwnedTarget, with_subresource},
 };
 use crate::{
-    api::RequestContext,
+    api::{BODY_BYTES_MAX, RequestContext},
     auth::{
         authorization::{Verb, is_anonymous},
         revocation,
     },
     handlers::{Api, watch::SETS_MAX},
-    http::body::SIZE_BYTES_MAX,
     request_info::RequestInfo,
     status_error::{Result, StatusError},
     storage::protobuf_field,
@@ -101,7 +100,7 @@ fn method(path: &str) -> Option<(Messages, Describe)> {
 /// 400, 413, 415 or 504 if the first message cannot be read. The body is gone then.
 pub(crate) async fn read(api: &Api, request: &mut Request<Body>, user: &RequestContext) -> Result<Vec<RequestInfo>> {
     let Some((messages, describe)) = method(request.uri().path()) else { return Ok(Vec::new()) };
-    let limit = if is_anonymous(user) { ANONYMOUS_BYTES_MAX } else { SIZE_BYTES_MAX };
+    let limit = if is_anonymous(user) { ANONYMOUS_BYTES_MAX } else { BODY_BYTES_MAX };
     let first = first_message(std::mem::take(request.body_mut()), limit, messages);
     let (message, body) = tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, first).await.map_err(|_| {
         StatusError::timeout(format!("the first message was not complete within {FIRST_MESSAGE_TIMEOUT:?}"))

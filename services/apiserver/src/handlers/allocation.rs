@@ -101,7 +101,7 @@ impl Api {
 
     /// The ranges that Services get their addresses of an IP family from.
     fn service_ranges(&self, family: Family) -> Vec<IpNet> {
-        let mut ranges = service_addresses::ranges(self.options.service_cidr, &self.admission_cache.list(""));
+        let mut ranges = service_addresses::ranges(self.options.service_cidr, &self.admission.cache().list(""));
         ranges.retain(|range| Family::of_network(*range) == family);
         ranges
     }

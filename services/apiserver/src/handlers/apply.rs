@@ -11,9 +11,10 @@ use proto::{
 };
 use serde_json::Value;
 
-use super::{guaranteed_update::OBJECT_BYTES_MAX, ownership::changes};
+use super::ownership::changes;
 use crate::{
-    api::{FieldValidation, GroupVersionKind, Patch, Target, notes},
+    admission::decode::OBJECT_BYTES_MAX,
+    api::{FieldValidation, GroupVersionKind, Patch, Target, notes::Notes},
     status_error::{Result, StatusError},
 };
 
@@ -21,6 +22,12 @@ use crate::{
 const VALUES_MAX: usize = 100_000;
 /// Duplicate keys that are reported for one body.
 const DUPLICATES_MAX: usize = 10;
+
+/// What a client applies.
+pub(super) struct Configuration {
+    config: Value,
+    is_forced: bool,
+}
 
 /// An object with an applied configuration, and who owns its fields.
 pub(super) struct AppliedObject {
@@ -40,18 +47,16 @@ pub(super) struct AppliedKind<'a> {
 /// Applies a configuration to an encoded object; `live` is empty for a new one.
 ///
 /// # Errors
-/// 400 if the configuration is malformed, of another kind or breaks the schema; 409 if others own fields with other values.
+/// 400 if the configuration is of another kind or breaks the schema; 409 if others own fields with other values.
 pub(super) fn applied(
     kind: AppliedKind<'_>,
     target: &Target<'_>,
     live: &[u8],
     entries: &[ManagedFieldsEntry],
-    patch: &Patch<'_>,
-    validation: FieldValidation,
+    Configuration { config, is_forced }: Configuration,
     writer: Writer<'_>,
 ) -> Result<AppliedObject> {
     let AppliedKind { gvk, schema, unwritten } = kind;
-    let config = configuration(patch.body, validation)?;
     check_configuration(gvk, &config)?;
     let first;
     let entries = if entries.is_empty() && !live.is_empty() {
@@ -72,8 +77,8 @@ pub(super) fn applied(
     };
     let change = Change { live: &live, config: &config, entries, writer, unwritten, stored: &stored };
     let applied = match schema {
-        None => change.apply(Protobuf::Message(gvk.message), patch.force),
-        Some(schema) => change.apply(schema.object_type(), patch.force),
+        None => change.apply(Protobuf::Message(gvk.message), is_forced),
+        Some(schema) => change.apply(schema.object_type(), is_forced),
     };
     let applied = applied.map_err(|error| match error {
         Error::Invalid(_) => StatusError::bad_request(format!(
@@ -112,7 +117,10 @@ pub(crate) fn duplicate_keys(found: &[model::yaml::Error]) -> Vec<String> {
     found.iter().take(DUPLICATES_MAX).map(|key| format!("line {}: {}", key.line, key.message)).collect()
 }
 
-fn configuration(body: &[u8], validation: FieldValidation) -> Result<Value> {
+/// # Errors
+/// 400 if the body is not one object in YAML, 413 if it is too large.
+pub(super) fn configuration(patch: &Patch<'_>, validation: FieldValidation, notes: &Notes) -> Result<Configuration> {
+    let body = patch.body;
     let malformed = |error: &dyn std::fmt::Display| StatusError::bad_request(format!("error decoding YAML: {error}"));
     if body.len() > OBJECT_BYTES_MAX {
         return Err(StatusError::too_large(body.len(), OBJECT_BYTES_MAX));
@@ -125,11 +133,13 @@ fn configuration(body: &[u8], validation: FieldValidation) -> Result<Value> {
         FieldValidation::Strict if !duplicates.is_empty() => {
             return Err(StatusError::bad_request(format!("error strict decoding YAML: {}", duplicates.join(", "))));
         }
-        FieldValidation::Warn => duplicates.into_iter().for_each(notes::warn),
+        FieldValidation::Warn => notes.warn_all(duplicates),
         FieldValidation::Strict | FieldValidation::Ignore => {}
     }
     match (documents.pop(), documents.is_empty()) {
-        (Some(document), true) if document.value.is_object() => Ok(document.value),
+        (Some(document), true) if document.value.is_object() => {
+            Ok(Configuration { config: document.value, is_forced: patch.force })
+        }
         (Some(_), true) => Err(malformed(&"the configuration is not an object")),
         _ => Err(malformed(&"exactly one document is wanted")),
     }

@@ -1,7 +1,7 @@
 //! bind: creating a Binding assigns a pod to a node.
 
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{StreamExt, future::BoxFuture};
 use model::condition;
 use prost::Message;
 use proto::{
@@ -14,14 +14,15 @@ use proto::{
 
 use super::{
     Api,
-    guaranteed_update::{UpdateRequest, UpdateScope},
+    guaranteed_update::{Source, UpdateRequest, UpdateScope},
+    ownership::Ownership,
 };
 use crate::{
     admission::{
         request::{Caller, RequestOptions},
-        rules::topology,
+        rules::{service_account, topology},
     },
-    api::{GroupVersionKind, PodBinding, RequestContext, StoredObject, Target, WriteOptions, WriteResult},
+    api::{GroupVersionKind, PodBinding, StoredObject, Target, WriteOptions, WriteResult, state::RequestState},
     auth::authorization::Verb,
     registry::{Causes, meta, validate_pod_annotations},
     status_error::{Result, StatusError},
@@ -32,12 +33,12 @@ const CONCURRENT_BINDINGS: usize = 64;
 
 impl Api {
     /// Binds pods to nodes. One result per binding, in the same order; a failure does not affect the others.
-    pub async fn bind(&self, context: &RequestContext, bindings: Vec<PodBinding>) -> Vec<Result<()>> {
+    pub async fn bind(&self, state: &RequestState, bindings: Vec<PodBinding>) -> Vec<Result<()>> {
         let Some(pods) = self.catalog.find("", "pods").map(|pods| pods.info) else { return Vec::new() };
         let results = futures::stream::iter(bindings).map(|binding| async move {
             let target =
                 Target { resource: pods, namespace: &binding.namespace, name: &binding.name, subresource: "binding" };
-            self.authorize(context, Verb::Create, &target).await?;
+            self.authorize(state, Verb::Create, &target).await?;
             let meta = ObjectMeta {
                 namespace: binding.namespace.clone(),
                 name: binding.name.clone(),
@@ -46,7 +47,7 @@ impl Api {
             };
             let node = ObjectReference { kind: "Node".to_owned(), name: binding.node.clone(), ..Default::default() };
             let mut sent = Binding { metadata: Some(meta), target: Some(node) };
-            self.bind_pod(context, &target, &mut sent, &WriteOptions::default()).await.map(drop)
+            self.bind_pod(state, &target, &mut sent, &WriteOptions::default()).await.map(drop)
         });
         results.buffered(CONCURRENT_BINDINGS).collect().await
     }
@@ -54,12 +55,12 @@ impl Api {
     /// Creates a Binding, at `pods/NAME/binding` or in the collection `bindings`.
     pub(super) async fn create_binding(
         &self,
-        context: &RequestContext,
+        state: &RequestState,
         target: Target<'_>,
         raw: &[u8],
         options: &WriteOptions,
     ) -> Result<WriteResult> {
-        self.authorize(context, Verb::Create, &target).await?;
+        self.authorize(state, Verb::Create, &target).await?;
         let pods = &*self.catalog.find("", "pods").ok_or_else(StatusError::unknown_resource)?;
         let mut sent = Binding::decode(raw)
             .map_err(|error| StatusError::bad_request(format!("the object is not a v1 Binding: {error}")))?;
@@ -67,56 +68,56 @@ impl Api {
         target_node(&sent)?;
         let name = sent.meta().name.clone();
         let pod = Target { resource: pods.info, name: &name, subresource: "binding", ..target };
-        let bound = self.bind_pod(context, &pod, &mut sent, options).await?;
+        let bound = self.bind_pod(state, &pod, &mut sent, options).await?;
         let gvk = GroupVersionKind::by_field_number(Binding::ARM).ok_or_else(StatusError::unknown_resource)?;
         let object = StoredObject::with_kind(target.resource, gvk, bound.revision, Bytes::from(sent.encode_to_vec()));
         Ok(WriteResult { object, created: true, warnings: Vec::new() })
     }
 
-    async fn bind_pod(
-        &self,
-        context: &RequestContext,
-        target: &Target<'_>,
-        binding: &mut Binding,
-        options: &WriteOptions,
-    ) -> Result<StoredObject> {
-        let registered = &*self.registered(target)?;
-        let node = binding.target.as_ref().map(|node| node.name.clone()).unwrap_or_default();
-        if target.name.is_empty() || node.is_empty() {
-            return Err(StatusError::bad_request("a binding needs the names of the pod and of the node"));
-        }
-        if let Some(labels) = self.admission().topology(&node) {
-            topology::set(&labels, &mut binding.meta_mut().labels);
-        }
-        let caller = Caller { user: context, target: *target, options: RequestOptions::Write(options) };
-        self.admit_unstored(caller, binding).await?;
-        let node = target_node(binding)?;
-        let now = self.now();
-        let request = UpdateRequest {
-            registered,
-            namespace: target.namespace,
-            name: target.name,
-            scope: UpdateScope::Internal,
-            dry_run: options.dry_run,
-        };
-        let meta = binding.meta();
-        self.guaranteed_update(request, |old, _| {
-            let mut new = old.duplicate();
-            if let Some(pod) = new.as_kind_mut::<Pod>() {
-                assign_node(pod, &node, meta, now)
-                    .map_err(|why| StatusError::conflict_on("", "pods/binding", target.name, &why))?;
-                self.admission().adapt_to_node(pod);
+    fn bind_pod<'a>(
+        &'a self,
+        state: &'a RequestState,
+        target: &'a Target<'a>,
+        binding: &'a mut Binding,
+        options: &'a WriteOptions,
+    ) -> BoxFuture<'a, Result<StoredObject>> {
+        Box::pin(async move {
+            let registered = &*self.registered(target)?;
+            let node = binding.target.as_ref().map(|node| node.name.clone()).unwrap_or_default();
+            if target.name.is_empty() || node.is_empty() {
+                return Err(StatusError::bad_request("a binding needs the names of the pod and of the node"));
             }
-            let mut causes = Causes::default();
-            validate_pod_annotations(&new.meta().annotations, &old.meta().annotations, &mut causes);
-            if !causes.is_empty() {
-                return Err(StatusError::invalid(target.resource, target.name, causes.into_causes()));
-            }
-            new.meta_mut().uid.clone_from(&meta.uid);
-            new.meta_mut().resource_version.clone_from(&meta.resource_version);
-            Ok(new)
+            topology::set(&self.admission.cluster, &node, binding.meta_mut());
+            let caller = Caller { state, target: *target, options: RequestOptions::Write(options) };
+            self.admission.dynamic.admit_unstored(caller, binding).await?;
+            let node = target_node(binding)?;
+            let now = self.now();
+            let request = UpdateRequest {
+                registered,
+                namespace: target.namespace,
+                name: target.name,
+                scope: UpdateScope::Internal,
+                dry_run: options.dry_run,
+            };
+            let meta = binding.meta();
+            self.guaranteed_update_by(Source::Server(state), Ownership::Kept, request, &mut |old, _| {
+                let mut new = old.duplicate();
+                if let Some(pod) = new.as_kind_mut::<Pod>() {
+                    assign_node(pod, &node, meta, now)
+                        .map_err(|why| StatusError::conflict_on("", "pods/binding", target.name, &why))?;
+                    service_account::adapt_to_node(&self.admission.cluster, pod);
+                }
+                let mut causes = Causes::default();
+                validate_pod_annotations(&new.meta().annotations, &old.meta().annotations, &mut causes);
+                if !causes.is_empty() {
+                    return Err(StatusError::invalid(target.resource, target.name, causes.into_causes()));
+                }
+                new.meta_mut().uid.clone_from(&meta.uid);
+                new.meta_mut().resource_version.clone_from(&meta.resource_version);
+                Ok(new)
+            })
+            .await
         })
-        .await
     }
 }
 

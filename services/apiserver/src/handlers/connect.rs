@@ -1,5 +1,6 @@
 //! connect: finds the kubelet and container for log, exec, attach and port-forward.
 
+use futures::future::BoxFuture;
 use prost::Message;
 use proto::{
     forestay::node::v1::{Container, StreamStart, node_client::NodeClient},
@@ -13,7 +14,7 @@ use tonic::transport::Channel;
 use super::Api;
 use crate::{
     admission::request::{AdmissionRequest, Caller, RequestOptions},
-    api::{RequestContext, Target},
+    api::{Target, state::RequestState},
     auth::authorization::Verb,
     status_error::{Result, StatusError},
     storage::keys,
@@ -76,62 +77,67 @@ impl Api {
     ///
     /// # Errors
     /// 400 if the pod is not scheduled or has no such container, 403, 404, 503 if the kubelet cannot be reached.
-    pub async fn connect(
-        &self,
-        context: &RequestContext,
-        target: Target<'_>,
-        container: &str,
-        session: Session<'_>,
-    ) -> Result<ContainerConnection> {
-        let verb = if target.subresource == "log" { Verb::Get } else { Verb::Create };
-        self.authorize(context, verb, &target).await?;
-        if let Some((message, options)) = session.options(container) {
-            self.admit_connection(context, target, message, options).await?;
-        }
-        let key = keys::object(target.resource, target.namespace, target.name);
-        let entry = self.objects.get(&key).await?;
-        let entry = entry.ok_or_else(|| StatusError::not_found(target.resource, target.name))?;
-        let pod = Pod::decode(entry.raw).map_err(StatusError::internal)?;
-        let container = container_name(&pod, container)?;
-        let node = pod.spec.as_ref().map(|spec| spec.node_name.clone()).unwrap_or_default();
-        if node.is_empty() {
-            return Err(unscheduled(target.name));
-        }
-        let target = Container {
-            namespace: target.namespace.to_owned(),
-            pod: target.name.to_owned(),
-            uid: proto::Kind::meta(&pod).uid.clone(),
-            container,
-        };
-        Ok(ContainerConnection { client: self.kubelet(&node).await?, target, node })
+    pub fn connect<'a>(
+        &'a self,
+        state: &'a RequestState,
+        target: Target<'a>,
+        container: &'a str,
+        session: Session<'a>,
+    ) -> BoxFuture<'a, Result<ContainerConnection>> {
+        Box::pin(async move {
+            let verb = if target.subresource == "log" { Verb::Get } else { Verb::Create };
+            self.authorize(state, verb, &target).await?;
+            if let Some((message, options)) = session.options(container) {
+                self.admit_connection(state, target, message, options).await?;
+            }
+            let key = keys::object(target.resource, target.namespace, target.name);
+            let entry = self.objects.get(&key).await?;
+            let entry = entry.ok_or_else(|| StatusError::not_found(target.resource, target.name))?;
+            let pod = Pod::decode(entry.raw).map_err(StatusError::internal)?;
+            let container = container_name(&pod, container)?;
+            let node = pod.spec.as_ref().map(|spec| spec.node_name.clone()).unwrap_or_default();
+            if node.is_empty() {
+                return Err(unscheduled(target.name));
+            }
+            let target = Container {
+                namespace: target.namespace.to_owned(),
+                pod: target.name.to_owned(),
+                uid: proto::Kind::meta(&pod).uid.clone(),
+                container,
+            };
+            Ok(ContainerConnection { client: self.kubelet(&node).await?, target, node })
+        })
     }
 
     /// Asks policies and webhooks whether a request may be passed on to a pod, service or node.
     ///
     /// # Errors
     /// Their refusal.
-    pub(crate) async fn admit_proxy(&self, context: &RequestContext, target: Target<'_>, path: &str) -> Result<()> {
+    pub(crate) async fn admit_proxy(&self, state: &RequestState, target: Target<'_>, path: &str) -> Result<()> {
         let path = path.to_owned();
         let (message, options) = match target.resource.resource.plural.as_str() {
             "pods" => ("k8s.api.core.v1.PodProxyOptions", PodProxyOptions { path }.encode_to_vec()),
             "services" => ("k8s.api.core.v1.ServiceProxyOptions", ServiceProxyOptions { path }.encode_to_vec()),
             _ => ("k8s.api.core.v1.NodeProxyOptions", NodeProxyOptions { path }.encode_to_vec()),
         };
-        self.admit_connection(context, target, message, options).await
+        self.admit_connection(state, target, message, options).await
     }
 
     async fn admit_connection(
         &self,
-        user: &RequestContext,
+        state: &RequestState,
         target: Target<'_>,
         message: &'static str,
         options: Vec<u8>,
     ) -> Result<()> {
-        if !self.has_dynamic_admission(target.resource) {
+        if !self.admission.dynamic.applies_to(target.resource) {
             return Ok(());
         }
-        let caller = Caller { user, target, options: RequestOptions::None };
-        self.admit_unchanged(&AdmissionRequest::connect(self, caller, message, options)?).await
+        let caller = Caller { state, target, options: RequestOptions::None };
+        self.admission
+            .dynamic
+            .admit_unchanged(&AdmissionRequest::connect(&self.admission.cluster, caller, message, options)?)
+            .await
     }
 
     /// A client for the kubelet of a node.
@@ -139,7 +145,7 @@ impl Api {
     /// # Errors
     /// 404, 503 if the kubelet cannot be reached.
     pub async fn kubelet(&self, node: &str) -> Result<NodeClient<Channel>> {
-        self.kubelets.client(node, &self.node(node).await?)
+        self.connections.backends.kubelets.client(node, &self.node(node).await?)
     }
 
     /// A connection to the kubelet of a node.
@@ -147,7 +153,7 @@ impl Api {
     /// # Errors
     /// As [`Api::kubelet`].
     pub async fn kubelet_channel(&self, node: &str) -> Result<Channel> {
-        self.kubelets.channel(node, &self.node(node).await?)
+        self.connections.backends.kubelets.channel(node, &self.node(node).await?)
     }
 
     async fn node(&self, node: &str) -> Result<Node> {

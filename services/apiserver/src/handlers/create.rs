@@ -3,25 +3,28 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use proto::codec::ResourceInfo;
 
 use super::{
     Api,
     allocation::{AllocationState, allocation_changes},
-    guaranteed_update::written_object,
     owner_references::{Origin, remove_duplicates},
     ownership::{self, Ownership, encode_within_limit, record_create},
     review,
+    stored::written_object,
     unknown_fields::drop_unknown_fields,
 };
 use crate::{
     admission::{
         AdmissionCache,
+        decode::decode_sent,
         dynamic::{Mutation, Subject},
         request::{Caller, RequestOptions},
-        rules::{default_toleration_seconds, namespace_lifecycle},
+        rule::Attempt,
+        rules::{self, namespace_lifecycle},
     },
-    api::{RequestContext, StoredObject, Target, WriteOptions, WriteResult, notes},
+    api::{StoredObject, Target, WriteOptions, WriteResult, notes::Notes, state::RequestState},
     auth::{
         authorization::{Authorizer, Verb},
         tokens::{SentToken, forget_token},
@@ -51,43 +54,45 @@ impl Api {
     ///
     /// # Errors
     /// 400, 403, 404 if the namespace is missing, 409 if the name is taken, 413, 422.
-    pub async fn create(
-        &self,
-        context: &RequestContext,
-        target: Target<'_>,
+    pub fn create<'a>(
+        &'a self,
+        state: &'a RequestState,
+        target: Target<'a>,
         raw: Bytes,
-        options: &WriteOptions,
-    ) -> Result<WriteResult> {
-        target.check_object_verb(Verb::Create)?;
-        if review::is_review(target.resource) {
-            return self.review(context, target, &raw, options).await;
-        }
-        let named = &target.resource.resource;
-        match (named.group.as_str(), named.plural.as_str(), target.subresource) {
-            ("", "bindings", "") | ("", "pods", "binding") => {
-                return self.create_binding(context, target, &raw, options).await;
+        options: &'a WriteOptions,
+    ) -> BoxFuture<'a, Result<WriteResult>> {
+        Box::pin(async move {
+            target.check_object_verb(Verb::Create)?;
+            if review::is_review(target.resource) {
+                return self.review(state, target, &raw, options).await;
             }
-            ("", "pods", "eviction") => return self.create_eviction(context, target, &raw, options).await,
-            ("", "serviceaccounts", "token") => return self.create_token(context, target, &raw, options).await,
-            (_, _, "") => {}
-            _ => return Err(StatusError::method_not_supported(target.resource, "create")),
-        }
-        let registered = &*self.registered(&target)?;
-        self.authorize(context, Verb::Create, &target).await?;
-        options.check_field_manager("CreateOptions")?;
-        let mut object = self.decode_sent(target.resource, registered, &raw)?;
-        let unknown = drop_unknown_fields(registered, &mut *object, options.field_validation)?;
-        let (manager, now) = (options.manager(), self.now());
-        let ownership = Ownership::Updated(ownership::writer(registered, &target, &manager, now));
-        let mut written = self.create_sent(context, target, object, options, ownership).await?;
-        written.warnings.extend(unknown);
-        Ok(written)
+            let named = &target.resource.resource;
+            match (named.group.as_str(), named.plural.as_str(), target.subresource) {
+                ("", "bindings", "") | ("", "pods", "binding") => {
+                    return self.create_binding(state, target, &raw, options).await;
+                }
+                ("", "pods", "eviction") => return self.create_eviction(state, target, &raw, options).await,
+                ("", "serviceaccounts", "token") => return self.create_token(state, target, &raw, options).await,
+                (_, _, "") => {}
+                _ => return Err(StatusError::method_not_supported(target.resource, "create")),
+            }
+            let registered = &*self.registered(&target)?;
+            self.authorize(state, Verb::Create, &target).await?;
+            options.check_field_manager("CreateOptions")?;
+            let mut object = decode_sent(target.resource, registered, &raw)?;
+            let unknown = drop_unknown_fields(registered, &mut *object, options.field_validation)?;
+            let (manager, now) = (options.manager(), self.now());
+            let ownership = Ownership::Updated(ownership::writer(registered, &target, &manager, now));
+            let mut written = self.create_sent(state, target, object, options, ownership).await?;
+            written.warnings.extend(unknown);
+            Ok(written)
+        })
     }
 
     /// Stores an object that a client has sent or applied. The caller has authorized it.
     pub(super) async fn create_sent(
         &self,
-        context: &RequestContext,
+        state: &RequestState,
         target: Target<'_>,
         mut object: Box<dyn AnyObject>,
         options: &WriteOptions,
@@ -95,7 +100,7 @@ impl Api {
     ) -> Result<WriteResult> {
         let registered = &*self.registered(&target)?;
         meta::set_namespace_and_name(object.meta_mut(), &target)?;
-        remove_duplicates(object.meta_mut(), Origin::Body);
+        remove_duplicates(object.meta_mut(), Origin::Body, &state.notes);
         if registered.strategy.custom().is_some_and(|custom| custom.is_terminating) {
             let why = "create not allowed while custom resource definition is terminating";
             return Err(StatusError::forbidden(registered.info, &object.meta().name, why));
@@ -105,104 +110,99 @@ impl Api {
                 .to_storage(&*object, None)
                 .map_err(|causes| StatusError::invalid(target.resource, &object.meta().name, causes.into_causes()))?;
         }
-        self.check_creator(context, &target, &mut *object).await?;
+        let attempt = self.attempt(state, Verb::Create, target, registered, None);
         let name = object.meta().name.clone();
         let named = Target { name: &name, ..target };
-        let caller = Caller { user: context, target: named, options: RequestOptions::Write(options) };
+        let caller = Caller { state, target: named, options: RequestOptions::Write(options) };
         let sent_token = SentToken::of(&*object);
-        let stored = self.create_object_by(Some(caller), ownership, registered, object, options.dry_run).await?;
+        let stored =
+            self.admit_and_store(attempt, Some(caller), ownership, registered, object, options.dry_run).await?;
         let object = sent_token.hide_other(stored)?.converted_to(target.resource)?;
-        let warnings = warnings::of_write(context, &target, &object);
+        let warnings = warnings::of_write(state, &target, &object);
         Ok(WriteResult { object, created: true, warnings })
     }
 
-    /// Stores a new object of the server itself, whose namespace is set.
+    /// Stores a new object of the server itself, whose namespace is set. It never waits for policies and webhooks.
     pub(crate) async fn create_object(
         &self,
         registered: &RegisteredResource,
         object: Box<dyn AnyObject>,
         dry_run: bool,
     ) -> Result<StoredObject> {
+        let (state, namespace) = (RequestState::apiserver(), object.meta().namespace.clone());
+        let target = Target { resource: registered.info, namespace: &namespace, name: "", subresource: "" };
+        let attempt = self.attempt(&state, Verb::Create, target, registered, None);
         let ownership = Ownership::of_server(registered.info, self.now());
-        self.create_object_by(None, ownership, registered, object, dry_run).await
+        self.admit_and_store(attempt, None, ownership, registered, object, dry_run).await
     }
 
-    /// Stores a new object whose namespace is set, and records who owns its fields. Policies and webhooks see it if it has a
-    /// caller: those of the server itself must never wait for them.
-    async fn create_object_by(
-        &self,
-        caller: Option<Caller<'_>>,
-        ownership: Ownership<'_>,
-        registered: &RegisteredResource,
+    /// The steps of a create, for an object whose namespace is set. The server's own have no `caller`.
+    fn admit_and_store<'a>(
+        &'a self,
+        attempt: Attempt<'a>,
+        caller: Option<Caller<'a>>,
+        ownership: Ownership<'a>,
+        registered: &'a RegisteredResource,
         mut object: Box<dyn AnyObject>,
         dry_run: bool,
-    ) -> Result<StoredObject> {
-        let has_version = !replacement::lacks_version(object.meta());
-        let info = registered.info;
-        namespace_lifecycle::validate_create(&self.admission_cache, &self.objects, &self.catalog, info, &*object)
-            .await?;
-        meta::clear_system_fields(object.meta_mut());
-        registered.strategy.set_defaults(&mut *object);
-        record_create(registered, &mut *object, ownership)?;
-        default_toleration_seconds::mutate(&mut *object, self.options.lost_node_seconds);
-        self.admission().mutate(info, &mut *object).await?;
-        let subject = caller.map(|caller| Subject::of_resource(caller, registered));
-        if let Some((caller, mutation)) = caller.zip(subject.and_then(|subject| self.mutation(subject))) {
-            // Boxed, so that other writes have no room for it.
-            Box::pin(self.mutate_new(caller, mutation, registered, &mut object)).await?;
-        }
+    ) -> BoxFuture<'a, Result<StoredObject>> {
+        Box::pin(async move {
+            let (strategy, notes) = (&registered.strategy, &attempt.state.notes);
+            let subject = caller.map(|caller| Subject::of_resource(caller, registered));
+            let has_version = !replacement::lacks_version(object.meta());
 
-        let has_generated_name = object.meta().name.is_empty() && !object.meta().generate_name.is_empty();
-        if has_generated_name {
-            let name = meta::generate_name(&object.meta().generate_name);
-            object.meta_mut().name = name;
-        }
-        let now = self.now();
-        meta::fill_system_fields(object.meta_mut(), registered.strategy.has_generation(), now);
-        self.fill_token_secret(&mut *object).await?;
-        registered.strategy.drop_gated_fields(&mut *object, None).into_iter().for_each(notes::warn);
-        registered.strategy.prepare_create(&mut *object, now).into_iter().for_each(notes::warn);
-        self.validate_new(registered, &*object).await?;
-        registered.strategy.warnings(&*object, None).into_iter().for_each(notes::warn);
-        self.admission().validate(info, &*object, None)?;
-        self.admission().check_pod_security(info, &*object, None).await?;
-        self.admission().check_device_access(info, &*object).await?;
-        let new = NewObject { object, has_generated_name, has_version };
-        self.store_new(subject, registered, new, dry_run).await
+            // 1. Authorization of the content.
+            if caller.is_some() {
+                attempt.admit(rules::AUTHORIZING, &mut *object).await?;
+            }
+
+            // 2. Defaults, and the owners of fields.
+            meta::clear_system_fields(object.meta_mut());
+            strategy.set_defaults(&mut *object);
+            record_create(registered, &mut *object, ownership)?;
+
+            // 3. Mutating admission: built-in rules, policies, webhooks.
+            attempt.admit(rules::MUTATING, &mut *object).await?;
+            if let Some(mutation) = subject.and_then(|subject| self.admission.dynamic.mutation(subject)) {
+                mutate_new(attempt, mutation, &mut object).await?;
+            }
+
+            // 4. The fields that the server sets.
+            let has_generated_name = object.meta().name.is_empty() && !object.meta().generate_name.is_empty();
+            if has_generated_name {
+                let name = meta::generate_name(&object.meta().generate_name);
+                object.meta_mut().name = name;
+            }
+            let now = self.now();
+            meta::fill_system_fields(object.meta_mut(), strategy.has_generation(), now);
+            self.fill_token_secret(&mut *object).await?;
+            notes.warn_all(strategy.drop_gated_fields(&mut *object, None));
+            notes.warn_all(strategy.prepare_create(&mut *object, now));
+
+            // 5. Validation.
+            self.validate_new(registered, &*object, notes).await?;
+            notes.warn_all(strategy.warnings(&*object, None));
+
+            // 6. Validating admission: built-in rules.
+            attempt.admit(rules::VALIDATING, &mut *object).await?;
+
+            // 7. Allocation, validating policies and webhooks, quota, and the transaction. A conflict repeats these.
+            self.store_new(subject, registered, NewObject { object, has_generated_name, has_version }, dry_run).await
+        })
     }
 
-    async fn validate_new(&self, registered: &RegisteredResource, object: &dyn AnyObject) -> Result<()> {
+    async fn validate_new(&self, registered: &RegisteredResource, object: &dyn AnyObject, notes: &Notes) -> Result<()> {
         let mut causes = Causes::default();
         meta::validate(registered.info, object.meta(), |name| registered.strategy.validate_name(name), &mut causes);
         registered.strategy.validate(object, &mut causes);
-        causes.take_warnings().into_iter().for_each(notes::warn);
+        notes.warn_all(causes.take_warnings());
         if !causes.is_empty() {
-            Box::pin(self.forgive_inherited(registered, object, &mut causes)).await?;
+            self.admission.cluster.forgive_inherited(registered, object, &mut causes).await?;
         }
         if causes.is_empty() {
             return Ok(());
         }
         Err(StatusError::invalid(registered.info, &object.meta().name, causes.into_causes()))
-    }
-
-    /// Lets policies and webhooks change a new object. The built-in rules then look at it again.
-    async fn mutate_new(
-        &self,
-        caller: Caller<'_>,
-        mut mutation: Mutation<'_>,
-        registered: &RegisteredResource,
-        object: &mut Box<dyn AnyObject>,
-    ) -> Result<()> {
-        if !mutation.run(object, None).await? {
-            return Ok(());
-        }
-        self.admission().mutate(registered.info, &mut **object).await?;
-        mutation.run(object, None).await?;
-        mutation.keep_owners(object.meta_mut());
-        remove_duplicates(object.meta_mut(), Origin::Mutation);
-        let target = Target { name: "", ..caller.target };
-        meta::set_namespace_and_name(object.meta_mut(), &target)?;
-        self.check_creator(caller.user, &target, &mut **object).await
     }
 
     async fn store_new(
@@ -225,7 +225,7 @@ impl Api {
                 if subject.caller.target.name.is_empty() {
                     subject.caller.target.name = &object.meta().name;
                 }
-                self.validate_dynamically(subject, Some(&*object), None).await?;
+                self.admission.dynamic.validate(subject, Some(&*object), None).await?;
                 is_admitted = true;
             }
             // In Kubernetes the storage refuses this, after all admission.
@@ -234,7 +234,7 @@ impl Api {
             }
             let raw = encode_within_limit(&mut *object);
             let value = self.to_storage(registered, &raw).await?;
-            let charge = self.quotas.charge(info, &*object, None, self.now_seconds()).await?;
+            let charge = self.admission.quotas.charge(info, &*object, None, self.now_seconds()).await?;
             let allocations = allocation_changes(registered, Some(&*object), None, self.now());
             let outcome = if dry_run {
                 let key = keys::object(info, &object.meta().namespace, &object.meta().name);
@@ -261,7 +261,7 @@ impl Api {
             };
             match outcome {
                 Outcome::Written { revision } => {
-                    self.quotas.stored(charge, revision);
+                    self.admission.quotas.stored(charge, revision);
                     self.wait_for_admission_cache(info, revision).await;
                     return written_object(info, raw, revision);
                 }
@@ -286,7 +286,7 @@ impl Api {
                         object.meta_mut().name = name;
                     }
                 }
-                Outcome::RelatedConflict => self.quotas.refresh(&charge).await?,
+                Outcome::RelatedConflict => self.admission.quotas.refresh(&charge).await?,
             }
         }
         Err(StatusError::too_many_requests(
@@ -306,6 +306,21 @@ impl Api {
             self.watch_cache.wait_for_revision(revision.unsigned_abs(), CACHE_WAIT_MAX).await;
         }
     }
+}
+
+/// Lets policies and webhooks change a new object. The built-in rules then look at it again.
+async fn mutate_new(attempt: Attempt<'_>, mut mutation: Mutation<'_>, object: &mut Box<dyn AnyObject>) -> Result<()> {
+    if !mutation.run(object, None).await? {
+        return Ok(());
+    }
+    // They may have renamed it.
+    let again = Attempt { target: Target { name: "", ..attempt.target }, is_reinvoked: true, ..attempt };
+    again.admit(rules::MUTATING, &mut **object).await?;
+    mutation.run(object, None).await?;
+    mutation.keep_owners(object.meta_mut());
+    remove_duplicates(object.meta_mut(), Origin::Mutation, &attempt.state.notes);
+    meta::set_namespace_and_name(object.meta_mut(), &again.target)?;
+    again.admit(rules::AUTHORIZING, &mut **object).await
 }
 
 /// 409. It says so if the object that has the name is terminating.

@@ -1,5 +1,6 @@
 //! delete: removes an object at once, or marks it as terminating until its finalizers and grace period are over.
 
+use futures::future::BoxFuture;
 use proto::{
     codec::ResourceInfo,
     k8s::meta::v1::{DeleteOptions, ObjectMeta, Time},
@@ -8,12 +9,19 @@ use proto::{
 use super::{
     Api,
     allocation::allocation_changes,
-    guaranteed_update::{is_deletion_complete, written_object},
+    guaranteed_update::is_deletion_complete,
     ownership::{dry_run_causes, invalid_options},
+    stored::{decode_stored, written_object},
 };
 use crate::{
-    admission::request::{AdmissionRequest, Caller, RequestOptions},
-    api::{DeleteResult, GroupVersionKind, ListOptions, ObjectList, RequestContext, Target, notes, verbs::is_resource},
+    admission::{
+        request::{AdmissionRequest, Caller, RequestOptions},
+        rules::namespace_lifecycle,
+    },
+    api::{
+        DeleteResult, GroupVersionKind, ListOptions, ObjectList, Target, notes::Notes, state::RequestState,
+        verbs::is_resource,
+    },
     auth::{
         authorization::{Decision, Verb},
         revocation,
@@ -24,8 +32,6 @@ use crate::{
 };
 
 const ATTEMPTS: usize = 32;
-/// Namespaces that cannot be deleted.
-const PROTECTED_NAMESPACES: &[&str] = &["default", "kube-system", "kube-public"];
 const POLICIES: &[&str] = &["Foreground", "Background", "Orphan"];
 /// Resources whose default propagation policy is Orphan: kinds that are older than garbage collection.
 const ORPHANED_BY_DEFAULT: &[(&str, &str)] = &[("", "replicationcontrollers"), ("batch", "jobs")];
@@ -43,84 +49,94 @@ impl Api {
     ///
     /// # Errors
     /// 403, 404, 409 if a precondition fails, 422 for invalid options.
-    pub async fn delete(
-        &self,
-        context: &RequestContext,
-        target: Target<'_>,
-        options: &DeleteOptions,
-    ) -> Result<DeleteResult> {
-        target.check_object_verb(Verb::Delete)?;
-        let registered = &*self.registered(&target)?;
-        let decision = self.authorize(context, Verb::Delete, &target).await?;
-        check_options(options)?;
-        warn_of_orphans(registered.info, options);
-        let caller = Caller { user: context, target, options: RequestOptions::Delete(options) };
-        let deleted = self.delete_one(caller, registered, target.namespace, target.name, options, &decision).await?;
-        Ok(DeleteResult { object: deleted.object.converted_to(target.resource)?, ..deleted })
+    pub fn delete<'a>(
+        &'a self,
+        state: &'a RequestState,
+        target: Target<'a>,
+        options: &'a DeleteOptions,
+    ) -> BoxFuture<'a, Result<DeleteResult>> {
+        Box::pin(async move {
+            target.check_object_verb(Verb::Delete)?;
+            let registered = &*self.registered(&target)?;
+            let decision = self.authorize(state, Verb::Delete, &target).await?;
+            check_options(options, &state.notes)?;
+            warn_of_orphans(registered.info, options, &state.notes);
+            let caller = Caller { state, target, options: RequestOptions::Delete(options) };
+            let deleted =
+                self.delete_one(caller, registered, target.namespace, target.name, options, &decision).await?;
+            Ok(DeleteResult { object: deleted.object.converted_to(target.resource)?, ..deleted })
+        })
     }
 
-    async fn delete_one(
-        &self,
-        caller: Caller<'_>,
-        registered: &RegisteredResource,
-        namespace: &str,
-        name: &str,
-        options: &DeleteOptions,
-        decision: &Decision,
-    ) -> Result<DeleteResult> {
-        let info = registered.info;
-        if is_resource(info, "", "namespaces") && PROTECTED_NAMESPACES.contains(&name) {
-            return Err(StatusError::forbidden(info, name, "this namespace may not be deleted"));
-        }
-        let is_dry_run = options.dry_run.iter().any(|stage| stage == "All");
-        let mut entry = self.entry(registered, namespace, name).await?;
-        for _ in 0..ATTEMPTS {
-            decision.check(info, name, &entry.raw)?;
-            let old = self.decode_stored(registered, &entry)?;
-            check_preconditions(info, old.meta(), &entry, options)?;
-            let deletion = plan(registered, &*old, options, self.options.garbage_collection, self.now());
-            let (object, is_gone) = match deletion {
-                Deletion::Unchanged => {
-                    return Ok(DeleteResult {
-                        object: written_object(info, old.encode(), entry.revision)?,
-                        gone: false,
-                    });
+    fn delete_one<'a>(
+        &'a self,
+        caller: Caller<'a>,
+        registered: &'a RegisteredResource,
+        namespace: &'a str,
+        name: &'a str,
+        options: &'a DeleteOptions,
+        decision: &'a Decision,
+    ) -> BoxFuture<'a, Result<DeleteResult>> {
+        Box::pin(async move {
+            let info = registered.info;
+            namespace_lifecycle::validate_delete(info, name)?;
+            let is_dry_run = options.dry_run.iter().any(|stage| stage == "All");
+            let mut entry = self.entry(registered, namespace, name).await?;
+            for _ in 0..ATTEMPTS {
+                // 1. Authorization of this object, and preconditions.
+                decision.check(info, name, &entry.raw)?;
+                let old = decode_stored(registered, &entry)?;
+                check_preconditions(info, old.meta(), &entry, options)?;
+
+                // 2. Grace period and finalizers.
+                let deletion = plan(registered, &*old, options, self.options.garbage_collection, self.now());
+                let (object, is_gone) = match deletion {
+                    Deletion::Unchanged => {
+                        return Ok(DeleteResult {
+                            object: written_object(info, old.encode(), entry.revision)?,
+                            gone: false,
+                        });
+                    }
+                    Deletion::Remove(object) => (object, true),
+                    Deletion::Terminating(object) => (object, false),
+                };
+
+                // 3. Admission: policies and webhooks.
+                if self.admission.dynamic.applies_to(caller.target.resource) {
+                    self.admit_deletion(caller, &*old, entry.revision).await?;
                 }
-                Deletion::Remove(object) => (object, true),
-                Deletion::Terminating(object) => (object, false),
-            };
-            if self.has_dynamic_admission(caller.target.resource) {
-                Box::pin(self.admit_deletion(caller, &*old, entry.revision)).await?;
-            }
-            let raw = object.encode();
-            if is_dry_run {
-                return Ok(DeleteResult { object: written_object(info, raw, entry.revision)?, gone: is_gone });
-            }
-            let write = Write {
-                key: entry.key.clone(),
-                expected_revision: entry.revision,
-                value: if is_gone { None } else { Some(self.to_storage(registered, &raw).await?) },
-                allocations: if is_gone {
-                    allocation_changes(registered, None, Some(&*old), self.now())
-                } else {
-                    Default::default()
-                },
-                record: is_gone.then(|| revocation::on_removal(&*old, self.now_seconds())).flatten(),
-                ..Write::default()
-            };
-            match self.objects.commit(&write).await? {
-                Outcome::Written { revision } => {
-                    self.wait_for_admission_cache(info, revision).await;
-                    return Ok(DeleteResult { object: written_object(info, raw, revision)?, gone: is_gone });
+
+                // 4. The transaction.
+                let raw = object.encode();
+                if is_dry_run {
+                    return Ok(DeleteResult { object: written_object(info, raw, entry.revision)?, gone: is_gone });
                 }
-                Outcome::Conflict(Some(newer)) => entry = self.in_version(registered, newer).await?,
-                Outcome::Conflict(None) => return Err(StatusError::not_found(info, name)),
-                Outcome::NamespaceMissing | Outcome::AlreadyAllocated(_) | Outcome::RelatedConflict => {
-                    return Err(StatusError::internal("a deletion allocates nothing and checks no other object"));
+                let write = Write {
+                    key: entry.key.clone(),
+                    expected_revision: entry.revision,
+                    value: if is_gone { None } else { Some(self.to_storage(registered, &raw).await?) },
+                    allocations: if is_gone {
+                        allocation_changes(registered, None, Some(&*old), self.now())
+                    } else {
+                        Default::default()
+                    },
+                    record: is_gone.then(|| revocation::on_removal(&*old, self.now_seconds())).flatten(),
+                    ..Write::default()
+                };
+                match self.objects.commit(&write).await? {
+                    Outcome::Written { revision } => {
+                        self.wait_for_admission_cache(info, revision).await;
+                        return Ok(DeleteResult { object: written_object(info, raw, revision)?, gone: is_gone });
+                    }
+                    Outcome::Conflict(Some(newer)) => entry = self.in_version(registered, newer).await?,
+                    Outcome::Conflict(None) => return Err(StatusError::not_found(info, name)),
+                    Outcome::NamespaceMissing | Outcome::AlreadyAllocated(_) | Outcome::RelatedConflict => {
+                        return Err(StatusError::internal("a deletion allocates nothing and checks no other object"));
+                    }
                 }
             }
-        }
-        Err(StatusError::modified(info, name))
+            Err(StatusError::modified(info, name))
+        })
     }
 
     /// Asks policies and webhooks whether an object may be deleted.
@@ -128,56 +144,62 @@ impl Api {
         let mut old = old.duplicate();
         old.meta_mut().resource_version = revision.to_string();
         let kind = GroupVersionKind::of(caller.target.resource);
-        self.admit_unchanged(&AdmissionRequest::new(self, caller, kind, None, Some(&*old))).await
+        self.admission
+            .dynamic
+            .admit_unchanged(&AdmissionRequest::new(&self.admission.cluster, caller, kind, None, Some(&*old)))
+            .await
     }
 
     /// Deletes the objects of a list, or of its first page if it has a limit. Returns them as they were listed.
     ///
     /// # Errors
     /// As [`Api::delete`]; objects that others delete meanwhile are skipped.
-    pub async fn delete_collection(
-        &self,
-        context: &RequestContext,
-        target: Target<'_>,
+    pub fn delete_collection<'a>(
+        &'a self,
+        state: &'a RequestState,
+        target: Target<'a>,
         mut page: ListOptions,
-        options: &DeleteOptions,
-    ) -> Result<ObjectList> {
-        target.check_object_verb(Verb::DeleteCollection)?;
-        let registered = &*self.registered(&target)?;
-        self.authorize_selection(context, Verb::DeleteCollection, &target, &page.selection).await?;
-        check_options(options)?;
-        warn_of_orphans(registered.info, options);
-        // As in Kubernetes, webhooks learn the names from the objects.
-        let caller = Caller { user: context, target, options: RequestOptions::Delete(options) };
-        let limit = usize::try_from(page.limit).ok().filter(|limit| *limit > 0);
-        let mut deleted = ObjectList::default();
-        loop {
-            let left = limit.and_then(|limit| i64::try_from(limit - deleted.items.len()).ok());
-            page.limit = left.unwrap_or(COLLECTION_PAGE);
-            let listed = self.list_authorized(registered, &target, &page).await?;
-            for object in listed.items {
-                let meta = object.metadata()?;
-                let target = Target { namespace: &meta.namespace, ..target };
-                let caller = Caller { target, ..caller };
-                let done = self.delete_one(caller, registered, &meta.namespace, &meta.name, options, &Decision::Allow);
-                match done.await {
-                    Err(error) if error.code() != 404 => return Err(error),
-                    _ => deleted.items.push(object.converted_to(target.resource)?),
+        options: &'a DeleteOptions,
+    ) -> BoxFuture<'a, Result<ObjectList>> {
+        Box::pin(async move {
+            target.check_object_verb(Verb::DeleteCollection)?;
+            let registered = &*self.registered(&target)?;
+            self.authorize_selection(state, Verb::DeleteCollection, &target, &page.selection).await?;
+            check_options(options, &state.notes)?;
+            warn_of_orphans(registered.info, options, &state.notes);
+            // As in Kubernetes, webhooks learn the names from the objects.
+            let caller = Caller { state, target, options: RequestOptions::Delete(options) };
+            let limit = usize::try_from(page.limit).ok().filter(|limit| *limit > 0);
+            let mut deleted = ObjectList::default();
+            loop {
+                let left = limit.and_then(|limit| i64::try_from(limit - deleted.items.len()).ok());
+                page.limit = left.unwrap_or(COLLECTION_PAGE);
+                let listed = self.list_authorized(registered, &target, &page).await?;
+                for object in listed.items {
+                    let meta = object.metadata()?;
+                    let target = Target { namespace: &meta.namespace, ..target };
+                    let caller = Caller { target, ..caller };
+                    let done =
+                        self.delete_one(caller, registered, &meta.namespace, &meta.name, options, &Decision::Allow);
+                    match done.await {
+                        Err(error) if error.code() != 404 => return Err(error),
+                        _ => deleted.items.push(object.converted_to(target.resource)?),
+                    }
                 }
+                if listed.rest.is_empty() && (limit.is_some() || listed.continue_.is_empty()) {
+                    let (revision, continue_, remaining) = (listed.revision, listed.continue_, listed.remaining);
+                    return Ok(ObjectList { revision, continue_, remaining, ..deleted });
+                }
+                page.continue_ = if listed.rest.is_empty() { listed.continue_ } else { listed.rest };
             }
-            if listed.rest.is_empty() && (limit.is_some() || listed.continue_.is_empty()) {
-                let (revision, continue_, remaining) = (listed.revision, listed.continue_, listed.remaining);
-                return Ok(ObjectList { revision, continue_, remaining, ..deleted });
-            }
-            page.continue_ = if listed.rest.is_empty() { listed.continue_ } else { listed.rest };
-        }
+        })
     }
 }
 
 /// Rejects unknown values: a misspelt propagation policy must not delete dependents. Warns of options without effect.
-pub(super) fn check_options(options: &DeleteOptions) -> Result<()> {
+pub(super) fn check_options(options: &DeleteOptions, notes: &Notes) -> Result<()> {
     if options.ignore_store_read_error_with_cluster_breaking_potential == Some(true) {
-        notes::warn(
+        notes.warn(
             "ignoreStoreReadErrorWithClusterBreakingPotential is not supported: only an object that can be read is \
              deleted; if it is encrypted, its key must be in --encryption-provider-config",
         );
@@ -196,10 +218,10 @@ pub(super) fn check_options(options: &DeleteOptions) -> Result<()> {
     if causes.is_empty() { Ok(()) } else { Err(invalid_options("DeleteOptions", causes)) }
 }
 
-fn warn_of_orphans(info: &ResourceInfo, options: &DeleteOptions) {
+fn warn_of_orphans(info: &ResourceInfo, options: &DeleteOptions, notes: &Notes) {
     let names_policy = options.propagation_policy.is_some() || options.orphan_dependents.is_some();
     if is_resource(info, "batch", "jobs") && !names_policy {
-        notes::warn(
+        notes.warn(
             "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them \
              or set propagationPolicy=Orphan to suppress this warning",
         );

@@ -2,21 +2,26 @@
 //! at the same time never exceed a budget.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use model::disruption;
 use prost::Message;
-use proto::k8s::{core::v1::Pod, meta::v1::DeleteOptions, policy::v1::Eviction, policy::v1::PodDisruptionBudget};
+use proto::k8s::{
+    core::v1::Pod,
+    meta::v1::DeleteOptions,
+    policy::v1::{Eviction, PodDisruptionBudget},
+};
 
 use super::{
     Api,
     delete::{Deletion, check_options, check_preconditions, plan},
-    guaranteed_update::{to_storage, written_object},
+    stored::{decode_stored, to_storage, written_object},
 };
 use crate::{
     admission::{
         disruption_budget,
         request::{Caller, RequestOptions},
     },
-    api::{GroupVersionKind, RequestContext, StoredObject, Target, WriteOptions, WriteResult},
+    api::{GroupVersionKind, StoredObject, Target, WriteOptions, WriteResult, state::RequestState},
     auth::authorization::Verb,
     registry::{Causes, RegisteredResource, meta},
     status_error::{Result, StatusError},
@@ -28,45 +33,47 @@ const ATTEMPTS: usize = 256;
 
 impl Api {
     /// Creates an Eviction: deletes the pod with its grace period, and counts that on its budget.
-    pub(super) async fn create_eviction(
-        &self,
-        context: &RequestContext,
-        target: Target<'_>,
-        raw: &[u8],
-        options: &WriteOptions,
-    ) -> Result<WriteResult> {
-        // Whoever may create an Eviction need not be allowed to delete pods.
-        self.authorize(context, Verb::Create, &target).await?;
-        let mut sent = Eviction::decode(raw)
-            .map_err(|error| StatusError::bad_request(format!("the object is not a policy/v1 Eviction: {error}")))?;
-        meta::set_namespace_and_name(sent.metadata.get_or_insert_default(), &target)?;
-        let caller = Caller { user: context, target, options: RequestOptions::Write(options) };
-        self.admit_unstored(caller, &mut sent).await?;
-        let mut delete_options = sent.delete_options.clone().unwrap_or_default();
-        if delete_options.ignore_store_read_error_with_cluster_breaking_potential == Some(true) {
-            let (mut causes, field) = (Causes::default(), "ignoreStoreReadErrorWithClusterBreakingPotential");
-            let detail = "can not be set for pod eviction, try after removing the option";
-            causes.invalid_json(format!("deleteOptions.{field}"), true, detail);
-            return Err(StatusError::invalid_kind("policy", "Eviction", target.name, causes.into_causes()));
-        }
-        if options.dry_run {
-            delete_options.dry_run = vec!["All".to_owned()];
-        }
-        check_options(&delete_options)?;
-        let revision = self.evict(&target, &delete_options).await?.revision;
-        let gvk = self.kind_of(target.resource, "eviction").unwrap_or(GroupVersionKind::of(target.resource));
-        let object = StoredObject::with_kind(target.resource, gvk, revision, Bytes::from(sent.encode_to_vec()));
-        Ok(WriteResult { object, created: true, warnings: Vec::new() })
+    pub(super) fn create_eviction<'a>(
+        &'a self,
+        state: &'a RequestState,
+        target: Target<'a>,
+        raw: &'a [u8],
+        options: &'a WriteOptions,
+    ) -> BoxFuture<'a, Result<WriteResult>> {
+        Box::pin(async move {
+            // Whoever may create an Eviction need not be allowed to delete pods.
+            self.authorize(state, Verb::Create, &target).await?;
+            let mut sent = Eviction::decode(raw).map_err(|error| {
+                StatusError::bad_request(format!("the object is not a policy/v1 Eviction: {error}"))
+            })?;
+            meta::set_namespace_and_name(sent.metadata.get_or_insert_default(), &target)?;
+            let caller = Caller { state, target, options: RequestOptions::Write(options) };
+            self.admission.dynamic.admit_unstored(caller, &mut sent).await?;
+            let mut delete_options = sent.delete_options.clone().unwrap_or_default();
+            if delete_options.ignore_store_read_error_with_cluster_breaking_potential == Some(true) {
+                let (mut causes, field) = (Causes::default(), "ignoreStoreReadErrorWithClusterBreakingPotential");
+                let detail = "can not be set for pod eviction, try after removing the option";
+                causes.invalid_json(format!("deleteOptions.{field}"), true, detail);
+                return Err(StatusError::invalid_kind("policy", "Eviction", target.name, causes.into_causes()));
+            }
+            if options.dry_run {
+                delete_options.dry_run = vec!["All".to_owned()];
+            }
+            check_options(&delete_options, &state.notes)?;
+            let revision = self.evict(&target, &delete_options).await?.revision;
+            let gvk = self.kind_of(target.resource, "eviction").unwrap_or(GroupVersionKind::of(target.resource));
+            let object = StoredObject::with_kind(target.resource, gvk, revision, Bytes::from(sent.encode_to_vec()));
+            Ok(WriteResult { object, created: true, warnings: Vec::new() })
+        })
     }
 
     async fn evict(&self, target: &Target<'_>, options: &DeleteOptions) -> Result<StoredObject> {
         let pods = &*self.registered(target)?;
         let is_dry_run = options.dry_run.iter().any(|stage| stage == "All");
-        // Evictions of one namespace would only conflict with each other.
-        let _lock = self.evictions.lock(target.namespace).await;
+        let _lock = self.admission.evictions.lock(target.namespace).await;
         let mut entry = self.entry(pods, target.namespace, target.name).await?;
         for _ in 0..ATTEMPTS {
-            let old = self.decode_stored(pods, &entry)?;
+            let old = decode_stored(pods, &entry)?;
             check_preconditions(pods.info, old.meta(), &entry, options)?;
             let now = self.now();
             let mut evicted = old.duplicate();

@@ -3,11 +3,9 @@
 //!
 //! All updates of stored objects go through here: update, patch, scale, bind, finalize.
 
-use bytes::Bytes;
-use model::footprint::Footprint;
+use futures::future::BoxFuture;
 use proto::{
     codec::ResourceInfo,
-    envelope::{self, splice_resource_version},
     k8s::{autoscaling::v1::Scale, meta::v1::ObjectMeta},
 };
 
@@ -15,29 +13,19 @@ use super::{
     Api,
     allocation::{AllocationState, allocation_changes},
     ownership::{Ownership, encode_within_limit, record_update},
-    scale::{scale_of, set_replicas},
+    replicas::{scale_of, set_replicas},
+    stored::{decode_stored, written_object},
+    subresource::with_subresource_of,
 };
 use crate::{
-    admission::{
-        QuotaCharge,
-        dynamic::Subject,
-        request::Caller,
-        rules::{certificate_signer, pod_status},
-    },
-    api::{GroupVersionKind, StoredObject, notes},
-    auth::revocation,
-    registry::{AnyObject, Causes, RegisteredResource, conversion, meta, replacement},
+    admission::{QuotaCharge, dynamic::Subject, request::Caller, rule::Attempt, rules},
+    api::{GroupVersionKind, StoredObject, Target, notes::Notes, state::RequestState},
+    auth::{authorization::Verb, revocation},
+    registry::{AnyObject, Causes, RegisteredResource, meta, replacement},
     status_error::{Result, StatusError},
     storage::{Entry, Outcome, Write},
 };
 
-/// Largest encoded object: etcd's limit for a request.
-pub(crate) const OBJECT_BYTES_MAX: usize = 1_572_864;
-/// Memory of a decoded object. A CustomResourceDefinition that fills the store's limit with fields takes less.
-const DECODED_BYTES_MAX: usize = 128 << 20;
-/// Levels of the JSON in a custom object or a raw field. Its managedFields are some levels deeper, and must stay within what the
-/// codec reads: otherwise no list with the object could be answered in JSON.
-const JSON_DEPTH_MAX: usize = 110;
 /// Attempts before a conflict is returned to the client.
 const ATTEMPTS: usize = 32;
 
@@ -61,187 +49,187 @@ pub(crate) struct UpdateRequest<'a> {
     pub dry_run: bool,
 }
 
-/// The stored form of an object: its message in an envelope.
-///
-/// # Errors
-/// 413 if it is too large.
-pub(crate) fn to_storage(info: &ResourceInfo, raw: &[u8]) -> Result<Bytes> {
-    if raw.len() > OBJECT_BYTES_MAX {
-        return Err(StatusError::too_large(raw.len(), OBJECT_BYTES_MAX));
-    }
-    let gvk = GroupVersionKind::of(info);
-    Ok(envelope::wrap(gvk.api_version, gvk.kind, raw).into())
+/// Where an update comes from, which decides what admission it passes.
+#[derive(Clone, Copy)]
+pub(super) enum Source<'a> {
+    /// A client has sent or patched the object.
+    Object(Caller<'a>, Verb),
+    /// A client has sent or patched its Scale.
+    Scale(Caller<'a>),
+    /// The server itself, which never waits for policies and webhooks.
+    Server(&'a RequestState),
 }
 
-/// The object as the client gets it after a write at `revision`; 0 for a dry run.
-pub(crate) fn written_object(info: &'static ResourceInfo, raw: Vec<u8>, revision: i64) -> Result<StoredObject> {
-    let revision = revision.unsigned_abs();
-    let raw = Bytes::from(raw);
-    let raw =
-        if revision == 0 { raw } else { splice_resource_version(&raw, revision).map_err(StatusError::internal)? };
-    Ok(StoredObject::new(info, revision, raw))
+impl<'a> Source<'a> {
+    fn caller(self) -> Option<Caller<'a>> {
+        match self {
+            Self::Object(caller, _) | Self::Scale(caller) => Some(caller),
+            Self::Server(_) => None,
+        }
+    }
 }
 
-/// # Errors
-/// 413 for an object that would take too much memory, 400 for one that is too deep.
-fn check_footprint(Footprint { bytes, json_depth }: Footprint) -> Result<()> {
-    if bytes > DECODED_BYTES_MAX {
-        let message = format!(
-            "Request entity too large: the object would take {} MiB of memory, the limit is {} MiB; shorten its lists",
-            bytes.div_ceil(1 << 20),
-            DECODED_BYTES_MAX >> 20
-        );
-        return Err(StatusError::new(413, "RequestEntityTooLarge", message));
-    }
-    if json_depth > JSON_DEPTH_MAX {
-        let message = format!("the object has JSON of {json_depth} levels, at most {JSON_DEPTH_MAX} are allowed");
-        return Err(StatusError::bad_request(message));
-    }
-    Ok(())
-}
+/// Makes the new object of the stored one.
+type Change<'a> = dyn FnMut(&dyn AnyObject, &Entry) -> Result<Box<dyn AnyObject>> + Send + 'a;
 
 impl Api {
-    /// Decodes an object that a client sent. `requested` may be another version of the registered resource.
-    pub(crate) fn decode_sent(
-        &self,
-        requested: &ResourceInfo,
-        registered: &RegisteredResource,
-        raw: &[u8],
-    ) -> Result<Box<dyn AnyObject>> {
-        if raw.len() > OBJECT_BYTES_MAX {
-            return Err(StatusError::too_large(raw.len(), OBJECT_BYTES_MAX));
-        }
-        check_footprint(Footprint::of(requested.message, raw))?;
-        let decoded = match conversion::of(requested) {
-            Some(conversion) => conversion.decode(raw),
-            None => registered.strategy.decode(raw),
-        };
-        decoded.map_err(|error| {
-            StatusError::bad_request(format!("the object is not a {}: {error}", requested.resource.kind))
-        })
-    }
-
-    pub(super) fn decode_stored(&self, registered: &RegisteredResource, entry: &Entry) -> Result<Box<dyn AnyObject>> {
-        registered
-            .strategy
-            .decode(&entry.raw)
-            .map_err(|error| StatusError::internal(format!("read the stored object {}: {error}", entry.key)))
-    }
-
     /// Replaces a stored object by what `update` returns for it. Calls `update` again after each conflict with another
     /// writer.
     ///
     /// `update` gets the object with its resourceVersion. If it returns another resourceVersion or uid, the update fails
     /// with a conflict. The fields keep their owners.
-    pub(crate) async fn guaranteed_update(
-        &self,
-        request: UpdateRequest<'_>,
-        update: impl FnMut(&dyn AnyObject, &Entry) -> Result<Box<dyn AnyObject>> + Send,
-    ) -> Result<StoredObject> {
-        self.guaranteed_update_by(None, Ownership::Kept, request, update).await
+    pub(crate) fn guaranteed_update<'a>(
+        &'a self,
+        request: UpdateRequest<'a>,
+        mut update: impl FnMut(&dyn AnyObject, &Entry) -> Result<Box<dyn AnyObject>> + Send + 'a,
+    ) -> BoxFuture<'a, Result<StoredObject>> {
+        Box::pin(async move {
+            let state = RequestState::apiserver();
+            self.guaranteed_update_by(Source::Server(&state), Ownership::Kept, request, &mut update).await
+        })
     }
 
-    /// As [`Api::guaranteed_update`], and records who owns the changed fields. Policies and webhooks see the update if it has a
-    /// caller.
-    pub(super) async fn guaranteed_update_by(
-        &self,
-        caller: Option<Caller<'_>>,
-        ownership: Ownership<'_>,
-        request: UpdateRequest<'_>,
-        mut update: impl FnMut(&dyn AnyObject, &Entry) -> Result<Box<dyn AnyObject>> + Send,
-    ) -> Result<StoredObject> {
-        let UpdateRequest { registered, namespace, name, dry_run, .. } = request;
-        let mut entry = self.entry(registered, namespace, name).await?;
-        let mut allocation = AllocationState::default();
-        for _ in 0..ATTEMPTS {
-            let mut old = self.decode_stored(registered, &entry)?;
-            old.meta_mut().resource_version = entry.revision.to_string();
-            let mut new = update(&*old, &entry)?;
-            check_preconditions(registered.info, new.meta(), old.meta())?;
-            prepare(&request, &mut *new, &*old);
-            record_update(registered, &mut *new, &*old, &entry.raw, ownership)?;
-            let user = caller.map(|caller| caller.user);
-            let caller = caller.filter(|caller| self.has_dynamic_admission(caller.target.resource));
-            if let Some(caller) = caller {
-                // Boxed, so that other writes have no room for it.
-                Box::pin(self.mutate_updated(caller, &request, &mut new, &*old)).await?;
-            }
-            registered.strategy.set_times(&mut *new, &*old, self.now());
-            validate(&request, &*new, &*old)?;
-            if let Some(user) = user.filter(|_| request.scope == UpdateScope::Status) {
-                pod_status::admit(user, registered.info, &mut *new, &*old)?;
-                certificate_signer::validate_answer(self, user, registered.info, &*new, &*old)?;
-            }
-            warnings(&request, &*new, &*old).into_iter().for_each(notes::warn);
-            if request.scope == UpdateScope::Spec {
-                self.fill_token_secret(&mut *new).await?;
-                self.admission().validate(registered.info, &*new, Some(&*old))?;
-                self.admission().check_ephemeral_containers(registered.info, &*new, &*old).await?;
-                self.admission().check_resize(registered.info, &*new, &*old).await?;
-                self.admission().check_pod_security(registered.info, &*new, Some(&*old)).await?;
-            }
-            self.allocate(registered, &mut *new, Some(&*old), &mut allocation)?;
-            if let Some(caller) = caller {
-                new.meta_mut().resource_version.clone_from(&old.meta().resource_version);
-                Box::pin(self.validate_updated(caller, registered, &*new, &*old)).await?;
-                new.meta_mut().resource_version.clear();
-            }
+    /// As [`Api::guaranteed_update`], and records who owns the changed fields.
+    pub(super) fn guaranteed_update_by<'a>(
+        &'a self,
+        source: Source<'a>,
+        ownership: Ownership<'a>,
+        request: UpdateRequest<'a>,
+        update: &'a mut Change<'a>,
+    ) -> BoxFuture<'a, Result<StoredObject>> {
+        Box::pin(async move {
+            let UpdateRequest { registered, namespace, name, .. } = request;
+            let (state, verb, target) = match source {
+                Source::Object(caller, verb) => (caller.state, verb, caller.target),
+                Source::Scale(caller) => (caller.state, Verb::Update, caller.target),
+                Source::Server(state) => {
+                    (state, Verb::Update, Target { resource: registered.info, namespace, name, subresource: "" })
+                }
+            };
+            let mut entry = self.entry(registered, namespace, name).await?;
+            let mut allocation = AllocationState::default();
+            for _ in 0..ATTEMPTS {
+                let mut old = decode_stored(registered, &entry)?;
+                old.meta_mut().resource_version = entry.revision.to_string();
+                let new = update(&*old, &entry)?;
+                let attempt = self.attempt(state, verb, target, registered, Some(&*old));
+                let caller = source.caller().filter(|caller| self.admission.dynamic.applies_to(caller.target.resource));
 
-            let raw = encode_within_limit(&mut *new);
-            let stored_version = GroupVersionKind::of(registered.stored).api_version;
-            let is_unchanged = raw == entry.raw[..] && entry.api_version() == stored_version;
-            if is_unchanged && !self.objects.is_stale(&entry.key).await? {
-                return written_object(registered.info, raw, entry.revision);
-            }
-            let is_deleted = is_deletion_complete(registered, &*new);
-            let value = if is_deleted { None } else { Some(self.to_storage(registered, &raw).await?) };
-            let allocations = allocation_changes(registered, (!is_deleted).then_some(&*new), Some(&*old), self.now());
-            let charge = match request.scope {
-                UpdateScope::Spec => {
-                    self.quotas.charge(registered.info, &*new, Some(&*old), self.now_seconds()).await?
-                }
-                UpdateScope::Status | UpdateScope::Internal => QuotaCharge::default(),
-            };
-            if dry_run {
-                let Some(key) = self.find_allocated(&allocations).await? else {
-                    return written_object(registered.info, raw, entry.revision);
+                // 1. Authorization of the content.
+                let mut new = match source {
+                    Source::Object(..) => authorized(attempt, ownership, new, &*old).await?,
+                    Source::Scale(_) | Source::Server(_) => new,
                 };
-                self.handle_allocation_conflict(&mut allocation, registered, &*new, &key).await?;
-                continue;
+
+                // 2. Preconditions, defaults, and the owners of fields.
+                check_preconditions(registered.info, new.meta(), old.meta())?;
+                prepare(&request, &mut *new, &*old, &state.notes);
+                record_update(registered, &mut *new, &*old, &entry.raw, ownership)?;
+
+                // 3. Mutating admission: policies and webhooks.
+                if let Some(caller) = caller {
+                    self.mutate_updated(attempt, caller, &request, &mut new, &*old).await?;
+                }
+
+                // 4. Validation.
+                let attempt = Attempt { now: self.now(), ..attempt };
+                registered.strategy.set_times(&mut *new, &*old, attempt.now);
+                validate(&request, &*new, &*old, &state.notes)?;
+                if request.scope == UpdateScope::Status && source.caller().is_some() {
+                    attempt.admit(rules::STATUS, &mut *new).await?;
+                }
+                state.notes.warn_all(warnings(&request, &*new, &*old));
+
+                // 5. Validating admission: built-in rules.
+                if request.scope == UpdateScope::Spec {
+                    self.fill_token_secret(&mut *new).await?;
+                    attempt.admit(rules::VALIDATING, &mut *new).await?;
+                }
+
+                // 6. Allocation, then validating policies and webhooks.
+                self.allocate(registered, &mut *new, Some(&*old), &mut allocation)?;
+                if let Some(caller) = caller {
+                    new.meta_mut().resource_version.clone_from(&old.meta().resource_version);
+                    self.validate_updated(caller, registered, &*new, &*old).await?;
+                    new.meta_mut().resource_version.clear();
+                }
+
+                // 7. Quota and the transaction.
+                if let Some(written) =
+                    self.store_updated(&request, &mut *new, &*old, &mut entry, &mut allocation).await?
+                {
+                    return Ok(written);
+                }
             }
-            let write = Write {
-                key: entry.key.clone(),
-                expected_revision: entry.revision,
-                value,
-                allocations,
-                related: charge.writes(),
-                record: is_deleted.then(|| revocation::on_removal(&*old, self.now_seconds())).flatten(),
-                lease: self.ttl_leases.lease(self.objects.store(), registered.strategy.ttl_seconds()).await?,
-                ..Write::default()
+            Err(StatusError::modified(registered.info, name))
+        })
+    }
+
+    /// Stores an admitted object. `None` after a conflict: `entry` and `allocation` are then ready for the next attempt.
+    async fn store_updated(
+        &self,
+        request: &UpdateRequest<'_>,
+        new: &mut dyn AnyObject,
+        old: &dyn AnyObject,
+        entry: &mut Entry,
+        allocation: &mut AllocationState,
+    ) -> Result<Option<StoredObject>> {
+        let UpdateRequest { registered, name, dry_run, .. } = *request;
+        let raw = encode_within_limit(new);
+        let stored_version = GroupVersionKind::of(registered.stored).api_version;
+        let is_unchanged = raw == entry.raw[..] && entry.api_version() == stored_version;
+        if is_unchanged && !self.objects.is_stale(&entry.key).await? {
+            return written_object(registered.info, raw, entry.revision).map(Some);
+        }
+        let is_deleted = is_deletion_complete(registered, new);
+        let value = if is_deleted { None } else { Some(self.to_storage(registered, &raw).await?) };
+        let allocations = allocation_changes(registered, (!is_deleted).then_some(&*new), Some(old), self.now());
+        let charge = match request.scope {
+            UpdateScope::Spec => {
+                self.admission.quotas.charge(registered.info, new, Some(old), self.now_seconds()).await?
+            }
+            UpdateScope::Status | UpdateScope::Internal => QuotaCharge::default(),
+        };
+        if dry_run {
+            let Some(key) = self.find_allocated(&allocations).await? else {
+                return written_object(registered.info, raw, entry.revision).map(Some);
             };
-            match self.objects.commit(&write).await? {
-                Outcome::Written { revision } => {
-                    self.quotas.stored(charge, revision);
-                    self.wait_for_admission_cache(registered.info, revision).await;
-                    return written_object(registered.info, raw, revision);
-                }
-                Outcome::Conflict(Some(newer)) => entry = self.in_version(registered, newer).await?,
-                Outcome::Conflict(None) => return Err(StatusError::not_found(registered.info, name)),
-                Outcome::AlreadyAllocated(key) => {
-                    self.handle_allocation_conflict(&mut allocation, registered, &*new, &key).await?;
-                }
-                Outcome::RelatedConflict => self.quotas.refresh(&charge).await?,
-                Outcome::NamespaceMissing => {
-                    return Err(StatusError::internal("an update does not check the namespace"));
-                }
+            self.handle_allocation_conflict(allocation, registered, new, &key).await?;
+            return Ok(None);
+        }
+        let write = Write {
+            key: entry.key.clone(),
+            expected_revision: entry.revision,
+            value,
+            allocations,
+            related: charge.writes(),
+            record: is_deleted.then(|| revocation::on_removal(old, self.now_seconds())).flatten(),
+            lease: self.ttl_leases.lease(self.objects.store(), registered.strategy.ttl_seconds()).await?,
+            ..Write::default()
+        };
+        match self.objects.commit(&write).await? {
+            Outcome::Written { revision } => {
+                self.admission.quotas.stored(charge, revision);
+                self.wait_for_admission_cache(registered.info, revision).await;
+                return written_object(registered.info, raw, revision).map(Some);
+            }
+            Outcome::Conflict(Some(newer)) => *entry = self.in_version(registered, newer).await?,
+            Outcome::Conflict(None) => return Err(StatusError::not_found(registered.info, name)),
+            Outcome::AlreadyAllocated(key) => {
+                self.handle_allocation_conflict(allocation, registered, new, &key).await?;
+            }
+            Outcome::RelatedConflict => self.admission.quotas.refresh(&charge).await?,
+            Outcome::NamespaceMissing => {
+                return Err(StatusError::internal("an update does not check the namespace"));
             }
         }
-        Err(StatusError::modified(registered.info, name))
+        Ok(None)
     }
 
     /// Lets policies and webhooks change an updated object.
     async fn mutate_updated(
         &self,
+        attempt: Attempt<'_>,
         caller: Caller<'_>,
         request: &UpdateRequest<'_>,
         new: &mut Box<dyn AnyObject>,
@@ -249,7 +237,7 @@ impl Api {
     ) -> Result<()> {
         let registered = request.registered;
         let subject = self.updated_subject(caller, registered)?;
-        let Some(mut mutation) = self.mutation(subject) else { return Ok(()) };
+        let Some(mut mutation) = self.admission.dynamic.mutation(subject) else { return Ok(()) };
         if caller.target.subresource == "scale" {
             let (scale, old_scale) = scales(registered, &**new, old)?;
             let mut scale: Box<dyn AnyObject> = Box::new(scale);
@@ -268,8 +256,8 @@ impl Api {
         mutation.run(new, Some(old)).await?;
         mutation.keep_owners(new.meta_mut());
         // This also clears the resourceVersion, which is not stored.
-        prepare(request, &mut **new, old);
-        self.check_updater(caller.user, &caller.target, &**new, old)
+        prepare(request, &mut **new, old, &attempt.state.notes);
+        Attempt { is_reinvoked: true, ..attempt }.admit(rules::AUTHORIZING, &mut **new).await
     }
 
     /// Asks policies and webhooks whether an update is allowed.
@@ -283,9 +271,9 @@ impl Api {
         let subject = self.updated_subject(caller, registered)?;
         if caller.target.subresource == "scale" {
             let (new, old) = scales(registered, new, old)?;
-            return self.validate_dynamically(subject, Some(&new), Some(&old)).await;
+            return self.admission.dynamic.validate(subject, Some(&new), Some(&old)).await;
         }
-        self.validate_dynamically(subject, Some(new), Some(old)).await
+        self.admission.dynamic.validate(subject, Some(new), Some(old)).await
     }
 
     fn updated_subject<'a>(&self, caller: Caller<'a>, registered: &'a RegisteredResource) -> Result<Subject<'a>> {
@@ -295,6 +283,23 @@ impl Api {
     }
 }
 
+/// Checks all that a client has sent, and returns the object that its subresource makes of it.
+async fn authorized(
+    attempt: Attempt<'_>,
+    ownership: Ownership<'_>,
+    mut sent: Box<dyn AnyObject>,
+    old: &dyn AnyObject,
+) -> Result<Box<dyn AnyObject>> {
+    // The owners that an apply has worked out hold at every subresource.
+    let owners = matches!(ownership, Ownership::Applied).then(|| std::mem::take(&mut sent.meta_mut().managed_fields));
+    attempt.admit(rules::AUTHORIZING, &mut *sent).await?;
+    let mut new = with_subresource_of(&attempt.target, sent, old, attempt.now)?;
+    if let Some(owners) = owners {
+        new.meta_mut().managed_fields = owners;
+    }
+    Ok(new)
+}
+
 /// The Scales of an updated object and of the stored one, as admission sees them.
 fn scales(registered: &RegisteredResource, new: &dyn AnyObject, old: &dyn AnyObject) -> Result<(Scale, Scale)> {
     let revision = old.meta().resource_version.parse().unwrap_or_default();
@@ -302,7 +307,7 @@ fn scales(registered: &RegisteredResource, new: &dyn AnyObject, old: &dyn AnyObj
 }
 
 /// Applies system fields and defaults to an updated object.
-fn prepare(request: &UpdateRequest<'_>, new: &mut dyn AnyObject, old: &dyn AnyObject) {
+fn prepare(request: &UpdateRequest<'_>, new: &mut dyn AnyObject, old: &dyn AnyObject, notes: &Notes) {
     let strategy = &request.registered.strategy;
     if request.scope == UpdateScope::Status {
         let meta = new.meta_mut();
@@ -310,7 +315,7 @@ fn prepare(request: &UpdateRequest<'_>, new: &mut dyn AnyObject, old: &dyn AnyOb
         meta.finalizers.clone_from(&old.meta().finalizers);
     }
     meta::keep_system_fields(new.meta_mut(), old.meta());
-    strategy.drop_gated_fields(new, Some(old)).into_iter().for_each(notes::warn);
+    notes.warn_all(strategy.drop_gated_fields(new, Some(old)));
     match request.scope {
         UpdateScope::Spec => {
             strategy.set_defaults(new);
@@ -325,10 +330,10 @@ fn prepare(request: &UpdateRequest<'_>, new: &mut dyn AnyObject, old: &dyn AnyOb
 
 /// # Errors
 /// 422 if the updated object breaks a rule of its kind.
-fn validate(request: &UpdateRequest<'_>, new: &dyn AnyObject, old: &dyn AnyObject) -> Result<()> {
+fn validate(request: &UpdateRequest<'_>, new: &dyn AnyObject, old: &dyn AnyObject, notes: &Notes) -> Result<()> {
     let registered = request.registered;
     let mut causes = mistakes(registered, request.scope, new, old);
-    causes.take_warnings().into_iter().for_each(notes::warn);
+    notes.warn_all(causes.take_warnings());
     if !causes.is_empty() {
         causes.forgive(&match request.scope {
             // Custom resources ratchet by their schema, and their transition rules never do (KEP-4008).

@@ -21,18 +21,21 @@ mod patched;
 mod pod_view;
 pub(crate) mod proxy;
 pub(crate) mod read;
+mod replicas;
 mod resource_metrics;
 mod review;
 mod scale;
+pub(crate) mod stored;
+mod subresource;
 mod token_request;
 mod token_review;
 mod unknown_fields;
 mod update;
-mod versions;
 pub(crate) mod watch;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use model::selector::{Fields, Labels};
 use process_runtime::{
     clock::{self, Clock},
@@ -43,9 +46,9 @@ use tokio_util::task::TaskTracker;
 
 use crate::{
     Options,
-    admission::{Admission, AdmissionCache, NamespaceLocks, Policies, QuotaAdmission, Webhooks},
+    admission::{Admission, cluster::Cluster, rule::Attempt},
     aggregation::Aggregation,
-    api::{GroupVersionKind, RequestContext, Selection, Target},
+    api::{GroupVersionKind, RequestContext, Selection, Target, state::RequestState},
     auth::{
         authentication::Authentication,
         authorization::{Attributes, Authorizer, Decision, Verb},
@@ -55,7 +58,7 @@ use crate::{
     kubelet_client::KubeletClients,
     kubelet_stats::KubeletStats,
     metrics::Metrics,
-    registry::{Catalog, RegisteredResource, Settings, custom},
+    registry::{AnyObject, Catalog, RegisteredResource, Settings, custom},
     service_client::ServiceClients,
     status_error::{Result, StatusError},
     storage::{Objects, ResourceLookup, Store, TtlLeases, WatchCache},
@@ -66,62 +69,70 @@ pub struct Api {
     pub(crate) objects: Objects,
     pub(crate) watch_cache: Arc<WatchCache>,
     pub(crate) catalog: Arc<Catalog>,
-    pub(crate) admission_cache: Arc<AdmissionCache>,
-    pub(crate) webhooks: Webhooks,
-    pub(crate) policies: Policies,
-    pub(crate) authorizer: Authorizer,
-    quotas: QuotaAdmission,
-    /// Evictions of one namespace.
-    evictions: NamespaceLocks,
+    pub(crate) authorizer: Arc<Authorizer>,
+    pub(crate) admission: Admission,
     ttl_leases: TtlLeases,
-    kubelets: Arc<KubeletClients>,
-    pub(crate) backends: Backends,
-    /// Clients of webhooks and aggregated API servers.
-    pub(crate) service_clients: Arc<ServiceClients>,
+    pub(crate) connections: Connections,
     pub(crate) aggregation: Aggregation,
-    kubelet_stats: KubeletStats,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) flow_control: FlowControl,
     pub(crate) authentication: Authentication,
     pub(crate) options: Options,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) shutdown: Shutdown,
+}
+
+/// The ways to other servers.
+pub(crate) struct Connections {
+    /// Kubelets, pods and Services.
+    pub backends: Backends,
+    /// Clients of webhooks and aggregated API servers.
+    pub service_clients: Arc<ServiceClients>,
+    kubelet_stats: KubeletStats,
     /// Running exec and attach sessions. Their connections were upgraded, so the HTTP server does not wait for them.
-    pub(crate) exec_sessions: TaskTracker,
+    pub exec_sessions: TaskTracker,
 }
 
 impl Api {
     pub fn new(options: Options, store: Arc<dyn Store>) -> Self {
         let objects = Objects::new(store.clone());
         let catalog = Arc::new(Catalog::new(Settings::from(&options)));
-        let admission_cache = Arc::<AdmissionCache>::default();
         let metrics = Arc::<Metrics>::default();
         let kubelets = Arc::new(KubeletClients::new(options.kubelets.clone(), options.advertise));
-        let backends = Backends { objects: objects.clone(), kubelets: kubelets.clone() };
+        let backends = Backends { objects: objects.clone(), kubelets };
+        let service_clients = Arc::new(ServiceClients::new(backends.clone()));
+        let authorizer = Arc::new(Authorizer::new(options.authorization_modes.clone(), metrics.clone()));
+        let admission = Admission::new(Cluster {
+            cache: Arc::default(),
+            objects: objects.clone(),
+            catalog: catalog.clone(),
+            authorizer: authorizer.clone(),
+            service_clients: service_clients.clone(),
+            metrics: Arc::new(metrics.webhooks.clone()),
+            lost_node_seconds: options.lost_node_seconds,
+            denies_external_ips: options.denies_external_ips,
+        });
         let requests_max = options.requests_max.saturating_add(options.mutating_requests_max);
         Self {
-            quotas: QuotaAdmission::new(objects.clone(), catalog.clone(), admission_cache.clone()),
             objects,
             authentication: Authentication::new(options.authentication.clone(), store.clone()),
             watch_cache: Arc::new(WatchCache::new(store, resource_lookup(catalog.clone()))),
             catalog,
-            admission_cache,
-            webhooks: Webhooks::default(),
-            policies: Policies::default(),
-            authorizer: Authorizer::new(options.authorization_modes.clone(), metrics.clone()),
-            evictions: NamespaceLocks::default(),
+            authorizer,
+            admission,
             ttl_leases: TtlLeases::default(),
-            kubelets,
-            service_clients: Arc::new(ServiceClients::new(backends.clone())),
+            connections: Connections {
+                backends,
+                service_clients,
+                kubelet_stats: KubeletStats::default(),
+                exec_sessions: TaskTracker::new(),
+            },
             aggregation: Aggregation::default(),
-            backends,
-            kubelet_stats: KubeletStats::default(),
             flow_control: FlowControl::new(requests_max, metrics.clone()),
             metrics,
             options,
             clock: clock::system(),
             shutdown: Shutdown::new(),
-            exec_sessions: TaskTracker::new(),
         }
     }
 
@@ -184,8 +195,17 @@ impl Api {
         proto::k8s::meta::v1::Time { seconds: self.now_seconds(), nanos: 0 }
     }
 
-    fn admission(&self) -> Admission<'_> {
-        Admission { cache: &self.admission_cache, objects: &self.objects }
+    /// A write, for the built-in admission rules.
+    fn attempt<'a>(
+        &'a self,
+        state: &'a RequestState,
+        verb: Verb,
+        target: Target<'a>,
+        registered: &RegisteredResource,
+        old: Option<&'a dyn AnyObject>,
+    ) -> Attempt<'a> {
+        let (cluster, info) = (&*self.admission.cluster, registered.info);
+        Attempt { cluster, state, verb, target, info, old, now: self.now(), is_reinvoked: false }
     }
 
     fn registered(&self, target: &Target<'_>) -> Result<Arc<RegisteredResource>> {
@@ -219,17 +239,21 @@ impl Api {
     ///
     /// # Errors
     /// 403.
-    pub async fn authorize_attributes(&self, context: &RequestContext, attributes: &Attributes<'_>) -> Result<()> {
-        self.authorizer.authorize(context, attributes).await.map(drop)
+    pub fn authorize_attributes<'a>(
+        &'a self,
+        context: &'a RequestContext,
+        attributes: &'a Attributes<'a>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move { self.authorizer.authorize(context, attributes).await.map(drop) })
     }
 
-    pub(crate) async fn authorize(
-        &self,
-        context: &RequestContext,
+    pub(crate) fn authorize<'a>(
+        &'a self,
+        context: &'a RequestContext,
         verb: Verb,
-        target: &Target<'_>,
-    ) -> Result<Decision> {
-        self.authorizer.authorize(context, &Attributes::of(verb, target)).await
+        target: &'a Target<'a>,
+    ) -> BoxFuture<'a, Result<Decision>> {
+        Box::pin(async move { self.authorizer.authorize(context, &Attributes::of(verb, target)).await })
     }
 
     /// Authorizes a request for several objects. One that selects an object by name needs a right to that object alone.

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use prost::Message;
 use proto::k8s::meta::v1::ObjectMeta;
 
-use crate::api::notes;
+use crate::api::notes::Notes;
 
 /// Where the duplicates come from.
 #[derive(Clone, Copy)]
@@ -16,7 +16,7 @@ pub(super) enum Origin {
 }
 
 /// Removes repeated owner references, and warns of them. Follows `dedupOwnerReferencesAndAddWarning`.
-pub(super) fn remove_duplicates(meta: &mut ObjectMeta, origin: Origin) {
+pub(super) fn remove_duplicates(meta: &mut ObjectMeta, origin: Origin, notes: &Notes) {
     if meta.owner_references.len() < 2 {
         return;
     }
@@ -33,7 +33,7 @@ pub(super) fn remove_duplicates(meta: &mut ObjectMeta, origin: Origin) {
         Origin::Body => "",
         Origin::Mutation => " after mutating admission happens",
     };
-    notes::warn(format!(
+    notes.warn(format!(
         ".metadata.ownerReferences contains duplicate entries{when}; API server dedups owner references in 1.20+, and may \
          reject such requests as early as 1.24; please fix your requests; duplicate UID(s) observed: {}",
         uids.join(", ")

@@ -11,8 +11,8 @@ use proto::{
     k8s::meta::v1::Time,
 };
 
-use super::guaranteed_update::OBJECT_BYTES_MAX;
 use crate::{
+    admission::decode::OBJECT_BYTES_MAX,
     api::{GroupVersionKind, Target, WriteOptions},
     registry::{AnyObject, Causes, RegisteredResource, conversion},
     status_error::{Result, StatusError},

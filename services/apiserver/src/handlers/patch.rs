@@ -1,21 +1,25 @@
 //! patch: applies a JSON, merge or strategic merge patch to the stored object, and updates it. Server-side apply also creates
 //! an object that is missing.
 
+use futures::future::BoxFuture;
 use model::managed_fields::Writer;
 use prost::Message;
 use proto::k8s::autoscaling::v1::Scale;
 
 use super::{
     Api,
-    apply::{AppliedKind, AppliedObject, applied},
-    guaranteed_update::{UpdateRequest, is_missing},
+    apply::{AppliedKind, AppliedObject, applied, configuration},
+    guaranteed_update::{Source, UpdateRequest, is_missing},
     owner_references::{Origin, remove_duplicates},
     ownership::{self, Ownership, invalid_options, unwritten_fields},
     patched::patched,
 };
 use crate::{
-    admission::request::{Caller, RequestOptions},
-    api::{GroupVersionKind, Patch, PatchKind, RequestContext, Target, WriteOptions, WriteResult},
+    admission::{
+        decode::decode_sent,
+        request::{Caller, RequestOptions},
+    },
+    api::{GroupVersionKind, Patch, PatchKind, Target, WriteOptions, WriteResult, state::RequestState},
     auth::authorization::{Decision, Verb},
     registry::{Causes, RegisteredResource, conversion, meta, warnings},
     status_error::{Result, StatusError},
@@ -29,44 +33,46 @@ impl Api {
     ///
     /// # Errors
     /// As [`Api::update`]; 400 for a malformed patch, 409 if an applied field has another owner, 422 if the result is invalid.
-    pub async fn patch(
-        &self,
-        context: &RequestContext,
-        target: Target<'_>,
-        patch: Patch<'_>,
-        options: &WriteOptions,
-    ) -> Result<WriteResult> {
-        target.check_object_verb(Verb::Patch)?;
-        let registered = &*self.registered(&target)?;
-        let decision = self.authorize(context, Verb::Patch, &target).await?;
-        check_options(&patch, options)?;
-        if patch.kind == PatchKind::Strategic && registered.strategy.structural().is_some() {
-            return Err(StatusError::unsupported_media_type(
-                "the body of the request was in an unknown format - accepted media types include: \
+    pub fn patch<'a>(
+        &'a self,
+        state: &'a RequestState,
+        target: Target<'a>,
+        patch: Patch<'a>,
+        options: &'a WriteOptions,
+    ) -> BoxFuture<'a, Result<WriteResult>> {
+        Box::pin(async move {
+            target.check_object_verb(Verb::Patch)?;
+            let registered = &*self.registered(&target)?;
+            let decision = self.authorize(state, Verb::Patch, &target).await?;
+            check_options(&patch, options)?;
+            if patch.kind == PatchKind::Strategic && registered.strategy.structural().is_some() {
+                return Err(StatusError::unsupported_media_type(
+                    "the body of the request was in an unknown format - accepted media types include: \
                  application/json-patch+json, application/merge-patch+json, application/apply-patch+yaml",
-            ));
-        }
-        if target.subresource == "scale" {
-            return self.patch_scale(context, registered, &target, &patch, options).await;
-        }
-        for _ in 0..ATTEMPTS {
-            let creates = patch.kind == PatchKind::Apply && target.subresource.is_empty();
-            match self.patch_stored(context, &target, &decision, &patch, options).await {
-                Err(error) if creates && is_missing(&error, registered, target.name) => {}
-                result => return result,
+                ));
             }
-            match self.create_applied(context, target, &patch, options).await {
-                // Somebody else has created it meanwhile.
-                Err(error) if error.reason() == "AlreadyExists" => {}
-                result => return result,
+            if target.subresource == "scale" {
+                return self.patch_scale(state, registered, &target, &patch, options).await;
             }
-        }
-        Err(StatusError::modified(target.resource, target.name))
+            for _ in 0..ATTEMPTS {
+                let creates = patch.kind == PatchKind::Apply && target.subresource.is_empty();
+                match self.patch_stored(state, &target, &decision, &patch, options).await {
+                    Err(error) if creates && is_missing(&error, registered, target.name) => {}
+                    result => return result,
+                }
+                match self.create_applied(state, target, &patch, options).await {
+                    // Somebody else has created it meanwhile.
+                    Err(error) if error.reason() == "AlreadyExists" => {}
+                    result => return result,
+                }
+            }
+            Err(StatusError::modified(target.resource, target.name))
+        })
     }
 
     async fn patch_stored(
         &self,
-        context: &RequestContext,
+        state: &RequestState,
         target: &Target<'_>,
         decision: &Decision,
         patch: &Patch<'_>,
@@ -87,9 +93,9 @@ impl Api {
         let (gvk, conversion) = (GroupVersionKind::of(target.resource), conversion::of(target.resource));
         let kind = applied_kind(registered, target);
         let mut warnings = Vec::new();
-        let caller = Caller { user: context, target: *target, options: RequestOptions::Write(options) };
+        let caller = Caller { state, target: *target, options: RequestOptions::Write(options) };
         let object = self
-            .guaranteed_update_by(Some(caller), ownership, request, |old, entry| {
+            .guaranteed_update_by(Source::Object(caller, Verb::Patch), ownership, request, &mut |old, entry| {
                 decision.check(target.resource, target.name, &entry.raw)?;
                 let current =
                     conversion.map_or_else(|| old.encode(), |conversion| conversion.convert_stored(old).encode());
@@ -100,18 +106,17 @@ impl Api {
                         target,
                         &current,
                         &old.meta().managed_fields,
-                        patch,
-                        options.field_validation,
+                        configuration(patch, options.field_validation, &state.notes)?,
                         writer,
                     )?
                 } else {
                     let raw = patched(&current, kind, patch, options, &mut warnings)?;
                     AppliedObject { raw, entries: Vec::new() }
                 };
-                let mut new = self.decode_sent(target.resource, registered, &raw)?;
+                let mut new = decode_sent(target.resource, registered, &raw)?;
                 check_name(&new.meta().name, target.name)?;
                 meta::set_namespace_and_name(new.meta_mut(), target)?;
-                remove_duplicates(new.meta_mut(), Origin::Mutation);
+                remove_duplicates(new.meta_mut(), Origin::Mutation, &state.notes);
                 let uid = &new.meta().uid;
                 if options.is_rest && !uid.is_empty() && *uid != old.meta().uid {
                     let mut causes = Causes::default();
@@ -123,9 +128,6 @@ impl Api {
                         .to_storage(&*new, Some(old))
                         .map_err(|causes| StatusError::invalid(target.resource, target.name, causes.into_causes()))?;
                 }
-                self.check_updater(context, target, &*new, old)?;
-                self.check_claim_status(context, Verb::Patch, target, &*new, old)?;
-                let mut new = self.with_subresource_of(target, &*new, old)?;
                 if is_apply {
                     new.meta_mut().managed_fields = entries;
                 }
@@ -133,26 +135,27 @@ impl Api {
             })
             .await?
             .converted_to(target.resource)?;
-        warnings.extend(warnings::of_write(context, target, &object));
+        warnings.extend(warnings::of_write(state, target, &object));
         Ok(WriteResult { object, created: false, warnings })
     }
 
     /// Server-side apply of an object that does not exist.
     async fn create_applied(
         &self,
-        context: &RequestContext,
+        state: &RequestState,
         target: Target<'_>,
         patch: &Patch<'_>,
         options: &WriteOptions,
     ) -> Result<WriteResult> {
         let registered = &*self.registered(&target)?;
-        self.authorize(context, Verb::Create, &target).await?;
+        self.authorize(state, Verb::Create, &target).await?;
         let (gvk, manager) = (GroupVersionKind::of(target.resource), options.manager());
         let writer = ownership::writer(registered, &target, &manager, self.now());
         let writer = Writer { api_version: gvk.api_version, ..writer };
         let kind = applied_kind(registered, &target);
-        let AppliedObject { raw, entries } = applied(kind, &target, b"", &[], patch, options.field_validation, writer)?;
-        let mut object = self.decode_sent(target.resource, registered, &raw)?;
+        let AppliedObject { raw, entries } =
+            applied(kind, &target, b"", &[], configuration(patch, options.field_validation, &state.notes)?, writer)?;
+        let mut object = decode_sent(target.resource, registered, &raw)?;
         let uid = &object.meta().uid;
         if !uid.is_empty() {
             let why =
@@ -164,12 +167,12 @@ impl Api {
             object.meta_mut().resource_version.clear();
         }
         object.meta_mut().managed_fields = entries;
-        self.create_sent(context, target, object, options, Ownership::Applied).await
+        self.create_sent(state, target, object, options, Ownership::Applied).await
     }
 
     async fn patch_scale(
         &self,
-        context: &RequestContext,
+        state: &RequestState,
         registered: &RegisteredResource,
         target: &Target<'_>,
         patch: &Patch<'_>,
@@ -184,7 +187,7 @@ impl Api {
         let ownership = if is_apply { Ownership::Applied } else { Ownership::Updated(writer) };
         let mut warnings = Vec::new();
         let mut written = self
-            .write_scale(context, registered, target, options, ownership, |current, owners| {
+            .write_scale(state, registered, target, options, ownership, &mut |current, owners| {
                 let raw = current.encode_to_vec();
                 if !is_apply {
                     let raw = patched(&raw, kind, patch, options, &mut warnings)?;
@@ -193,14 +196,20 @@ impl Api {
                     return Ok(scale);
                 }
                 let writer = Writer { api_version: gvk.api_version, ..writer };
-                let AppliedObject { raw, entries } =
-                    applied(kind, target, &raw, owners, patch, options.field_validation, writer)?;
+                let AppliedObject { raw, entries } = applied(
+                    kind,
+                    target,
+                    &raw,
+                    owners,
+                    configuration(patch, options.field_validation, &state.notes)?,
+                    writer,
+                )?;
                 let mut scale = Scale::decode(raw.as_slice()).map_err(StatusError::internal)?;
                 scale.metadata.get_or_insert_default().managed_fields = entries;
                 Ok(scale)
             })
             .await?;
-        warnings.extend(warnings::of_write(context, target, &written.object));
+        warnings.extend(warnings::of_write(state, target, &written.object));
         written.warnings = warnings;
         Ok(written)
     }

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use futures::future::BoxFuture;
 use proto::k8s::core::v1::{Node, Pod, Service};
 use tonic::transport::Channel;
 
@@ -73,42 +74,45 @@ impl Api {
     ///
     /// # Errors
     /// 400 for an invalid name or address, 403, 404, 503 if no pod is ready or its kubelet cannot be reached.
-    pub async fn proxy_backend(
-        &self,
-        context: &RequestContext,
-        verb: &str,
-        target: Target<'_>,
-        location: &str,
-    ) -> Result<Backend> {
-        let resource = &target.resource.resource;
-        let attributes = Attributes { verb, ..Attributes::of(Verb::Get, &target) };
-        if let Err(refusal) = self.authorize_attributes(context, &attributes).await {
-            // A name with a port may lead to another server than the kubelet.
-            if (resource.plural.as_str(), verb, location) != ("nodes", "get", SUMMARY) || target.name.contains(':') {
-                return Err(refusal);
+    pub fn proxy_backend<'a>(
+        &'a self,
+        context: &'a RequestContext,
+        verb: &'a str,
+        target: Target<'a>,
+        location: &'a str,
+    ) -> BoxFuture<'a, Result<Backend>> {
+        Box::pin(async move {
+            let resource = &target.resource.resource;
+            let attributes = Attributes { verb, ..Attributes::of(Verb::Get, &target) };
+            if let Err(refusal) = self.authorize_attributes(context, &attributes).await {
+                // A name with a port may lead to another server than the kubelet.
+                if (resource.plural.as_str(), verb, location) != ("nodes", "get", SUMMARY) || target.name.contains(':')
+                {
+                    return Err(refusal);
+                }
+                let stats = Attributes { subresource: "stats", ..Attributes::of(Verb::Get, &target) };
+                self.authorize_attributes(context, &stats).await.map_err(|_| refusal)?;
             }
-            let stats = Attributes { subresource: "stats", ..Attributes::of(Verb::Get, &target) };
-            self.authorize_attributes(context, &stats).await.map_err(|_| refusal)?;
-        }
-        let requested = ProxyTarget::parse(target.name).ok_or_else(|| {
-            StatusError::bad_request(format!("invalid {} request {:?}", resource.singular, target.name))
-        })?;
-        match resource.plural.as_str() {
-            "pods" => self.pod_backend(target.namespace, &requested).await,
-            "services" => self.service_backend(target, &requested).await,
-            _ => self.node_backend(&requested, location).await,
-        }
+            let requested = ProxyTarget::parse(target.name).ok_or_else(|| {
+                StatusError::bad_request(format!("invalid {} request {:?}", resource.singular, target.name))
+            })?;
+            match resource.plural.as_str() {
+                "pods" => self.pod_backend(target.namespace, &requested).await,
+                "services" => self.service_backend(target, &requested).await,
+                _ => self.node_backend(&requested, location).await,
+            }
+        })
     }
 
     async fn pod_backend(&self, namespace: &str, requested: &ProxyTarget<'_>) -> Result<Backend> {
-        let pod: Pod = self.backends.read(namespace, requested.name).await?;
+        let pod: Pod = self.connections.backends.read(namespace, requested.name).await?;
         let declared = model::pod::spec(&pod).containers.iter().find_map(|container| container.ports.first());
         let port = match declared.and_then(|port| u16::try_from(port.container_port).ok()) {
             Some(port) if requested.port.is_empty() => port,
             _ => requested.port_number()?,
         };
         let address = reachable(&model::pod::status(&pod).pod_ip)?;
-        let endpoint = self.backends.of_pod(&pod, SocketAddr::new(address, port)).await?;
+        let endpoint = self.connections.backends.of_pod(&pod, SocketAddr::new(address, port)).await?;
         Ok(Backend::at(requested.is_https, endpoint))
     }
 
@@ -116,24 +120,24 @@ impl Api {
         let ProxyTarget { is_https, name, port } = *requested;
         let port_name = match port.parse::<i32>() {
             Ok(number) => {
-                let service: Service = self.backends.read(target.namespace, name).await?;
+                let service: Service = self.connections.backends.read(target.namespace, name).await?;
                 port_name(name, &service.spec.unwrap_or_default().ports, number)?.to_owned()
             }
             Err(_) => port.to_owned(),
         };
-        Ok(Backend::at(is_https, self.backends.pod_of_service(target.namespace, name, &port_name).await?))
+        Ok(Backend::at(is_https, self.connections.backends.pod_of_service(target.namespace, name, &port_name).await?))
     }
 
     async fn node_backend(&self, requested: &ProxyTarget<'_>, location: &str) -> Result<Backend> {
-        let node: Node = self.backends.read("", requested.name).await?;
+        let node: Node = self.connections.backends.read("", requested.name).await?;
         let (host, kubelet_port) = kubelet_client::endpoint(requested.name, &node)?;
         if requested.port.is_empty() || requested.port_number()? == kubelet_port {
-            let address = self.kubelets.address(requested.name, &node)?;
+            let address = self.connections.backends.kubelets.address(requested.name, &node)?;
             if is_grpc_method(location) {
                 let why = format!("{location} is not proxied: call a kubelet's gRPC methods at the API server itself");
                 return Err(StatusError::new(403, "Forbidden", why));
             }
-            let route = Route::Kubelet(self.kubelets.channel(requested.name, &node)?);
+            let route = Route::Kubelet(self.connections.backends.kubelets.channel(requested.name, &node)?);
             return Ok(Backend { is_https: true, address, route });
         }
         let address = SocketAddr::new(reachable(host)?, requested.port_number()?);

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use proto::codec::ResourceInfo;
 
 use crate::{
@@ -28,22 +29,24 @@ impl Api {
     ///
     /// # Errors
     /// 403, 404.
-    pub async fn get(&self, context: &RequestContext, target: Target<'_>) -> Result<StoredObject> {
-        target.check_object_verb(Verb::Get)?;
-        if super::component::is_component_status(target.resource) {
-            return self.get_component_status(context, target).await;
-        }
-        if super::resource_metrics::is_measured(target.resource) {
-            return self.get_resource_metrics(context, target).await;
-        }
-        let registered = &*self.registered(&target)?;
-        let decision = self.authorize(context, Verb::Get, &target).await?;
-        let entry = self.entry(registered, target.namespace, target.name).await?;
-        decision.check(target.resource, target.name, &entry.raw)?;
-        if target.subresource == "scale" {
-            return self.get_scale(registered, &entry);
-        }
-        registered.read(&entry)?.converted_to(target.resource)
+    pub fn get<'a>(&'a self, context: &'a RequestContext, target: Target<'a>) -> BoxFuture<'a, Result<StoredObject>> {
+        Box::pin(async move {
+            target.check_object_verb(Verb::Get)?;
+            if super::component::is_component_status(target.resource) {
+                return self.get_component_status(context, target).await;
+            }
+            if super::resource_metrics::is_measured(target.resource) {
+                return self.get_resource_metrics(context, target).await;
+            }
+            let registered = &*self.registered(&target)?;
+            let decision = self.authorize(context, Verb::Get, &target).await?;
+            let entry = self.entry(registered, target.namespace, target.name).await?;
+            decision.check(target.resource, target.name, &entry.raw)?;
+            if target.subresource == "scale" {
+                return self.get_scale(registered, &entry);
+            }
+            registered.read(&entry)?.converted_to(target.resource)
+        })
     }
 
     pub(super) async fn entry(&self, registered: &RegisteredResource, namespace: &str, name: &str) -> Result<Entry> {
@@ -56,19 +59,26 @@ impl Api {
     ///
     /// # Errors
     /// 400 for an invalid selector or continue token, 403, 410 if the requested revision is compacted.
-    pub async fn list(&self, context: &RequestContext, target: Target<'_>, options: ListOptions) -> Result<ObjectList> {
-        target.check_object_verb(Verb::List)?;
-        if super::component::is_component_status(target.resource) {
-            return self.list_component_statuses(context, target, &options).await;
-        }
-        if super::resource_metrics::is_measured(target.resource) {
-            return self.list_resource_metrics(context, target, &options).await;
-        }
-        let registered = &*self.registered(&target)?;
-        let filter = Filter::compile(target.resource, registered, &options.selection)?;
-        self.authorize_selection(context, Verb::List, &target, &options.selection).await?;
-        let view = PodView::of(context, target.resource, &options.selection)?;
-        self.list_stored(registered, &target, &filter, &options).await?.shown_as(target.resource, view)
+    pub fn list<'a>(
+        &'a self,
+        context: &'a RequestContext,
+        target: Target<'a>,
+        options: ListOptions,
+    ) -> BoxFuture<'a, Result<ObjectList>> {
+        Box::pin(async move {
+            target.check_object_verb(Verb::List)?;
+            if super::component::is_component_status(target.resource) {
+                return self.list_component_statuses(context, target, &options).await;
+            }
+            if super::resource_metrics::is_measured(target.resource) {
+                return self.list_resource_metrics(context, target, &options).await;
+            }
+            let registered = &*self.registered(&target)?;
+            let filter = Filter::compile(target.resource, registered, &options.selection)?;
+            self.authorize_selection(context, Verb::List, &target, &options.selection).await?;
+            let view = PodView::of(context, target.resource, &options.selection)?;
+            shown_as(self.list_stored(registered, &target, &filter, &options).await?, target.resource, view)
+        })
     }
 
     /// As [`Api::list`], after the caller has authorized the request.
@@ -82,75 +92,77 @@ impl Api {
         self.list_stored(registered, target, &filter, options).await
     }
 
-    async fn list_stored(
-        &self,
-        registered: &RegisteredResource,
-        target: &Target<'_>,
-        filter: &Filter,
-        options: &ListOptions,
-    ) -> Result<ObjectList> {
-        let namespace = effective_namespace(target, filter);
-        let prefix = keys::prefix(registered.info, namespace);
-        let name = if target.name.is_empty() { filter.required_name().unwrap_or_default() } else { target.name };
-        if !name.is_empty() && (!namespace.is_empty() || !registered.info.resource.namespaced) {
-            return self.list_one(registered, namespace, name, filter, options).await;
-        }
-        let (mut after, mut revision) = start(options, &prefix)?;
-        if revision == 0 && options.revision > 0 && !options.exact {
-            self.check_revision(options.revision).await?;
-        }
-        let mut on_node = match (after.is_empty(), options.exact) {
-            (true, false) => self.pods_on_node(registered, namespace, filter).await?,
-            _ => None,
-        };
-        let is_full = |listed: &ObjectList| options.limit > 0 && listed.items.len() as i64 == options.limit;
-        let (mut listed, mut listed_bytes, mut read_max) = (ObjectList::default(), 0, FIRST_READ);
-        loop {
-            let missing = options.limit - listed.items.len() as i64;
-            let limit = if options.limit > 0 && filter.is_everything() { missing.min(read_max) } else { read_max };
-            let page = match on_node.take() {
-                Some(pods) => pods.read(&self.objects).await?,
-                None => self.objects.list(&prefix, &after, limit, revision).await.map_err(|error| {
-                    if error.code() == 410 && !options.continue_.is_empty() {
-                        expired_continue_token(&after[prefix.len()..])
-                    } else {
-                        error
-                    }
-                })?,
+    fn list_stored<'a>(
+        &'a self,
+        registered: &'a RegisteredResource,
+        target: &'a Target<'a>,
+        filter: &'a Filter,
+        options: &'a ListOptions,
+    ) -> BoxFuture<'a, Result<ObjectList>> {
+        Box::pin(async move {
+            let namespace = effective_namespace(target, filter);
+            let prefix = keys::prefix(registered.info, namespace);
+            let name = if target.name.is_empty() { filter.required_name().unwrap_or_default() } else { target.name };
+            if !name.is_empty() && (!namespace.is_empty() || !registered.info.resource.namespaced) {
+                return self.list_one(registered, namespace, name, filter, options).await;
+            }
+            let (mut after, mut revision) = start(options, &prefix)?;
+            if revision == 0 && options.revision > 0 && !options.exact {
+                self.check_revision(options.revision).await?;
+            }
+            let mut on_node = match (after.is_empty(), options.exact) {
+                (true, false) => self.pods_on_node(registered, namespace, filter).await?,
+                _ => None,
             };
-            revision = page.revision;
-            let is_last = page.remaining == 0;
-            let (count, mut read_bytes) = (page.entries.len(), 0);
-            let mut left = count as i64;
-            for entry in self.version_converter().entries(registered, page.entries).await? {
-                left -= 1;
-                read_bytes += entry.raw.len();
-                if filter.matches_object(&entry.raw) {
-                    listed_bytes += entry.raw.len();
-                    listed.items.push(registered.read(&entry)?);
+            let is_full = |listed: &ObjectList| options.limit > 0 && listed.items.len() as i64 == options.limit;
+            let (mut listed, mut listed_bytes, mut read_max) = (ObjectList::default(), 0, FIRST_READ);
+            loop {
+                let missing = options.limit - listed.items.len() as i64;
+                let limit = if options.limit > 0 && filter.is_everything() { missing.min(read_max) } else { read_max };
+                let page = match on_node.take() {
+                    Some(pods) => pods.read(&self.objects).await?,
+                    None => self.objects.list(&prefix, &after, limit, revision).await.map_err(|error| {
+                        if error.code() == 410 && !options.continue_.is_empty() {
+                            expired_continue_token(&after[prefix.len()..])
+                        } else {
+                            error
+                        }
+                    })?,
+                };
+                revision = page.revision;
+                let is_last = page.remaining == 0;
+                let (count, mut read_bytes) = (page.entries.len(), 0);
+                let mut left = count as i64;
+                for entry in self.admission.cluster.version_converter().entries(registered, page.entries).await? {
+                    left -= 1;
+                    read_bytes += entry.raw.len();
+                    if filter.matches_object(&entry.raw) {
+                        listed_bytes += entry.raw.len();
+                        listed.items.push(registered.read(&entry)?);
+                    }
+                    after = entry.key;
+                    if is_full(&listed) || listed_bytes >= PART_BYTES {
+                        break;
+                    }
                 }
-                after = entry.key;
-                if is_full(&listed) || listed_bytes >= PART_BYTES {
+                if left == 0 && is_last {
                     break;
                 }
-            }
-            if left == 0 && is_last {
-                break;
-            }
-            if is_full(&listed) || listed_bytes >= PART_BYTES {
-                let token = ContinueToken { revision, last: after.split_off(prefix.len()) }.encode();
-                if is_full(&listed) {
-                    listed.continue_ = token;
-                    listed.remaining = filter.is_everything().then_some(page.remaining + left);
-                } else {
-                    listed.rest = token;
+                if is_full(&listed) || listed_bytes >= PART_BYTES {
+                    let token = ContinueToken { revision, last: after.split_off(prefix.len()) }.encode();
+                    if is_full(&listed) {
+                        listed.continue_ = token;
+                        listed.remaining = filter.is_everything().then_some(page.remaining + left);
+                    } else {
+                        listed.rest = token;
+                    }
+                    break;
                 }
-                break;
+                read_max = (PART_BYTES * count / read_bytes.max(1)).clamp(1, READ_MAX) as i64;
             }
-            read_max = (PART_BYTES * count / read_bytes.max(1)).clamp(1, READ_MAX) as i64;
-        }
-        listed.revision = revision.unsigned_abs();
-        Ok(listed)
+            listed.revision = revision.unsigned_abs();
+            Ok(listed)
+        })
     }
 
     async fn list_one(
@@ -169,7 +181,7 @@ impl Api {
         // The key is read as a prefix, so the result may also be an object with a longer name.
         let page = self.objects.list(&key, "", 1, revision).await?;
         let entries = page.entries.into_iter().filter(|entry| entry.key == key).collect();
-        let entries = self.version_converter().entries(registered, entries).await?;
+        let entries = self.admission.cluster.version_converter().entries(registered, entries).await?;
         let found = entries.into_iter().filter(|entry| filter.matches_object(&entry.raw));
         let items = found.map(|entry| registered.read(&entry)).collect::<Result<Vec<_>>>()?;
         Ok(ObjectList { revision: page.revision.unsigned_abs(), items, ..ObjectList::default() })
@@ -186,12 +198,10 @@ impl Api {
     }
 }
 
-impl ObjectList {
-    /// In the requested version, with what the user may see.
-    fn shown_as(self, requested: &'static ResourceInfo, view: PodView) -> Result<Self> {
-        let items = self.items.into_iter().map(|item| view.reduce(&item).unwrap_or(item).converted_to(requested));
-        Ok(Self { items: items.collect::<Result<_>>()?, ..self })
-    }
+/// In the requested version, with what the user may see.
+fn shown_as(list: ObjectList, requested: &'static ResourceInfo, view: PodView) -> Result<ObjectList> {
+    let items = list.items.into_iter().map(|item| view.reduce(&item).unwrap_or(item).converted_to(requested));
+    Ok(ObjectList { items: items.collect::<Result<_>>()?, ..list })
 }
 
 /// What follows the first part of a list. It is read when it is asked for.
@@ -258,7 +268,7 @@ impl ListRest {
         let target = Target { resource: self.requested, namespace: &self.namespace, name: "", subresource: "" };
         let part = self.api.list_stored(&self.registered, &target, &self.filter, &self.options).await?;
         self.go_on_after(&part);
-        part.shown_as(self.requested, self.view).map(Some)
+        shown_as(part, self.requested, self.view).map(Some)
     }
 }
 

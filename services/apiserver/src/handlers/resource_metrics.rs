@@ -116,7 +116,7 @@ impl Api {
             }
         }
         let nodes: BTreeSet<String> = measured.iter().map(|(node, _)| node.clone()).collect();
-        let stats = self.kubelet_stats.of(nodes, |node| self.stats_of_node(node)).await;
+        let stats = self.connections.kubelet_stats.of(nodes, |node| self.stats_of_node(node)).await;
         let pods = stats.values().flat_map(|stats| &stats.pods).filter(|_| is_pod);
         let pods: HashMap<&str, &PodStats> = pods.map(|pod| (pod.uid.as_str(), pod)).collect();
         let now = self.now();
@@ -141,7 +141,7 @@ impl Api {
         if model::condition::find(conditions, "Ready").is_some_and(|ready| ready.status == "Unknown") {
             return Err(StatusError::unavailable(format!("node {name:?} is lost")));
         }
-        let mut kubelet = self.kubelets.client(&name, &node)?;
+        let mut kubelet = self.connections.backends.kubelets.client(&name, &node)?;
         let answer = kubelet.stats(StatsRequest { node: name.clone() }).await;
         Ok(answer.map_err(|status| kubelet_error(&name, status))?.into_inner())
     }

@@ -1,6 +1,7 @@
 //! Access reviews (`kubectl auth can-i`, `whoami`) and token reviews: objects that are answered and not stored.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use prost::Message;
 use proto::{
     Kind,
@@ -11,7 +12,7 @@ use proto::{
 use super::{access_review, token_review::user_info};
 use crate::{
     admission::request::{Caller, RequestOptions},
-    api::{RequestContext, StoredObject, Target, WriteOptions, WriteResult},
+    api::{StoredObject, Target, WriteOptions, WriteResult, state::RequestState},
     auth::authorization::Verb,
     handlers::Api,
     status_error::{Result, StatusError},
@@ -33,53 +34,55 @@ pub(super) fn is_review(info: &ResourceInfo) -> bool {
 }
 
 impl Api {
-    pub(super) async fn review(
-        &self,
-        context: &RequestContext,
-        target: Target<'_>,
-        raw: &[u8],
-        options: &WriteOptions,
-    ) -> Result<WriteResult> {
-        self.authorize_early(context, Verb::Create, &target).await?;
-        let caller = Caller { user: context, target, options: RequestOptions::Write(options) };
-        let bytes = match target.resource.resource.plural.as_str() {
-            "selfsubjectaccessreviews" => {
-                let mut review = self.admitted(caller, raw).await?;
-                access_review::answer_self(&self.authorizer, context, target.resource, &mut review).await?;
-                review.encode_to_vec()
-            }
-            "subjectaccessreviews" => {
-                let mut review = self.admitted(caller, raw).await?;
-                access_review::answer(&self.authorizer, target.resource, &mut review).await?;
-                review.encode_to_vec()
-            }
-            "localsubjectaccessreviews" => {
-                let mut review = self.admitted(caller, raw).await?;
-                access_review::answer_local(&self.authorizer, &target, &mut review).await?;
-                review.encode_to_vec()
-            }
-            "selfsubjectrulesreviews" => {
-                let mut review = self.admitted(caller, raw).await?;
-                access_review::answer_rules(&self.authorizer, context, &mut review)?;
-                review.encode_to_vec()
-            }
-            "tokenreviews" => self.review_token(self.admitted(caller, raw).await?).await?.encode_to_vec(),
-            _ => {
-                let mut review: SelfSubjectReview = self.admitted(caller, raw).await?;
-                review.meta_mut().creation_timestamp = Some(self.now());
-                review.status = Some(SelfSubjectReviewStatus { user_info: Some(user_info(context)) });
-                review.encode_to_vec()
-            }
-        };
-        let object = StoredObject::new(target.resource, 0, Bytes::from(bytes));
-        Ok(WriteResult { object, created: true, warnings: Vec::new() })
+    pub(super) fn review<'a>(
+        &'a self,
+        state: &'a RequestState,
+        target: Target<'a>,
+        raw: &'a [u8],
+        options: &'a WriteOptions,
+    ) -> BoxFuture<'a, Result<WriteResult>> {
+        Box::pin(async move {
+            self.authorize_early(state, Verb::Create, &target).await?;
+            let caller = Caller { state, target, options: RequestOptions::Write(options) };
+            let bytes = match target.resource.resource.plural.as_str() {
+                "selfsubjectaccessreviews" => {
+                    let mut review = self.admitted(caller, raw).await?;
+                    access_review::answer_self(&self.authorizer, state, target.resource, &mut review).await?;
+                    review.encode_to_vec()
+                }
+                "subjectaccessreviews" => {
+                    let mut review = self.admitted(caller, raw).await?;
+                    access_review::answer(&self.authorizer, target.resource, &mut review).await?;
+                    review.encode_to_vec()
+                }
+                "localsubjectaccessreviews" => {
+                    let mut review = self.admitted(caller, raw).await?;
+                    access_review::answer_local(&self.authorizer, &target, &mut review).await?;
+                    review.encode_to_vec()
+                }
+                "selfsubjectrulesreviews" => {
+                    let mut review = self.admitted(caller, raw).await?;
+                    access_review::answer_rules(&self.authorizer, state, &mut review)?;
+                    review.encode_to_vec()
+                }
+                "tokenreviews" => self.review_token(self.admitted(caller, raw).await?).await?.encode_to_vec(),
+                _ => {
+                    let mut review: SelfSubjectReview = self.admitted(caller, raw).await?;
+                    review.meta_mut().creation_timestamp = Some(self.now());
+                    review.status = Some(SelfSubjectReviewStatus { user_info: Some(user_info(state)) });
+                    review.encode_to_vec()
+                }
+            };
+            let object = StoredObject::new(target.resource, 0, Bytes::from(bytes));
+            Ok(WriteResult { object, created: true, warnings: Vec::new() })
+        })
     }
 
     /// The review that a client has sent, as policies and webhooks leave it.
     async fn admitted<K: Kind>(&self, caller: Caller<'_>, raw: &[u8]) -> Result<K> {
         let mut review =
             K::decode(raw).map_err(|error| StatusError::bad_request(format!("the review cannot be read: {error}")))?;
-        self.admit_unstored(caller, &mut review).await?;
+        self.admission.dynamic.admit_unstored(caller, &mut review).await?;
         Ok(review)
     }
 }

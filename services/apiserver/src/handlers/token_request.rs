@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use model::volume::{claims_of, csi};
 use prost::Message;
 use proto::{
@@ -20,7 +21,7 @@ use uuid::Uuid;
 use super::Api;
 use crate::{
     admission::request::{Caller, RequestOptions},
-    api::{GroupVersionKind, RequestContext, StoredObject, Target, WriteOptions, WriteResult},
+    api::{GroupVersionKind, StoredObject, Target, WriteOptions, WriteResult, state::RequestState},
     auth::{
         authorization::{Attributes, Verb, node_of},
         tokens::claims::{Binding, Claims, Reference, account_user},
@@ -39,44 +40,47 @@ const SECONDS_OF_PODS: i64 = 3607;
 const EXTENDED_SECONDS: i64 = 365 * 24 * 3600;
 
 impl Api {
-    pub(super) async fn create_token(
-        &self,
-        context: &RequestContext,
-        target: Target<'_>,
-        raw: &[u8],
-        options: &WriteOptions,
-    ) -> Result<WriteResult> {
-        self.authorize(context, Verb::Create, &target).await?;
-        let mut request = TokenRequest::decode(raw)
-            .map_err(|error| StatusError::bad_request(format!("the object is not a v1 TokenRequest: {error}")))?;
-        check_names(request.metadata.get_or_insert_default(), &target)?;
-        let account = self.stored::<ServiceAccount>(target.namespace, target.name).await?;
-        let account = account.ok_or_else(|| StatusError::not_found(target.resource, target.name))?;
-        complete_meta(request.metadata.get_or_insert_default(), &account, self.now(), &target)?;
-        let caller = Caller { user: context, target, options: RequestOptions::Write(options) };
-        self.admit_unstored(caller, &mut request).await?;
+    pub(super) fn create_token<'a>(
+        &'a self,
+        state: &'a RequestState,
+        target: Target<'a>,
+        raw: &'a [u8],
+        options: &'a WriteOptions,
+    ) -> BoxFuture<'a, Result<WriteResult>> {
+        Box::pin(async move {
+            self.authorize(state, Verb::Create, &target).await?;
+            let mut request = TokenRequest::decode(raw)
+                .map_err(|error| StatusError::bad_request(format!("the object is not a v1 TokenRequest: {error}")))?;
+            check_names(request.metadata.get_or_insert_default(), &target)?;
+            let account = self.stored::<ServiceAccount>(target.namespace, target.name).await?;
+            let account = account.ok_or_else(|| StatusError::not_found(target.resource, target.name))?;
+            complete_meta(request.metadata.get_or_insert_default(), &account, self.now(), &target)?;
+            let caller = Caller { state, target, options: RequestOptions::Write(options) };
+            self.admission.dynamic.admit_unstored(caller, &mut request).await?;
 
-        let mut spec = request.spec.take().unwrap_or_default();
-        let seconds = *spec.expiration_seconds.get_or_insert(SECONDS_DEFAULT);
-        validate(seconds)?;
-        let (binding, pod) = self.binding(&account, spec.bound_object_ref.as_ref()).await?;
-        if let Some(node) = node_of(context) {
-            self.check_node(context, node, &spec, pod.as_ref(), &target).await?;
-        }
-        let own = &self.authentication.options.audiences;
-        if spec.audiences.is_empty() {
-            spec.audiences.clone_from(own);
-        }
-        let is_extended =
-            seconds == SECONDS_OF_PODS && pod.is_some() && spec.audiences.iter().all(|audience| own.contains(audience));
-        let token = self.issue(&spec, binding, seconds, is_extended)?;
+            let mut spec = request.spec.take().unwrap_or_default();
+            let seconds = *spec.expiration_seconds.get_or_insert(SECONDS_DEFAULT);
+            validate(seconds)?;
+            let (binding, pod) = self.binding(&account, spec.bound_object_ref.as_ref()).await?;
+            if let Some(node) = node_of(state) {
+                self.check_node(state, node, &spec, pod.as_ref(), &target).await?;
+            }
+            let own = &self.authentication.options.audiences;
+            if spec.audiences.is_empty() {
+                spec.audiences.clone_from(own);
+            }
+            let is_extended = seconds == SECONDS_OF_PODS
+                && pod.is_some()
+                && spec.audiences.iter().all(|audience| own.contains(audience));
+            let token = self.issue(&spec, binding, seconds, is_extended)?;
 
-        let ends = Time { seconds: self.now_seconds() + seconds, nanos: 0 };
-        request.spec = Some(spec);
-        request.status = Some(TokenRequestStatus { token, expiration_timestamp: Some(ends) });
-        let gvk = GroupVersionKind::by_field_number(TokenRequest::ARM).ok_or_else(StatusError::unknown_resource)?;
-        let object = StoredObject::with_kind(target.resource, gvk, 0, Bytes::from(request.encode_to_vec()));
-        Ok(WriteResult { object, created: true, warnings: Vec::new() })
+            let ends = Time { seconds: self.now_seconds() + seconds, nanos: 0 };
+            request.spec = Some(spec);
+            request.status = Some(TokenRequestStatus { token, expiration_timestamp: Some(ends) });
+            let gvk = GroupVersionKind::by_field_number(TokenRequest::ARM).ok_or_else(StatusError::unknown_resource)?;
+            let object = StoredObject::with_kind(target.resource, gvk, 0, Bytes::from(request.encode_to_vec()));
+            Ok(WriteResult { object, created: true, warnings: Vec::new() })
+        })
     }
 
     fn issue(&self, spec: &TokenRequestSpec, mut binding: Binding, seconds: i64, is_extended: bool) -> Result<String> {
@@ -189,7 +193,7 @@ impl Api {
     /// A kubelet gets only the tokens that the pods on its node need.
     async fn check_node(
         &self,
-        context: &RequestContext,
+        state: &RequestState,
         node: &str,
         spec: &TokenRequestSpec,
         pod: Option<&Pod>,
@@ -215,14 +219,14 @@ impl Api {
             ..Attributes::of(Verb::Create, target)
         };
         if mounts_token_for(pod, audience)
-            || self.authorize_attributes(context, &attributes).await.is_ok()
+            || self.authorize_attributes(state, &attributes).await.is_ok()
             || self.has_driver_with_token_for(pod, audience).await?
         {
             return Ok(());
         }
         forbidden(&format!(
             "audience {audience:?} not found in pod spec volume, {} is not authorized to request tokens for this audience",
-            context.user
+            state.user
         ))
     }
 }

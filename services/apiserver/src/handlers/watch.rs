@@ -5,19 +5,22 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::{StreamExt, stream::BoxStream};
+use futures::{StreamExt, future::BoxFuture, stream::BoxStream};
 use process_runtime::shutdown::Shutdown;
 use prometheus::IntCounter;
 use proto::codec::ResourceInfo;
 use tokio::{sync::mpsc, time::Instant};
 use tonic::Status;
+use tracing::Instrument;
 
-use super::{Api, node_pods::PodsOnNode, pod_view::PodView, read::effective_namespace, versions::VersionConverter};
+use super::{Api, node_pods::PodsOnNode, pod_view::PodView, read::effective_namespace};
 use crate::{
-    api::{Batch, Change, ChangeKind, RequestContext, StoredObject, Target, WatchSet, WatchStream},
+    admission::versions::VersionConverter,
+    api::{
+        Batch, Change, ChangeKind, StoredObject, Target, WatchSet, WatchStream,
+        state::{RequestState, Seat},
+    },
     auth::authorization::Verb,
-    flow_control::Seat,
-    middleware::take_seat,
     registry::{Filter, RegisteredResource, conversion, custom},
     status_error::{Result, StatusError},
     storage::{CacheRead, Event, Interest, Objects, Revision, Subscription, WatchCache, keys},
@@ -123,42 +126,48 @@ impl Api {
     ///
     /// # Errors
     /// 400 for an invalid selector, 403. If the history is compacted, 410 is the stream's last item.
-    pub async fn watch(&self, context: &RequestContext, sets: Vec<WatchSet>) -> Result<WatchStream> {
-        if sets.is_empty() || sets.len() > SETS_MAX {
-            return Err(StatusError::bad_request(format!("a watch takes 1 to {SETS_MAX} sets, not {}", sets.len())));
-        }
-        let requested: Vec<_> = sets.iter().map(|set| set.resource).collect();
-        let mut selectors = Vec::with_capacity(sets.len());
-        for set in sets {
-            selectors.push(self.selector(context, set).await?);
-        }
-        let mut on_node = None;
-        if let Some(index) = selectors.iter().position(|set| set.from == 0 && set.filter.required_node().is_some()) {
-            let set = &selectors[index];
-            let pods = self.pods_on_node(&set.registered, &set.namespace, &set.filter).await?;
-            on_node = pods.map(|pods| (index, pods));
-        }
-        let (sender, receiver) = mpsc::channel(BUFFERED_BATCHES);
-        let watcher = Watcher {
-            objects: self.objects.clone(),
-            watch_cache: self.watch_cache.clone(),
-            converter: self.version_converter(),
-            shutdown: self.shutdown.clone(),
-            seat: take_seat(),
-            selectors,
-            on_node,
-            sender,
-        };
-        tokio::spawn(watcher.run());
-        let batches = tokio_stream::wrappers::ReceiverStream::new(receiver);
-        if requested.iter().all(|resource| conversion::of(resource).is_none()) {
-            return Ok(batches.boxed());
-        }
-        Ok(batches.map(move |batch| convert(&requested, batch?)).boxed())
+    pub fn watch<'a>(&'a self, state: &'a RequestState, sets: Vec<WatchSet>) -> BoxFuture<'a, Result<WatchStream>> {
+        Box::pin(async move {
+            if sets.is_empty() || sets.len() > SETS_MAX {
+                return Err(StatusError::bad_request(format!(
+                    "a watch takes 1 to {SETS_MAX} sets, not {}",
+                    sets.len()
+                )));
+            }
+            let requested: Vec<_> = sets.iter().map(|set| set.resource).collect();
+            let mut selectors = Vec::with_capacity(sets.len());
+            for set in sets {
+                selectors.push(self.selector(state, set).await?);
+            }
+            let mut on_node = None;
+            if let Some(index) = selectors.iter().position(|set| set.from == 0 && set.filter.required_node().is_some())
+            {
+                let set = &selectors[index];
+                let pods = self.pods_on_node(&set.registered, &set.namespace, &set.filter).await?;
+                on_node = pods.map(|pods| (index, pods));
+            }
+            let (sender, receiver) = mpsc::channel(BUFFERED_BATCHES);
+            let watcher = Watcher {
+                objects: self.objects.clone(),
+                watch_cache: self.watch_cache.clone(),
+                converter: self.admission.cluster.version_converter(),
+                shutdown: self.shutdown.clone(),
+                seat: state.take_seat(),
+                selectors,
+                on_node,
+                sender,
+            };
+            tokio::spawn(watcher.run().in_current_span());
+            let batches = tokio_stream::wrappers::ReceiverStream::new(receiver);
+            if requested.iter().all(|resource| conversion::of(resource).is_none()) {
+                return Ok(batches.boxed());
+            }
+            Ok(batches.map(move |batch| convert(&requested, batch?)).boxed())
+        })
     }
 
     /// Authorizes a selection and parses its selectors.
-    async fn selector(&self, context: &RequestContext, set: WatchSet) -> Result<Selector> {
+    async fn selector(&self, state: &RequestState, set: WatchSet) -> Result<Selector> {
         let target = Target { resource: set.resource, namespace: &set.namespace, name: &set.name, subresource: "" };
         target.check_object_verb(Verb::Watch)?;
         let named = &set.resource.resource;
@@ -172,8 +181,8 @@ impl Api {
         };
         let registered = registered.ok_or_else(|| StatusError::method_not_supported(set.resource, "watch"))?;
         let filter = Filter::compile(set.resource, &registered, &set.selection)?;
-        self.authorize_selection(context, Verb::Watch, &target, &set.selection).await?;
-        let view = PodView::of(context, set.resource, &set.selection)?;
+        self.authorize_selection(state, Verb::Watch, &target, &set.selection).await?;
+        let view = PodView::of(state, set.resource, &set.selection)?;
         let namespace = effective_namespace(&target, &filter).to_owned();
         let name = if set.name.is_empty() { filter.required_name().unwrap_or_default().to_owned() } else { set.name };
         let events = self.metrics.watch_events(set.resource);

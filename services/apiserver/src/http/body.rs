@@ -10,14 +10,12 @@ use proto::{codec, envelope};
 
 use super::accept::Encoding;
 use crate::{
-    api::{CUSTOM_ARM, FieldValidation, GroupVersionKind},
+    api::{BODY_BYTES_MAX, CUSTOM_ARM, FieldValidation, GroupVersionKind},
     handlers::apply::duplicate_keys,
     registry::Causes,
     status_error::{Result, StatusError},
 };
 
-/// Largest request body.
-pub const SIZE_BYTES_MAX: usize = 3 * 1024 * 1024;
 /// Largest YAML body: that of an object. The parser may need a hundred times as much memory, since it buffers flow sequences
 /// (`[...]`).
 const YAML_BYTES_MAX: usize = 1_572_864;
@@ -46,7 +44,7 @@ pub struct Received {
 /// Reads a body.
 ///
 /// # Errors
-/// 413 above [`SIZE_BYTES_MAX`]; 400 if the client aborts; 504 if it takes longer than [`READ_TIMEOUT`].
+/// 413 above [`BODY_BYTES_MAX`]; 400 if the client aborts; 504 if it takes longer than [`READ_TIMEOUT`].
 pub async fn read(headers: &HeaderMap, body: &mut Body) -> Result<Bytes> {
     tokio::time::timeout(READ_TIMEOUT, read_whole(headers, body)).await.unwrap_or_else(|_| {
         Err(StatusError::timeout(format!("the request's body was not complete within {} s", READ_TIMEOUT.as_secs())))
@@ -56,8 +54,8 @@ pub async fn read(headers: &HeaderMap, body: &mut Body) -> Result<Bytes> {
 async fn read_whole(headers: &HeaderMap, body: &mut Body) -> Result<Bytes> {
     let announced = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     let expects_continue = headers.contains_key(header::EXPECT);
-    if let Some(length) = announced.filter(|length: &usize| expects_continue && *length > SIZE_BYTES_MAX) {
-        return Err(StatusError::too_large(length, SIZE_BYTES_MAX));
+    if let Some(length) = announced.filter(|length: &usize| expects_continue && *length > BODY_BYTES_MAX) {
+        return Err(StatusError::too_large(length, BODY_BYTES_MAX));
     }
     let mut kept = BytesMut::new();
     let mut size = 0;
@@ -65,14 +63,14 @@ async fn read_whole(headers: &HeaderMap, body: &mut Body) -> Result<Bytes> {
         let frame = frame.map_err(|error| StatusError::bad_request(format!("read the request's body: {error}")))?;
         let Ok(chunk) = frame.into_data() else { continue };
         size += chunk.len();
-        if size <= SIZE_BYTES_MAX {
+        if size <= BODY_BYTES_MAX {
             kept.extend_from_slice(&chunk);
         } else if size > DISCARDED_BYTES_MAX {
             break;
         }
     }
-    if size > SIZE_BYTES_MAX {
-        return Err(StatusError::too_large(announced.unwrap_or(size).max(size), SIZE_BYTES_MAX));
+    if size > BODY_BYTES_MAX {
+        return Err(StatusError::too_large(announced.unwrap_or(size).max(size), BODY_BYTES_MAX));
     }
     Ok(kept.freeze())
 }
@@ -412,8 +410,8 @@ mod tests {
         let error = read(&HeaderMap::new(), &mut sent).await.unwrap_err();
         assert_eq!(error.code(), 413);
         assert!(error.message().contains("4194304") && error.message().contains("3145728"), "{error}");
-        let all = read(&HeaderMap::new(), &mut Body::from(vec![b'x'; SIZE_BYTES_MAX])).await.unwrap();
-        assert_eq!(all.len(), SIZE_BYTES_MAX);
+        let all = read(&HeaderMap::new(), &mut Body::from(vec![b'x'; BODY_BYTES_MAX])).await.unwrap();
+        assert_eq!(all.len(), BODY_BYTES_MAX);
         // Above DISCARDED_BYTES_MAX the message has the announced size.
         let mut headers = HeaderMap::new();
         headers.insert(header::CONTENT_LENGTH, "1000000000".parse().unwrap());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::response::Response;
 use bytes::Bytes;
-use futures::{FutureExt, Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt, future::BoxFuture};
 use http::request::Parts;
 use process_runtime::{long_running::until_shutdown, shutdown::Shutdown};
 use proto::{
@@ -29,7 +29,7 @@ use super::{
     },
 };
 use crate::{
-    api::RequestContext,
+    api::state::RequestState,
     handlers::{
         Api,
         connect::{ContainerConnection, Session as Wanted},
@@ -73,47 +73,49 @@ struct Session {
     shutdown: Shutdown,
 }
 
-pub async fn serve(
-    api: &Api,
-    context: &RequestContext,
-    path: &ObjectPath,
+pub fn serve<'a>(
+    api: &'a Api,
+    state: &'a RequestState,
+    path: &'a ObjectPath,
     mut parts: Parts,
-    query: &Query,
-) -> Result<Response> {
-    let start = start(query);
-    let is_exec = path.subresource == "exec";
-    // Before the upgrade: after a failed WebSocket upgrade kubectl tries SPDY, and shows only the second error.
-    let wanted = if is_exec { Wanted::Exec(&start) } else { Wanted::Attach(&start) };
-    let container = api.connect(context, path.target(), &query.text("container"), wanted).await?;
-    if is_exec && start.command.is_empty() {
-        return Err(StatusError::bad_request("you must specify at least one command for the container"));
-    }
-    let session = Session { container, start, is_exec, shutdown: api.shutdown.clone() };
-    // The server waits for these sessions when it stops.
-    let sessions = api.exec_sessions.clone();
-    Ok(match Upgrade::of(&mut parts, &WEBSOCKET, &SPDY).await? {
-        Upgrade::WebSocket(upgrade, protocol) => upgrade.on_upgrade(move |socket| async move {
-            let shutdown = session.shutdown.clone();
-            let (channels, connection) = websocket::serve(socket, Format::of(protocol), &IS_READ, shutdown);
-            let session = async {
-                if let Some(streams) = Streams::of_websocket(channels, protocol).await {
-                    session.run(streams).await;
-                }
-            };
-            sessions.track_future(async { tokio::join!(connection, session) }).await;
-        }),
-        Upgrade::Spdy(upgraded, protocol) => {
-            upgrade::to_spdy(upgraded, protocol, &sessions, move |connection| async move {
-                let (opened, connection) = spdy::serve(connection, session.shutdown.clone());
+    query: &'a Query,
+) -> BoxFuture<'a, Result<Response>> {
+    Box::pin(async move {
+        let start = start(query);
+        let is_exec = path.subresource == "exec";
+        // Before the upgrade: after a failed WebSocket upgrade kubectl tries SPDY, and shows only the second error.
+        let wanted = if is_exec { Wanted::Exec(&start) } else { Wanted::Attach(&start) };
+        let container = api.connect(state, path.target(), &query.text("container"), wanted).await?;
+        if is_exec && start.command.is_empty() {
+            return Err(StatusError::bad_request("you must specify at least one command for the container"));
+        }
+        let session = Session { container, start, is_exec, shutdown: api.shutdown.clone() };
+        // The server waits for these sessions when it stops.
+        let sessions = api.connections.exec_sessions.clone();
+        Ok(match Upgrade::of(&mut parts, &WEBSOCKET, &SPDY).await? {
+            Upgrade::WebSocket(upgrade, protocol) => upgrade.on_upgrade(move |socket| async move {
+                let shutdown = session.shutdown.clone();
+                let (channels, connection) = websocket::serve(socket, Format::of(protocol), &IS_READ, shutdown);
                 let session = async {
-                    let streams = Streams::of_spdy(opened, &session.start, protocol);
-                    if let Ok(Some(streams)) = tokio::time::timeout(STREAMS_TIMEOUT, streams).await {
+                    if let Some(streams) = Streams::of_websocket(channels, protocol).await {
                         session.run(streams).await;
                     }
                 };
-                tokio::join!(connection, session);
-            })
-        }
+                sessions.track_future(async { tokio::join!(connection, session) }).await;
+            }),
+            Upgrade::Spdy(upgraded, protocol) => {
+                upgrade::to_spdy(upgraded, protocol, &sessions, move |connection| async move {
+                    let (opened, connection) = spdy::serve(connection, session.shutdown.clone());
+                    let session = async {
+                        let streams = Streams::of_spdy(opened, &session.start, protocol);
+                        if let Ok(Some(streams)) = tokio::time::timeout(STREAMS_TIMEOUT, streams).await {
+                            session.run(streams).await;
+                        }
+                    };
+                    tokio::join!(connection, session);
+                })
+            }
+        })
     })
 }
 

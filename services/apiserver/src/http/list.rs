@@ -10,7 +10,7 @@ use prost::{Message, encoding};
 use proto::{codec, envelope, k8s::meta::v1::ListMeta};
 use serde_json::Value;
 use tokio::sync::mpsc;
-use tracing::debug;
+use tracing::{Instrument, debug};
 
 use super::{
     accept::{Encoding, META_BETA, View},
@@ -20,10 +20,9 @@ use super::{
     table,
 };
 use crate::{
-    api::{CUSTOM_ARM, GroupVersionKind, ListOptions, ObjectList, RequestContext, StoredObject, Target},
+    api::{CUSTOM_ARM, GroupVersionKind, ListOptions, ObjectList, StoredObject, Target, state::RequestState},
     audit::Streamed,
     handlers::{Api, read::ListRest},
-    middleware::take_seat,
     status_error::{Result, StatusError},
 };
 
@@ -38,24 +37,27 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 /// Those of [`Api::list`]. After an error in the middle of a long list the answer breaks off.
 pub async fn answer(
     api: &Arc<Api>,
-    context: &RequestContext,
+    state: &RequestState,
     target: Target<'_>,
     options: ListOptions,
     gvk: GroupVersionKind,
     format: ResponseFormat,
 ) -> Result<Response> {
-    let first = api.list(context, target, options.clone()).await?;
-    let Some(rest) = ListRest::of(api, context, &target, options, &first)? else { return whole(gvk, &first, format) };
+    let first = api.list(state, target, options.clone()).await?;
+    let Some(rest) = ListRest::of(api, state, &target, options, &first)? else { return whole(gvk, &first, format) };
     let encoder = ListEncoder::new(gvk, format);
     let head = encoder.head_of(&first, &rest).await?;
     let (sender, receiver) = mpsc::channel(1);
-    let seat = take_seat();
-    tokio::spawn(async move {
-        let _seat = seat;
-        if let Err(error) = send(encoder, head, first, rest, &sender).await {
-            debug!(%error, "the answer to a list breaks off");
+    let seat = state.take_seat();
+    tokio::spawn(
+        async move {
+            let _seat = seat;
+            if let Err(error) = send(encoder, head, first, rest, &sender).await {
+                debug!(%error, "the answer to a list breaks off");
+            }
         }
-    });
+        .in_current_span(),
+    );
     let mut response = with_body(StatusCode::OK, format.encoding.media_type(), Body::from_stream(chunks(receiver)));
     response.extensions_mut().insert(Streamed);
     Ok(response)

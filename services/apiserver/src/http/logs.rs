@@ -1,14 +1,14 @@
 //! `kubectl logs`: streams a container's log from the kubelet.
 
 use axum::{body::Body, response::Response};
-use futures::StreamExt;
+use futures::{StreamExt, future::BoxFuture};
 use http::StatusCode;
 use process_runtime::long_running::{stopping, until_shutdown};
 use proto::{forestay::node::v1::LogsRequest, k8s::meta::v1::Time, time};
 
 use super::{query::Query, response};
 use crate::{
-    api::{RequestContext, Target},
+    api::{Target, state::RequestState},
     handlers::{
         Api,
         connect::{ContainerConnection, Session, unscheduled},
@@ -18,23 +18,31 @@ use crate::{
     status_error::{Result, StatusError},
 };
 
-pub async fn serve(api: &Api, context: &RequestContext, target: Target<'_>, query: &Query) -> Result<Response> {
-    let options = options(query, target.name)?;
-    let ContainerConnection { mut client, target, node } =
-        match api.connect(context, target, &query.text("container"), Session::Logs).await {
-            // A pod without a node has written nothing yet.
-            Err(error) if error == unscheduled(target.name) => {
-                return Ok(response::with_body(StatusCode::NO_CONTENT, "text/plain", Body::empty()));
-            }
-            connected => connected?,
-        };
-    let request = LogsRequest { target: Some(target), ..options };
-    let response = client.logs(request).await.map_err(|status| kubelet_error(&node, status))?;
-    // An error in the stream aborts the body: the HTTP status has been sent already.
-    let chunks = response.into_inner().map(|part| part.map(|response| response.chunk).map_err(std::io::Error::other));
-    let stopping = || Err(std::io::Error::other(stopping()));
-    let chunks = until_shutdown(chunks, api.shutdown.clone(), stopping);
-    Ok(response::with_body(StatusCode::OK, "text/plain", Body::from_stream(chunks)))
+pub fn serve<'a>(
+    api: &'a Api,
+    state: &'a RequestState,
+    target: Target<'a>,
+    query: &'a Query,
+) -> BoxFuture<'a, Result<Response>> {
+    Box::pin(async move {
+        let options = options(query, target.name)?;
+        let ContainerConnection { mut client, target, node } =
+            match api.connect(state, target, &query.text("container"), Session::Logs).await {
+                // A pod without a node has written nothing yet.
+                Err(error) if error == unscheduled(target.name) => {
+                    return Ok(response::with_body(StatusCode::NO_CONTENT, "text/plain", Body::empty()));
+                }
+                connected => connected?,
+            };
+        let request = LogsRequest { target: Some(target), ..options };
+        let response = client.logs(request).await.map_err(|status| kubelet_error(&node, status))?;
+        // An error in the stream aborts the body: the HTTP status has been sent already.
+        let chunks =
+            response.into_inner().map(|part| part.map(|response| response.chunk).map_err(std::io::Error::other));
+        let stopping = || Err(std::io::Error::other(stopping()));
+        let chunks = until_shutdown(chunks, api.shutdown.clone(), stopping);
+        Ok(response::with_body(StatusCode::OK, "text/plain", Body::from_stream(chunks)))
+    })
 }
 
 /// Reads the log options from the query. Follows `ValidatePodLogOptions`.

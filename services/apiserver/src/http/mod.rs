@@ -52,7 +52,7 @@ use self::{
 };
 use crate::{
     aggregation::discovery::Form,
-    api::RequestContext,
+    api::{RequestContext, state::RequestState},
     auth::authorization::is_anonymous,
     handlers::Api,
     request_info::RequestInfo,
@@ -109,8 +109,7 @@ async fn serve(State(state): State<HttpState>, request: Request) -> Response {
 }
 
 async fn dispatch(state: &HttpState, parts: Parts, body: &mut Body) -> Result<Response> {
-    let context = parts.extensions.get::<Arc<RequestContext>>().cloned();
-    let context = context.unwrap_or_else(|| Arc::new(RequestContext::anonymous()));
+    let context = RequestState::of_extensions(&parts.extensions);
     let info = parts.extensions.get::<Arc<RequestInfo>>().cloned();
     let info = info.unwrap_or_else(|| Arc::new(RequestInfo::of_rest(&parts.method, &parts.uri)));
     if let Some(aggregated) = state.api.aggregation.find_by_path(parts.uri.path()) {
@@ -135,11 +134,6 @@ async fn dispatch(state: &HttpState, parts: Parts, body: &mut Body) -> Result<Re
         }
         None => Err(StatusError::unknown_resource()),
     }
-}
-
-/// Seconds since 1970.
-fn now(api: &Api) -> i64 {
-    api.clock.now().as_second()
 }
 
 fn read_only(parts: &Parts) -> Result<()> {
@@ -218,7 +212,7 @@ async fn document(state: &HttpState, path: &Path, parts: &Parts) -> Result<Respo
 fn json(value: &Value, parts: &Parts, state: &HttpState) -> Result<Response> {
     let query = Query::of(&parts.uri)?;
     // Clients that accept no supported media type get JSON.
-    match ResponseFormat::of(&parts.headers, &query, now(&state.api)) {
+    match ResponseFormat::of(&parts.headers, &query, state.api.now_seconds()) {
         Ok(format) if format.encoding == Encoding::Protobuf && value["kind"].is_string() => protobuf(value),
         Ok(format) => response::document(StatusCode::OK, value, format),
         Err(_) => Ok(response::with_body(StatusCode::OK, accept::JSON, value.to_string())),

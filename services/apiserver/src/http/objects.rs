@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::{Method, StatusCode, header, request::Parts};
 use model::selector::Fields;
 use prost::Message;
@@ -24,8 +25,8 @@ use super::{
 };
 use crate::{
     api::{
-        DeleteResult, GroupVersionKind, Patch, PatchKind, RequestContext, Target, WatchSet, WriteOptions, WriteResult,
-        notes,
+        DeleteResult, GroupVersionKind, Patch, PatchKind, Target, WatchSet, WriteOptions, WriteResult,
+        state::RequestState,
         verbs::{CONNECTIONS, is_resource},
     },
     auth::authorization::Verb,
@@ -38,7 +39,7 @@ use crate::{
 /// A request for an object or a collection.
 struct ObjectRequest<'a> {
     api: &'a Arc<Api>,
-    context: &'a RequestContext,
+    state: &'a RequestState,
     path: &'a ObjectPath,
     parts: Parts,
     query: Query,
@@ -47,77 +48,79 @@ struct ObjectRequest<'a> {
     gvk: GroupVersionKind,
 }
 
-pub async fn serve(
-    api: &Arc<Api>,
-    context: &RequestContext,
-    path: &ObjectPath,
-    info: &RequestInfo,
+pub fn serve<'a>(
+    api: &'a Arc<Api>,
+    state: &'a RequestState,
+    path: &'a ObjectPath,
+    info: &'a RequestInfo,
     mut parts: Parts,
-    body: &mut Body,
-) -> Result<Response> {
-    let is_connection = CONNECTIONS.contains(&path.subresource.as_str()) && path.subresource != "log";
-    if is_connection && Query::of(&parts.uri).is_ok_and(|query| !query.dry_run().is_empty()) {
-        return Err(StatusError::bad_request("dryRun is not supported"));
-    }
-    if path.subresource == "proxy" && !path.is_watch {
-        return proxy::serve(api, context, path, parts, body).await;
-    }
-    let verb = verb(&parts.method, info, path)?;
-    let query = Query::of(&parts.uri)?;
-    match path.subresource.as_str() {
-        "log" => {
-            let response = logs::serve(api, context, path.target(), &query).await?;
-            let is_websocket = is_websocket(&parts.headers);
-            return if is_websocket { streams::body::log(api, &mut parts, response).await } else { Ok(response) };
+    body: &'a mut Body,
+) -> BoxFuture<'a, Result<Response>> {
+    Box::pin(async move {
+        let is_connection = CONNECTIONS.contains(&path.subresource.as_str()) && path.subresource != "log";
+        if is_connection && Query::of(&parts.uri).is_ok_and(|query| !query.dry_run().is_empty()) {
+            return Err(StatusError::bad_request("dryRun is not supported"));
         }
-        "exec" | "attach" => return exec::serve(api, context, path, parts, &query).await,
-        "portforward" => return port_forward::serve(api, context, path, parts, &query).await,
-        _ => {}
-    }
-    // Unauthorized requests are rejected before their body is read.
-    match verb {
-        Verb::Get | Verb::List | Verb::Watch => {}
-        Verb::DeleteCollection => api.authorize_selection(context, verb, &path.target(), &query.selection()).await?,
-        _ => api.authorize_early(context, verb, &path.target()).await?,
-    }
-    if is_resource(path.resource, "", "endpoints") {
-        notes::warn("v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice");
-    }
-    let gvk = api.kind_of(path.resource, &path.subresource).ok_or_else(StatusError::unknown_resource)?;
-    let negotiate = match path.resource.resource.verbs.iter().any(|verb| verb == "get") {
-        _ if gvk.arm == custom::ARM => accept::negotiate_for_custom,
-        true => accept::negotiate,
-        false => accept::negotiate_without_table,
-    };
-    let accepted = negotiate(text(&parts.headers, header::ACCEPT))?;
-    let mut format = ResponseFormat::accepted(accepted, &parts.headers, &query, super::now(api))?;
-    let registered = if path.resource.arm == custom::ARM { api.catalog.of(path.resource) } else { None };
-    let definition = registered.as_ref().and_then(|registered| registered.strategy.custom());
-    if gvk.arm == custom::ARM {
-        format.printer = definition.map(|definition| definition.printer);
-    }
-    let request = ObjectRequest { api, context, path, parts, query, format, gvk };
-    let response = match verb {
-        Verb::Get => request.get().await,
-        Verb::List | Verb::Watch => {
-            let selection = request.query.selection();
-            let response = request.read_collection().await;
-            // The options are read before the request is authorized, but a lack of rights is told first.
-            if response.as_ref().is_err_and(|error| matches!(error.code(), 400 | 406 | 422)) {
-                api.authorize_selection(context, verb, &path.target(), &selection).await?;
+        if path.subresource == "proxy" && !path.is_watch {
+            return proxy::serve(api, state, path, parts, body).await;
+        }
+        let verb = verb(&parts.method, info, path)?;
+        let query = Query::of(&parts.uri)?;
+        match path.subresource.as_str() {
+            "log" => {
+                let response = logs::serve(api, state, path.target(), &query).await?;
+                let is_websocket = is_websocket(&parts.headers);
+                return if is_websocket { streams::body::log(api, &mut parts, response).await } else { Ok(response) };
             }
-            response
+            "exec" | "attach" => return exec::serve(api, state, path, parts, &query).await,
+            "portforward" => return port_forward::serve(api, state, path, parts, &query).await,
+            _ => {}
         }
-        Verb::Create => request.create(body).await,
-        Verb::Update => request.update(body).await,
-        Verb::Patch => request.patch(body).await,
-        Verb::Delete => request.delete(body).await,
-        Verb::DeleteCollection => request.delete_collection(body).await,
-    };
-    let deprecation = definition.and_then(|definition| definition.deprecation.as_ref());
-    let mut response = response.inspect_err(|_| deprecation.into_iter().for_each(notes::warn))?;
-    response::add_warnings(&mut response, deprecation.map(std::slice::from_ref).unwrap_or_default());
-    Ok(response)
+        // Unauthorized requests are rejected before their body is read.
+        match verb {
+            Verb::Get | Verb::List | Verb::Watch => {}
+            Verb::DeleteCollection => api.authorize_selection(state, verb, &path.target(), &query.selection()).await?,
+            _ => api.authorize_early(state, verb, &path.target()).await?,
+        }
+        if is_resource(path.resource, "", "endpoints") {
+            state.notes.warn("v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice");
+        }
+        let gvk = api.kind_of(path.resource, &path.subresource).ok_or_else(StatusError::unknown_resource)?;
+        let negotiate = match path.resource.resource.verbs.iter().any(|verb| verb == "get") {
+            _ if gvk.arm == custom::ARM => accept::negotiate_for_custom,
+            true => accept::negotiate,
+            false => accept::negotiate_without_table,
+        };
+        let accepted = negotiate(text(&parts.headers, header::ACCEPT))?;
+        let mut format = ResponseFormat::accepted(accepted, &parts.headers, &query, api.now_seconds())?;
+        let registered = if path.resource.arm == custom::ARM { api.catalog.of(path.resource) } else { None };
+        let definition = registered.as_ref().and_then(|registered| registered.strategy.custom());
+        if gvk.arm == custom::ARM {
+            format.printer = definition.map(|definition| definition.printer);
+        }
+        let request = ObjectRequest { api, state, path, parts, query, format, gvk };
+        let response = match verb {
+            Verb::Get => request.get().await,
+            Verb::List | Verb::Watch => {
+                let selection = request.query.selection();
+                let response = request.read_collection().await;
+                // The options are read before the request is authorized, but a lack of rights is told first.
+                if response.as_ref().is_err_and(|error| matches!(error.code(), 400 | 406 | 422)) {
+                    api.authorize_selection(state, verb, &path.target(), &selection).await?;
+                }
+                response
+            }
+            Verb::Create => request.create(body).await,
+            Verb::Update => request.update(body).await,
+            Verb::Patch => request.patch(body).await,
+            Verb::Delete => request.delete(body).await,
+            Verb::DeleteCollection => request.delete_collection(body).await,
+        };
+        let deprecation = definition.and_then(|definition| definition.deprecation.as_ref());
+        let mut response = response.inspect_err(|_| deprecation.into_iter().for_each(|text| state.notes.warn(text)))?;
+        response::add_warnings(&mut response, deprecation.map(std::slice::from_ref).unwrap_or_default());
+        Ok(response)
+    })
 }
 
 /// # Errors
@@ -171,7 +174,7 @@ impl ObjectRequest<'_> {
             return Err(StatusError::bad_request(why));
         }
         let revision = self.query.revision()?.unwrap_or_default();
-        let stored = self.api.get(self.context, self.path.target()).await?;
+        let stored = self.api.get(self.state, self.path.target()).await?;
         if revision > stored.revision {
             self.api.check_revision(revision).await?;
         }
@@ -181,14 +184,14 @@ impl ObjectRequest<'_> {
 
     async fn read_collection(mut self) -> Result<Response> {
         if self.query.get("shardSelector").is_some() {
-            notes::warn(
-                "shardSelector is not supported: the objects of all shards are sent; filter them in the client",
-            );
+            self.state
+                .notes
+                .warn("shardSelector is not supported: the objects of all shards are sent; filter them in the client");
         }
         match query::list_or_watch(&self.query, self.path.is_watch)? {
             ListOrWatch::List(options) => {
                 self.format.check_metadata_kind(true)?;
-                list::answer(self.api, self.context, self.path.target(), options, self.gvk, self.format).await
+                list::answer(self.api, self.state, self.path.target(), options, self.gvk, self.format).await
             }
             ListOrWatch::Watch(watch) => {
                 let fields = Fields::parse(&watch.selection.fields).unwrap_or_default();
@@ -203,7 +206,7 @@ impl ObjectRequest<'_> {
                     selection: watch.selection.clone(),
                     from: watch.from,
                 };
-                let watch_stream = self.api.watch(self.context, vec![set]).await?;
+                let watch_stream = self.api.watch(self.state, vec![set]).await?;
                 let response = watch::response(watch_stream, &watch, self.gvk, self.format, self.api.clock.clone());
                 if is_websocket(&self.parts.headers) {
                     return streams::body::watch(self.api, &mut self.parts, response).await;
@@ -221,7 +224,7 @@ impl ObjectRequest<'_> {
             let why = format!("name in URL does not match name in {} object", self.gvk.kind);
             return Err(StatusError::bad_request(why));
         }
-        let written = self.api.create(self.context, self.path.target(), received.raw, &options).await;
+        let written = self.api.create(self.state, self.path.target(), received.raw, &options).await;
         let mut response = self.write_response(written, received.warnings)?;
         if is_action {
             let status = Status { status: "Success".to_owned(), code: 201, ..Status::default() };
@@ -236,7 +239,7 @@ impl ObjectRequest<'_> {
         let options = self.write_options("UpdateOptions", Causes::default())?;
         let received = self.read_object(body, &options).await?;
         let written = match check_name(&sent_name(&received.raw), &self.path.name) {
-            Ok(()) => self.api.update(self.context, self.path.target(), received.raw, &options).await,
+            Ok(()) => self.api.update(self.state, self.path.target(), received.raw, &options).await,
             Err(error) => Err(error),
         };
         self.write_response(written, received.warnings)
@@ -262,12 +265,12 @@ impl ObjectRequest<'_> {
         let options = self.write_options("PatchOptions", causes)?;
         let bytes = body::read(&self.parts.headers, body).await?;
         let patch = Patch { kind, body: &bytes, force: force.unwrap_or_default() };
-        self.write_response(self.api.patch(self.context, self.path.target(), patch, &options).await, Vec::new())
+        self.write_response(self.api.patch(self.state, self.path.target(), patch, &options).await, Vec::new())
     }
 
     /// `warnings` are those of the body; a refusal has them, too.
     fn write_response(&self, written: Result<WriteResult>, mut warnings: Vec<String>) -> Result<Response> {
-        let written = written.inspect_err(|_| warnings.iter().for_each(notes::warn))?;
+        let written = written.inspect_err(|_| self.state.notes.warn_all(warnings.clone()))?;
         let code = if written.created { StatusCode::CREATED } else { StatusCode::OK };
         let mut response = response::object(code, &written.object, self.format)?;
         warnings.extend(written.warnings.iter().cloned());
@@ -277,7 +280,7 @@ impl ObjectRequest<'_> {
 
     async fn delete(self, body: &mut Body) -> Result<Response> {
         let options = self.delete_options(body).await?;
-        let deleted = self.api.delete(self.context, self.path.target(), &options).await?;
+        let deleted = self.api.delete(self.state, self.path.target(), &options).await?;
         if !deleted.gone || returns_deleted(&self.path.resource.resource) {
             let is_accepted = !deleted.gone && options.orphan_dependents == Some(false);
             let code = if is_accepted { StatusCode::ACCEPTED } else { StatusCode::OK };
@@ -307,7 +310,7 @@ impl ObjectRequest<'_> {
             return Err(StatusError::bad_request(why));
         }
         let selected = query::list(&self.query)?;
-        let deleted = self.api.delete_collection(self.context, self.path.target(), selected, &options).await?;
+        let deleted = self.api.delete_collection(self.state, self.path.target(), selected, &options).await?;
         list::whole(self.gvk, &deleted, self.format)
     }
 

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use axum::response::Response;
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{StreamExt, future::BoxFuture};
 use http::request::Parts;
 use process_runtime::{long_running::stopping, shutdown::Shutdown};
 use proto::forestay::node::v1::{Container, PortForwardRequest, node_client::NodeClient};
@@ -29,7 +29,7 @@ use super::{
     },
 };
 use crate::{
-    api::RequestContext,
+    api::state::RequestState,
     handlers::{
         Api,
         connect::{ContainerConnection, Session},
@@ -54,38 +54,40 @@ struct Forwarder {
     shutdown: Shutdown,
 }
 
-pub async fn serve(
-    api: &Api,
-    context: &RequestContext,
-    path: &ObjectPath,
+pub fn serve<'a>(
+    api: &'a Api,
+    state: &'a RequestState,
+    path: &'a ObjectPath,
     mut parts: Parts,
-    query: &Query,
-) -> Result<Response> {
-    // Over SPDY, a client names the ports later.
-    let known = ports(query).unwrap_or_default();
-    let session = Session::PortForward(&known);
-    let ContainerConnection { client, target, .. } = api.connect(context, path.target(), "", session).await?;
-    let forwarder = Forwarder { kubelet: client, pod: target, shutdown: api.shutdown.clone() };
-    // The server waits for these sessions when it stops.
-    let sessions = api.exec_sessions.clone();
-    Ok(match Upgrade::of(&mut parts, &WEBSOCKET, &[SPDY]).await? {
-        Upgrade::WebSocket(upgrade, TUNNEL) => upgrade.on_upgrade(move |socket| async move {
-            let (stream, messages) = tunnel(socket, forwarder.shutdown.clone());
-            sessions.track_future(async { tokio::join!(messages, forwarder.serve_spdy(stream)) }).await;
-        }),
-        Upgrade::WebSocket(upgrade, protocol) => {
-            let ports = ports(query)?;
-            upgrade.on_upgrade(move |socket| async move {
-                let (is_read, shutdown) = ([true, false].repeat(ports.len()), forwarder.shutdown.clone());
-                let (channels, connection) = websocket::serve(socket, Format::of(protocol), &is_read, shutdown);
-                let session = forwarder.forward_ports(ports, channels);
-                sessions.track_future(async { tokio::join!(connection, session) }).await;
-            })
-        }
-        Upgrade::Spdy(upgraded, protocol) => {
-            let session = move |connection| async move { forwarder.serve_spdy(connection).await };
-            upgrade::to_spdy(upgraded, protocol, &sessions, session)
-        }
+    query: &'a Query,
+) -> BoxFuture<'a, Result<Response>> {
+    Box::pin(async move {
+        // Over SPDY, a client names the ports later.
+        let known = ports(query).unwrap_or_default();
+        let session = Session::PortForward(&known);
+        let ContainerConnection { client, target, .. } = api.connect(state, path.target(), "", session).await?;
+        let forwarder = Forwarder { kubelet: client, pod: target, shutdown: api.shutdown.clone() };
+        // The server waits for these sessions when it stops.
+        let sessions = api.connections.exec_sessions.clone();
+        Ok(match Upgrade::of(&mut parts, &WEBSOCKET, &[SPDY]).await? {
+            Upgrade::WebSocket(upgrade, TUNNEL) => upgrade.on_upgrade(move |socket| async move {
+                let (stream, messages) = tunnel(socket, forwarder.shutdown.clone());
+                sessions.track_future(async { tokio::join!(messages, forwarder.serve_spdy(stream)) }).await;
+            }),
+            Upgrade::WebSocket(upgrade, protocol) => {
+                let ports = ports(query)?;
+                upgrade.on_upgrade(move |socket| async move {
+                    let (is_read, shutdown) = ([true, false].repeat(ports.len()), forwarder.shutdown.clone());
+                    let (channels, connection) = websocket::serve(socket, Format::of(protocol), &is_read, shutdown);
+                    let session = forwarder.forward_ports(ports, channels);
+                    sessions.track_future(async { tokio::join!(connection, session) }).await;
+                })
+            }
+            Upgrade::Spdy(upgraded, protocol) => {
+                let session = move |connection| async move { forwarder.serve_spdy(connection).await };
+                upgrade::to_spdy(upgraded, protocol, &sessions, session)
+            }
+        })
     })
 }
 

@@ -15,7 +15,7 @@ use tower::ServiceExt;
 
 use crate::{
     Options, Server,
-    api::{RequestContext, notes},
+    api::{BODY_BYTES_MAX, RequestContext, state::RequestState},
     storage::testing::MemoryStore,
 };
 
@@ -144,11 +144,9 @@ async fn errors_have_the_messages_of_kubernetes() {
     assert_eq!(error_text(response).split(':').next(), Some("415 UnsupportedMediaType"));
     let response = api.send("GET", MAPS, &[("accept", "image/png")], "").await;
     assert_eq!(error_text(read(response).await).split(':').next(), Some("406 NotAcceptable"));
-    let response = read(
-        api.send("POST", MAPS, &[("content-type", "application/json")], vec![b' '; super::body::SIZE_BYTES_MAX + 1])
-            .await,
-    )
-    .await;
+    let response =
+        read(api.send("POST", MAPS, &[("content-type", "application/json")], vec![b' '; BODY_BYTES_MAX + 1]).await)
+            .await;
     assert!(error_text(response).starts_with("413 RequestEntityTooLarge"));
 }
 
@@ -478,10 +476,13 @@ async fn options_without_effect_are_warned_about_or_refused() {
         ("DELETE", "/a?dryRun=All".to_owned(), json!({ UNREADABLE: true }), Some(UNREADABLE)),
     ] {
         let (uri, body) = (format!("{MAPS}{rest}"), if body.is_null() { String::new() } else { body.to_string() });
-        let (response, notes) =
-            notes::collect(api.send(method, &uri, &[("content-type", "application/json")], body)).await;
+        let state = Arc::new(RequestState::apiserver());
+        let request = Request::builder().method(method).uri(&uri).header("content-type", "application/json");
+        let request = request.extension(state.clone()).body(Body::from(body)).unwrap();
+        let response = api.router.clone().oneshot(request).await.unwrap();
+        let warnings = state.notes.take_warnings();
         assert_eq!(response.status(), 200, "{method} {uri}");
-        let fields: Vec<_> = notes.warnings.iter().filter_map(|text| text.split(' ').next()).collect();
+        let fields: Vec<_> = warnings.iter().filter_map(|text| text.split(' ').next()).collect();
         assert_eq!(fields, warned.as_slice(), "{method} {uri}");
     }
     expect![[r#"400 BadRequest: shardSelector "half" is not supported: use labelSelector or fieldSelector"#]]

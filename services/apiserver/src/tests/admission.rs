@@ -149,7 +149,7 @@ async fn a_pod_gets_the_zone_and_region_of_its_node() {
     assert_eq!(labels(cluster.create(&web).await.unwrap()), ["app=web", "topology.kubernetes.io/zone=guessed"]);
     let binding =
         PodBinding { namespace: "default".into(), name: "bound".into(), uid: String::new(), node: "n1".into() };
-    cluster.api().bind(&cluster.context, vec![binding]).await.remove(0).unwrap();
+    cluster.api().bind(&cluster.request(), vec![binding]).await.remove(0).unwrap();
     assert_eq!(labels(cluster.get::<Pod>("default", "bound").await.unwrap()), expected);
 
     // A pod that names its node is never bound.

@@ -32,12 +32,12 @@ impl Cluster {
     ) -> Result<WriteResult> {
         let target = Target { subresource, ..self.target::<K>("default", name) };
         let patch = Patch { kind: PatchKind::Apply, body: config.as_bytes(), force };
-        self.api().patch(&self.context, target, patch, &options(manager)).await
+        self.api().patch(&self.request(), target, patch, &options(manager)).await
     }
 
     async fn patch_by<K: Resource>(&self, options: &WriteOptions, name: &str, body: &str) -> Result<K> {
         let patch = Patch { kind: PatchKind::Merge, body: body.as_bytes(), force: false };
-        let written = self.api().patch(&self.context, self.target::<K>("default", name), patch, options).await?;
+        let written = self.api().patch(&self.request(), self.target::<K>("default", name), patch, options).await?;
         Ok(typed(&written.object))
     }
 
@@ -95,7 +95,7 @@ async fn a_dry_run_of_apply_answers_with_the_result_and_changes_nothing() {
         (cluster.target::<ConfigMap>("default", "owned"), WriteOptions { dry_run: true, ..options("two") });
     let try_out = async |config: &str, force: bool| {
         let patch = Patch { kind: PatchKind::Apply, body: config.as_bytes(), force };
-        cluster.api().patch(&cluster.context, target, patch, &dry).await
+        cluster.api().patch(&cluster.request(), target, patch, &dry).await
     };
     let created = try_out(OWNED, false).await.unwrap();
     assert!(created.created);

@@ -203,7 +203,7 @@ async fn a_binding_whose_role_is_missing_is_answered_with_the_role() {
     let patch = Patch { kind: PatchKind::Apply, body: manifest.as_bytes(), force: false };
     let options = WriteOptions { field_manager: "test".into(), ..WriteOptions::default() };
     let target = cluster.target::<RoleBinding>("shop", "lost");
-    let error = cluster.api().patch(&cluster.context, target, patch, &options).await.unwrap_err();
+    let error = cluster.api().patch(&cluster.request(), target, patch, &options).await.unwrap_err();
     assert_eq!((error.code(), error.message()), expected, "apply");
 }
 

@@ -10,14 +10,14 @@ use proto::{
 use super::*;
 use crate::{
     api::{PodBinding, Selection},
-    handlers::guaranteed_update::to_storage,
+    handlers::stored::to_storage,
     storage::{Write, keys},
 };
 
 async fn bound(cluster: &Cluster, name: &str) -> Pod {
     cluster.create(&pod(name)).await.unwrap();
     let binding = PodBinding { namespace: "default".into(), name: name.into(), uid: String::new(), node: "n1".into() };
-    cluster.api().bind(&cluster.context, vec![binding]).await.remove(0).unwrap();
+    cluster.api().bind(&cluster.request(), vec![binding]).await.remove(0).unwrap();
     cluster.get::<Pod>("default", name).await.unwrap()
 }
 
@@ -180,7 +180,7 @@ async fn a_collection_is_deleted_by_selector() {
     let selection = Selection { labels: "app=x".into(), fields: String::new() };
     let (target, all) = (cluster.target::<Pod>("default", ""), ListOptions { selection, ..ListOptions::default() });
     let deleted =
-        cluster.api().delete_collection(&cluster.context, target, all, &DeleteOptions::default()).await.unwrap();
+        cluster.api().delete_collection(&cluster.request(), target, all, &DeleteOptions::default()).await.unwrap();
     assert_eq!(deleted.items.len(), 2);
     assert_eq!(cluster.list::<Pod>("default", ListOptions::default()).await.unwrap().len(), 1);
 }

@@ -44,7 +44,7 @@ async fn stored(store: &MemoryStore, key: &str) -> String {
 async fn watch_end(cluster: &Cluster, name: &str, from: u64) -> StatusError {
     let resource = cluster.target::<ClusterRole>("", "").resource;
     let set = WatchSet { resource, namespace: String::new(), name: name.into(), selection: Default::default(), from };
-    let mut batches = cluster.api().watch(&cluster.context, vec![set]).await.unwrap();
+    let mut batches = cluster.api().watch(&cluster.request(), vec![set]).await.unwrap();
     loop {
         match batches.next().await.expect("it ends with an error") {
             Ok(batch) => assert!(batch.changes.is_empty(), "{name} has a change"),
@@ -93,7 +93,7 @@ async fn a_master_without_the_new_key_ends_watches_and_keeps_what_its_caches_hav
     let updated = updated.meta().resource_version.parse().unwrap();
     assert!(late.api().watch_cache.wait_for_revision(updated, Duration::from_secs(5)).await);
     let verbs = |name: &str| Some(late.api().authorizer.rules_of_role("", name)?.remove(0).verbs.remove(0));
-    let description = || Some(late.api().admission_cache.get::<PriorityClass>("", "urgent")?.description.clone());
+    let description = || Some(late.api().admission.cache().get::<PriorityClass>("", "urgent")?.description.clone());
     assert_eq!([verbs("changed"), verbs("deleted")], [Some("get".into()), Some("get".into())]);
     assert_eq!(description().as_deref(), Some(""));
     assert_eq!(watch_end(&late, "changed", from).await.code(), 410);

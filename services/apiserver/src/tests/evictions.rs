@@ -44,7 +44,7 @@ async fn evict(cluster: &Cluster, server: &Server, name: &str, dry_run: bool) ->
     let eviction = Eviction { metadata: None, delete_options: None };
     let target = Target { subresource: "eviction", ..cluster.target::<Pod>("default", name) };
     let options = WriteOptions { dry_run, ..WriteOptions::default() };
-    server.api().create(&cluster.context, target, raw(&eviction), &options).await.map(drop)
+    server.api().create(&cluster.request(), target, raw(&eviction), &options).await.map(drop)
 }
 
 async fn allowed(cluster: &Cluster, name: &str) -> i32 {

@@ -11,7 +11,7 @@ use proto::{
 use serde_json::{Value, json};
 
 use crate::{
-    handlers::guaranteed_update::to_storage,
+    handlers::stored::to_storage,
     storage::{Write, keys},
     tests::{Cluster, cluster, from_yaml, raw},
 };

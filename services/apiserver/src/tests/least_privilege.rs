@@ -35,7 +35,7 @@ async fn the_proxy_of_a_node_sees_addresses_labels_and_ports_of_pods() {
     let set = WatchSet { resource: target.resource, namespace, name, selection: Selection::default(), from: 0 };
     let mut changes = cluster
         .api()
-        .watch(&proxy, vec![set])
+        .watch(&RequestState::of(&proxy), vec![set])
         .await
         .unwrap()
         .flat_map(|batch| futures::stream::iter(batch.unwrap().changes));

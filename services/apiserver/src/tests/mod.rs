@@ -46,7 +46,7 @@ use proto::{
 
 use crate::{
     Api, Options, Server,
-    api::{ListOptions, RequestContext, StoredObject, Target, WriteOptions},
+    api::{ListOptions, RequestContext, StoredObject, Target, WriteOptions, state::RequestState},
     status_error::Result,
     storage::{Store, testing::MemoryStore},
 };
@@ -91,10 +91,19 @@ impl Cluster {
         Target { resource, namespace, name, subresource: "" }
     }
 
+    /// A new request of the cluster's user.
+    pub fn request(&self) -> RequestState {
+        RequestState::of(&self.context)
+    }
+
     pub async fn create<K: Resource>(&self, object: &K) -> Result<K> {
+        self.create_in(&self.request(), object).await
+    }
+
+    pub async fn create_in<K: Resource>(&self, request: &RequestState, object: &K) -> Result<K> {
         let namespace = object.meta().namespace.clone();
         let target = self.target::<K>(&namespace, "");
-        let written = self.api().create(&self.context, target, raw(object), &WriteOptions::default()).await?;
+        let written = self.api().create(request, target, raw(object), &WriteOptions::default()).await?;
         Ok(typed(&written.object))
     }
 
@@ -113,13 +122,13 @@ impl Cluster {
     pub async fn replace<K: Resource>(&self, object: &K, subresource: &str) -> Result<K> {
         let (namespace, name) = (object.meta().namespace.clone(), object.meta().name.clone());
         let target = Target { subresource, ..self.target::<K>(&namespace, &name) };
-        let written = self.api().update(&self.context, target, raw(object), &WriteOptions::default()).await?;
+        let written = self.api().update(&self.request(), target, raw(object), &WriteOptions::default()).await?;
         Ok(typed(&written.object))
     }
 
     pub async fn delete<K: Resource>(&self, namespace: &str, name: &str, options: DeleteOptions) -> Result<bool> {
         let target = self.target::<K>(namespace, name);
-        Ok(self.api().delete(&self.context, target, &options).await?.gone)
+        Ok(self.api().delete(&self.request(), target, &options).await?.gone)
     }
 
     pub async fn list<K: Resource>(&self, namespace: &str, options: ListOptions) -> Result<Vec<K>> {

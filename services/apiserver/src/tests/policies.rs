@@ -15,7 +15,6 @@ use proto::{
 };
 
 use super::*;
-use crate::api::notes;
 
 fn config_map(name: &str, data: &[(&str, &str)]) -> ConfigMap {
     let data = data.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
@@ -72,9 +71,11 @@ async fn validating_policies_refuse_warn_and_annotate() {
     let expected = "configmaps \"large\" is forbidden: ValidatingAdmissionPolicy 'limit' with binding 'deny' denied request: \
                     at most 1 entries in default";
     assert_eq!((error.code(), error.message()), (422, expected));
-    let (created, notes) = notes::collect(cluster.create(&config_map("small", &[("a", "1")]))).await;
+    let request = cluster.request();
+    let created = cluster.create_in(&request, &config_map("small", &[("a", "1")])).await;
+    let annotations = request.notes.take_annotations();
     created.unwrap();
-    let annotations: Vec<_> = notes.annotations.iter().map(|it| (it.key.as_str(), it.value.as_str())).collect();
+    let annotations: Vec<_> = annotations.iter().map(|it| (it.key.as_str(), it.value.as_str())).collect();
     assert_eq!(annotations, [("limit/entries", "1")]);
 
     // The parameters change without the policy.
@@ -84,12 +85,14 @@ async fn validating_policies_refuse_warn_and_annotate() {
     cluster.delete::<ValidatingAdmissionPolicyBinding>("", "deny", DeleteOptions::default()).await.unwrap();
     cluster.create(&binding("tell", "Warn, Audit", "Allow")).await.unwrap();
     let huge = [("a", "1"), ("b", "2"), ("c", "3")];
-    let (created, notes) = notes::collect(cluster.create(&config_map("huge", &huge))).await;
+    let request = cluster.request();
+    let created = cluster.create_in(&request, &config_map("huge", &huge)).await;
+    let annotations = request.notes.take_annotations();
     created.unwrap();
     let expected =
         "Validation failed for ValidatingAdmissionPolicy 'limit' with binding 'tell': at most 2 entries in default";
-    assert_eq!(notes.warnings, [expected]);
-    assert!(notes.annotations.iter().any(|it| it.key == "validation.policy.admission.k8s.io/validation_failure"));
+    assert_eq!(request.notes.take_warnings(), [expected]);
+    assert!(annotations.iter().any(|it| it.key == "validation.policy.admission.k8s.io/validation_failure"));
 }
 
 #[tokio::test]
@@ -112,7 +115,8 @@ async fn policies_ask_what_the_user_may_do() {
     let jane = RequestContext { user: "jane".into(), ..RequestContext::default() };
     let target = cluster.target::<ConfigMap>("default", "");
     let map = raw(&config_map("one", &[]));
-    let error = cluster.api().create(&jane, target, map, &WriteOptions::default()).await.unwrap_err();
+    let error =
+        cluster.api().create(&RequestState::of(&jane), target, map, &WriteOptions::default()).await.unwrap_err();
     let expected = "configmaps \"one\" is forbidden: ValidatingAdmissionPolicy 'limit' with binding 'deny' denied request: \
                     failed expression: authorizer.group('').resource('secrets').namespace('default').check('list').allowed()";
     assert_eq!((error.code(), error.message()), (403, expected));

@@ -156,3 +156,34 @@ async fn requests_without_a_seat_are_sent_away_with_a_time_to_come_back() {
     let (code, ..) = send(&cluster, user("admin", "system:masters"), "GET", "/version", "").await;
     assert_eq!(code, 200, "exempt requests need no seat");
 }
+
+#[tokio::test]
+async fn a_log_line_names_its_request() {
+    let cluster = cluster().await;
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt().with_max_level(tracing::Level::DEBUG).with_writer(log.reopen().unwrap());
+    // With a single subscriber, tracing would let the thread of another test decide which lines are off.
+    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
+    let _logging =
+        tracing::subscriber::set_default(subscriber.with_ansi(false).with_target(false).without_time().finish());
+
+    let jane = || user("jane\ndoe", "system:masters");
+    send(
+        &cluster,
+        jane(),
+        "POST",
+        "/api/v1/namespaces/by-rest/configmaps?token=hidden",
+        r#"{"metadata":{"name":"a"}}"#,
+    )
+    .await;
+    let object = Some(proto::Object::of(&named("by-grpc", "a", ConfigMap::default())));
+    let mut grpc = ObjectsClient::new(cluster.server.channel_as(jane()));
+    grpc.create(wire::CreateRequest { object, ..Default::default() }).await.unwrap_err();
+
+    let log = std::fs::read_to_string(log.path()).unwrap();
+    let lines = log.split_inclusive('\n').filter(|line| line.contains("jane"));
+    expect![[r#"
+        DEBUG request{verb="create" path="/api/v1/namespaces/by-rest/configmaps" user="jane\ndoe"}: admission refused a write rule="NamespaceLifecycle" code=404
+        DEBUG request{verb="create" path="/api/v1/namespaces/by-grpc/configmaps" user="jane\ndoe"}: admission refused a write rule="NamespaceLifecycle" code=404
+    "#]].assert_eq(&lines.collect::<String>());
+}

@@ -275,12 +275,12 @@ async fn a_dry_run_detects_an_allocated_address() {
     taken.spec.as_mut().unwrap().cluster_ip = "10.96.0.1".into();
     let dry = WriteOptions { dry_run: true, ..Default::default() };
     let target = cluster.target::<Service>("default", "");
-    let error = cluster.api().create(&cluster.context, target, raw(&taken), &dry).await.unwrap_err();
+    let error = cluster.api().create(&cluster.request(), target, raw(&taken), &dry).await.unwrap_err();
     assert!(error.message().contains("provided IP is already allocated"), "{error}");
     let made = cluster.create(&service("web", "NodePort")).await.unwrap();
     let mut other = service("other", "NodePort");
     other.spec.as_mut().unwrap().ports[0].node_port = spec(&made).ports[0].node_port;
-    let error = cluster.api().create(&cluster.context, target, raw(&other), &dry).await.unwrap_err();
+    let error = cluster.api().create(&cluster.request(), target, raw(&other), &dry).await.unwrap_err();
     assert!(error.message().contains("provided port is already allocated"), "{error}");
     assert_eq!(cluster.get::<Service>("default", "other").await.unwrap_err().code(), 404);
 }

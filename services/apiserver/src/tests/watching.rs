@@ -24,7 +24,7 @@ fn set<K: Resource>(cluster: &Cluster, labels: &str, from: u64) -> WatchSet {
 }
 
 async fn watch(cluster: &Cluster, sets: Vec<WatchSet>) -> WatchStream {
-    cluster.api().watch(&cluster.context, sets).await.unwrap()
+    cluster.api().watch(&cluster.request(), sets).await.unwrap()
 }
 
 /// The next batch with changes.

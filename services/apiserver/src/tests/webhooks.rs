@@ -198,7 +198,7 @@ async fn validating_webhooks_refuse_every_kind_of_write() {
     cluster.create(&deployment).await.unwrap();
     let target = Target { subresource: "scale", ..cluster.target::<Deployment>("default", "web") };
     let to_three = Patch { kind: PatchKind::Merge, body: br#"{"spec":{"replicas":3}}"#, force: false };
-    let scaled = cluster.api().patch(&cluster.context, target, to_three, &WriteOptions::default()).await.unwrap();
+    let scaled = cluster.api().patch(&cluster.request(), target, to_three, &WriteOptions::default()).await.unwrap();
     assert_eq!(Scale::decode(scaled.object.raw).unwrap().spec.unwrap().replicas, 3);
     expect![[r#"
         DELETE v1/configmaps "one" object= old=ConfigMap
@@ -384,7 +384,8 @@ async fn webhooks_cannot_give_rights_that_the_user_lacks() {
     let jane = RequestContext { user: "jane".into(), ..RequestContext::default() };
     let role: proto::k8s::rbac::v1::ClusterRole = from_yaml(&manifest("more", "create"));
     let target = cluster.target::<proto::k8s::rbac::v1::ClusterRole>("", "");
-    let error = cluster.api().create(&jane, target, raw(&role), &WriteOptions::default()).await.unwrap_err();
+    let error =
+        cluster.api().create(&RequestState::of(&jane), target, raw(&role), &WriteOptions::default()).await.unwrap_err();
     assert!(error.code() == 403 && error.message().contains("attempting to grant RBAC permissions"), "{error}");
 }
 
@@ -420,7 +421,10 @@ async fn a_webhook_that_does_not_answer_is_given_up() {
     let url = format!("https://{}/x", silent.local_addr().unwrap());
     let config = WebhookClientConfig { url: Some(url.clone()), ..WebhookClientConfig::default() };
     let webhook = crate::webhook::Webhook::for_admission(&config).unwrap();
-    let error = webhook.call(&cluster.api().service_clients, Vec::new(), Duration::from_millis(50)).await.unwrap_err();
+    let error = webhook
+        .call(&cluster.api().connections.service_clients, Vec::new(), Duration::from_millis(50))
+        .await
+        .unwrap_err();
     assert_eq!(error.message, format!("Post \"{url}?timeout=0s\": context deadline exceeded"));
 
     // The time for a request is over, even if it could go on without the webhook.
@@ -432,6 +436,7 @@ async fn a_webhook_that_does_not_answer_is_given_up() {
     let configuration = json!({ "metadata": { "name": "silent" }, "webhooks": [hook] });
     cluster.create::<ValidatingWebhookConfiguration>(&from_yaml(&configuration.to_string())).await.unwrap();
     let deadline = tokio::time::Instant::now() + Duration::from_millis(50);
-    let error = crate::admission::deadline::scope(deadline, cluster.create(&config_map("one"))).await.unwrap_err();
+    let request = RequestState::new(Arc::new(cluster.context.clone()), Some(deadline));
+    let error = cluster.create_in(&request, &config_map("one")).await.unwrap_err();
     assert_eq!((error.code(), error.reason()), (504, "Timeout"));
 }

@@ -154,7 +154,7 @@ async fn a_pod_is_bound_once() {
     };
     let results = cluster
         .api()
-        .bind(&cluster.context, vec![binding("other", "n1"), binding(&made.meta().uid, "n1"), binding("", "n2")])
+        .bind(&cluster.request(), vec![binding("other", "n1"), binding(&made.meta().uid, "n1"), binding("", "n2")])
         .await;
     let codes: Vec<_> = results.iter().map(|result| result.as_ref().map_err(StatusError::code)).collect();
     assert_eq!(codes.iter().filter(|code| code.is_ok()).count(), 1);
@@ -169,7 +169,7 @@ async fn patch(cluster: &Cluster, subresource: &str, kind: PatchKind, body: &str
     let target = Target { subresource, ..cluster.target::<Pod>("default", "web") };
     let options = WriteOptions { field_validation: FieldValidation::Strict, ..Default::default() };
     let patch = Patch { kind, body: body.as_bytes(), force: false };
-    cluster.api().patch(&cluster.context, target, patch, &options).await.map(|written| written.object)
+    cluster.api().patch(&cluster.request(), target, patch, &options).await.map(|written| written.object)
 }
 
 #[tokio::test]
@@ -225,9 +225,11 @@ async fn a_dry_run_stores_nothing() {
     let cluster = cluster().await;
     let before = cluster.store.revision();
     let options = WriteOptions { dry_run: true, ..Default::default() };
-    let written =
-        cluster.api().create(&cluster.context, cluster.target::<Pod>("default", ""), raw(&pod("web")), &options);
-    assert_eq!(typed::<Pod>(&written.await.unwrap().object).meta().name, "web");
+    let written = cluster
+        .api()
+        .create(&cluster.request(), cluster.target::<Pod>("default", ""), raw(&pod("web")), &options)
+        .await;
+    assert_eq!(typed::<Pod>(&written.unwrap().object).meta().name, "web");
     assert_eq!(cluster.store.revision(), before);
 }
 
@@ -243,7 +245,7 @@ async fn a_node_accesses_only_its_own_objects() {
     assert_eq!(cluster.get::<Pod>("default", "web").await.unwrap_err().code(), 403);
     assert_eq!(cluster.list::<Pod>("", ListOptions::default()).await.unwrap_err().code(), 403);
     let binding = PodBinding { namespace: "default".into(), name: "web".into(), uid: String::new(), node: "n1".into() };
-    cluster.api().bind(&RequestContext::apiserver(), vec![binding]).await.remove(0).unwrap();
+    cluster.api().bind(&RequestState::apiserver(), vec![binding]).await.remove(0).unwrap();
     let mut mine = cluster.get::<Pod>("default", "web").await.unwrap();
     mine.status = Some(PodStatus { phase: "Running".into(), ..Default::default() });
     assert_eq!(cluster.update_status(&mine).await.unwrap().status.unwrap().phase, "Running");
@@ -289,7 +291,7 @@ async fn a_node_is_restricted_whatever_version_it_sends() {
             let body = format!(r#"{{"metadata":{{"resourceVersion":{version:?},{labels}}},{change}}}"#);
             let target = Target { subresource, ..cluster.target::<Node>("", "n1") };
             let patch = Patch { kind: PatchKind::Merge, body: body.as_bytes(), force: false };
-            let patched = cluster.api().patch(&cluster.context, target, patch, &WriteOptions::default()).await;
+            let patched = cluster.api().patch(&cluster.request(), target, patch, &WriteOptions::default()).await;
             assert_eq!(patched.unwrap_err().code(), 403, "PATCH {subresource} {version:?}");
         }
     }

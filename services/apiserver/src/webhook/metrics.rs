@@ -12,6 +12,7 @@ const CONVERSION_DURATIONS: [f64; 15] =
 /// Higher codes are counted as this one: a webhook cannot make new labels without end.
 const CODE_MAX: u16 = 600;
 
+#[derive(Clone)]
 pub(crate) struct WebhookMetrics {
     durations: HistogramVec,
     requests: IntCounterVec,

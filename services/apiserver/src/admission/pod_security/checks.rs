@@ -9,6 +9,7 @@ use proto::k8s::core::v1::{
 
 use super::{
     policy::{Level, Standard},
+    violation::{Subject, Violation, listed, quoted},
     volumes,
 };
 
@@ -48,28 +49,6 @@ const SELINUX_TYPES: [(&str, u32); 5] =
 const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
 const SECCOMP_OF_POD: &str = "seccomp.security.alpha.kubernetes.io/pod";
 const SECCOMP_OF_CONTAINER: &str = "container.seccomp.security.alpha.kubernetes.io/";
-
-/// Why a pod breaks a standard.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Violation {
-    /// "host namespaces"
-    pub reason: &'static str,
-    /// "hostNetwork=true"
-    pub detail: String,
-}
-
-impl Violation {
-    fn new(reason: &'static str, detail: String) -> Self {
-        Self { reason, detail }
-    }
-}
-
-/// A pod or a template, and the minor version of the rules.
-pub(super) struct Subject<'a> {
-    pub annotations: &'a BTreeMap<String, String>,
-    pub spec: &'a PodSpec,
-    pub version: u32,
-}
 
 struct Check {
     level: Level,
@@ -169,16 +148,6 @@ impl<'a> Subject<'a> {
     fn has_own_users(&self) -> bool {
         self.version >= 35 && self.spec.host_users == Some(false)
     }
-}
-
-/// `"a", "b"`
-pub(super) fn quoted<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    names.into_iter().map(|name| format!("\"{name}\"")).collect::<Vec<_>>().join(", ")
-}
-
-/// `container "a"`, `containers "a", "b"`
-pub(super) fn listed(one: &str, names: &[&str]) -> String {
-    format!("{one}{} {}", if names.len() == 1 { "" } else { "s" }, quoted(names.iter().copied()))
 }
 
 /// Who has set something wrong: `pod and containers "a", "b"`. `None` if nobody has.

@@ -1,12 +1,13 @@
 //! PodSecurity admission: pods have to keep the Pod Security Standard that the labels of their namespace name.
 //!
-//! `checks` has the standards themselves, `policy` reads the labels. Everything here is pure; [`super::Admission`] looks up
+//! `checks` has the standards themselves, `policy` reads the labels. Everything here is pure; `rules::pod_security` looks up
 //! the namespace and its pods.
 
 mod checks;
 mod policy;
 #[cfg(test)]
 mod tests;
+mod violation;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,11 +24,12 @@ use proto::{
 
 pub(crate) use self::policy::Policy;
 use self::{
-    checks::{Violation, violations},
+    checks::violations,
     policy::{Level, PREFIX, Standard},
+    violation::Violation,
 };
 use crate::{
-    api::notes,
+    api::notes::Notes,
     registry::{self, Causes},
 };
 
@@ -67,34 +69,34 @@ pub(super) fn template(workload: &dyn registry::AnyObject) -> Option<&PodTemplat
 ///
 /// # Errors
 /// Why the pod is forbidden.
-pub(super) fn check_pod(policy: &Policy, pod: &Pod) -> Result<(), String> {
-    notes::annotate(format!("{PREFIX}enforce-policy"), policy.enforce.to_string());
+pub(super) fn check_pod(policy: &Policy, pod: &Pod, notes: &Notes) -> Result<(), String> {
+    notes.annotate(format!("{PREFIX}enforce-policy"), policy.enforce.to_string());
     let spec = model::pod::spec(pod);
     let found = violations(policy.enforce, &pod.meta().annotations, spec);
     let is_allowed = found.is_empty();
     // A refused pod needs no warning.
-    note(policy, pod.meta(), spec, is_allowed);
+    note(policy, pod.meta(), spec, is_allowed, notes);
     if is_allowed { Ok(()) } else { Err(format!("violates PodSecurity \"{}\": {}", policy.enforce, details(&found))) }
 }
 
 /// Notes what the pods of a template will break. The template itself is always allowed.
-pub(super) fn check_template(policy: &Policy, template: &PodTemplateSpec) {
+pub(super) fn check_template(policy: &Policy, template: &PodTemplateSpec, notes: &Notes) {
     let meta = template.metadata.clone().unwrap_or_default();
     if let Some(spec) = &template.spec {
-        note(policy, &meta, spec, true);
+        note(policy, &meta, spec, true, notes);
     }
 }
 
-fn note(policy: &Policy, meta: &ObjectMeta, spec: &PodSpec, warns: bool) {
+fn note(policy: &Policy, meta: &ObjectMeta, spec: &PodSpec, warns: bool, notes: &Notes) {
     let broken = |standard: Standard| {
         let found = violations(standard, &meta.annotations, spec);
         (!found.is_empty()).then(|| format!("would violate PodSecurity \"{standard}\": {}", details(&found)))
     };
     if let Some(text) = broken(policy.audit) {
-        notes::annotate(format!("{PREFIX}audit-violations"), text);
+        notes.annotate(format!("{PREFIX}audit-violations"), text);
     }
     if let Some(text) = broken(policy.warn).filter(|_| warns) {
-        notes::warn(text);
+        notes.warn(text);
     }
 }
 

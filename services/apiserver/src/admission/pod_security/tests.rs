@@ -4,10 +4,7 @@ use expect_test::{Expect, expect};
 use proto::k8s::meta::v1::OwnerReference;
 
 use super::{checks::violations, policy::Version, *};
-use crate::{
-    api::notes::{Notes, collect},
-    tests::{from_yaml, named},
-};
+use crate::tests::{from_yaml, named};
 
 /// `STANDARD | FIELDS OF THE SPEC | FIELDS OF A CONTAINER`: what the pod breaks. Its other fields keep the level restricted.
 fn check(cases: &str, expected: Expect) {
@@ -149,8 +146,9 @@ fn a_policy_refuses_warns_and_annotates() {
     let pod = from_yaml("{apiVersion: v1, kind: Pod, spec: {hostPID: true, containers: [{name: a}]}}");
     let (baseline, privileged) = (standard("baseline:v1.30"), Standard::default());
     let noted = |policy: Policy| {
-        let (result, notes) = futures::executor::block_on(collect(async { check_pod(&policy, &pod) }));
-        let Notes { warnings, annotations } = notes;
+        let notes = Notes::default();
+        let result = check_pod(&policy, &pod, &notes);
+        let (warnings, annotations) = (notes.take_warnings(), notes.take_annotations());
         let annotations = annotations.iter().map(|it| format!("{} = {}\n", it.key, it.value));
         let warnings = warnings.iter().map(|warning| format!("{warning}\n"));
         format!("{result:?}\n{}", warnings.chain(annotations).collect::<String>())

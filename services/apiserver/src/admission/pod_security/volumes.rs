@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proto::k8s::core::v1::VolumeSource;
 
-use super::checks::{Subject, Violation, listed, quoted};
+use super::violation::{Subject, Violation, listed, quoted};
 
 pub(super) fn host_paths(subject: &Subject<'_>) -> Option<Violation> {
     let volumes = subject.spec.volumes.iter();

@@ -34,7 +34,7 @@ impl<'a> Prepared<'a> {
         let namespace = if name.is_empty() || is_namespaces(caller.target.resource) {
             None
         } else {
-            let found = request.api.namespace(name).await?;
+            let found = request.cluster.namespace(name).await?;
             let message = schema().message("k8s.api.core.v1.Namespace").ok_or_else(StatusError::unknown_resource)?;
             Some(proto_to_value(message, &found.encode_to_vec(), None).map_err(StatusError::internal)?)
         };
@@ -48,7 +48,7 @@ impl<'a> Prepared<'a> {
             ..Target::default()
         };
         let request_object = Value::Object(request.describe(&view));
-        let user = Asking { rights: &request.api.authorizer, context: caller.user };
+        let user = Asking { rights: &request.cluster.authorizer, context: caller.state };
         Ok(Self { view, request: request_object, namespace, target, user })
     }
 

@@ -14,7 +14,7 @@ pub(super) mod params;
 pub(crate) mod type_checking;
 mod validating;
 mod validation;
-mod webhook_conditions;
+pub(super) mod webhook_conditions;
 
 use std::sync::{
     Arc,
@@ -34,7 +34,7 @@ use proto::{
 
 pub(crate) use self::evaluation::Mistake;
 use self::{constraints::Constraints, mutation::Mutations, validation::Validations};
-use super::AdmissionCache;
+use super::cache::AdmissionCache;
 use crate::storage::Event;
 
 const GROUP: &str = "admissionregistration.k8s.io";

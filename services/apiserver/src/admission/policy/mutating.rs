@@ -71,7 +71,7 @@ impl MutatingPolicy {
         if !self.expressions.apply_to(inputs)? {
             return Ok(None);
         }
-        let registered = request.api.catalog.of(view.resource).filter(|_| request.is_whole());
+        let registered = request.cluster.catalog.of(view.resource).filter(|_| request.is_whole());
         let custom = registered.as_ref().and_then(|registered| registered.strategy.custom());
         let changed = match (custom, &view.object) {
             (Some(custom), _) => self.expressions.changed(inputs, custom.schema.object_type())?,

@@ -8,8 +8,7 @@ use proto::{
 use serde_json::Value;
 
 use crate::{
-    admission::request::AdmissionRequest,
-    handlers::Api,
+    admission::{cluster::Cluster, request::AdmissionRequest},
     registry::RegisteredResource,
     storage::{Entry, keys},
 };
@@ -27,18 +26,18 @@ pub(super) async fn collect(
     reference: Option<&ParamRef>,
 ) -> Result<Vec<Option<Value>>, String> {
     let (Some(kind), Some(reference)) = (kind, reference) else { return Ok(vec![None]) };
-    let api = request.api;
+    let cluster = request.cluster;
     let unknown = || format!("paramKind kind `{}, Kind={}` not known", kind.api_version, kind.kind);
-    let resource = resource(api, kind).ok_or_else(unknown)?;
-    let registered = api.catalog.of(resource).ok_or_else(unknown)?;
+    let resource = resource(cluster, kind).ok_or_else(unknown)?;
+    let registered = cluster.catalog.of(resource).ok_or_else(unknown)?;
     let namespace = namespace(request, resource, reference)?;
 
     let entries = if reference.name.is_empty() {
         let selector = Labels::of(reference.selector.as_ref()).map_err(|error| error.to_string())?;
-        selected(api, &keys::prefix(registered.stored, namespace), &selector).await?
+        selected(cluster, &keys::prefix(registered.stored, namespace), &selector).await?
     } else {
         let key = keys::object(registered.stored, namespace, &reference.name);
-        let found = api.objects.get(&key).await.map_err(|error| error.message().to_owned())?;
+        let found = cluster.objects.get(&key).await.map_err(|error| error.message().to_owned())?;
         found.into_iter().collect()
     };
     let params: Result<Vec<_>, _> = entries.iter().map(|entry| read(&registered, entry).map(Some)).collect();
@@ -50,7 +49,7 @@ pub(super) async fn collect(
 }
 
 /// The selected objects among all that have this prefix.
-async fn selected(api: &Api, prefix: &str, selector: &Labels) -> Result<Vec<Entry>, String> {
+async fn selected(cluster: &Cluster, prefix: &str, selector: &Labels) -> Result<Vec<Entry>, String> {
     let mut selected = Vec::new();
     let select = |entry: &Entry| {
         let labels = proto::envelope::metadata(&entry.raw).map(|meta| meta.labels).unwrap_or_default();
@@ -58,17 +57,17 @@ async fn selected(api: &Api, prefix: &str, selector: &Labels) -> Result<Vec<Entr
             selected.push(entry.clone());
         }
     };
-    api.objects.for_each(prefix, 0, select).await.map_err(|error| error.message().to_owned())?;
+    cluster.objects.for_each(prefix, 0, select).await.map_err(|error| error.message().to_owned())?;
     if selected.len() > PARAMS_MAX {
         return Err(format!("paramRef.selector selects more than {PARAMS_MAX} objects"));
     }
     Ok(selected)
 }
 
-pub(crate) fn resource(api: &Api, kind: &ParamKind) -> Option<&'static ResourceInfo> {
+pub(crate) fn resource(cluster: &Cluster, kind: &ParamKind) -> Option<&'static ResourceInfo> {
     let is_meant = |info: &&ResourceInfo| info.resource.kind == kind.kind && info.api_version() == kind.api_version;
     let built_in = schema().resources().iter().find(is_meant);
-    built_in.or_else(|| api.catalog.custom().by_kind(&kind.api_version, &kind.kind))
+    built_in.or_else(|| cluster.catalog.custom().by_kind(&kind.api_version, &kind.kind))
 }
 
 fn namespace<'a>(

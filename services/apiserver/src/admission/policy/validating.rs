@@ -7,7 +7,7 @@ use tracing::warn;
 use super::{Binding, Policies, ValidatingPolicy, inputs::Prepared, params, validation::Denial};
 use crate::{
     admission::request::AdmissionRequest,
-    api::notes,
+    api::notes::Notes,
     status_error::{Result, StatusError},
 };
 
@@ -89,7 +89,7 @@ impl ValidatingPolicy {
             for params in &params {
                 let verdict = self.expressions.judge(prepared.inputs(params.as_ref())?);
                 for denial in verdict.denials {
-                    self.act(binding, denial, refusals);
+                    self.act(request.notes(), binding, denial, refusals);
                 }
                 for why in verdict.faults {
                     refusals.push(self.refusal(Some(binding), &why, "Invalid"));
@@ -100,18 +100,18 @@ impl ValidatingPolicy {
             }
         }
         for (key, values) in annotations {
-            notes::annotate(format!("{}/{key}", self.name), values.join(", "));
+            request.notes().annotate(format!("{}/{key}", self.name), values.join(", "));
         }
         Ok(())
     }
 
     /// Carries out the actions of a binding for a request that is not valid.
-    fn act(&self, binding: &Binding, denial: Denial, refusals: &mut Vec<Refusal>) {
+    fn act(&self, notes: &Notes, binding: &Binding, denial: Denial, refusals: &mut Vec<Refusal>) {
         let Denial { index, message, reason } = denial;
         for action in &binding.actions {
             match action.as_str() {
                 "Deny" => refusals.push(self.refusal(Some(binding), &message, &reason)),
-                "Warn" => notes::warn(format!(
+                "Warn" => notes.warn(format!(
                     "Validation failed for ValidatingAdmissionPolicy '{}' with binding '{}': {message}",
                     self.name, binding.name
                 )),
@@ -123,7 +123,7 @@ impl ValidatingPolicy {
                         "expressionIndex": index,
                         "validationActions": binding.actions,
                     }]);
-                    notes::annotate(FAILURE, failure.to_string());
+                    notes.annotate(FAILURE, failure.to_string());
                 }
                 _ => {}
             }

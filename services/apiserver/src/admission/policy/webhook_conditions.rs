@@ -9,32 +9,30 @@ use crate::{
     status_error::{Result, StatusError},
 };
 
-impl Conditions {
-    /// Whether a webhook whose rules match is called. If that cannot be told, it is not (`fails_open`), or the request is
-    /// refused.
-    ///
-    /// # Errors
-    /// 403 if a condition cannot be evaluated.
-    pub async fn allow_call(
-        &self,
-        request: &AdmissionRequest<'_>,
-        resource: &'static ResourceInfo,
-        fails_open: bool,
-    ) -> Result<bool> {
-        if self.is_empty() {
-            return Ok(true);
+/// Whether a webhook whose rules match is called. If that cannot be told, it is not (`fails_open`), or the request is
+/// refused.
+///
+/// # Errors
+/// 403 if a condition cannot be evaluated.
+pub async fn allow_call(
+    conditions: &Conditions,
+    request: &AdmissionRequest<'_>,
+    resource: &'static ResourceInfo,
+    fails_open: bool,
+) -> Result<bool> {
+    if conditions.is_empty() {
+        return Ok(true);
+    }
+    let prepared = Prepared::new(request, request.view(resource).await?).await?;
+    match conditions.hold(prepared.inputs(None)?) {
+        Ok(is_called) => Ok(is_called),
+        Err(why) if fails_open => {
+            warn!(why, "cannot evaluate the match conditions of a webhook, going on without it");
+            Ok(false)
         }
-        let prepared = Prepared::new(request, request.view(resource).await?).await?;
-        match self.hold(prepared.inputs(None)?) {
-            Ok(is_called) => Ok(is_called),
-            Err(why) if fails_open => {
-                warn!(why, "cannot evaluate the match conditions of a webhook, going on without it");
-                Ok(false)
-            }
-            Err(why) => {
-                let target = &request.caller.target;
-                Err(StatusError::forbidden(target.resource, target.name, &why))
-            }
+        Err(why) => {
+            let target = &request.caller.target;
+            Err(StatusError::forbidden(target.resource, target.name, &why))
         }
     }
 }

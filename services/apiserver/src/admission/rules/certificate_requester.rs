@@ -2,14 +2,15 @@
 
 use proto::k8s::certificates::v1::{CertificateSigningRequest, ExtraValue};
 
-use crate::{api::RequestContext, registry::AnyObject};
+use crate::{admission::rule::Attempt, registry::AnyObject, status_error::Result};
 
-pub(crate) fn set(context: &RequestContext, object: &mut dyn AnyObject) {
-    let Some(request) = object.as_kind_mut::<CertificateSigningRequest>() else { return };
+pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
+    let Some(request) = object.as_kind_mut::<CertificateSigningRequest>() else { return Ok(()) };
     let spec = request.spec.get_or_insert_default();
-    spec.username.clone_from(&context.user);
-    spec.groups.clone_from(&context.groups);
-    spec.uid.clone_from(&context.uid);
-    let extra = context.extra.iter().map(|(key, values)| (key.clone(), ExtraValue { items: values.clone() }));
+    spec.username.clone_from(&attempt.state.user);
+    spec.groups.clone_from(&attempt.state.groups);
+    spec.uid.clone_from(&attempt.state.uid);
+    let extra = attempt.state.extra.iter().map(|(key, values)| (key.clone(), ExtraValue { items: values.clone() }));
     spec.extra = extra.collect();
+    Ok(())
 }

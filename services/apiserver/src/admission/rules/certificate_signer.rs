@@ -10,9 +10,8 @@ use proto::{
 };
 
 use crate::{
-    api::{RequestContext, Target},
+    admission::rule::Attempt,
     auth::authorization::Attributes,
-    handlers::Api,
     registry::{AnyObject, Causes, validate_issue_time},
     status_error::{Result, StatusError},
 };
@@ -20,9 +19,13 @@ use crate::{
 const API_CLIENT: &str = "kubernetes.io/kube-apiserver-client";
 const MASTERS: &str = "system:masters";
 
+pub(super) async fn validate_subject(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
+    validate_create(object, attempt.target.resource)
+}
+
 /// # Errors
 /// 403 for a request to be an administrator: whoever approves users must not make those.
-pub(crate) fn validate_create(object: &dyn AnyObject, resource: &ResourceInfo) -> Result<()> {
+fn validate_create(object: &dyn AnyObject, resource: &ResourceInfo) -> Result<()> {
     let Some(request) = object.as_kind::<CertificateSigningRequest>() else { return Ok(()) };
     let spec = request.spec.clone().unwrap_or_default();
     // Validation refuses a request that cannot be read.
@@ -36,16 +39,11 @@ pub(crate) fn validate_create(object: &dyn AnyObject, resource: &ResourceInfo) -
 
 /// # Errors
 /// 403 if the user may not approve requests for this signer, or not sign in its name.
-pub(crate) fn validate_update(
-    api: &Api,
-    context: &RequestContext,
-    target: &Target<'_>,
-    new: &dyn AnyObject,
-    old: &dyn AnyObject,
-) -> Result<()> {
-    let (Some(new), Some(old)) = (new.as_kind::<CertificateSigningRequest>(), old.as_kind()) else { return Ok(()) };
+pub(super) async fn validate_update(attempt: &Attempt<'_>, new: &dyn AnyObject) -> Result<()> {
+    let target = &attempt.target;
+    let (Some(new), Some(old)) = (new.as_kind::<CertificateSigningRequest>(), attempt.old_as()) else { return Ok(()) };
     let (Some(verb), Some(spec)) = (needed_verb(target.subresource, new, old), &old.spec) else { return Ok(()) };
-    if may_use(api, context, verb, &spec.signer_name) {
+    if may_use(attempt, verb, &spec.signer_name) {
         return Ok(());
     }
     let why = format!("user not permitted to {verb} requests with signerName {:?}", spec.signer_name);
@@ -56,20 +54,15 @@ pub(crate) fn validate_update(
 ///
 /// # Errors
 /// 403 if the user may not attest for the bundle's signer.
-pub(crate) fn validate_bundle(
-    api: &Api,
-    context: &RequestContext,
-    target: &Target<'_>,
-    new: &dyn AnyObject,
-    old: Option<&dyn AnyObject>,
-) -> Result<()> {
+pub(super) async fn validate_bundle(attempt: &Attempt<'_>, new: &dyn AnyObject) -> Result<()> {
+    let Attempt { target, old, .. } = *attempt;
     let Some(ClusterTrustBundle { spec: Some(spec), .. }) = new.as_kind() else { return Ok(()) };
     let is_same = old.is_some_and(|old| {
         old.as_kind::<ClusterTrustBundle>().is_some_and(|old| old.spec.as_ref() == Some(spec))
             && old.meta().labels == new.meta().labels
             && old.meta().annotations == new.meta().annotations
     });
-    if is_same || spec.signer_name.is_empty() || may_use(api, context, "attest", &spec.signer_name) {
+    if is_same || spec.signer_name.is_empty() || may_use(attempt, "attest", &spec.signer_name) {
         return Ok(());
     }
     let why = format!("user not permitted to attest for signerName {:?}", spec.signer_name);
@@ -80,15 +73,9 @@ pub(crate) fn validate_bundle(
 ///
 /// # Errors
 /// 422, as in Kubernetes, if the certificate is not of now, or the user may not sign for the signer.
-pub(crate) fn validate_answer(
-    api: &Api,
-    context: &RequestContext,
-    resource: &ResourceInfo,
-    new: &dyn AnyObject,
-    old: &dyn AnyObject,
-) -> Result<()> {
+pub(super) async fn validate_answer(attempt: &Attempt<'_>, new: &dyn AnyObject) -> Result<()> {
     let (Some(request), Some(stored)) =
-        (new.as_kind::<PodCertificateRequest>(), old.as_kind::<PodCertificateRequest>())
+        (new.as_kind::<PodCertificateRequest>(), attempt.old_as::<PodCertificateRequest>())
     else {
         return Ok(());
     };
@@ -96,21 +83,25 @@ pub(crate) fn validate_answer(
         return Ok(());
     }
     let (signer, mut causes) = (stored.spec.as_ref().map_or("", |spec| &spec.signer_name), Causes::default());
-    validate_issue_time(request, api.now(), &mut causes);
-    if causes.is_empty() && !may_use(api, context, "sign", signer) {
-        let detail = format!("User {:?} is not permitted to \"sign\" for signer {signer:?}", context.user);
+    validate_issue_time(request, attempt.now, &mut causes);
+    if causes.is_empty() && !may_use(attempt, "sign", signer) {
+        let detail = format!("User {:?} is not permitted to \"sign\" for signer {signer:?}", attempt.state.user);
         causes.forbidden("spec.signerName", detail);
     }
-    if causes.is_empty() { Ok(()) } else { Err(StatusError::invalid(resource, &old.meta().name, causes.into_causes())) }
+    if causes.is_empty() {
+        Ok(())
+    } else {
+        Err(StatusError::invalid(attempt.info, &stored.meta().name, causes.into_causes()))
+    }
 }
 
 /// Follows `IsAuthorizedForSignerName`.
-fn may_use(api: &Api, context: &RequestContext, verb: &str, signer: &str) -> bool {
+fn may_use(attempt: &Attempt<'_>, verb: &str, signer: &str) -> bool {
     let any_of_domain = format!("{}/*", signer.split('/').next().unwrap_or_default());
     [signer, &any_of_domain].into_iter().any(|name| {
         let attributes =
             Attributes { verb, group: "certificates.k8s.io", resource: "signers", name, ..Attributes::default() };
-        api.authorizer.authorize_now(context, &attributes).is_ok()
+        attempt.cluster.authorizer.authorize_now(attempt.state, &attributes).is_ok()
     })
 }
 

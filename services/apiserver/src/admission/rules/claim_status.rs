@@ -9,9 +9,9 @@ use proto::k8s::resource::v1::{
 
 use super::device_access;
 use crate::{
-    api::{RequestContext, Target},
-    auth::authorization::{Attributes, Verb},
-    handlers::Api,
+    admission::rule::Attempt,
+    api::RequestContext,
+    auth::authorization::Attributes,
     registry::{AnyObject, Causes, replacement},
     status_error::{Result, StatusError},
 };
@@ -22,67 +22,64 @@ const NODE_NAME: &str = "authentication.kubernetes.io/node-name";
 /// Driver, pool, device and share.
 type DeviceId<'a> = (&'a str, &'a str, &'a str, &'a str);
 
-impl Api {
-    /// Checks an update or a patch of `resourceclaims/status`; any other passes.
-    ///
-    /// # Errors
-    /// 422 for each part that the user may not change, and for administrative access in a namespace that is not for that.
-    pub(crate) fn check_claim_status(
-        &self,
-        context: &RequestContext,
-        verb: Verb,
-        target: &Target<'_>,
-        new: &dyn AnyObject,
-        old: &dyn AnyObject,
-    ) -> Result<()> {
-        let (Some(claim), Some(stored)) = (new.as_kind::<ResourceClaim>(), old.as_kind::<ResourceClaim>()) else {
-            return Ok(());
-        };
-        // An outdated update is answered with a conflict.
-        if target.subresource != "status" || replacement::is_outdated(new.meta(), old.meta()) {
-            return Ok(());
-        }
-        let none = ResourceClaimStatus::default();
-        let (status, stored) = (claim.status.as_ref().unwrap_or(&none), stored.status.as_ref().unwrap_or(&none));
-        let request = Attributes::of(verb, target);
-        let mut causes = Causes::default();
+/// The user answers for what it has sent, not for what a webhook makes of it.
+pub(super) fn applies(attempt: &Attempt<'_>, object: &dyn AnyObject) -> bool {
+    !attempt.is_reinvoked && object.as_kind::<ResourceClaim>().is_some()
+}
 
-        if let Some(index) = new_admin_access(status, stored) {
-            let namespace = self.admission_cache.namespace(target.namespace).unwrap_or_default();
-            if let Err(why) = device_access::check(&proto::Kind::meta(&*namespace).labels) {
-                causes.forbidden(format!("status.allocation.devices.results[{index}].adminAccess"), why);
-            }
-        }
-        if status.allocation != stored.allocation || status.reserved_for != stored.reserved_for {
-            let binding = Attributes { subresource: "binding", namespace: "", name: "", ..request };
-            if let Err(refusal) = self.authorizer.authorize_now(context, &binding) {
-                let needed = format!("resource=\"resourceclaims/binding\", verb=\"{}\"", request.verb);
-                let why = format!("changing status.allocation or status.reservedFor requires {needed} permission");
-                causes.forbidden("status.allocation", format!("{why}: {}", refusal.message()));
-            }
-        }
-        let places: &[&str] =
-            if is_on_node_of(context, status) { &["associated-node", "arbitrary-node"] } else { &["arbitrary-node"] };
-        let verbs: Vec<String> = places.iter().map(|place| format!("{place}:{}", request.verb)).collect();
-        for driver in changed_drivers(status, stored) {
-            let refusal = |verb: &String| {
-                let driver = Attributes { verb, subresource: "driver", name: driver, ..request };
-                self.authorizer.authorize_now(context, &driver).err()
-            };
-            let refusals: Option<Vec<StatusError>> = verbs.iter().map(refusal).collect();
-            if let Some(refusal) = refusals.iter().flatten().next() {
-                let needed = format!("resource=\"resourceclaims/driver\", verb=\"[{}]\"", verbs.join(" "));
-                let why = format!("changing status.devices requires {needed} permission: {}", refusal.message());
-                causes.forbidden("status.devices", why);
-                // One is enough, and each may ask a webhook.
-                break;
-            }
-        }
-        if causes.is_empty() {
-            return Ok(());
-        }
-        Err(StatusError::invalid(target.resource, &old.meta().name, causes.into_causes()))
+/// Checks an update or a patch of `resourceclaims/status`; any other passes.
+///
+/// # Errors
+/// 422 for each part that the user may not change, and for administrative access in a namespace that is not for that.
+pub(super) async fn validate(attempt: &Attempt<'_>, new: &dyn AnyObject) -> Result<()> {
+    let Attempt { cluster, state: context, verb, ref target, old: Some(old), .. } = *attempt else { return Ok(()) };
+    let (Some(claim), Some(stored)) = (new.as_kind::<ResourceClaim>(), old.as_kind::<ResourceClaim>()) else {
+        return Ok(());
+    };
+    // An outdated update is answered with a conflict.
+    if target.subresource != "status" || replacement::is_outdated(new.meta(), old.meta()) {
+        return Ok(());
     }
+    let none = ResourceClaimStatus::default();
+    let (status, stored) = (claim.status.as_ref().unwrap_or(&none), stored.status.as_ref().unwrap_or(&none));
+    let request = Attributes::of(verb, target);
+    let mut causes = Causes::default();
+
+    if let Some(index) = new_admin_access(status, stored) {
+        let namespace = cluster.cache.namespace(target.namespace).unwrap_or_default();
+        if let Err(why) = device_access::check(&proto::Kind::meta(&*namespace).labels) {
+            causes.forbidden(format!("status.allocation.devices.results[{index}].adminAccess"), why);
+        }
+    }
+    if status.allocation != stored.allocation || status.reserved_for != stored.reserved_for {
+        let binding = Attributes { subresource: "binding", namespace: "", name: "", ..request };
+        if let Err(refusal) = cluster.authorizer.authorize_now(context, &binding) {
+            let needed = format!("resource=\"resourceclaims/binding\", verb=\"{}\"", request.verb);
+            let why = format!("changing status.allocation or status.reservedFor requires {needed} permission");
+            causes.forbidden("status.allocation", format!("{why}: {}", refusal.message()));
+        }
+    }
+    let places: &[&str] =
+        if is_on_node_of(context, status) { &["associated-node", "arbitrary-node"] } else { &["arbitrary-node"] };
+    let verbs: Vec<String> = places.iter().map(|place| format!("{place}:{}", request.verb)).collect();
+    for driver in changed_drivers(status, stored) {
+        let refusal = |verb: &String| {
+            let driver = Attributes { verb, subresource: "driver", name: driver, ..request };
+            cluster.authorizer.authorize_now(context, &driver).err()
+        };
+        let refusals: Option<Vec<StatusError>> = verbs.iter().map(refusal).collect();
+        if let Some(refusal) = refusals.iter().flatten().next() {
+            let needed = format!("resource=\"resourceclaims/driver\", verb=\"[{}]\"", verbs.join(" "));
+            let why = format!("changing status.devices requires {needed} permission: {}", refusal.message());
+            causes.forbidden("status.devices", why);
+            // One is enough, and each may ask a webhook.
+            break;
+        }
+    }
+    if causes.is_empty() {
+        return Ok(());
+    }
+    Err(StatusError::invalid(target.resource, &old.meta().name, causes.into_causes()))
 }
 
 fn results(status: &ResourceClaimStatus) -> &[DeviceRequestAllocationResult] {

@@ -2,16 +2,21 @@
 
 use std::sync::Arc;
 
-use proto::{
-    Kind,
-    k8s::networking::v1::{Ingress, IngressClass},
-};
+use proto::k8s::networking::v1::{Ingress, IngressClass};
+
+use crate::{admission::rule::Attempt, registry::AnyObject, status_error::Result};
 
 /// The annotation by which an Ingress named its class before it had a field for it.
 const CLASS: &str = "kubernetes.io/ingress.class";
 const IS_DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
 
-pub(crate) fn set(ingress: &mut Ingress, classes: &[Arc<IngressClass>]) {
+pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
+    let Some(ingress) = object.as_kind_mut::<Ingress>() else { return Ok(()) };
+    set(ingress, &attempt.cluster.cache.list(""));
+    Ok(())
+}
+
+fn set(ingress: &mut Ingress, classes: &[Arc<IngressClass>]) {
     let has_class = ingress.spec.as_ref().is_some_and(|spec| spec.ingress_class_name.is_some());
     if has_class || ingress.meta().annotations.contains_key(CLASS) {
         return;

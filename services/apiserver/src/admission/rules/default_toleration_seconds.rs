@@ -2,13 +2,16 @@
 
 use proto::k8s::core::v1::{Pod, PodSpec, Toleration};
 
-use crate::registry::AnyObject;
+use crate::{admission::rule::Attempt, registry::AnyObject, status_error::Result};
 
-/// For a new object of any kind.
-pub(crate) fn mutate(object: &mut dyn AnyObject, seconds: i64) {
-    if let Some(pod) = object.as_kind_mut::<Pod>() {
-        add(pod.spec.get_or_insert_default(), seconds);
-    }
+pub(super) fn applies(attempt: &Attempt<'_>, object: &dyn AnyObject) -> bool {
+    !attempt.is_reinvoked && object.as_kind::<Pod>().is_some()
+}
+
+pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
+    let Some(pod) = object.as_kind_mut::<Pod>() else { return Ok(()) };
+    add(pod.spec.get_or_insert_default(), attempt.cluster.lost_node_seconds);
+    Ok(())
 }
 
 /// Adds the tolerations of both taints, unless the pod has its own.

@@ -6,21 +6,26 @@ use std::collections::BTreeSet;
 use proto::k8s::core::v1::Service;
 
 use crate::{
-    api::Target,
+    admission::rule::{Attempt, shown_name},
     registry::{AnyObject, replacement},
     status_error::{Result, StatusError},
 };
 
+pub(super) fn applies(attempt: &Attempt<'_>, _: &dyn AnyObject) -> bool {
+    attempt.cluster.denies_external_ips
+}
+
 /// # Errors
 /// 403 for an external IP that the Service did not have.
-pub(crate) fn validate(target: &Target<'_>, new: &dyn AnyObject, old: Option<&dyn AnyObject>) -> Result<()> {
+pub(super) async fn validate(attempt: &Attempt<'_>, new: &dyn AnyObject) -> Result<()> {
+    let Attempt { target, old, .. } = *attempt;
     // An outdated update is answered with a conflict.
     let is_stored = old.is_none_or(|old| !replacement::is_outdated(new.meta(), old.meta()));
     if !is_stored || !target.subresource.is_empty() || addresses(Some(new)).is_subset(&addresses(old)) {
         return Ok(());
     }
     let why = "Use of external IPs is denied by admission control";
-    Err(StatusError::forbidden(target.resource, crate::admission::shown_name(new.meta()), why))
+    Err(StatusError::forbidden(target.resource, shown_name(new.meta()), why))
 }
 
 fn addresses(object: Option<&dyn AnyObject>) -> BTreeSet<&String> {

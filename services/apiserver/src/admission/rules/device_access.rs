@@ -4,9 +4,27 @@ use std::collections::BTreeMap;
 
 use proto::k8s::resource::v1::{DeviceRequest, ResourceClaim, ResourceClaimTemplate};
 
-use crate::registry::AnyObject;
+use crate::{
+    admission::rule::Attempt,
+    registry::{AnyObject, Causes},
+    status_error::{Result, StatusError},
+};
 
 const LABEL: &str = "resource.kubernetes.io/admin-access";
+
+pub(super) fn applies(attempt: &Attempt<'_>, object: &dyn AnyObject) -> bool {
+    attempt.old.is_none() && first_request(object).is_some()
+}
+
+pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
+    let Some(index) = first_request(object) else { return Ok(()) };
+    let namespace = attempt.cluster.namespace(&object.meta().namespace).await?;
+    check(&namespace.meta().labels).map_err(|why| {
+        let mut causes = Causes::default();
+        causes.forbidden(format!("spec.devices.requests[{index}].adminAccess"), why);
+        StatusError::invalid(attempt.info, &object.meta().name, causes.into_causes())
+    })
+}
 
 /// The index of the first request for it, in a claim or a template of claims.
 pub fn first_request(object: &dyn AnyObject) -> Option<usize> {

@@ -4,7 +4,13 @@
 use std::sync::Arc;
 
 use model::resources::{Amount, Quantities, Resources, pod_limits, pod_requests};
-use proto::k8s::core::v1::{Container, LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod};
+use proto::k8s::{
+    core::v1::{Container, LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod},
+    storage::v1::StorageClass,
+};
+
+use super::storage;
+use crate::{admission::rule::Attempt, registry::AnyObject, status_error::Result};
 
 const CONTAINER: &str = "Container";
 const POD: &str = "Pod";
@@ -12,8 +18,36 @@ const CLAIM: &str = "PersistentVolumeClaim";
 /// On a pod: what was filled in.
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";
 
+pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
+    let Some(pod) = object.as_kind_mut::<Pod>() else { return Ok(()) };
+    for range in attempt.cluster.cache.list::<LimitRange>(&pod.meta().namespace) {
+        set_defaults(&range, pod);
+    }
+    Ok(())
+}
+
+pub(super) async fn validate_pod(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
+    let Some(pod) = object.as_kind::<Pod>() else { return Ok(()) };
+    // Later changes of its resources are those of the subresource resize.
+    if attempt.old_as().is_some_and(|old| !is_resized(pod, old)) {
+        return Ok(());
+    }
+    attempt.forbid_any(pod, &violations_of_pod(&attempt.cluster.cache.list(&pod.meta().namespace), pod))
+}
+
+/// One refusal also names what PersistentVolumeClaimResize forbids.
+pub(super) async fn validate_claim(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
+    let Some(claim) = object.as_kind::<PersistentVolumeClaim>() else { return Ok(()) };
+    let cache = &attempt.cluster.cache;
+    let class = cache.get::<StorageClass>("", model::volume::claim_class(claim));
+    let growth = attempt.old_as().and_then(|old| storage::forbidden_growth(claim, old, class.as_deref()));
+    let mut violations = violations_of_claim(&cache.list(&claim.meta().namespace), claim);
+    violations.extend(growth.map(str::to_owned));
+    attempt.forbid_any(claim, &violations)
+}
+
 /// Fills in the requests and limits that a pod's containers do not have.
-pub(crate) fn set_defaults(range: &LimitRange, pod: &mut Pod) {
+fn set_defaults(range: &LimitRange, pod: &mut Pod) {
     let (mut requests, mut limits) = (Quantities::new(), Quantities::new());
     for item in items(range, CONTAINER) {
         requests.extend(item.default_request.clone());
@@ -42,7 +76,7 @@ pub(crate) fn set_defaults(range: &LimitRange, pod: &mut Pod) {
 }
 
 /// What a new pod breaks of the ranges, a sentence each.
-pub(crate) fn violations_of_pod(ranges: &[Arc<LimitRange>], pod: &Pod) -> Vec<String> {
+fn violations_of_pod(ranges: &[Arc<LimitRange>], pod: &Pod) -> Vec<String> {
     let mut found = Violations::default();
     let spec = model::pod::spec(pod);
     for range in ranges {
@@ -59,7 +93,7 @@ pub(crate) fn violations_of_pod(ranges: &[Arc<LimitRange>], pod: &Pod) -> Vec<St
 }
 
 /// What a new or changed claim breaks of the ranges. Only its request counts.
-pub(crate) fn violations_of_claim(ranges: &[Arc<LimitRange>], claim: &PersistentVolumeClaim) -> Vec<String> {
+fn violations_of_claim(ranges: &[Arc<LimitRange>], claim: &PersistentVolumeClaim) -> Vec<String> {
     let resources = claim.spec.as_ref().and_then(|spec| spec.resources.as_ref());
     let requests = resources.map(|resources| Resources::of(&resources.requests)).unwrap_or_default();
     let mut found = Violations::default();
@@ -161,7 +195,7 @@ impl Violations {
 }
 
 /// Whether the containers of a pod, or the pod itself, have other requests or limits than before.
-pub(crate) fn is_resized(new: &Pod, old: &Pod) -> bool {
+fn is_resized(new: &Pod, old: &Pod) -> bool {
     let resources = |pod: &Pod| {
         let containers = model::pod::containers(pod).map(|container| container.resources.clone());
         containers.chain([model::pod::spec(pod).resources.clone()]).collect::<Vec<_>>()

@@ -5,21 +5,24 @@
 use proto::{codec::ResourceInfo, k8s::meta::v1::StatusCause};
 
 use crate::{
-    admission::AdmissionCache,
+    admission::{cluster::Cluster, rule::Attempt},
+    api::verbs::is_resource,
     registry::{AnyObject, Catalog},
     status_error::{Result, StatusError},
     storage::{Objects, keys},
 };
 
+/// Namespaces that cannot be deleted.
+const PROTECTED_NAMESPACES: &[&str] = &["default", "kube-system", "kube-public"];
+
+pub(super) fn applies(attempt: &Attempt<'_>, _: &dyn AnyObject) -> bool {
+    !attempt.is_reinvoked
+}
+
 /// # Errors
 /// 404 if the namespace is missing, 403 if it is terminating.
-pub(crate) async fn validate_create(
-    cache: &AdmissionCache,
-    objects: &Objects,
-    catalog: &Catalog,
-    info: &ResourceInfo,
-    object: &dyn AnyObject,
-) -> Result<()> {
+pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
+    let Cluster { cache, objects, catalog, .. } = attempt.cluster;
     let meta = object.meta();
     if meta.namespace.is_empty() {
         return Ok(());
@@ -32,7 +35,6 @@ pub(crate) async fn validate_create(
     match is_terminating {
         Some(false) => Ok(()),
         Some(true) => {
-            let name = if meta.name.is_empty() { &meta.generate_name } else { &meta.name };
             let why =
                 format!("unable to create new content in namespace {} because it is being terminated", meta.namespace);
             let cause = StatusCause {
@@ -40,7 +42,7 @@ pub(crate) async fn validate_create(
                 message: format!("namespace {} is being terminated", meta.namespace),
                 field: "metadata.namespace".to_owned(),
             };
-            Err(StatusError::forbidden(info, name, &why).with_causes(vec![cause]))
+            Err(attempt.forbid(object, &why).with_causes(vec![cause]))
         }
         None => Err(missing_namespace(catalog, &meta.namespace)),
     }
@@ -59,4 +61,13 @@ pub(crate) fn missing_namespace(catalog: &Catalog, name: &str) -> StatusError {
         Some(namespaces) => StatusError::not_found(namespaces.info, name),
         None => StatusError::unknown_resource(),
     }
+}
+
+/// # Errors
+/// 403 for a namespace that the cluster needs.
+pub(crate) fn validate_delete(info: &ResourceInfo, name: &str) -> Result<()> {
+    if is_resource(info, "", "namespaces") && PROTECTED_NAMESPACES.contains(&name) {
+        return Err(StatusError::forbidden(info, name, "this namespace may not be deleted"));
+    }
+    Ok(())
 }

@@ -19,7 +19,7 @@ use crate::{
 /// # Errors
 /// 403 unless the request is for a pod of this node, as the store has it. 500 if an object that it names is missing or has
 /// another uid: the node may be behind, and should try again.
-pub(crate) async fn validate(
+pub(super) async fn validate(
     objects: &Objects,
     node: &str,
     request: &PodCertificateRequest,

@@ -18,7 +18,7 @@ use proto::{
 
 use super::{node_certificates, storage};
 use crate::{
-    admission::MIRROR_POD,
+    admission::{MIRROR_POD, rule::Attempt},
     api::{RequestContext, Target},
     auth::{authorization::node_of, node},
     registry::{AnyObject, replacement},
@@ -45,9 +45,20 @@ const OWN_LABEL_DOMAINS: &[&str] = &["kubelet.kubernetes.io", "node.kubernetes.i
 /// Signers of certificates for nodes.
 const NODE_SIGNERS: &[&str] = &["kubernetes.io/kube-apiserver-client-kubelet", "kubernetes.io/kubelet-serving"];
 
+pub(super) fn applies(attempt: &Attempt<'_>, _: &dyn AnyObject) -> bool {
+    node_of(attempt.state).is_some()
+}
+
+pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
+    match attempt.old {
+        None => validate_create(&attempt.cluster.objects, attempt.state, object, attempt.target.resource).await,
+        Some(old) => validate_update(attempt.state, &attempt.target, object, old),
+    }
+}
+
 /// # Errors
 /// 403 if a node may not create this object.
-pub(crate) async fn validate_create(
+async fn validate_create(
     objects: &Objects,
     context: &RequestContext,
     object: &dyn AnyObject,
@@ -149,7 +160,7 @@ async fn uid_of_node(objects: &Objects, node: &str) -> Result<String> {
 ///
 /// # Errors
 /// 403 if a node changes what others decide about its Node, its pods or their volumes.
-pub(crate) fn validate_update(
+fn validate_update(
     context: &RequestContext,
     target: &Target<'_>,
     new: &dyn AnyObject,

@@ -2,12 +2,16 @@
 
 use proto::k8s::core::v1::{Node, Taint};
 
+use crate::{admission::rule::Attempt, registry::AnyObject, status_error::Result};
+
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const NO_SCHEDULE: &str = "NoSchedule";
 
-pub(crate) fn mutate(node: &mut Node) {
+pub(super) async fn admit(_: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
+    let Some(node) = object.as_kind_mut::<Node>() else { return Ok(()) };
     let taints = &mut node.spec.get_or_insert_default().taints;
     if !taints.iter().any(|taint| taint.key == NOT_READY && taint.effect == NO_SCHEDULE) {
         taints.push(Taint { key: NOT_READY.to_owned(), effect: NO_SCHEDULE.to_owned(), ..Taint::default() });
     }
+    Ok(())
 }

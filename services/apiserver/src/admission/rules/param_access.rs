@@ -8,10 +8,8 @@ use proto::k8s::admissionregistration::v1::{
 };
 
 use crate::{
-    admission::policy::params,
-    api::{RequestContext, Target},
+    admission::{policy::params, rule::Attempt},
     auth::authorization::Attributes,
-    handlers::Api,
     registry::{AnyObject, Causes},
     status_error::{Result, StatusError},
 };
@@ -39,22 +37,19 @@ fn params_of(object: &dyn AnyObject) -> Option<Params<'_>> {
     Some(Params::MutatingBinding(&spec.policy_name, spec.param_ref.as_ref()?))
 }
 
-/// Checks a written object; `old` is the stored one.
-///
+pub(super) fn applies(_: &Attempt<'_>, object: &dyn AnyObject) -> bool {
+    params_of(object).is_some()
+}
+
 /// # Errors
 /// 422 if it names other parameters than before, and the user may not read them.
-pub(crate) fn validate(
-    api: &Api,
-    context: &RequestContext,
-    target: &Target<'_>,
-    new: &dyn AnyObject,
-    old: Option<&dyn AnyObject>,
-) -> Result<()> {
+pub(super) async fn validate(attempt: &Attempt<'_>, new: &dyn AnyObject) -> Result<()> {
+    let Attempt { cluster, state: context, target, old, .. } = *attempt;
     let Some(named) = params_of(new).filter(|_| target.subresource.is_empty()) else { return Ok(()) };
     if old.and_then(params_of).as_ref() == Some(&named) {
         return Ok(());
     }
-    let cache = &api.admission_cache;
+    let cache = &cluster.cache;
     let (kind, reference) = match named {
         Params::Policy(kind) => (Some(kind.clone()), None),
         Params::ValidatingBinding(policy, reference) => {
@@ -69,12 +64,12 @@ pub(crate) fn validate(
     // What is not known yet may become anything.
     let api_version = kind.as_ref().map_or("*/*", |kind| kind.api_version.as_str());
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-    let info = kind.as_ref().and_then(|kind| params::resource(api, kind));
+    let info = kind.as_ref().and_then(|kind| params::resource(cluster, kind));
     let resource = info.map_or("*", |info| info.resource.plural.as_str());
     let (namespace, name) = reference.map_or(("*", "*"), |params| (params.namespace.as_str(), params.name.as_str()));
     let verb = if name.is_empty() { "list" } else { "get" };
     let attributes = Attributes { verb, group, version, resource, namespace, name, ..Attributes::default() };
-    if api.authorizer.authorize_now(context, &attributes).is_ok() {
+    if cluster.authorizer.authorize_now(context, &attributes).is_ok() {
         return Ok(());
     }
     let (user, mut causes) = (&context.user, Causes::default());

@@ -1,13 +1,41 @@
 //! PodResizeValidator admission: a pod is not resized beyond what its node can ever give.
 
 use model::resources::{Resources, pod_requests};
+use prost::Message;
 use proto::{
-    Kind,
-    k8s::core::v1::{Node, Pod},
+    Resource,
+    codec::schema,
+    k8s::{
+        core::v1::{Node, Pod},
+        meta::v1::StatusCause,
+    },
 };
 
+use crate::{
+    admission::rule::Attempt,
+    registry::AnyObject,
+    status_error::{Result, StatusError},
+    storage::keys,
+};
+
+pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
+    let (Some(pod), Some(old)) = (object.as_kind::<Pod>(), attempt.old_as::<Pod>()) else { return Ok(()) };
+    let name = &model::pod::spec(pod).node_name;
+    if name.is_empty() || pod_requests(pod) == pod_requests(old) {
+        return Ok(());
+    }
+    let nodes = schema().resource(Node::GROUP, Node::PLURAL).ok_or_else(StatusError::unknown_resource)?;
+    let entry = attempt.cluster.objects.get(&keys::object(nodes, "", name)).await?;
+    let entry = entry.ok_or_else(|| attempt.forbid(pod, &format!("node {name:?} not found")))?;
+    let node = Node::decode(entry.raw).map_err(StatusError::internal)?;
+    check(pod, &node).map_err(|refusal| {
+        let cause = StatusCause { reason: refusal.reason.to_owned(), ..StatusCause::default() };
+        attempt.forbid(pod, &refusal.message).with_causes(vec![cause])
+    })
+}
+
 /// Why a node cannot resize a pod.
-pub(crate) struct Refusal {
+struct Unresizable {
     /// The type of the cause in the answer.
     pub reason: &'static str,
     pub message: String,
@@ -15,11 +43,11 @@ pub(crate) struct Refusal {
 
 /// # Errors
 /// If the node cannot resize pods, or is smaller than this one.
-pub(crate) fn validate(pod: &Pod, node: &Node) -> Result<(), Refusal> {
+fn check(pod: &Pod, node: &Node) -> Result<(), Unresizable> {
     let meta = node.meta();
     if let Some(os) = meta.labels.get("kubernetes.io/os").filter(|os| *os != "linux") {
         let message = format!("pod resize is only supported on linux nodes, node {:?} is {os:?}", meta.name);
-        return Err(Refusal { reason: "UnsupportedPlatform", message });
+        return Err(Unresizable { reason: "UnsupportedPlatform", message });
     }
     let allocatable = node.status.as_ref().map(|status| Resources::of(&status.allocatable)).unwrap_or_default();
     let requests = pod_requests(pod);
@@ -33,5 +61,5 @@ pub(crate) fn validate(pod: &Pod, node: &Node) -> Result<(), Refusal> {
         return Ok(());
     }
     let message = format!("node didn't have enough allocatable resources: {}", lacking.join("; "));
-    Err(Refusal { reason: "NodeCapacity", message })
+    Err(Unresizable { reason: "NodeCapacity", message })
 }

@@ -9,15 +9,12 @@ use std::{
 };
 
 use model::validate;
-use proto::{
-    codec::ResourceInfo,
-    k8s::core::v1::{
-        Container, ContainerRestartRule, ContainerStatus, Pod, PodSpec, PodStatus, ResourceHealth, ResourceStatus,
-    },
+use proto::k8s::core::v1::{
+    Container, ContainerRestartRule, ContainerStatus, Pod, PodSpec, PodStatus, ResourceHealth, ResourceStatus,
 };
 
 use crate::{
-    api::RequestContext,
+    admission::rule::Attempt,
     auth::authorization::node_of,
     registry::{AnyObject, Causes},
     status_error::{Result, StatusError},
@@ -31,12 +28,8 @@ const NOT_NEGATIVE: &str = "must be a non-negative integer";
 ///
 /// # Errors
 /// 422 for mistakes that the stored status does not have.
-pub(crate) fn admit(
-    user: &RequestContext,
-    info: &ResourceInfo,
-    new: &mut dyn AnyObject,
-    old: &dyn AnyObject,
-) -> Result<()> {
+pub(super) async fn admit(attempt: &Attempt<'_>, new: &mut dyn AnyObject) -> Result<()> {
+    let Attempt { state: user, info, old: Some(old), .. } = *attempt else { return Ok(()) };
     let name = &old.meta().name;
     let (Some(new), Some(old)) = (new.as_kind_mut::<Pod>(), old.as_kind::<Pod>()) else { return Ok(()) };
     let (spec, stored) = (model::pod::spec(old), model::pod::status(old));

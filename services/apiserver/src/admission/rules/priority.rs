@@ -3,13 +3,34 @@
 
 use std::sync::Arc;
 
-use proto::{
-    Kind,
-    k8s::{core::v1::Pod, scheduling::v1::PriorityClass},
+use proto::k8s::{core::v1::Pod, scheduling::v1::PriorityClass};
+
+use crate::{
+    admission::{cluster::Cluster, rule::Attempt},
+    registry::AnyObject,
+    status_error::Result,
 };
 
+pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
+    let Some(pod) = object.as_kind_mut::<Pod>() else { return Ok(()) };
+    let Cluster { cache, objects, .. } = attempt.cluster;
+    let class = match model::pod::spec(pod).priority_class_name.as_str() {
+        "" => default_class(&cache.list("")),
+        class => {
+            let found = cache.find::<PriorityClass>(objects, "", class).await?;
+            Some(found.ok_or_else(|| attempt.forbid(pod, &format!("no PriorityClass with name {class} was found")))?)
+        }
+    };
+    mutate(pod, class.as_deref()).map_err(|why| attempt.forbid(pod, &why))
+}
+
+pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
+    let Some(class) = object.as_kind::<PriorityClass>() else { return Ok(()) };
+    attempt.forbid_any(class, violation(class, &attempt.cluster.cache.list("")).as_slice())
+}
+
 /// The class of pods that name none. If several are marked as the default, it is the one of the lowest value.
-pub(crate) fn default_class(classes: &[Arc<PriorityClass>]) -> Option<Arc<PriorityClass>> {
+fn default_class(classes: &[Arc<PriorityClass>]) -> Option<Arc<PriorityClass>> {
     classes.iter().filter(|class| class.global_default).min_by_key(|class| class.value).cloned()
 }
 
@@ -17,7 +38,7 @@ pub(crate) fn default_class(classes: &[Arc<PriorityClass>]) -> Option<Arc<Priori
 ///
 /// # Errors
 /// Why the pod is forbidden: it has a priority or policy that is not that of its class.
-pub(crate) fn mutate(pod: &mut Pod, class: Option<&PriorityClass>) -> Result<(), String> {
+fn mutate(pod: &mut Pod, class: Option<&PriorityClass>) -> Result<(), String> {
     let spec = pod.spec.get_or_insert_default();
     let (priority, policy) =
         class.map_or((0, "PreemptLowerPriority"), |class| (class.value, class.preemption_policy()));
@@ -45,7 +66,7 @@ pub(crate) fn mutate(pod: &mut Pod, class: Option<&PriorityClass>) -> Result<(),
 }
 
 /// Why a class may not be the default, if another one is.
-pub(crate) fn violation(class: &PriorityClass, classes: &[Arc<PriorityClass>]) -> Option<String> {
+fn violation(class: &PriorityClass, classes: &[Arc<PriorityClass>]) -> Option<String> {
     let other =
         default_class(classes).filter(|other| class.global_default && other.meta().name != class.meta().name)?;
     let name = &other.meta().name;

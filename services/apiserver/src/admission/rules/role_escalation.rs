@@ -8,53 +8,29 @@ use model::rbac::{COMBINATIONS_MAX, GROUP, combinations, compact, describe, unco
 use proto::k8s::rbac::v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef};
 
 use crate::{
+    admission::{cluster::Cluster, rule::Attempt},
     api::{RequestContext, Target},
     auth::{
         authorization::{Attributes, is_superuser},
         rbac::missing_role,
     },
-    handlers::Api,
     registry::{AnyObject, Causes},
     status_error::{Result, StatusError},
 };
 
-/// # Errors
-/// 403 if the new role or binding grants what the user does not have; 404 if the role of a binding does not exist.
-pub(crate) fn validate_create(
-    api: &Api,
-    context: &RequestContext,
-    target: &Target<'_>,
-    object: &dyn AnyObject,
-) -> Result<()> {
-    validate(api, context, target, object, None)
+pub(super) fn applies(attempt: &Attempt<'_>, _: &dyn AnyObject) -> bool {
+    attempt.target.resource.resource.group == GROUP && !is_superuser(attempt.state)
 }
 
 /// # Errors
-/// As [`validate_create`].
-pub(crate) fn validate_update(
-    api: &Api,
-    context: &RequestContext,
-    target: &Target<'_>,
-    new: &dyn AnyObject,
-    old: &dyn AnyObject,
-) -> Result<()> {
-    validate(api, context, target, new, Some(old))
-}
+/// 403 if the role or binding grants what the user does not have; 404 if the role of a binding does not exist.
+pub(super) async fn validate(attempt: &Attempt<'_>, new: &dyn AnyObject) -> Result<()> {
+    let Attempt { cluster, state: context, ref target, old, .. } = *attempt;
 
-fn validate(
-    api: &Api,
-    context: &RequestContext,
-    target: &Target<'_>,
-    new: &dyn AnyObject,
-    old: Option<&dyn AnyObject>,
-) -> Result<()> {
-    if target.resource.resource.group != GROUP || is_superuser(context) {
-        return Ok(());
-    }
     if old.is_some_and(|old| changes_only_ownership(new, old)) {
         return Ok(());
     }
-    let writer = Writer { api, context, target, object_name: &new.meta().name };
+    let writer = Writer { cluster, context, target, object_name: &new.meta().name };
     let old_cluster_role = old.and_then(|old| old.as_kind::<ClusterRole>());
     if let Some(role) = new.as_kind::<ClusterRole>() {
         writer.check_role(&role.rules, is_aggregated(role) || old_cluster_role.is_some_and(is_aggregated))
@@ -86,7 +62,7 @@ fn is_aggregated(role: &ClusterRole) -> bool {
 
 /// A user who writes a role or binding.
 struct Writer<'a> {
-    api: &'a Api,
+    cluster: &'a Cluster,
     context: &'a RequestContext,
     target: &'a Target<'a>,
     object_name: &'a str,
@@ -122,20 +98,20 @@ impl Writer<'_> {
         if self.may("bind", plural, self.target.namespace, &role.name) {
             return Ok(());
         }
-        let rules = self.api.authorizer.rules_of_role(role_namespace, &role.name);
+        let rules = self.cluster.authorizer.rules_of_role(role_namespace, &role.name);
         let rules = rules.ok_or_else(|| StatusError::new(404, "NotFound", missing_role(role)))?;
         self.check_rules("roleRef", &rules)
     }
 
     fn may(&self, verb: &str, resource: &str, namespace: &str, name: &str) -> bool {
         let attributes = Attributes { verb, group: GROUP, resource, namespace, name, ..Attributes::default() };
-        self.api.authorizer.authorize_now(self.context, &attributes).is_ok()
+        self.cluster.authorizer.authorize_now(self.context, &attributes).is_ok()
     }
 
     /// # Errors
     /// 403 with all rules that the user does not have; 422 if there are too many to compare. `field` has the rules.
     fn check_rules(&self, field: &str, rules: &[PolicyRule]) -> Result<()> {
-        let (held, errors) = self.api.authorizer.rules(self.context, self.target.namespace);
+        let (held, errors) = self.cluster.authorizer.rules(self.context, self.target.namespace);
         let count = combinations(&held, rules);
         if count > COMBINATIONS_MAX {
             let mut causes = Causes::default();

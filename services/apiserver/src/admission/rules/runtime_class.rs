@@ -6,17 +6,40 @@ use proto::k8s::{
     node::v1::{RuntimeClass, Scheduling},
 };
 
+use crate::{
+    admission::{cluster::Cluster, rule::Attempt},
+    registry::AnyObject,
+    status_error::Result,
+};
+
 const OWN_OVERHEAD: &str = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
 
+pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
+    let Some(pod) = object.as_kind_mut::<Pod>() else { return Ok(()) };
+    let Cluster { cache, objects, .. } = attempt.cluster;
+    let class = match &model::pod::spec(pod).runtime_class_name {
+        Some(class) => {
+            let found = cache.find::<RuntimeClass>(objects, "", class).await?;
+            Some(found.ok_or_else(|| attempt.forbid(pod, &format!("pod rejected: RuntimeClass {class:?} not found")))?)
+        }
+        None => None,
+    };
+    mutate(pod, class.as_deref()).map_err(|why| attempt.forbid(pod, &why))
+}
+
+pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
+    object.as_kind().and_then(violation).map_or(Ok(()), |why| Err(attempt.forbid(object, why)))
+}
+
 /// Why a new pod without a RuntimeClass is forbidden.
-pub(crate) fn violation(pod: &Pod) -> Option<&'static str> {
+fn violation(pod: &Pod) -> Option<&'static str> {
     let spec = model::pod::spec(pod);
     (spec.runtime_class_name.is_none() && !spec.overhead.is_empty()).then_some(OWN_OVERHEAD)
 }
 
 /// # Errors
 /// If the pod contradicts its RuntimeClass.
-pub(crate) fn mutate(pod: &mut Pod, class: Option<&RuntimeClass>) -> Result<(), String> {
+fn mutate(pod: &mut Pod, class: Option<&RuntimeClass>) -> Result<(), String> {
     let spec = pod.spec.get_or_insert_default();
     match class.and_then(|class| class.overhead.as_ref()) {
         Some(overhead) if spec.overhead.is_empty() => spec.overhead.clone_from(&overhead.pod_fixed),

@@ -3,19 +3,20 @@
 
 use std::collections::BTreeSet;
 
-use prost::Message;
 use proto::k8s::core::v1::{
     ConfigMapProjection, DownwardApiProjection, DownwardApiVolumeFile, EnvFromSource, EnvVar, KeyToPath,
-    LocalObjectReference, Node, ObjectFieldSelector, Pod, PodSpec, ProjectedVolumeSource, ServiceAccount,
+    LocalObjectReference, ObjectFieldSelector, Pod, PodSpec, ProjectedVolumeSource, ServiceAccount,
     ServiceAccountTokenProjection, Volume, VolumeMount, VolumeProjection, VolumeSource,
 };
 
 use crate::{
+    admission::{MIRROR_POD, cluster::Cluster, rule::Attempt},
     auth::node::{self, UsedKind},
-    storage::protobuf_field,
+    registry::{AnyObject, meta::generate_name},
+    status_error::Result,
 };
 
-pub(crate) const DEFAULT: &str = "default";
+const DEFAULT: &str = "default";
 /// Begins the name of the volume with the token, the cluster's CA and the namespace.
 const VOLUME: &str = "kube-api-access-";
 /// Where client libraries look for these files.
@@ -23,15 +24,50 @@ const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// The token's life. Kubernetes' own number, by which the API server knows these tokens.
 const TOKEN_SECONDS: i64 = 3607;
 const FILE_MODE: i32 = 0o644;
-/// `status.nodeInfo.kubeletVersion` of kubelets that refuse pods with such a volume, those of version 0.1.
-const KUBELET_WITHOUT_TOKENS: &str = "v1.36.0+forestay";
-/// That field in a Node's message.
-const KUBELET_VERSION: &[u32] = &[3, 7, 7];
 /// On an account: its pods may use only the Secrets that it lists.
 const ENFORCE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
 
+pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
+    let Some(pod) = object.as_kind_mut::<Pod>() else { return Ok(()) };
+    if pod.meta().annotations.contains_key(MIRROR_POD) {
+        return check_mirror(pod).map_err(|why| attempt.forbid(pod, &why));
+    }
+    let Cluster { cache, objects, .. } = attempt.cluster;
+    let (namespace, account) = (pod.meta().namespace.clone(), set_default(pod));
+    let found = if account == DEFAULT {
+        // It may be missing for good: no reason to read the store for each pod.
+        cache.get::<ServiceAccount>(&namespace, &account)
+    } else {
+        cache.find::<ServiceAccount>(objects, &namespace, &account).await?
+    };
+    mutate(pod, &namespace, found.as_deref()).map_err(|why| attempt.forbid(pod, &why))?;
+    if cache.allows_token(&model::pod::spec(pod).node_name) {
+        mount_token(pod, found.as_deref(), &generate_name(""));
+    }
+    Ok(())
+}
+
+/// Checks the ephemeral containers that a pod gets.
+pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
+    let (Some(pod), Some(old)) = (object.as_kind::<Pod>(), attempt.old_as::<Pod>()) else { return Ok(()) };
+    let spec = model::pod::spec(pod);
+    if spec.ephemeral_containers == model::pod::spec(old).ephemeral_containers {
+        return Ok(());
+    }
+    let Cluster { cache, objects, .. } = attempt.cluster;
+    let account = cache.find::<ServiceAccount>(objects, &pod.meta().namespace, &spec.service_account_name).await?;
+    check_ephemeral(pod, account.as_deref()).map_err(|why| attempt.forbid(pod, &why))
+}
+
+/// Takes the token from a pod that was just bound, if its kubelet would refuse it.
+pub(crate) fn adapt_to_node(cluster: &Cluster, pod: &mut Pod) {
+    if !cluster.cache.allows_token(&model::pod::spec(pod).node_name) {
+        unmount_token(pod);
+    }
+}
+
 /// Fills in the account's name, and returns it.
-pub(crate) fn set_default(pod: &mut Pod) -> String {
+fn set_default(pod: &mut Pod) -> String {
     let spec = pod.spec.get_or_insert_default();
     if spec.service_account_name.is_empty() {
         let old_name = std::mem::take(&mut spec.service_account);
@@ -42,19 +78,8 @@ pub(crate) fn set_default(pod: &mut Pod) -> String {
     spec.service_account_name.clone()
 }
 
-/// Whether the kubelet of an encoded Node refuses pods that mount a token, by its own report.
-pub(crate) fn lacks_tokens(node: &[u8]) -> bool {
-    protobuf_field::text(node, KUBELET_VERSION) == KUBELET_WITHOUT_TOKENS
-}
-
-/// Whether an encoded Node may get pods.
-pub(crate) fn is_ready(node: &[u8]) -> bool {
-    let conditions = Node::decode(node).ok().and_then(|node| node.status).unwrap_or_default().conditions;
-    conditions.iter().any(|condition| condition.r#type == "Ready" && condition.status == "True")
-}
-
 /// Undoes [`mount_token`], for a pod that has not started.
-pub(crate) fn unmount_token(pod: &mut Pod) {
+fn unmount_token(pod: &mut Pod) {
     let spec = pod.spec.get_or_insert_default();
     let is_token = |volume: &Volume| {
         let projected = volume.volume_source.as_ref().and_then(|source| source.projected.as_ref());
@@ -74,7 +99,7 @@ pub(crate) fn unmount_token(pod: &mut Pod) {
 ///
 /// # Errors
 /// If it names an account, a Secret or a token.
-pub(crate) fn check_mirror(pod: &Pod) -> Result<(), String> {
+fn check_mirror(pod: &Pod) -> Result<(), String> {
     let spec = model::pod::spec(pod);
     let projected = spec.volumes.iter().filter_map(|volume| volume.volume_source.as_ref()?.projected.as_ref());
     let mut projections = projected.flat_map(|projected| &projected.sources);
@@ -92,7 +117,7 @@ pub(crate) fn check_mirror(pod: &Pod) -> Result<(), String> {
 
 /// Mounts the account's token for the API into all containers, unless the pod or else its account opts out. A container that
 /// mounts something else there keeps it. `suffix` completes the name of the volume.
-pub(crate) fn mount_token(pod: &mut Pod, account: Option<&ServiceAccount>, suffix: &str) {
+fn mount_token(pod: &mut Pod, account: Option<&ServiceAccount>, suffix: &str) {
     let spec = pod.spec.get_or_insert_default();
     let of_account = || account.and_then(|account| account.automount_service_account_token);
     if !spec.automount_service_account_token.or_else(of_account).unwrap_or(true) {
@@ -146,7 +171,7 @@ fn credentials() -> ProjectedVolumeSource {
 /// # Errors
 /// If the account does not exist, or does not allow a Secret of the pod. The account `default` may be missing: a controller
 /// creates it soon after the namespace.
-pub(crate) fn mutate(pod: &mut Pod, namespace: &str, account: Option<&ServiceAccount>) -> Result<(), String> {
+fn mutate(pod: &mut Pod, namespace: &str, account: Option<&ServiceAccount>) -> Result<(), String> {
     let spec = pod.spec.get_or_insert_default();
     let Some(account) = account else {
         let name = &spec.service_account_name;
@@ -165,7 +190,7 @@ pub(crate) fn mutate(pod: &mut Pod, namespace: &str, account: Option<&ServiceAcc
 ///
 /// # Errors
 /// If the pod's account does not exist, or does not allow a Secret of theirs.
-pub(crate) fn check_ephemeral(pod: &Pod, account: Option<&ServiceAccount>) -> Result<(), String> {
+fn check_ephemeral(pod: &Pod, account: Option<&ServiceAccount>) -> Result<(), String> {
     let (spec, meta) = (model::pod::spec(pod), proto::Kind::meta(pod));
     if spec.service_account_name.is_empty() {
         return Err(format!("no service account specified for pod {}/{}", meta.namespace, meta.name));

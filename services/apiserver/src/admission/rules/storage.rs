@@ -1,39 +1,41 @@
 //! DefaultStorageClass, PersistentVolumeClaimResize and StorageObjectInUseProtection admission.
 
-use std::sync::Arc;
-
 use model::{
     meta::add_finalizer,
     volume::{CLAIM_PROTECTION, VOLUME_PROTECTION, claim_class, default_class, has_class, local, requested},
 };
-use proto::{
-    Kind,
-    k8s::{
-        core::v1::{PersistentVolume, PersistentVolumeClaim},
-        storage::v1::StorageClass,
-    },
+use proto::k8s::{
+    core::v1::{PersistentVolume, PersistentVolumeClaim},
+    storage::v1::StorageClass,
 };
 
+use crate::{admission::rule::Attempt, registry::AnyObject, status_error::Result};
+
 /// A claim that does not say which class it wants gets the default one.
-pub(crate) fn set_default_class(claim: &mut PersistentVolumeClaim, classes: &[Arc<StorageClass>]) {
+pub(super) async fn set_default_class(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
+    let Some(claim) = object.as_kind_mut::<PersistentVolumeClaim>() else { return Ok(()) };
     if !has_class(claim) {
-        let default = default_class(classes).map(|class| class.meta().name.clone());
-        claim.spec.get_or_insert_default().storage_class_name = default;
+        let classes = attempt.cluster.cache.list::<StorageClass>("");
+        claim.spec.get_or_insert_default().storage_class_name =
+            default_class(&classes).map(|class| class.meta().name.clone());
     }
+    Ok(())
 }
 
 /// A deleted claim stays while pods use it.
-pub(crate) fn protect_claim(claim: &mut PersistentVolumeClaim) {
-    add_finalizer(claim.meta_mut(), CLAIM_PROTECTION);
+pub(super) async fn protect_claim(_: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
+    add_finalizer(object.meta_mut(), CLAIM_PROTECTION);
+    Ok(())
 }
 
 /// A deleted volume stays while it is bound.
-pub(crate) fn protect_volume(volume: &mut PersistentVolume) {
-    add_finalizer(volume.meta_mut(), VOLUME_PROTECTION);
+pub(super) async fn protect_volume(_: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
+    add_finalizer(object.meta_mut(), VOLUME_PROTECTION);
+    Ok(())
 }
 
 /// Why a claim may not grow; `None` if it does not, or may. `class` is that of the claim.
-pub(crate) fn forbidden_growth(
+pub(super) fn forbidden_growth(
     new: &PersistentVolumeClaim,
     old: &PersistentVolumeClaim,
     class: Option<&StorageClass>,
@@ -53,7 +55,7 @@ pub(crate) fn forbidden_growth(
 }
 
 /// Whether an update of a volume says nothing but that its folder on this node was made or deleted.
-pub(crate) fn reports_folder(new: &PersistentVolume, old: &PersistentVolume, node: &str) -> bool {
+pub(super) fn reports_folder(new: &PersistentVolume, old: &PersistentVolume, node: &str) -> bool {
     let others = |volume: &PersistentVolume| {
         let finalizers = volume.meta().finalizers.iter().filter(|name| *name != local::FOLDER);
         finalizers.cloned().collect::<Vec<_>>()

@@ -1,19 +1,26 @@
 //! PodTopologyLabels admission: a pod gets the labels of its node that say in which zone and region it runs.
 
-use std::collections::BTreeMap;
+use proto::k8s::{core::v1::Pod, meta::v1::ObjectMeta};
 
-const KEYS: [&str; 2] = ["topology.kubernetes.io/zone", "topology.kubernetes.io/region"];
+use crate::{
+    admission::{cluster::Cluster, rule::Attempt},
+    registry::AnyObject,
+    status_error::Result,
+};
 
-pub(crate) type Labels = BTreeMap<String, String>;
-
-/// The labels of an encoded Node that its pods get.
-pub(crate) fn labels(node: &[u8]) -> Labels {
-    let mut labels = proto::envelope::metadata(node).map(|meta| meta.labels).unwrap_or_default();
-    labels.retain(|key, _| KEYS.contains(&key.as_str()));
-    labels
+pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
+    let Some(pod) = object.as_kind_mut::<Pod>() else { return Ok(()) };
+    if let Some(spec) = &pod.spec {
+        set(attempt.cluster, &spec.node_name, pod.metadata.get_or_insert_default());
+    }
+    Ok(())
 }
 
-/// Adds them to a pod or Binding. Labels with these keys are replaced.
-pub(crate) fn set(labels: &Labels, object: &mut Labels) {
-    object.extend(labels.iter().map(|(key, value)| (key.clone(), value.clone())));
+/// Adds the labels of a node to a pod or Binding. Labels with these keys are replaced.
+pub(crate) fn set(cluster: &Cluster, node: &str, meta: &mut ObjectMeta) {
+    if !node.is_empty()
+        && let Some(labels) = cluster.cache.topology(node)
+    {
+        meta.labels.extend(labels.iter().map(|(key, value)| (key.clone(), value.clone())));
+    }
 }

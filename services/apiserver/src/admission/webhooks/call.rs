@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use serde_json::{Value, json};
 use tracing::warn;
 use uuid::Uuid;
@@ -12,11 +12,8 @@ use super::{
     review::{self, Verdict},
 };
 use crate::{
-    admission::{
-        deadline,
-        request::{AdmissionRequest, View},
-    },
-    api::notes,
+    admission::request::{AdmissionRequest, View},
+    api::notes::Notes,
     status_error::{Result, StatusError},
     webhook::CallError,
 };
@@ -52,12 +49,12 @@ impl Hook {
         let place = format!("round_{round}_index_{index}");
         let answer = self.measured(request, async {
             let verdict = self.ask(request, &view).await?;
-            self.patched(&view, &verdict, &place)
+            self.patched(request.notes(), &view, &verdict, &place)
         });
         let answer = answer.await;
         let is_changed = matches!(&answer, Ok(Some(value)) if Some(value) != self.object(&view));
         let note = json!({ "configuration": self.configuration, "webhook": self.name, "mutated": is_changed });
-        notes::annotate(format!("{MUTATION}{place}"), note.to_string());
+        request.notes().annotate(format!("{MUTATION}{place}"), note.to_string());
         match answer {
             Ok(changed) => Ok(Some((view, changed.filter(|_| is_changed)))),
             Err(failure) => {
@@ -72,7 +69,7 @@ impl Hook {
     }
 
     /// The object with the webhook's patch; `None` without one.
-    fn patched(&self, view: &View, verdict: &Verdict, place: &str) -> Result<Option<Value>, Failure> {
+    fn patched(&self, notes: &Notes, view: &View, verdict: &Verdict, place: &str) -> Result<Option<Value>, Failure> {
         if verdict.patch.is_empty() {
             return Ok(None);
         }
@@ -96,42 +93,45 @@ impl Hook {
         let (configuration, webhook) = (&self.configuration, &self.name);
         let note =
             json!({ "configuration": configuration, "webhook": webhook, "patch": patch, "patchType": "JSONPatch" });
-        notes::annotate_object(format!("{PATCH}{place}"), note.to_string());
+        notes.annotate_object(format!("{PATCH}{place}"), note.to_string());
         Ok(Some(patched))
     }
 
     /// Sends the review, and reads the answer.
-    async fn ask(&self, request: &AdmissionRequest<'_>, view: &View) -> Result<Verdict, Failure> {
-        let name = &self.name;
-        if request.caller.is_dry_run() && !self.allows_dry_run {
-            let why = format!("admission webhook {name:?} does not support dry run");
-            return Err(Failure::Unusable(StatusError::bad_request(why)));
-        }
-        let failed = |message: String, code: u16| Failure::Call(CallError { message, code });
-        let version = self.review_version.ok_or_else(|| {
-            let why = "could not create admission objects: webhook does not accept known AdmissionReview versions \
+    fn ask<'a>(&'a self, request: &'a AdmissionRequest<'a>, view: &'a View) -> BoxFuture<'a, Result<Verdict, Failure>> {
+        Box::pin(async move {
+            let name = &self.name;
+            if request.caller.is_dry_run() && !self.allows_dry_run {
+                let why = format!("admission webhook {name:?} does not support dry run");
+                return Err(Failure::Unusable(StatusError::bad_request(why)));
+            }
+            let failed = |message: String, code: u16| Failure::Call(CallError { message, code });
+            let version = self.review_version.ok_or_else(|| {
+                let why = "could not create admission objects: webhook does not accept known AdmissionReview versions \
                        (v1, v1beta1)";
-            failed(why.to_owned(), 400)
-        })?;
-        let uid = Uuid::new_v4().to_string();
-        let question = review::question(request, view, version, &uid).map_err(Failure::Unusable)?;
-        let webhook = self.webhook.as_ref();
-        let webhook = webhook.map_err(|why| failed(format!("could not get REST client: {why}"), 500))?;
-        let timeout = deadline::limit(self.timeout).map_err(Failure::Unusable)?;
-        let answer = webhook.call(&request.api.service_clients, question, timeout).await;
-        if answer.is_err() {
-            // Whatever its failure policy says, there is no time to go on.
-            deadline::limit(self.timeout).map_err(Failure::Unusable)?;
-        }
-        let answer =
-            answer.map_err(|error| failed(format!("failed to call webhook: {}", error.message), error.code))?;
-        let verdict = review::verdict(&answer, self.phase, version, &uid);
-        let mut verdict = verdict.map_err(|why| failed(format!("received invalid webhook response: {why}"), 503))?;
-        for (key, value) in std::mem::take(&mut verdict.annotations) {
-            notes::annotate(format!("{name}/{key}"), value);
-        }
-        verdict.warnings.drain(..).for_each(notes::warn);
-        if verdict.allowed { Ok(verdict) } else { Err(Failure::Refused(review::refusal(name, verdict.status))) }
+                failed(why.to_owned(), 400)
+            })?;
+            let uid = Uuid::new_v4().to_string();
+            let question = review::question(request, view, version, &uid).map_err(Failure::Unusable)?;
+            let webhook = self.webhook.as_ref();
+            let webhook = webhook.map_err(|why| failed(format!("could not get REST client: {why}"), 500))?;
+            let timeout = request.caller.state.limit_timeout(self.timeout).map_err(Failure::Unusable)?;
+            let answer = webhook.call(&request.cluster.service_clients, question, timeout).await;
+            if answer.is_err() {
+                // Whatever its failure policy says, there is no time to go on.
+                request.caller.state.limit_timeout(self.timeout).map_err(Failure::Unusable)?;
+            }
+            let answer =
+                answer.map_err(|error| failed(format!("failed to call webhook: {}", error.message), error.code))?;
+            let verdict = review::verdict(&answer, self.phase, version, &uid);
+            let mut verdict =
+                verdict.map_err(|why| failed(format!("received invalid webhook response: {why}"), 503))?;
+            for (key, value) in std::mem::take(&mut verdict.annotations) {
+                request.notes().annotate(format!("{name}/{key}"), value);
+            }
+            request.notes().warn_all(std::mem::take(&mut verdict.warnings));
+            if verdict.allowed { Ok(verdict) } else { Err(Failure::Refused(review::refusal(name, verdict.status))) }
+        })
     }
 
     async fn measured<T>(
@@ -148,7 +148,7 @@ impl Hook {
             Err(Failure::Unusable(_)) => (0, Some("apiserver_internal_error")),
         };
         let names = [self.name.as_str(), self.phase.as_str(), request.operation.as_str()];
-        request.api.metrics.webhooks.called(names, began.elapsed(), code, rejection);
+        request.cluster.metrics.called(names, began.elapsed(), code, rejection);
         result
     }
 
@@ -164,8 +164,8 @@ impl Hook {
             Failure::Refused(status) | Failure::Unusable(status) => Err(status),
             Failure::Call(CallError { message, .. }) if self.fails_open => {
                 warn!(webhook = name, configuration, message, "cannot call a webhook, going on without it");
-                request.api.metrics.webhooks.failed_open(name, self.phase.as_str());
-                notes::annotate(key(), name.clone());
+                request.cluster.metrics.failed_open(name, self.phase.as_str());
+                request.notes().annotate(key(), name.clone());
                 Ok(())
             }
             Failure::Call(CallError { message, .. }) => {

@@ -23,7 +23,12 @@ use proto::{
 };
 
 pub(super) use self::call::validate;
-use super::{AdmissionCache, matching::Matching, policy::conditions::Conditions, request::AdmissionRequest};
+use super::{
+    cache::AdmissionCache,
+    matching::Matching,
+    policy::{conditions::Conditions, webhook_conditions::allow_call},
+    request::AdmissionRequest,
+};
 use crate::{
     status_error::{Result, StatusError},
     storage::Event,
@@ -172,6 +177,6 @@ impl Hook {
     async fn matches(&self, request: &AdmissionRequest<'_>) -> Result<Option<&'static ResourceInfo>> {
         let matching = self.matching.as_ref().map_err(StatusError::internal)?;
         let Some(resource) = matching.matches(request).await? else { return Ok(None) };
-        Ok(self.conditions.allow_call(request, resource, self.fails_open).await?.then_some(resource))
+        Ok(allow_call(&self.conditions, request, resource, self.fails_open).await?.then_some(resource))
     }
 }

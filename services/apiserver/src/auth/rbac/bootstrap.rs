@@ -8,7 +8,7 @@ use proto::{Resource, k8s::meta::v1::DeleteOptions};
 
 use super::defaults::{Defaults, controller_manager};
 use crate::{
-    api::{RequestContext, Target},
+    api::{Target, state::RequestState},
     bootstrap::ensure,
     handlers::Api,
     status_error::{Result, StatusError},
@@ -88,7 +88,7 @@ async fn carry_out<K: Resource>(api: &Api, operation: Operation, default: K, com
         let resource = api.find(K::GROUP, K::PLURAL).ok_or_else(StatusError::unknown_resource)?;
         let (namespace, name) = (default.meta().namespace.clone(), default.meta().name.clone());
         let target = Target { resource, namespace: &namespace, name: &name, subresource: "" };
-        match api.delete(&RequestContext::apiserver(), target, &DeleteOptions::default()).await {
+        match api.delete(&RequestState::apiserver(), target, &DeleteOptions::default()).await {
             Err(error) if error.code() != 404 => return Err(error),
             _ => {}
         }

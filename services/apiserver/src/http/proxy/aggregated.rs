@@ -3,6 +3,7 @@
 use std::{future::Future, time::Duration};
 
 use axum::{body::Body, response::Response};
+use futures::future::BoxFuture;
 use http::{Request, StatusCode, header, request::Parts};
 use hyper::upgrade::OnUpgrade;
 use model::selector::{Fields, Labels};
@@ -11,11 +12,10 @@ use process_runtime::grpc::ConnectInfo;
 use super::{super::path::percent_decoded_bytes, headers, until_server_stops, upgrade};
 use crate::{
     aggregation::{AggregatedApi, front_proxy::set_identity},
-    api::RequestContext,
+    api::{RequestContext, state::RequestState},
     auth::authorization::Attributes,
     handlers::Api,
     http::query::Query,
-    middleware::take_seat,
     request_info::RequestInfo,
     status_error::{Result, StatusError},
 };
@@ -29,46 +29,49 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 ///
 /// # Errors
 /// 403, 404 for an ambiguous path, 502 for a redirect, 503 while the server does not answer, 504.
-pub async fn serve(
-    api: &Api,
-    context: &RequestContext,
-    aggregated: &AggregatedApi,
-    info: &RequestInfo,
+pub fn serve<'a>(
+    api: &'a Api,
+    context: &'a RequestState,
+    aggregated: &'a AggregatedApi,
+    info: &'a RequestInfo,
     mut parts: Parts,
-    body: &mut Body,
-) -> Result<Response> {
-    if !is_unambiguous(parts.uri.path()) {
-        return Err(StatusError::unknown_resource());
-    }
-    authorize(api, context, info, &parts).await?;
-    if !aggregated.is_available() {
-        let message = format!("the server behind APIService {} is unavailable: see its conditions", aggregated.name);
-        return Err(StatusError::unavailable(message));
-    }
-    let client = aggregated.client(api)?;
-    let caller = if headers::is_upgrade(&parts.headers) { parts.extensions.remove::<OnUpgrade>() } else { None };
-    let request = request(&parts, context, caller.is_some(), std::mem::take(body))?;
-    let failed = |error: anyhow::Error| {
-        StatusError::unavailable(format!("error trying to reach the server of {}: {error:#}", aggregated.name))
-    };
-    if info.is_watch() {
-        // A server that does not begin to answer must not keep others waiting.
-        drop(take_seat());
-    }
-    if let Some(caller) = caller {
-        let answer = within(TIMEOUT, aggregated, client.send_upgrade(request)).await?.map_err(failed)?;
-        return Ok(match answer.status() {
-            StatusCode::SWITCHING_PROTOCOLS => upgrade(api, caller, answer),
-            _ => response(api, answer)?,
-        });
-    }
-    let answer = client.send(request);
-    let answer = match info.is_long_running() {
-        true => answer.await,
-        false if info.is_resource => within(TIMEOUT, aggregated, answer).await?,
-        false => within(DISCOVERY_TIMEOUT, aggregated, answer).await?,
-    };
-    response(api, answer.map_err(failed)?)
+    body: &'a mut Body,
+) -> BoxFuture<'a, Result<Response>> {
+    Box::pin(async move {
+        if !is_unambiguous(parts.uri.path()) {
+            return Err(StatusError::unknown_resource());
+        }
+        authorize(api, context, info, &parts).await?;
+        if !aggregated.is_available() {
+            let message =
+                format!("the server behind APIService {} is unavailable: see its conditions", aggregated.name);
+            return Err(StatusError::unavailable(message));
+        }
+        let client = aggregated.client(api)?;
+        let caller = if headers::is_upgrade(&parts.headers) { parts.extensions.remove::<OnUpgrade>() } else { None };
+        let request = request(&parts, context, caller.is_some(), std::mem::take(body))?;
+        let failed = |error: anyhow::Error| {
+            StatusError::unavailable(format!("error trying to reach the server of {}: {error:#}", aggregated.name))
+        };
+        if info.is_watch() {
+            // A server that does not begin to answer must not keep others waiting.
+            drop(context.take_seat());
+        }
+        if let Some(caller) = caller {
+            let answer = within(TIMEOUT, aggregated, client.send_upgrade(request)).await?.map_err(failed)?;
+            return Ok(match answer.status() {
+                StatusCode::SWITCHING_PROTOCOLS => upgrade(api, caller, answer),
+                _ => response(api, answer)?,
+            });
+        }
+        let answer = client.send(request);
+        let answer = match info.is_long_running() {
+            true => answer.await,
+            false if info.is_resource => within(TIMEOUT, aggregated, answer).await?,
+            false => within(DISCOVERY_TIMEOUT, aggregated, answer).await?,
+        };
+        response(api, answer.map_err(failed)?)
+    })
 }
 
 async fn within<T>(timeout: Duration, aggregated: &AggregatedApi, answer: impl Future<Output = T>) -> Result<T> {

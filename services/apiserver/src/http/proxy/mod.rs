@@ -8,6 +8,7 @@ mod links;
 mod page;
 
 use axum::{body::Body, response::Response};
+use futures::future::BoxFuture;
 use http::{HeaderValue, Method, Request, StatusCode, Uri, header, request::Parts};
 use http_body_util::{BodyStream, StreamBody};
 use hyper::{body::Body as _, upgrade::OnUpgrade};
@@ -25,41 +26,43 @@ use super::{
     text,
 };
 use crate::{
-    api::RequestContext,
+    api::state::RequestState,
     handlers::Api,
     status_error::{Result, StatusError},
 };
 
-pub async fn serve(
-    api: &Api,
-    context: &RequestContext,
-    path: &ObjectPath,
+pub fn serve<'a>(
+    api: &'a Api,
+    state: &'a RequestState,
+    path: &'a ObjectPath,
     mut parts: Parts,
-    body: &mut Body,
-) -> Result<Response> {
-    let location = location(&path.proxied)?;
-    let backend = api.proxy_backend(context, verb(&parts.method, path)?, path.target(), &location).await?;
-    api.admit_proxy(context, path.target(), &location).await?;
-    let client = if headers::is_upgrade(&parts.headers) { parts.extensions.remove::<OnUpgrade>() } else { None };
-    if client.is_none() && location.is_empty() && matches!(parts.method, Method::GET | Method::HEAD) {
-        return redirect_to_root(&parts.uri);
-    }
-    let links = Links {
-        prefix: parts.uri.path().strip_suffix(&path.proxied).unwrap_or_default().to_owned(),
-        backend: backend.address.to_string(),
-        host: host(&parts).to_owned(),
-    };
-    let request = request(&parts, &location, &links, client.is_some(), std::mem::take(body))?;
-    let answer = connection::send(backend, request)
-        .await
-        .map_err(|error| StatusError::unavailable(format!("error trying to reach service: {error:#}")))?;
-    match (client, answer.status()) {
-        (Some(client), StatusCode::SWITCHING_PROTOCOLS) => Ok(upgrade(api, client, answer)),
-        (Some(_), code) if code.as_u16() < 400 => {
-            Err(StatusError::internal(format!("invalid upgrade response: status code {}", code.as_u16())))
+    body: &'a mut Body,
+) -> BoxFuture<'a, Result<Response>> {
+    Box::pin(async move {
+        let location = location(&path.proxied)?;
+        let backend = api.proxy_backend(state, verb(&parts.method, path)?, path.target(), &location).await?;
+        api.admit_proxy(state, path.target(), &location).await?;
+        let client = if headers::is_upgrade(&parts.headers) { parts.extensions.remove::<OnUpgrade>() } else { None };
+        if client.is_none() && location.is_empty() && matches!(parts.method, Method::GET | Method::HEAD) {
+            return redirect_to_root(&parts.uri);
         }
-        _ => Ok(response(answer, links, api.shutdown.clone())),
-    }
+        let links = Links {
+            prefix: parts.uri.path().strip_suffix(&path.proxied).unwrap_or_default().to_owned(),
+            backend: backend.address.to_string(),
+            host: host(&parts).to_owned(),
+        };
+        let request = request(&parts, &location, &links, client.is_some(), std::mem::take(body))?;
+        let answer = connection::send(backend, request)
+            .await
+            .map_err(|error| StatusError::unavailable(format!("error trying to reach service: {error:#}")))?;
+        match (client, answer.status()) {
+            (Some(client), StatusCode::SWITCHING_PROTOCOLS) => Ok(upgrade(api, client, answer)),
+            (Some(_), code) if code.as_u16() < 400 => {
+                Err(StatusError::internal(format!("invalid upgrade response: status code {}", code.as_u16())))
+            }
+            _ => Ok(response(answer, links, api.shutdown.clone())),
+        }
+    })
 }
 
 /// The verb that a proxied request is authorized by. Kubernetes has none for OPTIONS.
@@ -196,7 +199,7 @@ fn upgrade(api: &Api, client: OnUpgrade, mut answer: Response) -> Response {
         let _ = to_backend.shutdown().await;
     };
     // The server waits for these sessions when it stops.
-    tokio::spawn(api.exec_sessions.track_future(session));
+    tokio::spawn(api.connections.exec_sessions.track_future(session));
     answer.map(|_| Body::empty())
 }
 

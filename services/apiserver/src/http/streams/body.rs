@@ -54,7 +54,7 @@ fn send(
     messages: fn(Bytes) -> Vec<Bytes>,
     begins_empty: bool,
 ) -> Response {
-    let (sessions, shutdown) = (api.exec_sessions.clone(), api.shutdown.clone());
+    let (sessions, shutdown) = (api.connections.exec_sessions.clone(), api.shutdown.clone());
     upgrade.max_message_size(MESSAGE_BYTES_MAX).max_frame_size(MESSAGE_BYTES_MAX).on_upgrade(move |socket| async move {
         let (mut channels, connection) = websocket::serve(socket, format, &[false], shutdown);
         let session = async move {

@@ -13,6 +13,7 @@ use http::{
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use tokio_util::task::TaskTracker;
+use tracing::Instrument;
 
 use super::super::text;
 use crate::status_error::{Result, StatusError};
@@ -100,11 +101,14 @@ pub fn to_spdy<F: Future<Output = ()> + Send>(
     sessions: &TaskTracker,
     session: impl FnOnce(TokioIo<Upgraded>) -> F + Send + 'static,
 ) -> Response {
-    sessions.spawn(async move {
-        if let Ok(connection) = upgraded.await {
-            session(TokioIo::new(connection)).await;
+    sessions.spawn(
+        async move {
+            if let Ok(connection) = upgraded.await {
+                session(TokioIo::new(connection)).await;
+            }
         }
-    });
+        .in_current_span(),
+    );
     spdy_response(protocol)
 }
 

@@ -193,7 +193,7 @@ async fn no_write_changes_the_mirror_and_app_armor_annotations() {
     let binding: Binding =
         from_yaml(&format!("{{metadata: {{name: plain, annotations: {{{annotations}}}}}, target: {{name: n1}}}}"));
     let target = Target { subresource: "binding", ..cluster.target::<Pod>("default", "plain") };
-    text += &outcome(cluster.api().create(&cluster.context, target, raw(&binding), &WriteOptions::default()).await);
+    text += &outcome(cluster.api().create(&cluster.request(), target, raw(&binding), &WriteOptions::default()).await);
     expect![[r#"
         422 Pod "annotated" is invalid: [metadata.annotations[container.apparmor.security.beta.kubernetes.io/c]: Forbidden: may not remove or update AppArmor annotations, metadata.annotations[kubernetes.io/config.mirror]: Forbidden: may not remove or update mirror pod annotation]
         422 Pod "plain" is invalid: [metadata.annotations[container.apparmor.security.beta.kubernetes.io/c]: Forbidden: may not add AppArmor annotations, metadata.annotations[kubernetes.io/config.mirror]: Forbidden: may not add mirror pod annotation, metadata.annotations[kubernetes.io/config.mirror]: Invalid value: "x": must set spec.nodeName if mirror pod annotation is set]
@@ -257,7 +257,7 @@ async fn a_node_of_version_0_1_takes_the_token_only_from_its_own_pods() {
         assert!(has_token(cluster.create(&pod(node)).await.unwrap()));
         let binding =
             PodBinding { namespace: "default".into(), name: node.into(), uid: String::new(), node: node.into() };
-        cluster.api().bind(&cluster.context, vec![binding]).await.remove(0).unwrap();
+        cluster.api().bind(&cluster.request(), vec![binding]).await.remove(0).unwrap();
         assert_eq!(has_token(cluster.get("default", node).await.unwrap()), keeps_token);
     }
     register_apiserver(&cluster, true).await;
@@ -348,7 +348,9 @@ async fn each_part_of_a_claims_status_needs_its_own_right() {
     ] {
         let mut claim: ResourceClaim = cluster.get("default", "c").await.unwrap();
         claim.status = from_yaml::<ResourceClaim>(&format!("{{status: {{{status}}}}}")).status;
-        text += &outcome(cluster.api().update(user, target, raw(&claim), &WriteOptions::default()).await);
+        text += &outcome(
+            cluster.api().update(&RequestState::of(user), target, raw(&claim), &WriteOptions::default()).await,
+        );
     }
     expect![[r#"
         422 ResourceClaim.resource.k8s.io "c" is invalid: status.allocation: Forbidden: changing status.allocation or status.reservedFor requires resource="resourceclaims/binding", verb="update" permission: resourceclaims.resource.k8s.io is forbidden: User "system:serviceaccount:default:driver" cannot update resource "resourceclaims/binding" in API group "resource.k8s.io" at the cluster scope

@@ -5,7 +5,7 @@ use std::io;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio_util::codec::Decoder;
 
-use super::headers::{HeaderDecoder, Headers, empty_block};
+use super::headers::{HeaderDecoder, Headers, empty_block, invalid};
 
 const SYN_STREAM: u16 = 1;
 const SYN_REPLY: u16 = 2;
@@ -49,10 +49,6 @@ struct PartialData {
     stream: u32,
     is_last: bool,
     missing: usize,
-}
-
-pub fn invalid(reason: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
 impl Decoder for FrameDecoder {

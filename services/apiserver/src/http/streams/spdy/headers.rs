@@ -5,8 +5,6 @@ use std::{io, sync::LazyLock};
 use bytes::{Buf, BufMut};
 use flate2::{Decompress, FlushDecompress, Status};
 
-use super::frame::invalid;
-
 /// Largest decompressed block. The headers of Kubernetes' streams have a hundred bytes.
 const BLOCK_BYTES_MAX: usize = 16 << 10;
 
@@ -175,4 +173,8 @@ pub mod tests {
         assert!(block.len() < BLOCK_BYTES_MAX, "{}", block.len());
         assert_eq!(HeaderDecoder::default().decode(&block).unwrap_err().to_string(), "the headers are too large");
     }
+}
+
+pub fn invalid(reason: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason)
 }

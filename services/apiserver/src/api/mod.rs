@@ -2,6 +2,7 @@
 
 pub(crate) mod interned;
 pub mod notes;
+pub(crate) mod options;
 pub mod state;
 pub(crate) mod verbs;
 

@@ -10,7 +10,6 @@ use super::{
     Api,
     allocation::allocation_changes,
     guaranteed_update::is_deletion_complete,
-    ownership::{dry_run_causes, invalid_options},
     stored::{decode_stored, written_object},
 };
 use crate::{
@@ -19,7 +18,10 @@ use crate::{
         rules::namespace_lifecycle,
     },
     api::{
-        DeleteResult, GroupVersionKind, ListOptions, ObjectList, Target, notes::Notes, state::RequestState,
+        DeleteResult, GroupVersionKind, ListOptions, ObjectList, Target,
+        notes::Notes,
+        options::{dry_run_causes, invalid_options},
+        state::RequestState,
         verbs::is_resource,
     },
     auth::{

@@ -15,7 +15,7 @@ mod evict;
 pub(crate) mod guaranteed_update;
 mod node_pods;
 mod owner_references;
-pub(crate) mod ownership;
+mod ownership;
 pub(crate) mod patch;
 mod patched;
 mod pod_view;

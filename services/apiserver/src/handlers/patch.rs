@@ -11,7 +11,7 @@ use super::{
     apply::{AppliedKind, AppliedObject, applied, configuration},
     guaranteed_update::{Source, UpdateRequest, is_missing},
     owner_references::{Origin, remove_duplicates},
-    ownership::{self, Ownership, invalid_options, unwritten_fields},
+    ownership::{self, Ownership, unwritten_fields},
     patched::patched,
 };
 use crate::{
@@ -19,7 +19,10 @@ use crate::{
         decode::decode_sent,
         request::{Caller, RequestOptions},
     },
-    api::{GroupVersionKind, Patch, PatchKind, Target, WriteOptions, WriteResult, state::RequestState},
+    api::{
+        GroupVersionKind, Patch, PatchKind, Target, WriteOptions, WriteResult, options::invalid_options,
+        state::RequestState,
+    },
     auth::authorization::{Decision, Verb},
     registry::{Causes, RegisteredResource, conversion, meta, warnings},
     status_error::{Result, StatusError},

@@ -14,9 +14,8 @@ use tracing::{Instrument, debug};
 
 use super::{
     accept::{Encoding, META_BETA, View},
-    response::{
-        ResponseFormat, list_meta, list_meta_json, partial_metadata, partial_metadata_json, with_body, yaml_of,
-    },
+    format::{ResponseFormat, list_meta_json, partial_metadata_json},
+    response::{list_meta, partial_metadata, with_body, yaml_of},
     table,
 };
 use crate::{

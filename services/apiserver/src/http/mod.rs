@@ -10,6 +10,7 @@ mod custom_resource_tests;
 mod custom_schema_tests;
 mod discovery;
 mod exec;
+mod format;
 #[cfg(test)]
 mod fuzz_tests;
 mod health;
@@ -46,9 +47,9 @@ pub(crate) use self::path::percent_decoded;
 use self::{
     accept::{DiscoveryFormat, Encoding},
     discovery::Discovery,
+    format::ResponseFormat,
     path::Path,
     query::Query,
-    response::ResponseFormat,
 };
 use crate::{
     aggregation::discovery::Form,

@@ -15,11 +15,13 @@ use proto::{
 };
 
 use super::{
-    accept, body, exec, list, logs,
+    accept, body, exec,
+    format::ResponseFormat,
+    list, logs,
     path::ObjectPath,
     port_forward, proxy,
     query::{self, ListOrWatch, Query},
-    response::{self, ResponseFormat},
+    response,
     streams::{self, upgrade::is_websocket},
     text, watch,
 };

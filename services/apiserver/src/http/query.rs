@@ -5,8 +5,10 @@ use http::Uri;
 use proto::k8s::meta::v1::{DeleteOptions, Preconditions};
 
 use crate::{
-    api::{FieldValidation, ListOptions, Selection, WriteOptions},
-    handlers::ownership::{dry_run_causes, invalid_options},
+    api::{
+        FieldValidation, ListOptions, Selection, WriteOptions,
+        options::{dry_run_causes, invalid_options},
+    },
     registry::Causes,
     status_error::{Result, StatusError},
 };

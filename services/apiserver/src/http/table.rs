@@ -7,20 +7,12 @@ use serde_json::{Value, json};
 
 use super::{
     accept::META,
-    response::{ResponseFormat, list_meta_json, partial_metadata_json},
+    format::{IncludeObject, ResponseFormat, list_meta_json, partial_metadata_json},
 };
 use crate::{
     api::{GroupVersionKind, StoredObject},
     status_error::{Result, StatusError},
 };
-
-/// How much of an object is sent with its row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum IncludeObject {
-    Nothing,
-    Metadata,
-    Object,
-}
 
 /// The beginning of a Table, up to the opening bracket of its rows.
 pub fn head(gvk: GroupVersionKind, format: ResponseFormat, meta: &ListMeta) -> Vec<u8> {

@@ -17,9 +17,9 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep_unti
 
 use super::{
     accept::{Encoding, View},
+    format::{IncludeObject, ResponseFormat, partial_metadata_json},
     query::{InitialEvents, Watch},
-    response::{self, ResponseFormat},
-    table::{self, IncludeObject},
+    response, table,
 };
 use crate::{
     api::{Batch, ChangeKind, GroupVersionKind, StoredObject, WatchStream},
@@ -164,7 +164,7 @@ impl EventWriter {
                 frame(kind, &envelope::wrap(self.format.meta_version, "PartialObjectMetadata", &partial_metadata), out);
             }
             (View::Full, _) => line(kind, &object.json()?, out),
-            (View::Metadata, _) => line(kind, &response::partial_metadata_json(object, self.format.meta_version)?, out),
+            (View::Metadata, _) => line(kind, &partial_metadata_json(object, self.format.meta_version)?, out),
             (View::Table, _) => {
                 let mut table = self.table_head(object.revision);
                 table.extend_from_slice(&table::row(object, self.format.at(self.clock.now().as_second()))?);

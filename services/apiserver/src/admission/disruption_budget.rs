@@ -1,14 +1,7 @@
 //! Disruption budgets in evictions: whether a pod's budget allows one more, and what the budget says after it.
 
-use model::{
-    condition,
-    disruption::{self, DISRUPTION_ALLOWED, SYNC_FAILED},
-};
-use proto::k8s::{
-    core::v1::Pod,
-    meta::v1::{StatusCause, Time},
-    policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus},
-};
+use objects::{condition, disruption::{DISRUPTION_ALLOWED, SYNC_FAILED, self}};
+use proto::k8s::{core::v1::Pod, meta::v1::{StatusCause, Time}, policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus}};
 
 use crate::status_error::{Result, StatusError};
 
@@ -23,7 +16,7 @@ const RETRY_SECONDS: i32 = 10;
 /// 429 if the budget allows no eviction now.
 pub(crate) fn charge(budget: &PodDisruptionBudget, pod: &Pod, now: Time) -> Result<Option<PodDisruptionBudget>> {
     let status = budget.status.clone().unwrap_or_default();
-    if !model::pod::is_ready(pod) && allows_unhealthy(budget, &status) {
+    if !objects::pod::is_ready(pod) && allows_unhealthy(budget, &status) {
         return Ok(None);
     }
     let meta = budget.metadata.clone().unwrap_or_default();
@@ -63,7 +56,7 @@ fn refused(retry_after_seconds: i32, why: String) -> StatusError {
 
 fn why_none(name: &str, status: &PodDisruptionBudgetStatus) -> String {
     let refusal = condition::find(&status.conditions, DISRUPTION_ALLOWED);
-    let refusal = refusal.filter(|condition| condition.status == "False" && !condition.message.is_empty());
+    let refusal = refusal.filter(|condition| condition.status == condition::FALSE && !condition.message.is_empty());
     match refusal {
         // Without a count there are no numbers to tell.
         Some(failure) if failure.reason == SYNC_FAILED => {

@@ -6,22 +6,12 @@
 use std::collections::BTreeSet;
 
 use futures::future::BoxFuture;
+use objects::label;
 use prost::Message;
-use proto::{
-    codec::{schema, value_to_proto},
-    k8s::{
-        apps::v1::{ControllerRevision, StatefulSet},
-        core::v1::{Pod, PodTemplateSpec},
-        meta::v1::StatusCause,
-    },
-};
+use proto::{codec::{schema, value_to_proto}, k8s::{apps::v1::{ControllerRevision, StatefulSet}, core::v1::{Pod, PodTemplateSpec}, meta::v1::StatusCause}};
 
+use crate::{registry::{AnyObject, Causes, RegisteredResource}, status_error::{Result, StatusError}, storage::keys};
 use super::{cluster::Cluster, pod_security::template};
-use crate::{
-    registry::{AnyObject, Causes, RegisteredResource},
-    status_error::{Result, StatusError},
-    storage::keys,
-};
 
 /// What a kind is made of: its name, the controller's kind, group and resource, and what the paths of the controller have in
 /// front of its own.
@@ -104,7 +94,7 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let meta = object.meta();
-            let Some(owner) = model::meta::controller_of(meta) else { return Ok(()) };
+            let Some(owner) = objects::meta::controller_of(meta) else { return Ok(()) };
             let kinds = (registered.info.resource.kind.as_str(), owner.kind.as_str());
             let Some((.., group, plural, prefix)) = CONTROLLERS.iter().find(|row| (row.0, row.1) == kinds) else {
                 return Ok(());
@@ -140,10 +130,10 @@ impl Cluster {
 
     /// A StatefulSet makes a pod of an earlier template as long as a rollout has not reached it.
     async fn template_of_revision(&self, pod: &dyn AnyObject, set_uid: &str) -> Result<Option<PodTemplateSpec>> {
-        let name = pod.meta().labels.get("controller-revision-hash");
+        let name = pod.meta().labels.get(label::CONTROLLER_REVISION_HASH);
         let Some((kind, name)) = self.catalog.find("apps", "controllerrevisions").zip(name) else { return Ok(None) };
         let stored = self.read_stored(&kind, &pod.meta().namespace, name).await?;
-        let stored = stored.filter(|stored| model::meta::is_controlled_by(stored.meta(), set_uid));
+        let stored = stored.filter(|stored| objects::meta::is_controlled_by(stored.meta(), set_uid));
         Ok(stored.and_then(|stored| template_in(stored.as_kind()?)))
     }
 

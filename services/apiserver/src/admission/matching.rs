@@ -2,14 +2,11 @@
 //!
 //! Prepared once per configuration. A request that matches nothing costs a few comparisons.
 
-use model::selector::{Error, Labels};
-use proto::{
-    codec::ResourceInfo,
-    k8s::{admissionregistration::v1::RuleWithOperations, core::v1::Namespace, meta::v1::LabelSelector},
-};
+use objects::selector::{Error, Labels};
+use proto::{codec::ResourceInfo, k8s::{admissionregistration::v1::RuleWithOperations, core::v1::Namespace, meta::v1::LabelSelector}};
 
-use super::request::{AdmissionRequest, Caller, Operation, is_namespaces};
 use crate::status_error::Result;
+use super::request::{AdmissionRequest, Caller, Operation, is_namespaces};
 
 /// The rules and selectors of a webhook or policy.
 pub(crate) struct Matching {

@@ -27,8 +27,6 @@ pub(crate) use self::{cache::AdmissionCache, quota::QuotaCharge};
 use self::{cluster::Cluster, dynamic::DynamicAdmission, namespace_locks::NamespaceLocks, quota::QuotaAdmission};
 use crate::storage::Event;
 
-/// A pod that a kubelet shows in the API for a manifest of its own.
-pub(crate) const MIRROR_POD: &str = "kubernetes.io/config.mirror";
 
 /// Admission control of one API server.
 pub(crate) struct Admission {

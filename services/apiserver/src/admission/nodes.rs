@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use objects::{condition, label};
 use prost::Message;
 use proto::k8s::core::v1::Node;
 
 use crate::storage::protobuf_field;
 
-const TOPOLOGY_KEYS: [&str; 2] = ["topology.kubernetes.io/zone", "topology.kubernetes.io/region"];
+const TOPOLOGY_KEYS: [&str; 2] = [label::ZONE, label::REGION];
 /// `status.nodeInfo.kubeletVersion` of kubelets that refuse pods with a token volume, those of version 0.1.
 const KUBELET_WITHOUT_TOKENS: &str = "v1.36.0+forestay";
 /// That field in a Node's message.
@@ -30,5 +31,5 @@ pub(crate) fn lacks_tokens(node: &[u8]) -> bool {
 /// Whether an encoded Node may get pods.
 pub(crate) fn is_ready(node: &[u8]) -> bool {
     let conditions = Node::decode(node).ok().and_then(|node| node.status).unwrap_or_default().conditions;
-    conditions.iter().any(|condition| condition.r#type == "Ready" && condition.status == "True")
+    conditions.iter().any(|condition| condition.r#type == condition::READY && condition.status == condition::TRUE)
 }

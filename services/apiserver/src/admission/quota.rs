@@ -10,32 +10,13 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use model::{
-    meta::controller_of,
-    quota::{covers, covers_all, covers_claim, usage},
-    resource_claim::{extended_claim_owner, is_extended_claim_of},
-    resources::{Amount, Resources},
-};
+use objects::{meta::controller_of, quota::{covers, covers_all, covers_claim, usage}, resource_claim::{extended_claim_owner, is_extended_claim_of}, resources::{Amount, Resources}};
 use prost::Message;
-use proto::{
-    codec::{ResourceInfo, schema},
-    k8s::{
-        core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, ResourceQuotaStatus, Service},
-        resource::v1::{DeviceClass, ResourceClaim},
-    },
-};
+use proto::{codec::{ResourceInfo, schema}, k8s::{core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, ResourceQuotaStatus, Service}, resource::v1::{DeviceClass, ResourceClaim}}};
 use tokio::sync::OwnedMutexGuard;
 
-use super::{
-    cache::{AdmissionCache, Quota},
-    namespace_locks::NamespaceLocks,
-};
-use crate::{
-    api::GroupVersionKind,
-    registry::{AnyObject, Catalog},
-    status_error::{Result, StatusError},
-    storage::{Objects, RelatedUpdate, keys},
-};
+use crate::{api::GroupVersionKind, registry::{AnyObject, Catalog}, status_error::{Result, StatusError}, storage::{Objects, RelatedUpdate, keys}};
+use super::{cache::{AdmissionCache, Quota}, namespace_locks::NamespaceLocks};
 
 /// Checks objects against the quotas of their namespace.
 pub(crate) struct QuotaAdmission {
@@ -315,7 +296,7 @@ fn check_required_resources(
     object: &dyn AnyObject,
 ) -> Result<()> {
     let Some(pod) = object.as_kind::<Pod>() else { return Ok(()) };
-    let of_pod = model::pod::spec(pod).resources.as_ref();
+    let of_pod = objects::pod::spec(pod).resources.as_ref();
     if of_pod.is_some_and(|whole| !whole.requests.is_empty() || !whole.limits.is_empty()) {
         return Ok(());
     }
@@ -329,7 +310,7 @@ fn check_required_resources(
         if !matches!(plain, "cpu" | "memory") {
             continue;
         }
-        let undeclared: BTreeSet<&str> = model::pod::containers(pod)
+        let undeclared: BTreeSet<&str> = objects::pod::containers(pod)
             .filter(|container| {
                 let declared = container.resources.clone().unwrap_or_default();
                 !(declared.limits.contains_key(plain) || (!is_limit && declared.requests.contains_key(plain)))

@@ -86,7 +86,7 @@ impl Deref for RequestState {
 /// 400 if it is no duration.
 pub(crate) fn timeout(wanted: Option<&str>) -> Result<Duration> {
     let Some(wanted) = wanted else { return Ok(TIMEOUT_MAX) };
-    let nanos = expressions::parse_duration(wanted).ok_or_else(|| {
+    let nanos = proto::duration::parse(wanted).map_err(|_| {
         let why = format!("invalid timeout specified in the request URL - time: invalid duration {wanted:?}");
         StatusError::bad_request(why)
     })?;

@@ -1,24 +1,9 @@
 //! Access reviews: may this user do that, and what may it do at all?
 
-use model::selector::{FieldTerm, Fields, Labels};
-use proto::{
-    codec::ResourceInfo,
-    k8s::{
-        authorization::v1::{
-            LocalSubjectAccessReview, NonResourceAttributes, NonResourceRule, ResourceAttributes, ResourceRule,
-            SelfSubjectAccessReview, SelfSubjectRulesReview, SubjectAccessReview, SubjectAccessReviewSpec,
-            SubjectAccessReviewStatus, SubjectRulesReviewStatus,
-        },
-        meta::v1::{FieldSelectorRequirement, LabelSelector, LabelSelectorRequirement, ObjectMeta},
-    },
-};
+use objects::selector::{FieldTerm, Fields, Labels};
+use proto::{codec::ResourceInfo, k8s::{authorization::v1::{LocalSubjectAccessReview, NonResourceAttributes, NonResourceRule, ResourceAttributes, ResourceRule, SelfSubjectAccessReview, SelfSubjectRulesReview, SubjectAccessReview, SubjectAccessReviewSpec, SubjectAccessReviewStatus, SubjectRulesReviewStatus}, meta::v1::{FieldSelectorRequirement, LabelSelector, LabelSelectorRequirement, ObjectMeta}}};
 
-use crate::{
-    api::{RequestContext, Target},
-    auth::authorization::{Action, Attributes, Authorizer, node_of},
-    registry::{Causes, meta},
-    status_error::{Result, StatusError},
-};
+use crate::{api::{RequestContext, Target}, auth::authorization::{Action, Attributes, Authorizer, node_of}, registry::{Causes, meta}, status_error::{Result, StatusError}};
 
 pub(super) async fn answer_self(
     authorizer: &Authorizer,
@@ -253,10 +238,10 @@ fn validate(spec: &SubjectAccessReviewSpec) -> Causes {
         causes.invalid_each(
             format!("{field}.key"),
             &requirement.key,
-            model::validate::qualified_name(&requirement.key),
+            objects::validate::qualified_name(&requirement.key),
         );
         for (at, value) in requirement.values.iter().enumerate() {
-            causes.invalid_each(format!("{field}.values[{at}]"), value, model::validate::label_value(value));
+            causes.invalid_each(format!("{field}.values[{at}]"), value, objects::validate::label_value(value));
         }
     }
     causes

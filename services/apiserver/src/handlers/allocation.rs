@@ -3,23 +3,14 @@
 //! Each allocated value is a key in the store, created and deleted in the transaction of the object that has it. Free
 //! values are picked at random; after a conflict another one is tried.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    ops::Range,
-};
+use std::{collections::{BTreeMap, BTreeSet}, net::{IpAddr, Ipv4Addr, Ipv6Addr}, ops::Range};
 
 use ipnet::IpNet;
-use model::ip_family::Family;
+use objects::ip_family::Family;
 use proto::k8s::{core::v1::Service, meta::v1::Time};
 
+use crate::{registry::{Allocation, AnyObject, Causes, Pool, RegisteredResource, cluster_addresses}, service_addresses, status_error::{Result, StatusError}, storage::{AllocationChanges, AllocationKey, keys}};
 use super::Api;
-use crate::{
-    registry::{Allocation, AnyObject, Causes, Pool, RegisteredResource, cluster_addresses},
-    service_addresses,
-    status_error::{Result, StatusError},
-    storage::{AllocationChanges, AllocationKey, keys},
-};
 
 /// Random picks before a pool is searched from its start.
 const RANDOM_PICKS: usize = 16;
@@ -189,7 +180,7 @@ pub(super) fn allocation_changes(
     let (meta, is_service) = (object.meta(), object.as_kind::<Service>().is_some());
     let has_object = |allocation: &Allocation| is_service && allocation.pool != Pool::NodePorts;
     for (key, allocation) in new_keys.iter().filter(|(key, _)| !old_keys.contains_key(*key)) {
-        changes.allocate.push(AllocationKey { key: key.clone(), value: model::meta::key(meta).into() });
+        changes.allocate.push(AllocationKey { key: key.clone(), value: objects::meta::key(meta).into() });
         if has_object(allocation) {
             let address = &allocation.value;
             let value = service_addresses::stored(address, &meta.namespace, &meta.name, now);

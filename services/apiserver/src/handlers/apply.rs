@@ -113,7 +113,7 @@ impl<'a> Change<'a> {
 }
 
 /// Warnings of the keys that a YAML body has twice.
-pub(crate) fn duplicate_keys(found: &[model::yaml::Error]) -> Vec<String> {
+pub(crate) fn duplicate_keys(found: &[objects::yaml::Error]) -> Vec<String> {
     found.iter().take(DUPLICATES_MAX).map(|key| format!("line {}: {}", key.line, key.message)).collect()
 }
 
@@ -126,7 +126,7 @@ pub(super) fn configuration(patch: &Patch<'_>, validation: FieldValidation, note
         return Err(StatusError::too_large(body.len(), OBJECT_BYTES_MAX));
     }
     let text = std::str::from_utf8(body).map_err(|error| malformed(&error))?;
-    let (mut documents, duplicates) = model::yaml::parse_with_duplicates_within(text, "body", VALUES_MAX)
+    let (mut documents, duplicates) = objects::yaml::parse_with_duplicates_within(text, "body", VALUES_MAX)
         .map_err(|error| malformed(&format_args!("line {}: {}", error.line, error.message)))?;
     let duplicates = duplicate_keys(&duplicates);
     match validation {

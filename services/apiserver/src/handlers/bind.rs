@@ -2,31 +2,12 @@
 
 use bytes::Bytes;
 use futures::{StreamExt, future::BoxFuture};
-use model::condition;
+use objects::condition;
 use prost::Message;
-use proto::{
-    Kind,
-    k8s::{
-        core::v1::{Binding, ObjectReference, Pod, PodCondition},
-        meta::v1::{ObjectMeta, Time},
-    },
-};
+use proto::{Kind, k8s::{core::v1::{Binding, ObjectReference, Pod, PodCondition}, meta::v1::{ObjectMeta, Time}}};
 
-use super::{
-    Api,
-    guaranteed_update::{Source, UpdateRequest, UpdateScope},
-    ownership::Ownership,
-};
-use crate::{
-    admission::{
-        request::{Caller, RequestOptions},
-        rules::{service_account, topology},
-    },
-    api::{GroupVersionKind, PodBinding, StoredObject, Target, WriteOptions, WriteResult, state::RequestState},
-    auth::authorization::Verb,
-    registry::{Causes, meta, validate_pod_annotations},
-    status_error::{Result, StatusError},
-};
+use crate::{admission::{request::{Caller, RequestOptions}, rules::{service_account, topology}}, api::{GroupVersionKind, PodBinding, StoredObject, Target, WriteOptions, WriteResult, state::RequestState}, auth::authorization::Verb, registry::{Causes, meta, validate_pod_annotations}, status_error::{Result, StatusError}};
+use super::{Api, guaranteed_update::{Source, UpdateRequest, UpdateScope}, ownership::Ownership};
 
 /// Bindings of one call that are written concurrently: the store batches them into one append and fsync.
 const CONCURRENT_BINDINGS: usize = 64;
@@ -147,7 +128,7 @@ fn target_node(binding: &Binding) -> Result<String> {
 /// If the pod has a node already, is being deleted, or has scheduling gates.
 fn assign_node(pod: &mut Pod, node: &str, binding: &ObjectMeta, now: Time) -> Result<(), String> {
     let name = pod.metadata.as_ref().map(|meta: &ObjectMeta| meta.name.clone()).unwrap_or_default();
-    if model::pod::is_deleting(pod) {
+    if objects::pod::is_deleting(pod) {
         return Err(format!("pod {name} is being deleted, cannot be assigned to a host"));
     }
     let spec = pod.spec.get_or_insert_default();
@@ -159,8 +140,8 @@ fn assign_node(pod: &mut Pod, node: &str, binding: &ObjectMeta, now: Time) -> Re
     }
     node.clone_into(&mut spec.node_name);
     let scheduled = PodCondition {
-        r#type: "PodScheduled".to_owned(),
-        status: "True".to_owned(),
+        r#type: condition::POD_SCHEDULED.to_owned(),
+        status: condition::TRUE.to_owned(),
         last_transition_time: Some(now),
         ..PodCondition::default()
     };

@@ -1,24 +1,10 @@
 //! componentstatuses: health of scheduler, controller-manager and store. Computed for each request, not stored.
 
+use objects::condition::{FALSE, TRUE};
 use prost::Message;
-use proto::{
-    Resource,
-    codec::ResourceInfo,
-    k8s::{
-        coordination::v1::Lease,
-        core::v1::{ComponentCondition, ComponentStatus},
-        meta::v1::ObjectMeta,
-    },
-};
+use proto::{Resource, codec::ResourceInfo, k8s::{coordination::v1::Lease, core::v1::{ComponentCondition, ComponentStatus}, meta::v1::ObjectMeta}};
 
-use crate::{
-    api::{ListOptions, ObjectList, RequestContext, StoredObject, Target},
-    auth::authorization::Verb,
-    handlers::Api,
-    registry::Filter,
-    status_error::{Result, StatusError},
-    storage::keys,
-};
+use crate::{api::{ListOptions, ObjectList, RequestContext, StoredObject, Target}, auth::authorization::Verb, handlers::Api, registry::Filter, status_error::{Result, StatusError}, storage::keys};
 
 /// Components with leader election: name in Kubernetes, and leader election lease.
 const ELECTED: [(&str, &str); 2] = [("controller-manager", "kube-controller-manager"), ("scheduler", "kube-scheduler")];
@@ -93,8 +79,8 @@ fn lease_health(lease: Option<&Lease>, now: i64) -> Result<(), String> {
 fn component_status(resource: &'static ResourceInfo, name: &str, health: Result<(), String>) -> StoredObject {
     let mut condition = ComponentCondition { r#type: "Healthy".to_owned(), ..ComponentCondition::default() };
     match health {
-        Ok(()) => (condition.status, condition.message) = ("True".to_owned(), "ok".to_owned()),
-        Err(why) => (condition.status, condition.error) = ("False".to_owned(), why),
+        Ok(()) => (condition.status, condition.message) = (TRUE.to_owned(), "ok".to_owned()),
+        Err(why) => (condition.status, condition.error) = (FALSE.to_owned(), why),
     }
     let metadata = ObjectMeta { name: name.to_owned(), ..ObjectMeta::default() };
     let status = ComponentStatus { metadata: Some(metadata), conditions: vec![condition] };

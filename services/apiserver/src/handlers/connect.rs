@@ -173,15 +173,15 @@ pub(crate) fn unscheduled(pod: &str) -> StatusError {
 fn container_name(pod: &Pod, name: &str) -> Result<String> {
     let pod_name = &proto::Kind::meta(pod).name;
     if !name.is_empty() {
-        return match model::pod::container_names(pod).any(|known| known == name) {
+        return match objects::pod::container_names(pod).any(|known| known == name) {
             true => Ok(name.to_owned()),
             false => Err(StatusError::bad_request(format!("container {name} is not valid for pod {pod_name}"))),
         };
     }
-    if let Some(container) = model::pod::default_container(pod) {
+    if let Some(container) = objects::pod::default_container(pod) {
         return Ok(container.name.clone());
     }
-    let names: Vec<&str> = model::pod::containers(pod).map(|container| container.name.as_str()).collect();
+    let names: Vec<&str> = objects::pod::containers(pod).map(|container| container.name.as_str()).collect();
     Err(StatusError::bad_request(format!(
         "a container name must be specified for pod {pod_name}, choose one of: [{}]",
         names.join(" ")

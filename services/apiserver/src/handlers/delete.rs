@@ -1,37 +1,11 @@
 //! delete: removes an object at once, or marks it as terminating until its finalizers and grace period are over.
 
 use futures::future::BoxFuture;
-use proto::{
-    codec::ResourceInfo,
-    k8s::meta::v1::{DeleteOptions, ObjectMeta, Time},
-};
+use objects::finalizer::{FOREGROUND_DELETION, ORPHAN};
+use proto::{codec::ResourceInfo, k8s::meta::v1::{DeleteOptions, ObjectMeta, Time}};
 
-use super::{
-    Api,
-    allocation::allocation_changes,
-    guaranteed_update::is_deletion_complete,
-    stored::{decode_stored, written_object},
-};
-use crate::{
-    admission::{
-        request::{AdmissionRequest, Caller, RequestOptions},
-        rules::namespace_lifecycle,
-    },
-    api::{
-        DeleteResult, GroupVersionKind, ListOptions, ObjectList, Target,
-        notes::Notes,
-        options::{dry_run_causes, invalid_options},
-        state::RequestState,
-        verbs::is_resource,
-    },
-    auth::{
-        authorization::{Decision, Verb},
-        revocation,
-    },
-    registry::{AnyObject, Causes, RegisteredResource},
-    status_error::{Result, StatusError},
-    storage::{Entry, Outcome, Write},
-};
+use crate::{admission::{request::{AdmissionRequest, Caller, RequestOptions}, rules::namespace_lifecycle}, api::{DeleteResult, GroupVersionKind, ListOptions, ObjectList, Target, notes::Notes, options::{dry_run_causes, invalid_options}, state::RequestState, verbs::is_resource}, auth::{authorization::{Decision, Verb}, revocation}, registry::{AnyObject, Causes, RegisteredResource}, status_error::{Result, StatusError}, storage::{Entry, Outcome, Write}};
+use super::{Api, allocation::allocation_changes, guaranteed_update::is_deletion_complete, stored::{decode_stored, written_object}};
 
 const ATTEMPTS: usize = 32;
 const POLICIES: &[&str] = &["Foreground", "Background", "Orphan"];
@@ -39,8 +13,6 @@ const POLICIES: &[&str] = &["Foreground", "Background", "Orphan"];
 const ORPHANED_BY_DEFAULT: &[(&str, &str)] = &[("", "replicationcontrollers"), ("batch", "jobs")];
 /// Resources without dependents: they get no finalizer for the garbage collector.
 const WITHOUT_DEPENDENTS: &[(&str, &str)] = &[("", "events"), ("events.k8s.io", "events")];
-const ORPHAN: &str = "orphan";
-const FOREGROUND: &str = "foregroundDeletion";
 /// The longest grace period, 68 years: so its end does not overflow.
 const GRACE_SECONDS_MAX: i64 = i32::MAX as i64;
 /// Page size while a collection is deleted.
@@ -261,9 +233,9 @@ pub(super) fn plan(
     if has_garbage_collection {
         let finalizers = &mut marked.meta_mut().finalizers;
         let required = propagation_finalizer(registered.info, finalizers, options);
-        finalizers.retain(|name| ![ORPHAN, FOREGROUND].contains(&name.as_str()) || required == Some(name));
+        finalizers.retain(|name| ![ORPHAN, FOREGROUND_DELETION].contains(&name.as_str()) || required == Some(name));
         if let Some(finalizer) = required {
-            model::meta::add_finalizer(marked.meta_mut(), finalizer);
+            objects::meta::add_finalizer(marked.meta_mut(), finalizer);
         }
     }
     let is_held = !marked.meta().finalizers.is_empty() || registered.strategy.is_held(old);
@@ -305,10 +277,10 @@ fn propagation_finalizer(info: &ResourceInfo, finalizers: &[String], options: &D
     }
     match (options.orphan_dependents, options.propagation_policy.as_deref()) {
         (Some(true), _) | (None, Some("Orphan")) => Some(ORPHAN),
-        (None, Some("Foreground")) => Some(FOREGROUND),
+        (None, Some("Foreground")) => Some(FOREGROUND_DELETION),
         (Some(false), _) | (None, Some(_)) => None,
         (None, None) => {
-            let own = [ORPHAN, FOREGROUND].into_iter().find(|own| finalizers.iter().any(|name| name == own));
+            let own = [ORPHAN, FOREGROUND_DELETION].into_iter().find(|own| finalizers.iter().any(|name| name == own));
             own.or_else(|| ORPHANED_BY_DEFAULT.contains(&resource).then_some(ORPHAN))
         }
     }
@@ -358,9 +330,9 @@ mod tests {
             ("/pods", "", "", None, None),
             ("batch/jobs", "", "Background", None, None),
             ("batch/jobs", "", "", Some(false), None),
-            ("batch/jobs", FOREGROUND, "", None, Some(FOREGROUND)),
+            ("batch/jobs", FOREGROUND_DELETION, "", None, Some(FOREGROUND_DELETION)),
             ("/pods", "", "", Some(true), Some(ORPHAN)),
-            ("/pods", ORPHAN, "Foreground", None, Some(FOREGROUND)),
+            ("/pods", ORPHAN, "Foreground", None, Some(FOREGROUND_DELETION)),
             ("/pods", ORPHAN, "Background", None, None),
             ("/events", "", "Orphan", None, None),
         ] {

@@ -3,17 +3,10 @@
 //! Every node's proxy follows all pods of the cluster, for NetworkPolicies. It gets their addresses, labels and ports, and not
 //! their environment, commands, volumes or annotations.
 
-use model::selector::Fields;
+use objects::selector::Fields;
 use proto::codec::ResourceInfo;
 
-use crate::{
-    api::{RequestContext, Selection, StoredObject, verbs::is_resource},
-    status_error::{Result, StatusError},
-    storage::protobuf_field::{
-        self,
-        Mask::{self, Part, Whole},
-    },
-};
+use crate::{api::{RequestContext, Selection, StoredObject, verbs::is_resource}, status_error::{Result, StatusError}, storage::protobuf_field::{Mask::{Part, Whole, self}, self}};
 
 /// The user in the certificate of every node's proxy.
 const PROXY: &str = "system:kube-proxy";

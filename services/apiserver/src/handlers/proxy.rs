@@ -106,12 +106,12 @@ impl Api {
 
     async fn pod_backend(&self, namespace: &str, requested: &ProxyTarget<'_>) -> Result<Backend> {
         let pod: Pod = self.connections.backends.read(namespace, requested.name).await?;
-        let declared = model::pod::spec(&pod).containers.iter().find_map(|container| container.ports.first());
+        let declared = objects::pod::spec(&pod).containers.iter().find_map(|container| container.ports.first());
         let port = match declared.and_then(|port| u16::try_from(port.container_port).ok()) {
             Some(port) if requested.port.is_empty() => port,
             _ => requested.port_number()?,
         };
-        let address = reachable(&model::pod::status(&pod).pod_ip)?;
+        let address = reachable(&objects::pod::status(&pod).pod_ip)?;
         let endpoint = self.connections.backends.of_pod(&pod, SocketAddr::new(address, port)).await?;
         Ok(Backend::at(requested.is_https, endpoint))
     }

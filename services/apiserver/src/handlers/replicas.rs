@@ -49,13 +49,13 @@ fn scale_of_workload(scaled: &dyn AnyObject, revision: i64) -> Option<Scale> {
     }
     of!(ReplicationController, |object| {
         let selector = object.spec.as_ref().map(|spec| spec.selector.clone()).unwrap_or_default();
-        model::selector::Labels::exactly(&selector).to_string()
+        objects::selector::Labels::exactly(&selector).to_string()
     });
     macro_rules! selector {
         () => {
             |object| {
                 let selector = object.spec.as_ref().and_then(|spec| spec.selector.as_ref());
-                model::selector::Labels::of(selector).map(|labels| labels.to_string()).unwrap_or_default()
+                objects::selector::Labels::of(selector).map(|labels| labels.to_string()).unwrap_or_default()
             }
         };
     }

@@ -5,35 +5,14 @@
 //!
 //! A node or pod that is not measured, since its kubelet does not answer or no container runs, has no object here.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
-    sync::Arc,
-};
+use std::{collections::{BTreeMap, BTreeSet, HashMap}, sync::Arc};
 
+use objects::condition;
 use prost::Message;
-use proto::{
-    Resource as _,
-    codec::ResourceInfo,
-    forestay::node::v1::{PodStats, StatsRequest, StatsResponse, Usage},
-    k8s::{
-        core::v1::Node,
-        meta::v1::{Duration, ObjectMeta, Time},
-        metrics::v1beta1::{ContainerMetrics, NodeMetrics, PodMetrics},
-        resource::Quantity,
-    },
-    quantity::{Amount, Format},
-};
+use proto::{Resource as _, codec::ResourceInfo, forestay::node::v1::{PodStats, StatsRequest, StatsResponse, Usage}, k8s::{core::v1::Node, meta::v1::{Duration, ObjectMeta, Time}, metrics::v1beta1::{ContainerMetrics, NodeMetrics, PodMetrics}, resource::Quantity}, quantity::{Amount, Format}};
 
+use crate::{aggregation::AggregatedApi, api::{CUSTOM_ARM, ListOptions, ObjectList, RequestContext, StoredObject, Target}, auth::authorization::Verb, kubelet_client::kubelet_error, registry::RegisteredResource, status_error::{Result, StatusError}, storage::protobuf_field};
 use super::Api;
-use crate::{
-    aggregation::AggregatedApi,
-    api::{CUSTOM_ARM, ListOptions, ObjectList, RequestContext, StoredObject, Target},
-    auth::authorization::Verb,
-    kubelet_client::kubelet_error,
-    registry::RegisteredResource,
-    status_error::{Result, StatusError},
-    storage::protobuf_field,
-};
 
 /// `spec.nodeName` in a Pod's message.
 const POD_NODE_NAME: &[u32] = &[2, 10];
@@ -138,7 +117,7 @@ impl Api {
         let node = Node::decode(self.entry(nodes, "", &name).await?.raw).map_err(StatusError::internal)?;
         let conditions = node.status.as_ref().map_or(&[][..], |status| &status.conditions);
         // The node controller has not heard of it for long: an answer would only be waited for.
-        if model::condition::find(conditions, "Ready").is_some_and(|ready| ready.status == "Unknown") {
+        if condition::find(conditions, condition::READY).is_some_and(|ready| ready.status == condition::UNKNOWN) {
             return Err(StatusError::unavailable(format!("node {name:?} is lost")));
         }
         let mut kubelet = self.connections.backends.kubelets.client(&name, &node)?;

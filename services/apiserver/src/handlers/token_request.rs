@@ -4,31 +4,13 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use model::volume::{claims_of, csi};
+use objects::volume::{claims_of, csi};
 use prost::Message;
-use proto::{
-    Kind, Resource,
-    codec::schema,
-    k8s::{
-        authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec, TokenRequestStatus},
-        core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret, ServiceAccount},
-        meta::v1::{ObjectMeta, Time},
-        storage::v1::CsiDriver,
-    },
-};
+use proto::{Kind, Resource, codec::schema, k8s::{authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec, TokenRequestStatus}, core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret, ServiceAccount}, meta::v1::{ObjectMeta, Time}, storage::v1::CsiDriver}};
 use uuid::Uuid;
 
+use crate::{admission::request::{Caller, RequestOptions}, api::{GroupVersionKind, StoredObject, Target, WriteOptions, WriteResult, state::RequestState}, auth::{authorization::{Attributes, Verb, node_of}, tokens::claims::{Binding, Claims, Reference, account_user}}, registry::Causes, status_error::{Result, StatusError}};
 use super::Api;
-use crate::{
-    admission::request::{Caller, RequestOptions},
-    api::{GroupVersionKind, StoredObject, Target, WriteOptions, WriteResult, state::RequestState},
-    auth::{
-        authorization::{Attributes, Verb, node_of},
-        tokens::claims::{Binding, Claims, Reference, account_user},
-    },
-    registry::Causes,
-    status_error::{Result, StatusError},
-};
 
 const GROUP: &str = "authentication.k8s.io";
 const SECONDS_DEFAULT: i64 = 3600;
@@ -119,7 +101,7 @@ impl Api {
         match (version, bound.kind.as_str()) {
             ("v1", "Pod") => {
                 let pod = self.bound::<Pod>(&namespace, bound).await?;
-                if model::pod::spec(&pod).service_account_name != name {
+                if objects::pod::spec(&pod).service_account_name != name {
                     return Err(StatusError::bad_request(format!(
                         "cannot bind token for serviceaccount {name:?} to pod running with different serviceaccount name."
                     )));
@@ -157,7 +139,7 @@ impl Api {
 
     /// The node on which a pod runs. It may be gone, then only its name is known.
     async fn node_of_pod(&self, pod: &Pod) -> Result<Option<Reference>> {
-        let name = &model::pod::spec(pod).node_name;
+        let name = &objects::pod::spec(pod).node_name;
         if name.is_empty() {
             return Ok(None);
         }
@@ -168,7 +150,7 @@ impl Api {
 
     /// Whether a CSI driver of the pod's volumes asks for tokens with this audience.
     async fn has_driver_with_token_for(&self, pod: &Pod, audience: &str) -> Result<bool> {
-        let volumes = model::pod::spec(pod).volumes.iter().filter_map(|volume| volume.volume_source.as_ref());
+        let volumes = objects::pod::spec(pod).volumes.iter().filter_map(|volume| volume.volume_source.as_ref());
         let mut drivers: BTreeSet<String> =
             volumes.filter_map(|source| source.csi.as_ref()).map(|source| source.driver.clone()).collect();
         for used in claims_of(pod) {
@@ -204,7 +186,7 @@ impl Api {
         if spec.bound_object_ref.as_ref().is_none_or(|bound| bound.uid.is_empty()) {
             return forbidden("node requested token with a pod binding without a uid");
         }
-        if model::pod::spec(pod).node_name != node {
+        if objects::pod::spec(pod).node_name != node {
             return forbidden("node requested token bound to a pod scheduled on a different node");
         }
         let audience = match &spec.audiences[..] {
@@ -233,7 +215,7 @@ impl Api {
 
 /// Whether a volume of the pod has a token for this audience.
 fn mounts_token_for(pod: &Pod, audience: &str) -> bool {
-    let sources = model::pod::spec(pod).volumes.iter().filter_map(|volume| volume.volume_source.as_ref());
+    let sources = objects::pod::spec(pod).volumes.iter().filter_map(|volume| volume.volume_source.as_ref());
     let projected = sources.filter_map(|source| source.projected.as_ref()).flat_map(|projected| &projected.sources);
     let mut tokens = projected.filter_map(|source| source.service_account_token.as_ref());
     tokens.any(|token| token.audience == audience)

@@ -166,7 +166,7 @@ fn as_json(encoding: Encoding, body: &Bytes) -> Result<(Bytes, Vec<String>)> {
     }
     let text =
         std::str::from_utf8(body).map_err(|error| StatusError::bad_request(format!("read the YAML body: {error}")))?;
-    let (documents, duplicates) = model::yaml::parse_with_duplicates_within(text, "body", YAML_VALUES_MAX)
+    let (documents, duplicates) = objects::yaml::parse_with_duplicates_within(text, "body", YAML_VALUES_MAX)
         .map_err(|error| StatusError::bad_request(format!("read the YAML {error}")))?;
     match documents.as_slice() {
         [] => Ok((Bytes::from_static(b"null"), Vec::new())),
@@ -242,7 +242,7 @@ fn unrecognized(gvk: GroupVersionKind, error: &codec::Error, body: &[u8]) -> Sta
     let shown = match start {
         [] => "<empty>".to_owned(),
         [b'{', ..] => String::from_utf8_lossy(start).into_owned(),
-        _ => start.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat(),
+        _ => hex::encode(start),
     };
     let (kind, more) = (gvk.kind, if body.len() > SHOWN_BYTES { " ..." } else { "" });
     StatusError::bad_request(format!(

@@ -372,7 +372,7 @@ mod tests {
             let document: Value = serde_json::from_str(&compact).unwrap();
             assert_eq!(document["items"].as_array().unwrap().len(), count);
             assert_eq!(written(Encoding::Json, true), serde_json::to_string_pretty(&document).unwrap() + "\n");
-            assert_eq!(written(Encoding::Yaml, false), model::yaml::to_string(&document));
+            assert_eq!(written(Encoding::Yaml, false), objects::yaml::to_string(&document));
         }
     }
 

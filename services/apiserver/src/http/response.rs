@@ -127,7 +127,7 @@ fn encode(code: StatusCode, bytes: Bytes, format: ResponseFormat) -> Result<Resp
 }
 
 pub fn yaml_of(json: &[u8]) -> Result<String> {
-    Ok(model::yaml::to_string(&serde_json::from_slice(json).map_err(StatusError::internal)?))
+    Ok(objects::yaml::to_string(&serde_json::from_slice(json).map_err(StatusError::internal)?))
 }
 
 pub fn list_meta(revision: u64, continue_: &str, remaining: Option<i64>) -> ListMeta {

@@ -16,7 +16,7 @@ use proto::{
 use super::*;
 use crate::api::PodBinding;
 
-fn amounts(pairs: &[(&str, &str)]) -> model::resources::Quantities {
+fn amounts(pairs: &[(&str, &str)]) -> objects::resources::Quantities {
     pairs.iter().map(|(name, text)| ((*name).to_owned(), Quantity { string: (*text).to_owned() })).collect()
 }
 

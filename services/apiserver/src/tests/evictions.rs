@@ -68,7 +68,7 @@ async fn evictions_at_once_never_exceed_the_budget() {
     assert!(results.iter().filter_map(|result| result.as_ref().err()).all(|error| error.code() == 429), "{results:?}");
     let status = cluster.get::<PodDisruptionBudget>("default", "web").await.unwrap().status.unwrap();
     let pods: Vec<Pod> = cluster.list("default", ListOptions::default()).await.unwrap();
-    let ending = pods.iter().filter(|pod| model::pod::is_deleting(pod)).map(|pod| &pod.meta().name);
+    let ending = pods.iter().filter(|pod| objects::pod::is_deleting(pod)).map(|pod| &pod.meta().name);
     assert_eq!(ending.collect::<BTreeSet<_>>(), status.disrupted_pods.keys().collect());
     assert_eq!((status.disruptions_allowed, status.disrupted_pods.len()), (0, 7));
 }
@@ -84,8 +84,8 @@ async fn a_pod_and_its_budget_are_written_at_the_same_revision() {
     let pod: Pod = cluster.get("default", "p").await.unwrap();
     let budget: PodDisruptionBudget = cluster.get("default", "web").await.unwrap();
     assert_eq!(pod.meta().resource_version, budget.meta().resource_version);
-    assert!(model::pod::is_deleting(&pod));
-    let reason = model::condition::find(&pod.status.as_ref().unwrap().conditions, "DisruptionTarget");
+    assert!(objects::pod::is_deleting(&pod));
+    let reason = objects::condition::find(&pod.status.as_ref().unwrap().conditions, "DisruptionTarget");
     assert_eq!(reason.unwrap().reason, "EvictionByEvictionAPI");
     // It is on its way: another eviction costs nothing.
     evict(&cluster, &cluster.server, "p", false).await.unwrap();

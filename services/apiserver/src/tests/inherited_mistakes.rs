@@ -37,7 +37,7 @@ fn object<K: Resource>(name: &str, part: &str, value: &Value) -> K {
 
 fn child<K: Resource>(owner: &impl Resource, name: &str, spec: &Value) -> K {
     let mut child: K = object(name, "spec", spec);
-    child.meta_mut().owner_references = vec![model::meta::controlled_by(owner)];
+    child.meta_mut().owner_references = vec![objects::meta::controlled_by(owner)];
     child
 }
 
@@ -97,7 +97,7 @@ async fn a_stateful_set_makes_pods_of_its_earlier_revision() {
     mended["spec"]["containers"] = json!([{ "name": "web", "image": "web:2" }]);
     let set: StatefulSet = store(&cluster, object("db", "spec", &workload(&mended))).await;
     let mut revision: ControllerRevision = object("db-1", "data", &json!({ "spec": { "template": earlier } }));
-    revision.meta_mut().owner_references = vec![model::meta::controlled_by(&set)];
+    revision.meta_mut().owner_references = vec![objects::meta::controlled_by(&set)];
     store(&cluster, revision).await;
     let mut pod: Pod = child(&set, "db-0", &earlier["spec"]);
     refusal(&cluster, &pod).await;

@@ -139,7 +139,7 @@ impl Cluster {
 
 /// An object of a manifest.
 pub fn from_yaml<K: Resource>(manifest: &str) -> K {
-    let document = model::yaml::parse(manifest, "manifest").unwrap().remove(0);
+    let document = objects::yaml::parse(manifest, "manifest").unwrap().remove(0);
     let message = proto::codec::schema().message(K::MESSAGE).unwrap();
     let decoded = proto::codec::value_to_proto(message, &document.value).unwrap();
     assert_eq!(decoded.issues, []);

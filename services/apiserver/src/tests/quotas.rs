@@ -220,8 +220,8 @@ async fn devices_count_once_as_the_extended_resource_of_their_class() {
         let mut claim: ResourceClaim = named("default", name, claim);
         if let Some(owner) = owner {
             let meta = Kind::meta_mut(&mut claim);
-            meta.annotations.insert(model::resource_claim::EXTENDED_ANNOTATION.into(), "true".into());
-            meta.owner_references.push(model::meta::controlled_by(owner));
+            meta.annotations.insert(objects::resource_claim::EXTENDED_ANNOTATION.into(), "true".into());
+            meta.owner_references.push(objects::meta::controlled_by(owner));
         }
         claim
     };

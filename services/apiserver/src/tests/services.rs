@@ -374,7 +374,7 @@ async fn the_clusters_range_is_a_service_cidr() {
     crate::service_addresses::ensure_default_range(cluster.api()).await.unwrap();
     let range: ServiceCidr = cluster.get("", "kubernetes").await.unwrap();
     assert_eq!(range.spec.unwrap().cidrs, ["10.96.0.0/16"]);
-    assert!(model::condition::is_true(&range.status.unwrap().conditions, "Ready"));
+    assert!(objects::condition::is_true(&range.status.unwrap().conditions, "Ready"));
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ fn claim(size: &str) -> PersistentVolumeClaim {
 async fn the_first_storage_class_stays_deleted() {
     let cluster = cluster().await;
     let class = cluster.get::<StorageClass>("", "standard").await.unwrap();
-    assert!(model::volume::is_default_class(&class));
+    assert!(objects::volume::is_default_class(&class));
     cluster.delete::<StorageClass>("", "standard", DeleteOptions::default()).await.unwrap();
     crate::default_storage_class::create_once(cluster.api()).await.unwrap();
     assert_eq!(cluster.get::<StorageClass>("", "standard").await.unwrap_err().code(), 404);
@@ -30,7 +30,7 @@ async fn the_first_storage_class_stays_deleted() {
 async fn a_claim_gets_the_default_class_and_grows_once_it_is_bound() {
     let cluster = cluster().await;
     let mut made = cluster.create(&claim("1Gi")).await.unwrap();
-    assert_eq!(model::volume::claim_class(&made), "standard");
+    assert_eq!(objects::volume::claim_class(&made), "standard");
     assert_eq!(proto::Kind::meta(&made).finalizers, ["kubernetes.io/pvc-protection"]);
     assert_eq!(made.status.clone().unwrap().phase, "Pending");
 
@@ -58,12 +58,12 @@ async fn a_node_reports_its_folders_and_changes_nothing_else_of_a_volume() {
     spec.persistent_volume_source.get_or_insert_default().host_path = Some(source);
     let meta = proto::Kind::meta_mut(&mut volume);
     meta.name = "folder".into();
-    meta.labels.insert(model::volume::local::NODE.into(), "n1".into());
-    meta.annotations.insert(model::volume::PROVISIONED_BY.into(), model::volume::local::PROVISIONER.into());
+    meta.labels.insert(objects::volume::local::NODE.into(), "n1".into());
+    meta.annotations.insert(objects::volume::PROVISIONED_BY.into(), objects::volume::local::PROVISIONER.into());
     let mut volume = cluster.create(&volume).await.unwrap();
     cluster.context =
         RequestContext { user: "system:node:n1".into(), groups: vec!["system:nodes".into()], ..Default::default() };
-    proto::Kind::meta_mut(&mut volume).finalizers.push(model::volume::local::FOLDER.into());
+    proto::Kind::meta_mut(&mut volume).finalizers.push(objects::volume::local::FOLDER.into());
     let mut volume = cluster.update(&volume).await.unwrap();
     volume.spec.as_mut().unwrap().persistent_volume_reclaim_policy = "Delete".into();
     assert_eq!(cluster.update(&volume).await.unwrap_err().code(), 403);

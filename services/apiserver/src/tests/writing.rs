@@ -159,9 +159,9 @@ async fn a_pod_is_bound_once() {
     let codes: Vec<_> = results.iter().map(|result| result.as_ref().map_err(StatusError::code)).collect();
     assert_eq!(codes.iter().filter(|code| code.is_ok()).count(), 1);
     let bound = cluster.get::<Pod>("default", "web").await.unwrap();
-    assert!(model::pod::is_scheduled(&bound));
+    assert!(objects::pod::is_scheduled(&bound));
     let status = bound.status.unwrap();
-    assert!(model::condition::is_true(&status.conditions, "PodScheduled"));
+    assert!(objects::condition::is_true(&status.conditions, "PodScheduled"));
     assert_eq!(status.nominated_node_name, "", "it waits for no node any more");
 }
 

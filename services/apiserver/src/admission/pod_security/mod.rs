@@ -12,26 +12,12 @@ mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::{
-    Kind,
-    k8s::{
-        apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
-        batch::v1::{CronJob, Job},
-        core::v1::{Namespace, Pod, PodSpec, PodTemplate, PodTemplateSpec, ReplicationController},
-        meta::v1::ObjectMeta,
-    },
-};
+use objects::label::POD_SECURITY_PREFIX;
+use proto::{Kind, k8s::{apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet}, batch::v1::{CronJob, Job}, core::v1::{Namespace, Pod, PodSpec, PodTemplate, PodTemplateSpec, ReplicationController}, meta::v1::ObjectMeta}};
 
+use crate::{api::notes::Notes, registry::{Causes, self}};
+use self::{checks::violations, policy::{Level, Standard}, violation::Violation};
 pub(crate) use self::policy::Policy;
-use self::{
-    checks::violations,
-    policy::{Level, PREFIX, Standard},
-    violation::Violation,
-};
-use crate::{
-    api::notes::Notes,
-    registry::{self, Causes},
-};
 
 /// Pods that are checked when the label of their namespace changes.
 pub(super) const PODS_MAX: usize = 3000;
@@ -39,7 +25,7 @@ pub(super) const PODS_MAX: usize = 3000;
 /// Whether a change of a pod can matter: images, and new containers. Nothing else that the standards look at may change.
 pub(super) fn is_significant(new: &Pod, old: &Pod) -> bool {
     let images = |pod: &Pod| -> Vec<String> {
-        let spec = model::pod::spec(pod);
+        let spec = objects::pod::spec(pod);
         let lasting = spec.containers.iter().chain(&spec.init_containers).map(|container| container.image.clone());
         let ephemeral = spec.ephemeral_containers.iter();
         let ephemeral =
@@ -70,8 +56,8 @@ pub(super) fn template(workload: &dyn registry::AnyObject) -> Option<&PodTemplat
 /// # Errors
 /// Why the pod is forbidden.
 pub(super) fn check_pod(policy: &Policy, pod: &Pod, notes: &Notes) -> Result<(), String> {
-    notes.annotate(format!("{PREFIX}enforce-policy"), policy.enforce.to_string());
-    let spec = model::pod::spec(pod);
+    notes.annotate(format!("{POD_SECURITY_PREFIX}enforce-policy"), policy.enforce.to_string());
+    let spec = objects::pod::spec(pod);
     let found = violations(policy.enforce, &pod.meta().annotations, spec);
     let is_allowed = found.is_empty();
     // A refused pod needs no warning.
@@ -93,7 +79,7 @@ fn note(policy: &Policy, meta: &ObjectMeta, spec: &PodSpec, warns: bool, notes: 
         (!found.is_empty()).then(|| format!("would violate PodSecurity \"{standard}\": {}", details(&found)))
     };
     if let Some(text) = broken(policy.audit) {
-        notes.annotate(format!("{PREFIX}audit-violations"), text);
+        notes.annotate(format!("{POD_SECURITY_PREFIX}audit-violations"), text);
     }
     if let Some(text) = broken(policy.warn).filter(|_| warns) {
         notes.warn(text);
@@ -140,7 +126,7 @@ fn prioritized(pods: &[Pod]) -> Vec<&Pod> {
 pub(super) fn warnings_of_pods(namespace: &str, standard: Standard, pods: &[Pod], total: usize) -> Vec<String> {
     let mut broken: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for pod in prioritized(pods).into_iter().take(PODS_MAX) {
-        let found = violations(standard, &pod.meta().annotations, model::pod::spec(pod));
+        let found = violations(standard, &pod.meta().annotations, objects::pod::spec(pod));
         if !found.is_empty() {
             let reasons: Vec<&str> = found.iter().map(|violation| violation.reason).collect();
             broken.entry(reasons.join(", ")).or_default().push(&pod.meta().name);

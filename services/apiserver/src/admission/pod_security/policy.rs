@@ -2,10 +2,9 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use crate::registry::Causes;
+use objects::label::POD_SECURITY_PREFIX;
 
-/// Begins the labels of namespaces, and the keys of audit annotations.
-pub(super) const PREFIX: &str = "pod-security.kubernetes.io/";
+use crate::registry::Causes;
 
 /// How much a pod may ask for, from everything to little.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -87,12 +86,12 @@ impl Policy {
     /// for enforcement, and as none for the rest; a wrong version as the latest.
     pub fn of(labels: &BTreeMap<String, String>) -> (Self, Causes) {
         let (mut policy, mut causes) = (Self::default(), Causes::default());
-        if !labels.range(PREFIX.to_owned()..).next().is_some_and(|(key, _)| key.starts_with(PREFIX)) {
+        if !labels.range(POD_SECURITY_PREFIX.to_owned()..).next().is_some_and(|(key, _)| key.starts_with(POD_SECURITY_PREFIX)) {
             return (policy, causes);
         }
         let mut warns_as_enforced = false;
         for mode in ["enforce", "audit", "warn"] {
-            let (key, version_key) = (format!("{PREFIX}{mode}"), format!("{PREFIX}{mode}-version"));
+            let (key, version_key) = (format!("{POD_SECURITY_PREFIX}{mode}"), format!("{POD_SECURITY_PREFIX}{mode}-version"));
             let standard = match mode {
                 "enforce" => &mut policy.enforce,
                 "audit" => &mut policy.audit,
@@ -117,11 +116,11 @@ impl Policy {
             }
         }
         if warns_as_enforced
-            && !labels.contains_key(&format!("{PREFIX}warn"))
+            && !labels.contains_key(&format!("{POD_SECURITY_PREFIX}warn"))
             && policy.enforce.level > policy.warn.level
         {
             policy.warn.level = policy.enforce.level;
-            if !labels.contains_key(&format!("{PREFIX}warn-version")) {
+            if !labels.contains_key(&format!("{POD_SECURITY_PREFIX}warn-version")) {
                 policy.warn.version = policy.enforce.version;
             }
         }
@@ -152,7 +151,7 @@ mod tests {
             ("enforce=baseline enforce-version=1.20", "baseline:latest privileged:latest baseline:latest", 1),
         ] {
             let pairs = labels.split_whitespace().filter_map(|pair| pair.split_once('='));
-            let labels_of = pairs.map(|(mode, value)| (format!("{PREFIX}{mode}"), value.to_owned())).collect();
+            let labels_of = pairs.map(|(mode, value)| (format!("{POD_SECURITY_PREFIX}{mode}"), value.to_owned())).collect();
             let (Policy { enforce, audit, warn }, causes) = Policy::of(&labels_of);
             assert_eq!(format!("{enforce} {audit} {warn}"), expected, "{labels}");
             assert_eq!(causes.into_causes().len(), mistakes, "{labels}");

@@ -20,7 +20,7 @@ fn check(cases: &str, expected: Expect) {
             "{{apiVersion: v1, kind: Pod, metadata: {{annotations: {{{annotations}}}}}, spec: {{containers: [{{name: \
              a{container}}}]{spec}}}}}"
         ));
-        let found = violations(standard(name), &pod.meta().annotations, model::pod::spec(&pod));
+        let found = violations(standard(name), &pod.meta().annotations, objects::pod::spec(&pod));
         shown += &format!("{name}: {}\n", if found.is_empty() { "allowed".to_owned() } else { details(&found) });
     }
     expected.assert_eq(&shown);
@@ -29,7 +29,7 @@ fn check(cases: &str, expected: Expect) {
 fn standard(name: &str) -> Standard {
     let (level, version) = name.split_once(':').unwrap();
     let labels = [("enforce", level), ("enforce-version", version)];
-    let labels = labels.map(|(mode, value)| (format!("{PREFIX}{mode}"), value.to_owned())).into();
+    let labels = labels.map(|(mode, value)| (format!("{POD_SECURITY_PREFIX}{mode}"), value.to_owned())).into();
     let (policy, causes) = Policy::of(&labels);
     assert_eq!(causes, Causes::default(), "{name}");
     policy.enforce
@@ -200,7 +200,7 @@ fn only_stricter_labels_are_held_against_running_pods() {
     let namespace = |labels: &str| -> Namespace {
         let labels = labels.split_whitespace().filter_map(|pair| pair.split_once('='));
         let mut namespace = Namespace::default();
-        namespace.meta_mut().labels = labels.map(|(mode, value)| (format!("{PREFIX}{mode}"), value.into())).collect();
+        namespace.meta_mut().labels = labels.map(|(mode, value)| (format!("{POD_SECURITY_PREFIX}{mode}"), value.into())).collect();
         namespace
     };
     let stricter = |new: &str, old: &str| match stricter_standard(&namespace(new), Some(&namespace(old))) {

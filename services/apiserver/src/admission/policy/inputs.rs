@@ -3,18 +3,13 @@
 use std::sync::Arc;
 
 use expressions::{Authorizer, Decision, Question, Target};
-use model::selector::{Fields, Labels};
+use objects::selector::{Fields, Labels};
 use prost::Message as _;
 use proto::codec::{proto_to_value, schema};
 use serde_json::Value;
 
+use crate::{admission::request::{AdmissionRequest, View, is_namespaces}, api::RequestContext, auth::authorization::{Action, Attributes, Authorizer as Rights}, status_error::{Result, StatusError}};
 use super::evaluation::Inputs;
-use crate::{
-    admission::request::{AdmissionRequest, View, is_namespaces},
-    api::RequestContext,
-    auth::authorization::{Action, Attributes, Authorizer as Rights},
-    status_error::{Result, StatusError},
-};
 
 /// The values of a request's variables, in the version that a policy wants.
 pub(crate) struct Prepared<'a> {

@@ -3,20 +3,12 @@
 //! Kubernetes has a plugin for each: CertificateApproval, CertificateSigning, ClusterTrustBundleAttest, and
 //! CertificateSubjectRestriction.
 
+use objects::signer::APISERVER_CLIENT;
 use process_runtime::tls::CertificateRequest;
-use proto::{
-    codec::ResourceInfo,
-    k8s::certificates::v1::{CertificateSigningRequest, ClusterTrustBundle, PodCertificateRequest},
-};
+use proto::{codec::ResourceInfo, k8s::certificates::v1::{CertificateSigningRequest, ClusterTrustBundle, PodCertificateRequest}};
 
-use crate::{
-    admission::rule::Attempt,
-    auth::authorization::Attributes,
-    registry::{AnyObject, Causes, validate_issue_time},
-    status_error::{Result, StatusError},
-};
+use crate::{admission::rule::Attempt, auth::authorization::Attributes, registry::{AnyObject, Causes, validate_issue_time}, status_error::{Result, StatusError}};
 
-const API_CLIENT: &str = "kubernetes.io/kube-apiserver-client";
 const MASTERS: &str = "system:masters";
 
 pub(super) async fn validate_subject(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
@@ -30,10 +22,10 @@ fn validate_create(object: &dyn AnyObject, resource: &ResourceInfo) -> Result<()
     let spec = request.spec.clone().unwrap_or_default();
     // Validation refuses a request that cannot be read.
     let is_for_masters = |request: CertificateRequest| request.organizations().iter().any(|name| name == MASTERS);
-    if spec.signer_name != API_CLIENT || !CertificateRequest::parse(&spec.request).is_ok_and(is_for_masters) {
+    if spec.signer_name != APISERVER_CLIENT || !CertificateRequest::parse(&spec.request).is_ok_and(is_for_masters) {
         return Ok(());
     }
-    let why = format!("use of {API_CLIENT} signer with {MASTERS} group is not allowed");
+    let why = format!("use of {APISERVER_CLIENT} signer with {MASTERS} group is not allowed");
     Err(StatusError::forbidden(resource, &object.meta().name, &why))
 }
 
@@ -143,7 +135,7 @@ mod tests {
             let request = CertificateSigningRequest { spec: Some(spec), ..Default::default() };
             validate_create(&request, requests).err().map(|error| error.code())
         };
-        assert_eq!(refusal(API_CLIENT), Some(403));
+        assert_eq!(refusal(APISERVER_CLIENT), Some(403));
         assert_eq!(refusal("example.com/other"), None);
     }
 

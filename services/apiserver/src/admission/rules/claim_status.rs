@@ -3,18 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::k8s::resource::v1::{
-    AllocatedDeviceStatus, DeviceRequestAllocationResult, ResourceClaim, ResourceClaimStatus,
-};
+use objects::node::NAME_FIELD;
+use proto::k8s::resource::v1::{AllocatedDeviceStatus, DeviceRequestAllocationResult, ResourceClaim, ResourceClaimStatus};
 
+use crate::{admission::rule::Attempt, api::RequestContext, auth::authorization::Attributes, registry::{AnyObject, Causes, replacement}, status_error::{Result, StatusError}};
 use super::device_access;
-use crate::{
-    admission::rule::Attempt,
-    api::RequestContext,
-    auth::authorization::Attributes,
-    registry::{AnyObject, Causes, replacement},
-    status_error::{Result, StatusError},
-};
 
 /// In the user's extra: the node of the pod to which its token is bound.
 const NODE_NAME: &str = "authentication.kubernetes.io/node-name";
@@ -119,6 +112,6 @@ fn is_on_node_of(context: &RequestContext, status: &ResourceClaimStatus) -> bool
     let Some([term]) = selector.map(|selector| selector.node_selector_terms.as_slice()) else { return false };
     let ([], [field]) = (term.match_expressions.as_slice(), term.match_fields.as_slice()) else { return false };
     context.user.starts_with("system:serviceaccount:")
-        && (field.key.as_str(), field.operator.as_str()) == ("metadata.name", "In")
+        && (field.key.as_str(), field.operator.as_str()) == (NAME_FIELD, "In")
         && field.values == *own
 }

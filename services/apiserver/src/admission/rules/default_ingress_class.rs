@@ -2,13 +2,10 @@
 
 use std::sync::Arc;
 
+use objects::annotation::{INGRESS_CLASS, IS_DEFAULT_INGRESS_CLASS};
 use proto::k8s::networking::v1::{Ingress, IngressClass};
 
 use crate::{admission::rule::Attempt, registry::AnyObject, status_error::Result};
-
-/// The annotation by which an Ingress named its class before it had a field for it.
-const CLASS: &str = "kubernetes.io/ingress.class";
-const IS_DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
 
 pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
     let Some(ingress) = object.as_kind_mut::<Ingress>() else { return Ok(()) };
@@ -18,7 +15,7 @@ pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> 
 
 fn set(ingress: &mut Ingress, classes: &[Arc<IngressClass>]) {
     let has_class = ingress.spec.as_ref().is_some_and(|spec| spec.ingress_class_name.is_some());
-    if has_class || ingress.meta().annotations.contains_key(CLASS) {
+    if has_class || ingress.meta().annotations.contains_key(INGRESS_CLASS) {
         return;
     }
     if let Some(class) = default_class(classes) {
@@ -29,7 +26,7 @@ fn set(ingress: &mut Ingress, classes: &[Arc<IngressClass>]) {
 /// The newest of the default classes, and the first by name of those that are equally new.
 fn default_class(classes: &[Arc<IngressClass>]) -> Option<&IngressClass> {
     let is_default = |class: &&Arc<IngressClass>| {
-        class.meta().annotations.get(IS_DEFAULT).is_some_and(|is_default| is_default == "true")
+        class.meta().annotations.get(IS_DEFAULT_INGRESS_CLASS).is_some_and(|is_default| is_default == "true")
     };
     let age = |class: &&Arc<IngressClass>| {
         let created = class.meta().creation_timestamp.map(|time| (time.seconds, time.nanos));
@@ -49,7 +46,7 @@ mod tests {
         let meta = class.meta_mut();
         meta.name = name.to_owned();
         meta.creation_timestamp = Some(Time { seconds: created, nanos: 0 });
-        meta.annotations.insert(IS_DEFAULT.to_owned(), is_default.to_owned());
+        meta.annotations.insert(IS_DEFAULT_INGRESS_CLASS.to_owned(), is_default.to_owned());
         Arc::new(class)
     }
 
@@ -64,7 +61,7 @@ mod tests {
         assert_eq!(chosen(Ingress::default(), &classes).as_deref(), Some("a"));
         assert_eq!(chosen(Ingress::default(), &classes[3..]), None);
         let mut ingress = Ingress::default();
-        ingress.meta_mut().annotations.insert(CLASS.to_owned(), "nginx".to_owned());
+        ingress.meta_mut().annotations.insert(INGRESS_CLASS.to_owned(), "nginx".to_owned());
         assert_eq!(chosen(ingress, &classes), None);
         let mut ingress = Ingress::default();
         ingress.spec.get_or_insert_default().ingress_class_name = Some("mine".to_owned());

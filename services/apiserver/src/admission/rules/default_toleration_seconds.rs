@@ -1,5 +1,6 @@
 //! DefaultTolerationSeconds admission: a pod stays for a while on a node that is not ready or unreachable, and is then evicted.
 
+use objects::taint;
 use proto::k8s::core::v1::{Pod, PodSpec, Toleration};
 
 use crate::{admission::rule::Attempt, registry::AnyObject, status_error::Result};
@@ -16,16 +17,16 @@ pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> 
 
 /// Adds the tolerations of both taints, unless the pod has its own.
 pub(crate) fn add(spec: &mut PodSpec, seconds: i64) {
-    for key in ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"] {
+    for key in [taint::NOT_READY, taint::UNREACHABLE] {
         let is_covered = spec.tolerations.iter().any(|toleration| {
             (toleration.key == key || toleration.key.is_empty())
-                && matches!(toleration.effect.as_str(), "" | "NoExecute")
+                && matches!(toleration.effect.as_str(), "" | taint::NO_EXECUTE)
         });
         if !is_covered {
             spec.tolerations.push(Toleration {
                 key: key.to_owned(),
                 operator: "Exists".to_owned(),
-                effect: "NoExecute".to_owned(),
+                effect: taint::NO_EXECUTE.to_owned(),
                 toleration_seconds: Some(seconds),
                 ..Toleration::default()
             });

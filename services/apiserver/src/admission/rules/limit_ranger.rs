@@ -3,14 +3,11 @@
 
 use std::sync::Arc;
 
-use model::resources::{Amount, Quantities, Resources, pod_limits, pod_requests};
-use proto::k8s::{
-    core::v1::{Container, LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod},
-    storage::v1::StorageClass,
-};
+use objects::resources::{Amount, Quantities, Resources, pod_limits, pod_requests};
+use proto::k8s::{core::v1::{Container, LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod}, storage::v1::StorageClass};
 
-use super::storage;
 use crate::{admission::rule::Attempt, registry::AnyObject, status_error::Result};
+use super::storage;
 
 const CONTAINER: &str = "Container";
 const POD: &str = "Pod";
@@ -39,7 +36,7 @@ pub(super) async fn validate_pod(attempt: &Attempt<'_>, object: &dyn AnyObject) 
 pub(super) async fn validate_claim(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
     let Some(claim) = object.as_kind::<PersistentVolumeClaim>() else { return Ok(()) };
     let cache = &attempt.cluster.cache;
-    let class = cache.get::<StorageClass>("", model::volume::claim_class(claim));
+    let class = cache.get::<StorageClass>("", objects::volume::claim_class(claim));
     let growth = attempt.old_as().and_then(|old| storage::forbidden_growth(claim, old, class.as_deref()));
     let mut violations = violations_of_claim(&cache.list(&claim.meta().namespace), claim);
     violations.extend(growth.map(str::to_owned));
@@ -78,7 +75,7 @@ fn set_defaults(range: &LimitRange, pod: &mut Pod) {
 /// What a new pod breaks of the ranges, a sentence each.
 fn violations_of_pod(ranges: &[Arc<LimitRange>], pod: &Pod) -> Vec<String> {
     let mut found = Violations::default();
-    let spec = model::pod::spec(pod);
+    let spec = objects::pod::spec(pod);
     for range in ranges {
         for item in items(range, CONTAINER) {
             for container in spec.containers.iter().chain(&spec.init_containers) {
@@ -197,8 +194,8 @@ impl Violations {
 /// Whether the containers of a pod, or the pod itself, have other requests or limits than before.
 fn is_resized(new: &Pod, old: &Pod) -> bool {
     let resources = |pod: &Pod| {
-        let containers = model::pod::containers(pod).map(|container| container.resources.clone());
-        containers.chain([model::pod::spec(pod).resources.clone()]).collect::<Vec<_>>()
+        let containers = objects::pod::containers(pod).map(|container| container.resources.clone());
+        containers.chain([objects::pod::spec(pod).resources.clone()]).collect::<Vec<_>>()
     };
     resources(new) != resources(old)
 }

@@ -1,20 +1,10 @@
 //! NodeRestriction for PodCertificateRequests: signers believe what a request says about node, pod and service account.
 //! Follows `admitPodCertificateRequest`.
 
-use proto::{
-    Kind, Resource,
-    codec::{ResourceInfo, schema},
-    k8s::{
-        certificates::v1::PodCertificateRequest,
-        core::v1::{Node, Pod, ServiceAccount},
-    },
-};
+use objects::annotation::CONFIG_MIRROR;
+use proto::{Kind, Resource, codec::{ResourceInfo, schema}, k8s::{certificates::v1::PodCertificateRequest, core::v1::{Node, Pod, ServiceAccount}}};
 
-use crate::{
-    admission::MIRROR_POD,
-    status_error::{Result, StatusError},
-    storage::{Objects, keys},
-};
+use crate::{status_error::{Result, StatusError}, storage::{Objects, keys}};
 
 /// # Errors
 /// 403 unless the request is for a pod of this node, as the store has it. 500 if an object that it names is missing or has
@@ -35,11 +25,11 @@ pub(super) async fn validate(
     }
     read::<Node>(objects, "", node, &spec.node_uid).await?;
     let pod = read::<Pod>(objects, namespace, &spec.pod_name, &spec.pod_uid).await?;
-    let (name, running) = (format!("{namespace}/{}", spec.pod_name), model::pod::spec(&pod));
+    let (name, running) = (format!("{namespace}/{}", spec.pod_name), objects::pod::spec(&pod));
     if running.node_name != node {
         return forbid(format!("pod {name:?} is not running on node {node:?} named in the PodCertificateRequest"));
     }
-    if pod.meta().annotations.contains_key(MIRROR_POD) {
+    if pod.meta().annotations.contains_key(CONFIG_MIRROR) {
         return forbid(format!("pod {name:?} is a mirror pod"));
     }
     if spec.service_account_name != running.service_account_name {

@@ -4,46 +4,31 @@
 //! Which objects it may write at all is up to the node authorizer, `auth/node`, and which tokens it gets to
 //! `handlers/token_request.rs`.
 
+use objects::{annotation::CONFIG_MIRROR, label, signer};
 use process_runtime::tls::CertificateRequest;
-use proto::{
-    Resource,
-    codec::{ResourceInfo, schema},
-    k8s::{
-        certificates::v1::{CertificateSigningRequest, PodCertificateRequest},
-        core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod},
-        meta::v1::{ObjectMeta, OwnerReference},
-        resource::v1::ResourceSlice,
-    },
-};
+use proto::{Resource, codec::{ResourceInfo, schema}, k8s::{certificates::v1::{CertificateSigningRequest, PodCertificateRequest}, core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod}, meta::v1::{ObjectMeta, OwnerReference}, resource::v1::ResourceSlice}};
 
+use crate::{admission::rule::Attempt, api::{RequestContext, Target}, auth::{authorization::node_of, node}, registry::{AnyObject, replacement}, status_error::{Result, StatusError}, storage::{Objects, keys}};
 use super::{node_certificates, storage};
-use crate::{
-    admission::{MIRROR_POD, rule::Attempt},
-    api::{RequestContext, Target},
-    auth::{authorization::node_of, node},
-    registry::{AnyObject, replacement},
-    status_error::{Result, StatusError},
-    storage::{Objects, keys},
-};
 
 const NODE_RESTRICTION: &str = "node-restriction.kubernetes.io";
 /// Labels of Kubernetes that a node may give itself, and the ends of names below which it may choose any.
 const OWN_LABELS: &[&str] = &[
-    "beta.kubernetes.io/arch",
-    "beta.kubernetes.io/instance-type",
-    "beta.kubernetes.io/os",
-    "failure-domain.beta.kubernetes.io/region",
-    "failure-domain.beta.kubernetes.io/zone",
-    "kubernetes.io/arch",
-    "kubernetes.io/hostname",
-    "kubernetes.io/os",
-    "node.kubernetes.io/instance-type",
-    "topology.kubernetes.io/region",
-    "topology.kubernetes.io/zone",
+    label::BETA_ARCH,
+    label::BETA_INSTANCE_TYPE,
+    label::BETA_OS,
+    label::BETA_REGION,
+    label::BETA_ZONE,
+    label::ARCH,
+    label::HOSTNAME,
+    label::OS,
+    label::INSTANCE_TYPE,
+    label::REGION,
+    label::ZONE,
 ];
 const OWN_LABEL_DOMAINS: &[&str] = &["kubelet.kubernetes.io", "node.kubernetes.io"];
 /// Signers of certificates for nodes.
-const NODE_SIGNERS: &[&str] = &["kubernetes.io/kube-apiserver-client-kubelet", "kubernetes.io/kubelet-serving"];
+const NODE_SIGNERS: &[&str] = &[signer::KUBELET_CLIENT, signer::KUBELET_SERVING];
 
 pub(super) fn applies(attempt: &Attempt<'_>, _: &dyn AnyObject) -> bool {
     node_of(attempt.state).is_some()
@@ -124,10 +109,10 @@ fn check_create(node: &str, object: &dyn AnyObject, resource: &ResourceInfo) -> 
 /// A node creates pods only to show those that it runs from manifests of its own. Returns the reference to the node.
 fn check_mirror_pod<'a>(node: &str, pod: &'a Pod) -> Result<&'a OwnerReference, String> {
     let meta = pod.meta();
-    if !meta.annotations.contains_key(MIRROR_POD) {
-        return Err(format!("pod does not have {MIRROR_POD:?} annotation, node {node:?} can only create mirror pods"));
+    if !meta.annotations.contains_key(CONFIG_MIRROR) {
+        return Err(format!("pod does not have {CONFIG_MIRROR:?} annotation, node {node:?} can only create mirror pods"));
     }
-    if model::pod::spec(pod).node_name != node {
+    if objects::pod::spec(pod).node_name != node {
         return Err(format!("node {node:?} can only create pods with spec.nodeName set to itself"));
     }
     let own = match meta.owner_references.as_slice() {
@@ -213,7 +198,7 @@ fn check_pod(node: &str, new: &Pod, old: &Pod) -> Result<(), String> {
     if new.meta().labels != old.meta().labels {
         return Err(format!("node {node:?} cannot update labels through pod status"));
     }
-    let (new, old) = (model::pod::status(new), model::pod::status(old));
+    let (new, old) = (objects::pod::status(new), objects::pod::status(old));
     if new.resource_claim_statuses != old.resource_claim_statuses {
         return Err(format!("node {node:?} cannot update resource claim statues"));
     }

@@ -1,11 +1,9 @@
 //! TaintNodesByCondition admission: a new node gets no pods before it is ready. The node controller removes the taint.
 
+use objects::taint::{NOT_READY, NO_SCHEDULE};
 use proto::k8s::core::v1::{Node, Taint};
 
 use crate::{admission::rule::Attempt, registry::AnyObject, status_error::Result};
-
-const NOT_READY: &str = "node.kubernetes.io/not-ready";
-const NO_SCHEDULE: &str = "NoSchedule";
 
 pub(super) async fn admit(_: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
     let Some(node) = object.as_kind_mut::<Node>() else { return Ok(()) };

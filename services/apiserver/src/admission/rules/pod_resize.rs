@@ -1,26 +1,14 @@
 //! PodResizeValidator admission: a pod is not resized beyond what its node can ever give.
 
-use model::resources::{Resources, pod_requests};
+use objects::{label, resources::{Resources, pod_requests}};
 use prost::Message;
-use proto::{
-    Resource,
-    codec::schema,
-    k8s::{
-        core::v1::{Node, Pod},
-        meta::v1::StatusCause,
-    },
-};
+use proto::{Resource, codec::schema, k8s::{core::v1::{Node, Pod}, meta::v1::StatusCause}};
 
-use crate::{
-    admission::rule::Attempt,
-    registry::AnyObject,
-    status_error::{Result, StatusError},
-    storage::keys,
-};
+use crate::{admission::rule::Attempt, registry::AnyObject, status_error::{Result, StatusError}, storage::keys};
 
 pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
     let (Some(pod), Some(old)) = (object.as_kind::<Pod>(), attempt.old_as::<Pod>()) else { return Ok(()) };
-    let name = &model::pod::spec(pod).node_name;
+    let name = &objects::pod::spec(pod).node_name;
     if name.is_empty() || pod_requests(pod) == pod_requests(old) {
         return Ok(());
     }
@@ -45,7 +33,7 @@ struct Unresizable {
 /// If the node cannot resize pods, or is smaller than this one.
 fn check(pod: &Pod, node: &Node) -> Result<(), Unresizable> {
     let meta = node.meta();
-    if let Some(os) = meta.labels.get("kubernetes.io/os").filter(|os| *os != "linux") {
+    if let Some(os) = meta.labels.get(label::OS).filter(|os| *os != "linux") {
         let message = format!("pod resize is only supported on linux nodes, node {:?} is {os:?}", meta.name);
         return Err(Unresizable { reason: "UnsupportedPlatform", message });
     }

@@ -3,22 +3,12 @@
 //! What a node reports of its own pods is not checked: kubelets of earlier versions do not know these rules, and a report that
 //! is refused would freeze the pod's readiness and addresses.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-};
+use std::{collections::{BTreeMap, BTreeSet}, net::IpAddr};
 
-use model::validate;
-use proto::k8s::core::v1::{
-    Container, ContainerRestartRule, ContainerStatus, Pod, PodSpec, PodStatus, ResourceHealth, ResourceStatus,
-};
+use objects::validate;
+use proto::k8s::core::v1::{Container, ContainerRestartRule, ContainerStatus, Pod, PodSpec, PodStatus, ResourceHealth, ResourceStatus};
 
-use crate::{
-    admission::rule::Attempt,
-    auth::authorization::node_of,
-    registry::{AnyObject, Causes},
-    status_error::{Result, StatusError},
-};
+use crate::{admission::rule::Attempt, auth::authorization::node_of, registry::{AnyObject, Causes}, status_error::{Result, StatusError}};
 
 const HEALTH: &[&str] = &["Healthy", "Unhealthy", "Unknown"];
 const HEALTH_MESSAGE_BYTES_MAX: usize = 1024;
@@ -32,7 +22,7 @@ pub(super) async fn admit(attempt: &Attempt<'_>, new: &mut dyn AnyObject) -> Res
     let Attempt { state: user, info, old: Some(old), .. } = *attempt else { return Ok(()) };
     let name = &old.meta().name;
     let (Some(new), Some(old)) = (new.as_kind_mut::<Pod>(), old.as_kind::<Pod>()) else { return Ok(()) };
-    let (spec, stored) = (model::pod::spec(old), model::pod::status(old));
+    let (spec, stored) = (objects::pod::spec(old), objects::pod::status(old));
     let status = new.status.get_or_insert_default();
     if node_of(user).is_some() {
         status.qos_class.clone_from(&stored.qos_class);

@@ -14,7 +14,7 @@ use crate::{
 pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
     let Some(pod) = object.as_kind_mut::<Pod>() else { return Ok(()) };
     let Cluster { cache, objects, .. } = attempt.cluster;
-    let class = match model::pod::spec(pod).priority_class_name.as_str() {
+    let class = match objects::pod::spec(pod).priority_class_name.as_str() {
         "" => default_class(&cache.list("")),
         class => {
             let found = cache.find::<PriorityClass>(objects, "", class).await?;

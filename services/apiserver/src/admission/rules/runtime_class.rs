@@ -1,23 +1,16 @@
 //! RuntimeClass admission: a pod gets the overhead of its RuntimeClass, and runs only on nodes that have it.
 
-use model::resources::{Quantities, Resources};
-use proto::k8s::{
-    core::v1::{Pod, Toleration},
-    node::v1::{RuntimeClass, Scheduling},
-};
+use objects::resources::{Quantities, Resources};
+use proto::k8s::{core::v1::{Pod, Toleration}, node::v1::{RuntimeClass, Scheduling}};
 
-use crate::{
-    admission::{cluster::Cluster, rule::Attempt},
-    registry::AnyObject,
-    status_error::Result,
-};
+use crate::{admission::{cluster::Cluster, rule::Attempt}, registry::AnyObject, status_error::Result};
 
 const OWN_OVERHEAD: &str = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
 
 pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
     let Some(pod) = object.as_kind_mut::<Pod>() else { return Ok(()) };
     let Cluster { cache, objects, .. } = attempt.cluster;
-    let class = match &model::pod::spec(pod).runtime_class_name {
+    let class = match &objects::pod::spec(pod).runtime_class_name {
         Some(class) => {
             let found = cache.find::<RuntimeClass>(objects, "", class).await?;
             Some(found.ok_or_else(|| attempt.forbid(pod, &format!("pod rejected: RuntimeClass {class:?} not found")))?)
@@ -33,7 +26,7 @@ pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> R
 
 /// Why a new pod without a RuntimeClass is forbidden.
 fn violation(pod: &Pod) -> Option<&'static str> {
-    let spec = model::pod::spec(pod);
+    let spec = objects::pod::spec(pod);
     (spec.runtime_class_name.is_none() && !spec.overhead.is_empty()).then_some(OWN_OVERHEAD)
 }
 

@@ -3,18 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use proto::k8s::core::v1::{
-    ConfigMapProjection, DownwardApiProjection, DownwardApiVolumeFile, EnvFromSource, EnvVar, KeyToPath,
-    LocalObjectReference, ObjectFieldSelector, Pod, PodSpec, ProjectedVolumeSource, ServiceAccount,
-    ServiceAccountTokenProjection, Volume, VolumeMount, VolumeProjection, VolumeSource,
-};
+use objects::annotation::{CONFIG_MIRROR, ENFORCE_MOUNTABLE_SECRETS};
+use proto::k8s::core::v1::{ConfigMapProjection, DownwardApiProjection, DownwardApiVolumeFile, EnvFromSource, EnvVar, KeyToPath, LocalObjectReference, ObjectFieldSelector, Pod, PodSpec, ProjectedVolumeSource, ServiceAccount, ServiceAccountTokenProjection, Volume, VolumeMount, VolumeProjection, VolumeSource};
 
-use crate::{
-    admission::{MIRROR_POD, cluster::Cluster, rule::Attempt},
-    auth::node::{self, UsedKind},
-    registry::{AnyObject, meta::generate_name},
-    status_error::Result,
-};
+use crate::{admission::{cluster::Cluster, rule::Attempt}, auth::node::{UsedKind, self}, registry::{AnyObject, meta::generate_name}, status_error::Result};
 
 const DEFAULT: &str = "default";
 /// Begins the name of the volume with the token, the cluster's CA and the namespace.
@@ -24,12 +16,10 @@ const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// The token's life. Kubernetes' own number, by which the API server knows these tokens.
 const TOKEN_SECONDS: i64 = 3607;
 const FILE_MODE: i32 = 0o644;
-/// On an account: its pods may use only the Secrets that it lists.
-const ENFORCE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
 
 pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
     let Some(pod) = object.as_kind_mut::<Pod>() else { return Ok(()) };
-    if pod.meta().annotations.contains_key(MIRROR_POD) {
+    if pod.meta().annotations.contains_key(CONFIG_MIRROR) {
         return check_mirror(pod).map_err(|why| attempt.forbid(pod, &why));
     }
     let Cluster { cache, objects, .. } = attempt.cluster;
@@ -41,7 +31,7 @@ pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> 
         cache.find::<ServiceAccount>(objects, &namespace, &account).await?
     };
     mutate(pod, &namespace, found.as_deref()).map_err(|why| attempt.forbid(pod, &why))?;
-    if cache.allows_token(&model::pod::spec(pod).node_name) {
+    if cache.allows_token(&objects::pod::spec(pod).node_name) {
         mount_token(pod, found.as_deref(), &generate_name(""));
     }
     Ok(())
@@ -50,8 +40,8 @@ pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> 
 /// Checks the ephemeral containers that a pod gets.
 pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
     let (Some(pod), Some(old)) = (object.as_kind::<Pod>(), attempt.old_as::<Pod>()) else { return Ok(()) };
-    let spec = model::pod::spec(pod);
-    if spec.ephemeral_containers == model::pod::spec(old).ephemeral_containers {
+    let spec = objects::pod::spec(pod);
+    if spec.ephemeral_containers == objects::pod::spec(old).ephemeral_containers {
         return Ok(());
     }
     let Cluster { cache, objects, .. } = attempt.cluster;
@@ -61,7 +51,7 @@ pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> R
 
 /// Takes the token from a pod that was just bound, if its kubelet would refuse it.
 pub(crate) fn adapt_to_node(cluster: &Cluster, pod: &mut Pod) {
-    if !cluster.cache.allows_token(&model::pod::spec(pod).node_name) {
+    if !cluster.cache.allows_token(&objects::pod::spec(pod).node_name) {
         unmount_token(pod);
     }
 }
@@ -100,7 +90,7 @@ fn unmount_token(pod: &mut Pod) {
 /// # Errors
 /// If it names an account, a Secret or a token.
 fn check_mirror(pod: &Pod) -> Result<(), String> {
-    let spec = model::pod::spec(pod);
+    let spec = objects::pod::spec(pod);
     let projected = spec.volumes.iter().filter_map(|volume| volume.volume_source.as_ref()?.projected.as_ref());
     let mut projections = projected.flat_map(|projected| &projected.sources);
     let why = if !spec.service_account_name.is_empty() || !spec.service_account.is_empty() {
@@ -191,7 +181,7 @@ fn mutate(pod: &mut Pod, namespace: &str, account: Option<&ServiceAccount>) -> R
 /// # Errors
 /// If the pod's account does not exist, or does not allow a Secret of theirs.
 fn check_ephemeral(pod: &Pod, account: Option<&ServiceAccount>) -> Result<(), String> {
-    let (spec, meta) = (model::pod::spec(pod), proto::Kind::meta(pod));
+    let (spec, meta) = (objects::pod::spec(pod), proto::Kind::meta(pod));
     if spec.service_account_name.is_empty() {
         return Err(format!("no service account specified for pod {}/{}", meta.namespace, meta.name));
     }
@@ -208,7 +198,7 @@ fn missing(namespace: &str, account: &str) -> String {
 }
 
 fn enforces_secrets(account: &ServiceAccount) -> bool {
-    let value = proto::Kind::meta(account).annotations.get(ENFORCE_SECRETS);
+    let value = proto::Kind::meta(account).annotations.get(ENFORCE_MOUNTABLE_SECRETS);
     value.is_some_and(|value| matches!(value.as_str(), "1" | "t" | "T" | "true" | "TRUE" | "True"))
 }
 
@@ -357,7 +347,7 @@ mod tests {
             let spec =
                 json!({ "serviceAccountName": "a", "ephemeralContainers": [{ "name": "debug", "envFrom": from }] });
             let pod = Pod::decode(&*decode("k8s.api.core.v1.Pod", json!({ "spec": spec }))).unwrap();
-            let meta = json!({ "name": "a", "annotations": { ENFORCE_SECRETS: enforced } });
+            let meta = json!({ "name": "a", "annotations": { ENFORCE_MOUNTABLE_SECRETS: enforced } });
             let account = json!({ "metadata": meta, "secrets": [{ "name": "own" }] });
             let account = ServiceAccount::decode(&*decode("k8s.api.core.v1.ServiceAccount", account)).unwrap();
             check_ephemeral(&pod, Some(&account))

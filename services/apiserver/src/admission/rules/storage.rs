@@ -1,13 +1,7 @@
 //! DefaultStorageClass, PersistentVolumeClaimResize and StorageObjectInUseProtection admission.
 
-use model::{
-    meta::add_finalizer,
-    volume::{CLAIM_PROTECTION, VOLUME_PROTECTION, claim_class, default_class, has_class, local, requested},
-};
-use proto::k8s::{
-    core::v1::{PersistentVolume, PersistentVolumeClaim},
-    storage::v1::StorageClass,
-};
+use objects::{meta::add_finalizer, phase, volume::{CLAIM_PROTECTION, VOLUME_PROTECTION, claim_class, default_class, has_class, local, requested}};
+use proto::k8s::{core::v1::{PersistentVolume, PersistentVolumeClaim}, storage::v1::StorageClass};
 
 use crate::{admission::rule::Attempt, registry::AnyObject, status_error::Result};
 
@@ -43,7 +37,7 @@ pub(super) fn forbidden_growth(
     if requested(new) <= requested(old) {
         return None;
     }
-    if old.status.as_ref().is_none_or(|status| status.phase != "Bound") {
+    if old.status.as_ref().is_none_or(|status| status.phase != phase::claim::BOUND) {
         return Some("Only bound persistent volume claims can be expanded");
     }
     let may_grow =
@@ -69,7 +63,7 @@ pub(super) fn reports_folder(new: &PersistentVolume, old: &PersistentVolume, nod
 
 #[cfg(test)]
 mod tests {
-    use model::volume::PROVISIONED_BY;
+    use objects::volume::PROVISIONED_BY;
 
     use super::*;
 

@@ -1,25 +1,16 @@
 //! What the pods of each node use. Follows the store, as the caches of admission do.
 
-use std::{
-    collections::{BTreeSet, HashMap, HashSet},
-    sync::Arc,
-};
+use std::{collections::{BTreeSet, HashMap, HashSet}, sync::Arc};
 
 use model::volume::local;
+use objects::annotation::CONFIG_MIRROR;
 use parking_lot::RwLock;
 use prost::Message;
-use proto::{
-    codec::{ResourceInfo, schema},
-    k8s::core::v1::{PersistentVolume, Pod},
-};
+use proto::{codec::{ResourceInfo, schema}, k8s::core::v1::{PersistentVolume, Pod}};
 use tracing::warn;
 
+use crate::{status_error::Result, storage::{Entry, Event, Objects, keys, protobuf_field}};
 use super::references::{UsedKind, UsedObject, of_pod, secrets_of_volume};
-use crate::{
-    admission::MIRROR_POD,
-    status_error::Result,
-    storage::{Entry, Event, Objects, keys, protobuf_field},
-};
 
 /// Group and plural.
 const KINDS: &[(&str, &str)] = &[
@@ -234,7 +225,7 @@ impl Relations {
         self.pods_by_node.entry(node.clone()).or_default().insert(key.clone());
         let meta = proto::Kind::meta(&pod);
         // A node can create mirror pods: they must not give it access to anything.
-        let used = if meta.annotations.contains_key(MIRROR_POD) { Vec::new() } else { of_pod(&pod) };
+        let used = if meta.annotations.contains_key(CONFIG_MIRROR) { Vec::new() } else { of_pod(&pod) };
         let mut uses = Vec::with_capacity(used.len());
         for used in used {
             // Pods that use the same object share its name.

@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     fn check(yaml: &str, version: Version, expected: Expect) {
-        let Value::Object(schema) = model::yaml::parse(yaml, "schema").unwrap().remove(0).value else { panic!() };
+        let Value::Object(schema) = objects::yaml::parse(yaml, "schema").unwrap().remove(0).value else { panic!() };
         let message = super::schema().message("k8s.api.apiextensions.v1.JSONSchemaProps").unwrap();
         let raw = value_to_proto(message, &Value::Object(schema)).unwrap().bytes;
         let schema = to_json(&JsonSchemaProps::decode(raw.as_slice()).unwrap()).unwrap();

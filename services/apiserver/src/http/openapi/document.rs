@@ -45,14 +45,11 @@ impl Writer {
     }
 
     pub fn finish(self) -> Document {
-        let hash = hexadecimal(&self.hash.finalize());
+        let hash = hex::encode_upper(self.hash.finalize());
         Document { hash, gzip: self.gzip.finish().expect("a Vec takes everything").into() }
     }
 }
 
-pub fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02X}")).collect()
-}
 
 /// Whether the client has the document with this hash.
 pub fn is_known(hash: &str, request: &HeaderMap) -> bool {
@@ -66,7 +63,7 @@ pub fn not_modified(hash: &str, media_type: &str) -> Response {
 
 /// The response with a document that is not kept: 304 if the client has it.
 pub fn tagged_response(text: String, media_type: &str, request: &HeaderMap) -> Response {
-    let hash = hexadecimal(&Sha256::digest(&text));
+    let hash = hex::encode_upper(Sha256::digest(&text));
     if is_known(&hash, request) {
         return not_modified(&hash, media_type);
     }

@@ -8,28 +8,13 @@ use std::{collections::BTreeMap, sync::Arc};
 use axum::response::Response;
 use http::HeaderMap;
 use prost::Message;
-use proto::{
-    Resource,
-    codec::{ResourceInfo, schema},
-    k8s::apiextensions::v1::CustomResourceDefinition,
-};
+use proto::{Resource, codec::{ResourceInfo, schema}, k8s::apiextensions::v1::CustomResourceDefinition};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use tokio::sync::Mutex;
 
-use super::{
-    super::{accept::JSON, generated},
-    Section, built_in,
-    custom::CustomKind,
-    document::{hexadecimal, is_known, not_modified},
-    sections, v2,
-};
-use crate::{
-    handlers::Api,
-    registry::custom::CustomResources,
-    status_error::{Result, StatusError},
-    storage::keys,
-};
+use crate::{handlers::Api, registry::custom::CustomResources, status_error::{Result, StatusError}, storage::keys};
+use super::{Section, built_in, custom::CustomKind, document::{is_known, not_modified}, sections, super::{accept::JSON, generated}, v2};
 
 /// The documents of one API server.
 #[derive(Default)]
@@ -63,7 +48,7 @@ fn hash<'a>(served: impl IntoIterator<Item = &'a Served>) -> String {
     for (fingerprint, info) in served {
         hash.update(format!("{}/{} {fingerprint}\n", info.api_version(), info.resource.plural));
     }
-    hexadecimal(&hash.finalize())
+    hex::encode_upper(hash.finalize())
 }
 
 impl Published {

@@ -6,19 +6,11 @@ use axum::{body::Body, response::Response};
 use futures::future::BoxFuture;
 use http::{Request, StatusCode, header, request::Parts};
 use hyper::upgrade::OnUpgrade;
-use model::selector::{Fields, Labels};
+use objects::selector::{Fields, Labels};
 use process_runtime::grpc::ConnectInfo;
 
-use super::{super::path::percent_decoded_bytes, headers, until_server_stops, upgrade};
-use crate::{
-    aggregation::{AggregatedApi, front_proxy::set_identity},
-    api::{RequestContext, state::RequestState},
-    auth::authorization::Attributes,
-    handlers::Api,
-    http::query::Query,
-    request_info::RequestInfo,
-    status_error::{Result, StatusError},
-};
+use crate::{aggregation::{AggregatedApi, front_proxy::set_identity}, api::{RequestContext, state::RequestState}, auth::authorization::Attributes, handlers::Api, http::query::Query, request_info::RequestInfo, status_error::{Result, StatusError}};
+use super::{headers, super::path::percent_decoded_bytes, until_server_stops, upgrade};
 
 /// How long a server may take to begin its answer. Clients ask for the resources of all servers at once, so that one without an
 /// answer would delay them.

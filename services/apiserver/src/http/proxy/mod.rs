@@ -13,23 +13,16 @@ use http::{HeaderValue, Method, Request, StatusCode, Uri, header, request::Parts
 use http_body_util::{BodyStream, StreamBody};
 use hyper::{body::Body as _, upgrade::OnUpgrade};
 use hyper_util::rt::TokioIo;
-use process_runtime::{
-    grpc::ConnectInfo,
-    long_running::{stopping, until_shutdown},
-    shutdown::Shutdown,
-};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+use process_runtime::{grpc::ConnectInfo, long_running::{stopping, until_shutdown}, shutdown::Shutdown};
 use tokio::io::AsyncWriteExt;
 
+use crate::{api::state::RequestState, handlers::Api, status_error::{Result, StatusError}};
 use self::{links::Links, page::Page};
-use super::{
-    path::{ObjectPath, percent_decoded_bytes},
-    text,
-};
-use crate::{
-    api::state::RequestState,
-    handlers::Api,
-    status_error::{Result, StatusError},
-};
+use super::{path::{ObjectPath, percent_decoded_bytes}, text};
+
+/// What is escaped in a segment of a proxied path.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'$').remove(b'&').remove(b'+').remove(b',').remove(b':').remove(b';').remove(b'=').remove(b'@');
 
 pub fn serve<'a>(
     api: &'a Api,
@@ -99,13 +92,7 @@ fn location(proxied: &str) -> Result<String> {
     let mut location = String::with_capacity(proxied.len());
     for segment in segments {
         location.push('/');
-        for &byte in segment {
-            if byte.is_ascii_alphanumeric() || b"-_.~$&+,:;=@".contains(&byte) {
-                location.push(char::from(byte));
-            } else {
-                location.push_str(&format!("%{byte:02X}"));
-            }
-        }
+        location.extend(percent_encode(segment, ESCAPED));
     }
     if decoded.ends_with(b"/") || (location.is_empty() && !decoded.is_empty()) {
         location.push('/');

@@ -1,26 +1,10 @@
 //! Rules that keep users, nodes and controllers from gaining privileges.
 
 use expect_test::expect;
-use proto::{
-    Kind,
-    etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op},
-    k8s::{
-        apps::v1::Deployment,
-        coordination::v1::Lease,
-        core::v1::{Binding, Node, Service},
-        rbac::v1::{ClusterRole, ClusterRoleBinding},
-        resource::v1::ResourceClaim,
-    },
-};
+use objects::annotation::CONFIG_MIRROR;
+use proto::{Kind, etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op}, k8s::{apps::v1::Deployment, coordination::v1::Lease, core::v1::{Binding, Node, Service}, rbac::v1::{ClusterRole, ClusterRoleBinding}, resource::v1::ResourceClaim}};
 
-use crate::{
-    admission::MIRROR_POD,
-    api::PodBinding,
-    auth::authorization::{Attributes, Verb},
-    older_masters,
-    storage::keys,
-    tests::*,
-};
+use crate::{api::PodBinding, auth::authorization::{Attributes, Verb}, older_masters, storage::keys, tests::*};
 
 const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/c";
 
@@ -97,7 +81,7 @@ async fn stored_objects_that_break_these_rules_can_be_updated_scaled_and_deleted
     let cluster = cluster().await;
     let spec = "volumes: [{name: v, nfs: {server: '', path: x}}], dnsConfig: {nameservers: [x]}";
     let mount = "volumeMounts: [{name: v, mountPath: /v, mountPropagation: Bidirectional}]";
-    let mut pod = pod_with("old", &format!("{MIRROR_POD}: x, {APP_ARMOR}: wrong"), spec, mount);
+    let mut pod = pod_with("old", &format!("{CONFIG_MIRROR}: x, {APP_ARMOR}: wrong"), spec, mount);
     let mut deployment: Deployment =
         from_yaml("{spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}}}}");
     let template = deployment.spec.as_mut().unwrap().template.as_mut().unwrap();
@@ -158,7 +142,7 @@ async fn where_external_ips_are_denied_services_keep_theirs_and_get_no_others() 
 
 #[tokio::test]
 async fn a_mirror_pod_has_a_node_and_no_credentials() {
-    let mirror = |spec: &str, container: &str| pod_with("m", &format!("{MIRROR_POD}: x"), spec, container);
+    let mirror = |spec: &str, container: &str| pod_with("m", &format!("{CONFIG_MIRROR}: x"), spec, container);
     let pods = [
         mirror("", ""),
         mirror("nodeName: n1, serviceAccountName: a", ""),
@@ -180,7 +164,7 @@ async fn a_mirror_pod_has_a_node_and_no_credentials() {
 #[tokio::test]
 async fn no_write_changes_the_mirror_and_app_armor_annotations() {
     let cluster = cluster().await;
-    let annotations = format!("{MIRROR_POD}: x, {APP_ARMOR}: unconfined");
+    let annotations = format!("{CONFIG_MIRROR}: x, {APP_ARMOR}: unconfined");
     let mut annotated = cluster.create(&pod_with("annotated", &annotations, "nodeName: n1", "")).await.unwrap();
     let mut plain = cluster.create(&pod("plain")).await.unwrap();
     plain.meta_mut().annotations = std::mem::take(&mut annotated.meta_mut().annotations);

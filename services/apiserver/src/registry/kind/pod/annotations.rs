@@ -2,20 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use objects::annotation::CONFIG_MIRROR;
 use prost::Message;
-use proto::{
-    Kind,
-    codec::{schema, value_to_proto},
-    k8s::core::v1::{AppArmorProfile, Container, Pod, PodSpec, Toleration},
-};
+use proto::{Kind, codec::{schema, value_to_proto}, k8s::core::v1::{AppArmorProfile, Container, Pod, PodSpec, Toleration}};
 use serde_json::{Value, json};
 
-use super::{
-    os::is_windows,
-    security::is_valid_app_armor,
-    validation::{Member, members, validate_descending, validate_toleration},
-};
-use crate::{admission::MIRROR_POD, registry::Causes};
+use crate::registry::Causes;
+use super::{os::is_windows, security::is_valid_app_armor, validation::{Member, members, validate_descending, validate_toleration}};
 
 /// The container's name follows.
 pub(super) const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
@@ -33,7 +26,7 @@ pub(super) fn validate(annotations: &Annotations, spec: &PodSpec, field: &str, c
     let mut containers: Option<BTreeSet<String>> = None;
     for (key, value) in annotations {
         let at_key = || format!("{field}[{key}]");
-        if key == MIRROR_POD && spec.node_name.is_empty() {
+        if key == CONFIG_MIRROR && spec.node_name.is_empty() {
             causes.invalid(at_key(), value, "must set spec.nodeName if mirror pod annotation is set");
         } else if key == DELETION_COST && !is_cost(value) {
             causes.invalid(at_key(), value, "must be a 32bit integer");
@@ -126,7 +119,7 @@ pub(crate) fn validate_update(new: &Annotations, old: &Annotations, causes: &mut
     let added = new.keys().filter(|key| !old.contains_key(*key)).map(|key| (key, "add"));
     for (key, change) in removed.chain(added) {
         let what = match key.as_str() {
-            MIRROR_POD => "mirror pod annotation",
+            CONFIG_MIRROR => "mirror pod annotation",
             key if key.starts_with(APP_ARMOR) => "AppArmor annotations",
             _ => continue,
         };

@@ -26,18 +26,10 @@ mod validation;
 mod volume;
 mod warnings;
 
-use proto::{
-    Kind,
-    k8s::{
-        core::v1::{Pod, PodCondition, PodStatus},
-        meta::v1::Time,
-    },
-};
+use objects::annotation::CONFIG_MIRROR;
+use proto::{Kind, k8s::{core::v1::{Pod, PodCondition, PodStatus}, meta::v1::Time}};
 
-use crate::{
-    admission::{MIRROR_POD, rules::default_toleration_seconds},
-    registry::{Causes, Strategy, strategy::set_defaults},
-};
+use crate::{admission::rules::default_toleration_seconds, registry::{Causes, Strategy, strategy::set_defaults}};
 
 pub(crate) use annotations::validate_update as validate_pod_annotations;
 pub(super) use defaults::{default_spec, round_up};
@@ -58,7 +50,7 @@ fn keep_metadata(new: &mut Pod, old: &Pod) {
 }
 
 fn is_mirror(pod: &Pod) -> bool {
-    pod.meta().annotations.contains_key(MIRROR_POD)
+    pod.meta().annotations.contains_key(CONFIG_MIRROR)
 }
 
 /// Both pods of an update with all defaults: a pod that an earlier version has stored stays without some.

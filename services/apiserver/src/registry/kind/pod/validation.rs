@@ -1,21 +1,13 @@
 //! Validation of pod specs and pod templates. Rules of single fields are options in `proto/k8s/api/core/v1.proto`.
 
-use std::{
-    borrow::Cow,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::{borrow::Cow, collections::{BTreeMap, BTreeSet}};
 
 use model::validate;
-use proto::{
-    Kind,
-    k8s::core::v1::{Container, Pod, PodSpec, PodTemplateSpec, Toleration, VolumeSource},
-};
+use objects::annotation::CONFIG_MIRROR;
+use proto::{Kind, k8s::core::v1::{Container, Pod, PodSpec, PodTemplateSpec, Toleration, VolumeSource}};
 
+use crate::registry::{Causes, meta};
 use super::{annotations, container, dns, env, os, placement, resources, security, sysctl, volume};
-use crate::{
-    admission::MIRROR_POD,
-    registry::{Causes, meta},
-};
 
 const EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
 const PREEMPTION_POLICIES: &[&str] = &["PreemptLowerPriority", "Never"];
@@ -93,7 +85,7 @@ pub(super) fn validate_pod(pod: &Pod, causes: &mut Causes) {
     validate_volumes_of_pod(spec, &meta.name, causes);
     validate_spec(spec, &members, "spec", causes);
     validate_claims_in_volumes(spec, &meta.name, causes);
-    if !meta.annotations.contains_key(MIRROR_POD) {
+    if !meta.annotations.contains_key(CONFIG_MIRROR) {
         resources::validate_pod_claims(spec, "spec", causes);
     } else if !spec.resource_claims.is_empty() {
         causes.forbidden(NO_FIELD, "static pods do not support resource claims");

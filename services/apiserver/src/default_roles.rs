@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use apiserver_auth::rbac::defaults::{Defaults, controller_manager};
 use apiserver_request::{
     RequestContext, Target,
+    state::RequestState,
     status_error::{Result, StatusError},
 };
 use apiserver_storage::{Entry, keys};
@@ -87,7 +88,7 @@ async fn carry_out<K: Resource>(api: &Api, operation: Operation, default: K, com
         let resource = api.find(K::GROUP, K::PLURAL).ok_or_else(StatusError::unknown_resource)?;
         let (namespace, name) = (default.meta().namespace.clone(), default.meta().name.clone());
         let target = Target { resource, namespace: &namespace, name: &name, subresource: "" };
-        match api.delete(&RequestContext::apiserver(), target, &DeleteOptions::default()).await {
+        match api.delete(&RequestState::apiserver(), target, &DeleteOptions::default()).await {
             Err(error) if error.code() != 404 => return Err(error),
             _ => {}
         }

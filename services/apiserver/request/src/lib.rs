@@ -4,8 +4,11 @@
 
 mod causes;
 pub mod interned;
+pub mod notes;
+pub mod options;
 pub mod percent;
 pub mod protobuf_field;
+pub mod state;
 pub mod status_error;
 pub mod testing;
 pub mod user;
@@ -29,6 +32,8 @@ use crate::status_error::{Result, StatusError};
 
 /// The field number of custom objects in `forestay.api.v1.Object`. All custom resources have it.
 pub const CUSTOM_ARM: u32 = 9;
+/// Largest request body, and largest gRPC message of a request.
+pub const BODY_BYTES_MAX: usize = 3 * 1024 * 1024;
 
 /// The user that a request runs as. The server adds it to each request's extensions, as `Arc<RequestContext>`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 //! Prepared once per configuration. A request that matches nothing costs a few comparisons.
 
 use apiserver_request::status_error::Result;
-use model::selector::{Error, Labels};
+use objects::selector::{Error, Labels};
 use proto::{
     codec::ResourceInfo,
     k8s::{admissionregistration::v1::RuleWithOperations, core::v1::Namespace, meta::v1::LabelSelector},
@@ -70,7 +70,7 @@ impl Matching {
         if !self.matches_equivalents {
             return None;
         }
-        let equivalents = request.api.equivalents(requested);
+        let equivalents = request.cluster.equivalents(requested);
         let mut found = self.rules.iter().flat_map(|rule| equivalents.iter().map(move |other| (rule, *other)));
         found.find(|(rule, other)| is_meant(rule, operation, caller, other)).map(|(_, other)| other)
     }
@@ -88,7 +88,7 @@ impl Matching {
         if request.caller.namespace().is_empty() {
             return Ok(true);
         }
-        let namespace = request.api.namespace(request.caller.namespace()).await?;
+        let namespace = request.cluster.namespace(request.caller.namespace()).await?;
         Ok(self.namespaces.matches(labels_of(&namespace)))
     }
 }

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use apiserver_request::{
     CUSTOM_ARM, RequestContext, Target,
+    state::RequestState,
     status_error::{Result, StatusError},
 };
 use futures::future::join_all;
@@ -95,7 +96,7 @@ async fn carry_out(api: &Api, step: Step) -> Result<()> {
             let target = Target { resource, namespace: "", name: &name, subresource: "" };
             let preconditions = Some(Preconditions { uid: Some(uid), ..Preconditions::default() });
             let options = DeleteOptions { preconditions, ..DeleteOptions::default() };
-            match api.delete(&RequestContext::apiserver(), target, &options).await {
+            match api.delete(&RequestState::apiserver(), target, &options).await {
                 // Deleted or replaced in the meantime.
                 Err(error) if !matches!(error.code(), 404 | 409) => Err(error),
                 _ => Ok(()),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use apiserver_auth::authentication::Impersonator;
-use apiserver_request::RequestContext;
+use apiserver_request::{RequestContext, notes::Annotation};
 use axum::body::Body;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
@@ -19,7 +19,7 @@ use super::{
     event::{self, BODY_BYTES_MAX, Received},
     policy::{Level, Recording, Stage},
 };
-use crate::{admission::notes::Annotation, grpc, request_info::RequestInfo};
+use crate::{grpc, request_info::RequestInfo};
 
 /// Names the event in requests and answers.
 const AUDIT_ID: &str = "audit-id";

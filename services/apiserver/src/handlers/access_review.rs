@@ -10,7 +10,7 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     user::node_of,
 };
-use model::selector::{FieldTerm, Fields, Labels};
+use objects::selector::{FieldTerm, Fields, Labels};
 use proto::{
     codec::ResourceInfo,
     k8s::{
@@ -256,10 +256,10 @@ fn validate(spec: &SubjectAccessReviewSpec) -> Causes {
         causes.invalid_each(
             format!("{field}.key"),
             &requirement.key,
-            model::validate::qualified_name(&requirement.key),
+            objects::validate::qualified_name(&requirement.key),
         );
         for (at, value) in requirement.values.iter().enumerate() {
-            causes.invalid_each(format!("{field}.values[{at}]"), value, model::validate::label_value(value));
+            causes.invalid_each(format!("{field}.values[{at}]"), value, objects::validate::label_value(value));
         }
     }
     causes

@@ -16,7 +16,7 @@ use apiserver_request::{
 };
 use apiserver_storage::{AllocationChanges, AllocationKey, keys};
 use ipnet::IpNet;
-use model::ip_family::Family;
+use objects::ip_family::Family;
 use proto::k8s::{core::v1::Service, meta::v1::Time};
 
 use super::Api;
@@ -102,7 +102,7 @@ impl Api {
 
     /// The ranges that Services get their addresses of an IP family from.
     fn service_ranges(&self, family: Family) -> Vec<IpNet> {
-        let mut ranges = service_addresses::ranges(self.options.service_cidr, &self.admission_cache.list(""));
+        let mut ranges = service_addresses::ranges(self.options.service_cidr, &self.admission.cache().list(""));
         ranges.retain(|range| Family::of_network(*range) == family);
         ranges
     }
@@ -193,7 +193,7 @@ pub(super) fn allocation_changes(
     let (meta, is_service) = (object.meta(), object.as_kind::<Service>().is_some());
     let has_object = |allocation: &Allocation| is_service && allocation.pool != Pool::NodePorts;
     for (key, allocation) in new_keys.iter().filter(|(key, _)| !old_keys.contains_key(*key)) {
-        changes.allocate.push(AllocationKey { key: key.clone(), value: model::meta::key(meta).into() });
+        changes.allocate.push(AllocationKey { key: key.clone(), value: objects::meta::key(meta).into() });
         if has_object(allocation) {
             let address = &allocation.value;
             let value = service_addresses::stored(address, &meta.namespace, &meta.name, now);

@@ -2,6 +2,7 @@
 
 use apiserver_request::{
     FieldValidation, GroupVersionKind, Patch, Target,
+    notes::Notes,
     status_error::{Result, StatusError},
 };
 use model::{
@@ -15,13 +16,19 @@ use proto::{
 };
 use serde_json::Value;
 
-use super::{guaranteed_update::OBJECT_BYTES_MAX, ownership::changes};
-use crate::admission::notes;
+use super::ownership::changes;
+use crate::admission::decode::OBJECT_BYTES_MAX;
 
 /// Values in a configuration. An object that fits into the store hardly has more.
 const VALUES_MAX: usize = 100_000;
 /// Duplicate keys that are reported for one body.
 const DUPLICATES_MAX: usize = 10;
+
+/// What a client applies.
+pub(super) struct Configuration {
+    config: Value,
+    is_forced: bool,
+}
 
 /// An object with an applied configuration, and who owns its fields.
 pub(super) struct AppliedObject {
@@ -41,18 +48,16 @@ pub(super) struct AppliedKind<'a> {
 /// Applies a configuration to an encoded object; `live` is empty for a new one.
 ///
 /// # Errors
-/// 400 if the configuration is malformed, of another kind or breaks the schema; 409 if others own fields with other values.
+/// 400 if the configuration is of another kind or breaks the schema; 409 if others own fields with other values.
 pub(super) fn applied(
     kind: AppliedKind<'_>,
     target: &Target<'_>,
     live: &[u8],
     entries: &[ManagedFieldsEntry],
-    patch: &Patch<'_>,
-    validation: FieldValidation,
+    Configuration { config, is_forced }: Configuration,
     writer: Writer<'_>,
 ) -> Result<AppliedObject> {
     let AppliedKind { gvk, schema, unwritten } = kind;
-    let config = configuration(patch.body, validation)?;
     check_configuration(gvk, &config)?;
     let first;
     let entries = if entries.is_empty() && !live.is_empty() {
@@ -73,8 +78,8 @@ pub(super) fn applied(
     };
     let change = Change { live: &live, config: &config, entries, writer, unwritten, stored: &stored };
     let applied = match schema {
-        None => change.apply(Protobuf::Message(gvk.message), patch.force),
-        Some(schema) => change.apply(schema.object_type(), patch.force),
+        None => change.apply(Protobuf::Message(gvk.message), is_forced),
+        Some(schema) => change.apply(schema.object_type(), is_forced),
     };
     let applied = applied.map_err(|error| match error {
         Error::Invalid(_) => StatusError::bad_request(format!(
@@ -109,28 +114,33 @@ impl<'a> Change<'a> {
 }
 
 /// Warnings of the keys that a YAML body has twice.
-pub(crate) fn duplicate_keys(found: &[model::yaml::Error]) -> Vec<String> {
+pub(crate) fn duplicate_keys(found: &[objects::yaml::Error]) -> Vec<String> {
     found.iter().take(DUPLICATES_MAX).map(|key| format!("line {}: {}", key.line, key.message)).collect()
 }
 
-fn configuration(body: &[u8], validation: FieldValidation) -> Result<Value> {
+/// # Errors
+/// 400 if the body is not one object in YAML, 413 if it is too large.
+pub(super) fn configuration(patch: &Patch<'_>, validation: FieldValidation, notes: &Notes) -> Result<Configuration> {
+    let body = patch.body;
     let malformed = |error: &dyn std::fmt::Display| StatusError::bad_request(format!("error decoding YAML: {error}"));
     if body.len() > OBJECT_BYTES_MAX {
         return Err(StatusError::too_large(body.len(), OBJECT_BYTES_MAX));
     }
     let text = std::str::from_utf8(body).map_err(|error| malformed(&error))?;
-    let (mut documents, duplicates) = model::yaml::parse_with_duplicates_within(text, "body", VALUES_MAX)
+    let (mut documents, duplicates) = objects::yaml::parse_with_duplicates_within(text, "body", VALUES_MAX)
         .map_err(|error| malformed(&format_args!("line {}: {}", error.line, error.message)))?;
     let duplicates = duplicate_keys(&duplicates);
     match validation {
         FieldValidation::Strict if !duplicates.is_empty() => {
             return Err(StatusError::bad_request(format!("error strict decoding YAML: {}", duplicates.join(", "))));
         }
-        FieldValidation::Warn => duplicates.into_iter().for_each(notes::warn),
+        FieldValidation::Warn => notes.warn_all(duplicates),
         FieldValidation::Strict | FieldValidation::Ignore => {}
     }
     match (documents.pop(), documents.is_empty()) {
-        (Some(document), true) if document.value.is_object() => Ok(document.value),
+        (Some(document), true) if document.value.is_object() => {
+            Ok(Configuration { config: document.value, is_forced: patch.force })
+        }
         (Some(_), true) => Err(malformed(&"the configuration is not an object")),
         _ => Err(malformed(&"exactly one document is wanted")),
     }

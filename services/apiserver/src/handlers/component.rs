@@ -7,6 +7,7 @@ use apiserver_request::{
     verbs::Verb,
 };
 use apiserver_storage::keys;
+use objects::condition::{FALSE, TRUE};
 use prost::Message;
 use proto::{
     Resource,
@@ -93,8 +94,8 @@ fn lease_health(lease: Option<&Lease>, now: i64) -> Result<(), String> {
 fn component_status(resource: &'static ResourceInfo, name: &str, health: Result<(), String>) -> StoredObject {
     let mut condition = ComponentCondition { r#type: "Healthy".to_owned(), ..ComponentCondition::default() };
     match health {
-        Ok(()) => (condition.status, condition.message) = ("True".to_owned(), "ok".to_owned()),
-        Err(why) => (condition.status, condition.error) = ("False".to_owned(), why),
+        Ok(()) => (condition.status, condition.message) = (TRUE.to_owned(), "ok".to_owned()),
+        Err(why) => (condition.status, condition.error) = (FALSE.to_owned(), why),
     }
     let metadata = ObjectMeta { name: name.to_owned(), ..ObjectMeta::default() };
     let status = ComponentStatus { metadata: Some(metadata), conditions: vec![condition] };

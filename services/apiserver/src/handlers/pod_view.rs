@@ -12,7 +12,7 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::is_resource,
 };
-use model::selector::Fields;
+use objects::selector::Fields;
 use proto::codec::ResourceInfo;
 
 /// The user in the certificate of every node's proxy.

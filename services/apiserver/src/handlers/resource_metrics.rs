@@ -17,6 +17,7 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::Verb,
 };
+use objects::condition;
 use prost::Message;
 use proto::{
     Resource as _,
@@ -115,7 +116,7 @@ impl Api {
             }
         }
         let nodes: BTreeSet<String> = measured.iter().map(|(node, _)| node.clone()).collect();
-        let stats = self.kubelet_stats.of(nodes, |node| self.stats_of_node(node)).await;
+        let stats = self.connections.kubelet_stats.of(nodes, |node| self.stats_of_node(node)).await;
         let pods = stats.values().flat_map(|stats| &stats.pods).filter(|_| is_pod);
         let pods: HashMap<&str, &PodStats> = pods.map(|pod| (pod.uid.as_str(), pod)).collect();
         let now = self.now();
@@ -137,10 +138,10 @@ impl Api {
         let node = Node::decode(self.entry(nodes, "", &name).await?.raw).map_err(StatusError::internal)?;
         let conditions = node.status.as_ref().map_or(&[][..], |status| &status.conditions);
         // The node controller has not heard of it for long: an answer would only be waited for.
-        if model::condition::find(conditions, "Ready").is_some_and(|ready| ready.status == "Unknown") {
+        if condition::find(conditions, condition::READY).is_some_and(|ready| ready.status == condition::UNKNOWN) {
             return Err(StatusError::unavailable(format!("node {name:?} is lost")));
         }
-        let mut kubelet = self.kubelets.client(&name, &node)?;
+        let mut kubelet = self.connections.backends.kubelets.client(&name, &node)?;
         let answer = kubelet.stats(StatsRequest { node: name.clone() }).await;
         Ok(answer.map_err(|status| kubelet_error(&name, status))?.into_inner())
     }

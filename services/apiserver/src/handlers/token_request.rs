@@ -7,13 +7,15 @@ use apiserver_auth::{
     tokens::claims::{Binding, Claims, Reference, account_user},
 };
 use apiserver_request::{
-    Causes, GroupVersionKind, RequestContext, StoredObject, Target, WriteOptions, WriteResult,
+    Causes, GroupVersionKind, StoredObject, Target, WriteOptions, WriteResult,
+    state::RequestState,
     status_error::{Result, StatusError},
     user::node_of,
     verbs::Verb,
 };
 use bytes::Bytes;
-use model::volume::{claims_of, csi};
+use futures::future::BoxFuture;
+use objects::volume::{claims_of, csi};
 use prost::Message;
 use proto::{
     Kind, Resource,
@@ -40,44 +42,47 @@ const SECONDS_OF_PODS: i64 = 3607;
 const EXTENDED_SECONDS: i64 = 365 * 24 * 3600;
 
 impl Api {
-    pub(super) async fn create_token(
-        &self,
-        context: &RequestContext,
-        target: Target<'_>,
-        raw: &[u8],
-        options: &WriteOptions,
-    ) -> Result<WriteResult> {
-        self.authorize(context, Verb::Create, &target).await?;
-        let mut request = TokenRequest::decode(raw)
-            .map_err(|error| StatusError::bad_request(format!("the object is not a v1 TokenRequest: {error}")))?;
-        check_names(request.metadata.get_or_insert_default(), &target)?;
-        let account = self.objects.read::<ServiceAccount>(target.namespace, target.name).await?;
-        let account = account.ok_or_else(|| StatusError::not_found(target.resource, target.name))?;
-        complete_meta(request.metadata.get_or_insert_default(), &account, self.now(), &target)?;
-        let caller = Caller { user: context, target, options: RequestOptions::Write(options) };
-        self.admit_unstored(caller, &mut request).await?;
+    pub(super) fn create_token<'a>(
+        &'a self,
+        state: &'a RequestState,
+        target: Target<'a>,
+        raw: &'a [u8],
+        options: &'a WriteOptions,
+    ) -> BoxFuture<'a, Result<WriteResult>> {
+        Box::pin(async move {
+            self.authorize(state, Verb::Create, &target).await?;
+            let mut request = TokenRequest::decode(raw)
+                .map_err(|error| StatusError::bad_request(format!("the object is not a v1 TokenRequest: {error}")))?;
+            check_names(request.metadata.get_or_insert_default(), &target)?;
+            let account = self.objects.read::<ServiceAccount>(target.namespace, target.name).await?;
+            let account = account.ok_or_else(|| StatusError::not_found(target.resource, target.name))?;
+            complete_meta(request.metadata.get_or_insert_default(), &account, self.now(), &target)?;
+            let caller = Caller { state, target, options: RequestOptions::Write(options) };
+            self.admission.dynamic.admit_unstored(caller, &mut request).await?;
 
-        let mut spec = request.spec.take().unwrap_or_default();
-        let seconds = *spec.expiration_seconds.get_or_insert(SECONDS_DEFAULT);
-        validate(seconds)?;
-        let (binding, pod) = self.binding(&account, spec.bound_object_ref.as_ref()).await?;
-        if let Some(node) = node_of(context) {
-            self.check_node(context, node, &spec, pod.as_ref(), &target).await?;
-        }
-        let own = &self.authentication.options.audiences;
-        if spec.audiences.is_empty() {
-            spec.audiences.clone_from(own);
-        }
-        let is_extended =
-            seconds == SECONDS_OF_PODS && pod.is_some() && spec.audiences.iter().all(|audience| own.contains(audience));
-        let token = self.issue(&spec, binding, seconds, is_extended)?;
+            let mut spec = request.spec.take().unwrap_or_default();
+            let seconds = *spec.expiration_seconds.get_or_insert(SECONDS_DEFAULT);
+            validate(seconds)?;
+            let (binding, pod) = self.binding(&account, spec.bound_object_ref.as_ref()).await?;
+            if let Some(node) = node_of(state) {
+                self.check_node(state, node, &spec, pod.as_ref(), &target).await?;
+            }
+            let own = &self.authentication.options.audiences;
+            if spec.audiences.is_empty() {
+                spec.audiences.clone_from(own);
+            }
+            let is_extended = seconds == SECONDS_OF_PODS
+                && pod.is_some()
+                && spec.audiences.iter().all(|audience| own.contains(audience));
+            let token = self.issue(&spec, binding, seconds, is_extended)?;
 
-        let ends = Time { seconds: self.now_seconds() + seconds, nanos: 0 };
-        request.spec = Some(spec);
-        request.status = Some(TokenRequestStatus { token, expiration_timestamp: Some(ends) });
-        let gvk = GroupVersionKind::by_field_number(TokenRequest::ARM).ok_or_else(StatusError::unknown_resource)?;
-        let object = StoredObject::with_kind(target.resource, gvk, 0, Bytes::from(request.encode_to_vec()));
-        Ok(WriteResult { object, created: true, warnings: Vec::new() })
+            let ends = Time { seconds: self.now_seconds() + seconds, nanos: 0 };
+            request.spec = Some(spec);
+            request.status = Some(TokenRequestStatus { token, expiration_timestamp: Some(ends) });
+            let gvk = GroupVersionKind::by_field_number(TokenRequest::ARM).ok_or_else(StatusError::unknown_resource)?;
+            let object = StoredObject::with_kind(target.resource, gvk, 0, Bytes::from(request.encode_to_vec()));
+            Ok(WriteResult { object, created: true, warnings: Vec::new() })
+        })
     }
 
     fn issue(&self, spec: &TokenRequestSpec, mut binding: Binding, seconds: i64, is_extended: bool) -> Result<String> {
@@ -116,7 +121,7 @@ impl Api {
         match (version, bound.kind.as_str()) {
             ("v1", "Pod") => {
                 let pod = self.bound::<Pod>(&namespace, bound).await?;
-                if model::pod::spec(&pod).service_account_name != name {
+                if objects::pod::spec(&pod).service_account_name != name {
                     return Err(StatusError::bad_request(format!(
                         "cannot bind token for serviceaccount {name:?} to pod running with different serviceaccount name."
                     )));
@@ -154,7 +159,7 @@ impl Api {
 
     /// The node on which a pod runs. It may be gone, then only its name is known.
     async fn node_of_pod(&self, pod: &Pod) -> Result<Option<Reference>> {
-        let name = &model::pod::spec(pod).node_name;
+        let name = &objects::pod::spec(pod).node_name;
         if name.is_empty() {
             return Ok(None);
         }
@@ -165,7 +170,7 @@ impl Api {
 
     /// Whether a CSI driver of the pod's volumes asks for tokens with this audience.
     async fn has_driver_with_token_for(&self, pod: &Pod, audience: &str) -> Result<bool> {
-        let volumes = model::pod::spec(pod).volumes.iter().filter_map(|volume| volume.volume_source.as_ref());
+        let volumes = objects::pod::spec(pod).volumes.iter().filter_map(|volume| volume.volume_source.as_ref());
         let mut drivers: BTreeSet<String> =
             volumes.filter_map(|source| source.csi.as_ref()).map(|source| source.driver.clone()).collect();
         for used in claims_of(pod) {
@@ -190,7 +195,7 @@ impl Api {
     /// A kubelet gets only the tokens that the pods on its node need.
     async fn check_node(
         &self,
-        context: &RequestContext,
+        state: &RequestState,
         node: &str,
         spec: &TokenRequestSpec,
         pod: Option<&Pod>,
@@ -201,7 +206,7 @@ impl Api {
         if spec.bound_object_ref.as_ref().is_none_or(|bound| bound.uid.is_empty()) {
             return forbidden("node requested token with a pod binding without a uid");
         }
-        if model::pod::spec(pod).node_name != node {
+        if objects::pod::spec(pod).node_name != node {
             return forbidden("node requested token bound to a pod scheduled on a different node");
         }
         let audience = match &spec.audiences[..] {
@@ -216,21 +221,21 @@ impl Api {
             ..Attributes::of(Verb::Create, target)
         };
         if mounts_token_for(pod, audience)
-            || self.authorize_attributes(context, &attributes).await.is_ok()
+            || self.authorize_attributes(state, &attributes).await.is_ok()
             || self.has_driver_with_token_for(pod, audience).await?
         {
             return Ok(());
         }
         forbidden(&format!(
             "audience {audience:?} not found in pod spec volume, {} is not authorized to request tokens for this audience",
-            context.user
+            state.user
         ))
     }
 }
 
 /// Whether a volume of the pod has a token for this audience.
 fn mounts_token_for(pod: &Pod, audience: &str) -> bool {
-    let sources = model::pod::spec(pod).volumes.iter().filter_map(|volume| volume.volume_source.as_ref());
+    let sources = objects::pod::spec(pod).volumes.iter().filter_map(|volume| volume.volume_source.as_ref());
     let projected = sources.filter_map(|source| source.projected.as_ref()).flat_map(|projected| &projected.sources);
     let mut tokens = projected.filter_map(|source| source.service_account_token.as_ref());
     tokens.any(|token| token.audience == audience)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use apiserver_request::{
-    CUSTOM_ARM, Causes, FieldValidation, GroupVersionKind,
+    BODY_BYTES_MAX, CUSTOM_ARM, Causes, FieldValidation, GroupVersionKind,
     status_error::{Result, StatusError},
 };
 use axum::body::Body;
@@ -15,8 +15,6 @@ use proto::{codec, envelope};
 use super::accept::Encoding;
 use crate::handlers::apply::duplicate_keys;
 
-/// Largest request body.
-pub const SIZE_BYTES_MAX: usize = 3 * 1024 * 1024;
 /// Largest YAML body: that of an object. The parser may need a hundred times as much memory, since it buffers flow sequences
 /// (`[...]`).
 const YAML_BYTES_MAX: usize = 1_572_864;
@@ -45,7 +43,7 @@ pub struct Received {
 /// Reads a body.
 ///
 /// # Errors
-/// 413 above [`SIZE_BYTES_MAX`]; 400 if the client aborts; 504 if it takes longer than [`READ_TIMEOUT`].
+/// 413 above [`BODY_BYTES_MAX`]; 400 if the client aborts; 504 if it takes longer than [`READ_TIMEOUT`].
 pub async fn read(headers: &HeaderMap, body: &mut Body) -> Result<Bytes> {
     tokio::time::timeout(READ_TIMEOUT, read_whole(headers, body)).await.unwrap_or_else(|_| {
         Err(StatusError::timeout(format!("the request's body was not complete within {} s", READ_TIMEOUT.as_secs())))
@@ -55,8 +53,8 @@ pub async fn read(headers: &HeaderMap, body: &mut Body) -> Result<Bytes> {
 async fn read_whole(headers: &HeaderMap, body: &mut Body) -> Result<Bytes> {
     let announced = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     let expects_continue = headers.contains_key(header::EXPECT);
-    if let Some(length) = announced.filter(|length: &usize| expects_continue && *length > SIZE_BYTES_MAX) {
-        return Err(StatusError::too_large(length, SIZE_BYTES_MAX));
+    if let Some(length) = announced.filter(|length: &usize| expects_continue && *length > BODY_BYTES_MAX) {
+        return Err(StatusError::too_large(length, BODY_BYTES_MAX));
     }
     let mut kept = BytesMut::new();
     let mut size = 0;
@@ -64,14 +62,14 @@ async fn read_whole(headers: &HeaderMap, body: &mut Body) -> Result<Bytes> {
         let frame = frame.map_err(|error| StatusError::bad_request(format!("read the request's body: {error}")))?;
         let Ok(chunk) = frame.into_data() else { continue };
         size += chunk.len();
-        if size <= SIZE_BYTES_MAX {
+        if size <= BODY_BYTES_MAX {
             kept.extend_from_slice(&chunk);
         } else if size > DISCARDED_BYTES_MAX {
             break;
         }
     }
-    if size > SIZE_BYTES_MAX {
-        return Err(StatusError::too_large(announced.unwrap_or(size).max(size), SIZE_BYTES_MAX));
+    if size > BODY_BYTES_MAX {
+        return Err(StatusError::too_large(announced.unwrap_or(size).max(size), BODY_BYTES_MAX));
     }
     Ok(kept.freeze())
 }
@@ -167,7 +165,7 @@ fn as_json(encoding: Encoding, body: &Bytes) -> Result<(Bytes, Vec<String>)> {
     }
     let text =
         std::str::from_utf8(body).map_err(|error| StatusError::bad_request(format!("read the YAML body: {error}")))?;
-    let (documents, duplicates) = model::yaml::parse_with_duplicates_within(text, "body", YAML_VALUES_MAX)
+    let (documents, duplicates) = objects::yaml::parse_with_duplicates_within(text, "body", YAML_VALUES_MAX)
         .map_err(|error| StatusError::bad_request(format!("read the YAML {error}")))?;
     match documents.as_slice() {
         [] => Ok((Bytes::from_static(b"null"), Vec::new())),
@@ -243,7 +241,7 @@ fn unrecognized(gvk: GroupVersionKind, error: &codec::Error, body: &[u8]) -> Sta
     let shown = match start {
         [] => "<empty>".to_owned(),
         [b'{', ..] => String::from_utf8_lossy(start).into_owned(),
-        _ => start.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat(),
+        _ => hex::encode(start),
     };
     let (kind, more) = (gvk.kind, if body.len() > SHOWN_BYTES { " ..." } else { "" });
     StatusError::bad_request(format!(
@@ -411,8 +409,8 @@ mod tests {
         let error = read(&HeaderMap::new(), &mut sent).await.unwrap_err();
         assert_eq!(error.code(), 413);
         assert!(error.message().contains("4194304") && error.message().contains("3145728"), "{error}");
-        let all = read(&HeaderMap::new(), &mut Body::from(vec![b'x'; SIZE_BYTES_MAX])).await.unwrap();
-        assert_eq!(all.len(), SIZE_BYTES_MAX);
+        let all = read(&HeaderMap::new(), &mut Body::from(vec![b'x'; BODY_BYTES_MAX])).await.unwrap();
+        assert_eq!(all.len(), BODY_BYTES_MAX);
         // Above DISCARDED_BYTES_MAX the message has the announced size.
         let mut headers = HeaderMap::new();
         headers.insert(header::CONTENT_LENGTH, "1000000000".parse().unwrap());

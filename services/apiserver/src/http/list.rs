@@ -3,7 +3,8 @@
 use std::{io, sync::Arc, time::Duration};
 
 use apiserver_request::{
-    CUSTOM_ARM, GroupVersionKind, ListOptions, ObjectList, RequestContext, StoredObject, Target,
+    CUSTOM_ARM, GroupVersionKind, ListOptions, ObjectList, StoredObject, Target,
+    state::RequestState,
     status_error::{Result, StatusError},
 };
 use axum::{body::Body, response::Response};
@@ -14,19 +15,17 @@ use prost::{Message, encoding};
 use proto::{codec, envelope, k8s::meta::v1::ListMeta};
 use serde_json::Value;
 use tokio::sync::mpsc;
-use tracing::debug;
+use tracing::{Instrument, debug};
 
 use super::{
     accept::{Encoding, META_BETA, View},
-    response::{
-        ResponseFormat, list_meta, list_meta_json, partial_metadata, partial_metadata_json, with_body, yaml_of,
-    },
+    format::{ResponseFormat, list_meta_json, partial_metadata_json},
+    response::{list_meta, partial_metadata, with_body, yaml_of},
     table,
 };
 use crate::{
     audit::Streamed,
     handlers::{Api, read::ListRest},
-    middleware::take_seat,
 };
 
 /// Bytes that are sent at once.
@@ -40,24 +39,27 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 /// Those of [`Api::list`]. After an error in the middle of a long list the answer breaks off.
 pub async fn answer(
     api: &Arc<Api>,
-    context: &RequestContext,
+    state: &RequestState,
     target: Target<'_>,
     options: ListOptions,
     gvk: GroupVersionKind,
     format: ResponseFormat,
 ) -> Result<Response> {
-    let first = api.list(context, target, options.clone()).await?;
-    let Some(rest) = ListRest::of(api, context, &target, options, &first)? else { return whole(gvk, &first, format) };
+    let first = api.list(state, target, options.clone()).await?;
+    let Some(rest) = ListRest::of(api, state, &target, options, &first)? else { return whole(gvk, &first, format) };
     let encoder = ListEncoder::new(gvk, format);
     let head = encoder.head_of(&first, &rest).await?;
     let (sender, receiver) = mpsc::channel(1);
-    let seat = take_seat();
-    tokio::spawn(async move {
-        let _seat = seat;
-        if let Err(error) = send(encoder, head, first, rest, &sender).await {
-            debug!(%error, "the answer to a list breaks off");
+    let seat = state.take_seat();
+    tokio::spawn(
+        async move {
+            let _seat = seat;
+            if let Err(error) = send(encoder, head, first, rest, &sender).await {
+                debug!(%error, "the answer to a list breaks off");
+            }
         }
-    });
+        .in_current_span(),
+    );
     let mut response = with_body(StatusCode::OK, format.encoding.media_type(), Body::from_stream(chunks(receiver)));
     response.extensions_mut().insert(Streamed);
     Ok(response)
@@ -373,7 +375,7 @@ mod tests {
             let document: Value = serde_json::from_str(&compact).unwrap();
             assert_eq!(document["items"].as_array().unwrap().len(), count);
             assert_eq!(written(Encoding::Json, true), serde_json::to_string_pretty(&document).unwrap() + "\n");
-            assert_eq!(written(Encoding::Yaml, false), model::yaml::to_string(&document));
+            assert_eq!(written(Encoding::Yaml, false), objects::yaml::to_string(&document));
         }
     }
 

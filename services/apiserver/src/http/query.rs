@@ -2,13 +2,12 @@
 
 use apiserver_request::{
     Causes, FieldValidation, ListOptions, Selection, WriteOptions,
+    options::{dry_run_causes, invalid_options},
     status_error::{Result, StatusError},
 };
 use axum::extract;
 use http::Uri;
 use proto::k8s::meta::v1::{DeleteOptions, Preconditions};
-
-use crate::handlers::ownership::{dry_run_causes, invalid_options};
 
 const MATCH: &str = "resourceVersionMatch";
 

@@ -8,7 +8,7 @@ use futures::{StreamExt, stream};
 use http::StatusCode;
 use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
-use model::condition;
+use objects::condition;
 use process_runtime::tls::{Ca, ClientAuth, Subject, server_config};
 use proto::k8s::{
     apiregistration::v1::{ApiService, ApiServiceSpec, ServiceReference},

@@ -12,6 +12,7 @@ mod encryption;
 mod evictions;
 mod grpc;
 pub mod https;
+mod inherited_mistakes;
 mod kind_rules;
 mod least_privilege;
 mod listing;
@@ -37,6 +38,7 @@ use std::sync::Arc;
 
 use apiserver_request::{
     ListOptions, RequestContext, StoredObject, Target, WriteOptions,
+    state::RequestState,
     status_error::Result,
     testing::{from_yaml, named, namespace, pod, raw, typed},
 };
@@ -93,10 +95,19 @@ impl Cluster {
         Target { resource, namespace, name, subresource: "" }
     }
 
+    /// A new request of the cluster's user.
+    pub fn request(&self) -> RequestState {
+        RequestState::of(&self.context)
+    }
+
     pub async fn create<K: Resource>(&self, object: &K) -> Result<K> {
+        self.create_in(&self.request(), object).await
+    }
+
+    pub async fn create_in<K: Resource>(&self, request: &RequestState, object: &K) -> Result<K> {
         let namespace = object.meta().namespace.clone();
         let target = self.target::<K>(&namespace, "");
-        let written = self.api().create(&self.context, target, raw(object), &WriteOptions::default()).await?;
+        let written = self.api().create(request, target, raw(object), &WriteOptions::default()).await?;
         Ok(typed(&written.object))
     }
 
@@ -115,13 +126,13 @@ impl Cluster {
     pub async fn replace<K: Resource>(&self, object: &K, subresource: &str) -> Result<K> {
         let (namespace, name) = (object.meta().namespace.clone(), object.meta().name.clone());
         let target = Target { subresource, ..self.target::<K>(&namespace, &name) };
-        let written = self.api().update(&self.context, target, raw(object), &WriteOptions::default()).await?;
+        let written = self.api().update(&self.request(), target, raw(object), &WriteOptions::default()).await?;
         Ok(typed(&written.object))
     }
 
     pub async fn delete<K: Resource>(&self, namespace: &str, name: &str, options: DeleteOptions) -> Result<bool> {
         let target = self.target::<K>(namespace, name);
-        Ok(self.api().delete(&self.context, target, &options).await?.gone)
+        Ok(self.api().delete(&self.request(), target, &options).await?.gone)
     }
 
     pub async fn list<K: Resource>(&self, namespace: &str, options: ListOptions) -> Result<Vec<K>> {

@@ -1,18 +1,20 @@
 //! PodSecurity admission: pods have to keep the Pod Security Standard that the labels of their namespace name.
 //!
-//! `checks` has the standards themselves, `policy` reads the labels. Everything here is pure; [`super::Admission`] looks up
+//! `checks` has the standards themselves, `policy` reads the labels. Everything here is pure; `rules::pod_security` looks up
 //! the namespace and its pods.
 
 mod checks;
 mod policy;
 #[cfg(test)]
 mod tests;
+mod violation;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use apiserver_kinds::AnyObject;
-use apiserver_request::Causes;
+use apiserver_request::{Causes, notes::Notes};
+use objects::label::POD_SECURITY_PREFIX;
 use proto::{
     Kind,
     k8s::{
@@ -25,10 +27,10 @@ use proto::{
 
 pub(crate) use self::policy::Policy;
 use self::{
-    checks::{Violation, violations},
-    policy::{Level, PREFIX, Standard},
+    checks::violations,
+    policy::{Level, Standard},
+    violation::Violation,
 };
-use super::notes;
 
 /// Pods that are checked when the label of their namespace changes.
 pub(super) const PODS_MAX: usize = 3000;
@@ -36,7 +38,7 @@ pub(super) const PODS_MAX: usize = 3000;
 /// Whether a change of a pod can matter: images, and new containers. Nothing else that the standards look at may change.
 pub(super) fn is_significant(new: &Pod, old: &Pod) -> bool {
     let images = |pod: &Pod| -> Vec<String> {
-        let spec = model::pod::spec(pod);
+        let spec = objects::pod::spec(pod);
         let lasting = spec.containers.iter().chain(&spec.init_containers).map(|container| container.image.clone());
         let ephemeral = spec.ephemeral_containers.iter();
         let ephemeral =
@@ -66,34 +68,34 @@ pub(super) fn template(workload: &dyn AnyObject) -> Option<&PodTemplateSpec> {
 ///
 /// # Errors
 /// Why the pod is forbidden.
-pub(super) fn check_pod(policy: &Policy, pod: &Pod) -> Result<(), String> {
-    notes::annotate(format!("{PREFIX}enforce-policy"), policy.enforce.to_string());
-    let spec = model::pod::spec(pod);
+pub(super) fn check_pod(policy: &Policy, pod: &Pod, notes: &Notes) -> Result<(), String> {
+    notes.annotate(format!("{POD_SECURITY_PREFIX}enforce-policy"), policy.enforce.to_string());
+    let spec = objects::pod::spec(pod);
     let found = violations(policy.enforce, &pod.meta().annotations, spec);
     let is_allowed = found.is_empty();
     // A refused pod needs no warning.
-    note(policy, pod.meta(), spec, is_allowed);
+    note(policy, pod.meta(), spec, is_allowed, notes);
     if is_allowed { Ok(()) } else { Err(format!("violates PodSecurity \"{}\": {}", policy.enforce, details(&found))) }
 }
 
 /// Notes what the pods of a template will break. The template itself is always allowed.
-pub(super) fn check_template(policy: &Policy, template: &PodTemplateSpec) {
+pub(super) fn check_template(policy: &Policy, template: &PodTemplateSpec, notes: &Notes) {
     let meta = template.metadata.clone().unwrap_or_default();
     if let Some(spec) = &template.spec {
-        note(policy, &meta, spec, true);
+        note(policy, &meta, spec, true, notes);
     }
 }
 
-fn note(policy: &Policy, meta: &ObjectMeta, spec: &PodSpec, warns: bool) {
+fn note(policy: &Policy, meta: &ObjectMeta, spec: &PodSpec, warns: bool, notes: &Notes) {
     let broken = |standard: Standard| {
         let found = violations(standard, &meta.annotations, spec);
         (!found.is_empty()).then(|| format!("would violate PodSecurity \"{standard}\": {}", details(&found)))
     };
     if let Some(text) = broken(policy.audit) {
-        notes::annotate(format!("{PREFIX}audit-violations"), text);
+        notes.annotate(format!("{POD_SECURITY_PREFIX}audit-violations"), text);
     }
     if let Some(text) = broken(policy.warn).filter(|_| warns) {
-        notes::warn(text);
+        notes.warn(text);
     }
 }
 
@@ -137,7 +139,7 @@ fn prioritized(pods: &[Pod]) -> Vec<&Pod> {
 pub(super) fn warnings_of_pods(namespace: &str, standard: Standard, pods: &[Pod], total: usize) -> Vec<String> {
     let mut broken: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for pod in prioritized(pods).into_iter().take(PODS_MAX) {
-        let found = violations(standard, &pod.meta().annotations, model::pod::spec(pod));
+        let found = violations(standard, &pod.meta().annotations, objects::pod::spec(pod));
         if !found.is_empty() {
             let reasons: Vec<&str> = found.iter().map(|violation| violation.reason).collect();
             broken.entry(reasons.join(", ")).or_default().push(&pod.meta().name);

@@ -5,7 +5,6 @@ use expect_test::{Expect, expect};
 use proto::k8s::meta::v1::OwnerReference;
 
 use super::{checks::violations, policy::Version, *};
-use crate::admission::notes::{Notes, collect};
 
 /// `STANDARD | FIELDS OF THE SPEC | FIELDS OF A CONTAINER`: what the pod breaks. Its other fields keep the level restricted.
 fn check(cases: &str, expected: Expect) {
@@ -21,7 +20,7 @@ fn check(cases: &str, expected: Expect) {
             "{{apiVersion: v1, kind: Pod, metadata: {{annotations: {{{annotations}}}}}, spec: {{containers: [{{name: \
              a{container}}}]{spec}}}}}"
         ));
-        let found = violations(standard(name), &pod.meta().annotations, model::pod::spec(&pod));
+        let found = violations(standard(name), &pod.meta().annotations, objects::pod::spec(&pod));
         shown += &format!("{name}: {}\n", if found.is_empty() { "allowed".to_owned() } else { details(&found) });
     }
     expected.assert_eq(&shown);
@@ -30,7 +29,7 @@ fn check(cases: &str, expected: Expect) {
 fn standard(name: &str) -> Standard {
     let (level, version) = name.split_once(':').unwrap();
     let labels = [("enforce", level), ("enforce-version", version)];
-    let labels = labels.map(|(mode, value)| (format!("{PREFIX}{mode}"), value.to_owned())).into();
+    let labels = labels.map(|(mode, value)| (format!("{POD_SECURITY_PREFIX}{mode}"), value.to_owned())).into();
     let (policy, causes) = Policy::of(&labels);
     assert_eq!(causes, Causes::default(), "{name}");
     policy.enforce
@@ -147,8 +146,9 @@ fn a_policy_refuses_warns_and_annotates() {
     let pod = from_yaml("{apiVersion: v1, kind: Pod, spec: {hostPID: true, containers: [{name: a}]}}");
     let (baseline, privileged) = (standard("baseline:v1.30"), Standard::default());
     let noted = |policy: Policy| {
-        let (result, notes) = futures::executor::block_on(collect(async { check_pod(&policy, &pod) }));
-        let Notes { warnings, annotations } = notes;
+        let notes = Notes::default();
+        let result = check_pod(&policy, &pod, &notes);
+        let (warnings, annotations) = (notes.take_warnings(), notes.take_annotations());
         let annotations = annotations.iter().map(|it| format!("{} = {}\n", it.key, it.value));
         let warnings = warnings.iter().map(|warning| format!("{warning}\n"));
         format!("{result:?}\n{}", warnings.chain(annotations).collect::<String>())
@@ -200,7 +200,8 @@ fn only_stricter_labels_are_held_against_running_pods() {
     let namespace = |labels: &str| -> Namespace {
         let labels = labels.split_whitespace().filter_map(|pair| pair.split_once('='));
         let mut namespace = Namespace::default();
-        namespace.meta_mut().labels = labels.map(|(mode, value)| (format!("{PREFIX}{mode}"), value.into())).collect();
+        namespace.meta_mut().labels =
+            labels.map(|(mode, value)| (format!("{POD_SECURITY_PREFIX}{mode}"), value.into())).collect();
         namespace
     };
     let stricter = |new: &str, old: &str| match stricter_standard(&namespace(new), Some(&namespace(old))) {

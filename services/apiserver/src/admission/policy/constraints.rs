@@ -1,7 +1,7 @@
 //! Which requests a policy or binding applies to: rules with names of objects, rules for exceptions, and selectors.
 
 use apiserver_request::status_error::Result;
-use model::selector::Error;
+use objects::selector::Error;
 use proto::{
     codec::ResourceInfo,
     k8s::admissionregistration::v1::{MatchResources, NamedRuleWithOperations},

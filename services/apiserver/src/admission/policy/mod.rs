@@ -6,10 +6,9 @@
 mod constraints;
 mod inputs;
 mod mutating;
-pub(crate) mod param_access;
-mod params;
+pub(super) mod params;
 mod validating;
-mod webhook_conditions;
+pub(super) mod webhook_conditions;
 
 use std::sync::{
     Arc,
@@ -30,7 +29,7 @@ use proto::{
 };
 
 use self::constraints::Constraints;
-use super::AdmissionCache;
+use super::cache::AdmissionCache;
 
 const GROUP: &str = "admissionregistration.k8s.io";
 /// No policy applies to these groups. Whoever configures admission must not be locked out, and other servers ask with the reviews

@@ -27,7 +27,9 @@ use proto::{
 };
 
 pub(super) use self::call::validate;
-use super::{AdmissionCache, matching::Matching, request::AdmissionRequest};
+use super::{
+    cache::AdmissionCache, matching::Matching, policy::webhook_conditions::allow_call, request::AdmissionRequest,
+};
 
 const GROUP: &str = "admissionregistration.k8s.io";
 const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
@@ -171,6 +173,6 @@ impl Hook {
     async fn matches(&self, request: &AdmissionRequest<'_>) -> Result<Option<&'static ResourceInfo>> {
         let matching = self.matching.as_ref().map_err(StatusError::internal)?;
         let Some(resource) = matching.matches(request).await? else { return Ok(None) };
-        Ok(self.conditions.allow_call(request, resource, self.fails_open).await?.then_some(resource))
+        Ok(allow_call(&self.conditions, request, resource, self.fails_open).await?.then_some(resource))
     }
 }

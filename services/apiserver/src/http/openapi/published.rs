@@ -24,7 +24,7 @@ use super::{
     super::{accept::JSON, generated},
     Section, built_in,
     custom::CustomKind,
-    document::{hexadecimal, is_known, not_modified},
+    document::{is_known, not_modified},
     sections, v2,
 };
 use crate::handlers::Api;
@@ -61,7 +61,7 @@ fn hash<'a>(served: impl IntoIterator<Item = &'a Served>) -> String {
     for (fingerprint, info) in served {
         hash.update(format!("{}/{} {fingerprint}\n", info.api_version(), info.resource.plural));
     }
-    hexadecimal(&hash.finalize())
+    hex::encode_upper(hash.finalize())
 }
 
 impl Published {

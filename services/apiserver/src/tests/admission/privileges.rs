@@ -4,6 +4,7 @@ use apiserver_auth::attributes::Attributes;
 use apiserver_request::{PodBinding, verbs::Verb};
 use apiserver_storage::keys;
 use expect_test::expect;
+use objects::annotation::CONFIG_MIRROR;
 use proto::{
     Kind,
     etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op},
@@ -16,7 +17,7 @@ use proto::{
     },
 };
 
-use crate::{admission::MIRROR_POD, older_masters, tests::*};
+use crate::{older_masters, tests::*};
 
 const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/c";
 
@@ -93,7 +94,7 @@ async fn stored_objects_that_break_these_rules_can_be_updated_scaled_and_deleted
     let cluster = cluster().await;
     let spec = "volumes: [{name: v, nfs: {server: '', path: x}}], dnsConfig: {nameservers: [x]}";
     let mount = "volumeMounts: [{name: v, mountPath: /v, mountPropagation: Bidirectional}]";
-    let mut pod = pod_with("old", &format!("{MIRROR_POD}: x, {APP_ARMOR}: wrong"), spec, mount);
+    let mut pod = pod_with("old", &format!("{CONFIG_MIRROR}: x, {APP_ARMOR}: wrong"), spec, mount);
     let mut deployment: Deployment =
         from_yaml("{spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}}}}");
     let template = deployment.spec.as_mut().unwrap().template.as_mut().unwrap();
@@ -154,7 +155,7 @@ async fn where_external_ips_are_denied_services_keep_theirs_and_get_no_others() 
 
 #[tokio::test]
 async fn a_mirror_pod_has_a_node_and_no_credentials() {
-    let mirror = |spec: &str, container: &str| pod_with("m", &format!("{MIRROR_POD}: x"), spec, container);
+    let mirror = |spec: &str, container: &str| pod_with("m", &format!("{CONFIG_MIRROR}: x"), spec, container);
     let pods = [
         mirror("", ""),
         mirror("nodeName: n1, serviceAccountName: a", ""),
@@ -176,7 +177,7 @@ async fn a_mirror_pod_has_a_node_and_no_credentials() {
 #[tokio::test]
 async fn no_write_changes_the_mirror_and_app_armor_annotations() {
     let cluster = cluster().await;
-    let annotations = format!("{MIRROR_POD}: x, {APP_ARMOR}: unconfined");
+    let annotations = format!("{CONFIG_MIRROR}: x, {APP_ARMOR}: unconfined");
     let mut annotated = cluster.create(&pod_with("annotated", &annotations, "nodeName: n1", "")).await.unwrap();
     let mut plain = cluster.create(&pod("plain")).await.unwrap();
     plain.meta_mut().annotations = std::mem::take(&mut annotated.meta_mut().annotations);
@@ -189,7 +190,7 @@ async fn no_write_changes_the_mirror_and_app_armor_annotations() {
     let binding: Binding =
         from_yaml(&format!("{{metadata: {{name: plain, annotations: {{{annotations}}}}}, target: {{name: n1}}}}"));
     let target = Target { subresource: "binding", ..cluster.target::<Pod>("default", "plain") };
-    text += &outcome(cluster.api().create(&cluster.context, target, raw(&binding), &WriteOptions::default()).await);
+    text += &outcome(cluster.api().create(&cluster.request(), target, raw(&binding), &WriteOptions::default()).await);
     expect![[r#"
         422 Pod "annotated" is invalid: [metadata.annotations[container.apparmor.security.beta.kubernetes.io/c]: Forbidden: may not remove or update AppArmor annotations, metadata.annotations[kubernetes.io/config.mirror]: Forbidden: may not remove or update mirror pod annotation]
         422 Pod "plain" is invalid: [metadata.annotations[container.apparmor.security.beta.kubernetes.io/c]: Forbidden: may not add AppArmor annotations, metadata.annotations[kubernetes.io/config.mirror]: Forbidden: may not add mirror pod annotation, metadata.annotations[kubernetes.io/config.mirror]: Invalid value: "x": must set spec.nodeName if mirror pod annotation is set]
@@ -253,7 +254,7 @@ async fn a_node_of_version_0_1_takes_the_token_only_from_its_own_pods() {
         assert!(has_token(cluster.create(&pod(node)).await.unwrap()));
         let binding =
             PodBinding { namespace: "default".into(), name: node.into(), uid: String::new(), node: node.into() };
-        cluster.api().bind(&cluster.context, vec![binding]).await.remove(0).unwrap();
+        cluster.api().bind(&cluster.request(), vec![binding]).await.remove(0).unwrap();
         assert_eq!(has_token(cluster.get("default", node).await.unwrap()), keeps_token);
     }
     register_apiserver(&cluster, true).await;
@@ -344,7 +345,9 @@ async fn each_part_of_a_claims_status_needs_its_own_right() {
     ] {
         let mut claim: ResourceClaim = cluster.get("default", "c").await.unwrap();
         claim.status = from_yaml::<ResourceClaim>(&format!("{{status: {{{status}}}}}")).status;
-        text += &outcome(cluster.api().update(user, target, raw(&claim), &WriteOptions::default()).await);
+        text += &outcome(
+            cluster.api().update(&RequestState::of(user), target, raw(&claim), &WriteOptions::default()).await,
+        );
     }
     expect![[r#"
         422 ResourceClaim.resource.k8s.io "c" is invalid: status.allocation: Forbidden: changing status.allocation or status.reservedFor requires resource="resourceclaims/binding", verb="update" permission: resourceclaims.resource.k8s.io is forbidden: User "system:serviceaccount:default:driver" cannot update resource "resourceclaims/binding" in API group "resource.k8s.io" at the cluster scope

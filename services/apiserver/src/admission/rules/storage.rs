@@ -1,35 +1,40 @@
 //! DefaultStorageClass, PersistentVolumeClaimResize and StorageObjectInUseProtection admission.
 
-use std::sync::Arc;
-
-use model::{
+use apiserver_kinds::AnyObject;
+use apiserver_request::status_error::Result;
+use objects::{
     meta::add_finalizer,
+    phase,
     volume::{CLAIM_PROTECTION, VOLUME_PROTECTION, claim_class, default_class, has_class, local, requested},
 };
-use proto::{
-    Kind,
-    k8s::{
-        core::v1::{PersistentVolume, PersistentVolumeClaim},
-        storage::v1::StorageClass,
-    },
+use proto::k8s::{
+    core::v1::{PersistentVolume, PersistentVolumeClaim},
+    storage::v1::StorageClass,
 };
 
+use crate::admission::rule::Attempt;
+
 /// A claim that does not say which class it wants gets the default one.
-pub(super) fn set_default_class(claim: &mut PersistentVolumeClaim, classes: &[Arc<StorageClass>]) {
+pub(super) async fn set_default_class(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
+    let Some(claim) = object.as_kind_mut::<PersistentVolumeClaim>() else { return Ok(()) };
     if !has_class(claim) {
-        let default = default_class(classes).map(|class| class.meta().name.clone());
-        claim.spec.get_or_insert_default().storage_class_name = default;
+        let classes = attempt.cluster.cache.list::<StorageClass>("");
+        claim.spec.get_or_insert_default().storage_class_name =
+            default_class(&classes).map(|class| class.meta().name.clone());
     }
+    Ok(())
 }
 
 /// A deleted claim stays while pods use it.
-pub(super) fn protect_claim(claim: &mut PersistentVolumeClaim) {
-    add_finalizer(claim.meta_mut(), CLAIM_PROTECTION);
+pub(super) async fn protect_claim(_: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
+    add_finalizer(object.meta_mut(), CLAIM_PROTECTION);
+    Ok(())
 }
 
 /// A deleted volume stays while it is bound.
-pub(super) fn protect_volume(volume: &mut PersistentVolume) {
-    add_finalizer(volume.meta_mut(), VOLUME_PROTECTION);
+pub(super) async fn protect_volume(_: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
+    add_finalizer(object.meta_mut(), VOLUME_PROTECTION);
+    Ok(())
 }
 
 /// Why a claim may not grow; `None` if it does not, or may. `class` is that of the claim.
@@ -41,7 +46,7 @@ pub(super) fn forbidden_growth(
     if requested(new) <= requested(old) {
         return None;
     }
-    if old.status.as_ref().is_none_or(|status| status.phase != "Bound") {
+    if old.status.as_ref().is_none_or(|status| status.phase != phase::claim::BOUND) {
         return Some("Only bound persistent volume claims can be expanded");
     }
     let may_grow =
@@ -67,7 +72,7 @@ pub(super) fn reports_folder(new: &PersistentVolume, old: &PersistentVolume, nod
 
 #[cfg(test)]
 mod tests {
-    use model::volume::PROVISIONED_BY;
+    use objects::volume::PROVISIONED_BY;
 
     use super::*;
 

@@ -12,6 +12,7 @@ use apiserver_request::{
     user::node_of,
 };
 use apiserver_storage::{Objects, keys};
+use objects::{annotation::CONFIG_MIRROR, label, signer};
 use process_runtime::tls::CertificateRequest;
 use proto::{
     Resource,
@@ -24,30 +25,42 @@ use proto::{
     },
 };
 
-use super::{MIRROR_POD, node_certificates, storage};
+use super::{node_certificates, storage};
+use crate::admission::rule::Attempt;
 
 const NODE_RESTRICTION: &str = "node-restriction.kubernetes.io";
 /// Labels of Kubernetes that a node may give itself, and the ends of names below which it may choose any.
 const OWN_LABELS: &[&str] = &[
-    "beta.kubernetes.io/arch",
-    "beta.kubernetes.io/instance-type",
-    "beta.kubernetes.io/os",
-    "failure-domain.beta.kubernetes.io/region",
-    "failure-domain.beta.kubernetes.io/zone",
-    "kubernetes.io/arch",
-    "kubernetes.io/hostname",
-    "kubernetes.io/os",
-    "node.kubernetes.io/instance-type",
-    "topology.kubernetes.io/region",
-    "topology.kubernetes.io/zone",
+    label::BETA_ARCH,
+    label::BETA_INSTANCE_TYPE,
+    label::BETA_OS,
+    label::BETA_REGION,
+    label::BETA_ZONE,
+    label::ARCH,
+    label::HOSTNAME,
+    label::OS,
+    label::INSTANCE_TYPE,
+    label::REGION,
+    label::ZONE,
 ];
 const OWN_LABEL_DOMAINS: &[&str] = &["kubelet.kubernetes.io", "node.kubernetes.io"];
 /// Signers of certificates for nodes.
-const NODE_SIGNERS: &[&str] = &["kubernetes.io/kube-apiserver-client-kubelet", "kubernetes.io/kubelet-serving"];
+const NODE_SIGNERS: &[&str] = &[signer::KUBELET_CLIENT, signer::KUBELET_SERVING];
+
+pub(super) fn applies(attempt: &Attempt<'_>, _: &dyn AnyObject) -> bool {
+    node_of(attempt.state).is_some()
+}
+
+pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
+    match attempt.old {
+        None => validate_create(&attempt.cluster.objects, attempt.state, object, attempt.target.resource).await,
+        Some(old) => validate_update(attempt.state, &attempt.target, object, old),
+    }
+}
 
 /// # Errors
 /// 403 if a node may not create this object.
-pub(crate) async fn validate_create(
+async fn validate_create(
     objects: &Objects,
     context: &RequestContext,
     object: &dyn AnyObject,
@@ -113,10 +126,12 @@ fn check_create(node: &str, object: &dyn AnyObject, resource: &ResourceInfo) -> 
 /// A node creates pods only to show those that it runs from manifests of its own. Returns the reference to the node.
 fn check_mirror_pod<'a>(node: &str, pod: &'a Pod) -> Result<&'a OwnerReference, String> {
     let meta = pod.meta();
-    if !meta.annotations.contains_key(MIRROR_POD) {
-        return Err(format!("pod does not have {MIRROR_POD:?} annotation, node {node:?} can only create mirror pods"));
+    if !meta.annotations.contains_key(CONFIG_MIRROR) {
+        return Err(format!(
+            "pod does not have {CONFIG_MIRROR:?} annotation, node {node:?} can only create mirror pods"
+        ));
     }
-    if model::pod::spec(pod).node_name != node {
+    if objects::pod::spec(pod).node_name != node {
         return Err(format!("node {node:?} can only create pods with spec.nodeName set to itself"));
     }
     let own = match meta.owner_references.as_slice() {
@@ -149,7 +164,7 @@ async fn uid_of_node(objects: &Objects, node: &str) -> Result<String> {
 ///
 /// # Errors
 /// 403 if a node changes what others decide about its Node, its pods or their volumes.
-pub(crate) fn validate_update(
+fn validate_update(
     context: &RequestContext,
     target: &Target<'_>,
     new: &dyn AnyObject,
@@ -202,7 +217,7 @@ fn check_pod(node: &str, new: &Pod, old: &Pod) -> Result<(), String> {
     if new.meta().labels != old.meta().labels {
         return Err(format!("node {node:?} cannot update labels through pod status"));
     }
-    let (new, old) = (model::pod::status(new), model::pod::status(old));
+    let (new, old) = (objects::pod::status(new), objects::pod::status(old));
     if new.resource_claim_statuses != old.resource_claim_statuses {
         return Err(format!("node {node:?} cannot update resource claim statues"));
     }

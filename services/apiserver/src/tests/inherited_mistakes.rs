@@ -1,3 +1,5 @@
+//! Workloads that an earlier version stored go on making their objects.
+
 use apiserver_request::testing::{from_yaml, raw};
 use apiserver_storage::{Write, keys};
 use proto::{
@@ -11,7 +13,7 @@ use proto::{
 use serde_json::{Value, json};
 
 use crate::{
-    handlers::guaranteed_update::to_storage,
+    handlers::stored::to_storage,
     tests::{Cluster, cluster},
 };
 
@@ -36,7 +38,7 @@ fn object<K: Resource>(name: &str, part: &str, value: &Value) -> K {
 
 fn child<K: Resource>(owner: &impl Resource, name: &str, spec: &Value) -> K {
     let mut child: K = object(name, "spec", spec);
-    child.meta_mut().owner_references = vec![model::meta::controlled_by(owner)];
+    child.meta_mut().owner_references = vec![objects::meta::controlled_by(owner)];
     child
 }
 
@@ -96,7 +98,7 @@ async fn a_stateful_set_makes_pods_of_its_earlier_revision() {
     mended["spec"]["containers"] = json!([{ "name": "web", "image": "web:2" }]);
     let set: StatefulSet = store(&cluster, object("db", "spec", &workload(&mended))).await;
     let mut revision: ControllerRevision = object("db-1", "data", &json!({ "spec": { "template": earlier } }));
-    revision.meta_mut().owner_references = vec![model::meta::controlled_by(&set)];
+    revision.meta_mut().owner_references = vec![objects::meta::controlled_by(&set)];
     store(&cluster, revision).await;
     let mut pod: Pod = child(&set, "db-0", &earlier["spec"]);
     refusal(&cluster, &pod).await;

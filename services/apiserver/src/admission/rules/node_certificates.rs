@@ -3,6 +3,7 @@
 
 use apiserver_request::status_error::{Result, StatusError};
 use apiserver_storage::{Objects, keys};
+use objects::annotation::CONFIG_MIRROR;
 use proto::{
     Kind, Resource,
     codec::{ResourceInfo, schema},
@@ -11,8 +12,6 @@ use proto::{
         core::v1::{Node, Pod, ServiceAccount},
     },
 };
-
-use super::MIRROR_POD;
 
 /// # Errors
 /// 403 unless the request is for a pod of this node, as the store has it. 500 if an object that it names is missing or has
@@ -33,11 +32,11 @@ pub(super) async fn validate(
     }
     read::<Node>(objects, "", node, &spec.node_uid).await?;
     let pod = read::<Pod>(objects, namespace, &spec.pod_name, &spec.pod_uid).await?;
-    let (name, running) = (format!("{namespace}/{}", spec.pod_name), model::pod::spec(&pod));
+    let (name, running) = (format!("{namespace}/{}", spec.pod_name), objects::pod::spec(&pod));
     if running.node_name != node {
         return forbid(format!("pod {name:?} is not running on node {node:?} named in the PodCertificateRequest"));
     }
-    if pod.meta().annotations.contains_key(MIRROR_POD) {
+    if pod.meta().annotations.contains_key(CONFIG_MIRROR) {
         return forbid(format!("pod {name:?} is a mirror pod"));
     }
     if spec.service_account_name != running.service_account_name {

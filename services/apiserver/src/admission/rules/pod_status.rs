@@ -10,17 +10,16 @@ use std::{
 
 use apiserver_kinds::AnyObject;
 use apiserver_request::{
-    Causes, RequestContext,
+    Causes,
     status_error::{Result, StatusError},
     user::node_of,
 };
-use model::validate;
-use proto::{
-    codec::ResourceInfo,
-    k8s::core::v1::{
-        Container, ContainerRestartRule, ContainerStatus, Pod, PodSpec, PodStatus, ResourceHealth, ResourceStatus,
-    },
+use objects::validate;
+use proto::k8s::core::v1::{
+    Container, ContainerRestartRule, ContainerStatus, Pod, PodSpec, PodStatus, ResourceHealth, ResourceStatus,
 };
+
+use crate::admission::rule::Attempt;
 
 const HEALTH: &[&str] = &["Healthy", "Unhealthy", "Unknown"];
 const HEALTH_MESSAGE_BYTES_MAX: usize = 1024;
@@ -30,15 +29,11 @@ const NOT_NEGATIVE: &str = "must be a non-negative integer";
 ///
 /// # Errors
 /// 422 for mistakes that the stored status does not have.
-pub(crate) fn admit(
-    user: &RequestContext,
-    info: &ResourceInfo,
-    new: &mut dyn AnyObject,
-    old: &dyn AnyObject,
-) -> Result<()> {
+pub(super) async fn admit(attempt: &Attempt<'_>, new: &mut dyn AnyObject) -> Result<()> {
+    let Attempt { state: user, info, old: Some(old), .. } = *attempt else { return Ok(()) };
     let name = &old.meta().name;
     let (Some(new), Some(old)) = (new.as_kind_mut::<Pod>(), old.as_kind::<Pod>()) else { return Ok(()) };
-    let (spec, stored) = (model::pod::spec(old), model::pod::status(old));
+    let (spec, stored) = (objects::pod::spec(old), objects::pod::status(old));
     let status = new.status.get_or_insert_default();
     if node_of(user).is_some() {
         status.qos_class.clone_from(&stored.qos_class);

@@ -12,7 +12,7 @@ use proto::{Resource, codec::schema, k8s::apiextensions::v1::CustomResourceDefin
 use tokio::time::Instant;
 use tracing::warn;
 
-use crate::handlers::Api;
+use crate::{admission::AdmissionCache, handlers::Api};
 
 /// Interval of attempts to read the store at the start, when it may have no leader yet.
 const RETRY: Duration = Duration::from_millis(200);
@@ -23,11 +23,19 @@ const OUTAGE_MAX: Duration = Duration::from_secs(5);
 /// Interval of warnings about the same failure.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
+/// A part of a server whose configuration is in admission's cache.
+pub(crate) trait CacheObserver: Send + Sync {
+    /// Applies all that the cache has.
+    fn configure(&self, cache: &AdmissionCache);
+    /// Applies a change that the cache has.
+    fn observe(&self, event: &Event, cache: &AdmissionCache);
+}
+
 /// Reads everything as soon as the store answers.
-pub(crate) async fn fill(api: &Api) {
+pub(crate) async fn fill(api: &Api, observers: &[Arc<dyn CacheObserver>]) {
     let mut warnings = Warnings::new();
     while !api.shutdown.is_triggered() {
-        let Err(error) = read(api).await else { return };
+        let Err(error) = read(api, observers).await else { return };
         warnings.report(&error);
         tokio::select! {
             () = api.shutdown.triggered() => {}
@@ -37,13 +45,13 @@ pub(crate) async fn fill(api: &Api) {
 }
 
 /// Reads everything once. The watch cache continues at that revision.
-async fn read(api: &Api) -> Result<()> {
+async fn read(api: &Api, observers: &[Arc<dyn CacheObserver>]) -> Result<()> {
     api.authentication.keys.load(api.clock.now()).await?;
     api.revocations().load().await?;
     let revision = api.admission.cache().load(&api.objects).await?;
     api.catalog.replace_definitions(&definitions(&api.objects, revision).await?);
     api.admission.dynamic.configure();
-    api.flow_control.configure(api.admission.cache());
+    observers.iter().for_each(|observer| observer.configure(api.admission.cache()));
     api.aggregation.load(&api.objects, revision).await?;
     api.authorizer.load(&api.objects, revision).await?;
     api.authentication.verified.clear();
@@ -62,7 +70,7 @@ async fn definitions(objects: &Objects, revision: u64) -> Result<Vec<(String, By
 }
 
 /// Applies the changes of the store until the server stops.
-pub(crate) async fn follow(api: Arc<Api>) {
+pub(crate) async fn follow(api: Arc<Api>, observers: Vec<Arc<dyn CacheObserver>>) {
     // The keys of changed objects that a cache needs and could not read.
     let unreadable = Mutex::new(BTreeSet::new());
     let observe = |event: &Event| {
@@ -70,7 +78,7 @@ pub(crate) async fn follow(api: Arc<Api>) {
             api.catalog.set_definition(&event.name, event.object().map(|object| &*object.raw));
         }
         api.admission.observe(event);
-        api.flow_control.observe(event, api.admission.cache());
+        observers.iter().for_each(|observer| observer.observe(event, api.admission.cache()));
         api.aggregation.observe(event);
         api.authorizer.observe(event);
         api.authentication.verified.observe(event);
@@ -86,10 +94,10 @@ pub(crate) async fn follow(api: Arc<Api>) {
         };
         match ended {
             Some(FollowEnd::Stopped) => return,
-            Some(FollowEnd::Compacted) => fill(&api).await,
+            Some(FollowEnd::Compacted) => fill(&api, &observers).await,
             // If this fails the caches follow the store as before: other changes must not wait for it.
             None => {
-                if let Err(error) = read(&api).await {
+                if let Err(error) = read(&api, &observers).await {
                     warnings.report(&error);
                     continue;
                 }

@@ -13,23 +13,24 @@
 
 mod admission;
 mod aggregation;
+mod api_metrics;
+mod api_options;
 pub mod audit;
-mod bootstrap;
+mod audit_hints;
 mod caches;
-pub(crate) mod default_roles;
-mod default_storage_class;
+mod controllers;
 mod flow_control;
 pub mod grpc;
 pub mod handlers;
 pub mod http;
 mod metrics;
 mod middleware;
-mod older_masters;
 mod options;
+pub(crate) mod query;
 mod request_info;
 mod server;
 mod service_addresses;
-mod stored_defaults;
+mod tasks;
 #[cfg(test)]
 mod tests;
 

@@ -1,4 +1,4 @@
-//! Metrics of the API server in Prometheus' format, with the names and labels of kube-apiserver, which dashboards know.
+//! Metrics of requests, audit and fairness in Prometheus' format, with the names and labels of kube-apiserver, which dashboards know.
 
 use std::time::Duration;
 
@@ -25,31 +25,19 @@ const DURATIONS: [f64; 23] = [
 ];
 /// Upper bounds of the times that requests wait for a seat and have it, in seconds.
 const SEAT_DURATIONS: [f64; 13] = [0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0];
-/// How often the stored objects are counted.
-const COUNT_INTERVAL: Duration = Duration::from_secs(60);
 const REQUEST: [&str; 6] = ["verb", "group", "version", "resource", "subresource", "scope"];
 
 pub(crate) struct Metrics {
-    registry: Registry,
     requests: IntCounterVec,
     durations: HistogramVec,
     own_durations: HistogramVec,
     in_flight: IntGaugeVec,
     long_running: IntGaugeVec,
-    watch_events: IntCounterVec,
-    objects: IntGaugeVec,
-    watchers: IntGauge,
-    wake_ups: IntCounter,
     flow: FlowFamilies,
     pub request_panics: IntCounter,
     pub audit_events: IntCounter,
     /// Lost events, by what has lost them.
     pub audit_errors: IntCounterVec,
-    pub webhooks: WebhookMetrics,
-    /// By the name of an APIService: 1 if it is not available.
-    unavailable_apis: IntGaugeVec,
-    /// How often it became unavailable, by name and reason.
-    pub lost_apis: IntCounterVec,
 }
 
 /// Metrics of API priority and fairness.
@@ -135,89 +123,62 @@ impl Drop for GaugeGuard {
     }
 }
 
-impl Default for Metrics {
-    fn default() -> Self {
-        let registry = Registry::new();
+impl Metrics {
+    pub fn new(registry: &Registry) -> Self {
         let of_requests = |more: &[&'static str]| [&REQUEST[..], more].concat();
         let metrics = Self {
             requests: counters(
-                &registry,
+                registry,
                 "apiserver_request_total",
                 "Requests answered.",
                 &of_requests(&["component", "dry_run", "code"]),
             ),
             durations: histograms(
-                &registry,
+                registry,
                 "apiserver_request_duration_seconds",
                 "Time until a request was answered.",
                 &of_requests(&["component", "dry_run"]),
                 &DURATIONS,
             ),
             own_durations: histograms(
-                &registry,
+                registry,
                 "apiserver_request_sli_duration_seconds",
                 "Time until a request was answered, without its time in a queue.",
                 &of_requests(&["component"]),
                 &DURATIONS,
             ),
             in_flight: gauges(
-                &registry,
+                registry,
                 "apiserver_current_inflight_requests",
                 "Running requests, without those that last.",
                 &["request_kind"],
             ),
             long_running: gauges(
-                &registry,
+                registry,
                 "apiserver_longrunning_requests",
                 "Running watches, logs and the like.",
                 &of_requests(&["component"]),
             ),
-            watch_events: counters(
-                &registry,
-                "apiserver_watch_events_total",
-                "Events sent to watchers.",
-                &["group", "version", "resource"],
-            ),
-            objects: gauges(&registry, "apiserver_storage_objects", "Stored objects.", &["resource"]),
-            watchers: registered(&registry, IntGauge::new("forestay_watchers", "Running watches.")),
-            wake_ups: registered(
-                &registry,
-                IntCounter::new("forestay_watcher_wake_ups_total", "Times that a change woke a watcher."),
-            ),
-            flow: FlowFamilies::new(&registry),
-            webhooks: WebhookMetrics::new(&registry),
-            unavailable_apis: gauges(
-                &registry,
-                "aggregator_unavailable_apiservice",
-                "Whether an APIService of another server is unavailable.",
-                &["name"],
-            ),
-            lost_apis: counters(
-                &registry,
-                "aggregator_unavailable_apiservice_total",
-                "Times that an APIService of another server became unavailable.",
-                &["name", "reason"],
-            ),
+            flow: FlowFamilies::new(registry),
             request_panics: registered(
-                &registry,
+                registry,
                 IntCounter::new("forestay_request_panics_total", "Requests that a panic has failed."),
             ),
             audit_events: registered(
-                &registry,
+                registry,
                 IntCounter::new("apiserver_audit_event_total", "Events for the audit log and its webhook."),
             ),
             audit_errors: counters(
-                &registry,
+                registry,
                 "apiserver_audit_error_total",
                 "Events that the audit log, or its webhook, has lost.",
                 &["plugin"],
             ),
-            registry,
         };
         // Not available on systems without /proc.
-        let _ = metrics.registry.register(Box::new(ProcessCollector::for_self()));
+        let _ = registry.register(Box::new(ProcessCollector::for_self()));
         let build = gauges(
-            &metrics.registry,
+            registry,
             "kubernetes_build_info",
             "The version of the API server.",
             &["major", "minor", "git_version"],
@@ -284,12 +245,6 @@ impl Metrics {
         }
     }
 
-    /// The counter of the events that watchers of a resource get.
-    pub fn watch_events(&self, resource: &ResourceInfo) -> IntCounter {
-        let named = &resource.resource;
-        self.watch_events.with_label_values(&[&named.group, &named.version, &named.plural])
-    }
-
     /// The metrics of a flow schema.
     pub fn flow(&self, level: &str, schema: &str) -> FlowMetrics {
         let (flow, names) = (&self.flow, [level, schema]);
@@ -311,63 +266,6 @@ impl Metrics {
             gauge.with_label_values(&[level]).set(i64::from(limit));
         }
     }
-
-    /// The number of stored objects at the last count; 0 for an unknown resource.
-    pub fn stored_objects(&self, info: &RequestInfo) -> u64 {
-        let Some(resource) = schema().resource(&info.group, &info.resource) else { return 0 };
-        self.objects.with_label_values(&[apiserver_request::status_error::qualified(resource)]).get().unsigned_abs()
-    }
-
-    fn text(&self) -> String {
-        let mut text = Vec::new();
-        // Encoding fails only for metric families without metrics.
-        let _ = TextEncoder::new().encode(&self.registry.gather(), &mut text);
-        String::from_utf8_lossy(&text).into_owned()
-    }
-}
-
-impl Api {
-    /// All metrics in Prometheus' text format.
-    pub(crate) fn metrics_text(&self) -> String {
-        self.flow_control.measure();
-        if let Some(audit) = &self.options.audit {
-            audit.measure(&self.metrics);
-        }
-        let index = self.watch_cache.index();
-        self.metrics.watchers.set(i64::try_from(index.watchers()).unwrap_or(i64::MAX));
-        self.metrics.wake_ups.inc_by(index.wake_ups().saturating_sub(self.metrics.wake_ups.get()));
-        self.metrics.unavailable_apis.reset();
-        for api in self.aggregation.apis() {
-            self.metrics.unavailable_apis.with_label_values(&[&api.name]).set(i64::from(!api.is_available()));
-        }
-        self.metrics.text() + &(self.options.other_metrics)()
-    }
-}
-
-/// Counts the stored objects again and again, until the server stops.
-pub(crate) async fn count_objects(api: &Api) {
-    loop {
-        for registered in api.catalog.all() {
-            if let Err(error) = count(&api.objects, &api.metrics, registered.info).await {
-                debug!(%error, "cannot count the stored objects, trying again later");
-                break;
-            }
-        }
-        tokio::select! {
-            () = api.shutdown.triggered() => return,
-            () = tokio::time::sleep(COUNT_INTERVAL) => {}
-        }
-    }
-}
-
-async fn count(
-    objects: &Objects,
-    metrics: &Metrics,
-    resource: &ResourceInfo,
-) -> apiserver_request::status_error::Result<()> {
-    let count = objects.count(&keys::resource_prefix(resource)).await?;
-    metrics.objects.with_label_values(&[apiserver_request::status_error::qualified(resource)]).set(count);
-    Ok(())
 }
 
 #[cfg(test)]
@@ -375,11 +273,13 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
+    use crate::{api_metrics::ApiMetrics, api_options::ApiOptions};
 
     #[test]
     fn requests_are_counted_by_their_labels() {
-        let metrics = Metrics::default();
-        let catalog = Catalog::new((&crate::Options::default()).into());
+        let all = ApiMetrics::default();
+        let metrics = Metrics::new(&all.registry);
+        let catalog = Catalog::new((&ApiOptions::default()).into());
         for (method, uri, code) in [
             ("GET", "/api/v1/namespaces/a/pods?limit=5", 200_u16),
             ("GET", "/api/v1/namespaces/b/pods", 200),
@@ -395,7 +295,7 @@ mod tests {
             let times = [Duration::from_millis(30), Duration::from_millis(20)];
             metrics.answered(&info, RequestLabels::of(&info, &catalog), false, code, times);
         }
-        let text = metrics.text();
+        let text = all.text();
         let shown = |name: &str| -> String {
             let lines = text.lines().filter(|line| line.starts_with(name));
             lines.map(|line| format!("{}\n", line.replace("component=\"apiserver\",", ""))).collect()

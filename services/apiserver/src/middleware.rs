@@ -21,12 +21,14 @@ use tower::ServiceExt;
 use tracing::{Instrument, Span, error, error_span};
 
 use crate::{
-    flow_control::{Classification, Rejected, Seat},
+    Options,
+    audit::AuditLog,
+    flow_control::{Classification, FlowControl, Rejected, Seat},
     grpc,
     handlers::Api,
     http as rest,
-    http::query::Query,
-    metrics::RequestLabels,
+    metrics::{Metrics, RequestLabels},
+    query::Query,
     request_info::RequestInfo,
 };
 
@@ -34,6 +36,33 @@ use crate::{
 const LOGGED_BYTES_MAX: usize = 512;
 const SCHEMA_UID: HeaderName = HeaderName::from_static("x-kubernetes-pf-flowschema-uid");
 const LEVEL_UID: HeaderName = HeaderName::from_static("x-kubernetes-pf-prioritylevel-uid");
+
+/// What the middleware keeps between requests.
+pub(crate) struct Middleware {
+    pub audit: Option<AuditLog>,
+    pub flow_control: Arc<FlowControl>,
+    metrics: Arc<Metrics>,
+}
+
+impl Middleware {
+    /// Its metrics are shown with those of `api`.
+    pub fn new(api: &Api, options: &Options) -> Arc<Self> {
+        let metrics = Arc::new(Metrics::new(&api.metrics.registry));
+        let seats = options.requests_max.saturating_add(options.mutating_requests_max);
+        let flow_control = Arc::new(FlowControl::new(seats, metrics.clone()));
+        let middleware = Arc::new(Self { audit: options.audit.clone(), flow_control, metrics });
+        let measured = middleware.clone();
+        api.metrics.before_scrape(move || measured.measure());
+        middleware
+    }
+
+    fn measure(&self) {
+        self.flow_control.measure();
+        if let Some(audit) = &self.audit {
+            audit.measure(&self.metrics);
+        }
+    }
+}
 
 /// How a request has come.
 #[derive(Clone, Copy)]
@@ -45,7 +74,8 @@ pub(crate) struct Arrival {
 
 /// Serves a request with `router`, if its user is known and there is room for it. Refusals are audited, too.
 pub(crate) async fn serve(
-    api: &Arc<Api>,
+    api: &Api,
+    middleware: &Middleware,
     mut request: Request<Body>,
     authenticated: Result<Arc<RequestContext>>,
     arrival: Arrival,
@@ -69,7 +99,7 @@ pub(crate) async fn serve(
         Err(error) => (login, Some(error)),
     };
     let (infos, unreadable) = read(api, &mut request, is_grpc, Some(&*user).filter(|_| refusal.is_none())).await;
-    let audit = api.options.audit.as_ref();
+    let audit = middleware.audit.as_ref();
     let record = audit.and_then(|audit| audit.begin(&mut request, &infos, &user, &api.clock, is_grpc));
     let query = request.uri().query().and_then(|_| Query::of(request.uri()).ok()).unwrap_or_default();
     let timeout = state::timeout(query.get("timeout").filter(|_| !infos.iter().any(RequestInfo::is_long_running)));
@@ -86,9 +116,10 @@ pub(crate) async fn serve(
     let labels = RequestLabels::of(&info, &api.catalog);
     let is_dry_run = query.get("dryRun") == Some("All");
 
-    let (classification, seat) = if arrival.is_seated { (None, Ok(None)) } else { admit(api, &user, &info).await };
+    let (classification, seat) =
+        if arrival.is_seated { (None, Ok(None)) } else { admit(api, middleware, &user, &info).await };
     let waited = arrived.elapsed();
-    let running = api.metrics.running(&info, labels);
+    let running = middleware.metrics.running(&info, labels);
     let deadline = (!info.is_long_running()).then(|| arrived + timeout.unwrap_or_default());
     let state = Arc::new(RequestState::new(user, deadline));
     let mut response = match seat {
@@ -97,7 +128,8 @@ pub(crate) async fn serve(
                 state.hold_seat(Box::new(seat));
             }
             request.extensions_mut().insert(state.clone());
-            let response = contained(api, router, request, is_grpc).instrument(span(&info, &state)).await;
+            let response =
+                contained(&middleware.metrics, router, request, is_grpc).instrument(span(&info, &state)).await;
             drop(state.take_seat());
             response
         }
@@ -109,7 +141,7 @@ pub(crate) async fn serve(
     let failure = if is_grpc { grpc::status_of(response.headers()) } else { None };
     let code = failure.and_then(|status| StatusCode::from_u16(u16::try_from(status.code).ok()?).ok());
     let code = code.unwrap_or(response.status());
-    api.metrics.answered(&info, labels, is_dry_run, code, [arrived.elapsed(), waited]);
+    middleware.metrics.answered(&info, labels, is_dry_run, code, [arrived.elapsed(), waited]);
     if let Some(mut record) = record {
         record.annotate(&state.notes.take_annotations());
         response = record.answered(response, info.is_long_running()).await;
@@ -157,11 +189,11 @@ fn span(info: &RequestInfo, user: &RequestContext) -> Span {
 }
 
 /// A panic fails this request alone, with 500.
-async fn contained(api: &Api, router: Router, request: Request<Body>, is_grpc: bool) -> Response<Body> {
+async fn contained(metrics: &Metrics, router: Router, request: Request<Body>, is_grpc: bool) -> Response<Body> {
     match AssertUnwindSafe(router.oneshot(request)).catch_unwind().await {
         Ok(Ok(response)) => response,
         Err(_) => {
-            api.metrics.request_panics.inc();
+            metrics.request_panics.inc();
             error!("a request panicked: this is a bug, please report it");
             refuse(StatusError::internal("the request panicked: see the server's log"), Request::default(), is_grpc)
                 .await
@@ -188,14 +220,15 @@ fn warn(response: &mut Response<Body>, warnings: &[String], is_grpc: bool) {
 /// Of the requests that last, only watches need a seat.
 async fn admit(
     api: &Api,
+    middleware: &Middleware,
     user: &RequestContext,
     info: &RequestInfo,
 ) -> (Option<Classification>, Result<Option<Seat>, Rejected>) {
     if info.is_long_running() && !info.is_watch() {
         return (None, Ok(None));
     }
-    let stored = if info.verb == "list" { api.metrics.stored_objects(info) } else { 0 };
-    let (classification, seat) = api.flow_control.admit(user, info, stored).await;
+    let stored = if info.verb == "list" { api.metrics.stored_objects(&info.group, &info.resource) } else { 0 };
+    let (classification, seat) = middleware.flow_control.admit(user, info, stored).await;
     (Some(classification), seat.map(Some))
 }
 

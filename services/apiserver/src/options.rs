@@ -11,7 +11,7 @@ use ipnet::Ipv4Net;
 use objects::ip_family::{Cidrs, nth_address};
 use process_runtime::tls::ClientTls;
 
-use crate::audit::AuditLog;
+use crate::{api_options::ApiOptions, audit::AuditLog};
 
 /// Configuration of an apiserver.
 #[derive(Clone, Debug)]
@@ -51,41 +51,44 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Self {
+        let api = ApiOptions::default();
         Self {
-            service_cidr: Ipv4Net::new_assert([10, 96, 0, 0].into(), 16).into(),
-            cluster_dns: None,
-            node_ports: 30000..=32767,
-            advertise: None,
-            compaction_interval: Duration::from_secs(300),
-            garbage_collection: false,
-            lost_node_seconds: 300,
-            kubelets: None,
-            client_ca_pem: None,
-            authentication: AuthenticationOptions::default(),
-            authorization_modes: DEFAULT_MODES.to_vec(),
-            denies_external_ips: false,
+            service_cidr: api.service_cidr,
+            cluster_dns: api.cluster_dns,
+            node_ports: api.node_ports,
+            advertise: api.advertise,
+            compaction_interval: api.compaction_interval,
+            garbage_collection: api.garbage_collection,
+            lost_node_seconds: api.lost_node_seconds,
+            kubelets: api.kubelets,
+            client_ca_pem: api.client_ca_pem,
+            authentication: api.authentication,
+            authorization_modes: api.authorization_modes,
+            denies_external_ips: api.denies_external_ips,
+            other_metrics: api.other_metrics,
             requests_max: 400,
             mutating_requests_max: 200,
             audit: None,
-            other_metrics: String::new,
         }
     }
 }
 
-impl Options {
-    /// The cluster IP of the `kubernetes` Service.
-    pub fn first_service_address(&self) -> IpAddr {
-        let range = self.service_cidr.first();
-        nth_address(range, 1).unwrap_or(range.network())
-    }
-}
-
-impl From<&Options> for Settings {
-    fn from(options: &Options) -> Self {
+impl From<Options> for ApiOptions {
+    fn from(options: Options) -> Self {
         Self {
-            node_ports: options.node_ports.clone(),
+            service_cidr: options.service_cidr,
+            cluster_dns: options.cluster_dns,
+            node_ports: options.node_ports,
+            advertise: options.advertise,
+            compaction_interval: options.compaction_interval,
+            garbage_collection: options.garbage_collection,
             lost_node_seconds: options.lost_node_seconds,
-            families: options.service_cidr.families().collect(),
+            kubelets: options.kubelets,
+            client_ca_pem: options.client_ca_pem,
+            authentication: options.authentication,
+            authorization_modes: options.authorization_modes,
+            denies_external_ips: options.denies_external_ips,
+            other_metrics: options.other_metrics,
         }
     }
 }

@@ -5,7 +5,7 @@
 use apiserver_request::{percent::percent_decoded, verbs::CONNECTIONS};
 use http::{Method, Uri};
 
-use crate::http::query::Query;
+use crate::query::Query;
 
 /// What follows a namespace in a path and is no resource in it.
 const NAMESPACE_SUBRESOURCES: [&str; 2] = ["status", "finalize"];

@@ -13,7 +13,7 @@ use std::{
 
 use apiserver_auth::{authentication, revocation::CertificateCheck};
 use apiserver_request::{RequestContext, status_error::StatusError};
-use apiserver_storage::{Store, WatchCache, compaction};
+use apiserver_storage::{Store, WatchCache};
 use axum::{Router, body::Body};
 use futures::{Stream, StreamExt, stream};
 use http::{Request, Response, header};
@@ -23,7 +23,7 @@ use hyper_util::{
 };
 use jiff::{SignedDuration, Timestamp};
 use process_runtime::{
-    clock::{Clock, later},
+    clock::{self, Clock, later},
     grpc::{ConnectInfo, accept},
     long_running::grpc_until_shutdown,
     shutdown::{Shutdown, Tasks},
@@ -44,8 +44,11 @@ use tracing::{debug, info, warn};
 
 use self::anonymous::{AnonymousConnections, AnonymousPermit};
 use crate::{
-    Options, aggregation, bootstrap, caches, flow_control, grpc, handlers::Api, http as rest, metrics, middleware,
-    service_addresses, stored_defaults,
+    Options, flow_control, grpc,
+    handlers::Api,
+    http as rest,
+    middleware::{self, Middleware},
+    tasks,
 };
 
 /// How long running requests may take when the server stops.
@@ -69,6 +72,7 @@ const EXPIRY_GRACE: SignedDuration = SignedDuration::from_secs(120);
 #[derive(Clone)]
 pub struct Server {
     api: Arc<Api>,
+    middleware: Arc<Middleware>,
     /// REST and gRPC; set by [`Server::start`].
     routers: Arc<OnceCell<(Router, Router)>>,
     /// Other gRPC services on the same port.
@@ -80,10 +84,15 @@ pub struct Server {
 
 impl Server {
     pub fn new(options: Options, store: Arc<dyn Store>) -> Self {
-        let api = Api::new(options, store);
+        Self::with_clock(options, store, clock::system())
+    }
+
+    fn with_clock(options: Options, store: Arc<dyn Store>, clock: Arc<dyn Clock>) -> Self {
+        let api = Api::new(options.clone().into(), store, clock);
+        let middleware = Middleware::new(&api, &options);
         let tasks = Tasks::of(&api.shutdown);
         let (other_services, other_routes) = (Routes::default(), Router::new());
-        Self { api: Arc::new(api), routers: Arc::default(), other_services, other_routes, tasks }
+        Self { api: Arc::new(api), middleware, routers: Arc::default(), other_services, other_routes, tasks }
     }
 
     /// Serves other gRPC services on the same port. They authorize requests themselves, by the [`ConnectInfo`] in each
@@ -104,7 +113,12 @@ impl Server {
 
     /// A handle that does not keep the server, for its own routes.
     pub fn downgrade(&self) -> WeakServer {
-        WeakServer { api: self.api.clone(), routers: Arc::downgrade(&self.routers), tasks: self.tasks.clone() }
+        WeakServer {
+            api: self.api.clone(),
+            middleware: self.middleware.clone(),
+            routers: Arc::downgrade(&self.routers),
+            tasks: self.tasks.clone(),
+        }
     }
 
     pub fn api(&self) -> &Arc<Api> {
@@ -115,28 +129,13 @@ impl Server {
     pub async fn start(&self) {
         self.routers
             .get_or_init(|| async {
-                caches::fill(&self.api).await;
-                self.tasks.spawn("watch cache", caches::follow(self.api.clone()));
-                let (api, keys) = (self.api.clone(), self.api.authentication.keys.clone());
-                // Tokens of a removed key end at once.
-                let changed = move || api.authentication.verified.clear();
-                self.tasks.spawn("signing keys", keys.follow(changed, self.api.shutdown.clone()));
-                self.tasks.spawn("revocations", self.api.revocations().clone().follow(self.api.shutdown.clone()));
-                self.tasks.spawn("bootstrap", bootstrap::run(self.api.clone()));
-                let api = self.api.clone();
-                self.tasks.spawn("stored defaults", async move { stored_defaults::run(&api).await });
-                let api = self.api.clone();
-                self.tasks.spawn("service addresses", async move { service_addresses::run(&api).await });
-                self.tasks.spawn("aggregation", aggregation::run(self.api.clone()));
-                let api = self.api.clone();
-                self.tasks.spawn("flow schemas", flow_control::defaults::run(api));
-                let api = self.api.clone();
-                self.tasks.spawn("object counts", async move { metrics::count_objects(&api).await });
-                let (store, interval) = (self.api.objects.store().clone(), self.api.options.compaction_interval);
-                self.tasks.spawn("compaction", compaction::run(store, interval, self.api.shutdown.clone()));
+                let fairness = &self.middleware.flow_control;
+                tasks::start(&self.api, &self.tasks, vec![fairness.clone()]).await;
+                self.tasks.spawn("flow schemas", flow_control::defaults::run(self.api.clone(), fairness.clone()));
+                let is_audited = self.middleware.audit.is_some();
                 (
                     rest::router(self.api.clone(), self.other_routes.clone()),
-                    grpc::routes(self.api.clone(), self.other_services.clone()).await.into_axum_router(),
+                    grpc::routes(self.api.clone(), self.other_services.clone(), is_audited).await.into_axum_router(),
                 )
             })
             .await;
@@ -194,7 +193,7 @@ impl Server {
             );
         }
         self.tasks.join(GRACE).await;
-        if let Some(audit) = &self.api.options.audit
+        if let Some(audit) = &self.middleware.audit
             && tokio::time::timeout(GRACE, audit.flush()).await.is_err()
         {
             warn!("timed out sending the last audit events to their webhook: they are lost");
@@ -259,6 +258,7 @@ impl Server {
         let expiry = info.as_ref().and_then(|info| info.certificate.as_ref()?.ends());
         let service = ConnectionService {
             api: self.api.clone(),
+            middleware: self.middleware.clone(),
             rest,
             grpc,
             context: Arc::new(context),
@@ -312,6 +312,12 @@ impl Server {
     }
 }
 
+impl AsRef<Api> for Server {
+    fn as_ref(&self) -> &Api {
+        &self.api
+    }
+}
+
 /// Where a connection comes from.
 enum Origin<'a> {
     Socket(ConnectInfo, &'a OpenConnections, AnonymousPermit),
@@ -322,6 +328,7 @@ enum Origin<'a> {
 #[derive(Clone)]
 pub struct WeakServer {
     api: Arc<Api>,
+    middleware: Arc<Middleware>,
     routers: Weak<OnceCell<(Router, Router)>>,
     tasks: Tasks,
 }
@@ -331,6 +338,7 @@ impl WeakServer {
     pub fn upgrade(&self) -> Option<Server> {
         Some(Server {
             api: self.api.clone(),
+            middleware: self.middleware.clone(),
             routers: self.routers.upgrade()?,
             // The routers exist by the time that a route is called.
             other_services: Routes::default(),
@@ -381,6 +389,7 @@ fn disconnects(watch_cache: Arc<WatchCache>) -> impl Stream<Item = ()> {
 #[derive(Clone)]
 struct ConnectionService {
     api: Arc<Api>,
+    middleware: Arc<Middleware>,
     rest: Router,
     grpc: Router,
     /// The owner of the connection's certificate, or the anonymous user.
@@ -410,6 +419,7 @@ impl hyper::service::Service<Request<hyper::body::Incoming>> for ConnectionServi
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
         let router = if is_grpc { self.grpc.clone() } else { self.rest.clone() };
         let (api, connected, permit) = (self.api.clone(), self.context.clone(), self.permit.clone());
+        let middleware = self.middleware.clone();
         let arrival = middleware::Arrival { is_grpc, is_seated: self.is_seated };
         let has_expired = self.expiry.is_some_and(|expiry| later(expiry, EXPIRY_GRACE) < api.clock.now());
         let checked =
@@ -422,7 +432,7 @@ impl hyper::service::Service<Request<hyper::body::Incoming>> for ConnectionServi
             if let Ok(user) = &authenticated {
                 permit.release_for(user);
             }
-            let response = middleware::serve(&api, request, authenticated, arrival, router).await;
+            let response = middleware::serve(&api, &middleware, request, authenticated, arrival, router).await;
             Ok(if is_grpc {
                 response.map(|body| Body::new(grpc_until_shutdown(body, api.shutdown.clone())))
             } else {
@@ -437,10 +447,7 @@ mod tests {
     use apiserver_storage::testing::MemoryStore;
     use bytes::Bytes;
     use http_body_util::Empty;
-    use process_runtime::{
-        clock,
-        tls::{Ca, PeerCertificate, Subject},
-    };
+    use process_runtime::tls::{Ca, PeerCertificate, Subject};
     use rustls::pki_types::{CertificateDer, pem::PemObject};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -472,11 +479,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_connection_is_closed_when_its_client_certificate_expires() {
         let (lifetime, time) = (Duration::from_secs(3600), clock::Manual::at(Timestamp::now()));
-        let mut api = Api::new(Options::default(), Arc::new(MemoryStore::new()));
-        api.clock = Arc::new(time.clone());
-        let tasks = Tasks::of(&api.shutdown);
-        let (other_services, other_routes) = (Routes::default(), Router::new());
-        let server = Server { api: Arc::new(api), routers: Arc::default(), other_services, other_routes, tasks };
+        let server = Server::with_clock(Options::default(), Arc::new(MemoryStore::new()), Arc::new(time.clone()));
         server.start().await;
 
         let identity = Ca::create("test").unwrap().issue(&Subject::client("ann", &[]), lifetime).unwrap();

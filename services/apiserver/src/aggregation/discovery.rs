@@ -5,7 +5,7 @@ use std::{cmp::Reverse, sync::Arc};
 use apiserver_kinds::custom::version_order;
 use serde_json::{Map, Value, json};
 
-use super::{AggregatedApi, Aggregation, OWN_GROUP, documents::OpenApiPart, registration::priorities};
+use super::{AggregatedApi, Aggregation, OWN_GROUP, documents::OpenApiPart, priorities::priorities};
 
 /// The priorities of groups that no APIService orders: behind all others.
 const LAST: (i32, i32) = (0, 0);

@@ -7,8 +7,7 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use tracing::debug;
 
-use super::{AggregatedApi, front_proxy::request};
-use crate::handlers::Api;
+use super::{AggregatedApi, Aggregation, front_proxy::request};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// A document is held in memory, decoded.
@@ -37,16 +36,16 @@ pub(crate) struct OpenApiPart {
 }
 
 /// Reads the documents again.
-pub(super) async fn refresh(api: &Api, aggregated: &AggregatedApi, is_available: bool) {
-    let resources = if is_available { resources(api, aggregated).await } else { None };
+pub(crate) async fn refresh(aggregation: &Aggregation, aggregated: &AggregatedApi, is_available: bool) {
+    let resources = if is_available { resources(aggregation, aggregated).await } else { None };
     let mut documents = aggregated.documents();
     documents.is_current = resources.is_some();
     if let Some(resources) = resources {
         documents.resources = Some(Arc::new(resources));
-        let url = openapi_v3(api, aggregated).await;
+        let url = openapi_v3(aggregation, aggregated).await;
         // The hash tells whether the other document has changed, too.
         if url.is_none() || url != documents.openapi_v3 || documents.openapi_v2.is_none() {
-            documents.openapi_v2 = openapi_v2(api, aggregated).await.map(Arc::new);
+            documents.openapi_v2 = openapi_v2(aggregation, aggregated).await.map(Arc::new);
         }
         documents.openapi_v3 = url;
     }
@@ -54,9 +53,9 @@ pub(super) async fn refresh(api: &Api, aggregated: &AggregatedApi, is_available:
 }
 
 /// A JSON document; `None` if the server has none.
-async fn get(api: &Api, aggregated: &AggregatedApi, path: &str, accept: &str) -> Option<Value> {
+async fn get(aggregation: &Aggregation, aggregated: &AggregatedApi, path: &str, accept: &str) -> Option<Value> {
     let answer = async {
-        let client = aggregated.client(api)?;
+        let client = aggregated.client(aggregation)?;
         let answer = client.call(request(path, accept)?, TIMEOUT, DOCUMENT_BYTES_MAX).await?;
         anyhow::ensure!(answer.status().is_success(), "the answer is {}", answer.status());
         Ok(serde_json::from_slice(answer.body())?)
@@ -66,9 +65,9 @@ async fn get(api: &Api, aggregated: &AggregatedApi, path: &str, accept: &str) ->
     answer.inspect_err(|error| debug!(name, path, "an aggregated API server has no document: {error:#}")).ok()
 }
 
-async fn resources(api: &Api, aggregated: &AggregatedApi) -> Option<Value> {
+async fn resources(aggregation: &Aggregation, aggregated: &AggregatedApi) -> Option<Value> {
     let (group, version) = (&aggregated.spec.group, &aggregated.spec.version);
-    if let Some(list) = get(api, aggregated, "/apis", AGGREGATED).await
+    if let Some(list) = get(aggregation, aggregated, "/apis", AGGREGATED).await
         && list["kind"] == "APIGroupDiscoveryList"
     {
         let items = list["items"].as_array()?;
@@ -76,7 +75,7 @@ async fn resources(api: &Api, aggregated: &AggregatedApi) -> Option<Value> {
         let found = found["versions"].as_array()?.iter().find(|found| found["version"] == version.as_str())?;
         return found.get("resources").cloned().or_else(|| Some(json!([])));
     }
-    let list = get(api, aggregated, &aggregated.path(), "application/json").await?;
+    let list = get(aggregation, aggregated, &aggregated.path(), "application/json").await?;
     Some(aggregated_form(&list, group, version))
 }
 
@@ -118,14 +117,14 @@ fn aggregated_form(list: &Value, group: &str, version: &str) -> Value {
 }
 
 /// The URL of the version's document, below this server.
-async fn openapi_v3(api: &Api, aggregated: &AggregatedApi) -> Option<String> {
-    let index = get(api, aggregated, "/openapi/v3", "application/json").await?;
+async fn openapi_v3(aggregation: &Aggregation, aggregated: &AggregatedApi) -> Option<String> {
+    let index = get(aggregation, aggregated, "/openapi/v3", "application/json").await?;
     let entry = &index["paths"][aggregated.path().trim_start_matches('/')]["serverRelativeURL"];
     entry.as_str().filter(|url| url.starts_with("/openapi/v3/")).map(str::to_owned)
 }
 
-async fn openapi_v2(api: &Api, aggregated: &AggregatedApi) -> Option<OpenApiPart> {
-    let document = get(api, aggregated, "/openapi/v2", "application/json").await?;
+async fn openapi_v2(aggregation: &Aggregation, aggregated: &AggregatedApi) -> Option<OpenApiPart> {
+    let document = get(aggregation, aggregated, "/openapi/v2", "application/json").await?;
     let document = part_of_v2(&document, &aggregated.path());
     let hash = hex::encode_upper(Sha256::digest(document.to_string()));
     Some(OpenApiPart { path: aggregated.path().trim_start_matches('/').to_owned(), hash, document })

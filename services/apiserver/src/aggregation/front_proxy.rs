@@ -27,8 +27,6 @@ use proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{bootstrap::ensure, handlers::Api};
-
 const USER: &str = "x-remote-user";
 const UID: &str = "x-remote-uid";
 const GROUP: &str = "x-remote-group";
@@ -92,33 +90,7 @@ fn damaged(error: impl std::fmt::Display) -> StatusError {
     StatusError::internal(format!("the stored authority for requests to aggregated API servers: {error}"))
 }
 
-/// Writes the authorities of clients and of the front proxy, with the names of its headers, into the ConfigMap
-/// `kube-system/extension-apiserver-authentication`.
-///
-/// # Errors
-/// If the store does not answer.
-pub(super) async fn publish(api: &Api) -> Result<()> {
-    let aggregation = &api.aggregation;
-    if aggregation.front_proxy.get().is_none() {
-        let loaded = FrontProxy::load(&api.objects).await?;
-        aggregation.front_proxy.get_or_init(|| loaded);
-    }
-    let Some(front_proxy) = aggregation.front_proxy.get() else { return Ok(()) };
-    let data = published(api.options.client_ca_pem.as_deref(), front_proxy);
-    let mut desired = ConfigMap { data, ..ConfigMap::default() };
-    let meta = desired.meta_mut();
-    (meta.namespace, meta.name) = ("kube-system".to_owned(), "extension-apiserver-authentication".to_owned());
-    ensure(api, desired, |desired, found| {
-        let is_outdated = desired.data.iter().any(|(key, value)| found.data.get(key) != Some(value));
-        if is_outdated {
-            found.data.extend(desired.data.clone());
-        }
-        is_outdated
-    })
-    .await
-}
-
-fn published(client_ca_pem: Option<&str>, front_proxy: &FrontProxy) -> BTreeMap<String, String> {
+pub(crate) fn published(client_ca_pem: Option<&str>, front_proxy: &FrontProxy) -> BTreeMap<String, String> {
     let names = |name: &str| format!("[{name:?}]");
     let entries = [
         ("requestheader-allowed-names", names(COMMON_NAME)),
@@ -185,7 +157,7 @@ fn escaped(key: &str) -> String {
 ///
 /// # Errors
 /// If the path is invalid.
-pub(super) fn request(path: &str, accept: &str) -> Result<Request<Body>> {
+pub(crate) fn request(path: &str, accept: &str) -> Result<Request<Body>> {
     let user = RequestContext {
         user: "system:kube-aggregator".to_owned(),
         groups: vec!["system:masters".to_owned()],

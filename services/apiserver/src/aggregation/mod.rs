@@ -1,15 +1,13 @@
 //! API aggregation: versions of API groups that other API servers in the cluster serve, as APIServices say.
 //!
 //! `http/proxy/aggregated.rs` passes requests on to them. This module knows these servers, and this server's certificate for
-//! them ([`front_proxy`]). Its tasks keep the APIServices of this server's own groups ([`registration`]), check whether the other
-//! servers answer ([`availability`]), and read what they serve ([`documents`]).
+//! them ([`front_proxy`]). `controllers::api_services` checks them, and has their [`documents`] read.
 
-mod availability;
 pub(crate) mod discovery;
 pub(crate) mod documents;
 pub(crate) mod front_proxy;
+pub(crate) mod priorities;
 mod read;
-mod registration;
 
 use std::{
     collections::BTreeMap,
@@ -20,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use apiserver_outbound::service_client::{Location, ServerAddress, ServiceClient};
+use apiserver_outbound::service_client::{Location, ServerAddress, ServiceClient, ServiceClients};
 use apiserver_request::status_error::{Result, StatusError};
 use apiserver_storage::{Event, Objects, keys};
 use objects::{condition, label::SERVICE_NAME};
@@ -41,24 +39,19 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, warn};
 
 use self::{documents::Documents, front_proxy::FrontProxy};
-use crate::handlers::Api;
 
 /// The group of APIServices themselves. No other server serves it.
-const OWN_GROUP: &str = "apiregistration.k8s.io";
-const HTTPS: u16 = 443;
-/// Interval of attempts after a failure of the store.
-const RETRY: Duration = Duration::from_secs(1);
-/// How often the published certificates are compared with this server's.
-const PUBLISHING_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const OWN_GROUP: &str = "apiregistration.k8s.io";
+pub(crate) const HTTPS: u16 = 443;
 
 /// All APIServices, and the servers behind them.
-#[derive(Default)]
 pub(crate) struct Aggregation {
-    services: RwLock<BTreeMap<String, Arc<ApiService>>>,
+    service_clients: Arc<ServiceClients>,
+    pub(crate) services: RwLock<BTreeMap<String, Arc<ApiService>>>,
     apis: RwLock<Vec<Arc<AggregatedApi>>>,
-    front_proxy: OnceLock<FrontProxy>,
+    pub(crate) front_proxy: OnceLock<FrontProxy>,
     /// An APIService or the own resources have changed.
-    changed: Notify,
+    pub(crate) changed: Notify,
 }
 
 /// A version of an API group that another server serves.
@@ -66,14 +59,19 @@ pub(crate) struct AggregatedApi {
     /// "v1beta1.metrics.k8s.io"
     pub name: String,
     pub spec: ApiServiceSpec,
-    is_available: AtomicBool,
+    pub(crate) is_available: AtomicBool,
     client: OnceLock<ServiceClient>,
     documents: RwLock<Documents>,
     /// Its Service or the Service's endpoints have changed.
-    changed: Notify,
+    pub(crate) changed: Notify,
 }
 
 impl Aggregation {
+    pub(crate) fn new(service_clients: Arc<ServiceClients>) -> Self {
+        let (services, apis, front_proxy, changed) = Default::default();
+        Self { service_clients, services, apis, front_proxy, changed }
+    }
+
     /// Reads all APIServices.
     ///
     /// # Errors
@@ -175,7 +173,7 @@ impl Aggregation {
         self.apis.read().clone()
     }
 
-    fn service(&self, name: &str) -> Option<Arc<ApiService>> {
+    pub(crate) fn service(&self, name: &str) -> Option<Arc<ApiService>> {
         self.services.read().get(name).cloned()
     }
 }
@@ -215,13 +213,13 @@ impl AggregatedApi {
     ///
     /// # Errors
     /// 500 if the caBundle is invalid, 503 while this server has no certificate yet.
-    pub fn client(&self, api: &Api) -> Result<ServiceClient> {
+    pub fn client(&self, aggregation: &Aggregation) -> Result<ServiceClient> {
         if let Some(client) = self.client.get() {
             return Ok(client.clone());
         }
-        let front_proxy = api.aggregation.front_proxy.get();
+        let front_proxy = aggregation.front_proxy.get();
         let front_proxy = front_proxy.ok_or_else(|| StatusError::unavailable("this server is starting: try again"))?;
-        let client = api.connections.service_clients.client_as(&self.address(), Some(&front_proxy.identity));
+        let client = aggregation.service_clients.client_as(&self.address(), Some(&front_proxy.identity));
         let client = client.map_err(|error| StatusError::internal(format!("APIService {}: {error:#}", self.name)))?;
         Ok(self.client.get_or_init(|| client).clone())
     }
@@ -233,48 +231,6 @@ impl AggregatedApi {
             location: Location::Service { namespace: service.namespace, name: service.name, port },
             ca_bundle: self.spec.ca_bundle.clone().into(),
             skips_verification: self.spec.insecure_skip_tls_verify,
-        }
-    }
-}
-
-/// Keeps the APIServices of this server's own groups, publishes its certificate, and checks the other servers, until this
-/// server stops.
-pub(crate) async fn run(api: Arc<Api>) {
-    let aggregation = &api.aggregation;
-    let mut checks: Vec<(Arc<AggregatedApi>, AbortOnDropHandle<()>)> = Vec::new();
-    let (mut published, mut is_start) = (None::<Instant>, true);
-    loop {
-        let is_due = published.is_none_or(|at| at.elapsed() >= PUBLISHING_INTERVAL);
-        let reconciled = async {
-            if is_due {
-                front_proxy::publish(&api).await?;
-            }
-            registration::reconcile(&api, is_start).await
-        };
-        let pause = match reconciled.await {
-            Ok(()) => {
-                is_start = false;
-                published = if is_due { Some(Instant::now()) } else { published };
-                PUBLISHING_INTERVAL
-            }
-            Err(error) => {
-                debug!(%error, "cannot write all APIServices yet, trying again");
-                RETRY
-            }
-        };
-        let apis = aggregation.apis();
-        checks.retain(|(checked, _)| apis.iter().any(|known| Arc::ptr_eq(known, checked)));
-        // Without its certificate this server would find fault with all others.
-        for found in apis.into_iter().filter(|_| aggregation.front_proxy.get().is_some()) {
-            if !checks.iter().any(|(checked, _)| Arc::ptr_eq(&found, checked)) {
-                let check = tokio::spawn(availability::follow(api.clone(), found.clone()));
-                checks.push((found, AbortOnDropHandle::new(check)));
-            }
-        }
-        tokio::select! {
-            () = api.shutdown.triggered() => return,
-            () = aggregation.changed.notified() => {}
-            () = tokio::time::sleep(pause) => {}
         }
     }
 }

@@ -13,8 +13,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::codec::value_to_proto;
 use serde_json::Value;
 
-use super::{AggregatedApi, front_proxy::set_identity};
-use crate::handlers::Api;
+use super::{AggregatedApi, Aggregation, front_proxy::set_identity};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 64 << 20;
@@ -24,8 +23,13 @@ impl AggregatedApi {
     ///
     /// # Errors
     /// Those of the other server, 503 if it does not answer.
-    pub async fn get(&self, api: &Api, context: &RequestContext, target: Target<'_>) -> Result<StoredObject> {
-        let object = self.read(api, context, &path(&self.spec.version, &target)).await?;
+    pub async fn get(
+        &self,
+        aggregation: &Aggregation,
+        context: &RequestContext,
+        target: Target<'_>,
+    ) -> Result<StoredObject> {
+        let object = self.read(aggregation, context, &path(&self.spec.version, &target)).await?;
         stored(target, &object)
     }
 
@@ -35,7 +39,7 @@ impl AggregatedApi {
     /// As [`Self::get`].
     pub async fn list(
         &self,
-        api: &Api,
+        aggregation: &Aggregation,
         context: &RequestContext,
         target: Target<'_>,
         options: &ListOptions,
@@ -49,7 +53,7 @@ impl AggregatedApi {
                 separator = '&';
             }
         }
-        let list = self.read(api, context, &path).await?;
+        let list = self.read(aggregation, context, &path).await?;
         let items = list["items"].as_array().into_iter().flatten().map(|item| stored(target, item));
         let revision = list["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok());
         Ok(ObjectList {
@@ -59,14 +63,14 @@ impl AggregatedApi {
         })
     }
 
-    async fn read(&self, api: &Api, context: &RequestContext, path: &str) -> Result<Value> {
+    async fn read(&self, aggregation: &Aggregation, context: &RequestContext, path: &str) -> Result<Value> {
         if !self.is_available() {
             return Err(StatusError::unavailable(format!("APIService {} is not available", self.name)));
         }
         let request = Request::get(path).header(header::ACCEPT, "application/json").body(axum::body::Body::empty());
         let mut request = request.map_err(|error| StatusError::bad_request(error.to_string()))?;
         set_identity(request.headers_mut(), context)?;
-        let answer = self.client(api)?.call(request, TIMEOUT, ANSWER_BYTES_MAX).await;
+        let answer = self.client(aggregation)?.call(request, TIMEOUT, ANSWER_BYTES_MAX).await;
         decoded(answer.map_err(|error| StatusError::unavailable(format!("APIService {}: {error:#}", self.name)))?)
     }
 }

@@ -18,7 +18,6 @@ use anyhow::Result;
 use apiserver_storage::config_file;
 use bytes::Bytes;
 
-pub(crate) use self::record::{Outcomes, Streamed};
 use self::{log::Log, policy::Policy, webhook::Webhook};
 pub use self::{log::LogOptions, webhook::AuditWebhookOptions};
 use crate::metrics::Metrics;

@@ -19,18 +19,14 @@ use super::{
     event::{self, BODY_BYTES_MAX, Received},
     policy::{Level, Recording, Stage},
 };
-use crate::{grpc, request_info::RequestInfo};
+use crate::{
+    audit_hints::{Outcomes, Streamed},
+    grpc,
+    request_info::RequestInfo,
+};
 
 /// Names the event in requests and answers.
 const AUDIT_ID: &str = "audit-id";
-
-/// Marks an answer with too many objects to be recorded.
-#[derive(Clone, Copy)]
-pub(crate) struct Streamed;
-
-/// In an answer: how each of the things ended that its request asked for, in their order.
-#[derive(Clone)]
-pub(crate) struct Outcomes(pub Vec<Status>);
 
 /// The record of one request. Its last events are written when it is dropped, at the latest.
 pub(crate) struct Record {

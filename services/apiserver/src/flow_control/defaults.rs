@@ -17,9 +17,9 @@ use proto::{
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::configuration::level_name;
+use super::{FlowControl, configuration::level_name};
 use crate::{
-    bootstrap::ensure,
+    controllers::ensure::ensure,
     handlers::{
         Api,
         guaranteed_update::{UpdateRequest, UpdateScope},
@@ -31,13 +31,13 @@ const INTERVAL: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Keeps the default objects, at intervals, and the condition of all schemas, after each change.
-pub(crate) async fn run(api: Arc<Api>) {
+pub(crate) async fn run(api: Arc<Api>, flow_control: Arc<FlowControl>) {
     let mut due = Instant::now();
     loop {
         let is_due = tokio::select! {
             () = api.shutdown.triggered() => return,
             () = tokio::time::sleep_until(due) => true,
-            () = api.flow_control.changed.notified() => false,
+            () = flow_control.changed.notified() => false,
         };
         let written = if is_due { reconcile(&api).await } else { set_conditions(&api).await };
         match written {

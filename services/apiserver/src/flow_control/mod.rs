@@ -32,6 +32,7 @@ use self::{
 };
 use crate::{
     admission::AdmissionCache,
+    caches::CacheObserver,
     metrics::{FlowMetrics, Metrics},
     request_info::RequestInfo,
 };
@@ -96,6 +97,19 @@ pub(crate) struct Rejected {
     pub retry_after_seconds: u32,
 }
 
+impl CacheObserver for FlowControl {
+    fn configure(&self, cache: &AdmissionCache) {
+        self.apply(Configuration::new(cache.list(""), cache.list(""), self.seats_total));
+        self.changed.notify_one();
+    }
+
+    fn observe(&self, event: &Event, cache: &AdmissionCache) {
+        if event.resource.resource.group == GROUP {
+            self.configure(cache);
+        }
+    }
+}
+
 impl FlowControl {
     /// `seats_total`: requests that may run at once, without those that are exempt.
     pub fn new(seats_total: u32, metrics: Arc<Metrics>) -> Self {
@@ -104,23 +118,10 @@ impl FlowControl {
         Self { seats_total, metrics, current, next_id: AtomicU64::new(0), changed: Notify::new() }
     }
 
-    /// Applies the stored schemas and levels.
-    pub fn configure(&self, cache: &AdmissionCache) {
-        self.apply(Configuration::new(cache.list(""), cache.list(""), self.seats_total));
-        self.changed.notify_one();
-    }
-
     fn apply(&self, configuration: Configuration) {
         if self.current.read().configuration != configuration {
             let next = Generation::new(configuration, self.seats_total, &self.metrics);
             *self.current.write() = Arc::new(next);
-        }
-    }
-
-    /// Applies a change that the admission cache has.
-    pub fn observe(&self, event: &Event, cache: &AdmissionCache) {
-        if event.resource.resource.group == GROUP {
-            self.configure(cache);
         }
     }
 
@@ -322,7 +323,7 @@ mod tests {
     use super::*;
 
     fn control(seats_total: u32) -> FlowControl {
-        FlowControl::new(seats_total, Arc::new(Metrics::default()))
+        FlowControl::new(seats_total, Arc::new(Metrics::new(&Default::default())))
     }
 
     fn user(name: &str, group: &str) -> RequestContext {

@@ -30,10 +30,10 @@ const OPEN_REQUEST_BYTES_MAX: usize = 64 << 10;
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// Adds these services, health and reflection to `routes`. Each request has its user as an `Arc<RequestContext>` extension.
-pub async fn routes(api: Arc<Api>, routes: Routes) -> Routes {
+pub async fn routes(api: Arc<Api>, routes: Routes, is_audited: bool) -> Routes {
     let (health, health_service) = tonic_health::server::health_reporter();
     let health_service = health_service.max_decoding_message_size(OPEN_REQUEST_BYTES_MAX);
-    let objects = ObjectsServer::new(objects::ObjectsService::new(api.clone()))
+    let objects = ObjectsServer::new(objects::ObjectsService::new(api.clone(), is_audited))
         .max_decoding_message_size(BODY_BYTES_MAX)
         .max_encoding_message_size(RESPONSE_BYTES_MAX);
     let images = ImagesServer::new(images::ImagesService::new(api.clone())).max_decoding_message_size(BODY_BYTES_MAX);

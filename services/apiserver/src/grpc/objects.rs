@@ -28,7 +28,7 @@ use super::{
     target::{OwnedTarget, selection, with_subresource},
 };
 use crate::{
-    audit::{Outcomes, Streamed},
+    audit_hints::{Outcomes, Streamed},
     handlers::{Api, read::ListRest, watch::random_lifetime},
 };
 
@@ -39,11 +39,12 @@ const CHUNK_BYTES: usize = 2 << 20;
 
 pub struct ObjectsService {
     api: Arc<Api>,
+    is_audited: bool,
 }
 
 impl ObjectsService {
-    pub fn new(api: Arc<Api>) -> Self {
-        Self { api }
+    pub fn new(api: Arc<Api>, is_audited: bool) -> Self {
+        Self { api, is_audited }
     }
 }
 
@@ -166,7 +167,7 @@ impl Objects for ObjectsService {
         let success = || Outcome { status: "Success".to_owned(), code: 200, ..Outcome::default() };
         let results = results.into_iter().map(|result| result.map_or_else(StatusError::into_status, |()| success()));
         let mut response = Response::new(wire::BindResponse { results: results.collect() });
-        if self.api.options.audit.is_some() {
+        if self.is_audited {
             let outcomes = Outcomes(response.get_ref().results.clone());
             response.extensions_mut().insert(outcomes);
         }

@@ -231,7 +231,7 @@ mod tests {
     use crate::Options;
 
     fn api() -> Api {
-        Api::new(Options::default(), Arc::new(MemoryStore::new()))
+        Api::new(Options::default().into(), Arc::new(MemoryStore::new()), process_runtime::clock::system())
     }
 
     fn target(resource: &str, name: &str) -> Option<wire::Target> {

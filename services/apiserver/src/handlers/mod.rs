@@ -62,11 +62,10 @@ use proto::codec::ResourceInfo;
 use tokio_util::task::TaskTracker;
 
 use crate::{
-    Options,
     admission::{Admission, cluster::Cluster, rule::Attempt},
     aggregation::Aggregation,
-    flow_control::FlowControl,
-    metrics::Metrics,
+    api_metrics::ApiMetrics,
+    api_options::ApiOptions,
 };
 
 /// The API on top of one store.
@@ -79,10 +78,9 @@ pub struct Api {
     ttl_leases: TtlLeases,
     pub(crate) connections: Connections,
     pub(crate) aggregation: Aggregation,
-    pub(crate) metrics: Arc<Metrics>,
-    pub(crate) flow_control: FlowControl,
+    pub(crate) metrics: ApiMetrics,
     pub(crate) authentication: Authentication,
-    pub(crate) options: Options,
+    pub(crate) options: ApiOptions,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) shutdown: Shutdown,
 }
@@ -99,10 +97,10 @@ pub(crate) struct Connections {
 }
 
 impl Api {
-    pub fn new(options: Options, store: Arc<dyn Store>) -> Self {
+    pub fn new(options: ApiOptions, store: Arc<dyn Store>, clock: Arc<dyn Clock>) -> Self {
         let objects = Objects::new(store.clone());
         let catalog = Arc::new(Catalog::new(Settings::from(&options)));
-        let metrics = Arc::<Metrics>::default();
+        let metrics = ApiMetrics::default();
         let kubelets = Arc::new(KubeletClients::new(options.kubelets.clone(), options.advertise));
         let backends = Backends { objects: objects.clone(), kubelets };
         let service_clients = Arc::new(ServiceClients::new(backends.clone()));
@@ -117,26 +115,24 @@ impl Api {
             lost_node_seconds: options.lost_node_seconds,
             denies_external_ips: options.denies_external_ips,
         });
-        let requests_max = options.requests_max.saturating_add(options.mutating_requests_max);
         Self {
-            authentication: Authentication::new(options.authentication.clone(), objects.clone(), clock::system()),
+            authentication: Authentication::new(options.authentication.clone(), objects.clone(), clock.clone()),
             objects,
             watch_cache: Arc::new(WatchCache::new(store, resource_lookup(catalog.clone()))),
             catalog,
             authorizer,
             admission,
             ttl_leases: TtlLeases::default(),
+            aggregation: Aggregation::new(service_clients.clone()),
             connections: Connections {
                 backends,
                 service_clients,
                 kubelet_stats: KubeletStats::default(),
                 exec_sessions: TaskTracker::new(),
             },
-            aggregation: Aggregation::default(),
-            flow_control: FlowControl::new(requests_max, metrics.clone()),
             metrics,
             options,
-            clock: clock::system(),
+            clock,
             shutdown: Shutdown::new(),
         }
     }
@@ -189,6 +185,12 @@ impl Api {
     /// 503 or 504, with the store's error.
     pub async fn check_store(&self) -> Result<()> {
         self.objects.revision().await.map(drop)
+    }
+
+    /// All metrics in Prometheus' text format.
+    pub fn metrics_text(&self) -> String {
+        self.metrics.measure(self.watch_cache.index(), &self.aggregation);
+        self.metrics.text() + &(self.options.other_metrics)()
     }
 
     /// Seconds since 1970, by the server's clock.

@@ -50,7 +50,7 @@ impl Api {
     ) -> Result<StoredObject> {
         self.authorize(context, Verb::Get, &target).await?;
         if let Some(other) = self.other_metrics_server(target.resource) {
-            return other.get(self, context, target).await;
+            return other.get(&self.aggregation, context, target).await;
         }
         let measured = self.measured_resource(target.resource)?;
         let entry = self.entry(&measured, target.namespace, target.name).await?;
@@ -71,7 +71,7 @@ impl Api {
     ) -> Result<ObjectList> {
         self.authorize(context, Verb::List, &target).await?;
         if let Some(other) = self.other_metrics_server(target.resource) {
-            return other.list(self, context, target, options).await;
+            return other.list(&self.aggregation, context, target, options).await;
         }
         let measured = self.measured_resource(target.resource)?;
         let (target_measured, mut options) = (Target { resource: measured.info, ..target }, options.clone());

@@ -25,7 +25,6 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::{
     path::ObjectPath,
-    query::Query,
     response,
     streams::{
         Channel, Output, spdy,
@@ -33,9 +32,12 @@ use super::{
         websocket::{self, Format},
     },
 };
-use crate::handlers::{
-    Api,
-    connect::{ContainerConnection, Session as Wanted},
+use crate::{
+    handlers::{
+        Api,
+        connect::{ContainerConnection, Session as Wanted},
+    },
+    query::Query,
 };
 
 /// Subprotocols of WebSockets.

@@ -12,10 +12,8 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use super::{
-    accept::{self, Accepted, Encoding, View},
-    query::Query,
-};
+use super::accept::{self, Accepted, Encoding, View};
+use crate::query::Query;
 
 /// How much of an object is sent with its row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,8 @@ use apiserver_storage::ContinueToken;
 use bytes::Bytes;
 use fuzzing::fuzz;
 
-use super::{accept, body, path, query};
+use super::{accept, body, path};
+use crate::query;
 
 fn text(bytes: &[u8]) -> &str {
     std::str::from_utf8(bytes).unwrap_or_default()

@@ -6,8 +6,8 @@ use apiserver_request::status_error::StatusError;
 use axum::response::Response;
 use http::{StatusCode, request::Parts};
 
-use super::{plain, query::Query};
-use crate::handlers::Api;
+use super::plain;
+use crate::{handlers::Api, query::Query};
 
 /// The server is not ready if the store takes longer than this to answer.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);

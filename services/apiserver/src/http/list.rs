@@ -24,7 +24,7 @@ use super::{
     table,
 };
 use crate::{
-    audit::Streamed,
+    audit_hints::Streamed,
     handlers::{Api, read::ListRest},
 };
 

@@ -12,10 +12,13 @@ use http::StatusCode;
 use process_runtime::long_running::{stopping, until_shutdown};
 use proto::{forestay::node::v1::LogsRequest, k8s::meta::v1::Time, time};
 
-use super::{query::Query, response};
-use crate::handlers::{
-    Api,
-    connect::{ContainerConnection, Session, unscheduled},
+use super::response;
+use crate::{
+    handlers::{
+        Api,
+        connect::{ContainerConnection, Session, unscheduled},
+    },
+    query::Query,
 };
 
 pub fn serve<'a>(

@@ -22,7 +22,6 @@ mod openapi;
 mod path;
 mod port_forward;
 mod proxy;
-pub(crate) mod query;
 pub(crate) mod response;
 mod streams;
 mod table;
@@ -54,9 +53,8 @@ use self::{
     discovery::Discovery,
     format::ResponseFormat,
     path::Path,
-    query::Query,
 };
-use crate::{aggregation::discovery::Form, handlers::Api, request_info::RequestInfo};
+use crate::{aggregation::discovery::Form, handlers::Api, query::Query, request_info::RequestInfo};
 
 /// How long a request for one of the other routes may hold its seat.
 const OTHER_ROUTE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -25,14 +25,13 @@ use super::{
     format::ResponseFormat,
     list, logs,
     path::ObjectPath,
-    port_forward, proxy,
-    query::{self, ListOrWatch, Query},
-    response,
+    port_forward, proxy, response,
     streams::{self, upgrade::is_websocket},
     text, watch,
 };
 use crate::{
     handlers::{Api, patch::check_name},
+    query::{self, ListOrWatch, Query},
     request_info::RequestInfo,
 };
 

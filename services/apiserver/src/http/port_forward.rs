@@ -25,16 +25,18 @@ use tonic::{Status, transport::Channel as GrpcChannel};
 
 use super::{
     path::ObjectPath,
-    query::Query,
     streams::{
         Channel, Output, spdy, tunnel,
         upgrade::{self, Upgrade},
         websocket::{self, Format},
     },
 };
-use crate::handlers::{
-    Api,
-    connect::{ContainerConnection, Session},
+use crate::{
+    handlers::{
+        Api,
+        connect::{ContainerConnection, Session},
+    },
+    query::Query,
 };
 
 const SPDY: &str = "portforward.k8s.io";

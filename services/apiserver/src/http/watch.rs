@@ -22,10 +22,12 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep_unti
 use super::{
     accept::{Encoding, View},
     format::{IncludeObject, ResponseFormat, partial_metadata_json},
-    query::{InitialEvents, Watch},
     response, table,
 };
-use crate::handlers::watch::random_lifetime;
+use crate::{
+    handlers::watch::random_lifetime,
+    query::{InitialEvents, Watch},
+};
 
 /// Interval of bookmarks, for clients that request them.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);

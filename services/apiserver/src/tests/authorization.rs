@@ -254,7 +254,7 @@ async fn default_roles_are_created_and_get_back_what_they_lack() {
     own.rules.clear();
     cluster.update(&own).await.unwrap();
 
-    crate::default_roles::create_default_roles(cluster.api()).await.unwrap();
+    crate::controllers::default_roles::create_default_roles(cluster.api()).await.unwrap();
     // The rules are added one by one.
     let paths = |rules: &[proto::k8s::rbac::v1::PolicyRule]| -> Vec<String> {
         rules.iter().flat_map(|rule| rule.non_resource_urls.clone()).collect()
@@ -264,6 +264,6 @@ async fn default_roles_are_created_and_get_back_what_they_lack() {
     assert_eq!(code(cluster.get::<ClusterRoleBinding>("", "system:discovery").await), 200);
     assert!(cluster.get::<ClusterRole>("", "system:basic-user").await.unwrap().rules.is_empty(), "it has opted out");
     let before = cluster.store.revision();
-    crate::default_roles::create_default_roles(cluster.api()).await.unwrap();
+    crate::controllers::default_roles::create_default_roles(cluster.api()).await.unwrap();
     assert_eq!(cluster.store.revision(), before);
 }

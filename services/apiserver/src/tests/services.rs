@@ -245,7 +245,7 @@ async fn a_service_has_an_address_of_each_of_its_families() {
 #[tokio::test]
 async fn a_cluster_gets_a_second_family_by_a_changed_flag() {
     let first = cluster().await;
-    crate::service_addresses::ensure_default_range(first.api()).await.unwrap();
+    crate::controllers::service_addresses::ensure_default_range(first.api()).await.unwrap();
     let mut preferring = service("prefers", "");
     preferring.spec.as_mut().unwrap().ip_family_policy = Some("PreferDualStack".into());
     let before = first.create(&preferring).await.unwrap();
@@ -256,7 +256,7 @@ async fn a_cluster_gets_a_second_family_by_a_changed_flag() {
     let server = Server::new(options, Arc::new(first.store.clone()));
     server.start().await;
     let cluster = Cluster { server, store: first.store, context: first.context };
-    crate::service_addresses::ensure_default_range(cluster.api()).await.unwrap();
+    crate::controllers::service_addresses::ensure_default_range(cluster.api()).await.unwrap();
     let range: ServiceCidr = cluster.get("", "kubernetes").await.unwrap();
     assert_eq!(range.spec.unwrap().cidrs, ["10.96.0.0/16", "fd00:10:96::/112"]);
     // What was there stays as it is until somebody changes its policy.
@@ -346,7 +346,7 @@ async fn every_cluster_ip_is_an_ip_address_that_comes_and_goes_with_its_service(
     // One that was deleted by hand comes back, and the address stays taken.
     cluster.delete::<IpAddress>("", &ip, DeleteOptions::default()).await.unwrap();
     assert_eq!(cluster.create(&at("other", &ip)).await.unwrap_err().code(), 422);
-    crate::service_addresses::repair(cluster.api()).await.unwrap();
+    crate::controllers::service_addresses::repair(cluster.api()).await.unwrap();
     cluster.get::<IpAddress>("", &ip).await.unwrap();
 
     cluster.delete::<Service>("default", "web", DeleteOptions::default()).await.unwrap();
@@ -371,7 +371,7 @@ async fn the_clusters_range_is_a_service_cidr() {
     // A range given by one of its addresses counts as the range.
     let options = Options { service_cidr: "10.96.0.1/16".parse().unwrap(), ..Options::default() };
     let cluster = cluster_with(options).await;
-    crate::service_addresses::ensure_default_range(cluster.api()).await.unwrap();
+    crate::controllers::service_addresses::ensure_default_range(cluster.api()).await.unwrap();
     let range: ServiceCidr = cluster.get("", "kubernetes").await.unwrap();
     assert_eq!(range.spec.unwrap().cidrs, ["10.96.0.0/16"]);
     assert!(objects::condition::is_true(&range.status.unwrap().conditions, "Ready"));

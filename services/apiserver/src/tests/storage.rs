@@ -22,7 +22,7 @@ async fn the_first_storage_class_stays_deleted() {
     let class = cluster.get::<StorageClass>("", "standard").await.unwrap();
     assert!(objects::volume::is_default_class(&class));
     cluster.delete::<StorageClass>("", "standard", DeleteOptions::default()).await.unwrap();
-    crate::default_storage_class::create_once(cluster.api()).await.unwrap();
+    crate::controllers::default_storage_class::create_once(cluster.api()).await.unwrap();
     assert_eq!(cluster.get::<StorageClass>("", "standard").await.unwrap_err().code(), 404);
 }
 

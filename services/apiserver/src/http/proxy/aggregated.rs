@@ -20,7 +20,7 @@ use super::{headers, until_server_stops, upgrade};
 use crate::{
     aggregation::{AggregatedApi, front_proxy::set_identity},
     handlers::Api,
-    http::query::Query,
+    query::Query,
     request_info::RequestInfo,
 };
 
@@ -51,7 +51,7 @@ pub fn serve<'a>(
                 format!("the server behind APIService {} is unavailable: see its conditions", aggregated.name);
             return Err(StatusError::unavailable(message));
         }
-        let client = aggregated.client(api)?;
+        let client = aggregated.client(&api.aggregation)?;
         let caller = if headers::is_upgrade(&parts.headers) { parts.extensions.remove::<OnUpgrade>() } else { None };
         let request = request(&parts, context, caller.is_some(), std::mem::take(body))?;
         let failed = |error: anyhow::Error| {

@@ -17,7 +17,7 @@ use proto::{
     },
 };
 
-use crate::{older_masters, tests::*};
+use crate::{controllers::older_masters, tests::*};
 
 const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/c";
 

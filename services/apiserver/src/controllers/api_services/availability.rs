@@ -23,13 +23,15 @@ use proto::{
 };
 use tracing::{debug, info};
 
-use super::{
-    AggregatedApi, documents,
-    front_proxy::{request, set_identity},
-};
-use crate::handlers::{
-    Api,
-    guaranteed_update::{UpdateRequest, UpdateScope},
+use crate::{
+    aggregation::{
+        AggregatedApi, documents,
+        front_proxy::{request, set_identity},
+    },
+    handlers::{
+        Api,
+        guaranteed_update::{UpdateRequest, UpdateScope},
+    },
 };
 
 /// Interval of checks. Changes of a Service and its endpoints lead to a check at once.
@@ -62,7 +64,7 @@ pub(super) async fn follow(api: Arc<Api>, aggregated: Arc<AggregatedApi>) {
     loop {
         let problem = check(&api, &aggregated).await.err();
         let is_available = problem.is_none();
-        documents::refresh(&api, &aggregated, is_available).await;
+        documents::refresh(&api.aggregation, &aggregated, is_available).await;
         let reported = report(&api, &aggregated, problem).await;
         if let Err(error) = &reported {
             debug!(%error, name = aggregated.name, "cannot write whether an APIService is available, trying again");
@@ -139,7 +141,7 @@ async fn answers(api: &Api, aggregated: &AggregatedApi) -> Result<(), String> {
     let path = aggregated.path();
     let location = format!("{}{path}", aggregated.address().location);
     let failing = |error: String| format!("failing or missing response from {location}: {error}");
-    let client = aggregated.client(api).map_err(|error| failing(error.message().to_owned()))?;
+    let client = aggregated.client(&api.aggregation).map_err(|error| failing(error.message().to_owned()))?;
     let request = request(&path, "application/json").map_err(|error| failing(error.message().to_owned()))?;
     let answer =
         client.call(request, TIMEOUT, ANSWER_BYTES_MAX).await.map_err(|error| failing(format!("{error:#}")))?;

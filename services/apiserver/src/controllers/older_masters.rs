@@ -13,7 +13,8 @@ use prost::Message;
 use proto::{Kind, Resource, codec::schema, etcdserverpb::RangeRequest, k8s::coordination::v1::Lease};
 use tracing::info;
 
-use crate::{default_roles::set_controller_manager_rights, handlers::Api};
+use super::default_roles::set_controller_manager_rights;
+use crate::handlers::Api;
 
 const ELECTIONS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
 

@@ -13,7 +13,7 @@ use futures::future::join_all;
 use objects::rbac::{Binding, Difference, Extras, Operation, Rules, reconcile_binding, reconcile_role};
 use proto::{Resource, k8s::meta::v1::DeleteOptions};
 
-use crate::{bootstrap::ensure, handlers::Api};
+use crate::{controllers::ensure::ensure, handlers::Api};
 
 /// Compares a present object with the default one.
 type Compare<K> = fn(Option<&K>, &K) -> Difference<K>;

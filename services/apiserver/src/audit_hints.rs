@@ -1,0 +1,12 @@
+//! What routes tell the audit log about an answer, in its extensions.
+
+use http_body_util::BodyExt;
+use proto::k8s::meta::v1::Status;
+
+/// Marks an answer with too many objects to be recorded.
+#[derive(Clone, Copy)]
+pub(crate) struct Streamed;
+
+/// In an answer: how each of the things ended that its request asked for, in their order.
+#[derive(Clone)]
+pub(crate) struct Outcomes(pub Vec<Status>);

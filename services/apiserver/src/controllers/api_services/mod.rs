@@ -1,0 +1,94 @@
+//! Keeps the APIServices of this server's own groups, and checks whether the servers of the others answer.
+
+mod availability;
+mod registration;
+
+use std::{sync::Arc, time::Duration};
+
+use apiserver_request::status_error::Result;
+use proto::{Kind, k8s::core::v1::ConfigMap};
+use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
+use tracing::debug;
+
+use super::ensure::ensure;
+use crate::{
+    aggregation::{
+        AggregatedApi,
+        front_proxy::{FrontProxy, published},
+    },
+    handlers::Api,
+};
+
+/// Interval of attempts after a failure of the store.
+const RETRY: Duration = Duration::from_secs(1);
+/// How often the published certificates are compared with this server's.
+const PUBLISHING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Keeps the APIServices of this server's own groups, publishes its certificate, and checks the other servers, until this
+/// server stops.
+pub(crate) async fn run(api: Arc<Api>) {
+    let aggregation = &api.aggregation;
+    let mut checks: Vec<(Arc<AggregatedApi>, AbortOnDropHandle<()>)> = Vec::new();
+    let (mut published, mut is_start) = (None::<Instant>, true);
+    loop {
+        let is_due = published.is_none_or(|at| at.elapsed() >= PUBLISHING_INTERVAL);
+        let reconciled = async {
+            if is_due {
+                publish(&api).await?;
+            }
+            registration::reconcile(&api, is_start).await
+        };
+        let pause = match reconciled.await {
+            Ok(()) => {
+                is_start = false;
+                published = if is_due { Some(Instant::now()) } else { published };
+                PUBLISHING_INTERVAL
+            }
+            Err(error) => {
+                debug!(%error, "cannot write all APIServices yet, trying again");
+                RETRY
+            }
+        };
+        let apis = aggregation.apis();
+        checks.retain(|(checked, _)| apis.iter().any(|known| Arc::ptr_eq(known, checked)));
+        // Without its certificate this server would find fault with all others.
+        for found in apis.into_iter().filter(|_| aggregation.front_proxy.get().is_some()) {
+            if !checks.iter().any(|(checked, _)| Arc::ptr_eq(&found, checked)) {
+                let check = tokio::spawn(availability::follow(api.clone(), found.clone()));
+                checks.push((found, AbortOnDropHandle::new(check)));
+            }
+        }
+        tokio::select! {
+            () = api.shutdown.triggered() => return,
+            () = aggregation.changed.notified() => {}
+            () = tokio::time::sleep(pause) => {}
+        }
+    }
+}
+
+/// Writes the authorities of clients and of the front proxy, with the names of its headers, into the ConfigMap
+/// `kube-system/extension-apiserver-authentication`.
+///
+/// # Errors
+/// If the store does not answer.
+async fn publish(api: &Api) -> Result<()> {
+    let aggregation = &api.aggregation;
+    if aggregation.front_proxy.get().is_none() {
+        let loaded = FrontProxy::load(&api.objects).await?;
+        aggregation.front_proxy.get_or_init(|| loaded);
+    }
+    let Some(front_proxy) = aggregation.front_proxy.get() else { return Ok(()) };
+    let data = published(api.options.client_ca_pem.as_deref(), front_proxy);
+    let mut desired = ConfigMap { data, ..ConfigMap::default() };
+    let meta = desired.meta_mut();
+    (meta.namespace, meta.name) = ("kube-system".to_owned(), "extension-apiserver-authentication".to_owned());
+    ensure(api, desired, |desired, found| {
+        let is_outdated = desired.data.iter().any(|(key, value)| found.data.get(key) != Some(value));
+        if is_outdated {
+            found.data.extend(desired.data.clone());
+        }
+        is_outdated
+    })
+    .await
+}

@@ -1,36 +1,27 @@
 //! The API server: Kubernetes' REST API and a gRPC API on one port, over one store.
 //!
 //! The path of a request:
-//! 1. `server` accepts the connection; `authentication` finds the user of each request.
+//! 1. `server` accepts the connection; [`apiserver_auth`] finds the user of each request.
 //! 2. `middleware` records the request in the audit log, and waits for a seat by its priority.
 //! 3. `http` or `grpc` decode the request, and encode the response at the end. They have no rules of their own.
-//! 4. `handlers` has one function per verb. It calls the following in turn.
-//! 5. `authorization` decides whether the user may do this.
-//! 6. `admission` and `registry` are for writes: the cluster's rules, and the defaults and validation of each kind.
-//! 7. `storage` reads and writes the store. Watches are served from its watch cache.
+//! 4. [`apiserver_verbs`] has one function per verb. It calls the following in turn.
+//! 5. [`apiserver_auth`] decides whether the user may do this.
+//! 6. [`apiserver_admission`] and [`apiserver_kinds`] are for writes: the cluster's rules, and those of each kind.
+//! 7. [`apiserver_storage`] reads and writes the store. Watches are served from its watch cache.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod admission;
-mod aggregation;
-mod api_metrics;
-mod api_options;
 pub mod audit;
 mod audit_hints;
-mod caches;
-mod controllers;
 mod flow_control;
-pub mod grpc;
-pub mod handlers;
-pub mod http;
+mod grpc;
+mod http;
 mod metrics;
 mod middleware;
 mod options;
-pub(crate) mod query;
+mod query;
 mod request_info;
 mod server;
-mod service_addresses;
-mod tasks;
 #[cfg(test)]
 mod tests;
 
@@ -39,9 +30,9 @@ pub use apiserver_outbound::webhook::WebhookServer;
 pub use apiserver_request as api;
 pub use apiserver_request::status_error::StatusError;
 pub use apiserver_storage as storage;
+pub use apiserver_verbs::Api;
 
 pub use self::{
-    handlers::Api,
     options::Options,
     server::{Server, WeakServer},
 };

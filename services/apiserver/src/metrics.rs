@@ -8,6 +8,7 @@ use apiserver_storage::{
     Objects, keys,
     metrics::{counters, gauges, histograms, registered},
 };
+use apiserver_verbs::Api;
 use http::StatusCode;
 use prometheus::{
     Encoder, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
@@ -16,7 +17,7 @@ use prometheus::{
 use proto::codec::{ResourceInfo, schema};
 use tracing::debug;
 
-use crate::{handlers::Api, request_info::RequestInfo};
+use crate::request_info::RequestInfo;
 
 /// Upper bounds of request durations in seconds.
 const DURATIONS: [f64; 23] = [
@@ -270,10 +271,10 @@ impl Metrics {
 
 #[cfg(test)]
 mod tests {
+    use apiserver_verbs::{ApiOptions, metrics::ApiMetrics};
     use expect_test::expect;
 
     use super::*;
-    use crate::{api_metrics::ApiMetrics, api_options::ApiOptions};
 
     #[test]
     fn requests_are_counted_by_their_labels() {

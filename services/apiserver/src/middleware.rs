@@ -9,6 +9,7 @@ use apiserver_request::{
     state::{self, RequestState},
     status_error::{Result, StatusError},
 };
+use apiserver_verbs::Api;
 use axum::{
     Router,
     body::{Body, HttpBody},
@@ -24,9 +25,7 @@ use crate::{
     Options,
     audit::AuditLog,
     flow_control::{Classification, FlowControl, Rejected, Seat},
-    grpc,
-    handlers::Api,
-    http as rest,
+    grpc, http as rest,
     metrics::{Metrics, RequestLabels},
     query::Query,
     request_info::RequestInfo,

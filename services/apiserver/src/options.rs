@@ -7,11 +7,12 @@ use apiserver_auth::{
     authorization::{DEFAULT_MODES, Mode},
 };
 use apiserver_kinds::Settings;
+use apiserver_verbs::ApiOptions;
 use ipnet::Ipv4Net;
 use objects::ip_family::{Cidrs, nth_address};
 use process_runtime::tls::ClientTls;
 
-use crate::{api_options::ApiOptions, audit::AuditLog};
+use crate::audit::AuditLog;
 
 /// Configuration of an apiserver.
 #[derive(Clone, Debug)]

@@ -14,6 +14,7 @@ use std::{
 use apiserver_auth::{authentication, revocation::CertificateCheck};
 use apiserver_request::{RequestContext, status_error::StatusError};
 use apiserver_storage::{Store, WatchCache};
+use apiserver_verbs::{Api, tasks};
 use axum::{Router, body::Body};
 use futures::{Stream, StreamExt, stream};
 use http::{Request, Response, header};
@@ -44,11 +45,8 @@ use tracing::{debug, info, warn};
 
 use self::anonymous::{AnonymousConnections, AnonymousPermit};
 use crate::{
-    Options, flow_control, grpc,
-    handlers::Api,
-    http as rest,
+    Options, flow_control, grpc, http as rest,
     middleware::{self, Middleware},
-    tasks,
 };
 
 /// How long running requests may take when the server stops.

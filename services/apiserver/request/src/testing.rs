@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use prost::Message;
 use proto::{
-    Resource,
+    Kind, Resource,
     k8s::core::v1::{Container, Namespace, Pod, PodSpec},
 };
 
@@ -46,4 +46,8 @@ pub fn named<K: Resource>(namespace: &str, name: &str, mut object: K) -> K {
 
 pub fn namespace(name: &str) -> Namespace {
     named("", name, Namespace::default())
+}
+
+pub fn names<K: Kind>(objects: &[K]) -> Vec<String> {
+    objects.iter().map(|object| proto::Kind::meta(object).name.clone()).collect()
 }

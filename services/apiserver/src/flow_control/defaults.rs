@@ -4,6 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use apiserver_kinds::flow_defaults::{AUTO_UPDATE, MANDATORY, flow_schemas, priority_levels};
 use apiserver_request::status_error::{Result, StatusError};
+use apiserver_verbs::{
+    Api,
+    controllers::ensure::ensure,
+    handlers::guaranteed_update::{UpdateRequest, UpdateScope},
+};
 use objects::condition;
 use proto::{
     Kind, Resource,
@@ -18,13 +23,6 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use super::{FlowControl, configuration::level_name};
-use crate::{
-    controllers::ensure::ensure,
-    handlers::{
-        Api,
-        guaranteed_update::{UpdateRequest, UpdateScope},
-    },
-};
 
 /// Interval of the comparison with the defaults.
 const INTERVAL: Duration = Duration::from_secs(60);

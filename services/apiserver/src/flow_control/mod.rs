@@ -18,8 +18,10 @@ use std::{
     time::Duration,
 };
 
+use apiserver_admission::AdmissionCache;
 use apiserver_request::RequestContext;
 use apiserver_storage::Event;
+use apiserver_verbs::caches::CacheObserver;
 use parking_lot::{Mutex, RwLock};
 use tokio::{
     sync::{Notify, oneshot},
@@ -31,8 +33,6 @@ use self::{
     seats::{Arrival, Decision, LevelLimits, Queuing, Reason, Running, Seats},
 };
 use crate::{
-    admission::AdmissionCache,
-    caches::CacheObserver,
     metrics::{FlowMetrics, Metrics},
     request_info::RequestInfo,
 };

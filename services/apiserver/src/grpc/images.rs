@@ -8,12 +8,12 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::Verb,
 };
+use apiserver_verbs::Api;
 use futures::StreamExt;
 use proto::forestay::node::{v1 as wire, v1::images_client::ImagesClient};
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
 use super::{node::until_end, response::status};
-use crate::handlers::Api;
 
 pub struct ImagesService {
     api: Arc<Api>,

@@ -15,6 +15,7 @@ mod target;
 use std::sync::Arc;
 
 use apiserver_request::BODY_BYTES_MAX;
+use apiserver_verbs::Api;
 use proto::forestay::{
     api::v1::objects_server::ObjectsServer,
     node::v1::{images_server::ImagesServer, network_server::NetworkServer, node_server::NodeServer},
@@ -22,7 +23,6 @@ use proto::forestay::{
 use tonic::service::Routes;
 
 pub(crate) use self::{framing::PREFIX_BYTES, request::read, response::status_of};
-use crate::handlers::Api;
 
 /// Largest request of the services that need no authorization.
 const OPEN_REQUEST_BYTES_MAX: usize = 64 << 10;

@@ -8,11 +8,11 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::Verb,
 };
+use apiserver_verbs::{Api, handlers::connect::Session};
 use proto::forestay::node::{v1 as wire, v1::network_client::NetworkClient};
 use tonic::{Request, Response, Status, transport::Channel};
 
 use super::{node::NodeService, response::status};
-use crate::handlers::{Api, connect::Session};
 
 pub struct NetworkService {
     api: Arc<Api>,

@@ -8,16 +8,16 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::Verb,
 };
+use apiserver_verbs::{
+    Api,
+    handlers::connect::{ContainerConnection, Session},
+};
 use futures::{Stream, StreamExt, stream::BoxStream};
 use process_runtime::shutdown::Shutdown;
 use proto::forestay::node::{v1 as wire, v1::node_client::NodeClient};
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
 use super::response::status;
-use crate::handlers::{
-    Api,
-    connect::{ContainerConnection, Session},
-};
 
 pub struct NodeService {
     api: Arc<Api>,

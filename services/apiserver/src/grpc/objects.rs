@@ -9,6 +9,10 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::Verb,
 };
+use apiserver_verbs::{
+    Api,
+    handlers::{read::ListRest, watch::random_lifetime},
+};
 use futures::{
     StreamExt,
     stream::{self, BoxStream},
@@ -27,10 +31,7 @@ use super::{
     response::{object, status, written},
     target::{OwnedTarget, selection, with_subresource},
 };
-use crate::{
-    audit_hints::{Outcomes, Streamed},
-    handlers::{Api, read::ListRest, watch::random_lifetime},
-};
+use crate::audit_hints::{Outcomes, Streamed};
 
 /// Largest number of objects in one message of a list.
 const CHUNK_OBJECTS: usize = 500;

@@ -12,6 +12,7 @@ use apiserver_request::{
     user::is_anonymous,
     verbs::Verb,
 };
+use apiserver_verbs::{Api, handlers::watch::SETS_MAX};
 use axum::body::Body;
 use bytes::Bytes;
 use http::Request;
@@ -22,10 +23,7 @@ use super::{
     framing::{Messages, first_message},
     target::{OwnedTarget, with_subresource},
 };
-use crate::{
-    handlers::{Api, watch::SETS_MAX},
-    request_info::RequestInfo,
-};
+use crate::request_info::RequestInfo;
 
 /// Largest first message of an anonymous request. It is held in memory before the request is authorized.
 const ANONYMOUS_BYTES_MAX: usize = 64 << 10;

@@ -4,10 +4,9 @@ use apiserver_request::{
     CUSTOM_ARM, Selection, Target,
     status_error::{Result, StatusError},
 };
+use apiserver_verbs::Api;
 use prost::Message;
 use proto::{codec::ResourceInfo, forestay::api::v1 as wire};
-
-use crate::handlers::Api;
 
 /// An owned [`Target`].
 pub struct OwnedTarget {

@@ -6,6 +6,7 @@ use apiserver_request::{
     BODY_BYTES_MAX, CUSTOM_ARM, Causes, FieldValidation, GroupVersionKind,
     status_error::{Result, StatusError},
 };
+use apiserver_verbs::handlers::apply::duplicate_keys;
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, header};
@@ -13,7 +14,6 @@ use http_body_util::BodyExt;
 use proto::{codec, envelope};
 
 use super::accept::Encoding;
-use crate::handlers::apply::duplicate_keys;
 
 /// Largest YAML body: that of an object. The parser may need a hundred times as much memory, since it buffers flow sequences
 /// (`[...]`).

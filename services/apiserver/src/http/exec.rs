@@ -7,6 +7,10 @@ use apiserver_request::{
     state::RequestState,
     status_error::{Result, StatusError},
 };
+use apiserver_verbs::{
+    Api,
+    handlers::connect::{ContainerConnection, Session as Wanted},
+};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::{FutureExt, Stream, StreamExt, future::BoxFuture};
@@ -32,13 +36,7 @@ use super::{
         websocket::{self, Format},
     },
 };
-use crate::{
-    handlers::{
-        Api,
-        connect::{ContainerConnection, Session as Wanted},
-    },
-    query::Query,
-};
+use crate::query::Query;
 
 /// Subprotocols of WebSockets.
 const WEBSOCKET: [&str; 5] =

@@ -3,11 +3,12 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use apiserver_request::status_error::StatusError;
+use apiserver_verbs::Api;
 use axum::response::Response;
 use http::{StatusCode, request::Parts};
 
 use super::plain;
-use crate::{handlers::Api, query::Query};
+use crate::query::Query;
 
 /// The server is not ready if the store takes longer than this to answer.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);

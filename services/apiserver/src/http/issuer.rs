@@ -1,12 +1,12 @@
 //! The documents of the issuer of service-account tokens, by which others verify them.
 
 use apiserver_auth::tokens::discovery;
+use apiserver_verbs::Api;
 use axum::response::Response;
 use http::{HeaderValue, StatusCode, header};
 use serde_json::Value;
 
 use super::{accept, response};
-use crate::handlers::Api;
 
 /// `/.well-known/openid-configuration`
 pub fn configuration(api: &Api) -> Response {

@@ -7,6 +7,7 @@ use apiserver_request::{
     state::RequestState,
     status_error::{Result, StatusError},
 };
+use apiserver_verbs::{Api, handlers::read::ListRest};
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use futures::{Stream, stream};
@@ -23,10 +24,7 @@ use super::{
     response::{list_meta, partial_metadata, with_body, yaml_of},
     table,
 };
-use crate::{
-    audit_hints::Streamed,
-    handlers::{Api, read::ListRest},
-};
+use crate::audit_hints::Streamed;
 
 /// Bytes that are sent at once.
 const CHUNK_BYTES: usize = 256 << 10;

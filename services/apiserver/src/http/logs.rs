@@ -6,6 +6,10 @@ use apiserver_request::{
     state::RequestState,
     status_error::{Result, StatusError},
 };
+use apiserver_verbs::{
+    Api,
+    handlers::connect::{ContainerConnection, Session, unscheduled},
+};
 use axum::{body::Body, response::Response};
 use futures::{StreamExt, future::BoxFuture};
 use http::StatusCode;
@@ -13,13 +17,7 @@ use process_runtime::long_running::{stopping, until_shutdown};
 use proto::{forestay::node::v1::LogsRequest, k8s::meta::v1::Time, time};
 
 use super::response;
-use crate::{
-    handlers::{
-        Api,
-        connect::{ContainerConnection, Session, unscheduled},
-    },
-    query::Query,
-};
+use crate::query::Query;
 
 pub fn serve<'a>(
     api: &'a Api,

@@ -37,6 +37,7 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     user::is_anonymous,
 };
+use apiserver_verbs::{Api, aggregation::discovery::Form};
 use axum::{
     Router,
     body::Body,
@@ -54,7 +55,7 @@ use self::{
     format::ResponseFormat,
     path::Path,
 };
-use crate::{aggregation::discovery::Form, handlers::Api, query::Query, request_info::RequestInfo};
+use crate::{query::Query, request_info::RequestInfo};
 
 /// How long a request for one of the other routes may hold its seat.
 const OTHER_ROUTE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -8,6 +8,7 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::{CONNECTIONS, Verb, is_resource},
 };
+use apiserver_verbs::{Api, handlers::patch::check_name};
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -30,7 +31,6 @@ use super::{
     text, watch,
 };
 use crate::{
-    handlers::{Api, patch::check_name},
     query::{self, ListOrWatch, Query},
     request_info::RequestInfo,
 };

@@ -9,6 +9,10 @@ use apiserver_request::{
     state::RequestState,
     status_error::{Result, StatusError},
 };
+use apiserver_verbs::{
+    Api,
+    handlers::connect::{ContainerConnection, Session},
+};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::{StreamExt, future::BoxFuture};
@@ -31,13 +35,7 @@ use super::{
         websocket::{self, Format},
     },
 };
-use crate::{
-    handlers::{
-        Api,
-        connect::{ContainerConnection, Session},
-    },
-    query::Query,
-};
+use crate::query::Query;
 
 const SPDY: &str = "portforward.k8s.io";
 /// SPDY in the messages of a WebSocket.

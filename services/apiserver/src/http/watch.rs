@@ -6,6 +6,7 @@ use apiserver_request::{
     Batch, ChangeKind, GroupVersionKind, StoredObject, WatchStream,
     status_error::{Result, StatusError},
 };
+use apiserver_verbs::handlers::watch::random_lifetime;
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
@@ -24,10 +25,7 @@ use super::{
     format::{IncludeObject, ResponseFormat, partial_metadata_json},
     response, table,
 };
-use crate::{
-    handlers::watch::random_lifetime,
-    query::{InitialEvents, Watch},
-};
+use crate::query::{InitialEvents, Watch};
 
 /// Interval of bookmarks, for clients that request them.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);

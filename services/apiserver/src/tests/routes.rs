@@ -314,7 +314,7 @@ async fn walk(audited: &mut Audited, context: RequestContext, role: Option<&str>
 #[tokio::test]
 async fn each_user_gets_through_where_the_table_says_and_all_is_audited() {
     let mut audited = Audited::start().await;
-    crate::controllers::default_roles::create_default_roles(audited.cluster.api()).await.unwrap();
+    apiserver_verbs::controllers::default_roles::create_default_roles(audited.cluster.api()).await.unwrap();
     define_bindings(&audited.cluster).await;
     let roles: BTreeSet<&str> = audited.cluster.api().resources().flat_map(subresources).chain(["stats"]).collect();
     for role in &roles {

@@ -27,7 +27,6 @@ use proto::etcdserverpb::{
 };
 use tonic::{Code, Status};
 
-pub(crate) use self::watch_index::WatchIndex;
 pub use self::{
     encryption::{EncryptedStore, kms_testing},
     etcd::EtcdStore,
@@ -36,7 +35,7 @@ pub use self::{
     pagination::ContinueToken,
     ttl_leases::TtlLeases,
     watch_cache::{CacheRead, FollowEnd, WatchCache},
-    watch_index::{Interest, Subscription},
+    watch_index::{Interest, Subscription, WatchIndex},
 };
 
 /// Whether the store, or this member of it, is unavailable.

@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use apiserver_kinds::custom::CustomResources;
 use apiserver_request::status_error::{Result, StatusError};
 use apiserver_storage::keys;
+use apiserver_verbs::Api;
 use axum::response::Response;
 use http::HeaderMap;
 use prost::Message;
@@ -27,7 +28,6 @@ use super::{
     document::{is_known, not_modified},
     sections, v2,
 };
-use crate::handlers::Api;
 
 /// The documents of one API server.
 #[derive(Default)]

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use apiserver_verbs::aggregation::documents::OpenApiPart;
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -15,7 +16,6 @@ use super::{
     security,
     v2_protobuf::{self, entries},
 };
-use crate::aggregation::documents::OpenApiPart;
 
 const PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 /// The older name, which kubectl sends. Go cannot parse it in a response.

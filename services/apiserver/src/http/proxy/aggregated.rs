@@ -9,6 +9,10 @@ use apiserver_request::{
     state::RequestState,
     status_error::{Result, StatusError},
 };
+use apiserver_verbs::{
+    Api,
+    aggregation::{AggregatedApi, front_proxy::set_identity},
+};
 use axum::{body::Body, response::Response};
 use futures::future::BoxFuture;
 use http::{Request, StatusCode, header, request::Parts};
@@ -17,12 +21,7 @@ use objects::selector::{Fields, Labels};
 use process_runtime::grpc::ConnectInfo;
 
 use super::{headers, until_server_stops, upgrade};
-use crate::{
-    aggregation::{AggregatedApi, front_proxy::set_identity},
-    handlers::Api,
-    query::Query,
-    request_info::RequestInfo,
-};
+use crate::{query::Query, request_info::RequestInfo};
 
 /// How long a server may take to begin its answer. Clients ask for the resources of all servers at once, so that one without an
 /// answer would delay them.

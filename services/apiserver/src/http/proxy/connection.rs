@@ -1,6 +1,7 @@
 //! Connections to the backends of proxied requests. Each carries one request.
 
 use apiserver_outbound::backends::{CONNECT_TIMEOUT, Stream};
+use apiserver_verbs::handlers::proxy::{Backend, Route};
 use axum::{body::Body, response::Response};
 use http::{Request, header};
 use hyper_util::rt::TokioIo;
@@ -8,8 +9,6 @@ use process_runtime::tls::connect_unverified;
 use tonic::transport::Channel;
 use tower::ServiceExt;
 use tracing::debug;
-
-use crate::handlers::proxy::{Backend, Route};
 
 /// Sends a request to its backend.
 ///

@@ -12,6 +12,7 @@ use apiserver_request::{
     state::RequestState,
     status_error::{Result, StatusError},
 };
+use apiserver_verbs::Api;
 use axum::{body::Body, response::Response};
 use futures::future::BoxFuture;
 use http::{HeaderValue, Method, Request, StatusCode, Uri, header, request::Parts};
@@ -28,7 +29,6 @@ use tokio::io::AsyncWriteExt;
 
 use self::{links::Links, page::Page};
 use super::{path::ObjectPath, text};
-use crate::handlers::Api;
 
 /// What is escaped in a segment of a proxied path.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC

@@ -1,6 +1,7 @@
 //! The body of a response as messages of a WebSocket, for browsers: logs and watches.
 
 use apiserver_request::status_error::Result;
+use apiserver_verbs::Api;
 use axum::{extract::ws::WebSocketUpgrade, response::Response};
 use bytes::{Buf, Bytes};
 use futures::StreamExt;
@@ -10,7 +11,6 @@ use super::{
     upgrade,
     websocket::{self, Format},
 };
-use crate::handlers::Api;
 
 /// Largest message of a client, which has nothing to say but pings.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;

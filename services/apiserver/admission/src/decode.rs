@@ -1,0 +1,50 @@
+//! Decodes an object of a client or a webhook, within the limits of size, memory and depth.
+
+use apiserver_kinds::{AnyObject, RegisteredResource, conversion};
+use apiserver_request::status_error::{Result, StatusError};
+use model::footprint::Footprint;
+use proto::codec::ResourceInfo;
+
+/// Largest encoded object: etcd's limit for a request.
+pub const OBJECT_BYTES_MAX: usize = 1_572_864;
+/// Memory of a decoded object. A CustomResourceDefinition that fills the store's limit with fields takes less.
+const DECODED_BYTES_MAX: usize = 128 << 20;
+/// Levels of the JSON in a custom object or a raw field. Its managedFields are some levels deeper, and must stay within what the
+/// codec reads: otherwise no list with the object could be answered in JSON.
+const JSON_DEPTH_MAX: usize = 110;
+
+/// Decodes an object that a client sent. `requested` may be another version of the registered resource.
+pub fn decode_sent(
+    requested: &ResourceInfo,
+    registered: &RegisteredResource,
+    raw: &[u8],
+) -> Result<Box<dyn AnyObject>> {
+    if raw.len() > OBJECT_BYTES_MAX {
+        return Err(StatusError::too_large(raw.len(), OBJECT_BYTES_MAX));
+    }
+    check_footprint(Footprint::of(requested.message, raw))?;
+    let decoded = match conversion::of(requested) {
+        Some(conversion) => conversion.decode(raw),
+        None => registered.strategy.decode(raw),
+    };
+    decoded
+        .map_err(|error| StatusError::bad_request(format!("the object is not a {}: {error}", requested.resource.kind)))
+}
+
+/// # Errors
+/// 413 for an object that would take too much memory, 400 for one that is too deep.
+fn check_footprint(Footprint { bytes, json_depth }: Footprint) -> Result<()> {
+    if bytes > DECODED_BYTES_MAX {
+        let message = format!(
+            "Request entity too large: the object would take {} MiB of memory, the limit is {} MiB; shorten its lists",
+            bytes.div_ceil(1 << 20),
+            DECODED_BYTES_MAX >> 20
+        );
+        return Err(StatusError::new(413, "RequestEntityTooLarge", message));
+    }
+    if json_depth > JSON_DEPTH_MAX {
+        let message = format!("the object has JSON of {json_depth} levels, at most {JSON_DEPTH_MAX} are allowed");
+        return Err(StatusError::bad_request(message));
+    }
+    Ok(())
+}

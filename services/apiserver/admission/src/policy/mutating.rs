@@ -1,0 +1,101 @@
+//! Lets a mutating policy change an object.
+
+use std::sync::Arc;
+
+use apiserver_kinds::policy::evaluation::Inputs;
+use apiserver_request::status_error::{Result, StatusError};
+use model::schema::Protobuf;
+use proto::k8s::meta::v1::StatusCause;
+use serde_json::Value;
+use tracing::warn;
+
+use super::{Binding, MutatingPolicy, inputs::Prepared};
+use crate::request::{AdmissionRequest, View};
+
+impl MutatingPolicy {
+    /// The view with the changed object, if the policy applies to the request. The object is `None` if it stays as it is.
+    ///
+    /// # Errors
+    /// If the policy cannot be carried out, and its failure policy is to fail.
+    pub async fn mutate(&self, request: &AdmissionRequest<'_>) -> Result<Option<(Arc<View>, Option<Value>)>> {
+        let matched = match &self.constraints {
+            Ok(constraints) => constraints.matches(request).await.map_err(|error| error.message().to_owned()),
+            Err(why) => Err(why.clone()),
+        };
+        let resource = match matched {
+            Ok(Some(resource)) => resource,
+            Ok(None) => return Ok(None),
+            Err(why) => return self.fail(request, None, &format!("failed to configure policy: {why}")).map(|()| None),
+        };
+        let view = request.view(resource).await?;
+        if view.object.is_none() {
+            return Ok(None);
+        }
+        let (mut prepared, mut changed, mut is_applied) = (None, None::<Value>, false);
+        for binding in &self.bindings {
+            let params = match binding.params(request, self.params.as_ref()).await {
+                Ok(params) => params,
+                Err(why) => {
+                    self.fail(request, Some(binding), &format!("failed to configure binding: {why}"))?;
+                    continue;
+                }
+            };
+            for params in &params {
+                let prepared = match &mut prepared {
+                    Some(prepared) => prepared,
+                    none => none.insert(Prepared::new(request, view.clone()).await?),
+                };
+                let mut inputs = prepared.inputs(params.as_ref())?;
+                inputs.object = changed.as_ref().or(inputs.object);
+                match self.apply(request, &view, inputs) {
+                    Ok(None) => {}
+                    Ok(Some(result)) => {
+                        is_applied = true;
+                        changed = result.or(changed);
+                    }
+                    Err(why) => self.fail(request, Some(binding), &why)?,
+                }
+            }
+        }
+        Ok(is_applied.then_some((view, changed)))
+    }
+
+    /// The changed object; `None` if a condition is false, `Some(None)` if nothing changes.
+    fn apply(
+        &self,
+        request: &AdmissionRequest<'_>,
+        view: &View,
+        inputs: Inputs<'_>,
+    ) -> Result<Option<Option<Value>>, String> {
+        if !self.expressions.apply_to(inputs)? {
+            return Ok(None);
+        }
+        let registered = request.cluster.catalog.of(view.resource).filter(|_| request.is_whole());
+        let custom = registered.as_ref().and_then(|registered| registered.strategy.custom());
+        let changed = match (custom, &view.object) {
+            (Some(custom), _) => self.expressions.changed(inputs, custom.schema.object_type())?,
+            (None, Some(object)) => self.expressions.changed(inputs, Protobuf::Message(object.kind.message))?,
+            (None, None) => None,
+        };
+        Ok(Some(changed))
+    }
+
+    fn fail(&self, request: &AdmissionRequest<'_>, binding: Option<&Binding>, why: &str) -> Result<()> {
+        if self.fails_open {
+            warn!(policy = self.name, why, "cannot apply an admission policy, going on without it");
+            return Ok(());
+        }
+        let message = match binding {
+            Some(binding) => {
+                format!("policy '{}' with binding '{}' denied request: {why}", self.name, binding.name)
+            }
+            None => format!("policy {:?} denied request: {why}", self.name),
+        };
+        let target = &request.caller.target;
+        let mut status = StatusError::forbidden(target.resource, target.name, "").into_status();
+        status.reason = "Invalid".to_owned();
+        status.message.clone_from(&message);
+        let cause = StatusCause { message, ..StatusCause::default() };
+        Err(StatusError::from_status(status).with_causes(vec![cause]))
+    }
+}

@@ -1,0 +1,387 @@
+//! ResourceQuota admission: updates `status.used` of all matching quotas in the transaction that stores the object.
+//!
+//! The transaction compares the quotas' revisions (optimistic concurrency). So concurrent creates cannot exceed a quota,
+//! and a failed create changes none. The quota controller subtracts deleted objects.
+//!
+//! One transaction may write several quotas, which then share a revision. A gRPC watch delivers them in one message. A
+//! REST watch that loses its connection between two of them misses the second until it changes again.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use apiserver_kinds::{AnyObject, Catalog};
+use apiserver_request::{
+    GroupVersionKind,
+    status_error::{Result, StatusError},
+};
+use apiserver_storage::{Objects, RelatedUpdate, keys};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use objects::{
+    meta::controller_of,
+    quota::{covers, covers_all, covers_claim, usage},
+    resource_claim::{extended_claim_owner, is_extended_claim_of},
+    resources::{Amount, Resources},
+};
+use prost::Message;
+use proto::{
+    codec::{ResourceInfo, schema},
+    k8s::{
+        core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, ResourceQuotaStatus, Service},
+        resource::v1::{DeviceClass, ResourceClaim},
+    },
+};
+use tokio::sync::OwnedMutexGuard;
+
+use crate::{
+    cache::{AdmissionCache, Quota},
+    namespace_locks::NamespaceLocks,
+};
+
+/// Checks objects against the quotas of their namespace.
+pub struct QuotaAdmission {
+    objects: Objects,
+    catalog: Arc<Catalog>,
+    cache: Arc<AdmissionCache>,
+    /// Concurrent creates in a namespace with quotas would only conflict with each other.
+    locks: NamespaceLocks,
+}
+
+/// The quota updates that must be stored together with an object.
+#[derive(Default)]
+pub struct QuotaCharge {
+    namespace: String,
+    /// Name, quota with the object counted, and the revision that the quota must still have.
+    updated: Vec<(String, Quota)>,
+    _lock: Option<OwnedMutexGuard<()>>,
+}
+
+impl QuotaAdmission {
+    pub fn new(objects: Objects, catalog: Arc<Catalog>, cache: Arc<AdmissionCache>) -> Self {
+        Self { objects, catalog, cache, locks: NamespaceLocks::default() }
+    }
+
+    /// Counts a new object on the quotas of its namespace. For an update, counts what `new` uses more than `old`. `now` is in
+    /// seconds since 1970.
+    ///
+    /// # Errors
+    /// 403 if a quota would be exceeded.
+    pub fn charge<'a>(
+        &'a self,
+        info: &'a ResourceInfo,
+        new: &'a dyn AnyObject,
+        old: Option<&'a dyn AnyObject>,
+        now: i64,
+    ) -> BoxFuture<'a, Result<QuotaCharge>> {
+        Box::pin(async move {
+            let namespace = &new.meta().namespace;
+            let is_countable = usage::is_countable(&info.resource.group, &info.resource.plural);
+            if namespace.is_empty() || !is_countable || self.cache.quotas(namespace).is_empty() {
+                return Ok(QuotaCharge::default());
+            }
+            let mut whole = used(info, new, now);
+            let growth = old.map(|old| increase(whole.clone(), &used(info, old, now)));
+            if let (Some(old), Some(growth)) = (old, &growth)
+                && growth.0.is_empty()
+                && self.cache.quotas(namespace).iter().all(|(_, quota)| {
+                    // Nothing grows, and no quota starts to count the object.
+                    counts(&quota.object, old) || !counts(&quota.object, new)
+                })
+            {
+                return Ok(QuotaCharge::default());
+            }
+            let lock = self.locks.lock(namespace).await;
+            // The requests of a claim never change.
+            if let (None, Some(claim)) = (old, new.as_kind::<ResourceClaim>())
+                && self.cache.quotas(namespace).iter().any(|(_, quota)| limits_claimed_resources(&quota.object))
+            {
+                let others =
+                    if extended_claim_owner(claim).is_some() { self.claims(namespace).await? } else { Vec::new() };
+                // It comes after all others, also those of this second.
+                let mut newest = claim.clone();
+                proto::Kind::meta_mut(&mut newest).creation_timestamp = None;
+                whole.add(&self.extended_resources(&newest, &others, now).await?);
+            }
+            let name = &new.meta().name;
+            let mut matching = Vec::new();
+            for (quota_name, quota) in self.cache.quotas(namespace) {
+                // Creating a quota that exists fails because of its name; it must not be written twice.
+                let is_itself = is_quota(info) && quota_name == *name;
+                if is_itself || !counts(&quota.object, new) {
+                    continue;
+                }
+                // An update may bring the object into the quota's scopes.
+                let was_counted = old.is_some_and(|old| counts(&quota.object, old));
+                let added = growth.as_ref().filter(|_| was_counted).unwrap_or(&whole);
+                let delta = limited_by(&quota.object, added);
+                if old.is_none() {
+                    check_required_resources(info, &quota_name, &quota.object, new)?;
+                }
+                if !delta.0.is_empty() {
+                    matching.push((quota_name, quota, delta));
+                }
+            }
+            let mut charge = QuotaCharge { namespace: namespace.clone(), updated: Vec::new(), _lock: Some(lock) };
+            for (quota_name, quota, delta) in matching {
+                let Quota { revision, object } = self.with_usage(namespace, &quota_name, quota, now).await?;
+                let object = Arc::new(add_usage(info, name, &quota_name, &object, &delta)?);
+                charge.updated.push((quota_name, Quota { revision, object }));
+            }
+            Ok(charge)
+        })
+    }
+
+    /// Call this after the object and its charge have been stored, at `revision`.
+    pub fn stored(&self, charge: QuotaCharge, revision: i64) {
+        for (name, quota) in charge.updated {
+            self.cache.insert_quota(&charge.namespace, &name, revision, quota.object);
+        }
+    }
+
+    /// Call this after a conflict on one of the quotas: reads them again for the next attempt.
+    ///
+    /// # Errors
+    /// If the store does not answer.
+    pub async fn refresh(&self, charge: &QuotaCharge) -> Result<()> {
+        for (name, _) in &charge.updated {
+            self.read(&charge.namespace, name).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads a quota from the store into the cache; `None` if it does not exist.
+    async fn read(&self, namespace: &str, name: &str) -> Result<Option<Quota>> {
+        let Some(entry) = self.objects.get(&key(namespace, name)).await? else {
+            self.cache.remove_quota(namespace, name);
+            return Ok(None);
+        };
+        self.cache.set_quota(namespace, name, entry.revision, &entry.raw);
+        let object = ResourceQuota::decode(entry.raw).map_err(StatusError::internal)?;
+        Ok(Some(Quota { revision: entry.revision, object: Arc::new(object) }))
+    }
+
+    /// The quota with a complete `status.used`. A new quota has none yet: its usage is counted from the stored objects.
+    async fn with_usage(&self, namespace: &str, name: &str, quota: Quota, now: i64) -> Result<Quota> {
+        let mut hard = hard(&quota.object);
+        // The status does not name limits that count nothing.
+        hard.0.retain(|name, _| {
+            usage::counted_resource(name).is_some_and(|(group, plural)| self.catalog.find(group, plural).is_some())
+        });
+        let known = quota.object.status.as_ref().map(|status| Resources::of(&status.used)).unwrap_or_default();
+        if hard.0.keys().all(|resource| known.0.contains_key(resource)) {
+            return Ok(quota);
+        }
+        let Some(stored) = self.read(namespace, name).await? else { return Ok(quota) };
+        let mut total = Resources(hard.0.keys().map(|resource| (resource.clone(), Amount::default())).collect());
+        for registered in self.catalog.all().iter().filter(|registered| registered.info.resource.namespaced) {
+            if !is_counted(registered.info, &hard) {
+                continue;
+            }
+            let page = self.objects.list(&keys::prefix(registered.info, namespace), "", 0, 0).await?;
+            for entry in page.entries {
+                let object = registered.strategy.decode(&entry.raw).map_err(StatusError::internal)?;
+                if counts(&stored.object, &*object) {
+                    total.add(&limited_by(&stored.object, &used(registered.info, &*object, now)));
+                }
+            }
+        }
+        if limits_claimed_resources(&stored.object) {
+            let claims = self.claims(namespace).await?;
+            for claim in &claims {
+                total.add(&limited_by(&stored.object, &self.extended_resources(claim, &claims, now).await?));
+            }
+        }
+        let mut object = (*stored.object).clone();
+        let status = object.status.get_or_insert_default();
+        status.used = total.quantities();
+        Ok(Quota { revision: stored.revision, object: Arc::new(object) })
+    }
+
+    /// The extended resources that a claim uses and no pod is counted for. `claims` are those of its namespace.
+    async fn extended_resources(&self, claim: &ResourceClaim, claims: &[ResourceClaim], now: i64) -> Result<Resources> {
+        let meta = proto::Kind::meta(claim);
+        let pod = match controller_of(meta).filter(|_| extended_claim_owner(claim).is_some()) {
+            Some(owner) => self.cache.find::<Pod>(&self.objects, &meta.namespace, &owner.name).await?,
+            None => None,
+        };
+        let pod = pod.filter(|pod| is_extended_claim_of(claim, pod, claims));
+        let counted = pod.map(|pod| usage::of_pod(&pod, now)).unwrap_or_default();
+        Ok(usage::of_claimed_extended_resources(claim, |name| self.cache.get::<DeviceClass>("", name), &counted))
+    }
+
+    async fn claims(&self, namespace: &str) -> Result<Vec<ResourceClaim>> {
+        let (group, plural) = usage::RESOURCE_CLAIMS;
+        let info = schema().resource(group, plural).ok_or_else(StatusError::unknown_resource)?;
+        let page = self.objects.list(&keys::prefix(info, namespace), "", 0, 0).await?;
+        page.entries.into_iter().map(|entry| ResourceClaim::decode(entry.raw).map_err(StatusError::internal)).collect()
+    }
+}
+
+impl QuotaCharge {
+    /// The writes that go into the object's transaction.
+    pub fn writes(&self) -> Vec<RelatedUpdate> {
+        let write = |(name, quota): &(String, Quota)| RelatedUpdate {
+            key: key(&self.namespace, name),
+            expected_revision: quota.revision,
+            value: to_storage(&quota.object),
+        };
+        self.updated.iter().map(write).collect()
+    }
+}
+
+fn is_quota(info: &ResourceInfo) -> bool {
+    info.resource.group.is_empty() && info.resource.plural == "resourcequotas"
+}
+
+fn key(namespace: &str, name: &str) -> String {
+    format!("{}resourcequotas/{namespace}/{name}", keys::ROOT)
+}
+
+/// The stored form: an envelope around the message, without the resourceVersion that cached objects have.
+fn to_storage(quota: &ResourceQuota) -> Bytes {
+    let gvk = GroupVersionKind::by_field_number(<ResourceQuota as proto::Kind>::ARM)
+        .expect("Object has a field for ResourceQuota");
+    let mut quota = quota.clone();
+    if let Some(meta) = &mut quota.metadata {
+        meta.resource_version.clear();
+    }
+    proto::envelope::wrap(gvk.api_version, gvk.kind, &quota.encode_to_vec()).into()
+}
+
+/// Whether objects of this resource count against any of these limits.
+fn is_counted(info: &ResourceInfo, hard: &Resources) -> bool {
+    let resource = (info.resource.group.as_str(), info.resource.plural.as_str());
+    hard.0.keys().any(|name| usage::counted_resource(name) == Some(resource))
+}
+
+/// Whether ResourceClaims may count against the quota as extended resources.
+fn limits_claimed_resources(quota: &ResourceQuota) -> bool {
+    covers_all(quota) && quota.spec.iter().flat_map(|spec| spec.hard.keys()).any(|name| usage::is_extended_limit(name))
+}
+
+fn hard(quota: &ResourceQuota) -> Resources {
+    quota.spec.as_ref().map(|spec| Resources::of(&spec.hard)).unwrap_or_default()
+}
+
+/// What an object uses, under every name that a quota may have for it.
+fn used(info: &ResourceInfo, object: &dyn AnyObject, now: i64) -> Resources {
+    if let Some(pod) = object.as_kind::<Pod>() {
+        usage::of_pod(pod, now)
+    } else if let Some(claim) = object.as_kind::<PersistentVolumeClaim>() {
+        usage::of_claim(claim)
+    } else if let Some(service) = object.as_kind::<Service>() {
+        usage::of_service(service)
+    } else if let Some(claim) = object.as_kind::<ResourceClaim>() {
+        usage::of_resource_claim(claim)
+    } else {
+        usage::of_objects(&info.resource.group, &info.resource.plural, 1)
+    }
+}
+
+/// By how much usage grew. The quota controller subtracts what shrank.
+fn increase(mut used: Resources, old: &Resources) -> Resources {
+    used.subtract(old);
+    used.0.retain(|_, amount| *amount > Amount::default());
+    used
+}
+
+/// The part of a usage that the quota limits.
+fn limited_by(quota: &ResourceQuota, used: &Resources) -> Resources {
+    let hard = hard(quota);
+    Resources(
+        used.0
+            .iter()
+            .filter(|(name, _)| hard.0.contains_key(*name))
+            .map(|(name, amount)| (name.clone(), *amount))
+            .collect(),
+    )
+}
+
+/// Whether the quota's scopes cover the object.
+fn counts(quota: &ResourceQuota, object: &dyn AnyObject) -> bool {
+    if let Some(pod) = object.as_kind::<Pod>() {
+        covers(quota, pod)
+    } else if let Some(claim) = object.as_kind::<PersistentVolumeClaim>() {
+        covers_claim(quota, claim)
+    } else {
+        covers_all(quota)
+    }
+}
+
+/// A quota on cpu or memory requires that every container declares that resource, unless the pod does as a whole.
+fn check_required_resources(
+    info: &ResourceInfo,
+    name: &str,
+    quota: &ResourceQuota,
+    object: &dyn AnyObject,
+) -> Result<()> {
+    let Some(pod) = object.as_kind::<Pod>() else { return Ok(()) };
+    let of_pod = objects::pod::spec(pod).resources.as_ref();
+    if of_pod.is_some_and(|whole| !whole.requests.is_empty() || !whole.limits.is_empty()) {
+        return Ok(());
+    }
+    let mut missing = Vec::new();
+    for resource in hard(quota).0.keys() {
+        let (is_limit, plain) = match resource.split_once('.') {
+            Some(("limits", plain)) => (true, plain),
+            Some(("requests", plain)) => (false, plain),
+            _ => (false, resource.as_str()),
+        };
+        if !matches!(plain, "cpu" | "memory") {
+            continue;
+        }
+        let undeclared: BTreeSet<&str> = objects::pod::containers(pod)
+            .filter(|container| {
+                let declared = container.resources.clone().unwrap_or_default();
+                !(declared.limits.contains_key(plain) || (!is_limit && declared.requests.contains_key(plain)))
+            })
+            .map(|container| container.name.as_str())
+            .collect();
+        if !undeclared.is_empty() {
+            let names: Vec<&str> = undeclared.into_iter().collect();
+            missing.push(format!("{resource} for: {}", names.join(",")));
+        }
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let why = format!("failed quota: {name}: must specify {}", missing.join("; "));
+    Err(StatusError::forbidden(info, &object.meta().name, &why))
+}
+
+/// The quota with `delta` added to its usage.
+///
+/// # Errors
+/// 403 if that exceeds a limit.
+fn add_usage(
+    info: &ResourceInfo,
+    object: &str,
+    name: &str,
+    quota: &ResourceQuota,
+    delta: &Resources,
+) -> Result<ResourceQuota> {
+    let hard = hard(quota);
+    let used = quota.status.as_ref().map(|status| Resources::of(&status.used)).unwrap_or_default();
+    let mut total = used.clone();
+    total.add(delta);
+    let exceeded: Vec<&str> = total.above(&hard).filter(|resource| delta.0.contains_key(*resource)).collect();
+    if !exceeded.is_empty() {
+        let list = |amounts: &Resources| -> String {
+            let each =
+                exceeded.iter().map(|resource| format!("{resource}={}", amounts.get(resource).quantity().string));
+            each.collect::<Vec<_>>().join(",")
+        };
+        let why = format!(
+            "exceeded quota: {name}, requested: {}, used: {}, limited: {}",
+            list(delta),
+            list(&used),
+            list(&hard)
+        );
+        return Err(StatusError::forbidden(info, object, &why));
+    }
+    let mut updated = quota.clone();
+    let status = updated.status.get_or_insert_with(ResourceQuotaStatus::default);
+    status.hard = quota.spec.as_ref().map(|spec| spec.hard.clone()).unwrap_or_default();
+    let limited = total.0.into_iter().filter(|(resource, _)| hard.0.contains_key(resource)).collect();
+    status.used = Resources(limited).quantities();
+    Ok(updated)
+}

@@ -1,0 +1,54 @@
+//! The StorageClass `standard`, which new clusters begin with: claims get folders on the node of their first pod.
+//!
+//! It is created once in the life of a cluster. Users may change, replace or delete it.
+
+use apiserver_request::status_error::{Result, StatusError};
+use apiserver_storage::store_error;
+use objects::volume::{IS_DEFAULT_CLASS, WAIT_FOR_FIRST_CONSUMER, is_default_class, local};
+use proto::{
+    Kind, Resource,
+    etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op::Request},
+    k8s::storage::v1::StorageClass,
+};
+
+use crate::handlers::Api;
+
+const NAME: &str = "standard";
+/// The key that says that the class was created.
+const CREATED: &str = "/registry/forestay/created/storageclasses/standard";
+
+/// # Errors
+/// If the store does not answer.
+pub(crate) async fn create_once(api: &Api) -> Result<()> {
+    if !api.objects.keys(CREATED).await?.is_empty() {
+        return Ok(());
+    }
+    let registered =
+        &*api.catalog.find(StorageClass::GROUP, StorageClass::PLURAL).ok_or_else(StatusError::unknown_resource)?;
+    // An earlier version stored classes, and had none of its own.
+    let has_default = api.admission.cache().list::<StorageClass>("").iter().any(|class| is_default_class(class));
+    match api.create_object(registered, Box::new(class(!has_default)), false).await {
+        Ok(_) => {}
+        Err(error) if error.reason() == "AlreadyExists" => {}
+        Err(error) => return Err(error),
+    }
+    let put = PutRequest { key: CREATED.into(), value: NAME.into(), ..PutRequest::default() };
+    let success = vec![RequestOp { request: Some(Request::RequestPut(put)) }];
+    api.objects.store().txn(TxnRequest { success, ..TxnRequest::default() }).await.map_err(store_error)?;
+    Ok(())
+}
+
+fn class(is_default: bool) -> StorageClass {
+    let mut class = StorageClass {
+        provisioner: local::PROVISIONER.to_owned(),
+        reclaim_policy: Some("Delete".to_owned()),
+        volume_binding_mode: Some(WAIT_FOR_FIRST_CONSUMER.to_owned()),
+        allow_volume_expansion: Some(true),
+        ..StorageClass::default()
+    };
+    class.meta_mut().name = NAME.to_owned();
+    if is_default {
+        class.meta_mut().annotations.insert(IS_DEFAULT_CLASS[0].to_owned(), "true".to_owned());
+    }
+    class
+}

@@ -1,0 +1,176 @@
+//! Server-side apply: merges a configuration into an object. The verb patch stores the result.
+
+use apiserver_admission::decode::OBJECT_BYTES_MAX;
+use apiserver_request::{
+    FieldValidation, GroupVersionKind, Patch, Target,
+    notes::Notes,
+    status_error::{Result, StatusError},
+};
+use model::{
+    managed_fields::{self, Application, Applied, BEFORE_FIRST_APPLY, Conflict, Error, Writer},
+    schema::{Protobuf, Schema},
+    structural::Structural,
+};
+use proto::{
+    codec::{proto_to_value, value_to_proto},
+    k8s::meta::v1::{ManagedFieldsEntry, StatusCause},
+};
+use serde_json::Value;
+
+use super::ownership::changes;
+
+/// Values in a configuration. An object that fits into the store hardly has more.
+const VALUES_MAX: usize = 100_000;
+/// Duplicate keys that are reported for one body.
+const DUPLICATES_MAX: usize = 10;
+
+/// What a client applies.
+pub(super) struct Configuration {
+    config: Value,
+    is_forced: bool,
+}
+
+/// An object with an applied configuration, and who owns its fields.
+pub(super) struct AppliedObject {
+    pub raw: Vec<u8>,
+    pub entries: Vec<ManagedFieldsEntry>,
+}
+
+/// What is applied to: the kind, and its schema if it is a custom one.
+#[derive(Clone, Copy)]
+pub(super) struct AppliedKind<'a> {
+    pub gvk: GroupVersionKind,
+    pub schema: Option<&'a Structural>,
+    /// Fields that this request does not write.
+    pub unwritten: &'a [&'a str],
+}
+
+/// Applies a configuration to an encoded object; `live` is empty for a new one.
+///
+/// # Errors
+/// 400 if the configuration is of another kind or breaks the schema; 409 if others own fields with other values.
+pub(super) fn applied(
+    kind: AppliedKind<'_>,
+    target: &Target<'_>,
+    live: &[u8],
+    entries: &[ManagedFieldsEntry],
+    Configuration { config, is_forced }: Configuration,
+    writer: Writer<'_>,
+) -> Result<AppliedObject> {
+    let AppliedKind { gvk, schema, unwritten } = kind;
+    check_configuration(gvk, &config)?;
+    let first;
+    let entries = if entries.is_empty() && !live.is_empty() {
+        let changes = changes(gvk, schema, b"", live)?.without_system_fields(unwritten);
+        first = managed_fields::updated(&[], &changes, &Writer { manager: BEFORE_FIRST_APPLY, ..writer });
+        first.as_slice()
+    } else {
+        entries
+    };
+    let mut live =
+        proto_to_value(gvk.message, live, Some((gvk.api_version, gvk.kind))).map_err(StatusError::internal)?;
+    if let Some(metadata) = live["metadata"].as_object_mut() {
+        metadata.shift_remove("managedFields");
+    }
+    let stored = |object: &Value| {
+        let raw = value_to_proto(gvk.message, object).map_err(|error| error.to_string())?.bytes;
+        proto_to_value(gvk.message, &raw, Some((gvk.api_version, gvk.kind))).map_err(|error| error.to_string())
+    };
+    let change = Change { live: &live, config: &config, entries, writer, unwritten, stored: &stored };
+    let applied = match schema {
+        None => change.apply(Protobuf::Message(gvk.message), is_forced),
+        Some(schema) => change.apply(schema.object_type(), is_forced),
+    };
+    let applied = applied.map_err(|error| match error {
+        Error::Invalid(_) => StatusError::bad_request(format!(
+            "failed to create typed patch object ({}/{}; {}, Kind={}): {error}",
+            target.namespace,
+            target.name,
+            versioned(gvk.api_version),
+            gvk.kind
+        )),
+        Error::Conflicts(conflicts) => conflict(&conflicts),
+    })?;
+    let decoded = value_to_proto(gvk.message, &applied.object)
+        .map_err(|error| StatusError::bad_request(format!("the applied configuration cannot be read: {error}")))?;
+    Ok(AppliedObject { raw: decoded.bytes, entries: applied.entries })
+}
+
+/// An [`Application`] whose schema is not chosen yet.
+struct Change<'a> {
+    live: &'a Value,
+    config: &'a Value,
+    entries: &'a [ManagedFieldsEntry],
+    writer: Writer<'a>,
+    unwritten: &'a [&'a str],
+    stored: &'a dyn Fn(&Value) -> std::result::Result<Value, String>,
+}
+
+impl<'a> Change<'a> {
+    fn apply<'s: 'a, S: Schema<'s>>(&self, schema: S, is_forced: bool) -> std::result::Result<Applied, Error> {
+        let Self { live, config, entries, writer, unwritten, stored } = *self;
+        managed_fields::apply(&Application { schema, live, config, entries, writer, unwritten, is_forced, stored })
+    }
+}
+
+/// Warnings of the keys that a YAML body has twice.
+pub fn duplicate_keys(found: &[objects::yaml::Error]) -> Vec<String> {
+    found.iter().take(DUPLICATES_MAX).map(|key| format!("line {}: {}", key.line, key.message)).collect()
+}
+
+/// # Errors
+/// 400 if the body is not one object in YAML, 413 if it is too large.
+pub(super) fn configuration(patch: &Patch<'_>, validation: FieldValidation, notes: &Notes) -> Result<Configuration> {
+    let body = patch.body;
+    let malformed = |error: &dyn std::fmt::Display| StatusError::bad_request(format!("error decoding YAML: {error}"));
+    if body.len() > OBJECT_BYTES_MAX {
+        return Err(StatusError::too_large(body.len(), OBJECT_BYTES_MAX));
+    }
+    let text = std::str::from_utf8(body).map_err(|error| malformed(&error))?;
+    let (mut documents, duplicates) = objects::yaml::parse_with_duplicates_within(text, "body", VALUES_MAX)
+        .map_err(|error| malformed(&format_args!("line {}: {}", error.line, error.message)))?;
+    let duplicates = duplicate_keys(&duplicates);
+    match validation {
+        FieldValidation::Strict if !duplicates.is_empty() => {
+            return Err(StatusError::bad_request(format!("error strict decoding YAML: {}", duplicates.join(", "))));
+        }
+        FieldValidation::Warn => notes.warn_all(duplicates),
+        FieldValidation::Strict | FieldValidation::Ignore => {}
+    }
+    match (documents.pop(), documents.is_empty()) {
+        (Some(document), true) if document.value.is_object() => {
+            Ok(Configuration { config: document.value, is_forced: patch.force })
+        }
+        (Some(_), true) => Err(malformed(&"the configuration is not an object")),
+        _ => Err(malformed(&"exactly one document is wanted")),
+    }
+}
+
+/// # Errors
+/// 400 for an object of another kind, or one with managedFields.
+fn check_configuration(gvk: GroupVersionKind, config: &Value) -> Result<()> {
+    let text = |name: &str| config[name].as_str().unwrap_or_default();
+    let (api_version, kind) = (text("apiVersion"), text("kind"));
+    if (api_version, kind) != (gvk.api_version, gvk.kind) {
+        return Err(StatusError::bad_request(format!("invalid object type: {}, Kind={kind}", versioned(api_version))));
+    }
+    if !config["metadata"]["managedFields"].is_null() {
+        return Err(StatusError::bad_request("metadata.managedFields must be nil"));
+    }
+    Ok(())
+}
+
+/// The version with its group, which is empty for core: "/v1", "apps/v1".
+fn versioned(api_version: &str) -> String {
+    if api_version.contains('/') { api_version.to_owned() } else { format!("/{api_version}") }
+}
+
+fn conflict(conflicts: &[Conflict]) -> StatusError {
+    let cause = |conflict: &Conflict| StatusCause {
+        reason: "FieldManagerConflict".to_owned(),
+        message: format!("conflict with {}", conflict.owner),
+        field: conflict.field.clone(),
+    };
+    let causes = conflicts.iter().map(cause).collect();
+    StatusError::new(409, "Conflict", managed_fields::conflict_message(conflicts)).with_causes(causes)
+}

@@ -1,0 +1,406 @@
+//! Updates with optimistic concurrency: reads an object, changes it, and stores it if it has not changed since. Otherwise
+//! starts again from the newer object.
+//!
+//! All updates of stored objects go through here: update, patch, scale, bind, finalize.
+
+use apiserver_admission::{QuotaCharge, dynamic::Subject, request::Caller, rule::Attempt, rules};
+use apiserver_auth::revocation;
+use apiserver_kinds::{AnyObject, RegisteredResource, meta, replacement};
+use apiserver_request::{
+    Causes, GroupVersionKind, StoredObject, Target,
+    notes::Notes,
+    state::RequestState,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
+use apiserver_storage::{Entry, Outcome, Write};
+use futures::future::BoxFuture;
+use proto::{
+    codec::ResourceInfo,
+    k8s::{autoscaling::v1::Scale, meta::v1::ObjectMeta},
+};
+
+use super::{
+    Api,
+    allocation::{AllocationState, allocation_changes},
+    ownership::{Ownership, encode_within_limit, record_update},
+    replicas::{scale_of, set_replicas},
+    stored::{decode_stored, written_object},
+    subresource::with_subresource_of,
+};
+
+/// Attempts before a conflict is returned to the client.
+const ATTEMPTS: usize = 32;
+
+/// What an update may change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UpdateScope {
+    /// Spec and metadata.
+    Spec,
+    /// Status, labels and annotations.
+    Status,
+    /// Everything, without defaults and validation of the kind: for bind and finalize.
+    Internal,
+}
+
+/// An update of one stored object.
+pub struct UpdateRequest<'a> {
+    pub registered: &'a RegisteredResource,
+    pub namespace: &'a str,
+    pub name: &'a str,
+    pub scope: UpdateScope,
+    pub dry_run: bool,
+}
+
+/// Where an update comes from, which decides what admission it passes.
+#[derive(Clone, Copy)]
+pub(super) enum Source<'a> {
+    /// A client has sent or patched the object.
+    Object(Caller<'a>, Verb),
+    /// A client has sent or patched its Scale.
+    Scale(Caller<'a>),
+    /// The server itself, which never waits for policies and webhooks.
+    Server(&'a RequestState),
+}
+
+impl<'a> Source<'a> {
+    fn caller(self) -> Option<Caller<'a>> {
+        match self {
+            Self::Object(caller, _) | Self::Scale(caller) => Some(caller),
+            Self::Server(_) => None,
+        }
+    }
+}
+
+/// Makes the new object of the stored one.
+type Change<'a> = dyn FnMut(&dyn AnyObject, &Entry) -> Result<Box<dyn AnyObject>> + Send + 'a;
+
+impl Api {
+    /// Replaces a stored object by what `update` returns for it. Calls `update` again after each conflict with another
+    /// writer.
+    ///
+    /// `update` gets the object with its resourceVersion. If it returns another resourceVersion or uid, the update fails
+    /// with a conflict. The fields keep their owners.
+    pub fn guaranteed_update<'a>(
+        &'a self,
+        request: UpdateRequest<'a>,
+        mut update: impl FnMut(&dyn AnyObject, &Entry) -> Result<Box<dyn AnyObject>> + Send + 'a,
+    ) -> BoxFuture<'a, Result<StoredObject>> {
+        Box::pin(async move {
+            let state = RequestState::apiserver();
+            self.guaranteed_update_by(Source::Server(&state), Ownership::Kept, request, &mut update).await
+        })
+    }
+
+    /// As [`Api::guaranteed_update`], and records who owns the changed fields.
+    pub(super) fn guaranteed_update_by<'a>(
+        &'a self,
+        source: Source<'a>,
+        ownership: Ownership<'a>,
+        request: UpdateRequest<'a>,
+        update: &'a mut Change<'a>,
+    ) -> BoxFuture<'a, Result<StoredObject>> {
+        Box::pin(async move {
+            let UpdateRequest { registered, namespace, name, .. } = request;
+            let (state, verb, target) = match source {
+                Source::Object(caller, verb) => (caller.state, verb, caller.target),
+                Source::Scale(caller) => (caller.state, Verb::Update, caller.target),
+                Source::Server(state) => {
+                    (state, Verb::Update, Target { resource: registered.info, namespace, name, subresource: "" })
+                }
+            };
+            let mut entry = self.entry(registered, namespace, name).await?;
+            let mut allocation = AllocationState::default();
+            for _ in 0..ATTEMPTS {
+                let mut old = decode_stored(registered, &entry)?;
+                old.meta_mut().resource_version = entry.revision.to_string();
+                let new = update(&*old, &entry)?;
+                let attempt = self.attempt(state, verb, target, registered, Some(&*old));
+                let caller = source.caller().filter(|caller| self.admission.dynamic.applies_to(caller.target.resource));
+
+                // 1. Authorization of the content.
+                let mut new = match source {
+                    Source::Object(..) => authorized(attempt, ownership, new, &*old).await?,
+                    Source::Scale(_) | Source::Server(_) => new,
+                };
+
+                // 2. Preconditions, defaults, and the owners of fields.
+                check_preconditions(registered.info, new.meta(), old.meta())?;
+                prepare(&request, &mut *new, &*old, &state.notes);
+                record_update(registered, &mut *new, &*old, &entry.raw, ownership)?;
+
+                // 3. Mutating admission: policies and webhooks.
+                if let Some(caller) = caller {
+                    self.mutate_updated(attempt, caller, &request, &mut new, &*old).await?;
+                }
+
+                // 4. Validation.
+                let attempt = Attempt { now: self.now(), ..attempt };
+                registered.strategy.set_times(&mut *new, &*old, attempt.now);
+                validate(&request, &*new, &*old, &state.notes)?;
+                if request.scope == UpdateScope::Status && source.caller().is_some() {
+                    attempt.admit(rules::STATUS, &mut *new).await?;
+                }
+                state.notes.warn_all(warnings(&request, &*new, &*old));
+
+                // 5. Validating admission: built-in rules.
+                if request.scope == UpdateScope::Spec {
+                    self.authentication.fill_token_secret(&mut *new).await?;
+                    attempt.admit(rules::VALIDATING, &mut *new).await?;
+                }
+
+                // 6. Allocation, then validating policies and webhooks.
+                self.allocate(registered, &mut *new, Some(&*old), &mut allocation)?;
+                if let Some(caller) = caller {
+                    new.meta_mut().resource_version.clone_from(&old.meta().resource_version);
+                    self.validate_updated(caller, registered, &*new, &*old).await?;
+                    new.meta_mut().resource_version.clear();
+                }
+
+                // 7. Quota and the transaction.
+                if let Some(written) =
+                    self.store_updated(&request, &mut *new, &*old, &mut entry, &mut allocation).await?
+                {
+                    return Ok(written);
+                }
+            }
+            Err(StatusError::modified(registered.info, name))
+        })
+    }
+
+    /// Stores an admitted object. `None` after a conflict: `entry` and `allocation` are then ready for the next attempt.
+    async fn store_updated(
+        &self,
+        request: &UpdateRequest<'_>,
+        new: &mut dyn AnyObject,
+        old: &dyn AnyObject,
+        entry: &mut Entry,
+        allocation: &mut AllocationState,
+    ) -> Result<Option<StoredObject>> {
+        let UpdateRequest { registered, name, dry_run, .. } = *request;
+        let raw = encode_within_limit(new);
+        let stored_version = GroupVersionKind::of(registered.stored).api_version;
+        let is_unchanged = raw == entry.raw[..] && entry.api_version() == stored_version;
+        if is_unchanged && !self.objects.is_stale(&entry.key).await? {
+            return written_object(registered.info, raw, entry.revision).map(Some);
+        }
+        let is_deleted = is_deletion_complete(registered, new);
+        let value = if is_deleted { None } else { Some(self.to_storage(registered, &raw).await?) };
+        let allocations = allocation_changes(registered, (!is_deleted).then_some(&*new), Some(old), self.now());
+        let charge = match request.scope {
+            UpdateScope::Spec => {
+                self.admission.quotas.charge(registered.info, new, Some(old), self.now_seconds()).await?
+            }
+            UpdateScope::Status | UpdateScope::Internal => QuotaCharge::default(),
+        };
+        if dry_run {
+            let Some(key) = self.find_allocated(&allocations).await? else {
+                return written_object(registered.info, raw, entry.revision).map(Some);
+            };
+            self.handle_allocation_conflict(allocation, registered, new, &key).await?;
+            return Ok(None);
+        }
+        let write = Write {
+            key: entry.key.clone(),
+            expected_revision: entry.revision,
+            value,
+            allocations,
+            related: charge.writes(),
+            record: is_deleted.then(|| revocation::on_removal(old, self.now_seconds())).flatten(),
+            lease: self.ttl_leases.lease(self.objects.store(), registered.strategy.ttl_seconds()).await?,
+            ..Write::default()
+        };
+        match self.objects.commit(&write).await? {
+            Outcome::Written { revision } => {
+                self.admission.quotas.stored(charge, revision);
+                self.wait_for_admission_cache(registered.info, revision).await;
+                return written_object(registered.info, raw, revision).map(Some);
+            }
+            Outcome::Conflict(Some(newer)) => *entry = self.in_version(registered, newer).await?,
+            Outcome::Conflict(None) => return Err(StatusError::not_found(registered.info, name)),
+            Outcome::AlreadyAllocated(key) => {
+                self.handle_allocation_conflict(allocation, registered, new, &key).await?;
+            }
+            Outcome::RelatedConflict => self.admission.quotas.refresh(&charge).await?,
+            Outcome::NamespaceMissing => {
+                return Err(StatusError::internal("an update does not check the namespace"));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Lets policies and webhooks change an updated object.
+    async fn mutate_updated(
+        &self,
+        attempt: Attempt<'_>,
+        caller: Caller<'_>,
+        request: &UpdateRequest<'_>,
+        new: &mut Box<dyn AnyObject>,
+        old: &dyn AnyObject,
+    ) -> Result<()> {
+        let registered = request.registered;
+        let subject = self.updated_subject(caller, registered)?;
+        let Some(mut mutation) = self.admission.dynamic.mutation(subject) else { return Ok(()) };
+        if caller.target.subresource == "scale" {
+            let (scale, old_scale) = scales(registered, &**new, old)?;
+            let mut scale: Box<dyn AnyObject> = Box::new(scale);
+            if mutation.run(&mut scale, Some(&old_scale)).await? {
+                mutation.run(&mut scale, Some(&old_scale)).await?;
+                let replicas = scale.as_kind::<Scale>().and_then(|scale| scale.spec.as_ref()).map(|spec| spec.replicas);
+                set_replicas(registered, &mut **new, replicas.unwrap_or_default())?;
+            }
+            return Ok(());
+        }
+        new.meta_mut().resource_version.clone_from(&old.meta().resource_version);
+        if !mutation.run(new, Some(old)).await? {
+            new.meta_mut().resource_version.clear();
+            return Ok(());
+        }
+        mutation.run(new, Some(old)).await?;
+        mutation.keep_owners(new.meta_mut());
+        // This also clears the resourceVersion, which is not stored.
+        prepare(request, &mut **new, old, &attempt.state.notes);
+        Attempt { is_reinvoked: true, ..attempt }.admit(rules::AUTHORIZING, &mut **new).await
+    }
+
+    /// Asks policies and webhooks whether an update is allowed.
+    async fn validate_updated(
+        &self,
+        caller: Caller<'_>,
+        registered: &RegisteredResource,
+        new: &dyn AnyObject,
+        old: &dyn AnyObject,
+    ) -> Result<()> {
+        let subject = self.updated_subject(caller, registered)?;
+        if caller.target.subresource == "scale" {
+            let (new, old) = scales(registered, new, old)?;
+            return self.admission.dynamic.validate(subject, Some(&new), Some(&old)).await;
+        }
+        self.admission.dynamic.validate(subject, Some(new), Some(old)).await
+    }
+
+    fn updated_subject<'a>(&self, caller: Caller<'a>, registered: &'a RegisteredResource) -> Result<Subject<'a>> {
+        let kind = self.kind_of(caller.target.resource, caller.target.subresource);
+        let kind = kind.ok_or_else(StatusError::unknown_resource)?;
+        Ok(Subject { caller, kind, registered: Some(registered) })
+    }
+}
+
+/// Checks all that a client has sent, and returns the object that its subresource makes of it.
+async fn authorized(
+    attempt: Attempt<'_>,
+    ownership: Ownership<'_>,
+    mut sent: Box<dyn AnyObject>,
+    old: &dyn AnyObject,
+) -> Result<Box<dyn AnyObject>> {
+    // The owners that an apply has worked out hold at every subresource.
+    let owners = matches!(ownership, Ownership::Applied).then(|| std::mem::take(&mut sent.meta_mut().managed_fields));
+    attempt.admit(rules::AUTHORIZING, &mut *sent).await?;
+    let mut new = with_subresource_of(&attempt.target, sent, old, attempt.now)?;
+    if let Some(owners) = owners {
+        new.meta_mut().managed_fields = owners;
+    }
+    Ok(new)
+}
+
+/// The Scales of an updated object and of the stored one, as admission sees them.
+fn scales(registered: &RegisteredResource, new: &dyn AnyObject, old: &dyn AnyObject) -> Result<(Scale, Scale)> {
+    let revision = old.meta().resource_version.parse().unwrap_or_default();
+    Ok((scale_of(registered, new, revision)?, scale_of(registered, old, revision)?))
+}
+
+/// Applies system fields and defaults to an updated object.
+fn prepare(request: &UpdateRequest<'_>, new: &mut dyn AnyObject, old: &dyn AnyObject, notes: &Notes) {
+    let strategy = &request.registered.strategy;
+    if request.scope == UpdateScope::Status {
+        let meta = new.meta_mut();
+        meta.owner_references.clone_from(&old.meta().owner_references);
+        meta.finalizers.clone_from(&old.meta().finalizers);
+    }
+    meta::keep_system_fields(new.meta_mut(), old.meta());
+    notes.warn_all(strategy.drop_gated_fields(new, Some(old)));
+    match request.scope {
+        UpdateScope::Spec => {
+            strategy.set_defaults(new);
+            if strategy.prepare_update(new, old) {
+                new.meta_mut().generation += 1;
+            }
+        }
+        UpdateScope::Status => strategy.prepare_status(new, old),
+        UpdateScope::Internal => {}
+    }
+}
+
+/// # Errors
+/// 422 if the updated object breaks a rule of its kind.
+fn validate(request: &UpdateRequest<'_>, new: &dyn AnyObject, old: &dyn AnyObject, notes: &Notes) -> Result<()> {
+    let registered = request.registered;
+    let mut causes = mistakes(registered, request.scope, new, old);
+    notes.warn_all(causes.take_warnings());
+    if !causes.is_empty() {
+        causes.forgive(&match request.scope {
+            // Custom resources ratchet by their schema, and their transition rules never do (KEP-4008).
+            _ if registered.strategy.custom().is_some() => mistakes(registered, UpdateScope::Internal, old, old),
+            UpdateScope::Spec => stored_mistakes(registered, old),
+            scope => mistakes(registered, scope, old, old),
+        });
+    }
+    if causes.is_empty() {
+        return Ok(());
+    }
+    Err(StatusError::invalid(registered.info, request.name, causes.into_causes()))
+}
+
+fn mistakes(registered: &RegisteredResource, scope: UpdateScope, new: &dyn AnyObject, old: &dyn AnyObject) -> Causes {
+    let mut causes = Causes::default();
+    match scope {
+        UpdateScope::Spec => registered.strategy.validate_update(new, old, &mut causes),
+        UpdateScope::Status => registered.strategy.validate_status(new, old, &mut causes),
+        UpdateScope::Internal => {}
+    }
+    meta::validate(registered.info, new.meta(), |_| Vec::new(), &mut causes);
+    meta::validate_update(new.meta(), old.meta(), &mut causes);
+    causes
+}
+
+/// What is wrong with a stored object. Earlier versions stored objects that are refused now. Their other fields can still
+/// be changed: a controller must be able to remove its finalizer.
+pub(crate) fn stored_mistakes(registered: &RegisteredResource, stored: &dyn AnyObject) -> Causes {
+    let mut stored = stored.duplicate();
+    registered.strategy.set_defaults(&mut *stored);
+    mistakes(registered, UpdateScope::Spec, &*stored, &*stored)
+}
+
+fn warnings(request: &UpdateRequest<'_>, new: &dyn AnyObject, old: &dyn AnyObject) -> Vec<String> {
+    match request.scope {
+        UpdateScope::Spec => request.registered.strategy.warnings(new, Some(old)),
+        UpdateScope::Status => request.registered.strategy.status_warnings(new, old),
+        UpdateScope::Internal => Vec::new(),
+    }
+}
+
+/// Whether a terminating object can be removed: no finalizers and no grace period are left.
+pub(super) fn is_deletion_complete(registered: &RegisteredResource, object: &dyn AnyObject) -> bool {
+    let meta = object.meta();
+    meta.deletion_timestamp.is_some()
+        && meta.finalizers.is_empty()
+        && meta.deletion_grace_period_seconds.unwrap_or(0) == 0
+        && !registered.strategy.is_held(object)
+}
+
+/// Whether an update has failed because its object does not exist. Others may be missing, too: the role of a binding.
+pub(super) fn is_missing(error: &StatusError, registered: &RegisteredResource, name: &str) -> bool {
+    *error == StatusError::not_found(registered.info, name)
+}
+
+/// Compares uid and resourceVersion, if the new object has them.
+fn check_preconditions(info: &ResourceInfo, new: &ObjectMeta, old: &ObjectMeta) -> Result<()> {
+    if !new.uid.is_empty() && new.uid != old.uid {
+        let why = format!("Precondition failed: UID in precondition: {}, UID in object meta: {}", new.uid, old.uid);
+        return Err(StatusError::conflict(info, &old.name, &why));
+    }
+    if replacement::is_outdated(new, old) {
+        return Err(StatusError::modified(info, &old.name));
+    }
+    Ok(())
+}

@@ -1,0 +1,169 @@
+//! Field ownership of written objects: `metadata.managedFields`.
+
+use apiserver_admission::decode::OBJECT_BYTES_MAX;
+use apiserver_kinds::{AnyObject, RegisteredResource, conversion};
+use apiserver_request::{
+    GroupVersionKind, Target,
+    status_error::{Result, StatusError},
+};
+use model::{
+    managed_fields::{self, Changes, Writer, are_equal_but_for_times, are_valid, is_reset},
+    structural::Structural,
+};
+use proto::{
+    codec::{ResourceInfo, proto_to_value},
+    k8s::meta::v1::Time,
+};
+
+/// The manager of objects that the server itself creates.
+const APISERVER: &str = "kube-apiserver";
+/// Built-in kinds of which a write of the status changes no metadata.
+const STATUS_ALONE: &[&str] = &[
+    "APIService",
+    "FlowSchema",
+    "PriorityLevelConfiguration",
+    "ResourceClaim",
+    "ServiceCIDR",
+    "StorageVersionMigration",
+    "ValidatingAdmissionPolicy",
+    "VolumeAttachment",
+];
+
+/// Who owns the fields that a write changes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Ownership<'a> {
+    /// Who owned them before: the server's own bookkeeping leaves no trace, as in Kubernetes.
+    Kept,
+    /// The client.
+    Updated(Writer<'a>),
+    /// The new object says it: server-side apply has worked it out.
+    Applied,
+}
+
+impl Ownership<'static> {
+    /// Of an object that the server creates for itself.
+    pub fn of_server(info: &ResourceInfo, now: Time) -> Self {
+        let api_version = GroupVersionKind::of(info).api_version;
+        Self::Updated(Writer { manager: APISERVER, api_version, subresource: "", now })
+    }
+}
+
+/// The writer of a request for an object of this resource.
+pub(super) fn writer<'a>(
+    registered: &RegisteredResource,
+    target: &Target<'a>,
+    manager: &'a str,
+    now: Time,
+) -> Writer<'a> {
+    // The fields are recorded as the stored version names them.
+    let is_same = conversion::of(target.resource).is_some_and(|conversion| conversion.has_same_fields());
+    let api_version = GroupVersionKind::of(if is_same { target.resource } else { registered.info }).api_version;
+    Writer { manager, api_version, subresource: target.subresource, now }
+}
+
+/// What differs between two encoded objects. Those of custom resources are compared as JSON, by their schema.
+///
+/// # Errors
+/// If they cannot be decoded.
+pub(super) fn changes<'a>(
+    gvk: GroupVersionKind,
+    schema: Option<&Structural>,
+    old: &'a [u8],
+    new: &'a [u8],
+) -> Result<Changes<'a>> {
+    let Some(schema) = schema else {
+        return managed_fields::changes(gvk.message, old, new).map_err(StatusError::internal);
+    };
+    let value = |raw| proto_to_value(gvk.message, raw, Some((gvk.api_version, gvk.kind)));
+    let (old, new) = (value(old).map_err(StatusError::internal)?, value(new).map_err(StatusError::internal)?);
+    Ok(managed_fields::value_changes(schema.object_type(), &old, &new).into_owned())
+}
+
+/// The fields that a request for this subresource does not write. Follows `GetResetFields` of the strategies.
+pub(super) fn unwritten_fields(registered: &RegisteredResource, subresource: &str) -> &'static [&'static str] {
+    match (subresource, registered.strategy.structural()) {
+        ("status", None) if STATUS_ALONE.contains(&registered.info.resource.kind.as_str()) => &["metadata", "spec"],
+        ("status", None) if registered.info.resource.kind == "Deployment" => &["metadata.labels", "spec"],
+        ("status", None) => &["spec"],
+        ("status", Some(_)) => &["metadata", "spec"],
+        (_, Some(_)) if !registered.strategy.has_status() => &[],
+        _ => &["status"],
+    }
+}
+
+/// Records the owners of a new object's fields: before admission adds its own, which nobody owns.
+pub(super) fn record_create(
+    registered: &RegisteredResource,
+    object: &mut dyn AnyObject,
+    ownership: Ownership<'_>,
+) -> Result<()> {
+    let Ownership::Updated(writer) = ownership else { return Ok(()) };
+    object.meta_mut().managed_fields.clear();
+    let (raw, schema) = (object.encode(), registered.strategy.structural());
+    let changes = changes(GroupVersionKind::of(registered.info), schema, b"", &raw)?;
+    let changes = changes.without_system_fields(unwritten_fields(registered, ""));
+    object.meta_mut().managed_fields = managed_fields::updated(&[], &changes, &writer);
+    Ok(())
+}
+
+/// Encodes an object. One that fits into the store only without its managedFields loses them.
+pub(super) fn encode_within_limit(object: &mut dyn AnyObject) -> Vec<u8> {
+    let raw = object.encode();
+    if raw.len() <= OBJECT_BYTES_MAX || object.meta().managed_fields.is_empty() {
+        return raw;
+    }
+    object.meta_mut().managed_fields.clear();
+    object.encode()
+}
+
+/// Records the owners of an updated object's fields. `stored` is the old object as it is in the store.
+pub(super) fn record_update(
+    registered: &RegisteredResource,
+    new: &mut dyn AnyObject,
+    old: &dyn AnyObject,
+    stored: &[u8],
+    ownership: Ownership<'_>,
+) -> Result<()> {
+    let before = &old.meta().managed_fields;
+    let sent = std::mem::take(&mut new.meta_mut().managed_fields);
+    let after = match ownership {
+        Ownership::Kept => {
+            new.meta_mut().managed_fields.clone_from(before);
+            return Ok(());
+        }
+        Ownership::Applied => sent,
+        Ownership::Updated(writer) => {
+            // Only an update of the object itself may write its managedFields, or reset them.
+            let is_whole = writer.subresource.is_empty();
+            if is_whole && is_reset(&sent) {
+                return Ok(());
+            }
+            let entries = if is_whole && sent != *before && are_valid(&sent) { &sent } else { before };
+            // Objects without managedFields get them with their first apply.
+            if entries.is_empty() {
+                return Ok(());
+            }
+            new.meta_mut().managed_fields.clone_from(entries);
+            let raw = new.encode();
+            if raw == stored {
+                return Ok(());
+            }
+            let (gvk, schema) = (GroupVersionKind::of(registered.info), registered.strategy.structural());
+            let changes = changes(gvk, schema, stored, &raw)?.without_system_fields(&[]);
+            if !changes.is_empty() {
+                new.meta_mut().managed_fields = managed_fields::updated(entries, &changes, &writer);
+                return Ok(());
+            }
+            std::mem::take(&mut new.meta_mut().managed_fields)
+        }
+    };
+    // A write that changes nothing but times changes nothing.
+    if after != *before && are_equal_but_for_times(&after, before) {
+        new.meta_mut().managed_fields.clone_from(before);
+        if new.encode() == stored {
+            return Ok(());
+        }
+    }
+    new.meta_mut().managed_fields = after;
+    Ok(())
+}

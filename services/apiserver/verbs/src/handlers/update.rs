@@ -1,0 +1,116 @@
+//! update: replaces an object, or its subresource status, scale or finalize.
+
+use apiserver_admission::{
+    decode::decode_sent,
+    request::{Caller, RequestOptions},
+};
+use apiserver_kinds::{
+    conversion::{self, Convert},
+    meta, replacement, warnings,
+};
+use apiserver_request::{
+    Target, WriteOptions, WriteResult,
+    state::RequestState,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+
+use super::{
+    Api,
+    guaranteed_update::{Source, UpdateRequest, UpdateScope, is_missing},
+    owner_references::{Origin, remove_duplicates},
+    ownership::{self, Ownership},
+    unknown_fields::drop_unknown_fields,
+};
+
+impl Api {
+    /// Replaces an object or a subresource.
+    ///
+    /// # Errors
+    /// 400, 403, 404, 409 if resourceVersion or uid differ from the stored ones, 413, 422.
+    pub fn update<'a>(
+        &'a self,
+        state: &'a RequestState,
+        target: Target<'a>,
+        raw: Bytes,
+        options: &'a WriteOptions,
+    ) -> BoxFuture<'a, Result<WriteResult>> {
+        Box::pin(async move {
+            target.check_object_verb(Verb::Update)?;
+            let registered = &*self.registered(&target)?;
+            let decision = self.authorize(state, Verb::Update, &target).await?;
+            options.check_field_manager("UpdateOptions")?;
+            if target.subresource == "scale" {
+                let mut written = self.update_scale(state, registered, &target, &raw, options).await?;
+                written.warnings.extend(warnings::of_write(state, &target, &written.object));
+                return Ok(written);
+            }
+            let scope = self.update_scope(&target)?;
+            let mut sent = decode_sent(target.resource, registered, &raw)?;
+            let unknown = drop_unknown_fields(registered, &mut *sent, options.field_validation)?;
+            meta::set_namespace_and_name(sent.meta_mut(), &target)?;
+            remove_duplicates(sent.meta_mut(), Origin::Body, &state.notes);
+            let request = UpdateRequest {
+                registered,
+                namespace: target.namespace,
+                name: &sent.meta().name.clone(),
+                scope,
+                dry_run: options.dry_run,
+            };
+            if request.name.is_empty() {
+                return Err(StatusError::bad_request("name must be provided"));
+            }
+            let manager = options.manager();
+            let ownership = Ownership::Updated(ownership::writer(registered, &target, &manager, self.now()));
+            let caller = Caller { state, target, options: RequestOptions::Write(options) };
+            let updated = self
+                .guaranteed_update_by(Source::Object(caller, Verb::Update), ownership, request, &mut |old, entry| {
+                    decision.check(target.resource, target.name, &entry.raw)?;
+                    replacement::check_version(registered.info, target.subresource, sent.meta(), options.is_rest)?;
+                    let converted = conversion::of(target.resource)
+                        .map(|conversion| conversion.to_storage(&*sent, Some(old)))
+                        .transpose()
+                        .map_err(|causes| StatusError::invalid(target.resource, target.name, causes.into_causes()))?;
+                    Ok(converted.unwrap_or_else(|| sent.duplicate()))
+                })
+                .await;
+            let is_created = |error: &StatusError| {
+                let is_unconditional = options.is_rest || replacement::lacks_version(sent.meta());
+                let creates = is_unconditional && replacement::creates_missing(registered.info);
+                creates && target.subresource.is_empty() && is_missing(error, registered, &sent.meta().name)
+            };
+            if updated.as_ref().is_err_and(is_created) {
+                if options.is_rest && !sent.meta().uid.is_empty() {
+                    let why =
+                        format!("Precondition failed: UID in precondition: {}, UID in object meta: ", sent.meta().uid);
+                    return Err(StatusError::conflict(target.resource, target.name, &why));
+                }
+                self.authorize(state, Verb::Create, &target).await?;
+                sent.meta_mut().resource_version.clear();
+                let mut written = self.create_sent(state, target, sent, options, ownership).await?;
+                written.warnings.extend(unknown);
+                return Ok(written);
+            }
+            let object = updated?.converted_to(target.resource)?;
+            let mut warnings = warnings::of_write(state, &target, &object);
+            warnings.extend(unknown);
+            Ok(WriteResult { object, created: false, warnings })
+        })
+    }
+
+    /// What an update of this subresource may change.
+    pub(super) fn update_scope(&self, target: &Target<'_>) -> Result<UpdateScope> {
+        match target.subresource {
+            "" => Ok(UpdateScope::Spec),
+            "status" if self.catalog.of(target.resource).is_some_and(|registered| registered.strategy.has_status()) => {
+                Ok(UpdateScope::Status)
+            }
+            // The table of verbs has these for Namespaces and CertificateSigningRequests alone.
+            "finalize" | "approval" => Ok(UpdateScope::Internal),
+            part if self.catalog.part(target.resource, part).is_some() => Ok(UpdateScope::Spec),
+            _ => Err(StatusError::unknown_resource()),
+        }
+    }
+}

@@ -1,0 +1,19 @@
+//! The API without a protocol: [`Api`] has one function per verb, in `handlers`.
+//!
+//! [`tasks::start`] fills the caches that the verbs read, and runs the `controllers` that keep the server's own objects.
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+pub mod aggregation;
+pub mod caches;
+pub mod controllers;
+pub mod handlers;
+pub mod metrics;
+mod options;
+mod service_addresses;
+pub mod tasks;
+pub mod testing;
+
+#[cfg(test)]
+mod tests;
+pub use self::{handlers::Api, options::ApiOptions};

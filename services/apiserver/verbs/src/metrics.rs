@@ -1,0 +1,133 @@
+//! The registry of metrics, and those about stored objects, watches, webhooks and aggregated servers.
+
+use std::time::Duration;
+
+use apiserver_kinds::Catalog;
+use apiserver_outbound::webhook::metrics::WebhookMetrics;
+use apiserver_request::status_error::{Result, qualified};
+use apiserver_storage::{
+    Objects, WatchIndex, keys,
+    metrics::{counters, gauges, registered},
+};
+use parking_lot::Mutex;
+use process_runtime::shutdown::Shutdown;
+use prometheus::{Encoder, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry, TextEncoder};
+use proto::codec::{ResourceInfo, schema};
+use tracing::debug;
+
+use crate::aggregation::Aggregation;
+
+/// How often the stored objects are counted.
+const COUNT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Brings gauges up to date.
+type Measure = Box<dyn Fn() + Send + Sync>;
+
+pub struct ApiMetrics {
+    /// The servers add their own metrics to it.
+    pub registry: Registry,
+    measures: Mutex<Vec<Measure>>,
+    watch_events: IntCounterVec,
+    objects: IntGaugeVec,
+    watchers: IntGauge,
+    wake_ups: IntCounter,
+    pub webhooks: WebhookMetrics,
+    /// By the name of an APIService: 1 if it is not available.
+    unavailable_apis: IntGaugeVec,
+    /// How often it became unavailable, by name and reason.
+    pub lost_apis: IntCounterVec,
+}
+
+impl Default for ApiMetrics {
+    fn default() -> Self {
+        let registry = Registry::new();
+        Self {
+            watch_events: counters(
+                &registry,
+                "apiserver_watch_events_total",
+                "Events sent to watchers.",
+                &["group", "version", "resource"],
+            ),
+            objects: gauges(&registry, "apiserver_storage_objects", "Stored objects.", &["resource"]),
+            watchers: registered(&registry, IntGauge::new("forestay_watchers", "Running watches.")),
+            wake_ups: registered(
+                &registry,
+                IntCounter::new("forestay_watcher_wake_ups_total", "Times that a change woke a watcher."),
+            ),
+            webhooks: WebhookMetrics::new(&registry),
+            unavailable_apis: gauges(
+                &registry,
+                "aggregator_unavailable_apiservice",
+                "Whether an APIService of another server is unavailable.",
+                &["name"],
+            ),
+            lost_apis: counters(
+                &registry,
+                "aggregator_unavailable_apiservice_total",
+                "Times that an APIService of another server became unavailable.",
+                &["name", "reason"],
+            ),
+            measures: Mutex::default(),
+            registry,
+        }
+    }
+}
+
+impl ApiMetrics {
+    /// Calls `measure` whenever the metrics are about to be read.
+    pub fn before_scrape(&self, measure: impl Fn() + Send + Sync + 'static) {
+        self.measures.lock().push(Box::new(measure));
+    }
+
+    pub fn measure(&self, index: &WatchIndex, aggregation: &Aggregation) {
+        self.watchers.set(i64::try_from(index.watchers()).unwrap_or(i64::MAX));
+        self.wake_ups.inc_by(index.wake_ups().saturating_sub(self.wake_ups.get()));
+        self.unavailable_apis.reset();
+        for api in aggregation.apis() {
+            self.unavailable_apis.with_label_values(&[&api.name]).set(i64::from(!api.is_available()));
+        }
+        self.measures.lock().iter().for_each(|measure| measure());
+    }
+
+    /// The counter of the events that watchers of a resource get.
+    pub(crate) fn watch_events(&self, resource: &ResourceInfo) -> IntCounter {
+        let named = &resource.resource;
+        self.watch_events.with_label_values(&[&named.group, &named.version, &named.plural])
+    }
+
+    /// The number of stored objects at the last count; 0 for an unknown resource.
+    pub fn stored_objects(&self, group: &str, plural: &str) -> u64 {
+        let Some(resource) = schema().resource(group, plural) else { return 0 };
+        self.objects.with_label_values(&[qualified(resource)]).get().unsigned_abs()
+    }
+
+    /// All metrics in Prometheus' text format.
+    pub fn text(&self) -> String {
+        let mut text = Vec::new();
+        // Encoding fails only for metric families without metrics.
+        let _ = TextEncoder::new().encode(&self.registry.gather(), &mut text);
+        String::from_utf8_lossy(&text).into_owned()
+    }
+}
+
+/// Counts the stored objects again and again, until the server stops.
+pub(crate) async fn count_objects(metrics: &ApiMetrics, objects: &Objects, catalog: &Catalog, shutdown: &Shutdown) {
+    loop {
+        for registered in catalog.all() {
+            if let Err(error) = count(objects, metrics, registered.info).await {
+                debug!(%error, "cannot count the stored objects, trying again later");
+                break;
+            }
+        }
+        tokio::select! {
+            () = shutdown.triggered() => return,
+            () = tokio::time::sleep(COUNT_INTERVAL) => {}
+        }
+    }
+}
+
+async fn count(objects: &Objects, metrics: &ApiMetrics, resource: &ResourceInfo) -> Result<()> {
+    let count = objects.count(&keys::resource_prefix(resource)).await?;
+    metrics.objects.with_label_values(&[qualified(resource)]).set(count);
+    Ok(())
+}

@@ -1,0 +1,41 @@
+//! Starts what runs beside the requests: caches, controllers and compaction.
+
+use std::sync::Arc;
+
+use apiserver_storage::compaction;
+use futures::future::BoxFuture;
+use process_runtime::shutdown::Tasks;
+
+use crate::{
+    caches::{self, CacheObserver},
+    controllers::{api_services, bootstrap, service_addresses, stored_defaults},
+    handlers::Api,
+    metrics::count_objects,
+};
+
+/// Fills the caches as soon as the store answers, then starts the tasks. They run until the shutdown of `api`.
+///
+/// The future is boxed, so that the code of all tasks is compiled with this crate and not with the caller.
+pub fn start<'a>(api: &'a Arc<Api>, tasks: &'a Tasks, observers: Vec<Arc<dyn CacheObserver>>) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        caches::fill(api, &observers).await;
+        tasks.spawn("watch cache", caches::follow(api.clone(), observers));
+        let own = api.clone();
+        // Tokens of a removed key end at once.
+        let changed = move || own.authentication.verified.clear();
+        tasks.spawn("signing keys", api.authentication.keys.clone().follow(changed, api.shutdown.clone()));
+        tasks.spawn("revocations", api.revocations().clone().follow(api.shutdown.clone()));
+        tasks.spawn("bootstrap", bootstrap::run(api.clone()));
+        let own = api.clone();
+        tasks.spawn("stored defaults", async move { stored_defaults::run(&own).await });
+        let own = api.clone();
+        tasks.spawn("service addresses", async move { service_addresses::run(&own).await });
+        tasks.spawn("aggregation", api_services::run(api.clone()));
+        let own = api.clone();
+        tasks.spawn("object counts", async move {
+            count_objects(&own.metrics, &own.objects, &own.catalog, &own.shutdown).await
+        });
+        let (store, interval) = (api.objects.store().clone(), api.options.compaction_interval);
+        tasks.spawn("compaction", compaction::run(store, interval, api.shutdown.clone()));
+    })
+}

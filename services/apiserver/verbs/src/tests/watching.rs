@@ -1,0 +1,260 @@
+use std::time::Duration;
+
+use apiserver_request::{Batch, ChangeKind, Selection, WatchSet, WatchStream};
+use futures::StreamExt;
+use proto::{
+    Kind,
+    forestay::api::{v1 as wire, v1::objects_client::ObjectsClient},
+    k8s::{
+        coordination::v1::Lease,
+        core::v1::{ConfigMap, Namespace, Pod},
+    },
+};
+
+use super::*;
+
+fn set<K: Resource>(cluster: &Cluster, labels: &str, from: u64) -> WatchSet {
+    WatchSet {
+        resource: cluster.target::<K>("", "").resource,
+        namespace: String::new(),
+        name: String::new(),
+        selection: Selection { labels: labels.into(), fields: String::new() },
+        from,
+    }
+}
+
+async fn watch(cluster: &Cluster, sets: Vec<WatchSet>) -> WatchStream {
+    cluster.api().watch(&cluster.request(), sets).await.unwrap()
+}
+
+/// The next batch with changes.
+async fn next(watch_stream: &mut WatchStream) -> Batch {
+    loop {
+        let batch = watch_stream.next().await.unwrap().unwrap();
+        if !batch.changes.is_empty() {
+            return batch;
+        }
+    }
+}
+
+fn changes(batch: &Batch) -> Vec<(ChangeKind, usize, String)> {
+    let name = |stored: &StoredObject| stored.metadata().unwrap().name;
+    batch.changes.iter().map(|change| (change.kind, change.set, name(&change.object))).collect()
+}
+
+fn map(name: &str, label: &str) -> ConfigMap {
+    let mut map = named("default", name, ConfigMap::default());
+    map.meta_mut().labels.insert("on".into(), label.into());
+    map
+}
+
+#[tokio::test]
+async fn current_objects_are_sent_before_changes() {
+    let cluster = cluster().await;
+    cluster.create(&map("a", "yes")).await.unwrap();
+    let sets = vec![set::<ConfigMap>(&cluster, "", 0), set::<Namespace>(&cluster, "", 0)];
+    let mut watch_stream = watch(&cluster, sets).await;
+    let first = watch_stream.next().await.unwrap().unwrap();
+    assert!(first.initial);
+    assert_eq!(changes(&first), [(ChangeKind::Added, 0, "a".into())]);
+    let second = watch_stream.next().await.unwrap().unwrap();
+    assert_eq!((second.initial, second.revision, second.changes.len()), (true, first.revision, 4));
+    let synced = watch_stream.next().await.unwrap().unwrap();
+    assert!(synced.synced && synced.changes.is_empty());
+    assert_eq!(synced.revision, first.revision);
+
+    let made = cluster.create(&namespace("blue")).await.unwrap();
+    let change = next(&mut watch_stream).await;
+    assert_eq!(changes(&change), [(ChangeKind::Added, 1, "blue".into())]);
+    assert_eq!(change.revision.to_string(), made.meta().resource_version);
+}
+
+#[tokio::test]
+async fn an_object_that_starts_or_stops_matching_is_added_or_deleted() {
+    let cluster = cluster().await;
+    let from = cluster.api().watch_cache.head();
+    let mut watch_stream = watch(&cluster, vec![set::<ConfigMap>(&cluster, "on=yes", from)]).await;
+    let mut object = cluster.create(&map("a", "no")).await.unwrap();
+    object.meta_mut().labels.insert("on".into(), "yes".into());
+    let mut object = cluster.update(&object).await.unwrap();
+    assert_eq!(changes(&next(&mut watch_stream).await), [(ChangeKind::Added, 0, "a".into())]);
+    object.meta_mut().labels.insert("on".into(), "no".into());
+    let object = cluster.update(&object).await.unwrap();
+    let gone = next(&mut watch_stream).await;
+    assert_eq!(changes(&gone), [(ChangeKind::Deleted, 0, "a".into())]);
+    // The last matching state, with the revision of the change.
+    let last = gone.changes[0].object.metadata().unwrap();
+    assert_eq!(last.labels["on"], "yes");
+    assert_eq!(last.resource_version, object.meta().resource_version);
+}
+
+#[tokio::test]
+async fn a_deletion_has_the_last_state_and_the_revision_of_the_deletion() {
+    let cluster = cluster().await;
+    let made = cluster.create(&map("a", "yes")).await.unwrap();
+    let from = made.meta().resource_version.parse().unwrap();
+    let mut watch_stream = watch(&cluster, vec![set::<ConfigMap>(&cluster, "", from)]).await;
+    cluster.delete::<ConfigMap>("default", "a", DeleteOptions::default()).await.unwrap();
+    let gone = next(&mut watch_stream).await;
+    assert_eq!(changes(&gone), [(ChangeKind::Deleted, 0, "a".into())]);
+    assert_eq!(gone.changes[0].object.metadata().unwrap().resource_version, gone.revision.to_string());
+    assert!(gone.revision > from);
+}
+
+#[tokio::test]
+async fn a_watch_with_an_evicted_position_is_replayed_from_the_store() {
+    let cluster = cluster().await;
+    let from = cluster.api().watch_cache.head();
+    for name in ["a", "b", "c"] {
+        cluster.create(&map(name, "yes")).await.unwrap();
+    }
+    let head = cluster.store.revision().unsigned_abs();
+    assert!(cluster.api().watch_cache.wait_for_revision(head, std::time::Duration::from_secs(5)).await);
+    // The cache evicts all revisions.
+    cluster.api().watch_cache.reset(head);
+    let mut watch_stream = watch(&cluster, vec![set::<ConfigMap>(&cluster, "", from)]).await;
+    cluster.create(&map("d", "yes")).await.unwrap();
+    for name in ["a", "b", "c", "d"] {
+        assert_eq!(changes(&next(&mut watch_stream).await), [(ChangeKind::Added, 0, name.to_owned())]);
+    }
+}
+
+/// This happens after the store was restored from a backup.
+#[tokio::test]
+async fn a_watch_from_a_revision_newer_than_the_store_expires() {
+    let cluster = cluster().await;
+    let beyond = cluster.store.revision().unsigned_abs() + 1_000;
+    let mut watch_stream = watch(&cluster, vec![set::<ConfigMap>(&cluster, "", beyond)]).await;
+    let error = watch_stream.next().await.unwrap().unwrap_err();
+    assert_eq!((error.code(), error.reason()), (410, "Expired"));
+}
+
+/// A single message would exceed the size limit.
+#[tokio::test]
+async fn large_objects_come_in_small_messages() {
+    let cluster = cluster().await;
+    for name in ["a", "b", "c", "d", "e"] {
+        let mut large = map(name, "yes");
+        large.data.insert("large".into(), "x".repeat(1_000_000));
+        cluster.create(&large).await.unwrap();
+    }
+    let mut watch_stream = watch(&cluster, vec![set::<ConfigMap>(&cluster, "", 0)]).await;
+    let mut counts = Vec::new();
+    loop {
+        let batch = watch_stream.next().await.unwrap().unwrap();
+        if batch.synced {
+            break;
+        }
+        counts.push(batch.changes.len());
+    }
+    assert_eq!((counts.iter().sum::<usize>(), counts.iter().max()), (5, Some(&3)), "{counts:?}");
+}
+
+#[tokio::test]
+async fn a_watch_from_a_compacted_revision_expires() {
+    let cluster = cluster().await;
+    cluster.create(&map("a", "yes")).await.unwrap();
+    cluster.create(&map("b", "yes")).await.unwrap();
+    let head = cluster.store.revision();
+    assert!(cluster.api().watch_cache.wait_for_revision(head.unsigned_abs(), std::time::Duration::from_secs(5)).await);
+    apiserver_storage::Store::compact(&cluster.store, head).await.unwrap();
+    cluster.api().watch_cache.reset(head.unsigned_abs());
+    let mut watch_stream = watch(&cluster, vec![set::<ConfigMap>(&cluster, "", 2)]).await;
+    let error = watch_stream.next().await.unwrap().unwrap_err();
+    assert_eq!((error.code(), error.reason()), (410, "Expired"));
+    assert!(watch_stream.next().await.is_none());
+}
+
+#[tokio::test]
+async fn a_watch_expires_if_the_store_does_not_send_the_deleted_object() {
+    let cluster = cluster().await;
+    cluster.create(&map("a", "yes")).await.unwrap();
+    let from = cluster.store.revision().unsigned_abs();
+    let mut concerned = watch(&cluster, vec![set::<ConfigMap>(&cluster, "", from)]).await;
+    let mut other = watch(&cluster, vec![set::<Namespace>(&cluster, "", from)]).await;
+    cluster.store.forget_previous();
+    cluster.delete::<ConfigMap>("default", "a", DeleteOptions::default()).await.unwrap();
+    let error = concerned.next().await.unwrap().unwrap_err();
+    assert_eq!((error.code(), error.reason()), (410, "Expired"));
+    cluster.create(&namespace("blue")).await.unwrap();
+    assert_eq!(changes(&next(&mut other).await), [(ChangeKind::Added, 0, "blue".into())]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_watch_gets_bookmarks() {
+    let cluster = cluster().await;
+    let from = cluster.api().watch_cache.head();
+    let mut watch_stream = watch(&cluster, vec![set::<Pod>(&cluster, "", from)]).await;
+    let mark = watch_stream.next().await.unwrap().unwrap();
+    assert!(mark.revision >= from && mark.changes.is_empty() && !mark.synced, "{mark:?}");
+    // Bookmarks advance with changes that the watch does not select.
+    let made = cluster.create(&map("a", "yes")).await.unwrap();
+    let made = made.meta().resource_version.parse().unwrap();
+    let mut seen = mark.revision;
+    while seen < made {
+        let moved = watch_stream.next().await.unwrap().unwrap();
+        assert!(moved.revision > seen && moved.changes.is_empty(), "{moved:?}");
+        seen = moved.revision;
+    }
+}
+
+#[tokio::test]
+async fn watches_share_the_encoded_objects() {
+    let cluster = cluster().await;
+    let from = cluster.api().watch_cache.head();
+    let mut one = watch(&cluster, vec![set::<ConfigMap>(&cluster, "", from)]).await;
+    let mut other = watch(&cluster, vec![set::<ConfigMap>(&cluster, "on=yes", from)]).await;
+    cluster.create(&map("a", "yes")).await.unwrap();
+    let (seen, also) = (next(&mut one).await, next(&mut other).await);
+    assert!(Arc::ptr_eq(&seen.changes[0].object, &also.changes[0].object));
+    assert!(seen.changes[0].object.json().unwrap().starts_with(br#"{"#));
+}
+
+/// Thousands of nodes renew their leases: none may wake the others.
+#[tokio::test]
+async fn a_change_wakes_only_the_watchers_that_it_concerns() {
+    let cluster = cluster().await;
+    let (cache, from) = (&cluster.api().watch_cache, cluster.api().watch_cache.head());
+    let pods = |fields: &str| WatchSet {
+        selection: Selection { labels: String::new(), fields: fields.into() },
+        ..set::<Pod>(&cluster, "", from)
+    };
+    let lease = |name: &str| WatchSet {
+        namespace: "kube-node-lease".into(),
+        name: name.into(),
+        ..set::<Lease>(&cluster, "", from)
+    };
+    let mut all = watch(&cluster, vec![pods("")]).await;
+    let mut of_node = watch(&cluster, vec![pods("spec.nodeName=n1"), lease("n1")]).await;
+    let mut others = Vec::new();
+    for sets in [vec![pods("spec.nodeName=n2"), lease("n2")], vec![pods("metadata.name=b")], vec![lease("")]] {
+        others.push(watch(&cluster, sets).await);
+    }
+    others.push(watch(&cluster, vec![WatchSet { namespace: "kube-system".into(), ..pods("") }]).await);
+    while cache.index().watchers() < 2 + others.len() {
+        tokio::task::yield_now().await;
+    }
+    let wake_ups = async |object: Result<String>| {
+        let revision = object.unwrap().parse().unwrap();
+        assert!(cache.wait_for_revision(revision, std::time::Duration::from_secs(5)).await);
+        cache.index().wake_ups()
+    };
+
+    let before = cache.index().wake_ups();
+    let mut bound = pod("a");
+    bound.spec.get_or_insert_default().node_name = "n1".into();
+    let created = wake_ups(cluster.create(&bound).await.map(|pod| pod.meta().resource_version.clone())).await;
+    assert_eq!(created - before, 2, "all pods, and those of the node");
+    assert_eq!(changes(&next(&mut all).await), [(ChangeKind::Added, 0, "a".into())]);
+    assert_eq!(changes(&next(&mut of_node).await), [(ChangeKind::Added, 0, "a".into())]);
+
+    let renewed = named("kube-node-lease", "n1", Lease::default());
+    let renewed = wake_ups(cluster.create(&renewed).await.map(|lease| lease.meta().resource_version.clone())).await;
+    assert_eq!(renewed - created, 2, "all leases, and this one");
+    assert_eq!(changes(&next(&mut of_node).await), [(ChangeKind::Added, 1, "n1".into())]);
+
+    drop((all, of_node, others));
+    while cache.index().watchers() > 0 {
+        tokio::task::yield_now().await;
+    }
+}

@@ -46,7 +46,7 @@ impl<K: Eq + Hash, V: Clone> ExpiringCache<K, V> {
         entry
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.entries.lock().len()
     }
 }

@@ -43,6 +43,12 @@ struct State {
     forgets_previous: bool,
 }
 
+impl Default for MemoryStore {
+fn default() -> Self {
+Self::new()
+}
+}
+
 impl MemoryStore {
     pub fn new() -> Self {
         let state = State { revision: 1, ..State::default() };

@@ -77,7 +77,7 @@ fn the_status_has_the_user_and_the_stop_signal_that_a_container_was_started_with
 /// The API server's tests see to it that the list has every field of a pod.
 #[test]
 fn pods_with_fields_that_nodes_refuse_do_not_start_and_are_told_which() {
-    const FIELDS: &str = include_str!("../../../apiserver/src/registry/kind/pod/fields.tsv");
+    const FIELDS: &str = include_str!("../../../apiserver/kinds/src/kind/pod/fields.tsv");
     in_testbed(async |testbed: &Testbed| {
         let rows = FIELDS.lines().map(|line| line.split('\t').collect::<Vec<_>>());
         let refused: Vec<_> = rows.filter(|row| row[2] == "refused by nodes").map(|row| (row[1], row[3])).collect();

@@ -1,6 +1,6 @@
 //! The node authorizer: a kubelet reads what its own pods use, and writes its own objects.
 //!
-//! What depends on the content of a request's object is up to NodeRestriction, `admission/node_restriction.rs`.
+//! What depends on the content of a request's object is up to the admission rule NodeRestriction.
 
 mod graph;
 mod references;

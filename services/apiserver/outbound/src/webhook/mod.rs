@@ -1,6 +1,6 @@
 //! Calls of webhooks: a review is posted as JSON to a URL or to a Service of the cluster, and comes back with an answer.
 //!
-//! `admission/webhooks` and [`conversion`] say what is in the reviews.
+//! The callers say what is in the reviews.
 
 pub mod client;
 pub mod metrics;

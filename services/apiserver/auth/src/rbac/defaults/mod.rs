@@ -218,6 +218,12 @@ pub struct Defaults {
     pub role_bindings: Vec<RoleBinding>,
 }
 
+impl Default for Defaults {
+fn default() -> Self {
+Self::new()
+}
+}
+
 impl Defaults {
     pub fn new() -> Self {
         let mut cluster_roles: Vec<ClusterRole> =

@@ -35,9 +35,10 @@ const OF_PROMETHEUS: [&str; 2] = ["up", "ALERTS"];
 /// Labels that each target has by `prometheus.yml`.
 const OF_TARGETS: [&str; 3] = ["job", "instance", "node"];
 /// Where metrics are defined that have no samples in this cluster, as those of CPU limits, claims and other members.
-const DEFINITIONS: [&str; 5] = [
+const DEFINITIONS: [&str; 6] = [
     "raft-store/src/metrics.rs",
     "services/apiserver/src/metrics.rs",
+    "services/apiserver/verbs/src/metrics.rs",
     "services/kubelet/src/server/metrics/cadvisor.rs",
     "services/kubelet/src/server/metrics/kubelet.rs",
     "services/kubelet/src/server/metrics/resource.rs",

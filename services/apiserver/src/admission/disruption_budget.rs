@@ -1,7 +1,14 @@
 //! Disruption budgets in evictions: whether a pod's budget allows one more, and what the budget says after it.
 
-use objects::{condition, disruption::{DISRUPTION_ALLOWED, SYNC_FAILED, self}};
-use proto::k8s::{core::v1::Pod, meta::v1::{StatusCause, Time}, policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus}};
+use objects::{
+    condition,
+    disruption::{self, DISRUPTION_ALLOWED, SYNC_FAILED},
+};
+use proto::k8s::{
+    core::v1::Pod,
+    meta::v1::{StatusCause, Time},
+    policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus},
+};
 
 use crate::status_error::{Result, StatusError};
 

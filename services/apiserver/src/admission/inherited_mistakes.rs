@@ -8,10 +8,21 @@ use std::collections::BTreeSet;
 use futures::future::BoxFuture;
 use objects::label;
 use prost::Message;
-use proto::{codec::{schema, value_to_proto}, k8s::{apps::v1::{ControllerRevision, StatefulSet}, core::v1::{Pod, PodTemplateSpec}, meta::v1::StatusCause}};
+use proto::{
+    codec::{schema, value_to_proto},
+    k8s::{
+        apps::v1::{ControllerRevision, StatefulSet},
+        core::v1::{Pod, PodTemplateSpec},
+        meta::v1::StatusCause,
+    },
+};
 
-use crate::{registry::{AnyObject, Causes, RegisteredResource}, status_error::{Result, StatusError}, storage::keys};
 use super::{cluster::Cluster, pod_security::template};
+use crate::{
+    registry::{AnyObject, Causes, RegisteredResource},
+    status_error::{Result, StatusError},
+    storage::keys,
+};
 
 /// What a kind is made of: its name, the controller's kind, group and resource, and what the paths of the controller have in
 /// front of its own.

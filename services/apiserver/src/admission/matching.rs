@@ -3,10 +3,13 @@
 //! Prepared once per configuration. A request that matches nothing costs a few comparisons.
 
 use objects::selector::{Error, Labels};
-use proto::{codec::ResourceInfo, k8s::{admissionregistration::v1::RuleWithOperations, core::v1::Namespace, meta::v1::LabelSelector}};
+use proto::{
+    codec::ResourceInfo,
+    k8s::{admissionregistration::v1::RuleWithOperations, core::v1::Namespace, meta::v1::LabelSelector},
+};
 
-use crate::status_error::Result;
 use super::request::{AdmissionRequest, Caller, Operation, is_namespaces};
+use crate::status_error::Result;
 
 /// The rules and selectors of a webhook or policy.
 pub(crate) struct Matching {

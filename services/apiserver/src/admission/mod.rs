@@ -27,7 +27,6 @@ pub(crate) use self::{cache::AdmissionCache, quota::QuotaCharge};
 use self::{cluster::Cluster, dynamic::DynamicAdmission, namespace_locks::NamespaceLocks, quota::QuotaAdmission};
 use crate::storage::Event;
 
-
 /// Admission control of one API server.
 pub(crate) struct Admission {
     pub cluster: Arc<Cluster>,

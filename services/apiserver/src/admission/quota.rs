@@ -10,13 +10,32 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use objects::{meta::controller_of, quota::{covers, covers_all, covers_claim, usage}, resource_claim::{extended_claim_owner, is_extended_claim_of}, resources::{Amount, Resources}};
+use objects::{
+    meta::controller_of,
+    quota::{covers, covers_all, covers_claim, usage},
+    resource_claim::{extended_claim_owner, is_extended_claim_of},
+    resources::{Amount, Resources},
+};
 use prost::Message;
-use proto::{codec::{ResourceInfo, schema}, k8s::{core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, ResourceQuotaStatus, Service}, resource::v1::{DeviceClass, ResourceClaim}}};
+use proto::{
+    codec::{ResourceInfo, schema},
+    k8s::{
+        core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, ResourceQuotaStatus, Service},
+        resource::v1::{DeviceClass, ResourceClaim},
+    },
+};
 use tokio::sync::OwnedMutexGuard;
 
-use crate::{api::GroupVersionKind, registry::{AnyObject, Catalog}, status_error::{Result, StatusError}, storage::{Objects, RelatedUpdate, keys}};
-use super::{cache::{AdmissionCache, Quota}, namespace_locks::NamespaceLocks};
+use super::{
+    cache::{AdmissionCache, Quota},
+    namespace_locks::NamespaceLocks,
+};
+use crate::{
+    api::GroupVersionKind,
+    registry::{AnyObject, Catalog},
+    status_error::{Result, StatusError},
+    storage::{Objects, RelatedUpdate, keys},
+};
 
 /// Checks objects against the quotas of their namespace.
 pub(crate) struct QuotaAdmission {

@@ -1,9 +1,24 @@
 //! Access reviews: may this user do that, and what may it do at all?
 
 use objects::selector::{FieldTerm, Fields, Labels};
-use proto::{codec::ResourceInfo, k8s::{authorization::v1::{LocalSubjectAccessReview, NonResourceAttributes, NonResourceRule, ResourceAttributes, ResourceRule, SelfSubjectAccessReview, SelfSubjectRulesReview, SubjectAccessReview, SubjectAccessReviewSpec, SubjectAccessReviewStatus, SubjectRulesReviewStatus}, meta::v1::{FieldSelectorRequirement, LabelSelector, LabelSelectorRequirement, ObjectMeta}}};
+use proto::{
+    codec::ResourceInfo,
+    k8s::{
+        authorization::v1::{
+            LocalSubjectAccessReview, NonResourceAttributes, NonResourceRule, ResourceAttributes, ResourceRule,
+            SelfSubjectAccessReview, SelfSubjectRulesReview, SubjectAccessReview, SubjectAccessReviewSpec,
+            SubjectAccessReviewStatus, SubjectRulesReviewStatus,
+        },
+        meta::v1::{FieldSelectorRequirement, LabelSelector, LabelSelectorRequirement, ObjectMeta},
+    },
+};
 
-use crate::{api::{RequestContext, Target}, auth::authorization::{Action, Attributes, Authorizer, node_of}, registry::{Causes, meta}, status_error::{Result, StatusError}};
+use crate::{
+    api::{RequestContext, Target},
+    auth::authorization::{Action, Attributes, Authorizer, node_of},
+    registry::{Causes, meta},
+    status_error::{Result, StatusError},
+};
 
 pub(super) async fn answer_self(
     authorizer: &Authorizer,

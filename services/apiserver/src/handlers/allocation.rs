@@ -3,14 +3,23 @@
 //! Each allocated value is a key in the store, created and deleted in the transaction of the object that has it. Free
 //! values are picked at random; after a conflict another one is tried.
 
-use std::{collections::{BTreeMap, BTreeSet}, net::{IpAddr, Ipv4Addr, Ipv6Addr}, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    ops::Range,
+};
 
 use ipnet::IpNet;
 use objects::ip_family::Family;
 use proto::k8s::{core::v1::Service, meta::v1::Time};
 
-use crate::{registry::{Allocation, AnyObject, Causes, Pool, RegisteredResource, cluster_addresses}, service_addresses, status_error::{Result, StatusError}, storage::{AllocationChanges, AllocationKey, keys}};
 use super::Api;
+use crate::{
+    registry::{Allocation, AnyObject, Causes, Pool, RegisteredResource, cluster_addresses},
+    service_addresses,
+    status_error::{Result, StatusError},
+    storage::{AllocationChanges, AllocationKey, keys},
+};
 
 /// Random picks before a pool is searched from its start.
 const RANDOM_PICKS: usize = 16;

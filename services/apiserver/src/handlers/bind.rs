@@ -4,10 +4,29 @@ use bytes::Bytes;
 use futures::{StreamExt, future::BoxFuture};
 use objects::condition;
 use prost::Message;
-use proto::{Kind, k8s::{core::v1::{Binding, ObjectReference, Pod, PodCondition}, meta::v1::{ObjectMeta, Time}}};
+use proto::{
+    Kind,
+    k8s::{
+        core::v1::{Binding, ObjectReference, Pod, PodCondition},
+        meta::v1::{ObjectMeta, Time},
+    },
+};
 
-use crate::{admission::{request::{Caller, RequestOptions}, rules::{service_account, topology}}, api::{GroupVersionKind, PodBinding, StoredObject, Target, WriteOptions, WriteResult, state::RequestState}, auth::authorization::Verb, registry::{Causes, meta, validate_pod_annotations}, status_error::{Result, StatusError}};
-use super::{Api, guaranteed_update::{Source, UpdateRequest, UpdateScope}, ownership::Ownership};
+use super::{
+    Api,
+    guaranteed_update::{Source, UpdateRequest, UpdateScope},
+    ownership::Ownership,
+};
+use crate::{
+    admission::{
+        request::{Caller, RequestOptions},
+        rules::{service_account, topology},
+    },
+    api::{GroupVersionKind, PodBinding, StoredObject, Target, WriteOptions, WriteResult, state::RequestState},
+    auth::authorization::Verb,
+    registry::{Causes, meta, validate_pod_annotations},
+    status_error::{Result, StatusError},
+};
 
 /// Bindings of one call that are written concurrently: the store batches them into one append and fsync.
 const CONCURRENT_BINDINGS: usize = 64;

@@ -2,9 +2,24 @@
 
 use objects::condition::{FALSE, TRUE};
 use prost::Message;
-use proto::{Resource, codec::ResourceInfo, k8s::{coordination::v1::Lease, core::v1::{ComponentCondition, ComponentStatus}, meta::v1::ObjectMeta}};
+use proto::{
+    Resource,
+    codec::ResourceInfo,
+    k8s::{
+        coordination::v1::Lease,
+        core::v1::{ComponentCondition, ComponentStatus},
+        meta::v1::ObjectMeta,
+    },
+};
 
-use crate::{api::{ListOptions, ObjectList, RequestContext, StoredObject, Target}, auth::authorization::Verb, handlers::Api, registry::Filter, status_error::{Result, StatusError}, storage::keys};
+use crate::{
+    api::{ListOptions, ObjectList, RequestContext, StoredObject, Target},
+    auth::authorization::Verb,
+    handlers::Api,
+    registry::Filter,
+    status_error::{Result, StatusError},
+    storage::keys,
+};
 
 /// Components with leader election: name in Kubernetes, and leader election lease.
 const ELECTED: [(&str, &str); 2] = [("controller-manager", "kube-controller-manager"), ("scheduler", "kube-scheduler")];

@@ -2,10 +2,37 @@
 
 use futures::future::BoxFuture;
 use objects::finalizer::{FOREGROUND_DELETION, ORPHAN};
-use proto::{codec::ResourceInfo, k8s::meta::v1::{DeleteOptions, ObjectMeta, Time}};
+use proto::{
+    codec::ResourceInfo,
+    k8s::meta::v1::{DeleteOptions, ObjectMeta, Time},
+};
 
-use crate::{admission::{request::{AdmissionRequest, Caller, RequestOptions}, rules::namespace_lifecycle}, api::{DeleteResult, GroupVersionKind, ListOptions, ObjectList, Target, notes::Notes, options::{dry_run_causes, invalid_options}, state::RequestState, verbs::is_resource}, auth::{authorization::{Decision, Verb}, revocation}, registry::{AnyObject, Causes, RegisteredResource}, status_error::{Result, StatusError}, storage::{Entry, Outcome, Write}};
-use super::{Api, allocation::allocation_changes, guaranteed_update::is_deletion_complete, stored::{decode_stored, written_object}};
+use super::{
+    Api,
+    allocation::allocation_changes,
+    guaranteed_update::is_deletion_complete,
+    stored::{decode_stored, written_object},
+};
+use crate::{
+    admission::{
+        request::{AdmissionRequest, Caller, RequestOptions},
+        rules::namespace_lifecycle,
+    },
+    api::{
+        DeleteResult, GroupVersionKind, ListOptions, ObjectList, Target,
+        notes::Notes,
+        options::{dry_run_causes, invalid_options},
+        state::RequestState,
+        verbs::is_resource,
+    },
+    auth::{
+        authorization::{Decision, Verb},
+        revocation,
+    },
+    registry::{AnyObject, Causes, RegisteredResource},
+    status_error::{Result, StatusError},
+    storage::{Entry, Outcome, Write},
+};
 
 const ATTEMPTS: usize = 32;
 const POLICIES: &[&str] = &["Foreground", "Background", "Orphan"];

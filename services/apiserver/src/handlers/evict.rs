@@ -5,10 +5,28 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use objects::disruption;
 use prost::Message;
-use proto::k8s::{core::v1::Pod, meta::v1::DeleteOptions, policy::v1::{Eviction, PodDisruptionBudget}};
+use proto::k8s::{
+    core::v1::Pod,
+    meta::v1::DeleteOptions,
+    policy::v1::{Eviction, PodDisruptionBudget},
+};
 
-use crate::{admission::{disruption_budget, request::{Caller, RequestOptions}}, api::{GroupVersionKind, StoredObject, Target, WriteOptions, WriteResult, state::RequestState}, auth::authorization::Verb, registry::{Causes, RegisteredResource, meta}, status_error::{Result, StatusError}, storage::{Outcome, RelatedUpdate, Write, keys}};
-use super::{Api, delete::{Deletion, check_options, check_preconditions, plan}, stored::{decode_stored, to_storage, written_object}};
+use super::{
+    Api,
+    delete::{Deletion, check_options, check_preconditions, plan},
+    stored::{decode_stored, to_storage, written_object},
+};
+use crate::{
+    admission::{
+        disruption_budget,
+        request::{Caller, RequestOptions},
+    },
+    api::{GroupVersionKind, StoredObject, Target, WriteOptions, WriteResult, state::RequestState},
+    auth::authorization::Verb,
+    registry::{Causes, RegisteredResource, meta},
+    status_error::{Result, StatusError},
+    storage::{Outcome, RelatedUpdate, Write, keys},
+};
 
 /// Attempts, if others change the pod or its budget.
 const ATTEMPTS: usize = 256;

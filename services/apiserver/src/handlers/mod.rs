@@ -37,11 +37,32 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use objects::selector::{Fields, Labels};
-use process_runtime::{clock::{Clock, self}, shutdown::Shutdown};
+use process_runtime::{
+    clock::{self, Clock},
+    shutdown::Shutdown,
+};
 use proto::codec::ResourceInfo;
 use tokio_util::task::TaskTracker;
 
-use crate::{Options, admission::{Admission, cluster::Cluster, rule::Attempt}, aggregation::Aggregation, api::{GroupVersionKind, RequestContext, Selection, Target, state::RequestState}, auth::{authentication::Authentication, authorization::{Attributes, Authorizer, Decision, Verb}}, backends::Backends, flow_control::FlowControl, kubelet_client::KubeletClients, kubelet_stats::KubeletStats, metrics::Metrics, registry::{AnyObject, Catalog, RegisteredResource, Settings, custom}, service_client::ServiceClients, status_error::{Result, StatusError}, storage::{Objects, ResourceLookup, Store, TtlLeases, WatchCache}};
+use crate::{
+    Options,
+    admission::{Admission, cluster::Cluster, rule::Attempt},
+    aggregation::Aggregation,
+    api::{GroupVersionKind, RequestContext, Selection, Target, state::RequestState},
+    auth::{
+        authentication::Authentication,
+        authorization::{Attributes, Authorizer, Decision, Verb},
+    },
+    backends::Backends,
+    flow_control::FlowControl,
+    kubelet_client::KubeletClients,
+    kubelet_stats::KubeletStats,
+    metrics::Metrics,
+    registry::{AnyObject, Catalog, RegisteredResource, Settings, custom},
+    service_client::ServiceClients,
+    status_error::{Result, StatusError},
+    storage::{Objects, ResourceLookup, Store, TtlLeases, WatchCache},
+};
 
 /// The API on top of one store.
 pub struct Api {

@@ -6,7 +6,14 @@
 use objects::selector::Fields;
 use proto::codec::ResourceInfo;
 
-use crate::{api::{RequestContext, Selection, StoredObject, verbs::is_resource}, status_error::{Result, StatusError}, storage::protobuf_field::{Mask::{Part, Whole, self}, self}};
+use crate::{
+    api::{RequestContext, Selection, StoredObject, verbs::is_resource},
+    status_error::{Result, StatusError},
+    storage::protobuf_field::{
+        self,
+        Mask::{self, Part, Whole},
+    },
+};
 
 /// The user in the certificate of every node's proxy.
 const PROXY: &str = "system:kube-proxy";

@@ -5,14 +5,36 @@
 //!
 //! A node or pod that is not measured, since its kubelet does not answer or no container runs, has no object here.
 
-use std::{collections::{BTreeMap, BTreeSet, HashMap}, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+};
 
 use objects::condition;
 use prost::Message;
-use proto::{Resource as _, codec::ResourceInfo, forestay::node::v1::{PodStats, StatsRequest, StatsResponse, Usage}, k8s::{core::v1::Node, meta::v1::{Duration, ObjectMeta, Time}, metrics::v1beta1::{ContainerMetrics, NodeMetrics, PodMetrics}, resource::Quantity}, quantity::{Amount, Format}};
+use proto::{
+    Resource as _,
+    codec::ResourceInfo,
+    forestay::node::v1::{PodStats, StatsRequest, StatsResponse, Usage},
+    k8s::{
+        core::v1::Node,
+        meta::v1::{Duration, ObjectMeta, Time},
+        metrics::v1beta1::{ContainerMetrics, NodeMetrics, PodMetrics},
+        resource::Quantity,
+    },
+    quantity::{Amount, Format},
+};
 
-use crate::{aggregation::AggregatedApi, api::{CUSTOM_ARM, ListOptions, ObjectList, RequestContext, StoredObject, Target}, auth::authorization::Verb, kubelet_client::kubelet_error, registry::RegisteredResource, status_error::{Result, StatusError}, storage::protobuf_field};
 use super::Api;
+use crate::{
+    aggregation::AggregatedApi,
+    api::{CUSTOM_ARM, ListOptions, ObjectList, RequestContext, StoredObject, Target},
+    auth::authorization::Verb,
+    kubelet_client::kubelet_error,
+    registry::RegisteredResource,
+    status_error::{Result, StatusError},
+    storage::protobuf_field,
+};
 
 /// `spec.nodeName` in a Pod's message.
 const POD_NODE_NAME: &[u32] = &[2, 10];

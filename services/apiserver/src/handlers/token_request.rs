@@ -6,11 +6,29 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use objects::volume::{claims_of, csi};
 use prost::Message;
-use proto::{Kind, Resource, codec::schema, k8s::{authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec, TokenRequestStatus}, core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret, ServiceAccount}, meta::v1::{ObjectMeta, Time}, storage::v1::CsiDriver}};
+use proto::{
+    Kind, Resource,
+    codec::schema,
+    k8s::{
+        authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec, TokenRequestStatus},
+        core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret, ServiceAccount},
+        meta::v1::{ObjectMeta, Time},
+        storage::v1::CsiDriver,
+    },
+};
 use uuid::Uuid;
 
-use crate::{admission::request::{Caller, RequestOptions}, api::{GroupVersionKind, StoredObject, Target, WriteOptions, WriteResult, state::RequestState}, auth::{authorization::{Attributes, Verb, node_of}, tokens::claims::{Binding, Claims, Reference, account_user}}, registry::Causes, status_error::{Result, StatusError}};
 use super::Api;
+use crate::{
+    admission::request::{Caller, RequestOptions},
+    api::{GroupVersionKind, StoredObject, Target, WriteOptions, WriteResult, state::RequestState},
+    auth::{
+        authorization::{Attributes, Verb, node_of},
+        tokens::claims::{Binding, Claims, Reference, account_user},
+    },
+    registry::Causes,
+    status_error::{Result, StatusError},
+};
 
 const GROUP: &str = "authentication.k8s.io";
 const SECONDS_DEFAULT: i64 = 3600;

@@ -8,10 +8,35 @@ use futures::future::BoxFuture;
 use http::{Method, StatusCode, header, request::Parts};
 use objects::selector::Fields;
 use prost::Message;
-use proto::{envelope, k8s::meta::v1::{DeleteOptions, Status, StatusDetails}, schema::Resource};
+use proto::{
+    envelope,
+    k8s::meta::v1::{DeleteOptions, Status, StatusDetails},
+    schema::Resource,
+};
 
-use crate::{api::{DeleteResult, GroupVersionKind, Patch, PatchKind, Target, WatchSet, WriteOptions, WriteResult, state::RequestState, verbs::{CONNECTIONS, is_resource}}, auth::authorization::Verb, handlers::{Api, patch::check_name}, registry::{Causes, custom}, request_info::RequestInfo, status_error::{Result, StatusError}};
-use super::{accept, body, exec, format::ResponseFormat, list, logs, path::ObjectPath, port_forward, proxy, query::{ListOrWatch, Query, self}, response, streams::{self, upgrade::is_websocket}, text, watch};
+use super::{
+    accept, body, exec,
+    format::ResponseFormat,
+    list, logs,
+    path::ObjectPath,
+    port_forward, proxy,
+    query::{self, ListOrWatch, Query},
+    response,
+    streams::{self, upgrade::is_websocket},
+    text, watch,
+};
+use crate::{
+    api::{
+        DeleteResult, GroupVersionKind, Patch, PatchKind, Target, WatchSet, WriteOptions, WriteResult,
+        state::RequestState,
+        verbs::{CONNECTIONS, is_resource},
+    },
+    auth::authorization::Verb,
+    handlers::{Api, patch::check_name},
+    registry::{Causes, custom},
+    request_info::RequestInfo,
+    status_error::{Result, StatusError},
+};
 
 /// A request for an object or a collection.
 struct ObjectRequest<'a> {

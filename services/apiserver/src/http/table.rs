@@ -1,13 +1,19 @@
 //! Server-side printing: objects as rows of a Table, as `kubectl get` requests them.
 
 use bytes::Bytes;
-use model::table::{custom::CustomColumn, self};
+use model::table::{self, custom::CustomColumn};
 use objects::{condition, phase};
 use proto::k8s::meta::v1::ListMeta;
 use serde_json::{Value, json};
 
-use crate::{api::{GroupVersionKind, StoredObject}, status_error::{Result, StatusError}};
-use super::{accept::META, format::{IncludeObject, ResponseFormat, list_meta_json, partial_metadata_json}};
+use super::{
+    accept::META,
+    format::{IncludeObject, ResponseFormat, list_meta_json, partial_metadata_json},
+};
+use crate::{
+    api::{GroupVersionKind, StoredObject},
+    status_error::{Result, StatusError},
+};
 
 /// The beginning of a Table, up to the opening bracket of its rows.
 pub fn head(gvk: GroupVersionKind, format: ResponseFormat, meta: &ListMeta) -> Vec<u8> {
@@ -78,8 +84,10 @@ fn encode_row(stored: &StoredObject, format: ResponseFormat) -> Result<Bytes> {
 fn finish_row(cells: &Value, completed: Option<&str>, stored: &StoredObject, format: ResponseFormat) -> Result<Bytes> {
     let mut out = format!("{{\"cells\":{cells}").into_bytes();
     if let Some(reason) = completed {
-        let message = if reason == phase::pod::SUCCEEDED { "The pod has completed successfully." } else { "The pod failed." };
-        let conditions = json!([{ "type": "Completed", "status": condition::TRUE, "reason": reason, "message": message }]);
+        let message =
+            if reason == phase::pod::SUCCEEDED { "The pod has completed successfully." } else { "The pod failed." };
+        let conditions =
+            json!([{ "type": "Completed", "status": condition::TRUE, "reason": reason, "message": message }]);
         out.extend_from_slice(format!(",\"conditions\":{conditions}").as_bytes());
     }
     let object: Bytes = match format.include {

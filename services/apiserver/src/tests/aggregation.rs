@@ -10,12 +10,20 @@ use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
 use objects::condition;
 use process_runtime::tls::{Ca, ClientAuth, Subject, server_config};
-use proto::k8s::{apiregistration::v1::{ApiService, ApiServiceSpec, ServiceReference}, core::v1::ConfigMap, discovery::v1::EndpointSlice, metrics::v1beta1::NodeMetrics};
+use proto::k8s::{
+    apiregistration::v1::{ApiService, ApiServiceSpec, ServiceReference},
+    core::v1::ConfigMap,
+    discovery::v1::EndpointSlice,
+    metrics::v1beta1::NodeMetrics,
+};
 use serde_json::{Value, json};
-use tokio::{io::{AsyncReadExt, AsyncWriteExt}, net::TcpListener};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpListener,
+};
 use tower::ServiceExt;
 
-use super::{*, https::serve_https, one_port::serve, proxying::cluster_with_pod};
+use super::{https::serve_https, one_port::serve, proxying::cluster_with_pod, *};
 
 const OPENAPI_V3: &str = "/openapi/v3/apis/ships.org/v1?hash=1234";
 

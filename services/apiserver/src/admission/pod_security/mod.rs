@@ -13,11 +13,26 @@ mod volumes;
 use std::collections::{BTreeMap, BTreeSet};
 
 use objects::label::POD_SECURITY_PREFIX;
-use proto::{Kind, k8s::{apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet}, batch::v1::{CronJob, Job}, core::v1::{Namespace, Pod, PodSpec, PodTemplate, PodTemplateSpec, ReplicationController}, meta::v1::ObjectMeta}};
+use proto::{
+    Kind,
+    k8s::{
+        apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
+        batch::v1::{CronJob, Job},
+        core::v1::{Namespace, Pod, PodSpec, PodTemplate, PodTemplateSpec, ReplicationController},
+        meta::v1::ObjectMeta,
+    },
+};
 
-use crate::{api::notes::Notes, registry::{Causes, self}};
-use self::{checks::violations, policy::{Level, Standard}, violation::Violation};
 pub(crate) use self::policy::Policy;
+use self::{
+    checks::violations,
+    policy::{Level, Standard},
+    violation::Violation,
+};
+use crate::{
+    api::notes::Notes,
+    registry::{self, Causes},
+};
 
 /// Pods that are checked when the label of their namespace changes.
 pub(super) const PODS_MAX: usize = 3000;

@@ -86,12 +86,17 @@ impl Policy {
     /// for enforcement, and as none for the rest; a wrong version as the latest.
     pub fn of(labels: &BTreeMap<String, String>) -> (Self, Causes) {
         let (mut policy, mut causes) = (Self::default(), Causes::default());
-        if !labels.range(POD_SECURITY_PREFIX.to_owned()..).next().is_some_and(|(key, _)| key.starts_with(POD_SECURITY_PREFIX)) {
+        if !labels
+            .range(POD_SECURITY_PREFIX.to_owned()..)
+            .next()
+            .is_some_and(|(key, _)| key.starts_with(POD_SECURITY_PREFIX))
+        {
             return (policy, causes);
         }
         let mut warns_as_enforced = false;
         for mode in ["enforce", "audit", "warn"] {
-            let (key, version_key) = (format!("{POD_SECURITY_PREFIX}{mode}"), format!("{POD_SECURITY_PREFIX}{mode}-version"));
+            let (key, version_key) =
+                (format!("{POD_SECURITY_PREFIX}{mode}"), format!("{POD_SECURITY_PREFIX}{mode}-version"));
             let standard = match mode {
                 "enforce" => &mut policy.enforce,
                 "audit" => &mut policy.audit,
@@ -151,7 +156,8 @@ mod tests {
             ("enforce=baseline enforce-version=1.20", "baseline:latest privileged:latest baseline:latest", 1),
         ] {
             let pairs = labels.split_whitespace().filter_map(|pair| pair.split_once('='));
-            let labels_of = pairs.map(|(mode, value)| (format!("{POD_SECURITY_PREFIX}{mode}"), value.to_owned())).collect();
+            let labels_of =
+                pairs.map(|(mode, value)| (format!("{POD_SECURITY_PREFIX}{mode}"), value.to_owned())).collect();
             let (Policy { enforce, audit, warn }, causes) = Policy::of(&labels_of);
             assert_eq!(format!("{enforce} {audit} {warn}"), expected, "{labels}");
             assert_eq!(causes.into_causes().len(), mistakes, "{labels}");

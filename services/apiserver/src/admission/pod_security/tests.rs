@@ -200,7 +200,8 @@ fn only_stricter_labels_are_held_against_running_pods() {
     let namespace = |labels: &str| -> Namespace {
         let labels = labels.split_whitespace().filter_map(|pair| pair.split_once('='));
         let mut namespace = Namespace::default();
-        namespace.meta_mut().labels = labels.map(|(mode, value)| (format!("{POD_SECURITY_PREFIX}{mode}"), value.into())).collect();
+        namespace.meta_mut().labels =
+            labels.map(|(mode, value)| (format!("{POD_SECURITY_PREFIX}{mode}"), value.into())).collect();
         namespace
     };
     let stricter = |new: &str, old: &str| match stricter_standard(&namespace(new), Some(&namespace(old))) {

@@ -1,9 +1,15 @@
 //! Which requests a policy or binding applies to: rules with names of objects, rules for exceptions, and selectors.
 
 use objects::selector::Error;
-use proto::{codec::ResourceInfo, k8s::admissionregistration::v1::{MatchResources, NamedRuleWithOperations}};
+use proto::{
+    codec::ResourceInfo,
+    k8s::admissionregistration::v1::{MatchResources, NamedRuleWithOperations},
+};
 
-use crate::{admission::{matching::Matching, request::AdmissionRequest}, status_error::Result};
+use crate::{
+    admission::{matching::Matching, request::AdmissionRequest},
+    status_error::Result,
+};
 
 pub(super) struct Constraints {
     rules: Vec<NamedRule>,

@@ -8,8 +8,13 @@ use prost::Message as _;
 use proto::codec::{proto_to_value, schema};
 use serde_json::Value;
 
-use crate::{admission::request::{AdmissionRequest, View, is_namespaces}, api::RequestContext, auth::authorization::{Action, Attributes, Authorizer as Rights}, status_error::{Result, StatusError}};
 use super::evaluation::Inputs;
+use crate::{
+    admission::request::{AdmissionRequest, View, is_namespaces},
+    api::RequestContext,
+    auth::authorization::{Action, Attributes, Authorizer as Rights},
+    status_error::{Result, StatusError},
+};
 
 /// The values of a request's variables, in the version that a policy wants.
 pub(crate) struct Prepared<'a> {

@@ -1,10 +1,17 @@
 //! The parameters of a policy: objects that its bindings name.
 
 use objects::selector::Labels;
-use proto::{codec::{ResourceInfo, proto_to_value, schema}, k8s::admissionregistration::v1::{ParamKind, ParamRef}};
+use proto::{
+    codec::{ResourceInfo, proto_to_value, schema},
+    k8s::admissionregistration::v1::{ParamKind, ParamRef},
+};
 use serde_json::Value;
 
-use crate::{admission::{cluster::Cluster, request::AdmissionRequest}, registry::RegisteredResource, storage::{Entry, keys}};
+use crate::{
+    admission::{cluster::Cluster, request::AdmissionRequest},
+    registry::RegisteredResource,
+    storage::{Entry, keys},
+};
 
 /// Parameters that one selector may select.
 const PARAMS_MAX: usize = 1000;

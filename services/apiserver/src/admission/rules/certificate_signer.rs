@@ -5,9 +5,17 @@
 
 use objects::signer::APISERVER_CLIENT;
 use process_runtime::tls::CertificateRequest;
-use proto::{codec::ResourceInfo, k8s::certificates::v1::{CertificateSigningRequest, ClusterTrustBundle, PodCertificateRequest}};
+use proto::{
+    codec::ResourceInfo,
+    k8s::certificates::v1::{CertificateSigningRequest, ClusterTrustBundle, PodCertificateRequest},
+};
 
-use crate::{admission::rule::Attempt, auth::authorization::Attributes, registry::{AnyObject, Causes, validate_issue_time}, status_error::{Result, StatusError}};
+use crate::{
+    admission::rule::Attempt,
+    auth::authorization::Attributes,
+    registry::{AnyObject, Causes, validate_issue_time},
+    status_error::{Result, StatusError},
+};
 
 const MASTERS: &str = "system:masters";
 

@@ -4,10 +4,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use objects::node::NAME_FIELD;
-use proto::k8s::resource::v1::{AllocatedDeviceStatus, DeviceRequestAllocationResult, ResourceClaim, ResourceClaimStatus};
+use proto::k8s::resource::v1::{
+    AllocatedDeviceStatus, DeviceRequestAllocationResult, ResourceClaim, ResourceClaimStatus,
+};
 
-use crate::{admission::rule::Attempt, api::RequestContext, auth::authorization::Attributes, registry::{AnyObject, Causes, replacement}, status_error::{Result, StatusError}};
 use super::device_access;
+use crate::{
+    admission::rule::Attempt,
+    api::RequestContext,
+    auth::authorization::Attributes,
+    registry::{AnyObject, Causes, replacement},
+    status_error::{Result, StatusError},
+};
 
 /// In the user's extra: the node of the pod to which its token is bound.
 const NODE_NAME: &str = "authentication.kubernetes.io/node-name";

@@ -4,10 +4,13 @@
 use std::sync::Arc;
 
 use objects::resources::{Amount, Quantities, Resources, pod_limits, pod_requests};
-use proto::k8s::{core::v1::{Container, LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod}, storage::v1::StorageClass};
+use proto::k8s::{
+    core::v1::{Container, LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod},
+    storage::v1::StorageClass,
+};
 
-use crate::{admission::rule::Attempt, registry::AnyObject, status_error::Result};
 use super::storage;
+use crate::{admission::rule::Attempt, registry::AnyObject, status_error::Result};
 
 const CONTAINER: &str = "Container";
 const POD: &str = "Pod";

@@ -2,9 +2,19 @@
 //! Follows `admitPodCertificateRequest`.
 
 use objects::annotation::CONFIG_MIRROR;
-use proto::{Kind, Resource, codec::{ResourceInfo, schema}, k8s::{certificates::v1::PodCertificateRequest, core::v1::{Node, Pod, ServiceAccount}}};
+use proto::{
+    Kind, Resource,
+    codec::{ResourceInfo, schema},
+    k8s::{
+        certificates::v1::PodCertificateRequest,
+        core::v1::{Node, Pod, ServiceAccount},
+    },
+};
 
-use crate::{status_error::{Result, StatusError}, storage::{Objects, keys}};
+use crate::{
+    status_error::{Result, StatusError},
+    storage::{Objects, keys},
+};
 
 /// # Errors
 /// 403 unless the request is for a pod of this node, as the store has it. 500 if an object that it names is missing or has

@@ -6,10 +6,26 @@
 
 use objects::{annotation::CONFIG_MIRROR, label, signer};
 use process_runtime::tls::CertificateRequest;
-use proto::{Resource, codec::{ResourceInfo, schema}, k8s::{certificates::v1::{CertificateSigningRequest, PodCertificateRequest}, core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod}, meta::v1::{ObjectMeta, OwnerReference}, resource::v1::ResourceSlice}};
+use proto::{
+    Resource,
+    codec::{ResourceInfo, schema},
+    k8s::{
+        certificates::v1::{CertificateSigningRequest, PodCertificateRequest},
+        core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod},
+        meta::v1::{ObjectMeta, OwnerReference},
+        resource::v1::ResourceSlice,
+    },
+};
 
-use crate::{admission::rule::Attempt, api::{RequestContext, Target}, auth::{authorization::node_of, node}, registry::{AnyObject, replacement}, status_error::{Result, StatusError}, storage::{Objects, keys}};
 use super::{node_certificates, storage};
+use crate::{
+    admission::rule::Attempt,
+    api::{RequestContext, Target},
+    auth::{authorization::node_of, node},
+    registry::{AnyObject, replacement},
+    status_error::{Result, StatusError},
+    storage::{Objects, keys},
+};
 
 const NODE_RESTRICTION: &str = "node-restriction.kubernetes.io";
 /// Labels of Kubernetes that a node may give itself, and the ends of names below which it may choose any.
@@ -110,7 +126,9 @@ fn check_create(node: &str, object: &dyn AnyObject, resource: &ResourceInfo) -> 
 fn check_mirror_pod<'a>(node: &str, pod: &'a Pod) -> Result<&'a OwnerReference, String> {
     let meta = pod.meta();
     if !meta.annotations.contains_key(CONFIG_MIRROR) {
-        return Err(format!("pod does not have {CONFIG_MIRROR:?} annotation, node {node:?} can only create mirror pods"));
+        return Err(format!(
+            "pod does not have {CONFIG_MIRROR:?} annotation, node {node:?} can only create mirror pods"
+        ));
     }
     if objects::pod::spec(pod).node_name != node {
         return Err(format!("node {node:?} can only create pods with spec.nodeName set to itself"));

@@ -1,6 +1,6 @@
 //! TaintNodesByCondition admission: a new node gets no pods before it is ready. The node controller removes the taint.
 
-use objects::taint::{NOT_READY, NO_SCHEDULE};
+use objects::taint::{NO_SCHEDULE, NOT_READY};
 use proto::k8s::core::v1::{Node, Taint};
 
 use crate::{admission::rule::Attempt, registry::AnyObject, status_error::Result};

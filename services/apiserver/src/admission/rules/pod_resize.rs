@@ -1,10 +1,25 @@
 //! PodResizeValidator admission: a pod is not resized beyond what its node can ever give.
 
-use objects::{label, resources::{Resources, pod_requests}};
+use objects::{
+    label,
+    resources::{Resources, pod_requests},
+};
 use prost::Message;
-use proto::{Resource, codec::schema, k8s::{core::v1::{Node, Pod}, meta::v1::StatusCause}};
+use proto::{
+    Resource,
+    codec::schema,
+    k8s::{
+        core::v1::{Node, Pod},
+        meta::v1::StatusCause,
+    },
+};
 
-use crate::{admission::rule::Attempt, registry::AnyObject, status_error::{Result, StatusError}, storage::keys};
+use crate::{
+    admission::rule::Attempt,
+    registry::AnyObject,
+    status_error::{Result, StatusError},
+    storage::keys,
+};
 
 pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
     let (Some(pod), Some(old)) = (object.as_kind::<Pod>(), attempt.old_as::<Pod>()) else { return Ok(()) };

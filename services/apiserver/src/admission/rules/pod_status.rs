@@ -3,12 +3,22 @@
 //! What a node reports of its own pods is not checked: kubelets of earlier versions do not know these rules, and a report that
 //! is refused would freeze the pod's readiness and addresses.
 
-use std::{collections::{BTreeMap, BTreeSet}, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use objects::validate;
-use proto::k8s::core::v1::{Container, ContainerRestartRule, ContainerStatus, Pod, PodSpec, PodStatus, ResourceHealth, ResourceStatus};
+use proto::k8s::core::v1::{
+    Container, ContainerRestartRule, ContainerStatus, Pod, PodSpec, PodStatus, ResourceHealth, ResourceStatus,
+};
 
-use crate::{admission::rule::Attempt, auth::authorization::node_of, registry::{AnyObject, Causes}, status_error::{Result, StatusError}};
+use crate::{
+    admission::rule::Attempt,
+    auth::authorization::node_of,
+    registry::{AnyObject, Causes},
+    status_error::{Result, StatusError},
+};
 
 const HEALTH: &[&str] = &["Healthy", "Unhealthy", "Unknown"];
 const HEALTH_MESSAGE_BYTES_MAX: usize = 1024;

@@ -7,7 +7,16 @@ use std::collections::BTreeSet;
 use objects::rbac::{COMBINATIONS_MAX, GROUP, combinations, compact, describe, uncovered};
 use proto::k8s::rbac::v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef};
 
-use crate::{admission::{cluster::Cluster, rule::Attempt}, api::{RequestContext, Target}, auth::{authorization::{Attributes, is_superuser}, rbac::missing_role}, registry::{AnyObject, Causes}, status_error::{Result, StatusError}};
+use crate::{
+    admission::{cluster::Cluster, rule::Attempt},
+    api::{RequestContext, Target},
+    auth::{
+        authorization::{Attributes, is_superuser},
+        rbac::missing_role,
+    },
+    registry::{AnyObject, Causes},
+    status_error::{Result, StatusError},
+};
 
 pub(super) fn applies(attempt: &Attempt<'_>, _: &dyn AnyObject) -> bool {
     attempt.target.resource.resource.group == GROUP && !is_superuser(attempt.state)

@@ -1,9 +1,16 @@
 //! RuntimeClass admission: a pod gets the overhead of its RuntimeClass, and runs only on nodes that have it.
 
 use objects::resources::{Quantities, Resources};
-use proto::k8s::{core::v1::{Pod, Toleration}, node::v1::{RuntimeClass, Scheduling}};
+use proto::k8s::{
+    core::v1::{Pod, Toleration},
+    node::v1::{RuntimeClass, Scheduling},
+};
 
-use crate::{admission::{cluster::Cluster, rule::Attempt}, registry::AnyObject, status_error::Result};
+use crate::{
+    admission::{cluster::Cluster, rule::Attempt},
+    registry::AnyObject,
+    status_error::Result,
+};
 
 const OWN_OVERHEAD: &str = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
 

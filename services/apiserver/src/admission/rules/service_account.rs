@@ -4,9 +4,18 @@
 use std::collections::BTreeSet;
 
 use objects::annotation::{CONFIG_MIRROR, ENFORCE_MOUNTABLE_SECRETS};
-use proto::k8s::core::v1::{ConfigMapProjection, DownwardApiProjection, DownwardApiVolumeFile, EnvFromSource, EnvVar, KeyToPath, LocalObjectReference, ObjectFieldSelector, Pod, PodSpec, ProjectedVolumeSource, ServiceAccount, ServiceAccountTokenProjection, Volume, VolumeMount, VolumeProjection, VolumeSource};
+use proto::k8s::core::v1::{
+    ConfigMapProjection, DownwardApiProjection, DownwardApiVolumeFile, EnvFromSource, EnvVar, KeyToPath,
+    LocalObjectReference, ObjectFieldSelector, Pod, PodSpec, ProjectedVolumeSource, ServiceAccount,
+    ServiceAccountTokenProjection, Volume, VolumeMount, VolumeProjection, VolumeSource,
+};
 
-use crate::{admission::{cluster::Cluster, rule::Attempt}, auth::node::{UsedKind, self}, registry::{AnyObject, meta::generate_name}, status_error::Result};
+use crate::{
+    admission::{cluster::Cluster, rule::Attempt},
+    auth::node::{self, UsedKind},
+    registry::{AnyObject, meta::generate_name},
+    status_error::Result,
+};
 
 const DEFAULT: &str = "default";
 /// Begins the name of the volume with the token, the cluster's CA and the namespace.

@@ -1,7 +1,14 @@
 //! DefaultStorageClass, PersistentVolumeClaimResize and StorageObjectInUseProtection admission.
 
-use objects::{meta::add_finalizer, phase, volume::{CLAIM_PROTECTION, VOLUME_PROTECTION, claim_class, default_class, has_class, local, requested}};
-use proto::k8s::{core::v1::{PersistentVolume, PersistentVolumeClaim}, storage::v1::StorageClass};
+use objects::{
+    meta::add_finalizer,
+    phase,
+    volume::{CLAIM_PROTECTION, VOLUME_PROTECTION, claim_class, default_class, has_class, local, requested},
+};
+use proto::k8s::{
+    core::v1::{PersistentVolume, PersistentVolumeClaim},
+    storage::v1::StorageClass,
+};
 
 use crate::{admission::rule::Attempt, registry::AnyObject, status_error::Result};
 

@@ -1,16 +1,25 @@
 //! What the pods of each node use. Follows the store, as the caches of admission do.
 
-use std::{collections::{BTreeSet, HashMap, HashSet}, sync::Arc};
+use std::{
+    collections::{BTreeSet, HashMap, HashSet},
+    sync::Arc,
+};
 
 use model::volume::local;
 use objects::annotation::CONFIG_MIRROR;
 use parking_lot::RwLock;
 use prost::Message;
-use proto::{codec::{ResourceInfo, schema}, k8s::core::v1::{PersistentVolume, Pod}};
+use proto::{
+    codec::{ResourceInfo, schema},
+    k8s::core::v1::{PersistentVolume, Pod},
+};
 use tracing::warn;
 
-use crate::{status_error::Result, storage::{Entry, Event, Objects, keys, protobuf_field}};
 use super::references::{UsedKind, UsedObject, of_pod, secrets_of_volume};
+use crate::{
+    status_error::Result,
+    storage::{Entry, Event, Objects, keys, protobuf_field},
+};
 
 /// Group and plural.
 const KINDS: &[(&str, &str)] = &[

@@ -50,7 +50,6 @@ impl Writer {
     }
 }
 
-
 /// Whether the client has the document with this hash.
 pub fn is_known(hash: &str, request: &HeaderMap) -> bool {
     text(request, header::IF_NONE_MATCH).is_some_and(|known| known.trim_matches('"') == hash)

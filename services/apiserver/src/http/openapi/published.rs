@@ -8,13 +8,28 @@ use std::{collections::BTreeMap, sync::Arc};
 use axum::response::Response;
 use http::HeaderMap;
 use prost::Message;
-use proto::{Resource, codec::{ResourceInfo, schema}, k8s::apiextensions::v1::CustomResourceDefinition};
+use proto::{
+    Resource,
+    codec::{ResourceInfo, schema},
+    k8s::apiextensions::v1::CustomResourceDefinition,
+};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use tokio::sync::Mutex;
 
-use crate::{handlers::Api, registry::custom::CustomResources, status_error::{Result, StatusError}, storage::keys};
-use super::{Section, built_in, custom::CustomKind, document::{is_known, not_modified}, sections, super::{accept::JSON, generated}, v2};
+use super::{
+    super::{accept::JSON, generated},
+    Section, built_in,
+    custom::CustomKind,
+    document::{is_known, not_modified},
+    sections, v2,
+};
+use crate::{
+    handlers::Api,
+    registry::custom::CustomResources,
+    status_error::{Result, StatusError},
+    storage::keys,
+};
 
 /// The documents of one API server.
 #[derive(Default)]

@@ -9,8 +9,16 @@ use hyper::upgrade::OnUpgrade;
 use objects::selector::{Fields, Labels};
 use process_runtime::grpc::ConnectInfo;
 
-use crate::{aggregation::{AggregatedApi, front_proxy::set_identity}, api::{RequestContext, state::RequestState}, auth::authorization::Attributes, handlers::Api, http::query::Query, request_info::RequestInfo, status_error::{Result, StatusError}};
-use super::{headers, super::path::percent_decoded_bytes, until_server_stops, upgrade};
+use super::{super::path::percent_decoded_bytes, headers, until_server_stops, upgrade};
+use crate::{
+    aggregation::{AggregatedApi, front_proxy::set_identity},
+    api::{RequestContext, state::RequestState},
+    auth::authorization::Attributes,
+    handlers::Api,
+    http::query::Query,
+    request_info::RequestInfo,
+    status_error::{Result, StatusError},
+};
 
 /// How long a server may take to begin its answer. Clients ask for the resources of all servers at once, so that one without an
 /// answer would delay them.

@@ -14,15 +14,38 @@ use http_body_util::{BodyStream, StreamBody};
 use hyper::{body::Body as _, upgrade::OnUpgrade};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
-use process_runtime::{grpc::ConnectInfo, long_running::{stopping, until_shutdown}, shutdown::Shutdown};
+use process_runtime::{
+    grpc::ConnectInfo,
+    long_running::{stopping, until_shutdown},
+    shutdown::Shutdown,
+};
 use tokio::io::AsyncWriteExt;
 
-use crate::{api::state::RequestState, handlers::Api, status_error::{Result, StatusError}};
 use self::{links::Links, page::Page};
-use super::{path::{ObjectPath, percent_decoded_bytes}, text};
+use super::{
+    path::{ObjectPath, percent_decoded_bytes},
+    text,
+};
+use crate::{
+    api::state::RequestState,
+    handlers::Api,
+    status_error::{Result, StatusError},
+};
 
 /// What is escaped in a segment of a proxied path.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'$').remove(b'&').remove(b'+').remove(b',').remove(b':').remove(b';').remove(b'=').remove(b'@');
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b'~')
+    .remove(b'$')
+    .remove(b'&')
+    .remove(b'+')
+    .remove(b',')
+    .remove(b':')
+    .remove(b';')
+    .remove(b'=')
+    .remove(b'@');
 
 pub fn serve<'a>(
     api: &'a Api,

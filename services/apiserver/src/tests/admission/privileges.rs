@@ -2,9 +2,25 @@
 
 use expect_test::expect;
 use objects::annotation::CONFIG_MIRROR;
-use proto::{Kind, etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op}, k8s::{apps::v1::Deployment, coordination::v1::Lease, core::v1::{Binding, Node, Service}, rbac::v1::{ClusterRole, ClusterRoleBinding}, resource::v1::ResourceClaim}};
+use proto::{
+    Kind,
+    etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op},
+    k8s::{
+        apps::v1::Deployment,
+        coordination::v1::Lease,
+        core::v1::{Binding, Node, Service},
+        rbac::v1::{ClusterRole, ClusterRoleBinding},
+        resource::v1::ResourceClaim,
+    },
+};
 
-use crate::{api::PodBinding, auth::authorization::{Attributes, Verb}, older_masters, storage::keys, tests::*};
+use crate::{
+    api::PodBinding,
+    auth::authorization::{Attributes, Verb},
+    older_masters,
+    storage::keys,
+    tests::*,
+};
 
 const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/c";
 

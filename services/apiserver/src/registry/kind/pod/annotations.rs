@@ -4,11 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use objects::annotation::CONFIG_MIRROR;
 use prost::Message;
-use proto::{Kind, codec::{schema, value_to_proto}, k8s::core::v1::{AppArmorProfile, Container, Pod, PodSpec, Toleration}};
+use proto::{
+    Kind,
+    codec::{schema, value_to_proto},
+    k8s::core::v1::{AppArmorProfile, Container, Pod, PodSpec, Toleration},
+};
 use serde_json::{Value, json};
 
+use super::{
+    os::is_windows,
+    security::is_valid_app_armor,
+    validation::{Member, members, validate_descending, validate_toleration},
+};
 use crate::registry::Causes;
-use super::{os::is_windows, security::is_valid_app_armor, validation::{Member, members, validate_descending, validate_toleration}};
 
 /// The container's name follows.
 pub(super) const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";

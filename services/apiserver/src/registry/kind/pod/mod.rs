@@ -27,9 +27,18 @@ mod volume;
 mod warnings;
 
 use objects::annotation::CONFIG_MIRROR;
-use proto::{Kind, k8s::{core::v1::{Pod, PodCondition, PodStatus}, meta::v1::Time}};
+use proto::{
+    Kind,
+    k8s::{
+        core::v1::{Pod, PodCondition, PodStatus},
+        meta::v1::Time,
+    },
+};
 
-use crate::{admission::rules::default_toleration_seconds, registry::{Causes, Strategy, strategy::set_defaults}};
+use crate::{
+    admission::rules::default_toleration_seconds,
+    registry::{Causes, Strategy, strategy::set_defaults},
+};
 
 pub(crate) use annotations::validate_update as validate_pod_annotations;
 pub(super) use defaults::{default_spec, round_up};

@@ -1,13 +1,19 @@
 //! Validation of pod specs and pod templates. Rules of single fields are options in `proto/k8s/api/core/v1.proto`.
 
-use std::{borrow::Cow, collections::{BTreeMap, BTreeSet}};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use model::validate;
 use objects::annotation::CONFIG_MIRROR;
-use proto::{Kind, k8s::core::v1::{Container, Pod, PodSpec, PodTemplateSpec, Toleration, VolumeSource}};
+use proto::{
+    Kind,
+    k8s::core::v1::{Container, Pod, PodSpec, PodTemplateSpec, Toleration, VolumeSource},
+};
 
-use crate::registry::{Causes, meta};
 use super::{annotations, container, dns, env, os, placement, resources, security, sysctl, volume};
+use crate::registry::{Causes, meta};
 
 const EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
 const PREEMPTION_POLICIES: &[&str] = &["PreemptLowerPriority", "Never"];

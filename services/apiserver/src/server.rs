@@ -245,21 +245,23 @@ impl Server {
         near
     }
 
-    fn serve_connection(
+    /// Answers a request as a connection of this user would, without the cost of HTTP's framing.
+    #[cfg(test)]
+    pub(crate) async fn answer_as(&self, context: RequestContext, request: Request<Body>) -> Response<Body> {
+        let service = self.service(context, None, AnonymousPermit::default(), false).unwrap();
+        hyper::service::Service::call(&service, request).await.unwrap()
+    }
+
+    /// `None` before the server has started.
+    fn service(
         &self,
-        connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         context: RequestContext,
-        origin: Origin<'_>,
-    ) {
-        let Some((rest, grpc)) = self.routers.get().cloned() else { return };
-        let (info, open, permit, is_seated) = match origin {
-            Origin::Socket(info, open, permit) => (Some(info), open.clone(), permit, false),
-            Origin::InProcess { is_seated } => {
-                (None, OpenConnections::default(), AnonymousPermit::default(), is_seated)
-            }
-        };
+        info: Option<ConnectInfo>,
+        permit: AnonymousPermit,
+        is_seated: bool,
+    ) -> Option<ConnectionService> {
+        let (rest, grpc) = self.routers.get().cloned()?;
         let certificate = CertificateCheck::new(&self.api, info.as_ref());
-        let connection = certificate.guard(connection);
         let expiry = info.as_ref().and_then(|info| info.certificate.as_ref()?.ends());
         let service = ConnectionService {
             api: self.api.clone(),
@@ -272,6 +274,23 @@ impl Server {
             permit,
             is_seated,
         };
+        Some(service)
+    }
+
+    fn serve_connection(
+        &self,
+        connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        context: RequestContext,
+        origin: Origin<'_>,
+    ) {
+        let (info, open, permit, is_seated) = match origin {
+            Origin::Socket(info, open, permit) => (Some(info), open.clone(), permit, false),
+            Origin::InProcess { is_seated } => {
+                (None, OpenConnections::default(), AnonymousPermit::default(), is_seated)
+            }
+        };
+        let Some(service) = self.service(context, info, permit, is_seated) else { return };
+        let (connection, expiry) = (service.certificate.guard(connection), service.expiry);
         // Hyper detects the HTTP version without a timeout: it waits for the HTTP/2 preface or something else.
         let (waiting, detected) = oneshot::channel::<()>();
         let (mut waiting, mut preface) = (Some(waiting), PREFACE);
@@ -398,12 +417,15 @@ struct ConnectionService {
     is_seated: bool,
 }
 
-impl hyper::service::Service<Request<hyper::body::Incoming>> for ConnectionService {
+impl<B> hyper::service::Service<Request<B>> for ConnectionService
+where
+    B: hyper::body::Body<Data = bytes::Bytes, Error: Into<axum::BoxError>> + Send + 'static,
+{
     type Response = Response<Body>;
     type Error = Infallible;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
 
-    fn call(&self, request: Request<hyper::body::Incoming>) -> Self::Future {
+    fn call(&self, request: Request<B>) -> Self::Future {
         let mut request = request.map(Body::new);
         if let Some(info) = &self.info {
             request.extensions_mut().insert(info.clone());

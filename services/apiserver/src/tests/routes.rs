@@ -20,7 +20,7 @@ use proto::{
 use serde_json::json;
 
 use super::{
-    wire::{Answer, Audited, Connection, framed, grpc, rest, user},
+    wire::{Answer, Audited, framed, grpc, rest, user},
     *,
 };
 use crate::{
@@ -51,7 +51,8 @@ const PATHS: [&str; 12] = [
 /// Sends the requests of one user, and notes what the audit log must say of each.
 struct Walker {
     user: String,
-    connection: Connection,
+    context: RequestContext,
+    server: Server,
     /// By the id of the event.
     audited: Vec<(String, String)>,
 }
@@ -63,7 +64,9 @@ impl Walker {
 
     /// Whether the request got past the table of verbs and authorization.
     async fn passes(&mut self, request: http::request::Builder, body: impl Into<Bytes>, audited: &str) -> bool {
-        let Answer { code, failure } = self.connection.send(request, body).await;
+        let body: Bytes = body.into();
+        let response = self.server.answer_as(self.context.clone(), request.body(body.into()).unwrap()).await;
+        let Answer { code, failure } = Answer::of(response).await;
         assert_ne!(code, 500, "{} {audited}: {failure}", self.user);
         self.audited.push((self.next_id(), format!("{} {audited} {code}", self.user)));
         !matches!(code, 401 | 403 | 405) && !failure.contains(StatusError::unknown_resource().message())
@@ -270,8 +273,8 @@ fn subresources(info: &ResourceInfo) -> impl Iterator<Item = &str> {
 /// have it, and on a few others.
 async fn walk(audited: &mut Audited, context: RequestContext, role: Option<&str>) -> Vec<String> {
     let cluster = &audited.cluster;
-    let (user, connection) = (context.user.clone(), Connection::of(&cluster.server, context).await);
-    let (mut walker, mut lines) = (Walker { user, connection, audited: Vec::new() }, Vec::new());
+    let (user, server) = (context.user.clone(), cluster.server.clone());
+    let (mut walker, mut lines) = (Walker { user, context, server, audited: Vec::new() }, Vec::new());
     let all: BTreeSet<&str> = cluster.api().resources().flat_map(subresources).collect();
     for info in cluster.api().resources() {
         let parts = match TRIED_WITH_ALL.contains(&info.resource.plural.as_str()) {

@@ -82,6 +82,12 @@ impl Connection {
 
     pub async fn send(&mut self, request: Builder, body: impl Into<Bytes>) -> Answer {
         let response = self.0.send_request(request.body(Full::new(body.into())).unwrap()).await.unwrap();
+        Answer::of(response.map(axum::body::Body::new)).await
+    }
+}
+
+impl Answer {
+    pub async fn of(response: http::Response<axum::body::Body>) -> Self {
         if let Some(status) = crate::grpc::status_of(response.headers()) {
             return Answer { code: u16::try_from(status.code).unwrap(), failure: status.message };
         }

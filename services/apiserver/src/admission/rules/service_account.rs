@@ -267,10 +267,13 @@ fn secrets_of<'a>(
 #[cfg(test)]
 mod tests {
     use expect_test::{Expect, expect};
+    use prost::Message;
+    use proto::k8s::core::v1::Node;
     use proto::k8s::core::v1::{NodeCondition, NodeStatus, NodeSystemInfo};
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::admission::nodes::{is_ready, lacks_tokens};
 
     /// Compares the volumes of a pod with this spec, and the mounts of its containers.
     fn check(spec: Value, account: Option<bool>, expected: Expect) {

@@ -44,9 +44,9 @@ struct State {
 }
 
 impl Default for MemoryStore {
-fn default() -> Self {
-Self::new()
-}
+    fn default() -> Self {
+        Self::new()
+    }
 }
 
 impl MemoryStore {

@@ -219,9 +219,9 @@ pub struct Defaults {
 }
 
 impl Default for Defaults {
-fn default() -> Self {
-Self::new()
-}
+    fn default() -> Self {
+        Self::new()
+    }
 }
 
 impl Defaults {

@@ -274,10 +274,8 @@ mod tests {
     use http_body_util::BodyExt;
     use proto::k8s::core::v1::{Pod, PodStatus};
 
-    use super::{
-        super::{path, table::IncludeObject},
-        *,
-    };
+    use super::{super::path, *};
+    use crate::http::format::IncludeObject;
 
     fn pod(name: &str, phase: &str) -> StoredObject {
         let status = Some(PodStatus { phase: phase.to_owned(), ..Default::default() });

@@ -26,14 +26,13 @@ use proto::{
 };
 use tracing::{debug, warn};
 
-use super::{default_roles::create_default_roles, default_storage_class, older_masters};
+use super::{default_roles::create_default_roles, default_storage_class, older_masters, service_addresses};
 use crate::{
-    controllers::{ensure::ensure, service_addresses},
+    controllers::ensure::ensure,
     handlers::{
         Api,
         guaranteed_update::{UpdateRequest, UpdateScope},
     },
-    service_addresses,
 };
 
 const NAMESPACES: &[&str] = &["default", "kube-system", "kube-public", "kube-node-lease"];

@@ -1,43 +1,66 @@
 //! What every request passes, REST and gRPC alike, before its route: impersonation, audit, priority and fairness, metrics.
 
-use std::{cell::RefCell, convert::Infallible, future::Future, panic::AssertUnwindSafe, sync::Arc};
+use std::{panic::AssertUnwindSafe, sync::Arc};
 
-use axum::body::{Body, HttpBody};
+use apiserver_auth::authentication::{Impersonator, Requester};
+use apiserver_kinds::warnings::printable;
+use apiserver_request::{
+    RequestContext,
+    state::{self, RequestState},
+    status_error::{Result, StatusError},
+};
+use apiserver_verbs::Api;
+use axum::{
+    Router,
+    body::{Body, HttpBody},
+};
 use futures::FutureExt;
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
 use tokio::time::Instant;
-use tracing::error;
+use tower::ServiceExt;
+use tracing::{Instrument, Span, error, error_span};
 
 use crate::{
-    admission::{
-        deadline,
-        notes::{self, Notes},
-    },
-    api::RequestContext,
-    auth::authentication::{Impersonator, Requester},
-    flow_control::{Classification, Rejected, Seat},
-    grpc,
-    handlers::Api,
-    http::{self as rest, query::Query},
-    metrics::RequestLabels,
-    registry::warnings::printable,
+    Options,
+    audit::AuditLog,
+    flow_control::{Classification, FlowControl, Rejected, Seat},
+    grpc, http as rest,
+    metrics::{Metrics, RequestLabels},
+    query::Query,
     request_info::RequestInfo,
-    status_error::{Result, StatusError},
 };
 
+/// Of each field of a request's span.
+const LOGGED_BYTES_MAX: usize = 512;
 const SCHEMA_UID: HeaderName = HeaderName::from_static("x-kubernetes-pf-flowschema-uid");
 const LEVEL_UID: HeaderName = HeaderName::from_static("x-kubernetes-pf-prioritylevel-uid");
 
-tokio::task_local! {
-    /// The seat of the running request.
-    static SEAT: RefCell<Option<Seat>>;
+/// What the middleware keeps between requests.
+pub(crate) struct Middleware {
+    pub audit: Option<AuditLog>,
+    pub flow_control: Arc<FlowControl>,
+    metrics: Arc<Metrics>,
 }
 
-/// The seat of the current request, for a watch that goes on after the answer has begun. It keeps the seat until it has
-/// sent the objects that exist.
-pub(crate) fn take_seat() -> Option<Seat> {
-    SEAT.try_with(|seat| seat.borrow_mut().take()).ok().flatten()
+impl Middleware {
+    /// Its metrics are shown with those of `api`.
+    pub fn new(api: &Api, options: &Options) -> Arc<Self> {
+        let metrics = Arc::new(Metrics::new(&api.metrics.registry));
+        let seats = options.requests_max.saturating_add(options.mutating_requests_max);
+        let flow_control = Arc::new(FlowControl::new(seats, metrics.clone()));
+        let middleware = Arc::new(Self { audit: options.audit.clone(), flow_control, metrics });
+        let measured = middleware.clone();
+        api.metrics.before_scrape(move || measured.measure());
+        middleware
+    }
+
+    fn measure(&self) {
+        self.flow_control.measure();
+        if let Some(audit) = &self.audit {
+            audit.measure(&self.metrics);
+        }
+    }
 }
 
 /// How a request has come.
@@ -48,17 +71,15 @@ pub(crate) struct Arrival {
     pub is_seated: bool,
 }
 
-/// Serves a request with `next`, if its user is known and there is room for it. Refusals are audited, too.
-pub(crate) async fn serve<F>(
-    api: &Arc<Api>,
+/// Serves a request with `router`, if its user is known and there is room for it. Refusals are audited, too.
+pub(crate) async fn serve(
+    api: &Api,
+    middleware: &Middleware,
     mut request: Request<Body>,
     authenticated: Result<Arc<RequestContext>>,
     arrival: Arrival,
-    next: impl FnOnce(Request<Body>) -> F,
-) -> Response<Body>
-where
-    F: Future<Output = Result<Response<Body>, Infallible>>,
-{
+    router: Router,
+) -> Response<Body> {
     let (arrived, is_grpc) = (Instant::now(), arrival.is_grpc);
     // A failed login is audited without a user.
     let login = authenticated.as_ref().map_or_else(|_| Arc::default(), Arc::clone);
@@ -77,10 +98,10 @@ where
         Err(error) => (login, Some(error)),
     };
     let (infos, unreadable) = read(api, &mut request, is_grpc, Some(&*user).filter(|_| refusal.is_none())).await;
-    let audit = api.options.audit.as_ref();
+    let audit = middleware.audit.as_ref();
     let record = audit.and_then(|audit| audit.begin(&mut request, &infos, &user, &api.clock, is_grpc));
     let query = request.uri().query().and_then(|_| Query::of(request.uri()).ok()).unwrap_or_default();
-    let timeout = deadline::timeout(query.get("timeout").filter(|_| !infos.iter().any(RequestInfo::is_long_running)));
+    let timeout = state::timeout(query.get("timeout").filter(|_| !infos.iter().any(RequestInfo::is_long_running)));
     if let Some(error) = refusal.or(unreadable).or_else(|| timeout.clone().err()) {
         let response = refuse(error, request, is_grpc).await;
         return match record {
@@ -94,19 +115,24 @@ where
     let labels = RequestLabels::of(&info, &api.catalog);
     let is_dry_run = query.get("dryRun") == Some("All");
 
-    let (classification, seat) = if arrival.is_seated { (None, Ok(None)) } else { admit(api, &user, &info).await };
+    let (classification, seat) =
+        if arrival.is_seated { (None, Ok(None)) } else { admit(api, middleware, &user, &info).await };
     let waited = arrived.elapsed();
-    let running = api.metrics.running(&info, labels);
-    let (mut response, notes) = match seat {
+    let running = middleware.metrics.running(&info, labels);
+    let deadline = (!info.is_long_running()).then(|| arrived + timeout.unwrap_or_default());
+    let state = Arc::new(RequestState::new(user, deadline));
+    let mut response = match seat {
         Ok(seat) => {
-            let answer = SEAT.scope(RefCell::new(seat), contained(api, &info, is_grpc, next(request)));
-            if info.is_long_running() {
-                notes::collect(answer).await
-            } else {
-                notes::collect(deadline::scope(arrived + timeout.unwrap_or_default(), answer)).await
+            if let Some(seat) = seat {
+                state.hold_seat(Box::new(seat));
             }
+            request.extensions_mut().insert(state.clone());
+            let response =
+                contained(&middleware.metrics, router, request, is_grpc).instrument(span(&info, &state)).await;
+            drop(state.take_seat());
+            response
         }
-        Err(rejected) => (reject(rejected, request, is_grpc).await, Notes::default()),
+        Err(rejected) => reject(rejected, request, is_grpc).await,
     };
     if let Some(classification) = classification {
         set_headers(&mut response, &classification);
@@ -114,12 +140,12 @@ where
     let failure = if is_grpc { grpc::status_of(response.headers()) } else { None };
     let code = failure.and_then(|status| StatusCode::from_u16(u16::try_from(status.code).ok()?).ok());
     let code = code.unwrap_or(response.status());
-    api.metrics.answered(&info, labels, is_dry_run, code, [arrived.elapsed(), waited]);
+    middleware.metrics.answered(&info, labels, is_dry_run, code, [arrived.elapsed(), waited]);
     if let Some(mut record) = record {
-        record.annotate(&notes.annotations);
+        record.annotate(&state.notes.take_annotations());
         response = record.answered(response, info.is_long_running()).await;
     }
-    warn(&mut response, &notes.sent_warnings(), is_grpc);
+    warn(&mut response, &state.notes.take_warnings(), is_grpc);
     if info.is_long_running() && !response.body().is_end_stream() {
         response = response.map(|body| {
             Body::new(body.map_frame(move |frame| {
@@ -152,18 +178,22 @@ async fn read(
     }
 }
 
+/// Names the request in each log line that it causes, at every level. The query and a proxied path may hold secrets, and are left
+/// out.
+fn span(info: &RequestInfo, user: &RequestContext) -> Span {
+    let path = info.path.strip_suffix(&info.remainder).unwrap_or(&info.path);
+    let [verb, path, user] =
+        [info.verb.as_str(), path, &user.user].map(|text| &text[..text.floor_char_boundary(LOGGED_BYTES_MAX)]);
+    error_span!("request", ?verb, ?path, ?user)
+}
+
 /// A panic fails this request alone, with 500.
-async fn contained(
-    api: &Api,
-    info: &RequestInfo,
-    is_grpc: bool,
-    answer: impl Future<Output = Result<Response<Body>, Infallible>>,
-) -> Response<Body> {
-    match AssertUnwindSafe(answer).catch_unwind().await {
+async fn contained(metrics: &Metrics, router: Router, request: Request<Body>, is_grpc: bool) -> Response<Body> {
+    match AssertUnwindSafe(router.oneshot(request)).catch_unwind().await {
         Ok(Ok(response)) => response,
         Err(_) => {
-            api.metrics.request_panics.inc();
-            error!(verb = info.verb, path = ?info.path, "a request panicked: this is a bug, please report it");
+            metrics.request_panics.inc();
+            error!("a request panicked: this is a bug, please report it");
             refuse(StatusError::internal("the request panicked: see the server's log"), Request::default(), is_grpc)
                 .await
         }
@@ -189,14 +219,15 @@ fn warn(response: &mut Response<Body>, warnings: &[String], is_grpc: bool) {
 /// Of the requests that last, only watches need a seat.
 async fn admit(
     api: &Api,
+    middleware: &Middleware,
     user: &RequestContext,
     info: &RequestInfo,
 ) -> (Option<Classification>, Result<Option<Seat>, Rejected>) {
     if info.is_long_running() && !info.is_watch() {
         return (None, Ok(None));
     }
-    let stored = if info.verb == "list" { api.metrics.stored_objects(info) } else { 0 };
-    let (classification, seat) = api.flow_control.admit(user, info, stored).await;
+    let stored = if info.verb == "list" { api.metrics.stored_objects(&info.group, &info.resource) } else { 0 };
+    let (classification, seat) = middleware.flow_control.admit(user, info, stored).await;
     (Some(classification), seat.map(Some))
 }
 

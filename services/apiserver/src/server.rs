@@ -11,6 +11,10 @@ use std::{
     time::Duration,
 };
 
+use apiserver_auth::{authentication, revocation::CertificateCheck};
+use apiserver_request::{RequestContext, status_error::StatusError};
+use apiserver_storage::{Store, WatchCache};
+use apiserver_verbs::{Api, tasks};
 use axum::{Router, body::Body};
 use futures::{Stream, StreamExt, stream};
 use http::{Request, Response, header};
@@ -20,7 +24,7 @@ use hyper_util::{
 };
 use jiff::{SignedDuration, Timestamp};
 use process_runtime::{
-    clock::{Clock, later},
+    clock::{self, Clock, later},
     grpc::{ConnectInfo, accept},
     long_running::grpc_until_shutdown,
     shutdown::{Shutdown, Tasks},
@@ -37,20 +41,12 @@ use tonic::{
     service::Routes,
     transport::{Channel, Endpoint},
 };
-use tower::ServiceExt;
 use tracing::{debug, info, warn};
 
 use self::anonymous::{AnonymousConnections, AnonymousPermit};
 use crate::{
-    Options, aggregation,
-    api::RequestContext,
-    auth::{authentication, revocation::CertificateCheck},
-    bootstrap, caches, flow_control, grpc,
-    handlers::Api,
-    http as rest, metrics, middleware, service_addresses,
-    status_error::StatusError,
-    storage::{Store, WatchCache, compaction},
-    stored_defaults,
+    Options, flow_control, grpc, http as rest,
+    middleware::{self, Middleware},
 };
 
 /// How long running requests may take when the server stops.
@@ -74,6 +70,7 @@ const EXPIRY_GRACE: SignedDuration = SignedDuration::from_secs(120);
 #[derive(Clone)]
 pub struct Server {
     api: Arc<Api>,
+    middleware: Arc<Middleware>,
     /// REST and gRPC; set by [`Server::start`].
     routers: Arc<OnceCell<(Router, Router)>>,
     /// Other gRPC services on the same port.
@@ -85,10 +82,15 @@ pub struct Server {
 
 impl Server {
     pub fn new(options: Options, store: Arc<dyn Store>) -> Self {
-        let api = Api::new(options, store);
+        Self::with_clock(options, store, clock::system())
+    }
+
+    fn with_clock(options: Options, store: Arc<dyn Store>, clock: Arc<dyn Clock>) -> Self {
+        let api = Api::new(options.clone().into(), store, clock);
+        let middleware = Middleware::new(&api, &options);
         let tasks = Tasks::of(&api.shutdown);
         let (other_services, other_routes) = (Routes::default(), Router::new());
-        Self { api: Arc::new(api), routers: Arc::default(), other_services, other_routes, tasks }
+        Self { api: Arc::new(api), middleware, routers: Arc::default(), other_services, other_routes, tasks }
     }
 
     /// Serves other gRPC services on the same port. They authorize requests themselves, by the [`ConnectInfo`] in each
@@ -109,7 +111,12 @@ impl Server {
 
     /// A handle that does not keep the server, for its own routes.
     pub fn downgrade(&self) -> WeakServer {
-        WeakServer { api: self.api.clone(), routers: Arc::downgrade(&self.routers), tasks: self.tasks.clone() }
+        WeakServer {
+            api: self.api.clone(),
+            middleware: self.middleware.clone(),
+            routers: Arc::downgrade(&self.routers),
+            tasks: self.tasks.clone(),
+        }
     }
 
     pub fn api(&self) -> &Arc<Api> {
@@ -120,28 +127,13 @@ impl Server {
     pub async fn start(&self) {
         self.routers
             .get_or_init(|| async {
-                caches::fill(&self.api).await;
-                self.tasks.spawn("watch cache", caches::follow(self.api.clone()));
-                let (api, keys) = (self.api.clone(), self.api.authentication.keys.clone());
-                // Tokens of a removed key end at once.
-                let changed = move || api.authentication.verified.clear();
-                self.tasks.spawn("signing keys", keys.follow(changed, self.api.shutdown.clone()));
-                self.tasks.spawn("revocations", self.api.revocations().clone().follow(self.api.shutdown.clone()));
-                self.tasks.spawn("bootstrap", bootstrap::run(self.api.clone()));
-                let api = self.api.clone();
-                self.tasks.spawn("stored defaults", async move { stored_defaults::run(&api).await });
-                let api = self.api.clone();
-                self.tasks.spawn("service addresses", async move { service_addresses::run(&api).await });
-                self.tasks.spawn("aggregation", aggregation::run(self.api.clone()));
-                let api = self.api.clone();
-                self.tasks.spawn("flow schemas", flow_control::defaults::run(api));
-                let api = self.api.clone();
-                self.tasks.spawn("object counts", async move { metrics::count_objects(&api).await });
-                let (store, interval) = (self.api.objects.store().clone(), self.api.options.compaction_interval);
-                self.tasks.spawn("compaction", compaction::run(store, interval, self.api.shutdown.clone()));
+                let fairness = &self.middleware.flow_control;
+                tasks::start(&self.api, &self.tasks, vec![fairness.clone()]).await;
+                self.tasks.spawn("flow schemas", flow_control::defaults::run(self.api.clone(), fairness.clone()));
+                let is_audited = self.middleware.audit.is_some();
                 (
                     rest::router(self.api.clone(), self.other_routes.clone()),
-                    grpc::routes(self.api.clone(), self.other_services.clone()).await.into_axum_router(),
+                    grpc::routes(self.api.clone(), self.other_services.clone(), is_audited).await.into_axum_router(),
                 )
             })
             .await;
@@ -190,8 +182,8 @@ impl Server {
         // Watches, followed logs and exec sessions end at once; other requests may finish within the grace period.
         self.api.shutdown.trigger();
         closing.spawn(open.close());
-        self.api.exec_sessions.close();
-        let ended = async { tokio::join!(closing.join_all(), self.api.exec_sessions.wait()) };
+        self.api.connections.exec_sessions.close();
+        let ended = async { tokio::join!(closing.join_all(), self.api.connections.exec_sessions.wait()) };
         if tokio::time::timeout(GRACE, ended).await.is_err() {
             warn!(
                 seconds = GRACE.as_secs(),
@@ -199,10 +191,10 @@ impl Server {
             );
         }
         self.tasks.join(GRACE).await;
-        if let Some(audit) = &self.api.options.audit
+        if let Some(audit) = &self.middleware.audit
             && tokio::time::timeout(GRACE, audit.flush()).await.is_err()
         {
-            warn!("the webhook for audit events has not taken the last ones: they are lost");
+            warn!("timed out sending the last audit events to their webhook: they are lost");
         }
         Ok(self.tasks.check()?)
     }
@@ -246,24 +238,27 @@ impl Server {
         near
     }
 
-    fn serve_connection(
+    /// Answers a request as a connection of this user would, without the cost of HTTP's framing.
+    #[cfg(test)]
+    pub(crate) async fn answer_as(&self, context: RequestContext, request: Request<Body>) -> Response<Body> {
+        let service = self.service(context, None, AnonymousPermit::default(), false).unwrap();
+        hyper::service::Service::call(&service, request).await.unwrap()
+    }
+
+    /// `None` before the server has started.
+    fn service(
         &self,
-        connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         context: RequestContext,
-        origin: Origin<'_>,
-    ) {
-        let Some((rest, grpc)) = self.routers.get().cloned() else { return };
-        let (info, open, permit, is_seated) = match origin {
-            Origin::Socket(info, open, permit) => (Some(info), open.clone(), permit, false),
-            Origin::InProcess { is_seated } => {
-                (None, OpenConnections::default(), AnonymousPermit::default(), is_seated)
-            }
-        };
-        let certificate = CertificateCheck::new(&self.api, info.as_ref());
-        let connection = certificate.guard(connection);
+        info: Option<ConnectInfo>,
+        permit: AnonymousPermit,
+        is_seated: bool,
+    ) -> Option<ConnectionService> {
+        let (rest, grpc) = self.routers.get().cloned()?;
+        let certificate = CertificateCheck::new(self.api.revocations(), info.as_ref(), self.api.clock.now());
         let expiry = info.as_ref().and_then(|info| info.certificate.as_ref()?.ends());
         let service = ConnectionService {
             api: self.api.clone(),
+            middleware: self.middleware.clone(),
             rest,
             grpc,
             context: Arc::new(context),
@@ -273,6 +268,23 @@ impl Server {
             permit,
             is_seated,
         };
+        Some(service)
+    }
+
+    fn serve_connection(
+        &self,
+        connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        context: RequestContext,
+        origin: Origin<'_>,
+    ) {
+        let (info, open, permit, is_seated) = match origin {
+            Origin::Socket(info, open, permit) => (Some(info), open.clone(), permit, false),
+            Origin::InProcess { is_seated } => {
+                (None, OpenConnections::default(), AnonymousPermit::default(), is_seated)
+            }
+        };
+        let Some(service) = self.service(context, info, permit, is_seated) else { return };
+        let (connection, expiry) = (service.certificate.guard(connection), service.expiry);
         // Hyper detects the HTTP version without a timeout: it waits for the HTTP/2 preface or something else.
         let (waiting, detected) = oneshot::channel::<()>();
         let (mut waiting, mut preface) = (Some(waiting), PREFACE);
@@ -317,6 +329,12 @@ impl Server {
     }
 }
 
+impl AsRef<Api> for Server {
+    fn as_ref(&self) -> &Api {
+        &self.api
+    }
+}
+
 /// Where a connection comes from.
 enum Origin<'a> {
     Socket(ConnectInfo, &'a OpenConnections, AnonymousPermit),
@@ -327,6 +345,7 @@ enum Origin<'a> {
 #[derive(Clone)]
 pub struct WeakServer {
     api: Arc<Api>,
+    middleware: Arc<Middleware>,
     routers: Weak<OnceCell<(Router, Router)>>,
     tasks: Tasks,
 }
@@ -336,6 +355,7 @@ impl WeakServer {
     pub fn upgrade(&self) -> Option<Server> {
         Some(Server {
             api: self.api.clone(),
+            middleware: self.middleware.clone(),
             routers: self.routers.upgrade()?,
             // The routers exist by the time that a route is called.
             other_services: Routes::default(),
@@ -386,6 +406,7 @@ fn disconnects(watch_cache: Arc<WatchCache>) -> impl Stream<Item = ()> {
 #[derive(Clone)]
 struct ConnectionService {
     api: Arc<Api>,
+    middleware: Arc<Middleware>,
     rest: Router,
     grpc: Router,
     /// The owner of the connection's certificate, or the anonymous user.
@@ -399,12 +420,15 @@ struct ConnectionService {
     is_seated: bool,
 }
 
-impl hyper::service::Service<Request<hyper::body::Incoming>> for ConnectionService {
+impl<B> hyper::service::Service<Request<B>> for ConnectionService
+where
+    B: hyper::body::Body<Data = bytes::Bytes, Error: Into<axum::BoxError>> + Send + 'static,
+{
     type Response = Response<Body>;
     type Error = Infallible;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
 
-    fn call(&self, request: Request<hyper::body::Incoming>) -> Self::Future {
+    fn call(&self, request: Request<B>) -> Self::Future {
         let mut request = request.map(Body::new);
         if let Some(info) = &self.info {
             request.extensions_mut().insert(info.clone());
@@ -415,6 +439,7 @@ impl hyper::service::Service<Request<hyper::body::Incoming>> for ConnectionServi
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
         let router = if is_grpc { self.grpc.clone() } else { self.rest.clone() };
         let (api, connected, permit) = (self.api.clone(), self.context.clone(), self.permit.clone());
+        let middleware = self.middleware.clone();
         let arrival = middleware::Arrival { is_grpc, is_seated: self.is_seated };
         let has_expired = self.expiry.is_some_and(|expiry| later(expiry, EXPIRY_GRACE) < api.clock.now());
         let checked =
@@ -427,8 +452,7 @@ impl hyper::service::Service<Request<hyper::body::Incoming>> for ConnectionServi
             if let Ok(user) = &authenticated {
                 permit.release_for(user);
             }
-            let next = |request: Request<Body>| router.oneshot(request);
-            let response = middleware::serve(&api, request, authenticated, arrival, next).await;
+            let response = middleware::serve(&api, &middleware, request, authenticated, arrival, router).await;
             Ok(if is_grpc {
                 response.map(|body| Body::new(grpc_until_shutdown(body, api.shutdown.clone())))
             } else {
@@ -440,17 +464,14 @@ impl hyper::service::Service<Request<hyper::body::Incoming>> for ConnectionServi
 
 #[cfg(test)]
 mod tests {
+    use apiserver_storage::testing::MemoryStore;
     use bytes::Bytes;
     use http_body_util::Empty;
-    use process_runtime::{
-        clock,
-        tls::{Ca, PeerCertificate, Subject},
-    };
+    use process_runtime::tls::{Ca, PeerCertificate, Subject};
     use rustls::pki_types::{CertificateDer, pem::PemObject};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::storage::testing::MemoryStore;
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_without_a_request_is_closed() {
@@ -478,11 +499,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_connection_is_closed_when_its_client_certificate_expires() {
         let (lifetime, time) = (Duration::from_secs(3600), clock::Manual::at(Timestamp::now()));
-        let mut api = Api::new(Options::default(), Arc::new(MemoryStore::new()));
-        api.clock = Arc::new(time.clone());
-        let tasks = Tasks::of(&api.shutdown);
-        let (other_services, other_routes) = (Routes::default(), Router::new());
-        let server = Server { api: Arc::new(api), routers: Arc::default(), other_services, other_routes, tasks };
+        let server = Server::with_clock(Options::default(), Arc::new(MemoryStore::new()), Arc::new(time.clone()));
         server.start().await;
 
         let identity = Ca::create("test").unwrap().issue(&Subject::client("ann", &[]), lifetime).unwrap();

@@ -2,6 +2,7 @@
 
 use std::io::Read;
 
+use apiserver_request::{CUSTOM_ARM, RequestContext};
 use bytes::Bytes;
 use http::{HeaderMap, header};
 use jiff::Timestamp;
@@ -16,7 +17,7 @@ use proto::{
 use serde_json::{Map, Value, json};
 
 use super::policy::Level;
-use crate::{api::RequestContext, grpc::PREFIX_BYTES, registry::custom, request_info::RequestInfo};
+use crate::{grpc::PREFIX_BYTES, request_info::RequestInfo};
 
 /// Largest body that is recorded: objects are smaller.
 pub(super) const BODY_BYTES_MAX: usize = 4 << 20;
@@ -139,7 +140,7 @@ pub(super) fn object_of_rest(headers: &HeaderMap, body: &Bytes) -> Option<Value>
     }
     let is_yaml = headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().ends_with(b"yaml"));
     let text = std::str::from_utf8(&body).ok().filter(|_| is_yaml)?;
-    Some(model::yaml::parse(text, "body").ok()?.pop()?.value)
+    Some(objects::yaml::parse(text, "body").ok()?.pop()?.value)
 }
 
 fn decompressed(body: &Bytes) -> Option<Bytes> {
@@ -154,7 +155,7 @@ pub(super) fn object_of_grpc(frame: &[u8], is_request: bool) -> Option<Value> {
     // An UpdateRequest has the same fields.
     let object =
         if is_request { CreateRequest::decode(message).ok()?.object? } else { Object::decode(message).ok()? };
-    if object.arm == custom::ARM {
+    if object.arm == CUSTOM_ARM {
         let type_meta = Some((object.api_version.as_str(), object.kind.as_str()));
         return proto_to_value(schema().custom_object(), &object.raw, type_meta).ok();
     }

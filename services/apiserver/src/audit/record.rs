@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use apiserver_auth::authentication::Impersonator;
+use apiserver_request::{RequestContext, notes::Annotation};
 use axum::body::Body;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
@@ -18,20 +20,13 @@ use super::{
     policy::{Level, Recording, Stage},
 };
 use crate::{
-    admission::notes::Annotation, api::RequestContext, auth::authentication::Impersonator, grpc,
+    audit_hints::{Outcomes, Streamed},
+    grpc,
     request_info::RequestInfo,
 };
 
 /// Names the event in requests and answers.
 const AUDIT_ID: &str = "audit-id";
-
-/// Marks an answer with too many objects to be recorded.
-#[derive(Clone, Copy)]
-pub(crate) struct Streamed;
-
-/// In an answer: how each of the things ended that its request asked for, in their order.
-#[derive(Clone)]
-pub(crate) struct Outcomes(pub Vec<Status>);
 
 /// The record of one request. Its last events are written when it is dropped, at the latest.
 pub(crate) struct Record {

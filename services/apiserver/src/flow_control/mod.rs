@@ -18,6 +18,10 @@ use std::{
     time::Duration,
 };
 
+use apiserver_admission::AdmissionCache;
+use apiserver_request::RequestContext;
+use apiserver_storage::Event;
+use apiserver_verbs::caches::CacheObserver;
 use parking_lot::{Mutex, RwLock};
 use tokio::{
     sync::{Notify, oneshot},
@@ -29,11 +33,8 @@ use self::{
     seats::{Arrival, Decision, LevelLimits, Queuing, Reason, Running, Seats},
 };
 use crate::{
-    admission::AdmissionCache,
-    api::RequestContext,
     metrics::{FlowMetrics, Metrics},
     request_info::RequestInfo,
-    storage::Event,
 };
 
 pub(crate) const GROUP: &str = "flowcontrol.apiserver.k8s.io";
@@ -96,6 +97,19 @@ pub(crate) struct Rejected {
     pub retry_after_seconds: u32,
 }
 
+impl CacheObserver for FlowControl {
+    fn configure(&self, cache: &AdmissionCache) {
+        self.apply(Configuration::new(cache.list(""), cache.list(""), self.seats_total));
+        self.changed.notify_one();
+    }
+
+    fn observe(&self, event: &Event, cache: &AdmissionCache) {
+        if event.resource.resource.group == GROUP {
+            self.configure(cache);
+        }
+    }
+}
+
 impl FlowControl {
     /// `seats_total`: requests that may run at once, without those that are exempt.
     pub fn new(seats_total: u32, metrics: Arc<Metrics>) -> Self {
@@ -104,23 +118,10 @@ impl FlowControl {
         Self { seats_total, metrics, current, next_id: AtomicU64::new(0), changed: Notify::new() }
     }
 
-    /// Applies the stored schemas and levels.
-    pub fn configure(&self, cache: &AdmissionCache) {
-        self.apply(Configuration::new(cache.list(""), cache.list(""), self.seats_total));
-        self.changed.notify_one();
-    }
-
     fn apply(&self, configuration: Configuration) {
         if self.current.read().configuration != configuration {
             let next = Generation::new(configuration, self.seats_total, &self.metrics);
             *self.current.write() = Arc::new(next);
-        }
-    }
-
-    /// Applies a change that the admission cache has.
-    pub fn observe(&self, event: &Event, cache: &AdmissionCache) {
-        if event.resource.resource.group == GROUP {
-            self.configure(cache);
         }
     }
 
@@ -317,10 +318,12 @@ impl RetryAfter {
 
 #[cfg(test)]
 mod tests {
+    use apiserver_kinds::flow_defaults;
+
     use super::*;
 
     fn control(seats_total: u32) -> FlowControl {
-        FlowControl::new(seats_total, Arc::new(Metrics::default()))
+        FlowControl::new(seats_total, Arc::new(Metrics::new(&Default::default())))
     }
 
     fn user(name: &str, group: &str) -> RequestContext {
@@ -366,7 +369,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn requests_start_when_the_one_that_held_them_up_gives_up() {
-        let mut levels = defaults::priority_levels();
+        let mut levels = flow_defaults::priority_levels();
         let limited = levels.last_mut().unwrap().spec.as_mut().unwrap().limited.as_mut().unwrap();
         (limited.lendable_percent, limited.borrowing_limit_percent) = (Some(0), Some(0));
         let queuing = limited.limit_response.as_mut().unwrap().queuing.as_mut().unwrap();

@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
-use proto::forestay::node::v1::{self as wire, network_client::NetworkClient};
+use apiserver_request::{
+    Target,
+    state::RequestState,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
+use apiserver_verbs::{Api, handlers::connect::Session};
+use proto::forestay::node::{v1 as wire, v1::network_client::NetworkClient};
 use tonic::{Request, Response, Status, transport::Channel};
 
-use super::{node::NodeService, response::status, user};
-use crate::{
-    api::{RequestContext, Target},
-    auth::authorization::Verb,
-    handlers::{Api, connect::Session},
-    status_error::{Result, StatusError},
-};
+use super::{node::NodeService, response::status};
 
 pub struct NetworkService {
     api: Arc<Api>,
@@ -24,14 +25,10 @@ impl NetworkService {
 
     /// Connects to the kubelet. From a pod one connects to what a command in it could, so this needs the right to run one;
     /// from a node, that to `nodes/proxy`.
-    async fn kubelet(
-        &self,
-        context: &RequestContext,
-        request: &mut wire::ProbeRequest,
-    ) -> Result<NetworkClient<Channel>> {
+    async fn kubelet(&self, state: &RequestState, request: &mut wire::ProbeRequest) -> Result<NetworkClient<Channel>> {
         if let Some(pod) = request.pod.take() {
             let command = wire::StreamStart::default();
-            let found = NodeService::new(self.api.clone()).connect(context, Some(pod), Session::Exec(&command)).await?;
+            let found = NodeService::new(self.api.clone()).connect(state, Some(pod), Session::Exec(&command)).await?;
             request.pod = Some(found.target);
             request.node = found.node;
         } else if request.node.is_empty() {
@@ -39,7 +36,7 @@ impl NetworkService {
         } else {
             let resource = self.api.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
             let target = Target { resource, namespace: "", name: &request.node, subresource: "proxy" };
-            self.api.authorize(context, Verb::Create, &target).await?;
+            self.api.authorize(state, Verb::Create, &target).await?;
         }
         self.api.kubelet_channel(&request.node).await.map(NetworkClient::new)
     }
@@ -51,9 +48,9 @@ impl wire::network_server::Network for NetworkService {
         &self,
         request: Request<wire::ProbeRequest>,
     ) -> std::result::Result<Response<wire::ProbeResponse>, Status> {
-        let context = user(&request);
+        let state = RequestState::of_extensions(request.extensions());
         let mut request = request.into_inner();
-        let mut kubelet = self.kubelet(&context, &mut request).await.map_err(status)?;
+        let mut kubelet = self.kubelet(&state, &mut request).await.map_err(status)?;
         kubelet.probe(request).await
     }
 }

@@ -5,6 +5,14 @@
 
 use std::time::Duration;
 
+use apiserver_auth::revocation;
+use apiserver_request::{
+    BODY_BYTES_MAX, RequestContext, protobuf_field,
+    status_error::{Result, StatusError},
+    user::is_anonymous,
+    verbs::Verb,
+};
+use apiserver_verbs::{Api, handlers::watch::SETS_MAX};
 use axum::body::Body;
 use bytes::Bytes;
 use http::Request;
@@ -15,18 +23,7 @@ use super::{
     framing::{Messages, first_message},
     target::{OwnedTarget, with_subresource},
 };
-use crate::{
-    api::RequestContext,
-    auth::{
-        authorization::{Verb, is_anonymous},
-        revocation,
-    },
-    handlers::{Api, watch::SETS_MAX},
-    http::body::SIZE_BYTES_MAX,
-    request_info::RequestInfo,
-    status_error::{Result, StatusError},
-    storage::protobuf_field,
-};
+use crate::request_info::RequestInfo;
 
 /// Largest first message of an anonymous request. It is held in memory before the request is authorized.
 const ANONYMOUS_BYTES_MAX: usize = 64 << 10;
@@ -101,7 +98,7 @@ fn method(path: &str) -> Option<(Messages, Describe)> {
 /// 400, 413, 415 or 504 if the first message cannot be read. The body is gone then.
 pub(crate) async fn read(api: &Api, request: &mut Request<Body>, user: &RequestContext) -> Result<Vec<RequestInfo>> {
     let Some((messages, describe)) = method(request.uri().path()) else { return Ok(Vec::new()) };
-    let limit = if is_anonymous(user) { ANONYMOUS_BYTES_MAX } else { SIZE_BYTES_MAX };
+    let limit = if is_anonymous(user) { ANONYMOUS_BYTES_MAX } else { BODY_BYTES_MAX };
     let first = first_message(std::mem::take(request.body_mut()), limit, messages);
     let (message, body) = tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, first).await.map_err(|_| {
         StatusError::timeout(format!("the first message was not complete within {FIRST_MESSAGE_TIMEOUT:?}"))
@@ -222,15 +219,17 @@ fn info(verb: Verb, target: wire::Target) -> RequestInfo {
 mod tests {
     use std::{convert::Infallible, sync::Arc};
 
+    use apiserver_request::testing::named;
+    use apiserver_storage::testing::MemoryStore;
     use expect_test::expect;
     use futures::{StreamExt, stream};
     use proto::{Object, k8s::core::v1::Pod};
 
     use super::*;
-    use crate::{Options, storage::testing::MemoryStore, tests::named};
+    use crate::Options;
 
     fn api() -> Api {
-        Api::new(Options::default(), Arc::new(MemoryStore::new()))
+        Api::new(Options::default().into(), Arc::new(MemoryStore::new()), process_runtime::clock::system())
     }
 
     fn target(resource: &str, name: &str) -> Option<wire::Target> {

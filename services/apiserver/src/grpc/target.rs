@@ -1,14 +1,12 @@
 //! Decodes the target of gRPC requests.
 
-use prost::Message;
-use proto::{codec::ResourceInfo, forestay::api::v1 as wire};
-
-use crate::{
-    api::{Selection, Target},
-    handlers::Api,
-    registry::custom,
+use apiserver_request::{
+    CUSTOM_ARM, Selection, Target,
     status_error::{Result, StatusError},
 };
+use apiserver_verbs::Api;
+use prost::Message;
+use proto::{codec::ResourceInfo, forestay::api::v1 as wire};
 
 /// An owned [`Target`].
 pub struct OwnedTarget {
@@ -66,7 +64,7 @@ impl OwnedTarget {
             None => find(api, &target)?,
         };
         let expected = api.kind_of(resource, &target.subresource).ok_or_else(StatusError::unknown_resource)?;
-        let is_other_kind = expected.arm == custom::ARM && object.kind != expected.kind;
+        let is_other_kind = expected.arm == CUSTOM_ARM && object.kind != expected.kind;
         if object.arm != expected.arm || is_other_kind {
             return Err(StatusError::bad_request(format!(
                 "{} takes a {}, the request carries {:?} (field {})",

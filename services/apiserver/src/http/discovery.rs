@@ -4,19 +4,15 @@
 
 use std::collections::BTreeSet;
 
+use apiserver_kinds::{Catalog, custom::version_order};
+use apiserver_request::CUSTOM_ARM;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use proto::{codec::ResourceInfo, schema::Resource};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::path::is_served;
-use crate::{
-    VERSION_MAJOR, VERSION_MINOR, git_version,
-    registry::{
-        Catalog,
-        custom::{self, version_order},
-    },
-};
+use crate::{VERSION_MAJOR, VERSION_MINOR, git_version};
 
 /// Paths of no resource.
 const ROOT_PATHS: [&str; 10] = [
@@ -271,7 +267,7 @@ fn aggregated_resource(info: &ResourceInfo) -> Value {
     let resource = &info.resource;
     // Built-in resources leave out their own group and version.
     let response_kind = |group: &str, version: &str, kind: &str| {
-        let is_implied = info.arm != custom::ARM && group == resource.group && version == resource.version;
+        let is_implied = info.arm != CUSTOM_ARM && group == resource.group && version == resource.version;
         let (group, version) = if is_implied { ("", "") } else { (group, version) };
         json!({ "group": group, "version": version, "kind": kind })
     };

@@ -2,14 +2,13 @@
 
 use std::fs;
 
+use apiserver_request::{FieldValidation, GroupVersionKind};
+use apiserver_storage::ContinueToken;
 use bytes::Bytes;
 use fuzzing::fuzz;
 
-use super::{accept, body, path, query};
-use crate::{
-    api::{FieldValidation, GroupVersionKind},
-    storage::ContinueToken,
-};
+use super::{accept, body, path};
+use crate::query;
 
 fn text(bytes: &[u8]) -> &str {
     std::str::from_utf8(bytes).unwrap_or_default()

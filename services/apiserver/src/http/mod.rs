@@ -10,6 +10,7 @@ mod custom_resource_tests;
 mod custom_schema_tests;
 mod discovery;
 mod exec;
+mod format;
 #[cfg(test)]
 mod fuzz_tests;
 mod health;
@@ -21,7 +22,6 @@ mod openapi;
 mod path;
 mod port_forward;
 mod proxy;
-pub(crate) mod query;
 pub(crate) mod response;
 mod streams;
 mod table;
@@ -31,6 +31,13 @@ mod watch;
 
 use std::{sync::Arc, time::Duration};
 
+use apiserver_request::{
+    RequestContext,
+    state::RequestState,
+    status_error::{Result, StatusError},
+    user::is_anonymous,
+};
+use apiserver_verbs::{Api, aggregation::discovery::Form};
 use axum::{
     Router,
     body::Body,
@@ -42,22 +49,13 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header, request::Parts};
 use proto::{codec, envelope};
 use serde_json::Value;
 
-pub(crate) use self::path::percent_decoded;
 use self::{
     accept::{DiscoveryFormat, Encoding},
     discovery::Discovery,
+    format::ResponseFormat,
     path::Path,
-    query::Query,
-    response::ResponseFormat,
 };
-use crate::{
-    aggregation::discovery::Form,
-    api::RequestContext,
-    auth::authorization::is_anonymous,
-    handlers::Api,
-    request_info::RequestInfo,
-    status_error::{Result, StatusError},
-};
+use crate::{query::Query, request_info::RequestInfo};
 
 /// How long a request for one of the other routes may hold its seat.
 const OTHER_ROUTE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -109,8 +107,7 @@ async fn serve(State(state): State<HttpState>, request: Request) -> Response {
 }
 
 async fn dispatch(state: &HttpState, parts: Parts, body: &mut Body) -> Result<Response> {
-    let context = parts.extensions.get::<Arc<RequestContext>>().cloned();
-    let context = context.unwrap_or_else(|| Arc::new(RequestContext::anonymous()));
+    let context = RequestState::of_extensions(&parts.extensions);
     let info = parts.extensions.get::<Arc<RequestInfo>>().cloned();
     let info = info.unwrap_or_else(|| Arc::new(RequestInfo::of_rest(&parts.method, &parts.uri)));
     if let Some(aggregated) = state.api.aggregation.find_by_path(parts.uri.path()) {
@@ -135,11 +132,6 @@ async fn dispatch(state: &HttpState, parts: Parts, body: &mut Body) -> Result<Re
         }
         None => Err(StatusError::unknown_resource()),
     }
-}
-
-/// Seconds since 1970.
-fn now(api: &Api) -> i64 {
-    api.clock.now().as_second()
 }
 
 fn read_only(parts: &Parts) -> Result<()> {
@@ -218,7 +210,7 @@ async fn document(state: &HttpState, path: &Path, parts: &Parts) -> Result<Respo
 fn json(value: &Value, parts: &Parts, state: &HttpState) -> Result<Response> {
     let query = Query::of(&parts.uri)?;
     // Clients that accept no supported media type get JSON.
-    match ResponseFormat::of(&parts.headers, &query, now(&state.api)) {
+    match ResponseFormat::of(&parts.headers, &query, state.api.now_seconds()) {
         Ok(format) if format.encoding == Encoding::Protobuf && value["kind"].is_string() => protobuf(value),
         Ok(format) => response::document(StatusCode::OK, value, format),
         Err(_) => Ok(response::with_body(StatusCode::OK, accept::JSON, value.to_string())),

@@ -1,10 +1,13 @@
 //! Parses the paths of Kubernetes' REST API.
 
+use apiserver_request::percent::percent_decoded;
 use proto::codec::ResourceInfo;
 #[cfg(test)]
 use proto::codec::schema;
 
-use crate::{api::verbs::is_resource, request_info::RequestInfo};
+use apiserver_request::verbs::is_resource;
+
+use crate::request_info::RequestInfo;
 
 /// A parsed path.
 #[derive(Debug)]
@@ -61,7 +64,7 @@ impl std::fmt::Debug for ObjectPath {
         write!(
             f,
             "{watch}{} in {namespace:?} name {name:?} part {subresource:?}{proxied}",
-            crate::status_error::qualified(resource)
+            apiserver_request::status_error::qualified(resource)
         )
     }
 }
@@ -106,28 +109,6 @@ fn segments(path: &str) -> Option<Vec<String>> {
     let path = path.strip_prefix('/')?;
     let path = path.strip_suffix('/').unwrap_or(path);
     path.split('/').map(|segment| if segment.is_empty() { None } else { percent_decoded(segment) }).collect()
-}
-
-/// `system%3Anode` is `system:node`.
-pub(crate) fn percent_decoded(segment: &str) -> Option<String> {
-    String::from_utf8(percent_decoded_bytes(segment)?).ok()
-}
-
-/// As [`percent_decoded`], for text in any encoding.
-pub(super) fn percent_decoded_bytes(text: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((&byte, tail)) = rest.split_first() {
-        rest = tail;
-        if byte != b'%' {
-            bytes.push(byte);
-            continue;
-        }
-        let digit = |at: usize| char::from(*tail.get(at)?).to_digit(16);
-        bytes.push(u8::try_from(digit(0)? * 16 + digit(1)?).ok()?);
-        rest = &tail[2..];
-    }
-    Some(bytes)
 }
 
 fn object(request: &RequestInfo, resource: Lookup<'_>) -> Option<ObjectPath> {

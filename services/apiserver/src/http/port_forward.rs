@@ -5,9 +5,17 @@
 
 use std::collections::HashMap;
 
+use apiserver_request::{
+    state::RequestState,
+    status_error::{Result, StatusError},
+};
+use apiserver_verbs::{
+    Api,
+    handlers::connect::{ContainerConnection, Session},
+};
 use axum::response::Response;
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{StreamExt, future::BoxFuture};
 use http::request::Parts;
 use process_runtime::{long_running::stopping, shutdown::Shutdown};
 use proto::forestay::node::v1::{Container, PortForwardRequest, node_client::NodeClient};
@@ -21,21 +29,13 @@ use tonic::{Status, transport::Channel as GrpcChannel};
 
 use super::{
     path::ObjectPath,
-    query::Query,
     streams::{
         Channel, Output, spdy, tunnel,
         upgrade::{self, Upgrade},
         websocket::{self, Format},
     },
 };
-use crate::{
-    api::RequestContext,
-    handlers::{
-        Api,
-        connect::{ContainerConnection, Session},
-    },
-    status_error::{Result, StatusError},
-};
+use crate::query::Query;
 
 const SPDY: &str = "portforward.k8s.io";
 /// SPDY in the messages of a WebSocket.
@@ -54,38 +54,40 @@ struct Forwarder {
     shutdown: Shutdown,
 }
 
-pub async fn serve(
-    api: &Api,
-    context: &RequestContext,
-    path: &ObjectPath,
+pub fn serve<'a>(
+    api: &'a Api,
+    state: &'a RequestState,
+    path: &'a ObjectPath,
     mut parts: Parts,
-    query: &Query,
-) -> Result<Response> {
-    // Over SPDY, a client names the ports later.
-    let known = ports(query).unwrap_or_default();
-    let session = Session::PortForward(&known);
-    let ContainerConnection { client, target, .. } = api.connect(context, path.target(), "", session).await?;
-    let forwarder = Forwarder { kubelet: client, pod: target, shutdown: api.shutdown.clone() };
-    // The server waits for these sessions when it stops.
-    let sessions = api.exec_sessions.clone();
-    Ok(match Upgrade::of(&mut parts, &WEBSOCKET, &[SPDY]).await? {
-        Upgrade::WebSocket(upgrade, TUNNEL) => upgrade.on_upgrade(move |socket| async move {
-            let (stream, messages) = tunnel(socket, forwarder.shutdown.clone());
-            sessions.track_future(async { tokio::join!(messages, forwarder.serve_spdy(stream)) }).await;
-        }),
-        Upgrade::WebSocket(upgrade, protocol) => {
-            let ports = ports(query)?;
-            upgrade.on_upgrade(move |socket| async move {
-                let (is_read, shutdown) = ([true, false].repeat(ports.len()), forwarder.shutdown.clone());
-                let (channels, connection) = websocket::serve(socket, Format::of(protocol), &is_read, shutdown);
-                let session = forwarder.forward_ports(ports, channels);
-                sessions.track_future(async { tokio::join!(connection, session) }).await;
-            })
-        }
-        Upgrade::Spdy(upgraded, protocol) => {
-            let session = move |connection| async move { forwarder.serve_spdy(connection).await };
-            upgrade::to_spdy(upgraded, protocol, &sessions, session)
-        }
+    query: &'a Query,
+) -> BoxFuture<'a, Result<Response>> {
+    Box::pin(async move {
+        // Over SPDY, a client names the ports later.
+        let known = ports(query).unwrap_or_default();
+        let session = Session::PortForward(&known);
+        let ContainerConnection { client, target, .. } = api.connect(state, path.target(), "", session).await?;
+        let forwarder = Forwarder { kubelet: client, pod: target, shutdown: api.shutdown.clone() };
+        // The server waits for these sessions when it stops.
+        let sessions = api.connections.exec_sessions.clone();
+        Ok(match Upgrade::of(&mut parts, &WEBSOCKET, &[SPDY]).await? {
+            Upgrade::WebSocket(upgrade, TUNNEL) => upgrade.on_upgrade(move |socket| async move {
+                let (stream, messages) = tunnel(socket, forwarder.shutdown.clone());
+                sessions.track_future(async { tokio::join!(messages, forwarder.serve_spdy(stream)) }).await;
+            }),
+            Upgrade::WebSocket(upgrade, protocol) => {
+                let ports = ports(query)?;
+                upgrade.on_upgrade(move |socket| async move {
+                    let (is_read, shutdown) = ([true, false].repeat(ports.len()), forwarder.shutdown.clone());
+                    let (channels, connection) = websocket::serve(socket, Format::of(protocol), &is_read, shutdown);
+                    let session = forwarder.forward_ports(ports, channels);
+                    sessions.track_future(async { tokio::join!(connection, session) }).await;
+                })
+            }
+            Upgrade::Spdy(upgraded, protocol) => {
+                let session = move |connection| async move { forwarder.serve_spdy(connection).await };
+                upgrade::to_spdy(upgraded, protocol, &sessions, session)
+            }
+        })
     })
 }
 

@@ -2,6 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use apiserver_request::{BODY_BYTES_MAX, RequestContext, state::RequestState};
+use apiserver_storage::testing::MemoryStore;
 use axum::{Router, body::Body};
 use bytes::Bytes;
 use expect_test::expect;
@@ -13,7 +15,7 @@ use proto::{envelope, k8s::core::v1::Namespace};
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-use crate::{Options, Server, admission::notes, api::RequestContext, storage::testing::MemoryStore};
+use crate::{Options, Server};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
@@ -140,11 +142,9 @@ async fn errors_have_the_messages_of_kubernetes() {
     assert_eq!(error_text(response).split(':').next(), Some("415 UnsupportedMediaType"));
     let response = api.send("GET", MAPS, &[("accept", "image/png")], "").await;
     assert_eq!(error_text(read(response).await).split(':').next(), Some("406 NotAcceptable"));
-    let response = read(
-        api.send("POST", MAPS, &[("content-type", "application/json")], vec![b' '; super::body::SIZE_BYTES_MAX + 1])
-            .await,
-    )
-    .await;
+    let response =
+        read(api.send("POST", MAPS, &[("content-type", "application/json")], vec![b' '; BODY_BYTES_MAX + 1]).await)
+            .await;
     assert!(error_text(response).starts_with("413 RequestEntityTooLarge"));
 }
 
@@ -474,10 +474,13 @@ async fn options_without_effect_are_warned_about_or_refused() {
         ("DELETE", "/a?dryRun=All".to_owned(), json!({ UNREADABLE: true }), Some(UNREADABLE)),
     ] {
         let (uri, body) = (format!("{MAPS}{rest}"), if body.is_null() { String::new() } else { body.to_string() });
-        let (response, notes) =
-            notes::collect(api.send(method, &uri, &[("content-type", "application/json")], body)).await;
+        let state = Arc::new(RequestState::apiserver());
+        let request = Request::builder().method(method).uri(&uri).header("content-type", "application/json");
+        let request = request.extension(state.clone()).body(Body::from(body)).unwrap();
+        let response = api.router.clone().oneshot(request).await.unwrap();
+        let warnings = state.notes.take_warnings();
         assert_eq!(response.status(), 200, "{method} {uri}");
-        let fields: Vec<_> = notes.warnings.iter().filter_map(|text| text.split(' ').next()).collect();
+        let fields: Vec<_> = warnings.iter().filter_map(|text| text.split(' ').next()).collect();
         assert_eq!(fields, warned.as_slice(), "{method} {uri}");
     }
     expect![[r#"400 BadRequest: shardSelector "half" is not supported: use labelSelector or fieldSelector"#]]

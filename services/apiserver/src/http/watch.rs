@@ -2,6 +2,11 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
+use apiserver_request::{
+    Batch, ChangeKind, GroupVersionKind, StoredObject, WatchStream,
+    status_error::{Result, StatusError},
+};
+use apiserver_verbs::handlers::watch::random_lifetime;
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
@@ -17,15 +22,10 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep_unti
 
 use super::{
     accept::{Encoding, View},
-    query::{InitialEvents, Watch},
-    response::{self, ResponseFormat},
-    table::{self, IncludeObject},
+    format::{IncludeObject, ResponseFormat, partial_metadata_json},
+    response, table,
 };
-use crate::{
-    api::{Batch, ChangeKind, GroupVersionKind, StoredObject, WatchStream},
-    handlers::watch::random_lifetime,
-    status_error::{Result, StatusError},
-};
+use crate::query::{InitialEvents, Watch};
 
 /// Interval of bookmarks, for clients that request them.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
@@ -164,7 +164,7 @@ impl EventWriter {
                 frame(kind, &envelope::wrap(self.format.meta_version, "PartialObjectMetadata", &partial_metadata), out);
             }
             (View::Full, _) => line(kind, &object.json()?, out),
-            (View::Metadata, _) => line(kind, &response::partial_metadata_json(object, self.format.meta_version)?, out),
+            (View::Metadata, _) => line(kind, &partial_metadata_json(object, self.format.meta_version)?, out),
             (View::Table, _) => {
                 let mut table = self.table_head(object.revision);
                 table.extend_from_slice(&table::row(object, self.format.at(self.clock.now().as_second()))?);
@@ -259,11 +259,11 @@ fn frame(kind: &str, object: &[u8], out: &mut Vec<u8>) {
 
 #[cfg(test)]
 mod tests {
+    use apiserver_request::Change;
     use expect_test::expect;
     use proto::k8s::{core::v1::ConfigMap, meta::v1::WatchEvent};
 
     use super::{super::path, *};
-    use crate::api::Change;
 
     fn gvk() -> GroupVersionKind {
         GroupVersionKind::of(path::resource("", "v1", "configmaps").unwrap())
@@ -299,7 +299,7 @@ mod tests {
     }
 
     fn watch(from: u64, initial: InitialEvents, bookmarks: bool) -> Watch {
-        Watch { selection: crate::api::Selection::default(), from, initial, bookmarks, timeout_seconds: None }
+        Watch { selection: apiserver_request::Selection::default(), from, initial, bookmarks, timeout_seconds: None }
     }
 
     #[tokio::test]

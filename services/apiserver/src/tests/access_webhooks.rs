@@ -2,21 +2,18 @@
 
 use std::time::Duration;
 
+use apiserver_auth::{
+    authentication::AuthenticationOptions,
+    authorization::Mode,
+    webhook::{
+        access::{AccessWebhook, AccessWebhookOptions},
+        tokens::{TokenWebhook, TokenWebhookOptions},
+    },
+};
 use proto::k8s::{authorization::v1::SubjectAccessReview, core::v1::ConfigMap, rbac::v1::Role};
 use serde_json::{Value, json};
 
-use super::*;
-use crate::{
-    auth::{
-        authentication::AuthenticationOptions,
-        authorization::Mode,
-        webhook::{
-            access::{AccessWebhook, AccessWebhookOptions},
-            tokens::{TokenWebhook, TokenWebhookOptions},
-        },
-    },
-    webhook::client::testing::TestWebhook,
-};
+use super::{test_webhook::TestWebhook, *};
 
 #[tokio::test]
 async fn a_webhook_knows_the_users_of_other_tokens() {

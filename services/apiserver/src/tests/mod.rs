@@ -1,38 +1,36 @@
-//! Tests of the whole API, with an in-memory store.
+//! Tests of the servers, with an in-memory store.
 
 mod access_webhooks;
-mod admission;
 mod aggregation;
-mod applying;
 mod audit_events;
 mod authentication;
-mod authorization;
-mod deleting;
-mod encryption;
-mod evictions;
 mod grpc;
 pub mod https;
+mod kind_rules;
+mod large_answers;
 mod least_privilege;
-mod listing;
 mod oidc;
 mod one_port;
-mod policies;
 mod proxying;
-mod quotas;
 mod requests;
 mod resource_metrics;
 mod revoking;
 mod routes;
-mod services;
 pub mod stopping;
-mod storage;
-mod watching;
+pub mod test_webhook;
 mod webhooks;
 mod wire;
-mod writing;
 
 use std::sync::Arc;
 
+use apiserver_request::{
+    ListOptions, RequestContext, StoredObject, Target, WriteOptions,
+    state::RequestState,
+    status_error::Result,
+    testing::{from_yaml, named, namespace, pod, raw, typed},
+};
+use apiserver_storage::{Store, testing::MemoryStore};
+use apiserver_verbs::Api;
 use bytes::Bytes;
 use prost::Message;
 use proto::{
@@ -43,19 +41,9 @@ use proto::{
     },
 };
 
-use crate::{
-    Api, Options, Server,
-    api::{ListOptions, RequestContext, StoredObject, Target, WriteOptions},
-    status_error::Result,
-    storage::{Store, testing::MemoryStore},
-};
+use crate::{Options, Server};
 
-/// A running apiserver, with verbs for typed objects.
-pub struct Cluster {
-    pub server: Server,
-    pub store: MemoryStore,
-    pub context: RequestContext,
-}
+pub type Cluster = apiserver_verbs::testing::Cluster<Server>;
 
 pub async fn cluster() -> Cluster {
     cluster_with(Options::default()).await
@@ -70,96 +58,5 @@ pub async fn cluster_with(options: Options) -> Cluster {
 pub async fn cluster_on(options: Options, store: MemoryStore, seen: Arc<dyn Store>) -> Cluster {
     let server = Server::new(options, seen);
     server.start().await;
-    let cluster = Cluster { server, store, context: RequestContext::apiserver() };
-    // Waits until the bootstrap controller has created the first namespaces and the kubernetes Service.
-    let service = cluster.target::<proto::k8s::core::v1::Service>("default", "kubernetes");
-    let mut heads = cluster.api().watch_cache.subscribe();
-    while cluster.api().get(&cluster.context, service).await.is_err() {
-        heads.changed().await.unwrap();
-    }
-    cluster
-}
-
-impl Cluster {
-    pub fn api(&self) -> &Api {
-        self.server.api()
-    }
-
-    pub fn target<'a, K: Resource>(&self, namespace: &'a str, name: &'a str) -> Target<'a> {
-        let resource = self.api().find(K::GROUP, K::PLURAL).unwrap();
-        Target { resource, namespace, name, subresource: "" }
-    }
-
-    pub async fn create<K: Resource>(&self, object: &K) -> Result<K> {
-        let namespace = object.meta().namespace.clone();
-        let target = self.target::<K>(&namespace, "");
-        let written = self.api().create(&self.context, target, raw(object), &WriteOptions::default()).await?;
-        Ok(typed(&written.object))
-    }
-
-    pub async fn get<K: Resource>(&self, namespace: &str, name: &str) -> Result<K> {
-        Ok(typed(&self.api().get(&self.context, self.target::<K>(namespace, name)).await?))
-    }
-
-    pub async fn update<K: Resource>(&self, object: &K) -> Result<K> {
-        self.replace(object, "").await
-    }
-
-    pub async fn update_status<K: Resource>(&self, object: &K) -> Result<K> {
-        self.replace(object, "status").await
-    }
-
-    pub async fn replace<K: Resource>(&self, object: &K, subresource: &str) -> Result<K> {
-        let (namespace, name) = (object.meta().namespace.clone(), object.meta().name.clone());
-        let target = Target { subresource, ..self.target::<K>(&namespace, &name) };
-        let written = self.api().update(&self.context, target, raw(object), &WriteOptions::default()).await?;
-        Ok(typed(&written.object))
-    }
-
-    pub async fn delete<K: Resource>(&self, namespace: &str, name: &str, options: DeleteOptions) -> Result<bool> {
-        let target = self.target::<K>(namespace, name);
-        Ok(self.api().delete(&self.context, target, &options).await?.gone)
-    }
-
-    pub async fn list<K: Resource>(&self, namespace: &str, options: ListOptions) -> Result<Vec<K>> {
-        let listed = self.api().list(&self.context, self.target::<K>(namespace, ""), options).await?;
-        Ok(listed.items.iter().map(typed).collect())
-    }
-}
-
-/// An object of a manifest.
-pub fn from_yaml<K: Resource>(manifest: &str) -> K {
-    let document = model::yaml::parse(manifest, "manifest").unwrap().remove(0);
-    let message = proto::codec::schema().message(K::MESSAGE).unwrap();
-    let decoded = proto::codec::value_to_proto(message, &document.value).unwrap();
-    assert_eq!(decoded.issues, []);
-    K::decode(decoded.bytes.as_slice()).unwrap()
-}
-
-pub fn raw<K: Message>(object: &K) -> Bytes {
-    object.encode_to_vec().into()
-}
-
-pub fn typed<K: Resource>(stored: &StoredObject) -> K {
-    K::decode(stored.raw.clone()).unwrap()
-}
-
-pub fn pod(name: &str) -> Pod {
-    let container = Container { name: "c".into(), image: "nginx:1".into(), ..Default::default() };
-    named(
-        "default",
-        name,
-        Pod { spec: Some(PodSpec { containers: vec![container], ..Default::default() }), ..Default::default() },
-    )
-}
-
-pub fn named<K: Resource>(namespace: &str, name: &str, mut object: K) -> K {
-    let meta = proto::Kind::meta_mut(&mut object);
-    meta.namespace = namespace.into();
-    meta.name = name.into();
-    object
-}
-
-pub fn namespace(name: &str) -> Namespace {
-    named("", name, Namespace::default())
+    Cluster::bootstrapped(server, store).await
 }

@@ -5,6 +5,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use apiserver_kinds::custom::CustomResources;
+use apiserver_request::status_error::{Result, StatusError};
+use apiserver_storage::keys;
+use apiserver_verbs::Api;
 use axum::response::Response;
 use http::HeaderMap;
 use prost::Message;
@@ -21,14 +25,8 @@ use super::{
     super::{accept::JSON, generated},
     Section, built_in,
     custom::CustomKind,
-    document::{hexadecimal, is_known, not_modified},
+    document::{is_known, not_modified},
     sections, v2,
-};
-use crate::{
-    handlers::Api,
-    registry::custom::CustomResources,
-    status_error::{Result, StatusError},
-    storage::keys,
 };
 
 /// The documents of one API server.
@@ -63,7 +61,7 @@ fn hash<'a>(served: impl IntoIterator<Item = &'a Served>) -> String {
     for (fingerprint, info) in served {
         hash.update(format!("{}/{} {fingerprint}\n", info.api_version(), info.resource.plural));
     }
-    hexadecimal(&hash.finalize())
+    hex::encode_upper(hash.finalize())
 }
 
 impl Published {

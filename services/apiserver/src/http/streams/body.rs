@@ -1,5 +1,7 @@
 //! The body of a response as messages of a WebSocket, for browsers: logs and watches.
 
+use apiserver_request::status_error::Result;
+use apiserver_verbs::Api;
 use axum::{extract::ws::WebSocketUpgrade, response::Response};
 use bytes::{Buf, Bytes};
 use futures::StreamExt;
@@ -9,7 +11,6 @@ use super::{
     upgrade,
     websocket::{self, Format},
 };
-use crate::{handlers::Api, status_error::Result};
 
 /// Largest message of a client, which has nothing to say but pings.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
@@ -54,7 +55,7 @@ fn send(
     messages: fn(Bytes) -> Vec<Bytes>,
     begins_empty: bool,
 ) -> Response {
-    let (sessions, shutdown) = (api.exec_sessions.clone(), api.shutdown.clone());
+    let (sessions, shutdown) = (api.connections.exec_sessions.clone(), api.shutdown.clone());
     upgrade.max_message_size(MESSAGE_BYTES_MAX).max_frame_size(MESSAGE_BYTES_MAX).on_upgrade(move |socket| async move {
         let (mut channels, connection) = websocket::serve(socket, format, &[false], shutdown);
         let session = async move {

@@ -1,5 +1,6 @@
 //! Selects the protocol of a connection by the headers of the request that upgrades it.
 
+use apiserver_request::status_error::{Result, StatusError};
 use axum::{
     body::Body,
     extract::{FromRequestParts, ws::WebSocketUpgrade},
@@ -13,9 +14,9 @@ use http::{
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use tokio_util::task::TaskTracker;
+use tracing::Instrument;
 
 use super::super::text;
-use crate::status_error::{Result, StatusError};
 
 const SPDY: &str = "SPDY/3.1";
 /// The header by which client and server agree on what they say over SPDY.
@@ -100,11 +101,14 @@ pub fn to_spdy<F: Future<Output = ()> + Send>(
     sessions: &TaskTracker,
     session: impl FnOnce(TokioIo<Upgraded>) -> F + Send + 'static,
 ) -> Response {
-    sessions.spawn(async move {
-        if let Ok(connection) = upgraded.await {
-            session(TokioIo::new(connection)).await;
+    sessions.spawn(
+        async move {
+            if let Ok(connection) = upgraded.await {
+                session(TokioIo::new(connection)).await;
+            }
         }
-    });
+        .in_current_span(),
+    );
     spdy_response(protocol)
 }
 

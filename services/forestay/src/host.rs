@@ -43,7 +43,7 @@ pub fn addresses() -> Vec<IpAddr> {
             found.push(IpAddr::V4(address.ip()));
         }
     }
-    found.extend(kubelet::node::lasting_ipv6_addresses().into_iter().map(|(_, address)| IpAddr::V6(address)));
+    found.extend(kubelet::lasting_ipv6_addresses().into_iter().map(|(_, address)| IpAddr::V6(address)));
     found
 }
 

@@ -14,8 +14,8 @@ use std::{
 
 use tracing::debug;
 
-use crate::pod::resources::QUOTA_PERIOD_US;
-
+/// The period that CPU quotas refer to.
+pub const QUOTA_PERIOD_US: i64 = 100_000;
 const ROOT: &str = "/sys/fs/cgroup";
 
 /// CPU weight and limits of a cgroup.

@@ -13,8 +13,10 @@ mod disk_use;
 mod duration;
 mod events;
 pub mod eviction;
+mod executor;
 pub mod file_tree;
 pub mod image;
+mod machine_info;
 pub mod network;
 pub mod node;
 mod options;
@@ -23,11 +25,11 @@ pub mod plugin_api;
 pub mod plugin_registration;
 pub mod pod;
 mod pod_workers;
+pub mod pressure;
 mod probe;
 pub mod resource_claims;
 mod retry;
 pub mod runtime;
-mod runtime_events;
 mod server;
 pub mod static_pods;
 pub mod volume;
@@ -55,28 +57,31 @@ use tokio::{
 use tracing::{error, info, warn};
 
 pub use clean_up::{UnreachableDocker, clean_up, find_docker, remove_containers};
+pub use machine_info::lasting_ipv6_addresses;
 pub use options::{IsRevoked, Options, RuntimeChoice, ServerTls};
 
 use config_watcher::ConfigWatcher;
 use devices::{DeviceManager, registration::DevicePluginHandler};
 use events::Events;
-use eviction::{EvictionManager, Pressures};
+use eviction::EvictionManager;
+use executor::{PodExecutor, image_pull::ImagePulls, runtime_class::KnownHandlers, start_slots::StartSlots};
 use image::{collector::ImageCollector, pull_records::PullRecords};
+use machine_info::MachineInfo;
 use network::{
     Network,
     host_ports::{self, PodPorts},
 };
-use node::{Health, MachineInfo, Profile, lease, remembered, status::HealthSources};
+use node::{Health, Profile, lease, remembered, status::HealthSources};
 use plugin_registration::PluginHandler;
 use pod::{
     dns::ClusterDns,
-    executor::{PodExecutor, image_pull::ImagePulls, runtime_class::KnownHandlers, start_slots::StartSlots},
     resources::root_cgroup,
     runtime_config::NodeConfig,
     snapshot::{NodeIdentity, spec},
     terminations::Terminations,
 };
 use pod_workers::{ChangeSources, PodWorkers, RuntimeTimings};
+use pressure::Pressures;
 use probe::{ProbeCounts, Prober};
 use resource_claims::{ClaimManager, DraPluginHandler};
 use retry::Retry;
@@ -229,7 +234,7 @@ async fn start(options: &Options, client: Client, tasks: &Tasks, shutdown: Shutd
         single_process_oom_kill: options.single_process_oom_kill,
         cluster_domain: options.cluster_domain.clone(),
         seccomp_profiles: options.root_dir.join("seccomp"),
-        has_app_armor: is_hollow || node::has_app_armor(),
+        has_app_armor: is_hollow || machine_info::has_app_armor(),
         has_se_linux: version.has_se_linux,
         has_recursive_read_only: version.has_recursive_read_only,
         allowed_unsafe_sysctls: options.allowed_unsafe_sysctls.clone(),
@@ -363,7 +368,7 @@ fn start_static_pods(
     reflector: &Reflector,
     tasks: &Tasks,
     shutdown: &Shutdown,
-) -> mpsc::UnboundedReceiver<pod_workers::Change> {
+) -> mpsc::UnboundedReceiver<static_pods::Change> {
     let (sender, changes) = mpsc::unbounded_channel();
     match &options.manifests {
         Some(path) => {
@@ -512,7 +517,7 @@ fn watch_api(
     client: &Client,
     options: &Options,
     is_hollow: bool,
-    changes: mpsc::UnboundedSender<pod_workers::Change>,
+    changes: mpsc::UnboundedSender<static_pods::Change>,
     static_pods: Arc<StaticPods>,
     tasks: &Tasks,
     shutdown: &Shutdown,

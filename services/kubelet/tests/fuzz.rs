@@ -3,18 +3,17 @@
 
 use fuzzing::fuzz;
 use kubelet::{
-    image::reference::Reference,
+    image::{pull_credentials::credentials, reference::Reference},
     network::{
         host_ports::{self, HostPorts},
         nat_rules::NatRules,
     },
     pod::{
+        env_file,
         expansion::{Allowance, expand},
         image_user::ImageUser,
-        pull_credentials::credentials,
     },
     static_pods::manifest,
-    volume::env_files,
 };
 use proto::k8s::core::v1::{Container, ContainerPort, PodSpec, Secret};
 
@@ -61,7 +60,7 @@ fn references_to_variables_expand_within_their_allowance() {
 fn files_of_variables_are_read_or_refused() {
     let files = ["# db\r\n  HOST='db' # the first\nTEXT='a\nü'\nEMPTY= 'x'\nKEY='last'"];
     fuzz(&files, &["'", "=", "\n", "#", "KEY", "ü", "\u{a0}"], |bytes| {
-        env_files::value(&String::from_utf8_lossy(bytes), "KEY").is_ok()
+        env_file::value(&String::from_utf8_lossy(bytes), "KEY").is_ok()
     });
 }
 

@@ -10,8 +10,7 @@ use std::{
 use tokio::{process::Command, time::timeout};
 use tracing::{debug, warn};
 
-use super::{Limits, Version, weight};
-use crate::pod::resources::QUOTA_PERIOD_US;
+use super::{Limits, QUOTA_PERIOD_US, Version, weight};
 
 /// Where systemd stores properties that were set with `--runtime`.
 const SETTINGS: &str = "/run/systemd/system.control";

@@ -41,7 +41,7 @@ use crate::{
         device_plugin_client::DevicePluginClient,
     },
     plugin_registration::connect,
-    runtime::{Device, Mount},
+    runtime::{ContainerDevices, Device, Mount},
 };
 use ledger::{Allocation, Candidates, DeviceCounts, Devices, Ledger, Request};
 
@@ -52,17 +52,6 @@ const ALLOCATE_MAX: Duration = Duration::from_secs(60);
 const PRE_START_MAX: Duration = Duration::from_secs(30);
 /// How long the node reports the devices of a plugin that is gone. It may only be restarted.
 const LOST_AFTER: Duration = Duration::from_secs(300);
-
-/// What a container gets with its devices.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct ContainerDevices {
-    pub env: Vec<(String, String)>,
-    pub mounts: Vec<Mount>,
-    pub devices: Vec<Device>,
-    pub annotations: BTreeMap<String, String>,
-    /// Names of the Container Device Interface: "example.com/gpu=0".
-    pub cdi_devices: Vec<String>,
-}
 
 /// A registered plugin.
 #[derive(Clone)]

@@ -7,7 +7,8 @@ use std::{
 
 use jiff::Timestamp;
 
-use super::threshold::{Pressure, Signal, Threshold};
+use super::threshold::{Signal, Threshold};
+use crate::pressure::Pressure;
 
 /// What is left of something, and how much of it there is in all.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -3,13 +3,13 @@
 use std::{fs, path::PathBuf};
 
 use super::{
-    Pressures,
     decision::{History, Observation, Observations, decide},
     threshold::{Signal, Threshold},
 };
 use crate::{
     cgroup,
-    node::{DiskSpace, meminfo, read_line},
+    machine_info::{DiskSpace, meminfo, read_line},
+    pressure::Pressures,
 };
 
 /// What the signals are measured on.

@@ -9,7 +9,7 @@ mod machine;
 pub mod ranking;
 pub mod threshold;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use api_client::panics::{contain, contain_async};
 use jiff::Timestamp;
@@ -31,23 +31,21 @@ use crate::{
     image::collector::ImageCollector,
     panics::EVICTION,
     pod::{
-        admission::Rejection,
-        in_use::check_unused,
+        admission::{EVICTED, Rejection, is_critical},
         runtime_config::{NodeConfig, cgroup_parent},
         snapshot::{key, spec},
     },
-    runtime::{ContainerSummary, Runtime},
+    pressure::{Pressure, Pressures},
+    runtime::{ContainerSummary, Runtime, in_use::check_unused},
     static_pods::NodePods,
     volume::Volumes,
 };
 use decision::{Decision, History, Reclaim, decide, is_crossed};
 use limits::PodDiskUse;
 pub use machine::Machine;
-use ranking::{Candidate, is_critical, rank};
-pub use threshold::{Pressure, Threshold};
+use ranking::{Candidate, rank};
+pub use threshold::Threshold;
 
-/// Reason of evicted pods, and of pods that a node in need does not accept.
-pub const EVICTED: &str = "Evicted";
 /// What a hard threshold or a limit leaves a pod, in seconds.
 const GRACE_SECONDS: i64 = 1;
 /// How long to wait for an evicted pod to end before another one is evicted.
@@ -78,9 +76,6 @@ impl Default for EvictionOptions {
         }
     }
 }
-
-/// What the node is short of.
-pub type Pressures = BTreeSet<Pressure>;
 
 /// The uid of a pod to evict, and why.
 pub type Eviction = (String, Rejection);

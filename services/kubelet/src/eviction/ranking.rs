@@ -14,9 +14,6 @@ use super::{
 };
 use crate::disk_use::FileUse;
 
-/// From this priority on a pod is critical: it is never evicted.
-const CRITICAL_PRIORITY: i32 = 2_000_000_000;
-
 /// A pod, and what it uses.
 #[derive(Clone, Debug, Default)]
 pub struct Candidate {
@@ -24,10 +21,6 @@ pub struct Candidate {
     pub memory_bytes: u64,
     pub processes: u64,
     pub disk: FileUse,
-}
-
-pub fn is_critical(pod: &Pod) -> bool {
-    spec(pod).priority.unwrap_or(0) >= CRITICAL_PRIORITY
 }
 
 /// Puts the pods to evict first in front: those that use more than they requested, then those of lower priority, then

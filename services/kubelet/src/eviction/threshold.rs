@@ -5,6 +5,8 @@ use std::{collections::BTreeMap, time::Duration};
 use jiff::SignedDuration;
 use proto::quantity;
 
+use crate::pressure::Pressure;
+
 /// What is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Signal {
@@ -19,25 +21,6 @@ pub enum Signal {
     ImageFsAvailable,
     ImageFsInodesFree,
     PidAvailable,
-}
-
-/// What a node is short of.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Pressure {
-    Memory,
-    Disk,
-    Pid,
-}
-
-impl Pressure {
-    /// The node's condition.
-    pub fn condition(self) -> &'static str {
-        match self {
-            Self::Memory => "MemoryPressure",
-            Self::Disk => "DiskPressure",
-            Self::Pid => "PIDPressure",
-        }
-    }
 }
 
 impl Signal {

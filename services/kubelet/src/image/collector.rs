@@ -1,4 +1,4 @@
-//! Removes unused images: periodically by a [plan](super::collection::plan), and all of them when the node needs the
+//! Removes unused images: periodically by a [plan](super::gc_policy::plan), and all of them when the node needs the
 //! disk.
 //!
 //! Only images that the kubelet has pulled are removed. One that was imported exists nowhere else, perhaps.
@@ -18,12 +18,12 @@ use tracing::{info, warn};
 
 use super::{
     CollectionPolicy,
-    collection::{self, UnusedImage},
+    gc_policy::{self, UnusedImage},
     pull_records::PullRecords,
 };
 use crate::{
     events::Events,
-    node::DiskSpace,
+    machine_info::DiskSpace,
     retry::Retry,
     runtime::{Error, Image, Runtime},
 };
@@ -85,7 +85,7 @@ impl ImageCollector {
         let now = Timestamp::now();
         let (images, unused) = self.unused(now).await?;
         let disk = DiskSpace::of(&self.folder).unwrap_or_default();
-        let collection = collection::plan(unused, &disk, &self.policy, self.started, now);
+        let collection = gc_policy::plan(unused, &disk, &self.policy, self.started, now);
         let freed = self.remove(&images, &collection.images).await;
         if freed < collection.wanted_bytes {
             self.events.node_warning(&self.node, "FreeDiskSpaceFailed", &insufficient(&disk, freed));

@@ -1,11 +1,12 @@
 //! Images of the node: their names, who may use those that are present, and the removal of unused ones.
 
-pub mod collection;
 pub mod collector;
+pub mod gc_policy;
+pub mod pull_credentials;
 pub mod pull_records;
 pub mod reference;
 
-pub use collection::CollectionPolicy;
+pub use gc_policy::CollectionPolicy;
 pub use pull_records::Verification;
 
 /// How images are pulled and removed.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::reference::Reference;
-use crate::{pod::pull_credentials::PullCredentials, runtime::Image};
+use crate::{image::pull_credentials::PullCredentials, runtime::Image};
 
 /// Which images need credentials although they are present.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use proto::k8s::core::v1::NodeCondition;
 use super::missing_features::{MissingFeature, missing_features};
 use crate::{
     Options, RuntimeChoice,
-    eviction::{Pressure, Pressures},
     pod::status::time,
+    pressure::{Pressure, Pressures},
 };
 
 /// What the node's conditions are computed from.

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use super::machine_info::read_line;
+use crate::machine_info::read_line;
 
 /// A feature that does not work on this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

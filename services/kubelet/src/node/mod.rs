@@ -2,7 +2,6 @@
 
 mod conditions;
 pub mod lease;
-mod machine_info;
 mod missing_features;
 pub mod remembered;
 pub mod status;
@@ -29,12 +28,12 @@ use crate::{
     cgroup::Limits,
     devices::ledger::{DeviceCount, DeviceCounts},
     eviction::threshold::{Signal, Threshold},
+    machine_info::MachineInfo,
     pod::resources::node_limits,
     runtime::{Image, Version},
 };
 pub use conditions::Health;
 use conditions::conditions;
-pub use machine_info::{DiskSpace, MachineInfo, boot_time, has_app_armor, lasting_ipv6_addresses, meminfo, read_line};
 
 /// The kubelet version that the Node reports.
 pub const KUBELET_VERSION: &str = concat!("v1.36.0+forestay.", env!("CARGO_PKG_VERSION"));

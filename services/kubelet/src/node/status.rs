@@ -16,7 +16,7 @@ use crate::{
     Options,
     devices::ledger::DeviceCounts,
     events::Events,
-    eviction::Pressures,
+    pressure::Pressures,
     retry::Retry,
     runtime::{Image, Runtime},
 };

@@ -2,7 +2,7 @@
 
 use std::{fs, time::Instant};
 
-use super::machine_info::meminfo;
+use crate::machine_info::meminfo;
 
 /// Annotation of the node's Lease. The scheduler considers it beside the pods' requests.
 pub const ANNOTATION: &str = "forestay.dev/measured-use";

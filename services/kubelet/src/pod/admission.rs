@@ -17,7 +17,13 @@ use proto::{
 };
 
 use super::{runtime_config::with_dots, security::needs_app_armor};
-use crate::eviction::{EVICTED, Pressure, Pressures, ranking::is_critical};
+use crate::pressure::{Pressure, Pressures};
+
+/// Reason of evicted pods, and of pods that a node in need does not accept.
+pub const EVICTED: &str = "Evicted";
+
+/// From this priority on a pod is critical: it is never evicted.
+const CRITICAL_PRIORITY: i32 = 2_000_000_000;
 
 /// Sysctls that affect nothing but the pod that sets them.
 const SAFE_SYSCTLS: [&str; 12] = [
@@ -51,6 +57,10 @@ impl Rejection {
     pub fn evicted(message: String, grace_seconds: i64) -> Self {
         Self { reason: EVICTED.to_owned(), message, grace_seconds: Some(grace_seconds), is_disruption: false }
     }
+}
+
+pub fn is_critical(pod: &Pod) -> bool {
+    spec(pod).priority.unwrap_or(0) >= CRITICAL_PRIORITY
 }
 
 /// Refuses new pods while the node is short of something. Critical pods are accepted, and with only memory short, those

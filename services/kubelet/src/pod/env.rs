@@ -17,14 +17,11 @@ use proto::{
 };
 
 use super::{
+    env_file::{self, EnvFiles},
     expansion::{Allowance, PROGRAM_BYTES_MAX, TooLarge, expand},
     snapshot::{NodeIdentity, container as container_named, spec},
 };
-use crate::volume::{
-    certificates::CertificateFiles,
-    env_files::{self, EnvFiles},
-    tokens::Tokens,
-};
+use crate::volume::{certificates::CertificateFiles, tokens::Tokens};
 
 /// The objects that values can refer to.
 pub struct ValueSources<'a> {
@@ -202,7 +199,7 @@ fn variable_value(
 fn file_value(files: &EnvFiles, selector: &FileKeySelector) -> Result<Option<String>, Error> {
     let (key, path, volume) = (selector.key.clone(), selector.path.clone(), selector.volume_name.clone());
     let text = files.get(&(volume.clone(), path.clone())).map_or("", String::as_str);
-    match env_files::value(text, &key) {
+    match env_file::value(text, &key) {
         Ok(None) if !selector.optional() => Err(Error::NoKeyInFile { key, path, volume }),
         Ok(value) => Ok(value.map(str::to_owned)),
         Err(why) => Err(Error::File { path, volume, why }),

@@ -9,7 +9,7 @@ use proto::k8s::{
 };
 
 use crate::{
-    cgroup::Limits,
+    cgroup::{Limits, QUOTA_PERIOD_US},
     runtime::{CgroupDriver, Resources},
 };
 
@@ -110,7 +110,6 @@ fn quota(milli: i64) -> i64 {
     (milli.saturating_mul(QUOTA_PERIOD_US) / 1000).max(QUOTA_MIN_US)
 }
 
-pub const QUOTA_PERIOD_US: i64 = 100_000;
 const QUOTA_MIN_US: i64 = 1_000;
 const SHARES_MIN: i64 = 2;
 const SHARES_MAX: i64 = 262_144;
@@ -142,9 +141,6 @@ fn oom_score_adj(qos: Qos, memory_request: i64, node_memory: i64) -> i32 {
         }
     }
 }
-
-/// Killing the pause container would stop the whole pod.
-pub const SANDBOX_OOM_SCORE_ADJ: i32 = -998;
 
 #[cfg(test)]
 mod tests {

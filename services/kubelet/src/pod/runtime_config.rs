@@ -22,7 +22,6 @@ use crate::{
     cgroup::Limits,
     network::host_ports,
     runtime::{CgroupDriver, ContainerConfig, Device, DiscardedLimits, Image, Mount, RecursiveReadOnly, SandboxConfig},
-    volume::PodVolume,
 };
 
 /// Properties of the node that all containers depend on.
@@ -47,6 +46,18 @@ pub struct NodeConfig {
     /// Processes and threads that a pod may have; None: any number.
     pub pod_pids_max: Option<u32>,
     pub discarded_limits: DiscardedLimits,
+}
+
+/// A volume that is ready to be mounted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PodVolume {
+    pub path: PathBuf,
+    /// Volumes with API objects are always mounted read-only.
+    pub read_only: bool,
+    /// It may get the pod's SELinux label: nobody else on the node needs it.
+    pub may_relabel: bool,
+    /// It is a device and has no files.
+    pub is_block: bool,
 }
 
 /// # Errors

@@ -3,7 +3,9 @@
 //! A runtime has no desired state and restarts nothing by itself. It executes calls and reports the actual state.
 
 pub mod docker;
+pub(crate) mod events;
 pub mod fake;
+pub(crate) mod in_use;
 mod labels;
 
 use std::{
@@ -20,8 +22,11 @@ use futures::stream::BoxStream;
 use jiff::Timestamp;
 use tokio::io::AsyncWrite;
 
-use crate::{devices::ContainerDevices, disk_use::FileUse};
+use crate::disk_use::FileUse;
 pub use labels::ContainerSummary;
+
+/// Killing the pause container would stop the whole pod.
+pub const SANDBOX_OOM_SCORE_ADJ: i32 = -998;
 
 /// Identifies a pod. A later pod of the same name has another uid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -226,6 +231,17 @@ pub struct ContainerConfig {
     pub stop_signal: String,
     /// That of the sandbox.
     pub runtime_handler: String,
+}
+
+/// What a container gets with its devices.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ContainerDevices {
+    pub env: Vec<(String, String)>,
+    pub mounts: Vec<Mount>,
+    pub devices: Vec<Device>,
+    pub annotations: BTreeMap<String, String>,
+    /// Names of the Container Device Interface: "example.com/gpu=0".
+    pub cdi_devices: Vec<String>,
 }
 
 impl ContainerConfig {

@@ -6,7 +6,7 @@ use model::volume::claims_of;
 use proto::{Kind, k8s::core::v1::Pod};
 use tokio::sync::Semaphore;
 
-use crate::{node::DiskSpace, volume::claims::ClaimedVolumes};
+use crate::{machine_info::DiskSpace, volume::claims::ClaimedVolumes};
 
 /// A file server that does not answer blocks for longer, and its volumes are left out.
 const ANSWER_MAX: Duration = Duration::from_secs(2);

@@ -10,8 +10,8 @@ use super::{
     stats::{MeasuredContainer, MeasuredPod, Measurement},
 };
 use crate::{
+    machine_info::DiskSpace,
     network::veth::{InterfaceStats, POD_INTERFACE},
-    node::DiskSpace,
     pod::snapshot::{container, spec, status},
     runtime::MemoryStats,
 };

@@ -17,8 +17,8 @@ use proto::{Kind, k8s::core::v1::Pod};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
-use super::{StaticPods, manifest, name_of};
-use crate::{pod_workers::Change, retry::Retry};
+use super::{Change, StaticPods, manifest, name_of};
+use crate::retry::Retry;
 
 /// Time from one look at the files to the next.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);

@@ -209,7 +209,7 @@ spec:
         assert_eq!((meta.namespace.as_str(), meta.name.as_str(), spec.node_name.as_str()), ("default", "web-n1", "N1"));
         assert_eq!((meta.uid.len(), &meta.annotations[HASH]), (UID_DIGITS, &meta.uid));
         assert_eq!(meta.annotations[SOURCE], "file");
-        assert!(crate::eviction::ranking::is_critical(&pod) && !is_mirror(&pod));
+        assert!(crate::pod::admission::is_critical(&pod) && !is_mirror(&pod));
         let probe = spec.containers[0].liveness_probe.clone().unwrap();
         assert_eq!((probe.period_seconds, probe.failure_threshold), (10, 3), "it has the defaults");
         assert_eq!(

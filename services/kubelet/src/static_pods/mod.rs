@@ -14,8 +14,10 @@ use parking_lot::Mutex;
 use proto::{Kind, k8s::core::v1::Pod};
 use tokio::sync::watch;
 
-use crate::pod_workers::Change;
 use manifest::{MIRROR, is_mirror};
+
+/// A pod before and after a change in the API or in its manifest.
+pub type Change = (Option<Arc<Pod>>, Option<Arc<Pod>>);
 
 /// The static pods of a node.
 #[derive(Debug, Default)]

@@ -9,16 +9,16 @@ use nix::{
 };
 use proto::k8s::core::v1::{Container, Pod};
 
-use super::{PodVolume, subpath::open_beneath};
-use crate::{file_tree::path_of, pod::snapshot::spec};
+use super::subpath::open_beneath;
+use crate::{
+    file_tree::path_of,
+    pod::{env_file::EnvFiles, runtime_config::PodVolume, snapshot::spec},
+};
 
 /// The kernel passes no larger environment to a program by default.
 const FILE_BYTES_MAX: u64 = 2 << 20;
 /// For all variables of a container, each of which has its file read and searched.
 const READ_BYTES_MAX: usize = 64 << 20;
-
-/// Texts by volume and path. Files that do not exist are left out.
-pub type EnvFiles = BTreeMap<(String, String), String>;
 
 /// Reads the files that the variables of a container name.
 ///
@@ -62,59 +62,9 @@ fn read_file(volume: &Path, path: &Path) -> Result<Option<String>, String> {
     read.map(|_| Some(text)).map_err(|error| error.to_string())
 }
 
-/// The value of the first `KEY='value'` with this key; None if there is none, or it is empty. Pure.
-///
-/// # Errors
-/// Names a line before it that has another form. The text itself may be secret.
-pub fn value<'a>(text: &'a str, key: &str) -> Result<Option<&'a str>, String> {
-    let mut rest = text;
-    loop {
-        rest = rest.trim_start();
-        if rest.is_empty() {
-            return Ok(None);
-        }
-        let (line, after) = rest.split_once('\n').unwrap_or((rest, ""));
-        if line.starts_with('#') {
-            rest = after;
-            continue;
-        }
-        let before = &text[..text.len() - rest.len()];
-        let wrong = || format!("line {} must have the form KEY='value'", before.matches('\n').count() + 1);
-        let name = line.split_once('=').map(|(name, _)| name);
-        let name = name.filter(|name| !name.is_empty() && !name.ends_with([' ', '\t'])).ok_or_else(wrong)?;
-        let assigned = &rest[name.len() + 1..];
-        // As in a shell, a blank after the sign leaves the variable empty.
-        let (value, after) = match assigned.starts_with([' ', '\t']) {
-            true => ("", after),
-            false => quoted(assigned).ok_or_else(wrong)?,
-        };
-        if name == key {
-            return Ok(Some(value).filter(|value| !value.is_empty()));
-        }
-        rest = after;
-    }
-}
-
-/// A text in single quotes, which may have several lines, and the lines after it. Only a comment may follow it.
-fn quoted(text: &str) -> Option<(&str, &str)> {
-    let (value, after) = text.strip_prefix('\'')?.split_once('\'')?;
-    let (end, after) = after.split_once('\n').unwrap_or((after, ""));
-    (end.trim().is_empty() || end.trim().starts_with('#')).then_some((value, after))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn values_are_quoted_and_stay_as_they_are() {
-        let text = "# db\r\n  HOST='db' # the first\r\nHOST='other'\nKEY='a\n$B=\\n'\n\nEMPTY= 'x'\nLAST='ü'";
-        let found = ["HOST", "KEY", "EMPTY", "LAST", "$B"].map(|key| value(text, key).unwrap());
-        assert_eq!(found, [Some("db"), Some("a\n$B=\\n"), None, Some("ü"), None]);
-        for wrong in ["B=b", "B ='b'", "='b'", "B", "B='b", "B='b' c"] {
-            assert_eq!(value(&format!("A='a'\n{wrong}"), "C").unwrap_err(), "line 2 must have the form KEY='value'");
-        }
-    }
 
     #[test]
     fn only_regular_files_inside_the_volume_are_read() {

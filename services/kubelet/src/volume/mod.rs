@@ -14,7 +14,6 @@ mod mount_points;
 mod nfs;
 mod ownership;
 pub mod payload;
-pub mod se_linux;
 pub mod subpath;
 pub mod tokens;
 
@@ -42,6 +41,7 @@ use crate::{
         env::ValueSources,
         expansion::Allowance,
         resources::huge_pages,
+        runtime_config::PodVolume,
         snapshot::{ephemeral_containers, spec},
     },
 };
@@ -80,18 +80,6 @@ pub struct Volumes {
     resolv_conf: PathBuf,
     /// Held while discarded files are being removed.
     removing: Arc<tokio::sync::Mutex<()>>,
-}
-
-/// A volume that is ready to be mounted.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PodVolume {
-    pub path: PathBuf,
-    /// Volumes with API objects are always mounted read-only.
-    pub read_only: bool,
-    /// It may get the pod's SELinux label: nobody else on the node needs it.
-    pub may_relabel: bool,
-    /// It is a device and has no files.
-    pub is_block: bool,
 }
 
 /// Paths of a pod's files.

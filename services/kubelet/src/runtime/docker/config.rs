@@ -10,8 +10,8 @@ use bollard::models::{
 
 use super::LogDriver;
 use crate::{
-    pod::resources::{QUOTA_PERIOD_US, SANDBOX_OOM_SCORE_ADJ},
-    runtime::{ContainerConfig, RecursiveReadOnly, Resources, SandboxConfig, Seccomp},
+    cgroup::QUOTA_PERIOD_US,
+    runtime::{ContainerConfig, RecursiveReadOnly, Resources, SANDBOX_OOM_SCORE_ADJ, SandboxConfig, Seccomp},
 };
 
 /// Log rotation: two files of 10 MiB per container, so that logs cannot fill the disk.

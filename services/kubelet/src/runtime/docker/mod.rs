@@ -11,6 +11,7 @@ mod exec;
 mod image_mount;
 mod logs;
 mod progress;
+mod se_linux;
 mod user;
 
 use std::{
@@ -42,10 +43,7 @@ use super::{
     Seccomp, Session, SessionId, Stats, Streams, Version,
     labels::{self, NODE, POD_UID},
 };
-use crate::{
-    disk_use::{FileUse, disk_use},
-    volume::se_linux,
-};
+use crate::disk_use::{FileUse, disk_use};
 use convert::{runtime_error, split_tag};
 pub use logs::LogDriver;
 

@@ -44,7 +44,7 @@ use super::{
     summary::{NodeFacts, summary},
 };
 use crate::{
-    node::{DiskSpace, MachineInfo, boot_time},
+    machine_info::{DiskSpace, MachineInfo, boot_time},
     pod::terminations::Terminations,
     probe::ProbeCounts,
 };

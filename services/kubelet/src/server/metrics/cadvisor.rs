@@ -6,10 +6,11 @@ use proto::Kind;
 
 use super::{Definition, Labels, Metrics, Sample, seconds, started_at, status_of};
 use crate::{
+    cgroup::QUOTA_PERIOD_US,
+    machine_info::MachineInfo,
     network::veth::{InterfaceStats, POD_INTERFACE, Traffic},
-    node::MachineInfo,
     pod::{
-        resources::{QUOTA_PERIOD_US, container_resources},
+        resources::container_resources,
         snapshot::{container as container_spec, spec},
     },
     runtime::{DiskStats, Stats, Throttling},

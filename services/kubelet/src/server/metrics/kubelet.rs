@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use prometheus::{core::Collector, process_collector::ProcessCollector};
 
 use super::{Definition, Metrics, Sample};
-use crate::{node::DiskSpace, pod::terminations::Terminations, probe::ProbeCounts, server::claim_usage::ClaimUsage};
+use crate::{
+    machine_info::DiskSpace, pod::terminations::Terminations, probe::ProbeCounts, server::claim_usage::ClaimUsage,
+};
 
 /// How many containers the runtime has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

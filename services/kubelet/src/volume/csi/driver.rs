@@ -12,7 +12,7 @@ use tokio::sync::OnceCell;
 use tonic::{Code, Response, Status, transport::Channel};
 
 use crate::{
-    node::DiskSpace,
+    machine_info::DiskSpace,
     plugin_api::csi::v1::{
         NodeExpandVolumeRequest, NodeGetCapabilitiesRequest, NodeGetInfoRequest, NodeGetInfoResponse,
         NodeGetVolumeStatsRequest, NodeGetVolumeStatsResponse, NodePublishVolumeRequest, NodeStageVolumeRequest,

@@ -46,7 +46,7 @@ use tonic::Code;
 
 use super::{is_mounted, ownership, tokens::PodTokens};
 use crate::{
-    node::DiskSpace,
+    machine_info::DiskSpace,
     plugin_api::csi::v1::{
         CapacityRange, NodeExpandVolumeRequest, NodePublishVolumeRequest, NodeStageVolumeRequest, VolumeCapability,
     },

@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{
-    runtime::{self, ContainerSummary, PodKey, Runtime},
-    runtime_events::with_timeout,
-};
+use crate::runtime::{self, ContainerSummary, PodKey, Runtime, events::with_timeout};
 
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 

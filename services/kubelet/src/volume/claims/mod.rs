@@ -2,10 +2,10 @@
 //!
 //! Each is prepared once per pod, if a container has it. The pod's containers can restart from then on without the API server.
 
+mod csi;
 mod device;
 #[cfg(test)]
 mod device_tests;
-mod driven;
 mod growth;
 
 use std::{
@@ -31,11 +31,14 @@ use proto::{
 use tokio::time::Instant;
 
 use super::{
-    Error, LOCAL, PodVolume,
+    Error, LOCAL,
     csi::{CsiVolume, CsiVolumes},
     host_path, is_used, local_folder, nfs, ownership,
 };
-use crate::pod::snapshot::{key, spec};
+use crate::pod::{
+    runtime_config::PodVolume,
+    snapshot::{key, spec},
+};
 use device::DeviceMount;
 use growth::FollowedClaim;
 

@@ -28,27 +28,27 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use super::{
-    env::ValueSources,
-    plan::{Action, StopReason},
-    runtime_config::{Attempt, NodeConfig, container_config, sandbox_config, volume_devices},
-    snapshot::{FailureReason, NodeIdentity, container, key, spec, target_container},
-    terminations::Terminations,
-};
 use crate::{
     cgroup,
     config_watcher::{ConfigObjects, ConfigWatcher},
     devices::DeviceManager,
     events::Events,
-    eviction::Pressures,
     network::{self, Network},
+    pod::{
+        env::ValueSources,
+        plan::{Action, StopReason},
+        runtime_config::{Attempt, NodeConfig, PodVolume, container_config, sandbox_config, volume_devices},
+        snapshot::{FailureReason, NodeIdentity, container, key, spec, target_container},
+        terminations::Terminations,
+    },
+    pressure::Pressures,
     probe::Prober,
     resource_claims::ClaimManager,
     retry::Retry,
     runtime::{self, PodState, Runtime, SandboxConfig},
     static_pods::NodePods,
     volume::{
-        self, PodFiles, PodVolume, Volumes,
+        self, PodFiles, Volumes,
         certificates::{CertificateFiles, PodCertificates},
         claims::ClaimedVolumes,
         env_files, payload,

@@ -28,19 +28,19 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use super::{
-    admission::Rejection,
-    backoff::BackoffPolicy,
-    conditions::RESIZE_IN_PROGRESS,
-    executor::{ActionError, PodExecutor},
-    plan::{self, Action},
-    resize::{self, PendingResize},
-    snapshot::{self, Failure, FailureReason, ProbeResult, ProbeResults, Snapshot, Target, restart_policy},
-    status,
-    status_change::{StatusChange, is_current, status_change},
-};
 use crate::{
+    executor::{ActionError, PodExecutor},
     panics,
+    pod::{
+        admission::Rejection,
+        backoff::BackoffPolicy,
+        conditions::RESIZE_IN_PROGRESS,
+        plan::{self, Action},
+        resize::{self, PendingResize},
+        snapshot::{self, Failure, FailureReason, ProbeResult, ProbeResults, Snapshot, Target, restart_policy},
+        status,
+        status_change::{StatusChange, is_current, status_change},
+    },
     probe::{ProbeKind, ProbeTarget, ProbeUpdate},
     retry::Retry,
     runtime::{self, Container, PodState},

@@ -16,11 +16,10 @@ use super::{ActionError, PodExecutor, action_error, stop_error};
 use crate::{
     file_tree,
     pod::{
-        in_use::check_unused,
         plan::{self, StopReason},
         snapshot::{FailureReason, container, key, spec},
     },
-    runtime::{self, ContainerSummary, PodState},
+    runtime::{self, ContainerSummary, PodState, in_use::check_unused},
     volume::{self, TERMINATION_MESSAGE_BYTES_MAX},
 };
 

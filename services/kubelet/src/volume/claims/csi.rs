@@ -14,12 +14,9 @@ use tracing::{debug, warn};
 
 use super::{ClaimedVolumes, Prepared, PreparedPod, pod_group};
 use crate::{
-    node::DiskSpace,
-    pod::snapshot::key,
-    volume::{
-        PodVolume,
-        csi::{CsiVolume, not_registered},
-    },
+    machine_info::DiskSpace,
+    pod::{runtime_config::PodVolume, snapshot::key},
+    volume::csi::{CsiVolume, not_registered},
 };
 
 /// How often is checked whether volumes have to grow, or drivers want to refresh them.

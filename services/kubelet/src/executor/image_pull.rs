@@ -8,9 +8,13 @@ use tokio::sync::Semaphore;
 use super::{ActionError, PodExecutor, action_error};
 use crate::{
     duration::go_duration,
-    image::{Verification, pull_records::PullRecords, reference::Reference},
-    pod::{
+    image::{
+        Verification,
         pull_credentials::{PullCredentials, credentials},
+        pull_records::PullRecords,
+        reference::Reference,
+    },
+    pod::{
         runtime_config::{PullPolicy, pull_policy},
         snapshot::{FailureReason, spec},
     },

@@ -12,12 +12,11 @@ use crate::{
     cgroup::{self, Limits},
     panics,
     pod::{
-        in_use::check_unused,
         resources,
         runtime_config::{NodeConfig, cgroup_parent},
         snapshot::{FailureReason, key, spec},
     },
-    runtime::Resources,
+    runtime::{Resources, in_use::check_unused},
     volume::Volumes,
 };
 

@@ -1,6 +1,8 @@
 //! Pod workers: starts a worker for each pod of this node, and wakes it when the API, the runtime or a ConfigMap
 //! changes.
 
+mod worker;
+
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, hash_map::Entry},
     sync::Arc,
@@ -22,23 +24,22 @@ use tracing::{info, warn};
 
 use crate::{
     eviction::Eviction,
+    executor::PodExecutor,
     panics,
     pod::{
         admission::{self, Rejection},
         backoff::BackoffPolicy,
-        executor::PodExecutor,
         resize::{self, PendingResize},
         snapshot,
-        worker::{self, Desired, Handle, Trigger, WorkerExit},
     },
     retry::Retry,
-    runtime::{ContainerSummary, Error, Event, PodKey},
-    runtime_events::{follow_events, with_timeout},
-    static_pods::name_of,
+    runtime::{
+        ContainerSummary, Error, Event, PodKey,
+        events::{follow_events, with_timeout},
+    },
+    static_pods::{Change, name_of},
 };
-
-/// A pod before and after a change in the API.
-pub type Change = (Option<Arc<Pod>>, Option<Arc<Pod>>);
+use worker::{Desired, Handle, Trigger, WorkerExit};
 
 /// Where changes come from.
 pub struct ChangeSources {

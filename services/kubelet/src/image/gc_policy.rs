@@ -4,7 +4,7 @@ use std::{cmp::Reverse, time::Duration};
 
 use jiff::Timestamp;
 
-use crate::node::DiskSpace;
+use crate::machine_info::DiskSpace;
 
 /// When unused images are removed.
 #[derive(Clone, Debug, PartialEq, Eq)]

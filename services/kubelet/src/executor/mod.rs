@@ -51,7 +51,8 @@ use crate::{
         self, PodFiles, Volumes,
         certificates::{CertificateFiles, PodCertificates},
         claims::ClaimedVolumes,
-        env_files, payload,
+        env_files,
+        payload::{self, FileSources},
         tokens::{PodTokens, Tokens},
     },
 };
@@ -213,7 +214,9 @@ impl PodExecutor {
         let mounted = self.claimed_volumes.prepare(pod, &pod_dir).await.map_err(failed)?;
         // Boxed, so that other pods have no room for it.
         referenced.certificates = Box::pin(self.certificates.for_pod(pod, &pod_dir)).await.map_err(failed)?;
-        let mounted = volumes.prepare(&self.sources(pod, ips, &referenced), mounted).map_err(failed)?;
+        let values = self.sources(pod, ips, &referenced);
+        let sources = FileSources { values, tokens: &referenced.tokens, certificates: &referenced.certificates };
+        let mounted = volumes.prepare(&sources, mounted).map_err(failed)?;
         Ok((referenced, mounted))
     }
 
@@ -235,8 +238,6 @@ impl PodExecutor {
             pod_ips,
             config_maps: &referenced.objects.config_maps,
             secrets: &referenced.objects.secrets,
-            tokens: &referenced.tokens,
-            certificates: &referenced.certificates,
             services: &referenced.services,
             allocatable: &self.allocatable,
             env_files: None,

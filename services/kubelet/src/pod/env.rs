@@ -21,7 +21,6 @@ use super::{
     expansion::{Allowance, PROGRAM_BYTES_MAX, TooLarge, expand},
     snapshot::{NodeIdentity, container as container_named, spec},
 };
-use crate::volume::{certificates::CertificateFiles, tokens::Tokens};
 
 /// The objects that values can refer to.
 pub struct ValueSources<'a> {
@@ -32,10 +31,6 @@ pub struct ValueSources<'a> {
     pub config_maps: &'a BTreeMap<String, ConfigMap>,
     /// Secrets of the pod's namespace, by name.
     pub secrets: &'a BTreeMap<String, Secret>,
-    /// Service-account tokens for the pod's volumes.
-    pub tokens: &'a Tokens,
-    /// Trust bundles, certificates and keys for the pod's volumes.
-    pub certificates: &'a CertificateFiles,
     /// Services of the pod's namespace, and `default/kubernetes`.
     pub services: &'a [std::sync::Arc<Service>],
     /// The node's allocatable resources: the limits of containers that have none.
@@ -396,8 +391,6 @@ mod tests {
             pod_ips: &[[10, 244, 0, 5].into()],
             config_maps: &fixture.config_maps,
             secrets: &BTreeMap::new(),
-            tokens: &Tokens::new(),
-            certificates: &CertificateFiles::new(),
             services: &fixture.services,
             allocatable: &BTreeMap::new(),
             env_files: None,

@@ -400,8 +400,6 @@ mod tests {
                 pod_ips: &[],
                 config_maps: &BTreeMap::new(),
                 secrets: &BTreeMap::new(),
-                tokens: &Default::default(),
-                certificates: &Default::default(),
                 services: &[],
                 allocatable: &BTreeMap::new(),
                 env_files: None,

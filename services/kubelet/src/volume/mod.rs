@@ -38,13 +38,13 @@ use crate::{
     file_tree,
     pod::{
         dns::{self, ClusterDns},
-        env::ValueSources,
         expansion::Allowance,
         resources::huge_pages,
         runtime_config::PodVolume,
         snapshot::{ephemeral_containers, spec},
     },
 };
+use payload::FileSources;
 
 /// Why a pod's files cannot be prepared.
 #[derive(Debug, thiserror::Error)]
@@ -120,14 +120,15 @@ impl Volumes {
     /// Names the volume, and the object or path that is missing or refused.
     pub fn prepare(
         &self,
-        sources: &ValueSources,
+        sources: &FileSources,
         mut volumes: BTreeMap<String, PodVolume>,
     ) -> Result<BTreeMap<String, PodVolume>, Error> {
-        let dir = self.pod_dir(&sources.pod.meta().uid);
+        let pod = sources.values.pod;
+        let dir = self.pod_dir(&pod.meta().uid);
         create_dir(&dir, 0o750)?;
-        let (mut allowance, mut points) = (Allowance::new(payload::POD_BYTES_MAX), mount_points::nested(sources.pod));
-        for volume in &spec(sources.pod).volumes {
-            if !volumes.contains_key(&volume.name) && is_used(sources.pod, &volume.name) {
+        let (mut allowance, mut points) = (Allowance::new(payload::POD_BYTES_MAX), mount_points::nested(pod));
+        for volume in &spec(pod).volumes {
+            if !volumes.contains_key(&volume.name) && is_used(pod, &volume.name) {
                 let points = points.remove(volume.name.as_str()).unwrap_or_default();
                 let made = self.volume(&dir, sources, volume, &points, &mut allowance)?;
                 volumes.insert(volume.name.clone(), made);
@@ -166,15 +167,16 @@ impl Volumes {
     fn volume(
         &self,
         dir: &Path,
-        sources: &ValueSources,
+        sources: &FileSources,
         volume: &Volume,
         points: &[PathBuf],
         allowance: &mut Allowance,
     ) -> Result<PodVolume, Error> {
+        let pod = sources.values.pod;
         let refuse = |why: String| Error::Volume { volume: volume.name.clone(), why };
         let source = volume.volume_source.clone().unwrap_or_default();
         let volume_dir = |kind: &str| dir.join("volumes").join(kind).join(&volume.name);
-        let fs_group = spec(sources.pod).security_context.as_ref().and_then(|context| context.fs_group);
+        let fs_group = spec(pod).security_context.as_ref().and_then(|context| context.fs_group);
         if let Some(host_path) = &source.host_path {
             return self::host_path(host_path).map(|path| PodVolume { path, ..Default::default() }).map_err(refuse);
         }
@@ -197,7 +199,7 @@ impl Volumes {
         }
         if let Some(empty_dir) = &source.empty_dir {
             let path = volume_dir(EMPTY_DIR);
-            let page_size = huge_page_size(&empty_dir.medium, sources.pod).map_err(&refuse)?;
+            let page_size = huge_page_size(&empty_dir.medium, pod).map_err(&refuse)?;
             self::empty_dir(&path, empty_dir, page_size.as_deref(), fs_group)
                 .map_err(|error| refuse(error.to_string()))?;
             return Ok(PodVolume { path, read_only: false, may_relabel: true, is_block: false });

@@ -13,7 +13,11 @@ use proto::{
     },
 };
 
-use super::{atomic_writer::File, tokens::TokenUse};
+use super::{
+    atomic_writer::File,
+    certificates::CertificateFiles,
+    tokens::{TokenUse, Tokens},
+};
 use crate::pod::{
     env::{self, ValueSources},
     expansion::Allowance,
@@ -53,6 +57,15 @@ pub fn count(allowance: &mut Allowance, path: &Path, content_bytes: usize) -> Re
     })
 }
 
+/// What the files of a pod's volumes are made of.
+pub struct FileSources<'a> {
+    pub values: ValueSources<'a>,
+    /// Service-account tokens.
+    pub tokens: &'a Tokens,
+    /// Trust bundles, certificates and keys.
+    pub certificates: &'a CertificateFiles,
+}
+
 /// The files of a volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Payload {
@@ -68,7 +81,7 @@ pub struct Payload {
 /// # Errors
 /// Names a missing object or key that is not optional. The files do not fit the allowance.
 pub fn of_volume(
-    sources: &ValueSources,
+    sources: &FileSources,
     volume_name: &str,
     source: &VolumeSource,
     allowance: &mut Allowance,
@@ -78,30 +91,37 @@ pub fn of_volume(
     if let Some(volume) = &source.config_map {
         payload.kind = "configmap";
         let mode = volume.default_mode.unwrap_or(DEFAULT_MODE);
-        config_map(sources, volume.local_object_reference.as_ref(), &volume.items, volume.optional(), mode, files)?;
+        config_map(
+            &sources.values,
+            volume.local_object_reference.as_ref(),
+            &volume.items,
+            volume.optional(),
+            mode,
+            files,
+        )?;
     } else if let Some(volume) = &source.secret {
         payload.kind = "secret";
         payload.is_secret = true;
         let mode = volume.default_mode.unwrap_or(DEFAULT_MODE);
-        secret(sources, &volume.secret_name, &volume.items, volume.optional(), mode, files)?;
+        secret(&sources.values, &volume.secret_name, &volume.items, volume.optional(), mode, files)?;
     } else if let Some(volume) = &source.downward_api {
         payload.kind = "downward-api";
-        downward_api(sources, &volume.items, volume.default_mode.unwrap_or(DEFAULT_MODE), files)?;
+        downward_api(&sources.values, &volume.items, volume.default_mode.unwrap_or(DEFAULT_MODE), files)?;
     } else if let Some(volume) = &source.projected {
         payload.kind = PROJECTED;
         let mode = volume.default_mode.unwrap_or(DEFAULT_MODE);
         for part in &volume.sources {
             if let Some(part) = &part.config_map {
                 let reference = part.local_object_reference.as_ref();
-                config_map(sources, reference, &part.items, part.optional(), mode, files)?;
+                config_map(&sources.values, reference, &part.items, part.optional(), mode, files)?;
             }
             if let Some(part) = &part.secret {
                 payload.is_secret = true;
                 let name = part.local_object_reference.as_ref().map_or("", |reference| &reference.name);
-                secret(sources, name, &part.items, part.optional(), mode, files)?;
+                secret(&sources.values, name, &part.items, part.optional(), mode, files)?;
             }
             if let Some(part) = &part.downward_api {
-                downward_api(sources, &part.items, mode, files)?;
+                downward_api(&sources.values, &part.items, mode, files)?;
             }
             if let Some(part) = &part.service_account_token {
                 payload.is_secret = true;
@@ -111,7 +131,7 @@ pub fn of_volume(
         }
         let certificates = sources.certificates.range((volume_name.to_owned(), String::new())..);
         for ((_, path), content) in certificates.take_while(|((name, _), _)| name == volume_name) {
-            files.insert(checked(path)?, private_file(sources.pod, content.clone(), mode))?;
+            files.insert(checked(path)?, private_file(sources.values.pod, content.clone(), mode))?;
         }
     } else {
         return Ok(None);
@@ -202,9 +222,9 @@ fn downward_api(
     Ok(())
 }
 
-fn token(sources: &ValueSources, part: &ServiceAccountTokenProjection, mode: i32) -> Result<File, String> {
+fn token(sources: &FileSources, part: &ServiceAccountTokenProjection, mode: i32) -> Result<File, String> {
     let token = sources.tokens.get(&TokenUse::from(part)).ok_or("the token has not been requested")?;
-    Ok(private_file(sources.pod, token.clone().into_bytes(), mode))
+    Ok(private_file(sources.values.pod, token.clone().into_bytes(), mode))
 }
 
 /// A token, a key or certificates. If the pod says who will read them, nobody else may.
@@ -293,21 +313,20 @@ pub(super) mod tests {
     use proto::k8s::core::v1::{PodSecurityContext, PodSpec, SecurityContext};
 
     use super::*;
-    use crate::{pod::snapshot::NodeIdentity, volume::tokens::Tokens};
+    use crate::pod::snapshot::NodeIdentity;
 
-    fn with_sources<T>(pod: &Pod, tokens: &Tokens, test: impl FnOnce(&ValueSources) -> T) -> T {
-        test(&ValueSources {
+    fn with_sources<T>(pod: &Pod, tokens: &Tokens, test: impl FnOnce(&FileSources) -> T) -> T {
+        let values = ValueSources {
             pod,
             node: &NodeIdentity::default(),
             pod_ips: &[],
             config_maps: &BTreeMap::new(),
             secrets: &BTreeMap::new(),
-            tokens,
-            certificates: &BTreeMap::new(),
             services: &[],
             allocatable: &BTreeMap::new(),
             env_files: None,
-        })
+        };
+        test(&FileSources { values, tokens, certificates: &BTreeMap::new() })
     }
 
     /// The files of a pod's first volume, with these tokens.

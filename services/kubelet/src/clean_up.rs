@@ -12,7 +12,6 @@ use crate::{
     pod::resources,
     runtime::{CgroupDriver, Runtime, docker::Docker},
     volume::csi,
-    volumes,
 };
 
 /// What [`clean_up`] does if Docker does not answer and no container seems to run.
@@ -37,7 +36,7 @@ pub async fn find_docker(options: &Options, unreachable: UnreachableDocker) -> a
     let is_running = cgroups(options).iter().any(|cgroup| cgroup::has_processes(cgroup));
     ensure!(!is_running, "pods are still running, and only Docker can stop them: {REMEDY} ({error})");
     // A master without pods needs no Docker.
-    let pods = volumes(options).uids().len();
+    let pods = options.volumes().uids().len();
     ensure!(
         pods == 0 || unreachable == UnreachableDocker::LeaveContainers,
         "Docker may still have containers of {pods} pods: {REMEDY}, or leave them in Docker with --force ({error})"
@@ -58,7 +57,7 @@ fn cgroups(options: &Options) -> [String; 2] {
 /// Names what could not be removed. Nothing is removed if [`find_docker`] fails.
 pub async fn clean_up(options: &Options, unreachable: UnreachableDocker) -> anyhow::Result<()> {
     remove_containers(options, unreachable).await?;
-    let volumes = volumes(options);
+    let volumes = options.volumes();
     if let Some(root) = &options.plugin_root {
         csi::clean_up(root, &options.node_name, &volumes.uids()).context("unmount the volumes of CSI drivers")?;
     }
@@ -94,7 +93,7 @@ pub async fn remove_containers(options: &Options, unreachable: UnreachableDocker
     if let Some(docker) = find_docker(options, unreachable).await? {
         let mut containers = docker.pods().await.context("list containers")?;
         // The machine may have had another node name when these were started.
-        for uid in volumes(options).uids() {
+        for uid in options.volumes().uids() {
             containers.extend(docker.containers_of_any_node(&uid).await.context("list containers")?);
         }
         for summary in containers {

@@ -8,16 +8,23 @@ use proto::{
 
 use crate::pod::{snapshot::spec, status::CRASH_LOOP_BACK_OFF};
 
-/// Records Events. Hollow nodes record only warnings.
+/// Which Events of containers are recorded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ContainerEvents {
+    All,
+    Warnings,
+}
+
+/// Records Events.
 #[derive(Clone)]
 pub struct Events {
     recorder: Recorder,
-    is_hollow: bool,
+    of_containers: ContainerEvents,
 }
 
 impl Events {
-    pub fn new(recorder: Recorder, is_hollow: bool) -> Self {
-        Self { recorder, is_hollow }
+    pub fn new(recorder: Recorder, of_containers: ContainerEvents) -> Self {
+        Self { recorder, of_containers }
     }
 
     pub fn node(&self, node: &Node, reason: &str, message: &str) {
@@ -37,7 +44,7 @@ impl Events {
     }
 
     pub fn container(&self, pod: &Pod, container: &Container, reason: &str, message: &str) {
-        if !self.is_hollow {
+        if self.of_containers == ContainerEvents::All {
             self.record(pod, container, NORMAL, reason, message);
         }
     }
@@ -77,7 +84,7 @@ impl Events {
         let (client, _) = client_testing::FakeApi::start().await;
         let shutdown = process_runtime::shutdown::Shutdown::new();
         let tasks = process_runtime::shutdown::Tasks::of(&shutdown);
-        Self::new(Recorder::start(client, "kubelet", "n1", &tasks, shutdown), false)
+        Self::new(Recorder::start(client, "kubelet", "n1", &tasks, shutdown), ContainerEvents::All)
     }
 }
 

@@ -10,8 +10,9 @@ use crate::{
     eviction::EvictionOptions,
     image::ImageOptions,
     network,
-    pod::backoff::BackoffPolicy,
+    pod::{backoff::BackoffPolicy, dns::ClusterDns},
     runtime::{docker::LogDriver, fake::Fake},
+    volume::Volumes,
 };
 
 /// The container runtime.
@@ -163,6 +164,14 @@ impl Options {
     /// Where the folders of local volumes are.
     pub(crate) fn volume_folders(&self) -> PathBuf {
         self.root_dir.join("volumes")
+    }
+
+    pub(crate) fn volumes(&self) -> Volumes {
+        Volumes::new(self.root_dir.clone(), self.dns(), self.resolv_conf.clone())
+    }
+
+    pub(crate) fn dns(&self) -> ClusterDns {
+        ClusterDns { servers: self.cluster_dns.clone(), domain: self.cluster_domain.clone() }
     }
 
     pub(crate) fn network(&self) -> network::Config {

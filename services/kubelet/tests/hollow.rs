@@ -449,6 +449,14 @@ async fn no_status_or_action_while_the_runtime_is_down() {
     hollow.stop().await;
 }
 
+#[tokio::test]
+async fn a_hollow_node_keeps_nothing_free_for_eviction_thresholds() {
+    let hollow = start().await;
+    let status = hollow.api.get::<Node>("", "n1").unwrap().status.unwrap();
+    assert_eq!(status.allocatable["ephemeral-storage"].value(), status.capacity["ephemeral-storage"].value());
+    hollow.stop().await;
+}
+
 /// Each attempt followed the previous one at once, with a line in the log.
 #[tokio::test]
 async fn stopping_a_container_is_retried_with_back_off() {

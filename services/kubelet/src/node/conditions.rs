@@ -4,9 +4,9 @@ use jiff::Timestamp;
 use model::condition::{CERTIFICATE_OVERDUE, KERNEL_LACKS};
 use proto::k8s::core::v1::NodeCondition;
 
-use super::missing_features::{MissingFeature, missing_features};
+use super::missing_features::{KernelCheck, MissingFeature};
 use crate::{
-    Options, RuntimeChoice,
+    Options,
     pod::status::time,
     pressure::{Pressure, Pressures},
 };
@@ -23,12 +23,14 @@ pub struct Health {
 }
 
 impl Health {
-    /// The node's current health. Hollow nodes use nothing of the kernel.
-    pub fn of(options: &Options, runtime_error: Option<String>, pressures: Pressures) -> Self {
-        let missing_features = match options.runtime {
-            RuntimeChoice::Docker { .. } => missing_features(),
-            RuntimeChoice::Fake(_) => Vec::new(),
-        };
+    /// The node's current health.
+    pub fn of(
+        options: &Options,
+        kernel_check: KernelCheck,
+        runtime_error: Option<String>,
+        pressures: Pressures,
+    ) -> Self {
+        let missing_features = kernel_check();
         let validity = options.tls.as_ref().and_then(|tls| tls.identity.renewed().validity().ok());
         let overdue = validity.filter(|validity| validity.is_overdue(Timestamp::now()));
         let certificate_ends = overdue.map(|validity| validity.ends);

@@ -27,17 +27,14 @@ pub struct LeaseConfig {
     pub node: String,
     pub interval: Duration,
     pub duration: Duration,
-    /// Add the measured CPU and memory usage as an annotation. False on hollow nodes.
-    pub reports_usage: bool,
 }
 
-/// Renews the node's Lease until shutdown.
-pub async fn renew(config: LeaseConfig, client: Client, shutdown: Shutdown) {
-    let mut meter = Meter::default();
+/// Renews the node's Lease until shutdown. What `meter` measures is added as an annotation.
+pub async fn renew(config: LeaseConfig, mut meter: Option<Meter>, client: Client, shutdown: Shutdown) {
     let mut last: Option<Lease> = None;
     let mut retry = Retry::new(RETRY.min(config.interval), config.interval);
     loop {
-        let outcome = renew_once(&config, &client, &mut meter, last.take()).await;
+        let outcome = renew_once(&config, &client, meter.as_mut(), last.take()).await;
         let pause = match outcome {
             Ok(lease) => {
                 last = Some(lease);
@@ -67,7 +64,7 @@ pub async fn renew(config: LeaseConfig, client: Client, shutdown: Shutdown) {
 async fn renew_once(
     config: &LeaseConfig,
     client: &Client,
-    meter: &mut Meter,
+    meter: Option<&mut Meter>,
     last: Option<Lease>,
 ) -> Result<Lease, api_client::Error> {
     let mut lease = match last {
@@ -99,12 +96,12 @@ async fn with_owner(mut lease: Lease, client: &Client, config: &LeaseConfig) -> 
     lease
 }
 
-fn renewed(mut lease: Lease, config: &LeaseConfig, meter: &mut Meter) -> Lease {
+fn renewed(mut lease: Lease, config: &LeaseConfig, meter: Option<&mut Meter>) -> Lease {
     let now = Timestamp::now();
     let meta = lease.meta_mut();
     meta.name = config.node.clone();
     meta.namespace = NAMESPACE.to_owned();
-    if config.reports_usage {
+    if let Some(meter) = meter {
         meta.annotations.insert(usage::ANNOTATION.to_owned(), meter.read().annotation());
     }
     let known = lease.spec.take().unwrap_or_default();

@@ -13,6 +13,9 @@ pub struct MissingFeature {
     pub remedy: &'static str,
 }
 
+/// Finds what a node needs of the kernel and lacks now.
+pub type KernelCheck = fn() -> Vec<MissingFeature>;
+
 /// Features whose presence cannot be determined are assumed to work.
 pub fn missing_features() -> Vec<MissingFeature> {
     let modules = modules();

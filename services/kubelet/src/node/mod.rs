@@ -2,7 +2,7 @@
 
 mod conditions;
 pub mod lease;
-mod missing_features;
+pub mod missing_features;
 pub mod remembered;
 pub mod status;
 pub mod usage;
@@ -24,7 +24,7 @@ use proto::{
 };
 
 use crate::{
-    Options, RuntimeChoice,
+    Options,
     cgroup::Limits,
     devices::ledger::{DeviceCount, DeviceCounts},
     eviction::threshold::{Signal, Threshold},
@@ -58,7 +58,8 @@ pub struct Profile {
 }
 
 impl Profile {
-    pub fn new(options: &Options, machine: MachineInfo, version: Version, port: u16) -> Self {
+    /// What the hard ones of `thresholds` keep free is not allocatable.
+    pub fn new(options: &Options, thresholds: &[Threshold], machine: MachineInfo, version: Version, port: u16) -> Self {
         let quantity = |string: String| Quantity { string };
         let mut capacity: BTreeMap<String, Quantity> = [
             ("cpu".to_owned(), quantity(machine.cpus.to_string())),
@@ -82,8 +83,6 @@ impl Profile {
         for (name, reserved) in &options.reserved {
             reserve(name, &quantity(reserved.clone()));
         }
-        let is_hollow = matches!(options.runtime, RuntimeChoice::Fake(_));
-        let thresholds = if is_hollow { &[][..] } else { &options.eviction.thresholds };
         for (name, signal, whole) in [
             ("memory", Signal::MemoryAvailable, machine.memory_bytes),
             ("ephemeral-storage", Signal::NodeFsAvailable, machine.disk_bytes),
@@ -326,19 +325,18 @@ mod tests {
 
     #[test]
     fn pods_may_use_what_is_neither_reserved_nor_kept_free() {
-        let mut options = Options {
+        let options = Options {
             capacity: [("cpu".to_owned(), "4".to_owned()), ("memory".to_owned(), "4Gi".to_owned())].into(),
             reserved: [("cpu".to_owned(), "500m".to_owned()), ("memory".to_owned(), "1Gi".to_owned())].into(),
             ..Options::default()
         };
-        let allocatable = |options: &Options| {
-            let profile = Profile::new(options, MachineInfo::default(), Version::default(), 0);
+        let allocatable = |thresholds: &[Threshold]| {
+            let profile = Profile::new(&options, thresholds, MachineInfo::default(), Version::default(), 0);
             (profile.allocatable["cpu"].milli(), profile.allocatable["memory"].value() >> 20, profile.pod_limits)
         };
         let limits = Limits { cpu_shares: 3584, memory_bytes: 3 << 30, ..Limits::default() };
-        assert_eq!(allocatable(&options), (3500, 3072 - 100, limits));
-        options.runtime = RuntimeChoice::Fake(crate::runtime::fake::Fake::new());
-        assert_eq!(allocatable(&options).1, 3072, "hollow nodes have no thresholds");
+        assert_eq!(allocatable(&options.eviction.thresholds), (3500, 3072 - 100, limits));
+        assert_eq!(allocatable(&[]).1, 3072);
     }
 
     /// Nodes wrote their status every ten seconds.

@@ -11,6 +11,7 @@ use tracing::warn;
 use super::{
     Profile, StatusWrite,
     conditions::{Health, event_reasons},
+    missing_features::KernelCheck,
 };
 use crate::{
     Options,
@@ -28,6 +29,7 @@ const RETRY: Duration = Duration::from_secs(1);
 pub struct HealthSources {
     /// Why the container runtime is unavailable; None if it is available.
     pub runtime_error: watch::Receiver<Option<String>>,
+    pub kernel_check: KernelCheck,
     pub pressures: watch::Receiver<Pressures>,
     pub devices: watch::Receiver<DeviceCounts>,
     /// Has the node's own object, which others write, too.
@@ -36,7 +38,7 @@ pub struct HealthSources {
 
 impl HealthSources {
     fn health(&self, options: &Options) -> Health {
-        Health::of(options, self.runtime_error.borrow().clone(), self.pressures.borrow().clone())
+        Health::of(options, self.kernel_check, self.runtime_error.borrow().clone(), self.pressures.borrow().clone())
     }
 
     /// # Errors

@@ -188,6 +188,14 @@ impl Prober {
         counts.add(ProbeOutcome { pod: pod.clone(), container: container.to_owned(), kind, result });
     }
 
+    /// The results of all probes, for metrics.
+    pub fn counts(&self) -> ProbeCounts {
+        match self {
+            Self::Real { counts, .. } => counts.clone(),
+            Self::Hollow => ProbeCounts::default(),
+        }
+    }
+
     /// Forgets the results of a deleted pod.
     pub fn forget(&self, uid: &str) {
         if let Self::Real { counts, .. } = self {

@@ -1,0 +1,93 @@
+//! Starts the parts of a kubelet in order, and connects them. What differs on a hollow node comes from its [`Host`].
+
+mod context;
+mod hollow;
+mod host;
+mod network;
+mod node;
+mod pods;
+mod real;
+mod server;
+
+use std::time::Duration;
+
+use api_client::Client;
+use process_runtime::shutdown::{Shutdown, Tasks};
+use tokio::sync::{mpsc, watch};
+use tracing::info;
+
+use crate::{Options, RuntimeChoice, pod_workers::ChangeSources};
+use context::Context;
+use hollow::HollowHost;
+use host::Host;
+use real::RealHost;
+
+/// Tasks have nothing to save, so they stop at once.
+const STOP_GRACE: Duration = Duration::from_secs(2);
+/// Evictions that wait for their worker: there is one at a time, or all that exceed a limit.
+const EVICTIONS_MAX: usize = 64;
+/// Pods that wait to look at objects of the API, tokens or devices again.
+const CONFIG_CHANGES_MAX: usize = 256;
+
+/// Runs a kubelet until `shutdown`. Containers keep running after it.
+///
+/// # Errors
+/// The container runtime is not available at the start, or the node cannot be set up.
+pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow::Result<()> {
+    let host: Box<dyn Host> = match &options.runtime {
+        RuntimeChoice::Docker { socket } => Box::new(RealHost { docker_socket: socket.clone() }),
+        RuntimeChoice::Fake(fake) => Box::new(HollowHost { runtime: fake.clone() }),
+    };
+    let shutdown = shutdown.child();
+    let tasks = Tasks::of(&shutdown);
+    let outcome = tokio::select! {
+        () = shutdown.triggered() => Ok(()),
+        outcome = Box::pin(start(&*host, &options, client, &tasks, &shutdown)) => outcome,
+    };
+    if outcome.is_ok() {
+        shutdown.triggered().await;
+    }
+    tasks.join(STOP_GRACE).await;
+    outcome?;
+    Ok(tasks.check()?)
+}
+
+async fn start(
+    host: &dyn Host,
+    options: &Options,
+    client: Client,
+    tasks: &Tasks,
+    shutdown: &Shutdown,
+) -> anyhow::Result<()> {
+    let _permit = match &options.node_starts {
+        Some(slots) => Some(slots.acquire().await?),
+        None => None,
+    };
+    let runtime = host.open_runtime(options).await?;
+    let listener = server::listen(options).await?;
+    let profile = node::profile(host, options, runtime.as_ref(), server::port(listener.as_ref())).await?;
+    let (context, changes) = Context::start(host, options, client, runtime, profile, tasks, shutdown);
+    host.start_volume_cleaner(&context);
+
+    let pressures = watch::Sender::new(host.pressures(&context));
+    let registered = node::start(host, &context, &pressures).await;
+    let network = network::start(host, &context, &registered).await?;
+
+    let (config_sender, config_changes) = mpsc::channel(CONFIG_CHANGES_MAX);
+    let (eviction_sender, evictions) = mpsc::channel(EVICTIONS_MAX);
+    let (runtime_error_sender, runtime_error) = watch::channel(None);
+    let executor = pods::start_executor(host, &context, network, pressures, config_sender).await?;
+    node::start_status(host, &context, &executor, registered.pod_cidr, runtime_error);
+    host.start_eviction(&context, &executor, registered.node, eviction_sender);
+    network::start_firewall_monitor(&context, executor.clone());
+    if let Some(listener) = listener {
+        server::start(&context, &executor, listener, registered.pod_cidr);
+    }
+
+    let (reflector, static_changes) = (context.reflector.clone(), pods::start_static_pods(&context));
+    let sources = ChangeSources { reflector, changes, static_changes, config_changes, evictions };
+    pods::start_workers(&context, executor, sources, runtime_error_sender);
+    let (pod_cidr, runtime) = (registered.pod_cidr, &context.profile.version);
+    info!(node = options.node_name, %pod_cidr, runtime = runtime.name, version = runtime.version, "kubelet started");
+    Ok(())
+}

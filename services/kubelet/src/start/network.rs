@@ -1,0 +1,82 @@
+//! Sets up the pod network, and restores it for the pods that already run.
+
+use std::{net::IpAddr, sync::Arc};
+
+use anyhow::Context as _;
+use proto::{Kind, k8s::core::v1::Node};
+
+use super::{Context, Host, node::RegisteredNode};
+use crate::{
+    executor::PodExecutor,
+    network::{
+        Network,
+        host_ports::{self, PodPorts},
+    },
+    pod::snapshot::spec,
+    runtime::ContainerSummary,
+    static_pods::NodePods,
+};
+
+pub async fn start(host: &dyn Host, context: &Context<'_>, node: &RegisteredNode) -> anyhow::Result<Network> {
+    let network = host.open_network(context.options, node.pod_cidr).await?;
+    start_route_controllers(context, &network, node.has_api).await?;
+    let summaries = context.runtime.pods().await.context("list the runtime's containers")?;
+    network.restore_addresses(&summaries);
+    let uids: Vec<String> = summaries.iter().map(|summary| summary.pod.uid.clone()).collect();
+    network.detach_all_except(&uids).await.context("remove network interfaces of deleted pods")?;
+    let ports = open_host_ports(&summaries, &context.pods);
+    network.restore_host_ports(&ports).await.context("apply the NAT rules for pods")?;
+    Ok(network)
+}
+
+pub fn start_firewall_monitor(context: &Context, executor: Arc<PodExecutor>) {
+    let shutdown = context.shutdown.clone();
+    context.tasks.spawn("firewall monitor", async move {
+        tokio::select! {
+            () = shutdown.triggered() => {}
+            () = executor.network.monitor_firewall() => {}
+        }
+    });
+}
+
+/// Sets the routes to other nodes' pods before the first pod starts, then keeps them up to date. While no API server
+/// answers, they are as an earlier kubelet left them.
+async fn start_route_controllers(context: &Context<'_>, network: &Network, has_api: bool) -> anyhow::Result<()> {
+    let Context { options, profile, reflector, tasks, shutdown, .. } = context;
+    let nodes = reflector.cache::<Node>();
+    let controllers = network.route_controllers(&options.node_name, &profile.machine.ips, &options.network(), &nodes);
+    for mut controller in controllers.context("start the route controller")? {
+        let changes = reflector.changes();
+        if has_api {
+            reflector.synced().await;
+            controller.reconcile().await;
+            tasks.spawn("route controller", controller.run(changes, shutdown.clone()));
+            continue;
+        }
+        let (reflector, shutdown) = (reflector.clone(), shutdown.clone());
+        tasks.spawn("route controller", async move {
+            tokio::select! {
+                () = shutdown.triggered() => return,
+                () = reflector.synced() => {}
+            }
+            controller.reconcile().await;
+            controller.run(changes, shutdown).await;
+        });
+    }
+    Ok(())
+}
+
+/// Host ports of the pods whose sandbox runs, by uid, for each of their addresses. An earlier version did not label sandboxes
+/// with them.
+fn open_host_ports(summaries: &[ContainerSummary], pods: &NodePods) -> Vec<(String, PodPorts)> {
+    let sandboxes = summaries.iter().filter(|summary| summary.running && summary.container.is_none());
+    let ports = |(summary, ip): (&ContainerSummary, IpAddr)| {
+        let key = &summary.pod;
+        let ports = match pods.get(&key.namespace, &key.name).filter(|pod| pod.meta().uid == key.uid) {
+            Some(pod) => host_ports::of_pod(spec(&pod), ip),
+            None => host_ports::of_label(&summary.host_ports, ip),
+        };
+        (key.uid.clone(), ports)
+    };
+    sandboxes.flat_map(|summary| summary.ips.iter().map(move |ip| (summary, *ip))).map(ports).collect()
+}

@@ -1,0 +1,175 @@
+//! Starts what runs pods: the executor with its plugins and sources of files, static pods, and the workers.
+
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use process_runtime::clock;
+use tokio::sync::{Semaphore, mpsc, watch};
+
+use super::{Context, Host};
+use crate::{
+    config_watcher::ConfigWatcher,
+    devices::{
+        DeviceManager,
+        registration::{self, DevicePluginHandler},
+    },
+    executor::{PodExecutor, image_pull::ImagePulls, runtime_class::KnownHandlers, start_slots::StartSlots},
+    network::Network,
+    plugin_registration::{self, PluginHandler},
+    pod::{runtime_config::NodeConfig, snapshot::NodeIdentity, terminations::Terminations},
+    pod_workers::{ChangeSources, PodWorkers, RuntimeTimings},
+    pressure::Pressures,
+    resource_claims::{ClaimManager, DraPluginHandler},
+    static_pods::{Change, folder::ManifestFolder, mirrors::MirrorPods},
+    volume::{
+        certificates::{self, PodCertificates},
+        claims::ClaimedVolumes,
+        csi::CsiVolumes,
+        tokens::PodTokens,
+    },
+};
+
+/// `changed` gets the uids of pods that have to look at objects of the API, tokens or devices again.
+pub async fn start_executor(
+    host: &dyn Host,
+    context: &Context<'_>,
+    network: Network,
+    pressures: watch::Sender<Pressures>,
+    changed: mpsc::Sender<String>,
+) -> anyhow::Result<Arc<PodExecutor>> {
+    let Context { options, client, profile, tasks, shutdown, .. } = context;
+    let ips = profile.machine.ips.clone();
+    let node_ip = ips.first().copied().context("detect the node's address: set it with --advertise-address")?;
+    let tokens = Arc::new(PodTokens::new(client.clone(), clock::system()));
+    let csi_volumes = host.csi_volumes(context, &tokens);
+    let (devices, claims) = start_plugins(context, csi_volumes.as_ref(), &changed);
+    let image_pulls = ImagePulls {
+        records: Arc::new(host.pull_records(context).await),
+        verification: options.images.verification.clone(),
+        slots: Semaphore::new(options.images.pulls_max.max(1)),
+        credentials_file: options.root_dir.join("config.json"),
+    };
+
+    let config_watcher = ConfigWatcher::new(client.clone());
+    tasks.spawn("configMaps and secrets", config_watcher.clone().run(changed.clone(), shutdown.clone()));
+    tasks.spawn("service account tokens", tokens.clone().run(changed.clone(), shutdown.clone()));
+    let certificates = start_certificates(context, changed.clone());
+    let claimed_volumes = ClaimedVolumes::new(client.clone(), options.node_name.clone(), options.volume_folders());
+    let claimed_volumes = Arc::new(claimed_volumes.with_drivers(csi_volumes));
+    tasks.spawn("claimed volumes", claimed_volumes.clone().run(changed, shutdown.clone()));
+
+    Ok(Arc::new(PodExecutor {
+        client: client.clone(),
+        runtime: context.runtime.clone(),
+        network,
+        volumes: host.volumes(options),
+        claimed_volumes,
+        config_watcher,
+        tokens,
+        certificates,
+        services: host.services(context),
+        pods: context.pods.clone(),
+        devices,
+        claims,
+        nodes: context.reflector.cache(),
+        events: context.events.clone(),
+        prober: host.prober(context, node_ip),
+        terminations: Terminations::default(),
+        start_slots: StartSlots::new(options.starts_max.max(1)),
+        image_pulls,
+        runtime_handlers: KnownHandlers::default(),
+        node_config: node_config(host, context),
+        node: NodeIdentity { name: options.node_name.clone(), ips },
+        allocatable: profile.allocatable.clone(),
+        pressures,
+    }))
+}
+
+/// Follows the manifests of static pods, and shows these pods in the API. Returns their changes.
+pub fn start_static_pods(context: &Context) -> mpsc::UnboundedReceiver<Change> {
+    let Context { options, reflector, tasks, shutdown, .. } = context;
+    let (pods, client) = (context.pods.static_pods().clone(), context.client.clone());
+    let (sender, changes) = mpsc::unbounded_channel();
+    match &options.manifests {
+        Some(path) => {
+            let folder = ManifestFolder::new(path.clone(), options.node_name.clone());
+            tasks.spawn("manifests of static pods", folder.follow(pods.clone(), sender, shutdown.clone()));
+        }
+        // There may be mirrors of earlier ones.
+        None => _ = pods.replace(Vec::new()),
+    }
+    let mirrors = MirrorPods { node: options.node_name.clone(), pods, reflector: reflector.clone(), client };
+    tasks.spawn("mirror pods", mirrors.run(shutdown.clone()));
+    changes
+}
+
+pub fn start_workers(
+    context: &Context,
+    executor: Arc<PodExecutor>,
+    sources: ChangeSources,
+    runtime_error: watch::Sender<Option<String>>,
+) {
+    let Context { options, tasks, shutdown, .. } = context;
+    let timings = RuntimeTimings { relist_interval: options.relist_interval, answer_timeout: options.runtime_timeout };
+    let workers = PodWorkers::new(executor, options.backoff, timings, shutdown.clone());
+    tasks.spawn("pod workers", workers.run(sources, runtime_error));
+}
+
+/// Finds programs that extend the node, such as device plugins, in the folders where they expect Kubernetes' kubelet.
+fn start_plugins(
+    context: &Context,
+    csi_volumes: Option<&Arc<CsiVolumes>>,
+    changed: &mpsc::Sender<String>,
+) -> (Arc<DeviceManager>, Arc<ClaimManager>) {
+    let Context { options, client, tasks, shutdown, .. } = context;
+    let checkpoint = |name| options.plugin_root.is_some().then(|| options.root_dir.join(name));
+    let devices = Arc::new(DeviceManager::open(checkpoint("devices.json"), changed.clone(), shutdown.clone()));
+    let (name, prepared) = (options.node_name.clone(), checkpoint("claims.json"));
+    let claims = Arc::new(ClaimManager::open(client.clone(), name, prepared, changed.clone(), shutdown.clone()));
+    let Some(root) = &options.plugin_root else { return (devices, claims) };
+
+    let mut handlers: Vec<Arc<dyn PluginHandler>> =
+        vec![Arc::new(DevicePluginHandler(devices.clone())), Arc::new(DraPluginHandler(claims.clone()))];
+    if let Some(volumes) = csi_volumes {
+        handlers.push(volumes.start(tasks, shutdown));
+    }
+    tasks.spawn("devices of former drivers", claims.clone().withdraw_at_start());
+    let registry = plugin_registration::run(root.join("plugins_registry"), handlers, shutdown.clone());
+    tasks.spawn("plugin registration", registry);
+    let registration = registration::serve(root.join("device-plugins"), devices.clone(), shutdown.clone());
+    tasks.spawn("device plugin registration", registration);
+    (devices, claims)
+}
+
+fn start_certificates(context: &Context, changed: mpsc::Sender<String>) -> Arc<PodCertificates> {
+    let Context { options, client, reflector, events, tasks, shutdown, .. } = context;
+    let setup = certificates::Setup {
+        client: client.clone(),
+        node_name: options.node_name.clone(),
+        nodes: reflector.cache(),
+        events: events.clone(),
+        clock: clock::system(),
+    };
+    let certificates = Arc::new(PodCertificates::new(setup, tasks, shutdown));
+    tasks.spawn("pod certificates", certificates.clone().run(changed, shutdown.clone()));
+    certificates
+}
+
+fn node_config(host: &dyn Host, Context { options, profile, .. }: &Context) -> NodeConfig {
+    let version = &profile.version;
+    NodeConfig {
+        cgroup_driver: version.cgroup_driver,
+        cgroup_root: options.cgroup_root.clone(),
+        memory_bytes: i64::try_from(profile.machine.memory_bytes).unwrap_or(i64::MAX),
+        pod_limits: profile.pod_limits,
+        single_process_oom_kill: options.single_process_oom_kill,
+        cluster_domain: options.cluster_domain.clone(),
+        seccomp_profiles: options.root_dir.join("seccomp"),
+        has_app_armor: host.has_app_armor(),
+        has_se_linux: version.has_se_linux,
+        has_recursive_read_only: version.has_recursive_read_only,
+        allowed_unsafe_sysctls: options.allowed_unsafe_sysctls.clone(),
+        pod_pids_max: options.pod_pids_max,
+        discarded_limits: version.discarded_limits,
+    }
+}

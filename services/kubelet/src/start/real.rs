@@ -1,0 +1,182 @@
+//! A real node: its pods run on Docker, with the machine's network, disks and cgroups.
+
+use std::{net::IpAddr, path::PathBuf, sync::Arc};
+
+use anyhow::Context as _;
+use api_client::{Builder, Cache, Selection, events::Recorder};
+use async_trait::async_trait;
+use model::ip_family::Cidrs;
+use proto::k8s::{
+    core::v1::{Node, PersistentVolume, Service},
+    storage::v1::CsiDriver,
+};
+use tokio::sync::mpsc;
+use tracing::warn;
+
+use super::{Context, Host};
+use crate::{
+    Options,
+    events::{ContainerEvents, Events},
+    eviction::{Eviction, EvictionManager, Machine, Threshold},
+    executor::PodExecutor,
+    image::{collector::ImageCollector, pull_records::PullRecords},
+    machine_info,
+    network::Network,
+    node::{
+        missing_features::{KernelCheck, missing_features},
+        usage::Meter,
+    },
+    pod::resources::root_cgroup,
+    pressure::Pressures,
+    probe::{ProbeCounts, Prober},
+    runtime::{Runtime, docker::Docker},
+    volume::{
+        Volumes,
+        csi::{self, CsiVolumes},
+        local_folder,
+        tokens::PodTokens,
+    },
+};
+
+pub struct RealHost {
+    pub docker_socket: PathBuf,
+}
+
+#[async_trait]
+impl Host for RealHost {
+    async fn open_runtime(&self, options: &Options) -> anyhow::Result<Arc<dyn Runtime>> {
+        let docker = Docker::connect(&self.docker_socket, &options.node_name, &options.pause_image).await;
+        let docker = docker.context("connect to Docker")?.with_log_driver(options.log_driver);
+        docker.ensure_pause_image(options.pause_binary.as_ref()).await.context("create the pause image")?;
+        Ok(Arc::new(docker))
+    }
+
+    async fn open_network(&self, options: &Options, pod_cidr: Cidrs) -> anyhow::Result<Network> {
+        Network::install(pod_cidr, &options.network()).await.context("set up the pod network")
+    }
+
+    fn add_watches(&self, builder: Builder, node: &str) -> Builder {
+        let local = Selection { labels: format!("{}={node}", model::volume::local::NODE), ..Default::default() };
+        // All nodes for routes, and Services for environment variables.
+        builder
+            .watch::<Node>(Selection::default())
+            .watch::<Service>(Selection::default())
+            .watch::<PersistentVolume>(local)
+            .watch::<CsiDriver>(Selection::default())
+    }
+
+    fn services(&self, context: &Context) -> Option<Cache<Service>> {
+        Some(context.reflector.cache())
+    }
+
+    fn events(&self, recorder: Recorder) -> Events {
+        Events::new(recorder, ContainerEvents::All)
+    }
+
+    fn prober(&self, context: &Context, node_ip: IpAddr) -> Prober {
+        Prober::Real { runtime: context.runtime.clone(), node_ip, counts: ProbeCounts::default() }
+    }
+
+    fn usage_meter(&self) -> Option<Meter> {
+        Some(Meter::default())
+    }
+
+    fn kernel_check(&self) -> KernelCheck {
+        missing_features
+    }
+
+    fn has_app_armor(&self) -> bool {
+        machine_info::has_app_armor()
+    }
+
+    fn remembers_node(&self, _: &Options) -> bool {
+        true
+    }
+
+    fn volumes(&self, options: &Options) -> Option<Volumes> {
+        Some(options.volumes())
+    }
+
+    fn csi_volumes(&self, context: &Context, tokens: &Arc<PodTokens>) -> Option<Arc<CsiVolumes>> {
+        let setup = csi::Setup {
+            client: context.client.clone(),
+            node: context.options.node_name.clone(),
+            root: context.options.plugin_root.clone()?,
+            pods: context.options.volumes().uids(),
+            reflector: context.reflector.clone(),
+            tokens: tokens.clone(),
+            recorder: context.recorder.clone(),
+        };
+        let opened = CsiVolumes::open(setup);
+        opened.inspect_err(|error| warn!(%error, "this node has no volumes of CSI drivers")).ok().map(Arc::new)
+    }
+
+    fn start_volume_cleaner(&self, context: &Context) {
+        let Context { options, client, reflector, recorder, tasks, shutdown, .. } = context;
+        let folders = options.volume_folders();
+        let clean = local_folder::clean(reflector.clone(), client.clone(), folders, recorder.clone(), shutdown.clone());
+        tasks.spawn("folders of deleted volumes", clean);
+    }
+
+    async fn pull_records(&self, context: &Context<'_>) -> PullRecords {
+        let root = &context.options.root_dir;
+        let path = root.join("images/pulled.json");
+        // Version 0.1 ran pods and kept no records.
+        let is_upgraded = !path.exists() && root.join("pods").exists();
+        let records = PullRecords::open(Some(path));
+        if let Ok(images) = context.runtime.images().await {
+            if is_upgraded && context.profile.version.has_registry_digests {
+                records.adopt(images.iter().filter(|image| !image.digests.is_empty()));
+            }
+            records.settle(&images);
+        }
+        records
+    }
+
+    fn thresholds<'a>(&self, options: &'a Options) -> &'a [Threshold] {
+        &options.eviction.thresholds
+    }
+
+    fn pressures(&self, context: &Context) -> Pressures {
+        machine(context).pressures(self.thresholds(context.options))
+    }
+
+    fn start_eviction(&self, context: &Context, executor: &PodExecutor, node: Node, evictions: mpsc::Sender<Eviction>) {
+        let Context { options, runtime, profile, pods, events, tasks, shutdown, .. } = context;
+        let images = Arc::new(ImageCollector::new(
+            runtime.clone(),
+            executor.image_pulls.records.clone(),
+            options.images.collection.clone(),
+            profile.version.root_dir.clone(),
+            events.clone(),
+            node.clone(),
+        ));
+        tasks.spawn("image garbage collection", images.clone().run(shutdown.clone()));
+        let manager = EvictionManager {
+            options: options.eviction.clone(),
+            machine: machine(context),
+            node,
+            node_config: executor.node_config.clone(),
+            pods: pods.clone(),
+            runtime: runtime.clone(),
+            volumes: options.volumes(),
+            images,
+            events: events.clone(),
+            pressures: executor.pressures.clone(),
+            evictions,
+        };
+        tasks.spawn("eviction", manager.run(shutdown.clone()));
+    }
+}
+
+fn machine(Context { options, profile, .. }: &Context) -> Machine {
+    Machine {
+        node_fs: options.root_dir.clone(),
+        image_fs: profile.version.root_dir.clone(),
+        pods_cgroup: root_cgroup(profile.version.cgroup_driver, &options.cgroup_root),
+        pods_memory_bytes: match u64::try_from(profile.pod_limits.memory_bytes) {
+            Ok(limit @ 1..) => limit,
+            _ => profile.machine.memory_bytes,
+        },
+    }
+}

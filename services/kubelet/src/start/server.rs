@@ -1,0 +1,52 @@
+//! Starts the kubelet's server.
+
+use anyhow::Context as _;
+use model::ip_family::Cidrs;
+use tokio::net::TcpListener;
+use tracing::error;
+
+use super::Context;
+use crate::{
+    Options,
+    executor::PodExecutor,
+    server::{
+        NodeService,
+        claim_usage::ClaimMeter,
+        http_api::{HttpApi, NodeDetails, access::Access, configuration::configuration, system_logs::SystemLogs},
+    },
+};
+
+/// None if the node has no server.
+pub async fn listen(options: &Options) -> anyhow::Result<Option<TcpListener>> {
+    let Some(address) = options.listen else { return Ok(None) };
+    TcpListener::bind(address).await.map(Some).with_context(|| format!("listen on {address}"))
+}
+
+/// The port that the Node reports; 0 without a server.
+pub fn port(listener: Option<&TcpListener>) -> u16 {
+    listener.and_then(|listener| listener.local_addr().ok()).map_or(0, |address| address.port())
+}
+
+pub fn start(context: &Context, executor: &PodExecutor, listener: TcpListener, pod_cidr: Cidrs) {
+    let Context { options, client, runtime, profile, pods, tasks, shutdown, .. } = context;
+    let service = NodeService::new(runtime.clone(), executor.node_config.clone(), pods.clone(), options.tls.is_some())
+        .with_dns(options.dns());
+    let details = NodeDetails {
+        name: options.node_name.clone(),
+        machine: profile.machine.clone(),
+        directories: [options.root_dir.clone(), profile.version.root_dir.clone()],
+        claims: ClaimMeter::new(executor.claimed_volumes.clone()),
+        probes: executor.prober.counts(),
+        terminations: executor.terminations.clone(),
+        system_logs: options.system_logs.clone().map(SystemLogs::new),
+        config: configuration(options, pod_cidr, profile.port, profile.version.cgroup_driver),
+    };
+    let access = Access::new(options.node_name.clone(), client.clone());
+    let http = HttpApi::new(service.clone(), access, details, shutdown.clone());
+    let (tls, shutdown) = (options.tls.clone(), shutdown.clone());
+    tasks.spawn("kubelet server", async move {
+        if let Err(error) = service.serve(http, listener, tls, shutdown).await {
+            error!(%error, "the kubelet's server failed");
+        }
+    });
+}

@@ -22,7 +22,7 @@ use proto::{
 use tokio::sync::{Notify, mpsc};
 use tracing::{debug, warn};
 
-use crate::{pod::snapshot::key, retry::Retry, volume::payload::References};
+use crate::{retry::Retry, volume::payload::References};
 
 /// Delay before a failed watch is retried.
 const RETRY: Duration = Duration::from_millis(500);
@@ -113,7 +113,7 @@ impl ConfigWatcher {
                 Ok(objects)
             }
             (Err(error), Some(last_read)) if error.is_outage => {
-                debug!(pod = %key(pod), error = error.message, "using the ConfigMaps and Secrets that were read before");
+                debug!(error = error.message, "using the ConfigMaps and Secrets that were read before");
                 Ok(last_read)
             }
             (Err(error), _) => Err(error.message),

@@ -7,7 +7,7 @@
 //! A module uses only those that stand before it here:
 //!
 //! 1. Basics: `tasks`, `retry`, `panics`, `duration`, `pressure`.
-//! 2. The machine: `file_tree`, `disk_use`, `machine_info`, `cgroup`, `runtime`, `network`.
+//! 2. The machine: `file_tree`, `disk_use`, `machine_info`, `cgroup`, `runtime`, `spans`, `network`.
 //! 3. Plugins: `plugin_api`, `plugin_registration`, `devices`, `resource_claims`.
 //! 4. The decisions about a pod: `pod`.
 //! 5. What pods need: `events`, `probe`, `image`, `volume`, `config_watcher`, `static_pods`.
@@ -41,8 +41,10 @@ pub mod resource_claims;
 mod retry;
 pub mod runtime;
 mod server;
+mod spans;
 mod start;
 pub mod static_pods;
+mod tasks;
 pub mod volume;
 
 pub use clean_up::{UnreachableDocker, clean_up, find_docker, remove_containers};

@@ -1,6 +1,5 @@
 //! Damaged text of pods, images and containers is refused or read, within limits of time and memory.
 
-
 use fuzzing::fuzz;
 use kubelet::{
     image::{pull_credentials::credentials, reference::Reference},

@@ -457,6 +457,27 @@ async fn a_hollow_node_keeps_nothing_free_for_eviction_thresholds() {
     hollow.stop().await;
 }
 
+#[tokio::test]
+async fn log_lines_of_a_worker_and_of_its_tasks_name_their_pod() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    tracing_subscriber::fmt()
+        .with_env_filter("warn,kubelet::executor=info")
+        .with_ansi(false)
+        .with_writer(log.reopen().unwrap())
+        .init();
+    let hollow = start().await;
+    hollow.fake.fail_to_stop("stuck");
+    for (name, message) in [("stuck", "cannot stop or remove a container"), ("removed", "pod removed")] {
+        hollow.client.create(&pod(name, &[name])).await.unwrap();
+        let span = format!("pod{{name=default/{name} uid={}}}", hollow.until_ready(name).await.meta().uid);
+        hollow.client.delete::<Pod>("default", name, DeleteOptions::default()).await.unwrap();
+        let names_pod_once = |line: &str| line.contains(&span) && line.matches("default/").count() == 1;
+        let is_wanted = |line: &str| line.contains(message) && names_pod_once(line);
+        until(message, || std::fs::read_to_string(log.path()).unwrap().lines().any(is_wanted)).await;
+    }
+    hollow.stop().await;
+}
+
 /// Each attempt followed the previous one at once, with a line in the log.
 #[tokio::test]
 async fn stopping_a_container_is_retried_with_back_off() {

@@ -42,6 +42,7 @@ use crate::{
     },
     plugin_registration::connect,
     runtime::{ContainerDevices, Device, Mount},
+    tasks,
 };
 use ledger::{Allocation, Candidates, DeviceCounts, Devices, Ledger, Request};
 
@@ -114,7 +115,7 @@ impl DeviceManager {
         self.plugins.lock().insert(resource.to_owned(), Plugin { client: client.clone(), options, number });
         info!(resource, socket = %socket.display(), "device plugin registered");
         let (manager, resource) = (self.clone(), resource.to_owned());
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             let following = async {
                 manager.follow(&resource, number, client).await;
                 manager.lose(&resource, number).await;
@@ -250,13 +251,7 @@ impl DeviceManager {
         let answered = answer(plugin.client.allocate(wanted), ALLOCATE_MAX).await?;
         let answer = answered.container_responses.into_iter().next();
         let answer = answer.ok_or("no containers return in allocation response")?;
-        info!(
-            pod = request.pod,
-            container = request.container,
-            resource = request.resource,
-            ?devices,
-            "gave devices to a container"
-        );
+        info!(container = request.container, resource = request.resource, ?devices, "gave devices to a container");
         self.ledger.lock().store(request, Allocation { devices: devices.clone(), answer: Some(answer) });
         self.save();
         Ok(devices)

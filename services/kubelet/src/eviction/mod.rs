@@ -22,7 +22,7 @@ use tokio::{
     sync::{mpsc, watch},
     time::Instant,
 };
-use tracing::{info, warn};
+use tracing::{Instrument, info, warn};
 
 use crate::{
     cgroup,
@@ -37,7 +37,9 @@ use crate::{
     },
     pressure::{Pressure, Pressures},
     runtime::{ContainerSummary, Runtime, in_use::check_unused},
+    spans::pod_span,
     static_pods::NodePods,
+    tasks,
     volume::Volumes,
 };
 use decision::{Decision, History, Reclaim, decide, is_crossed};
@@ -196,7 +198,7 @@ impl EvictionManager {
         // Without this list nobody knows which containers still run.
         if let Ok(containers) = self.runtime.pods().await {
             for pod in self.pods.list().iter().filter(|pod| model::pod::is_terminal(pod)) {
-                self.reclaim_disk_of(pod, &containers).await;
+                self.reclaim_disk_of(pod, &containers).instrument(pod_span(&key(pod))).await;
             }
         }
         if let Err(error) = self.images.remove_unused().await {
@@ -217,11 +219,11 @@ impl EvictionManager {
         }
         for container in own {
             if let Err(error) = self.runtime.remove_container(&container.id).await {
-                warn!(pod = %key(pod), %error, "cannot remove a dead container to free its disk space");
+                warn!(%error, "cannot remove a dead container to free its disk space");
             }
         }
         if let Err(error) = self.volumes.remove_written_files(uid).await {
-            warn!(pod = %key(pod), %error, "cannot remove what containers have written to free its disk space");
+            warn!(%error, "cannot remove what containers have written to free its disk space");
         }
     }
 
@@ -285,14 +287,14 @@ impl EvictionManager {
         }
         for (name, _) in limits::empty_dirs_on_disk(pod) {
             let folder = self.volumes.empty_dir(uid, name);
-            let files = tokio::task::spawn_blocking(move || disk_use(&folder)).await;
+            let files = tasks::blocking(move || disk_use(&folder)).await;
             used.empty_dirs.insert(name.to_owned(), files.ok().and_then(Result::ok).unwrap_or_default());
         }
         used
     }
 
     async fn send(&self, pod: &Pod, rejection: Rejection) {
-        info!(pod = %key(pod), why = rejection.message, "evicting a pod");
+        info!(parent: &pod_span(&key(pod)), why = rejection.message, "evicting a pod");
         self.events.warning(pod, EVICTED, &rejection.message);
         // The receiver lives as long as the kubelet.
         let _ = self.evictions.send((pod.meta().uid.clone(), rejection)).await;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_client::panics::contain_async;
 use model::pod::Qos;
 use proto::{Kind, k8s::core::v1::Pod};
-use tracing::{info, warn};
+use tracing::{Instrument, info, warn};
 
 use super::{ActionError, PodExecutor, action_error};
 use crate::{
@@ -17,6 +17,7 @@ use crate::{
         snapshot::{FailureReason, key, spec},
     },
     runtime::{Resources, in_use::check_unused},
+    spans::uid_span,
     volume::Volumes,
 };
 
@@ -94,10 +95,12 @@ impl PodExecutor {
         let left: Vec<String> = volumes.uids().into_iter().filter(|uid| !is_known(uid)).collect();
         errors.retain(|uid, _| left.contains(uid));
         for uid in left {
-            let removed = contain_async(panics::ACTION, &uid, self.remove_orphaned_pod(volumes, &uid)).await;
+            let span = uid_span(&uid);
+            let removal = self.remove_orphaned_pod(volumes, &uid).instrument(span.clone());
+            let removed = contain_async(panics::ACTION, &uid, removal).await;
             if let Ok(Err(error)) = removed {
                 if errors.get(&uid) != Some(&error) {
-                    warn!(uid, error, "cannot remove the files of a pod that this node does not have, retrying");
+                    warn!(parent: &span, error, "cannot remove the files of a pod that this node does not have, retrying");
                 }
                 errors.insert(uid, error);
             }
@@ -114,7 +117,7 @@ impl PodExecutor {
         }
         self.remove_cgroups(uid).await;
         volumes.discard(uid).await.map_err(|error| error.to_string())?;
-        info!(uid, "removing files of a deleted pod");
+        info!("removing files of a deleted pod");
         Ok(())
     }
 

@@ -249,7 +249,7 @@ impl PodExecutor {
         if self.volumes.is_some()
             && let Err(failed) = self.prepare_volumes(pod, ips).await
         {
-            debug!(pod = %key(pod), message = failed.message, "cannot update the pod's files");
+            debug!(message = failed.message, "cannot update the pod's files");
         }
     }
 
@@ -286,7 +286,7 @@ impl PodExecutor {
         let (prepared, started) = tokio::join!(prepared, self.run_sandbox(pod, &config));
         let id = started.map_err(failed)?;
         if let Err(error) = prepared {
-            self.remove_sandbox(&config, &id).await;
+            self.remove_sandbox(&id).await;
             return Err(error);
         }
         Ok(())
@@ -301,15 +301,15 @@ impl PodExecutor {
         let (connected, ()) = tokio::join!(connect, self.set_cgroup_limits(pod));
         if let Err(error) = connected {
             // A sandbox without a network must not be used.
-            self.remove_sandbox(config, &sandbox.id).await;
+            self.remove_sandbox(&sandbox.id).await;
             return Err(format!("network: {error}"));
         }
         Ok(sandbox.id)
     }
 
-    async fn remove_sandbox(&self, config: &SandboxConfig, id: &str) {
+    async fn remove_sandbox(&self, id: &str) {
         if let Err(error) = self.runtime.remove_container(id).await {
-            warn!(pod = %config.pod, %error, "cannot remove a sandbox that is not usable");
+            warn!(%error, "cannot remove a sandbox that is not usable");
         }
     }
 
@@ -417,7 +417,7 @@ impl PodExecutor {
             {
                 stop.is_hook_due = false;
                 if retry.should_log(&error) {
-                    warn!(pod = %key(pod), container = container.name, %error, "cannot stop the container after its postStart hook failed, retrying");
+                    warn!(container = container.name, %error, "cannot stop the container after its postStart hook failed, retrying");
                 }
                 tokio::time::sleep(retry.wait()).await;
             }

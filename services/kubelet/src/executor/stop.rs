@@ -175,7 +175,7 @@ impl PodExecutor {
                 _ => {}
             }
         }
-        info!(pod = %key, "pod removed");
+        info!("pod removed");
         Ok(())
     }
 

@@ -32,6 +32,7 @@ use super::{
     },
     routes::{Changes, LocalNode, NextHop, Routes, vxlan_overhead},
 };
+use crate::tasks;
 
 /// Route protocol number that marks our routes ("fs"). No routing daemon uses it.
 const PROTOCOL: RouteProtocol = RouteProtocol::Other(0xf5);
@@ -86,7 +87,7 @@ impl KernelRoutes {
         let (connection, handle, messages) =
             new_multicast_connection(&groups).map_err(io_error("subscribe to route changes"))?;
         // The task ends when the handle is dropped.
-        tokio::spawn(connection);
+        tasks::spawn(connection);
         Ok(Self { config, handle, messages })
     }
 

@@ -18,6 +18,7 @@ use rtnetlink::{
 };
 
 use super::Error;
+use crate::tasks;
 
 pub fn netlink_error(what: impl Into<String>) -> impl FnOnce(rtnetlink::Error) -> Error {
     let what = what.into();
@@ -32,7 +33,7 @@ pub fn io_error(what: impl Into<String>) -> impl FnOnce(io::Error) -> Error {
 /// Opens a netlink socket in the current network namespace.
 pub fn connect() -> Result<Handle, Error> {
     let (connection, handle, _) = new_connection().map_err(io_error("open a netlink socket"))?;
-    tokio::spawn(connection);
+    tasks::spawn(connection);
     Ok(handle)
 }
 

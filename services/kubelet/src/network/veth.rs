@@ -37,6 +37,7 @@ use super::{
         netlink_error, route_to,
     },
 };
+use crate::tasks;
 
 /// The pods' gateway: a link-local address, the same in every pod.
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
@@ -148,7 +149,7 @@ async fn connect_in(pid: u32, needs_ipv6: bool) -> Result<Handle, Error> {
         }
         let _context = runtime.enter();
         let (connection, handle, _) = new_connection()?;
-        runtime.spawn(connection);
+        tasks::spawn(connection);
         Ok(handle)
     };
     // Uses a new thread: one that has changed its namespace must not run other tasks.
@@ -294,7 +295,7 @@ impl VethPairs {
             .execute()
             .await
             .map_err(netlink_error(format!("set the alias of {node_end}")))?;
-        debug!(uid, ?ips, interface = node_end, "pod connected");
+        debug!(?ips, interface = node_end, "pod connected");
         Ok(())
     }
 

@@ -37,7 +37,9 @@ use crate::{
         ContainerSummary, Error, Event, PodKey,
         events::{follow_events, with_timeout},
     },
+    spans::pod_span,
     static_pods::{Change, name_of},
+    tasks,
 };
 use worker::{Desired, Handle, Trigger, WorkerExit};
 
@@ -121,7 +123,7 @@ impl PodWorkers {
         let (event_sender, mut events) = mpsc::channel(1024);
         let (runtime, timeout) = (self.executor.runtime.clone(), self.timings.answer_timeout);
         let follow = follow_events(runtime, event_sender, timeout, runtime_error, self.shutdown.clone());
-        let follower = tokio::spawn(follow);
+        let follower = tasks::spawn(follow);
         let shutdown = self.shutdown.clone();
         let mut is_synced = false;
         // Static pods may have run before.
@@ -252,7 +254,7 @@ impl PodWorkers {
         let earlier: Vec<PodKey> = self.last_seen.values().map(|(key, _)| key).filter(is_earlier).cloned().collect();
         for key in earlier {
             if !self.workers.contains_key(&key.uid) {
-                info!(pod = %key, uid = key.uid, "removing containers of an earlier static pod");
+                info!(parent: &pod_span(&key), "removing containers of an earlier static pod");
                 self.start_worker(key.uid.clone(), Desired::orphan(Arc::new(pod_from_key(&key))));
             }
         }
@@ -417,7 +419,7 @@ impl PodWorkers {
         let in_api: BTreeSet<String> = self.executor.pods.list().iter().map(|pod| pod.meta().uid.clone()).collect();
         for (uid, (pod, _)) in &by_uid {
             if !in_api.contains(uid) && !self.workers.contains_key(uid) {
-                info!(%pod, uid, "removing containers of a deleted pod");
+                info!(parent: &pod_span(pod), "removing containers of a deleted pod");
                 self.start_worker(uid.clone(), Desired::orphan(Arc::new(pod_from_key(pod))));
             }
         }

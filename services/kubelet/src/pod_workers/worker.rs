@@ -13,6 +13,7 @@ use api_client::{
     Backoff,
     panics::{Panic, contain_async},
 };
+use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
 use model::meta::is_deleting;
 use process_runtime::{clock::later, shutdown::Shutdown};
@@ -26,7 +27,7 @@ use tokio::{
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, warn};
+use tracing::{Instrument, debug, warn};
 
 use crate::{
     executor::{ActionError, PodExecutor},
@@ -44,6 +45,8 @@ use crate::{
     probe::{ProbeKind, ProbeTarget, ProbeUpdate},
     retry::Retry,
     runtime::{self, Container, PodState},
+    spans::pod_span,
+    tasks,
     volume::payload::uses_pod_fields,
 };
 
@@ -168,8 +171,9 @@ pub fn spawn(
         overwrite_backoff: Backoff::new(RETRY, RETRY_MAX),
         retry_at: None,
     };
-    tokio::spawn(async move {
-        let key = snapshot::key(&worker.pod);
+    let key = snapshot::key(&worker.pod);
+    let _span = pod_span(&key).entered();
+    tasks::spawn(async move {
         let (delay, began) = (panics::delay(panics), Instant::now());
         let outcome = tokio::select! {
             () = shutdown.triggered() => return,
@@ -387,7 +391,7 @@ impl Worker {
                 Ok(()) => self.is_network_restored = true,
                 Err(error) => {
                     if self.network_retry.should_log(&error) {
-                        warn!(pod = %snapshot::key(&self.pod), %error, "cannot restore the pod's network, retrying");
+                        warn!(%error, "cannot restore the pod's network, retrying");
                     }
                     self.retry_at = Some(Instant::now() + self.network_retry.wait());
                 }
@@ -412,7 +416,7 @@ impl Worker {
         self.is_stale = true;
         // An unavailable runtime is logged once for the whole node.
         if self.inspect_retry.should_log(error) && !matches!(error, runtime::Error::Unavailable(_)) {
-            warn!(pod = %snapshot::key(&self.pod), %error, "cannot read the pod's state from the runtime, retrying");
+            warn!(%error, "cannot read the pod's state from the runtime, retrying");
         }
         self.retry_at = Some(Instant::now() + self.inspect_retry.wait());
     }
@@ -436,14 +440,18 @@ impl Worker {
         let (executor, pod, state, orphaned) =
             (self.executor.clone(), self.pod.clone(), self.state.clone(), self.orphaned);
         let deleted = self.deleted.clone();
-        self.tasks.spawn(async move {
+        self.spawn(Box::pin(async move {
             let performed = Box::pin(executor.perform(&pod, &state, orphaned, &action, &deleted));
             let outcome = contain_async(panics::ACTION, snapshot::key(&pod), performed).await;
             match outcome {
                 Ok(outcome) => Finished::Action(target, action, outcome),
                 Err(Panic { .. }) => Finished::Panicked(Some(target)),
             }
-        });
+        }));
+    }
+
+    fn spawn(&mut self, task: BoxFuture<'static, Finished>) {
+        self.tasks.spawn(task.in_current_span());
     }
 
     fn publish(&mut self, wanted: PodStatus, change: StatusChange) {
@@ -465,10 +473,10 @@ impl Worker {
         pod.status = Some(wanted.clone());
         self.sent = Some((wanted, String::new()));
         let executor = self.executor.clone();
-        self.tasks.spawn(async move {
+        self.spawn(Box::pin(async move {
             let written = contain_async(panics::ACTION, snapshot::key(&pod), executor.write_status(&pod)).await;
             written.map_or(Finished::Panicked(None), |answer| Finished::Published(Box::new(answer)))
-        });
+        }));
     }
 
     /// Waits for the next reason to plan. True if the worker is done.
@@ -520,8 +528,8 @@ impl Worker {
             }
             if is_resized {
                 let (executor, pod) = (self.executor.clone(), self.pod.clone());
-                tokio::spawn(async move {
-                    contain_async(panics::ACTION, snapshot::key(&pod), executor.set_cgroup_limits(&pod)).await
+                tasks::spawn(async move {
+                    let _ = contain_async(panics::ACTION, snapshot::key(&pod), executor.set_cgroup_limits(&pod)).await;
                 });
             }
         }
@@ -568,8 +576,9 @@ impl Worker {
     fn refresh_files(&self) {
         let Some(sandbox) = self.state.live_sandbox() else { return };
         let (executor, pod, ips) = (self.executor.clone(), self.pod.clone(), sandbox.ips.clone());
-        tokio::spawn(async move {
-            contain_async(panics::ACTION, snapshot::key(&pod), Box::pin(executor.refresh_files(&pod, &ips))).await
+        tasks::spawn(async move {
+            let _ =
+                contain_async(panics::ACTION, snapshot::key(&pod), Box::pin(executor.refresh_files(&pod, &ips))).await;
         });
     }
 
@@ -645,9 +654,9 @@ impl Worker {
                         self.publish_at = Some(Instant::now() + self.publish_retry.wait());
                         if error.is_not_found() {
                             // The watch will report the deletion, too.
-                            debug!(pod = %snapshot::key(&self.pod), "the pod was deleted from the API");
+                            debug!("the pod was deleted from the API");
                         } else if !error.is_conflict() && self.publish_retry.should_log(&error) {
-                            warn!(pod = %snapshot::key(&self.pod), %error, "cannot update the pod's status, retrying");
+                            warn!(%error, "cannot update the pod's status, retrying");
                         }
                     }
                 }
@@ -666,9 +675,9 @@ impl Worker {
         }
         // Failed starts have Events; failed stops and removals are logged.
         if is_new && (failed.reason == FailureReason::Stop || name == plan::REMOVAL) {
-            warn!(pod = %snapshot::key(&self.pod), error = failed.message, "cannot stop or remove a container of the pod, retrying");
+            warn!(error = failed.message, "cannot stop or remove a container of the pod, retrying");
         } else {
-            debug!(pod = %snapshot::key(&self.pod), container = name, error = failed.message, "pod action failed");
+            debug!(container = name, error = failed.message, "pod action failed");
         }
         let failure = Failure { reason: failed.reason, message: failed.message, at: self.executor.now(), count };
         self.failures.insert(name, failure);
@@ -703,7 +712,7 @@ impl Worker {
                 self.probe_tasks.entry((id.to_owned(), kind)).or_insert_with(|| {
                     let subject = ProbeTarget { container: spec.clone(), id: id.to_owned(), ip };
                     let (pod, prober) = (snapshot::key(&self.pod), self.executor.prober.clone());
-                    tokio::spawn(prober.keep_running(pod, kind, subject, self.probe_sender.clone())).abort_handle()
+                    tasks::spawn(prober.keep_running(pod, kind, subject, self.probe_sender.clone())).abort_handle()
                 });
             }
         }

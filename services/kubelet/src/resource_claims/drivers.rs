@@ -32,6 +32,7 @@ use super::{ClaimManager, health::HealthTable, health_stream::HealthStream};
 use crate::{
     plugin_registration::{Plugin, PluginHandler, connect},
     retry::Retry,
+    tasks,
 };
 
 /// The services of which a driver must have one, the preferred first. Their messages are alike.
@@ -170,7 +171,7 @@ impl ClaimManager {
             drivers.lost.insert(driver.clone(), ended.clone());
             // From now on, and not from when the task first runs.
             let waited = sleep(LOST_AFTER);
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 let withdrawn = async {
                     waited.await;
                     manager.withdraw(&driver).await;
@@ -263,8 +264,8 @@ impl PluginHandler for DraPluginHandler {
             drivers.instances.entry(plugin.name.clone()).or_default().push(instance);
         }
         manager.reconsider(&plugin.name);
-        tokio::spawn(stream.run());
-        tokio::spawn(async move {
+        tasks::spawn(stream.run());
+        tasks::spawn(async move {
             tokio::select! {
                 () = ended.triggered() => {}
                 () = checked => {}

@@ -32,9 +32,13 @@ use proto::{
 use tokio::sync::{OwnedMutexGuard, mpsc};
 use tracing::{debug, info, warn};
 
-use crate::plugin_api::k8s::io::kubelet::pkg::apis::dra::v1::{
-    Claim, NodePrepareResourcesRequest, NodePrepareResourcesResponse, NodeUnprepareResourcesRequest,
-    NodeUnprepareResourcesResponse,
+use crate::{
+    plugin_api::k8s::io::kubelet::pkg::apis::dra::v1::{
+        Claim, NodePrepareResourcesRequest, NodePrepareResourcesResponse, NodeUnprepareResourcesRequest,
+        NodeUnprepareResourcesResponse,
+    },
+    spans::uid_span,
+    tasks,
 };
 pub use drivers::DraPluginHandler;
 use drivers::{Connection, Drivers};
@@ -309,10 +313,10 @@ impl ClaimManager {
         }
         let Ok(only_one) = self.unpreparing.clone().try_lock_owned() else { return };
         let manager = self.clone();
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             for pod in pods {
                 if let Err(error) = manager.unprepare(&pod).await {
-                    debug!(uid = pod, error, "cannot unprepare the claims of a pod that this node does not have");
+                    debug!(parent: &uid_span(&pod), error, "cannot unprepare the claims of a pod that this node does not have");
                 }
             }
             drop(only_one);

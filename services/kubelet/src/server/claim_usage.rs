@@ -6,7 +6,7 @@ use model::volume::claims_of;
 use proto::{Kind, k8s::core::v1::Pod};
 use tokio::sync::Semaphore;
 
-use crate::{machine_info::DiskSpace, volume::claims::ClaimedVolumes};
+use crate::{machine_info::DiskSpace, tasks, volume::claims::ClaimedVolumes};
 
 /// A file server that does not answer blocks for longer, and its volumes are left out.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
@@ -45,7 +45,7 @@ impl ClaimMeter {
         let slot = self.slot.clone();
         let measure = async {
             let slot = slot.acquire_owned().await;
-            let spaces = tokio::task::spawn_blocking(move || {
+            let spaces = tasks::blocking(move || {
                 let _slot = slot;
                 let measured = mounted.into_iter().filter_map(|(usage, path)| {
                     let space = DiskSpace::of(&path)?;

@@ -23,7 +23,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::{ResponseStream, to_status};
-use crate::runtime::{Output, Runtime, Session, SessionId, Streams};
+use crate::{
+    runtime::{Output, Runtime, Session, SessionId, Streams},
+    tasks,
+};
 
 /// Messages buffered for a slow client. When the buffer is full, the container's output blocks.
 const BUFFERED_MESSAGES_MAX: usize = 16;
@@ -49,8 +52,8 @@ pub fn run(
 ) -> ResponseStream<StreamResponse> {
     let (sender, receiver) = mpsc::channel(BUFFERED_MESSAGES_MAX);
     let Session { mut output, input: stdin, id } = session;
-    let input_task = tokio::spawn(forward_input(runtime.clone(), id.clone(), stdin, input));
-    tokio::spawn(async move {
+    let input_task = tasks::spawn(forward_input(runtime.clone(), id.clone(), stdin, input));
+    tasks::spawn(async move {
         let answer = |chunk| Ok(StreamResponse { output: Some(chunk) });
         while let Some(chunk) = output.next().await {
             let message = match chunk {
@@ -145,7 +148,7 @@ pub fn forward(
     const CHUNK_BYTES: usize = 32 * 1024;
     let (sender, receiver) = mpsc::channel(BUFFERED_MESSAGES_MAX);
     let (mut from, mut to) = connection.into_split();
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         let mut request = Some(first);
         while let Some(PortForwardRequest { payload, close, .. }) = request {
             if to.write_all(&payload).await.is_err() || close {
@@ -157,7 +160,7 @@ pub fn forward(
             tracing::debug!(%error, "the pod had already closed the connection");
         }
     });
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         let mut buffer = vec![0; CHUNK_BYTES];
         loop {
             let read = tokio::select! {

@@ -27,7 +27,7 @@ use proto::{Kind, k8s::core::v1::PersistentVolume};
 use tracing::{info, warn};
 
 use super::mounts_below;
-use crate::file_tree;
+use crate::{file_tree, tasks};
 
 /// Attempts to report a folder while others change the volume.
 const ATTEMPTS: usize = 10;
@@ -151,7 +151,7 @@ async fn release(client: &Client, volume: &PersistentVolume, folders: &Path) -> 
     let folder = local::folder(volume, folders).ok_or("spec.local.path names no folder")?;
     if fate == Fate::Deleted {
         let target = folder.clone();
-        let deleted = tokio::task::spawn_blocking(move || delete(&target)).await.map_err(|error| error.to_string())?;
+        let deleted = tasks::blocking(move || delete(&target)).await.map_err(|error| error.to_string())?;
         deleted.map_err(|error| format!("delete {}: {error}", folder.display()))?;
     }
     let mut released = volume.clone();

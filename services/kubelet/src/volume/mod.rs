@@ -43,6 +43,7 @@ use crate::{
         runtime_config::PodVolume,
         snapshot::{ephemeral_containers, spec},
     },
+    tasks,
 };
 use payload::FileSources;
 
@@ -275,7 +276,7 @@ fn is_used(pod: &Pod, volume: &str) -> bool {
 
 /// For work on files, of which there may be many.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
+    tasks::blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
 }
 
 fn unmount_pod(dir: &Path) -> io::Result<()> {

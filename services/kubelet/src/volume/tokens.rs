@@ -29,7 +29,7 @@ use tokio::sync::mpsc;
 use tracing::warn;
 
 use super::Error;
-use crate::pod::snapshot::{key, spec};
+use crate::pod::snapshot::spec;
 
 /// The life of a token whose volume names none.
 const SECONDS: i64 = 3600;
@@ -181,7 +181,7 @@ impl PodTokens {
             (Err(error), Some(known)) if now < known.expires_at => {
                 let mut held = self.held.lock();
                 if held.get_mut(uid).is_some_and(|held| !std::mem::replace(&mut held.is_failing, true)) {
-                    warn!(pod = %key(pod), error, "cannot renew a service account token, retrying");
+                    warn!(error, "cannot renew a service account token, retrying");
                 }
                 Ok(known.text)
             }

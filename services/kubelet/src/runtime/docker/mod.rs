@@ -43,7 +43,10 @@ use super::{
     Seccomp, Session, SessionId, Stats, Streams, Version,
     labels::{self, NODE, POD_UID},
 };
-use crate::disk_use::{FileUse, disk_use};
+use crate::{
+    disk_use::{FileUse, disk_use},
+    tasks,
+};
 use convert::{runtime_error, split_tag};
 pub use logs::LogDriver;
 
@@ -185,7 +188,7 @@ impl Docker {
             paths.iter().try_for_each(|path| se_linux::relabel(path, &label).map_err(|error| failed(path, error)))
         };
         // There may be many files.
-        let labelled = tokio::task::spawn_blocking(relabel).await.unwrap_or_else(|error| Err(error.to_string()));
+        let labelled = tasks::blocking(relabel).await.unwrap_or_else(|error| Err(error.to_string()));
         labelled.map_err(Error::Refused)
     }
 
@@ -342,7 +345,7 @@ impl Runtime for Docker {
         let version = (version.major_version, version.minor_version);
         let mut config = Cow::Borrowed(config);
         if !config.cdi_devices.is_empty() {
-            let specs = tokio::task::spawn_blocking(|| cdi::FOLDERS.map(|folder| cdi::read(Path::new(folder)))).await;
+            let specs = tasks::blocking(|| cdi::FOLDERS.map(|folder| cdi::read(Path::new(folder)))).await;
             let specs = specs.map_err(|error| Error::Refused(format!("read CDI specs: {error}")))?;
             config = Cow::Owned(if version < CDI_SINCE {
                 cdi::inject(config.into_owned(), &specs).map_err(|error| Error::Refused(error.to_string()))?
@@ -353,7 +356,7 @@ impl Runtime for Docker {
         let config = &*config;
         if !config.annotations.is_empty() && version < ANNOTATIONS_SINCE {
             tracing::warn!(
-                pod = %config.pod, container = config.name, annotations = ?config.annotations,
+                container = config.name, annotations = ?config.annotations,
                 "annotations of a device plugin have no effect: they need Docker 24 or newer"
             );
         }
@@ -579,7 +582,7 @@ impl Runtime for Docker {
         let found = self.inspect(id).await?;
         let log = self.log_file(&found).await;
         let layer = found.graph_driver.and_then(|mut driver| driver.data.remove("UpperDir"));
-        let measured = tokio::task::spawn_blocking(move || {
+        let measured = tasks::blocking(move || {
             let log = log.map(|(_, path)| logs::disk_use(&path)).unwrap_or_default();
             (layer.and_then(|layer| disk_use(Path::new(&layer)).ok()), log)
         });

@@ -30,6 +30,8 @@ use tokio::{io::AsyncReadExt, sync::Semaphore};
 use tokio_util::io::ReaderStream;
 use tonic::Status;
 
+use crate::tasks;
+
 /// Requests at a time. Each holds one file and one chunk, or one list.
 const READERS_MAX: usize = 16;
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -65,7 +67,7 @@ impl SystemLogs {
                 .into_response();
         };
         let (folder, path) = (self.folder.clone(), uri.path().to_owned());
-        let found = tokio::task::spawn_blocking(move || Ok((find(&folder, &path)?, reader))).await;
+        let found = tasks::blocking(move || Ok((find(&folder, &path)?, reader))).await;
         let headers = |kind| [(header::CONTENT_TYPE, kind), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
         match found.unwrap_or_else(|error| Err(io::Error::other(error))) {
             Ok((Found::List(list), _)) => (headers("text/html; charset=utf-8"), list).into_response(),

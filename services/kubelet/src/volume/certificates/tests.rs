@@ -37,7 +37,10 @@ impl Fixture {
         let nodes = Reflector::builder(client.clone()).watch::<Node>(Selection::default());
         let nodes = nodes.start(&tasks, shutdown.clone());
         nodes.synced().await;
-        let events = Events::new(Recorder::start(client.clone(), "kubelet", "n1", &tasks, shutdown.clone()), crate::events::ContainerEvents::All);
+        let events = Events::new(
+            Recorder::start(client.clone(), "kubelet", "n1", &tasks, shutdown.clone()),
+            crate::events::ContainerEvents::All,
+        );
         let clock = Manual::at(Timestamp::from_second(1_700_000_000).unwrap());
         let setup =
             Setup { client, node_name: "n1".into(), nodes: nodes.cache(), events, clock: Arc::new(clock.clone()) };

@@ -15,7 +15,8 @@ use tracing::{debug, warn};
 use super::{ClaimedVolumes, Prepared, PreparedPod, pod_group};
 use crate::{
     machine_info::DiskSpace,
-    pod::{runtime_config::PodVolume, snapshot::key},
+    pod::runtime_config::PodVolume,
+    tasks,
     volume::csi::{CsiVolume, not_registered},
 };
 
@@ -58,10 +59,10 @@ impl ClaimedVolumes {
         let driven = known.volumes.values().filter_map(|prepared| prepared.driven.as_ref());
         for volume in driven.filter(|volume| csi.is_republished(volume)) {
             let (csi, pod, volume) = (csi.clone(), pod.clone(), volume.clone());
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 let group = pod_group(&pod).unwrap_or_default();
                 if let Err(error) = csi.republish(&pod, &volume, group).await {
-                    debug!(pod = %key(&pod), volume = volume.record.name, error, "cannot refresh a volume, retrying");
+                    debug!(volume = volume.record.name, error, "cannot refresh a volume, retrying");
                 }
             });
         }
@@ -109,12 +110,12 @@ impl ClaimedVolumes {
             Entry::Vacant(new) => new.insert(None).take(),
         };
         let (volumes, uid) = (self.clone(), uid.to_owned());
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             let outcome = volumes.release(&uid).await;
             if let Err(error) = &outcome
                 && last_error.as_ref() != Some(error)
             {
-                warn!(uid, error, "cannot unmount the volumes of a deleted pod, retrying");
+                warn!(error, "cannot unmount the volumes of a deleted pod, retrying");
             }
             volumes.releasing.lock().insert(uid, Some(outcome.err().unwrap_or_default()));
         });

@@ -2,10 +2,13 @@
 
 use model::{resources::Amount, volume::STORAGE};
 use proto::{Kind, k8s::core::v1::PersistentVolumeClaim};
-use tracing::debug;
+use tracing::{Instrument, debug};
 
 use super::{ClaimedVolumes, Prepared, device};
-use crate::volume::csi::expansion::{self, Outcome, size_due};
+use crate::{
+    spans::uid_span,
+    volume::csi::expansion::{self, Outcome, size_due},
+};
 
 /// The claim of a volume that can grow, and the size that the volume has on this node.
 #[derive(Clone)]
@@ -32,7 +35,7 @@ impl ClaimedVolumes {
                 let Some(followed) = &prepared.followed else { continue };
                 let claim = self.client.get::<PersistentVolumeClaim>(&followed.namespace, &followed.name).await;
                 let Ok(claim) = claim else { continue };
-                let size = self.grow(&uid, prepared, &claim, followed.size).await;
+                let size = self.grow(&uid, prepared, &claim, followed.size).instrument(uid_span(&uid)).await;
                 let mut pods = self.prepared.lock();
                 let known = pods.get_mut(&uid).and_then(|pod| pod.volumes.get_mut(name));
                 if let Some(followed) = known.and_then(|known| known.followed.as_mut()) {

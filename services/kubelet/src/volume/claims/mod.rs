@@ -35,9 +35,12 @@ use super::{
     csi::{CsiVolume, CsiVolumes},
     host_path, is_used, local_folder, nfs, ownership,
 };
-use crate::pod::{
-    runtime_config::PodVolume,
-    snapshot::{key, spec},
+use crate::{
+    pod::{
+        runtime_config::PodVolume,
+        snapshot::{key, spec},
+    },
+    tasks,
 };
 use device::DeviceMount;
 use growth::FollowedClaim;
@@ -298,7 +301,7 @@ impl ClaimedVolumes {
             let context = spec(pod).security_context.clone().unwrap_or_default();
             let (path, policy) = (prepared.volume.path.clone(), context.fs_group_change_policy.unwrap_or_default());
             let done = pod_dir.join("fs-group").join(&used.volume);
-            let given = tokio::task::spawn_blocking(move || ownership::give_once(&path, group, &policy, &done)).await;
+            let given = tasks::blocking(move || ownership::give_once(&path, group, &policy, &done)).await;
             let given = given.map_err(std::io::Error::other).and_then(|given| given);
             given.map_err(|error| format!("applyFSGroup failed for vol {}: {error}", used.volume))?;
         }
@@ -354,7 +357,7 @@ async fn mount_local(
 }
 
 async fn on_device(work: impl FnOnce() -> Result<(), device::Error> + Send + 'static) -> Result<(), String> {
-    let done = tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?;
+    let done = tasks::blocking(work).await.map_err(|error| error.to_string())?;
     done.map_err(|error| error.to_string())
 }
 

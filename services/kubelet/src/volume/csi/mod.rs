@@ -51,6 +51,7 @@ use crate::{
         CapacityRange, NodeExpandVolumeRequest, NodePublishVolumeRequest, NodeStageVolumeRequest, VolumeCapability,
     },
     pod::snapshot::spec,
+    tasks,
 };
 pub use driver::not_registered;
 use driver::{Driver, Drivers, explain, is_final};
@@ -393,7 +394,7 @@ impl CsiVolumes {
         }
         let policy = spec(pod).security_context.as_ref().and_then(|context| context.fs_group_change_policy.clone());
         let (target, policy) = (target.to_owned(), policy.unwrap_or_default());
-        let given = tokio::task::spawn_blocking(move || ownership::give_once(&target, group, &policy, &done)).await;
+        let given = tasks::blocking(move || ownership::give_once(&target, group, &policy, &done)).await;
         let given = given.map_err(io::Error::other).and_then(|given| given);
         given.map_err(|error| format!("applyFSGroup failed for vol {}: {error}", volume.record.volume_handle))
     }

@@ -20,6 +20,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::{
     disk_use::FileUse,
     runtime::{Error, LogOptions},
+    tasks,
 };
 pub use driver::LogDriver;
 use entry::Lines;
@@ -50,12 +51,11 @@ pub async fn read(
     ended: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<BoxStream<'static, Result<Bytes, Error>>> {
     let tail = options.tail_lines.map(|lines| usize::try_from(lines).unwrap_or(0));
-    let files =
-        tokio::task::spawn_blocking(move || LogFiles::open(driver, path, tail)).await.map_err(io::Error::other)??;
+    let files = tasks::blocking(move || LogFiles::open(driver, path, tail)).await.map_err(io::Error::other)??;
     let log = Log { files, lines: Lines::new(options.timestamps, options.since), tracked_at: Instant::now() };
     let (sender, receiver) = mpsc::channel(WAITING_MAX);
     let follow = options.follow;
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         if let Err(error) = send(log, follow, ended, &sender).await {
             // The error is lost if the reader is gone.
             let _ = sender.send(Err(Error::Refused(format!("read the container's log: {error}")))).await;
@@ -98,7 +98,7 @@ async fn send(
     let mut is_last = !follow;
     loop {
         let text;
-        (log, text) = tokio::task::spawn_blocking(move || {
+        (log, text) = tasks::blocking(move || {
             let text = log.next(follow);
             (log, text)
         })

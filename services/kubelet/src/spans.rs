@@ -1,0 +1,16 @@
+//! Tracing spans around the work for one pod: `pod{name=shop/web uid=…}` stands before each of its log lines.
+//!
+//! They have the level of errors, so that no filter shows a line without its pod.
+
+use tracing::{Span, error_span};
+
+use crate::runtime::PodKey;
+
+pub fn pod_span(pod: &PodKey) -> Span {
+    error_span!("pod", name = %pod, uid = %pod.uid)
+}
+
+/// For a pod whose name is not known: files and checkpoints have only its uid.
+pub fn uid_span(uid: &str) -> Span {
+    error_span!("pod", %uid)
+}

@@ -1,12 +1,16 @@
 //! Kubernetes Events of pods and of the node, as `kubectl describe` shows them.
 
 use api_client::events::{NORMAL, Recorder, WARNING};
+use objects::reason::CRASH_LOOP_BACK_OFF;
 use proto::{
     Kind,
     k8s::core::v1::{Container, Node, Pod},
 };
 
-use crate::pod::{snapshot::spec, status::CRASH_LOOP_BACK_OFF};
+use crate::pod::snapshot::spec;
+
+/// The reason of Events about a container that cannot be pulled, created or started.
+pub const FAILED: &str = "Failed";
 
 /// Which Events of containers are recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +65,12 @@ impl Events {
             return self.container_warning(pod, container, "BackOff", &message);
         }
         self.container(pod, container, "BackOff", &format!("Back-off pulling image \"{}\"", container.image));
-        self.container_warning(pod, container, "Failed", &format!("Error: {reason}"));
+        self.container_error(pod, container, reason);
+    }
+
+    /// Records why a container does not start.
+    pub fn container_error(&self, pod: &Pod, container: &Container, error: &str) {
+        self.container_warning(pod, container, FAILED, &format!("Error: {error}"));
     }
 
     fn record(&self, pod: &Pod, container: &Container, r#type: &str, reason: &str, message: &str) {

@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use model::ip_family::Family;
+use objects::ip_family::Family;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MachineInfo {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use ipnet::Ipv4Net;
-use model::ip_family::Cidrs;
+use objects::ip_family::Cidrs;
 use tokio::sync::Semaphore;
 
 use crate::{

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use objects::condition;
+
 /// What a node is short of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Pressure {
@@ -17,9 +19,9 @@ impl Pressure {
     /// The node's condition.
     pub fn condition(self) -> &'static str {
         match self {
-            Self::Memory => "MemoryPressure",
-            Self::Disk => "DiskPressure",
-            Self::Pid => "PIDPressure",
+            Self::Memory => condition::MEMORY_PRESSURE,
+            Self::Disk => condition::DISK_PRESSURE,
+            Self::Pid => condition::PID_PRESSURE,
         }
     }
 }

@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-use model::{
+use objects::{
     pod::{containers, is_sidecar, spec},
     resource_claim::extended_requests,
     resources::Amount,
@@ -369,7 +369,8 @@ impl ContainerDevices {
 /// Whether this is the name of a resource that the node does not have by itself, as "example.com/gpu".
 fn is_extended(name: &str) -> bool {
     let is_own = |domain: &str| domain == "kubernetes.io" || domain.ends_with(".kubernetes.io");
-    name.split_once('/').is_some_and(|(domain, _)| !is_own(domain)) && model::validate::qualified_name(name).is_empty()
+    name.split_once('/').is_some_and(|(domain, _)| !is_own(domain))
+        && objects::validate::qualified_name(name).is_empty()
 }
 
 async fn answer<T>(

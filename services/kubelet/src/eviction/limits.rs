@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::{
+use objects::{
     pod::spec,
     resources::{Amount, pod_limits},
 };

@@ -13,6 +13,7 @@ use std::{sync::Arc, time::Duration};
 
 use api_client::panics::{contain, contain_async};
 use jiff::Timestamp;
+use objects::reason::EVICTED;
 use process_runtime::shutdown::Shutdown;
 use proto::{
     Kind,
@@ -31,7 +32,7 @@ use crate::{
     image::collector::ImageCollector,
     panics::EVICTION,
     pod::{
-        admission::{EVICTED, Rejection, is_critical},
+        admission::{Rejection, is_critical},
         runtime_config::{NodeConfig, cgroup_parent},
         snapshot::{key, spec},
     },
@@ -176,7 +177,7 @@ impl EvictionManager {
     /// Pods that run on this node and may be evicted.
     fn active_pods(&self) -> Vec<Arc<Pod>> {
         let pods = self.pods.list().into_iter();
-        pods.filter(|pod| !model::pod::is_terminal(pod) && !is_critical(pod)).collect()
+        pods.filter(|pod| !objects::pod::is_terminal(pod) && !is_critical(pod)).collect()
     }
 
     async fn evict_above_limits(&self) -> Vec<String> {
@@ -197,7 +198,7 @@ impl EvictionManager {
     async fn reclaim_disk(&self) -> bool {
         // Without this list nobody knows which containers still run.
         if let Ok(containers) = self.runtime.pods().await {
-            for pod in self.pods.list().iter().filter(|pod| model::pod::is_terminal(pod)) {
+            for pod in self.pods.list().iter().filter(|pod| objects::pod::is_terminal(pod)) {
                 self.reclaim_disk_of(pod, &containers).instrument(pod_span(&key(pod))).await;
             }
         }

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use model::{
+use objects::{
     pod::{container, spec},
     resources::{Amount, pod_requests},
 };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_client::panics::contain_async;
-use model::pod::Qos;
+use objects::pod::Qos;
 use proto::{Kind, k8s::core::v1::Pod};
 use tracing::{Instrument, info, warn};
 
@@ -88,7 +88,7 @@ impl PodExecutor {
     pub async fn clean_up_orphaned_pods(&self, is_known: impl Fn(&str) -> bool, errors: &mut BTreeMap<String, String>) {
         let pods = self.pods.list();
         let ended: BTreeSet<&str> =
-            pods.iter().filter(|pod| model::pod::is_terminal(pod)).map(|pod| pod.meta().uid.as_str()).collect();
+            pods.iter().filter(|pod| objects::pod::is_terminal(pod)).map(|pod| pod.meta().uid.as_str()).collect();
         self.devices.retain(|uid| is_known(uid) && !ended.contains(uid));
         self.claims.unprepare_unknown(&is_known);
         let Some(volumes) = &self.volumes else { return };

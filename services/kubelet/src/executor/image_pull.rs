@@ -2,12 +2,14 @@
 
 use std::{path::PathBuf, sync::Arc, time::Instant};
 
+use objects::reason;
 use proto::k8s::core::v1::{Container as ContainerSpec, Pod};
 use tokio::sync::Semaphore;
 
 use super::{ActionError, PodExecutor, action_error};
 use crate::{
     duration::go_duration,
+    events,
     image::{
         Verification,
         pull_credentials::{PullCredentials, credentials},
@@ -38,7 +40,7 @@ impl PodExecutor {
         let name = container.image.as_str();
         let fail = |event: &str, reason: FailureReason, message: String| {
             self.events.container_warning(pod, container, event, &message);
-            self.events.container_warning(pod, container, "Failed", &format!("Error: {}", reason.as_str()));
+            self.events.container_error(pod, container, reason.as_str());
             ActionError { reason, message }
         };
         let reference = Reference::parse(name).map_err(|error| {
@@ -57,20 +59,20 @@ impl PodExecutor {
         }
         if policy == PullPolicy::Never {
             let message = format!("Container image \"{name}\" is not present with pull policy of Never");
-            return Err(fail("ErrImageNeverPull", FailureReason::ImageNeverPull, message));
+            return Err(fail(reason::ERR_IMAGE_NEVER_PULL, FailureReason::ImageNeverPull, message));
         }
-        self.events.container(pod, container, "Pulling", &format!("Pulling image \"{name}\""));
+        self.events.container(pod, container, reason::PULLING, &format!("Pulling image \"{name}\""));
         let asked = Instant::now();
         let slot = self.image_pulls.slots.acquire().await;
         let began = Instant::now();
         let report = |PullProgress { received_bytes, total_bytes }| {
             let (received, total) = (received_bytes >> 20, total_bytes >> 20);
             let message = format!("Pulling image \"{name}\": {received} of at least {total} MiB are downloaded");
-            self.events.container(pod, container, "Pulling", &message);
+            self.events.container(pod, container, reason::PULLING, &message);
         };
         let image = self.pull(pod, name, &reference, &report).await.map_err(|error| {
             let message = format!("Failed to pull image \"{name}\": {error}");
-            fail("Failed", FailureReason::ImagePull, message)
+            fail(events::FAILED, FailureReason::ImagePull, message)
         })?;
         drop(slot);
         let message = format!(

@@ -33,7 +33,7 @@ impl PodExecutor {
             };
             mounted.map_err(|error| {
                 let message = format!("cannot mount the image volume \"{}\": {error}", volume.name);
-                self.events.container_warning(pod, container, "Failed", &format!("Error: {message}"));
+                self.events.container_error(pod, container, &message);
                 action_error(FailureReason::Create)(message)
             })?;
         }

@@ -20,6 +20,7 @@ use std::{
 
 use api_client::{Cache, Client};
 use jiff::Timestamp;
+use objects::reason;
 use proto::k8s::{
     core::v1::{Container as ContainerSpec, Node, Pod, Service},
     resource::Quantity,
@@ -135,7 +136,7 @@ impl PodExecutor {
         match action {
             Action::StartSandbox { attempt, is_retry } => {
                 // A claim may never be bound, nor its volume attached.
-                let report = |why: &str| self.events.warning(pod, "FailedMount", why);
+                let report = |why: &str| self.events.warning(pod, reason::FAILED_MOUNT, why);
                 let available = match self.volumes {
                     Some(_) => deleted.run_until_cancelled(self.claimed_volumes.available(pod, report)).await,
                     None => Some(Ok(())),
@@ -157,7 +158,7 @@ impl PodExecutor {
                 let running = state.newest(target).filter(|target| target.is_running()).map(|target| target.id.clone());
                 if !target.is_empty() && running.is_none() {
                     let message = format!("unable to find target container {target}: it does not run");
-                    self.events.container_warning(pod, &container, "Failed", &format!("Error: {message}"));
+                    self.events.container_error(pod, &container, &message);
                     return Err(ActionError { reason: FailureReason::Config, message });
                 }
                 let attempt = Attempt {
@@ -222,7 +223,7 @@ impl PodExecutor {
 
     fn mount_error(&self, pod: &Pod, error: &volume::Error) -> ActionError {
         let message = error.to_string();
-        self.events.warning(pod, "FailedMount", &message);
+        self.events.warning(pod, reason::FAILED_MOUNT, &message);
         ActionError { reason: FailureReason::Mount, message }
     }
 
@@ -258,7 +259,11 @@ impl PodExecutor {
     async fn start_sandbox(&self, pod: &Pod, attempt: u32, is_retry: bool) -> Result<(), ActionError> {
         let pod_key = key(pod);
         let failed = |message: String| {
-            self.events.warning(pod, "FailedCreatePodSandBox", &format!("Failed to create pod sandbox: {message}"));
+            self.events.warning(
+                pod,
+                reason::FAILED_CREATE_POD_SANDBOX,
+                &format!("Failed to create pod sandbox: {message}"),
+            );
             ActionError { reason: FailureReason::Sandbox, message }
         };
         if spec(pod).host_users == Some(false) && self.volumes.is_some() {
@@ -356,7 +361,7 @@ impl PodExecutor {
         };
         let number = attempt.number;
         let fail = |reason: FailureReason, message: String| {
-            self.events.container_warning(pod, container, "Failed", &format!("Error: {message}"));
+            self.events.container_error(pod, container, &message);
             ActionError { reason, message }
         };
         let env_files = self.volumes.as_ref().map(|_| env_files::read(pod, container, &files.volumes));

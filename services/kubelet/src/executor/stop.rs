@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use objects::reason;
 use proto::k8s::{
     core::v1::{Container as ContainerSpec, Pod},
     meta::v1::{DeleteOptions, Preconditions},
@@ -63,7 +64,7 @@ impl PodExecutor {
             StopReason::SpecChanged => format!("Container {name} definition changed, will be restarted"),
             StopReason::Superseded => format!("Stopping an earlier attempt of container {name} that was started again"),
         };
-        self.events.container(pod, &container, "Killing", &message);
+        self.events.container(pod, &container, reason::KILLING, &message);
         let grace = match is_hook_due {
             true => self.pre_stop(pod, name, id, grace_seconds, ip).await,
             false => duration(grace_seconds),

@@ -29,7 +29,7 @@ impl PullCredentials {
     /// Recognizes the same login in another Secret.
     pub fn hash(&self) -> String {
         let digest = Sha256::digest(format!("{}\0{}", self.login.username, self.login.password));
-        digest.iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(digest)
     }
 }
 

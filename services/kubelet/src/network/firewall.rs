@@ -7,8 +7,8 @@
 use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
-use model::ip_family::Family;
 use netfilter::{Iptables, MASQUERADE_MARK, header, nft, run};
+use objects::ip_family::Family;
 use process_runtime::ports_and_paths;
 use tracing::{debug, info};
 

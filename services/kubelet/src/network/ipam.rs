@@ -3,7 +3,7 @@
 use std::{collections::HashMap, net::IpAddr};
 
 use ipnet::IpNet;
-use model::ip_family::{Cidrs, Family, nth_address};
+use objects::ip_family::{Cidrs, Family, nth_address};
 
 /// Bits of an address that tell the pods of a node apart, at most. An IPv6 network has more addresses than a node can ever
 /// have pods.

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use futures::{StreamExt, TryStreamExt, channel::mpsc::UnboundedReceiver};
 use ipnet::IpNet;
-use model::ip_family::{Family, nth_address};
+use objects::ip_family::{Family, nth_address};
 use process_runtime::ports_and_paths;
 use rtnetlink::{
     Handle, LinkUnspec, LinkVxlan, MulticastGroup, RouteMessageBuilder, new_multicast_connection,

@@ -19,7 +19,7 @@ pub mod veth;
 use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use api_client::Cache;
-use model::ip_family::{Cidrs, Family};
+use objects::ip_family::{Cidrs, Family};
 use parking_lot::Mutex;
 use proto::k8s::core::v1::{Node, PodSpec};
 

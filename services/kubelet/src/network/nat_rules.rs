@@ -6,8 +6,8 @@
 use std::{collections::BTreeSet, fmt::Write as _, net::IpAddr};
 
 use ipnet::IpNet;
-use model::ip_family::Family;
 use netfilter::{Chains, SERVICE_MARK, address_type, header, iptables::ChainPrefixes, loopback};
+use objects::ip_family::Family;
 
 use super::{host_ports::HostPorts, kernel_routes::tunnel_name};
 

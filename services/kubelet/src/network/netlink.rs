@@ -7,7 +7,7 @@ use std::{
 
 use futures::TryStreamExt;
 use ipnet::IpNet;
-use model::ip_family::Family;
+use objects::ip_family::Family;
 use rtnetlink::{
     Handle, RouteMessageBuilder, new_connection,
     packet_route::{

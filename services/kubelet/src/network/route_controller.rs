@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use api_client::{Cache, Changes as NodeChanges};
-use model::ip_family::Family;
+use objects::ip_family::Family;
 use parking_lot::Mutex;
 use process_runtime::shutdown::Shutdown;
 use proto::k8s::core::v1::Node;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use ipnet::IpNet;
-use model::ip_family::{Cidrs, Family};
+use objects::ip_family::{Cidrs, Family};
 use proto::{Kind, k8s::core::v1::Node};
 
 /// Bytes that VXLAN adds to a packet: the Ethernet, IP, UDP and VXLAN headers.

@@ -17,8 +17,8 @@ use std::{
 
 use futures::TryStreamExt;
 use ipnet::IpNet;
-use model::ip_family::{Cidrs, Family};
 use nix::sched::{CloneFlags, setns};
+use objects::ip_family::{Cidrs, Family};
 use rtnetlink::{
     Handle, LinkMessageBuilder, LinkUnspec, LinkVeth, RouteMessageBuilder, new_connection,
     packet_route::{
@@ -166,7 +166,7 @@ async fn connect_in(pid: u32, needs_ipv6: bool) -> Result<Handle, Error> {
 
 fn interface_name(uid: &str) -> String {
     let digest = Sha256::digest(uid.as_bytes());
-    let hex: String = digest.iter().take(6).map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&digest[..6]);
     format!("{PREFIX}{}", &hex[..11])
 }
 

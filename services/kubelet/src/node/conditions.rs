@@ -1,7 +1,10 @@
 //! Node conditions: Ready, MemoryPressure, DiskPressure, PIDPressure, missing kernel features and overdue certificates.
 
 use jiff::Timestamp;
-use model::condition::{CERTIFICATE_OVERDUE, KERNEL_LACKS};
+use objects::{
+    condition::{self, KERNEL_LACKS},
+    reason,
+};
 use proto::k8s::core::v1::NodeCondition;
 
 use super::missing_features::{KernelCheck, MissingFeature};
@@ -45,8 +48,8 @@ pub fn conditions(known: &[NodeCondition], health: &Health, now: Timestamp) -> V
         (kind.condition(), is_pressed, reason, message)
     };
     let ready = match &health.not_ready {
-        None => ("Ready", true, "KubeletReady", "kubelet is posting ready status"),
-        Some(why) => ("Ready", false, "KubeletNotReady", why.as_str()),
+        None => (condition::READY, true, "KubeletReady", "kubelet is posting ready status"),
+        Some(why) => (condition::READY, false, "KubeletNotReady", why.as_str()),
     };
     let reported = [
         pressure(
@@ -79,14 +82,15 @@ pub fn conditions(known: &[NodeCondition], health: &Health, now: Timestamp) -> V
         .map(|missing| (format!("{KERNEL_LACKS}{}", missing.feature), true, "KernelLacks", missing.remedy));
     let end =
         health.certificate_ends.map(|ends| format!("the node's certificate was not renewed and expires at {ends}"));
-    let overdue = end.as_deref().map(|message| (CERTIFICATE_OVERDUE.to_owned(), true, "NotRenewed", message));
+    let overdue =
+        end.as_deref().map(|message| (condition::CERTIFICATE_OVERDUE.to_owned(), true, "NotRenewed", message));
     let own: Vec<_> = missing_features.chain(overdue).chain(reported).collect();
     // These conditions are removed once the problem is solved.
-    let is_removed_when_false = |kind: &str| kind.starts_with(KERNEL_LACKS) || kind == CERTIFICATE_OVERDUE;
+    let is_removed_when_false = |kind: &str| kind.starts_with(KERNEL_LACKS) || kind == condition::CERTIFICATE_OVERDUE;
     let is_own = |kind: &str| is_removed_when_false(kind) || own.iter().any(|(own, ..)| own == kind);
     let others: Vec<NodeCondition> = known.iter().filter(|condition| !is_own(&condition.r#type)).cloned().collect();
     let own = own.into_iter().map(|(kind, holds, reason, message)| {
-        let status = if holds { "True" } else { "False" };
+        let status = condition::status_of(holds);
         let before = known.iter().find(|condition| condition.r#type == kind && condition.status == status);
         NodeCondition {
             r#type: kind,
@@ -109,7 +113,7 @@ pub fn event_reasons(before: Option<&Health>, now: &Health) -> Vec<&'static str>
             either(has(Pressure::Memory), ["NodeHasInsufficientMemory", "NodeHasSufficientMemory"]),
             either(has(Pressure::Disk), ["NodeHasDiskPressure", "NodeHasNoDiskPressure"]),
             either(has(Pressure::Pid), ["NodeHasInsufficientPID", "NodeHasSufficientPID"]),
-            either(health.not_ready.is_none(), ["NodeReady", "NodeNotReady"]),
+            either(health.not_ready.is_none(), ["NodeReady", reason::NODE_NOT_READY]),
         ]
     };
     let known = before.map(reasons);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api_client::Client;
 use jiff::Timestamp;
+use objects::annotation::MEASURED_USE;
 use process_runtime::shutdown::Shutdown;
 use proto::{
     Kind,
@@ -15,7 +16,7 @@ use proto::{
 };
 use tracing::{debug, warn};
 
-use super::usage::{self, Meter};
+use super::usage::Meter;
 use crate::retry::Retry;
 
 const NAMESPACE: &str = "kube-node-lease";
@@ -102,7 +103,7 @@ fn renewed(mut lease: Lease, config: &LeaseConfig, meter: Option<&mut Meter>) ->
     meta.name = config.node.clone();
     meta.namespace = NAMESPACE.to_owned();
     if let Some(meter) = meter {
-        meta.annotations.insert(usage::ANNOTATION.to_owned(), meter.read().annotation());
+        meta.annotations.insert(MEASURED_USE.to_owned(), meter.read().annotation());
     }
     let known = lease.spec.take().unwrap_or_default();
     let micros = now.subsec_nanosecond() / 1000 * 1000;

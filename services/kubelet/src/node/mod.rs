@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use api_client::{Client, Selection};
 use jiff::Timestamp;
-use model::volume::local;
+use objects::{label, volume::local};
 use proto::{
     Kind, codec,
     k8s::{
@@ -108,11 +108,11 @@ impl Profile {
     fn labels(&self) -> BTreeMap<String, String> {
         let mut labels = self.labels.clone();
         let own = [
-            ("kubernetes.io/hostname", self.name.as_str()),
-            ("kubernetes.io/os", "linux"),
-            ("kubernetes.io/arch", self.machine.architecture),
-            ("beta.kubernetes.io/os", "linux"),
-            ("beta.kubernetes.io/arch", self.machine.architecture),
+            (label::HOSTNAME, self.name.as_str()),
+            (label::OS, "linux"),
+            (label::ARCH, self.machine.architecture),
+            (label::BETA_OS, "linux"),
+            (label::BETA_ARCH, self.machine.architecture),
         ];
         labels.extend(own.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
         labels

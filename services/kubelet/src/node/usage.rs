@@ -4,9 +4,6 @@ use std::{fs, time::Instant};
 
 use crate::machine_info::meminfo;
 
-/// Annotation of the node's Lease. The scheduler considers it beside the pods' requests.
-pub const ANNOTATION: &str = "forestay.dev/measured-use";
-
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub cpu_milli: u64,

@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use model::{
+use objects::{
     node::{is_selected, is_tolerated, untolerated},
     pod::{Qos, host_ports, is_terminal, qos, spec, status},
+    reason::EVICTED,
     resources::{Amount, Resources, pod_requests},
+    taint,
 };
 use proto::{
     Kind as _,
@@ -18,9 +20,6 @@ use proto::{
 
 use super::{runtime_config::with_dots, security::needs_app_armor};
 use crate::pressure::{Pressure, Pressures};
-
-/// Reason of evicted pods, and of pods that a node in need does not accept.
-pub const EVICTED: &str = "Evicted";
 
 /// From this priority on a pod is critical: it is never evicted.
 const CRITICAL_PRIORITY: i32 = 2_000_000_000;
@@ -69,11 +68,8 @@ pub fn is_critical(pod: &Pod) -> bool {
 /// # Errors
 /// The pod has to fail with this reason.
 pub fn check_pressures(pod: &Pod, pressures: &Pressures) -> Result<(), Rejection> {
-    let taint = Taint {
-        key: "node.kubernetes.io/memory-pressure".to_owned(),
-        effect: "NoSchedule".to_owned(),
-        ..Taint::default()
-    };
+    let taint =
+        Taint { key: taint::MEMORY_PRESSURE.to_owned(), effect: taint::NO_SCHEDULE.to_owned(), ..Taint::default() };
     let is_only_memory = pressures.iter().eq([&Pressure::Memory]);
     let may_use_memory = || qos(spec(pod)) != Qos::BestEffort || is_tolerated(&taint, &spec(pod).tolerations);
     if pressures.is_empty() || is_critical(pod) || (is_only_memory && may_use_memory()) {
@@ -102,7 +98,7 @@ pub fn check_placement(pod: &Pod, node: &Node) -> Result<(), Rejection> {
         let message = "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector";
         return refuse("NodeAffinity", message);
     }
-    if untolerated(taints, &spec.tolerations, &["NoExecute"]).is_some() {
+    if untolerated(taints, &spec.tolerations, &[taint::NO_EXECUTE]).is_some() {
         let message = "Predicate TaintToleration failed: node(s) had taints that the pod didn't tolerate";
         return refuse("TaintToleration", message);
     }

@@ -2,6 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use objects::{
+    condition,
+    phase::pod::{FAILED, SUCCEEDED},
+    reason,
+};
 use proto::{
     Kind,
     k8s::core::v1::{PodCondition, PodStatus},
@@ -11,11 +16,8 @@ use super::{
     plan::restarts_all,
     resize,
     snapshot::{Snapshot, can_restart_all, is_sidecar, status as known_status},
-    status::{FAILED, SUCCEEDED, connected_sandbox, is_init_complete, is_initialized, time},
+    status::{connected_sandbox, is_init_complete, is_initialized, time},
 };
-
-const RESIZE_PENDING: &str = "PodResizePending";
-pub const RESIZE_IN_PROGRESS: &str = "PodResizeInProgress";
 
 /// Status, reason and message of a condition.
 struct ConditionValue {
@@ -42,26 +44,27 @@ pub fn conditions(snapshot: &Snapshot, status: &PodStatus) -> Vec<PodCondition> 
         None => ConditionValue::unmet("", String::new()),
     };
     let own = [
-        ("PodReadyToStartContainers", sandbox),
-        ("Initialized", initialized(snapshot, status)),
-        ("Ready", ready),
-        ("ContainersReady", containers_ready),
-        ("PodScheduled", ConditionValue::met()),
+        (condition::POD_READY_TO_START_CONTAINERS, sandbox),
+        (condition::INITIALIZED, initialized(snapshot, status)),
+        (condition::READY, ready),
+        (condition::CONTAINERS_READY, containers_ready),
+        (condition::POD_SCHEDULED, ConditionValue::met()),
     ];
     let is_over = matches!(status.phase.as_str(), SUCCEEDED | FAILED);
     let pending = snapshot.pending_resize.filter(|_| !is_over).map(|pending| {
         let value = ConditionValue { reason: pending.reason, message: pending.message.clone(), holds: true };
-        (RESIZE_PENDING, value)
+        (condition::POD_RESIZE_PENDING, value)
     });
     let resizing = resize::progress(snapshot).filter(|_| !is_over).map(|error| {
-        let reason = if error.is_empty() { "" } else { "Error" };
-        (RESIZE_IN_PROGRESS, ConditionValue { reason, message: error, holds: true })
+        let reason = if error.is_empty() { "" } else { reason::ERROR };
+        (condition::POD_RESIZE_IN_PROGRESS, ConditionValue { reason, message: error, holds: true })
     });
     let disrupted = snapshot.rejection.filter(|rejection| rejection.is_disruption).map(|rejection| {
-        let value = ConditionValue { reason: "TerminationByKubelet", message: rejection.message.clone(), holds: true };
-        ("DisruptionTarget", value)
+        let value =
+            ConditionValue { reason: reason::TERMINATION_BY_KUBELET, message: rejection.message.clone(), holds: true };
+        (condition::DISRUPTION_TARGET, value)
     });
-    let restarting = model::pod::containers(snapshot.pod).any(can_restart_all).then(|| {
+    let restarting = objects::pod::containers(snapshot.pod).any(can_restart_all).then(|| {
         let ended = snapshot.state.sandboxes.first().and_then(|sandbox| restarts_all(snapshot, sandbox));
         let value = match (status.phase.as_str(), ended.is_none()) {
             (SUCCEEDED, _) => ConditionValue::unmet("PodCompleted", String::new()),
@@ -73,13 +76,15 @@ pub fn conditions(snapshot: &Snapshot, status: &PodStatus) -> Vec<PodCondition> 
                 message: "container exited with restart policy rule".to_owned(),
             },
         };
-        ("AllContainersRestarting", value)
+        (condition::ALL_CONTAINERS_RESTARTING, value)
     });
     let others = pending.into_iter().chain(resizing).chain(disrupted).chain(restarting);
     let own: Vec<(&str, ConditionValue)> = own.into_iter().chain(others).collect();
     let names: Vec<&str> = own.iter().map(|(name, _)| *name).collect();
     let known = &known_status(snapshot.pod).conditions;
-    let is_own = |name: &str| names.contains(&name) || [RESIZE_PENDING, RESIZE_IN_PROGRESS].contains(&name);
+    let is_own = |name: &str| {
+        names.contains(&name) || [condition::POD_RESIZE_PENDING, condition::POD_RESIZE_IN_PROGRESS].contains(&name)
+    };
     let others = known.iter().filter(|condition| !is_own(&condition.r#type)).cloned();
     let own = own.into_iter().map(|(name, value)| condition(snapshot, known, name, value));
     own.chain(others).collect()
@@ -87,7 +92,7 @@ pub fn conditions(snapshot: &Snapshot, status: &PodStatus) -> Vec<PodCondition> 
 
 /// Builds one condition. Its transition time changes only with its status.
 fn condition(snapshot: &Snapshot, known: &[PodCondition], name: &str, value: ConditionValue) -> PodCondition {
-    let status = if value.holds { "True" } else { "False" };
+    let status = condition::status_of(value.holds);
     let before = known.iter().find(|condition| condition.r#type == name && condition.status == status);
     PodCondition {
         r#type: name.to_owned(),
@@ -153,7 +158,7 @@ fn ready(snapshot: &Snapshot, containers: &ConditionValue) -> ConditionValue {
     let gates = snapshot.spec().readiness_gates.iter().map(|gate| gate.condition_type.as_str());
     let closed: Vec<String> = gates
         .filter_map(|gate| match known.get(gate) {
-            Some(&"True") => None,
+            Some(&condition::TRUE) => None,
             Some(_) => Some(format!("the status of pod readiness gate \"{gate}\" is not \"True\"")),
             None => Some(format!("corresponding condition of pod readiness gate \"{gate}\" does not exist.")),
         })

@@ -2,7 +2,7 @@
 
 pub mod admission;
 pub mod backoff;
-pub(crate) mod conditions;
+mod conditions;
 pub mod dns;
 pub mod env;
 pub mod env_file;

@@ -226,7 +226,7 @@ fn run_pod(snapshot: &Snapshot) -> Vec<Action> {
 
 /// The container of this sandbox whose end makes all others start anew, by one of its rules.
 pub fn restarts_all<'a>(snapshot: &Snapshot<'a>, sandbox: &Sandbox) -> Option<&'a Container> {
-    model::pod::containers(snapshot.pod).find_map(|spec| {
+    objects::pod::containers(snapshot.pod).find_map(|spec| {
         let newest = snapshot.state.newest(&spec.name)?;
         let has_ended = newest.is_dead() && newest.sandbox_id == sandbox.id;
         (has_ended && restarts_all_after(spec, newest.exit_code)).then_some(newest)

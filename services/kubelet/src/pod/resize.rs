@@ -5,6 +5,7 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
+use objects::reason;
 use proto::{
     Kind,
     k8s::{
@@ -38,8 +39,8 @@ impl PendingResize {
     /// None if the node has room for the pod as it is now beside the others.
     pub fn of<'a>(pod: &Pod, others: impl Iterator<Item = &'a Pod>, allocatable: &Amounts) -> Option<Self> {
         let (reason, rejection) = match admission::check(pod, std::iter::empty(), allocatable) {
-            Err(rejection) => ("Infeasible", rejection),
-            Ok(()) => ("Deferred", admission::check(pod, others, allocatable).err()?),
+            Err(rejection) => (reason::INFEASIBLE, rejection),
+            Ok(()) => (reason::DEFERRED, admission::check(pod, others, allocatable).err()?),
         };
         let message = rejection.message.trim_start_matches("Pod was rejected: ").to_owned();
         Some(Self { generation: pod.meta().generation, reason, message })
@@ -65,7 +66,7 @@ fn amounts(resources: Option<&ResourceRequirements>) -> (Cow<'_, Amounts>, Cow<'
 }
 
 fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerSpec> {
-    model::pod::containers(pod)
+    objects::pod::containers(pod)
 }
 
 /// Those of all containers, then those of the pod as a whole.
@@ -82,9 +83,9 @@ pub fn has_same_resources(one: &Pod, other: &Pod) -> bool {
 pub fn with_resources_of(pod: &Pod, other: &Pod) -> Pod {
     let mut pod = pod.clone();
     if let Some(spec) = &mut pod.spec {
-        spec.resources.clone_from(&model::pod::spec(other).resources);
+        spec.resources.clone_from(&objects::pod::spec(other).resources);
         for container in spec.init_containers.iter_mut().chain(&mut spec.containers) {
-            if let Some(other) = model::pod::container(other, &container.name) {
+            if let Some(other) = objects::pod::container(other, &container.name) {
                 container.resources.clone_from(&other.resources);
             }
         }
@@ -326,7 +327,7 @@ mod tests {
         let mut fixture = fixture.status_reported();
         assert!(has_same_resources(&fixture.pod, &accepted(&fixture.pod)));
         fixture.spec().resources = whole("2");
-        assert_eq!(model::pod::spec(&accepted(&fixture.pod)).resources, whole("1"));
+        assert_eq!(objects::pod::spec(&accepted(&fixture.pod)).resources, whole("1"));
     }
 
     #[test]

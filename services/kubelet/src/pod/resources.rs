@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::pod::{Qos, qos, spec};
+use objects::pod::{Qos, qos, spec};
 use proto::k8s::{
     core::v1::{Container, Pod, PodSpec, ResourceRequirements},
     resource::Quantity,
@@ -64,10 +64,10 @@ fn cgroup(driver: CgroupDriver, root: &str, levels: &[&str]) -> String {
 /// A resource is limited if the pod or all of its containers have a limit: a container without one may use all of the
 /// node.
 pub fn pod_limits(pod: &Pod) -> Limits {
-    let (requests, whole) = (model::resources::pod_requests(pod), model::resources::pod_limits(pod));
+    let (requests, whole) = (objects::resources::pod_requests(pod), objects::resources::pod_limits(pod));
     let is_bounded = |resource| {
         let binds = |resources| quantity(limits(resources), resource).is_some();
-        binds(spec(pod).resources.as_ref()) || model::pod::containers(pod).all(|c| binds(c.resources.as_ref()))
+        binds(spec(pod).resources.as_ref()) || objects::pod::containers(pod).all(|c| binds(c.resources.as_ref()))
     };
     Limits {
         cpu_shares: shares(requests.get("cpu").milli_value()),
@@ -78,14 +78,14 @@ pub fn pod_limits(pod: &Pod) -> Limits {
 
 /// Bytes of huge pages that the pod may use, by the size of a page, such as "2Mi".
 pub fn huge_pages(pod: &Pod) -> BTreeMap<String, i64> {
-    let limits = model::resources::pod_limits(pod).0.into_iter();
+    let limits = objects::resources::pod_limits(pod).0.into_iter();
     limits.filter_map(|(name, amount)| Some((name.strip_prefix("hugepages-")?.to_owned(), amount.value()))).collect()
 }
 
 /// CPU shares of all burstable pods together.
 pub fn burstable_limits<'a>(pods: impl Iterator<Item = &'a Pod>) -> Limits {
-    let is_burstable = |pod: &&Pod| !model::pod::is_terminal(pod) && qos(spec(pod)) == Qos::Burstable;
-    let requests = pods.filter(is_burstable).map(|pod| model::resources::pod_requests(pod).get("cpu").milli_value());
+    let is_burstable = |pod: &&Pod| !objects::pod::is_terminal(pod) && qos(spec(pod)) == Qos::Burstable;
+    let requests = pods.filter(is_burstable).map(|pod| objects::resources::pod_requests(pod).get("cpu").milli_value());
     Limits { cpu_shares: shares(requests.fold(0, i64::saturating_add)), ..Limits::default() }
 }
 

@@ -96,7 +96,7 @@ pub fn with_dots(name: &str) -> String {
 
 /// The name of a pod's cgroup.
 pub fn cgroup_parent(spec: &PodSpec, node: &NodeConfig, uid: &str) -> String {
-    resources::cgroup_parent(node.cgroup_driver, &node.cgroup_root, model::pod::qos(spec), uid)
+    resources::cgroup_parent(node.cgroup_driver, &node.cgroup_root, objects::pod::qos(spec), uid)
 }
 
 /// Hash of a container's spec. If it changes, the container is recreated.
@@ -105,7 +105,7 @@ pub fn cgroup_parent(spec: &PodSpec, node: &NodeConfig, uid: &str) -> String {
 pub fn container_hash(container: &Container) -> String {
     let essence = Container { resources: None, resize_policy: Vec::new(), ..container.clone() };
     let digest = Sha256::digest(essence.encode_to_vec());
-    digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&digest[..8])
 }
 
 /// Why a container cannot be created from its spec and image.

@@ -8,12 +8,13 @@ use std::{
 };
 
 use jiff::{SignedDuration, Timestamp};
+use objects::reason;
 use proto::{
     Kind,
     k8s::core::v1::{Container as ContainerSpec, ContainerRestartRule, Pod, PodSpec, ResourceStatus},
 };
 
-pub use model::pod::{is_sidecar, spec, status};
+pub use objects::pod::{is_sidecar, spec, status};
 
 use super::{admission::Rejection, backoff::BackoffPolicy, resize::PendingResize};
 use crate::runtime::{Container, DiscardedLimits, PodKey, PodState};
@@ -124,13 +125,13 @@ impl FailureReason {
     /// The reason in the container's waiting state, directly after the failure.
     pub fn as_str(self) -> &'static str {
         match self {
-            Self::ImagePull => "ErrImagePull",
-            Self::ImageNeverPull => "ErrImageNeverPull",
-            Self::InvalidImageName => "InvalidImageName",
-            Self::Config => "CreateContainerConfigError",
-            Self::Create => "CreateContainerError",
-            Self::Run => "RunContainerError",
-            Self::Sandbox | Self::Mount | Self::AttachLimit | Self::Stop | Self::Resize => "ContainerCreating",
+            Self::ImagePull => reason::ERR_IMAGE_PULL,
+            Self::ImageNeverPull => reason::ERR_IMAGE_NEVER_PULL,
+            Self::InvalidImageName => reason::INVALID_IMAGE_NAME,
+            Self::Config => reason::CREATE_CONTAINER_CONFIG_ERROR,
+            Self::Create => reason::CREATE_CONTAINER_ERROR,
+            Self::Run => reason::RUN_CONTAINER_ERROR,
+            Self::Sandbox | Self::Mount | Self::AttachLimit | Self::Stop | Self::Resize => reason::CONTAINER_CREATING,
         }
     }
 }
@@ -289,7 +290,7 @@ pub fn container<'a>(spec: &'a PodSpec, name: &str) -> Option<Cow<'a, ContainerS
 
 /// The containers that were added to the running pod.
 pub fn ephemeral_containers(spec: &PodSpec) -> impl Iterator<Item = ContainerSpec> {
-    spec.ephemeral_containers.iter().map(model::pod::ephemeral_container)
+    spec.ephemeral_containers.iter().map(objects::pod::ephemeral_container)
 }
 
 /// The container whose processes an ephemeral one sees; empty if it has its own.

@@ -15,7 +15,7 @@ pub fn hold_back(snapshot: &Snapshot, sandbox: &Sandbox, actions: &mut Vec<Actio
         snapshot.state.attempts(&spec.name).any(|attempt| attempt.is_dead() && attempt.sandbox_id == sandbox.id)
     };
     let mut pending: Vec<&ContainerSpec> = Vec::new();
-    for spec in model::pod::containers(snapshot.pod) {
+    for spec in objects::pod::containers(snapshot.pod) {
         let is_start = |action: &Action| matches!(action, Action::StartContainer { name, .. } if *name == spec.name);
         if !snapshot.starting.contains(&spec.name) && !actions.iter().any(is_start) {
             continue;

@@ -3,6 +3,11 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use objects::{
+    condition,
+    phase::pod::{FAILED, PENDING, RUNNING, SUCCEEDED},
+    reason,
+};
 use proto::{
     Kind,
     k8s::{
@@ -31,24 +36,16 @@ use crate::{
     runtime::{Container, PodState, Sandbox},
 };
 
-/// Reason while a container waits for its restart.
-pub const CRASH_LOOP_BACK_OFF: &str = "CrashLoopBackOff";
-/// Reason while a container waits for the next image pull.
-pub const IMAGE_PULL_BACK_OFF: &str = "ImagePullBackOff";
-const PENDING: &str = "Pending";
-const RUNNING: &str = "Running";
-pub const SUCCEEDED: &str = "Succeeded";
-pub const FAILED: &str = "Failed";
-
 /// The complete status, as the API should have it.
 pub fn status(snapshot: &Snapshot) -> PodStatus {
     let known = known_status(snapshot.pod);
     let spec = snapshot.spec();
     let (reason, message) = match snapshot.rejection {
         Some(rejection) => (rejection.reason.clone(), rejection.message.clone()),
-        None if snapshot.is_past_deadline() || known.reason == "DeadlineExceeded" => {
-            ("DeadlineExceeded".to_owned(), "Pod was active on the node longer than the specified deadline".to_owned())
-        }
+        None if snapshot.is_past_deadline() || known.reason == reason::DEADLINE_EXCEEDED => (
+            reason::DEADLINE_EXCEEDED.to_owned(),
+            "Pod was active on the node longer than the specified deadline".to_owned(),
+        ),
         None => (known.reason.clone(), known.message.clone()),
     };
     if is_refused(snapshot) {
@@ -75,8 +72,8 @@ pub fn status(snapshot: &Snapshot) -> PodStatus {
         ephemeral_container_statuses: ephemeral_containers(spec)
             .map(|c| container_status(snapshot, &c, Role::Ephemeral))
             .collect(),
-        allocated_resources: model::resources::pod_requests(snapshot.pod).quantities(),
-        qos_class: model::pod::qos(spec).as_str().to_owned(),
+        allocated_resources: objects::resources::pod_requests(snapshot.pod).quantities(),
+        qos_class: objects::pod::qos(spec).as_str().to_owned(),
         nominated_node_name: known.nominated_node_name.clone(),
         ..known.clone()
     };
@@ -99,15 +96,13 @@ fn refused(snapshot: &Snapshot, reason: String, message: String) -> PodStatus {
         phase: FAILED.to_owned(),
         reason,
         message,
-        qos_class: model::pod::qos(snapshot.spec()).as_str().to_owned(),
+        qos_class: objects::pod::qos(snapshot.spec()).as_str().to_owned(),
         ..known_status(snapshot.pod).clone()
     };
     status.start_time.get_or_insert(time(snapshot.now));
-    status.conditions.retain(|condition| condition.r#type != "PodScheduled");
+    status.conditions.retain(|condition| condition.r#type != condition::POD_SCHEDULED);
     status
 }
-
-const STATUS_UNKNOWN: &str = "ContainerStatusUnknown";
 
 /// The pod has finished and will never run again.
 pub fn is_finished(snapshot: &Snapshot) -> bool {
@@ -161,7 +156,9 @@ pub fn known_probe_results(pod: &Pod, state: &PodState) -> BTreeMap<String, Prob
 pub fn backoffs(status: &PodStatus) -> BTreeMap<String, &'static str> {
     let of = |container: &ContainerStatus| {
         let waiting = container.state.as_ref()?.waiting.as_ref()?;
-        let reason = [CRASH_LOOP_BACK_OFF, IMAGE_PULL_BACK_OFF].into_iter().find(|reason| *reason == waiting.reason)?;
+        let reason = [reason::CRASH_LOOP_BACK_OFF, reason::IMAGE_PULL_BACK_OFF]
+            .into_iter()
+            .find(|reason| *reason == waiting.reason)?;
         Some((container.name.clone(), reason))
     };
     let statuses = status.init_container_statuses.iter().chain(&status.container_statuses);
@@ -296,7 +293,7 @@ fn restarts_with_all(snapshot: &Snapshot, dead: &Container) -> bool {
         let ended = snapshot.state.newest(&spec.name).filter(|c| c.is_dead() && c.sandbox_id == dead.sandbox_id);
         ended.is_some_and(|ended| restarts_all_after(spec, ended.exit_code) && ended.finished_at <= dead.finished_at)
     };
-    model::pod::containers(snapshot.pod).any(|spec| can_restart_all(spec) && (is_replaced || is_cause(spec)))
+    objects::pod::containers(snapshot.pod).any(|spec| can_restart_all(spec) && (is_replaced || is_cause(spec)))
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -347,7 +344,7 @@ fn container_status(snapshot: &Snapshot, spec: &ContainerSpec, role: Role) -> Co
 /// Some runtimes tell it only while the container runs.
 fn user(snapshot: &Snapshot, container: &Container) -> Option<ContainerUser> {
     let Some(user) = &container.user else {
-        let reported = model::pod::container_status(snapshot.pod, &container.name)?;
+        let reported = objects::pod::container_status(snapshot.pod, &container.name)?;
         return reported.user.clone().filter(|_| reported.container_id == container_id(container));
     };
     let linux = LinuxContainerUser { uid: user.uid, gid: user.gid, supplemental_groups: user.groups.clone() };
@@ -395,7 +392,7 @@ fn status_of_removed_container(snapshot: &Snapshot, name: &str) -> Option<Contai
         (None, Some(_)) => Some(unknown_termination(&reported.container_id)),
         (None, None) => return None,
     };
-    if terminated_state(&reported).is_some_and(|end| end.reason == STATUS_UNKNOWN) {
+    if terminated_state(&reported).is_some_and(|end| end.reason == reason::CONTAINER_STATUS_UNKNOWN) {
         (reported.ready, reported.started) = (false, Some(false));
     }
     Some(reported)
@@ -409,7 +406,7 @@ fn terminated_state(status: &ContainerStatus) -> Option<&ContainerStateTerminate
 fn unknown_termination(container_id: &str) -> ContainerState {
     let terminated = ContainerStateTerminated {
         exit_code: 137,
-        reason: STATUS_UNKNOWN.to_owned(),
+        reason: reason::CONTAINER_STATUS_UNKNOWN.to_owned(),
         message: "The container could not be located when the pod was terminated".to_owned(),
         container_id: container_id.to_owned(),
         ..Default::default()
@@ -445,7 +442,7 @@ fn states(
     let cause = current_sandbox(snapshot).and_then(|sandbox| restarts_all(snapshot, sandbox)).filter(|_| may_restart);
     if cause.is_some_and(|cause| cause.id != newest.id || delay.is_zero()) {
         let message = "The container is removed because RestartAllContainers in place".to_owned();
-        return (waiting(("RestartingAllContainers".to_owned(), message)), Some(ended));
+        return (waiting((reason::RESTARTING_ALL_CONTAINERS.to_owned(), message)), Some(ended));
     }
     if may_restart && cause.is_none() && restarts_with_all(snapshot, newest) {
         return (waiting(why_waiting(snapshot, spec)), Some(ended));
@@ -459,7 +456,7 @@ fn states(
             snapshot.pod.meta().namespace,
             snapshot.pod.meta().uid
         );
-        return (waiting((CRASH_LOOP_BACK_OFF.into(), message)), Some(ended));
+        return (waiting((reason::CRASH_LOOP_BACK_OFF.into(), message)), Some(ended));
     }
     (ended, last)
 }
@@ -468,20 +465,24 @@ fn states(
 fn why_waiting(snapshot: &Snapshot, spec: &ContainerSpec) -> (String, String) {
     let (reason, message) = match snapshot.failures.get(&spec.name) {
         Some(failure) => waiting_reason(failure, spec, snapshot),
-        None => ("ContainerCreating".to_owned(), String::new()),
+        None => (reason::CONTAINER_CREATING.to_owned(), String::new()),
     };
     // As in Kubernetes, also for the first init container, and after the last one.
     let has_inits = !snapshot.spec().init_containers.is_empty();
-    (if has_inits && reason == "ContainerCreating" { "PodInitializing".to_owned() } else { reason }, message)
+    (
+        if has_inits && reason == reason::CONTAINER_CREATING { reason::POD_INITIALIZING.to_owned() } else { reason },
+        message,
+    )
 }
 
 /// Reason and message after a failed action: first the error, later the back-off.
 fn waiting_reason(failure: &Failure, spec: &ContainerSpec, snapshot: &Snapshot) -> (String, String) {
     let is_fresh = snapshot.now < backoff_reported_at(failure, snapshot.backoff);
     match failure.reason {
-        FailureReason::ImagePull if !is_fresh => {
-            (IMAGE_PULL_BACK_OFF.into(), format!("Back-off pulling image \"{}\": {}", spec.image, failure.message))
-        }
+        FailureReason::ImagePull if !is_fresh => (
+            reason::IMAGE_PULL_BACK_OFF.into(),
+            format!("Back-off pulling image \"{}\": {}", spec.image, failure.message),
+        ),
         reason => (reason.as_str().into(), failure.message.clone()),
     }
 }
@@ -492,10 +493,10 @@ fn waiting((reason, message): (String, String)) -> ContainerState {
 
 pub(super) fn termination_reason(dead: &Container) -> &'static str {
     match dead {
-        c if c.oom_killed => "OOMKilled",
-        c if !c.error.is_empty() && c.started_at.is_none() => "ContainerCannotRun",
-        c if c.exit_code == 0 => "Completed",
-        _ => "Error",
+        c if c.oom_killed => reason::OOM_KILLED,
+        c if !c.error.is_empty() && c.started_at.is_none() => reason::CONTAINER_CANNOT_RUN,
+        c if c.exit_code == 0 => reason::COMPLETED,
+        _ => reason::ERROR,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use model::resources::{Amount, Resources, pod_limits, pod_requests};
+use objects::resources::{Amount, Resources, pod_limits, pod_requests};
 use proto::k8s::{
     core::v1::{Container, ContainerStatus, Pod, PodStatus, ResourceRequirements},
     resource::Quantity,
@@ -18,7 +18,7 @@ pub fn of_pod(pod: &Pod, status: &PodStatus, is_running: bool) -> ResourceRequir
     let mut total = spec(&pod).resources.clone().unwrap_or_default();
     if !is_running {
         // Overhead raises limits, and makes none.
-        let containers = || model::pod::containers(&pod).filter_map(|container| container.resources.as_ref());
+        let containers = || objects::pod::containers(&pod).filter_map(|container| container.resources.as_ref());
         let mut limits = limits.quantities();
         limits.retain(|name, _| containers().chain([&total]).any(|own| own.limits.contains_key(name)));
         return ResourceRequirements { requests: requests.quantities(), limits, ..total };

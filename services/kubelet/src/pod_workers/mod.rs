@@ -10,7 +10,7 @@ use std::{
 };
 
 use api_client::{Reflector, panics::contain};
-use model::{meta::is_deleting, pod::is_terminal};
+use objects::{meta::is_deleting, pod::is_terminal};
 use process_runtime::shutdown::Shutdown;
 use proto::{
     Kind,
@@ -334,7 +334,7 @@ impl PodWorkers {
 
     /// Checks a pod that this node has not seen before against those that are here.
     fn rejection(&self, desired: &Desired) -> Option<Rejection> {
-        let status = model::pod::status(&desired.pod);
+        let status = objects::pod::status(&desired.pod);
         let has_started = status.start_time.is_some() || self.last_seen.contains_key(&desired.pod.meta().uid);
         if desired.orphaned || has_started || is_deleting(desired.pod.meta()) {
             return None;
@@ -437,7 +437,7 @@ fn started_first(changes: Vec<Change>) -> Vec<Change> {
         meta.map(|meta| (meta.namespace.clone(), meta.name.clone()))
     };
     let has_started =
-        |(_, after): &&Change| after.as_ref().is_some_and(|pod| model::pod::status(pod).start_time.is_some());
+        |(_, after): &&Change| after.as_ref().is_some_and(|pod| objects::pod::status(pod).start_time.is_some());
     let started: BTreeSet<_> = changes.iter().filter(has_started).map(name).collect();
     let (mut sorted, new): (Vec<Change>, Vec<Change>) =
         changes.into_iter().partition(|change| started.contains(&name(change)));

@@ -15,7 +15,7 @@ use api_client::{
 };
 use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
-use model::meta::is_deleting;
+use objects::{condition::POD_RESIZE_IN_PROGRESS, meta::is_deleting, reason};
 use process_runtime::{clock::later, shutdown::Shutdown};
 use proto::{
     Kind as _,
@@ -35,7 +35,6 @@ use crate::{
     pod::{
         admission::Rejection,
         backoff::BackoffPolicy,
-        conditions::RESIZE_IN_PROGRESS,
         plan::{self, Action},
         resize::{self, PendingResize},
         snapshot::{self, Failure, FailureReason, ProbeResult, ProbeResults, Snapshot, Target, restart_policy},
@@ -275,7 +274,7 @@ impl Worker {
 
     /// Gives a new pod the devices that it asks for, unless it is deleted meanwhile. Without them it fails.
     async fn allocate_devices(&mut self) {
-        let has_started = model::pod::status(&self.pod).start_time.is_some();
+        let has_started = objects::pod::status(&self.pod).start_time.is_some();
         let executor = self.executor.clone();
         if self.rejection.is_some() || self.orphaned || has_started || !executor.devices.has_requests(&self.pod) {
             return;
@@ -555,7 +554,7 @@ impl Worker {
 
     /// Records an Event when all containers have their new resources.
     fn record_resize(&mut self, wanted: &PodStatus) {
-        let is_resizing = wanted.conditions.iter().any(|condition| condition.r#type == RESIZE_IN_PROGRESS);
+        let is_resizing = wanted.conditions.iter().any(|condition| condition.r#type == POD_RESIZE_IN_PROGRESS);
         if std::mem::replace(&mut self.is_resizing, is_resizing) && !is_resizing {
             let message = resize::event_message(&self.pod, "completed", "");
             self.executor.events.pod(&self.pod, "ResizeCompleted", &message);
@@ -723,7 +722,8 @@ impl Worker {
         if !message.is_empty()
             && let Some(spec) = snapshot::container(snapshot::spec(&self.pod), &container)
         {
-            let (reason, outcome) = if is_warning { ("ProbeWarning", "warning") } else { ("Unhealthy", "failed") };
+            let (reason, outcome) =
+                if is_warning { ("ProbeWarning", "warning") } else { (reason::UNHEALTHY, "failed") };
             let message = format!("{} probe {outcome}: {message}", kind.as_str());
             self.executor.events.container_warning(&self.pod, &spec, reason, &message);
         }

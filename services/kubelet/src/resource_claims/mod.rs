@@ -16,7 +16,7 @@ use std::{
 };
 
 use api_client::Client;
-use model::{
+use objects::{
     pod::spec,
     resource_claim::{PodClaim, extended_claim_name, extended_requests, is_made_for, is_reserved_for},
 };

@@ -300,7 +300,7 @@ fn claim_of(pod: &Pod, name: &str) -> ResourceClaim {
     let mut claim = ResourceClaim::default();
     let meta = claim.meta_mut();
     (meta.namespace, meta.name) = ("default".into(), name.into());
-    meta.owner_references.push(model::meta::controlled_by(pod));
+    meta.owner_references.push(objects::meta::controlled_by(pod));
     let status = claim.status.get_or_insert_default();
     let results = &mut status.allocation.get_or_insert_default().devices.get_or_insert_default().results;
     results.push(DeviceRequestAllocationResult { driver: DRIVER.into(), ..Default::default() });

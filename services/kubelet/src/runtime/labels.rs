@@ -23,7 +23,7 @@ pub const SECOND_POD_IP: &str = "forestay.dev/second-pod-ip";
 pub const HOST_PORTS: &str = "forestay.dev/host-ports";
 pub const FAILURES: &str = "forestay.dev/failures";
 /// The node whose kubelet created the container. Several kubelets can share one runtime.
-pub const NODE: &str = "forestay.dev/node";
+pub const NODE: &str = objects::label::NODE;
 pub const TYPE_SANDBOX: &str = "podsandbox";
 pub const TYPE_CONTAINER: &str = "container";
 

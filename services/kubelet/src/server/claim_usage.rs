@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
-use model::volume::claims_of;
+use objects::volume::claims_of;
 use proto::{Kind, k8s::core::v1::Pod};
 use tokio::sync::Semaphore;
 

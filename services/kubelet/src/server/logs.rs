@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
+use objects::reason;
 use proto::{
     Kind,
     forestay::node::v1::{LogsRequest, LogsResponse},
@@ -14,7 +15,7 @@ use tonic::Status;
 
 use super::{ResponseStream, to_status};
 use crate::{
-    pod::{snapshot::status, status::IMAGE_PULL_BACK_OFF},
+    pod::snapshot::status,
     runtime::{Container, LogOptions, PodState, Runtime},
 };
 
@@ -57,9 +58,9 @@ pub fn attempt<'a>(pod: &Pod, state: &'a PodState, name: &str, is_previous: bool
     }
     newest.ok_or_else(|| {
         let reason = match waiting {
-            Some("ErrImagePull") => "image can't be pulled",
-            Some(IMAGE_PULL_BACK_OFF) => "trying and failing to pull image",
-            None | Some("") => "ContainerCreating",
+            Some(reason::ERR_IMAGE_PULL) => "image can't be pulled",
+            Some(reason::IMAGE_PULL_BACK_OFF) => "trying and failing to pull image",
+            None | Some("") => reason::CONTAINER_CREATING,
             Some(reason) => reason,
         };
         format!("container \"{name}\" in pod \"{pod}\" is waiting to start: {reason}")

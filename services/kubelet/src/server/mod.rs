@@ -21,9 +21,10 @@ use std::{
 };
 
 use futures::{Stream, StreamExt, stream};
+use objects::annotation::DEFAULT_CONTAINER;
 use process_runtime::{
     connection_limit::ClientLimiter,
-    grpc::{CONNECTION_AGE_MAX, ConnectInfo, Connection, accept, limit_anonymous},
+    grpc::{CONNECTION_AGE_MAX, ConnectInfo, Connection, SYSTEM_MASTERS, accept, limit_anonymous},
     long_running::grpc_until_shutdown,
     shutdown::Shutdown,
     tls::{ClientAuth, server_config},
@@ -63,9 +64,6 @@ use crate::{
     runtime::{Container, Error, Runtime, Sandbox},
     static_pods::NodePods,
 };
-
-/// The organization in client certificates that grants access.
-const ADMINISTRATORS: &str = "system:masters";
 
 /// Connections that wait at once to learn whether their certificates are revoked.
 const CHECKS_MAX: usize = 256;
@@ -170,7 +168,7 @@ impl NodeService {
         }
         let peer = request.get::<ConnectInfo>().and_then(|info| info.peer.as_ref());
         match peer {
-            Some(peer) if peer.organizations.iter().any(|organization| organization == ADMINISTRATORS) => Ok(()),
+            Some(peer) if peer.organizations.iter().any(|organization| organization == SYSTEM_MASTERS) => Ok(()),
             Some(peer) => Err(Status::permission_denied(format!(
                 "\"{}\" may not access the kubelet: use the apiserver",
                 peer.common_name
@@ -223,11 +221,10 @@ fn without_revoked(
 
 /// The requested container. Without a name the pod's default container, or else its first.
 fn container_name(pod: &Pod, target: &Target) -> Result<String, Status> {
-    const DEFAULT: &str = "kubectl.kubernetes.io/default-container";
     let spec = spec(pod);
-    let names: Vec<&str> = model::pod::container_names(pod).collect();
+    let names: Vec<&str> = objects::pod::container_names(pod).collect();
     let wanted = match target.container.as_str() {
-        "" => match (pod.meta().annotations.get(DEFAULT), spec.containers.as_slice()) {
+        "" => match (pod.meta().annotations.get(DEFAULT_CONTAINER), spec.containers.as_slice()) {
             (Some(name), _) => name.as_str(),
             (None, [first, ..]) => first.name.as_str(),
             (None, []) => "",

@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use api_client::{Builder, Cache, events::Recorder};
 use async_trait::async_trait;
-use model::ip_family::Cidrs;
+use objects::ip_family::Cidrs;
 use proto::k8s::core::v1::{Node, Service};
 use tokio::sync::mpsc;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use api_client::{Client, Reflector};
-use model::ip_family::Cidrs;
+use objects::ip_family::Cidrs;
 use proto::k8s::core::v1::{Node, NodeSpec};
 use tokio::sync::watch;
 use tracing::{info, warn};

@@ -5,7 +5,7 @@ use std::{net::IpAddr, path::PathBuf, sync::Arc};
 use anyhow::Context as _;
 use api_client::{Builder, Cache, Selection, events::Recorder};
 use async_trait::async_trait;
-use model::ip_family::Cidrs;
+use objects::ip_family::Cidrs;
 use proto::k8s::{
     core::v1::{Node, PersistentVolume, Service},
     storage::v1::CsiDriver,
@@ -56,7 +56,7 @@ impl Host for RealHost {
     }
 
     fn add_watches(&self, builder: Builder, node: &str) -> Builder {
-        let local = Selection { labels: format!("{}={node}", model::volume::local::NODE), ..Default::default() };
+        let local = Selection { labels: format!("{}={node}", objects::volume::local::NODE), ..Default::default() };
         // All nodes for routes, and Services for environment variables.
         builder
             .watch::<Node>(Selection::default())

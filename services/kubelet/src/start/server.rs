@@ -1,7 +1,7 @@
 //! Starts the kubelet's server.
 
 use anyhow::Context as _;
-use model::ip_family::Cidrs;
+use objects::ip_family::Cidrs;
 use tokio::net::TcpListener;
 use tracing::error;
 

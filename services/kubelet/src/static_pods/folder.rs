@@ -188,7 +188,7 @@ mod tests {
     }
 
     fn images(folder: &mut ManifestFolder) -> Vec<String> {
-        let image = |pod: &Pod| model::pod::spec(pod).containers[0].image.clone();
+        let image = |pod: &Pod| objects::pod::spec(pod).containers[0].image.clone();
         folder.read().unwrap().iter().map(image).collect()
     }
 

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use model::{
+use objects::{
+    annotation::{CONFIG_HASH, CONFIG_MIRROR, CONFIG_SEEN, CONFIG_SOURCE},
     json,
     pod::defaults,
-    validate,
+    taint, validate,
     yaml::{self, Document},
 };
 use prost::Message;
@@ -19,14 +20,6 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::references::api_reference;
-
-/// Where the kubelet has a pod from: "file".
-const SOURCE: &str = "kubernetes.io/config.source";
-/// The uid of a static pod, by which its containers are labelled.
-pub const HASH: &str = "kubernetes.io/config.hash";
-pub const SEEN: &str = "kubernetes.io/config.seen";
-/// Marks the pod of the API that shows a static one; its value is that of [`HASH`].
-pub const MIRROR: &str = "kubernetes.io/config.mirror";
 
 /// That of the class system-node-critical: static pods are never evicted, whatever their class.
 const PRIORITY: i32 = 2_000_001_000;
@@ -44,7 +37,7 @@ pub struct Manifest {
 
 /// Whether a pod of the API only shows a static pod of its node.
 pub fn is_mirror(pod: &Pod) -> bool {
-    pod.meta().annotations.contains_key(MIRROR)
+    pod.meta().annotations.contains_key(CONFIG_MIRROR)
 }
 
 /// The pod of a manifest in YAML or JSON, as `node` runs it.
@@ -93,30 +86,30 @@ fn place(pod: &mut Pod, document: &Document, node: &str, now: Timestamp) {
     meta.name = format!("{}-{}", meta.name, node.to_lowercase());
     // As the API counts it for the mirror pod.
     meta.generation = 1;
-    let own = [(SOURCE, "file".to_owned()), (HASH, meta.uid.clone()), (SEEN, now.to_string())];
+    let own = [(CONFIG_SOURCE, "file".to_owned()), (CONFIG_HASH, meta.uid.clone()), (CONFIG_SEEN, now.to_string())];
     meta.annotations.extend(own.map(|(key, value)| (key.to_owned(), value)));
-    meta.annotations.remove(MIRROR);
+    meta.annotations.remove(CONFIG_MIRROR);
     let spec = pod.spec.get_or_insert_default();
     node.clone_into(&mut spec.node_name);
     spec.priority = Some(PRIORITY);
-    let stays = Toleration { operator: "Exists".into(), effect: "NoExecute".into(), ..Toleration::default() };
+    let stays = Toleration { operator: "Exists".into(), effect: taint::NO_EXECUTE.into(), ..Toleration::default() };
     if !spec.tolerations.contains(&stays) {
         spec.tolerations.push(stays);
     }
-    pod.status = Some(PodStatus { phase: model::pod::phase::PENDING.to_owned(), ..PodStatus::default() });
+    pod.status = Some(PodStatus { phase: objects::pod::phase::PENDING.to_owned(), ..PodStatus::default() });
 }
 
 fn uid(manifest: &Value, file: &str, node: &str) -> String {
     let content = json::compact(&json::sorted(manifest.clone()));
     let digest = Sha256::digest([content.as_str(), file, node].join("\0"));
-    digest.iter().take(UID_DIGITS / 2).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&digest[..UID_DIGITS / 2])
 }
 
 /// The fields that a node cannot accept, and why. The API server checks the others when it gets the mirror pod.
 fn problems(pod: &Pod) -> Vec<(String, String)> {
     let mut problems = Vec::new();
     let mut refuse = |path: &str, problem: &str| problems.push((path.to_owned(), problem.to_owned()));
-    let (meta, spec) = (pod.meta(), model::pod::spec(pod));
+    let (meta, spec) = (pod.meta(), objects::pod::spec(pod));
     if meta.name.is_empty() {
         refuse("metadata.name", "name is needed for the pod");
     } else {
@@ -205,10 +198,10 @@ spec:
     #[test]
     fn a_manifest_becomes_a_pod_of_its_node() {
         let pod = read(WEB).unwrap().pod;
-        let (meta, spec) = (pod.meta(), model::pod::spec(&pod));
+        let (meta, spec) = (pod.meta(), objects::pod::spec(&pod));
         assert_eq!((meta.namespace.as_str(), meta.name.as_str(), spec.node_name.as_str()), ("default", "web-n1", "N1"));
-        assert_eq!((meta.uid.len(), &meta.annotations[HASH]), (UID_DIGITS, &meta.uid));
-        assert_eq!(meta.annotations[SOURCE], "file");
+        assert_eq!((meta.uid.len(), &meta.annotations[CONFIG_HASH]), (UID_DIGITS, &meta.uid));
+        assert_eq!(meta.annotations[CONFIG_SOURCE], "file");
         assert!(crate::pod::admission::is_critical(&pod) && !is_mirror(&pod));
         let probe = spec.containers[0].liveness_probe.clone().unwrap();
         assert_eq!((probe.period_seconds, probe.failure_threshold), (10, 3), "it has the defaults");

@@ -5,6 +5,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use api_client::{Cache, Client, Reflector};
+use objects::annotation::{CONFIG_HASH, CONFIG_MIRROR};
 use process_runtime::shutdown::Shutdown;
 use proto::{
     Kind,
@@ -15,11 +16,7 @@ use proto::{
 };
 use tracing::{info, warn};
 
-use super::{
-    StaticPods,
-    manifest::{HASH, MIRROR, is_mirror},
-    name_of,
-};
+use super::{StaticPods, manifest::is_mirror, name_of};
 use crate::{
     pod::status_change::{StatusChange, status_change},
     retry::Retry,
@@ -48,15 +45,17 @@ fn plan(own: &[Arc<Pod>], api: &[Arc<Pod>], node: &OwnerReference, sent: &Sent) 
     let mut actions = Vec::new();
     for pod in own {
         let shown = api.iter().find(|shown| name_of(shown) == name_of(pod));
-        let hash = pod.meta().annotations.get(HASH);
+        let hash = pod.meta().annotations.get(CONFIG_HASH);
         actions.extend(match shown {
             None => Some(Action::Create(mirror(pod, node))),
             Some(other) if !is_mirror(other) => Some(Action::Blocked(other.clone())),
-            Some(old) if old.meta().deletion_timestamp.is_some() || old.meta().annotations.get(MIRROR) != hash => {
+            Some(old)
+                if old.meta().deletion_timestamp.is_some() || old.meta().annotations.get(CONFIG_MIRROR) != hash =>
+            {
                 Some(Action::Delete(old.clone()))
             }
             Some(mirror) => {
-                let wanted = model::pod::status(pod);
+                let wanted = objects::pod::status(pod);
                 let change = status_change(mirror, sent.get(&mirror.meta().uid), wanted);
                 let updated = Pod { status: Some(wanted.clone()), ..Pod::clone(mirror) };
                 (change != StatusChange::None).then_some(Action::UpdateStatus(updated, change))
@@ -71,7 +70,7 @@ fn plan(own: &[Arc<Pod>], api: &[Arc<Pod>], node: &OwnerReference, sent: &Sent) 
 fn mirror(pod: &Pod, node: &OwnerReference) -> Pod {
     let meta = pod.meta();
     let mut annotations = meta.annotations.clone();
-    annotations.insert(MIRROR.to_owned(), annotations.get(HASH).cloned().unwrap_or_default());
+    annotations.insert(CONFIG_MIRROR.to_owned(), annotations.get(CONFIG_HASH).cloned().unwrap_or_default());
     let metadata = ObjectMeta {
         namespace: meta.namespace.clone(),
         name: meta.name.clone(),
@@ -226,7 +225,7 @@ mod tests {
         let api: Vec<Arc<Pod>> = api.iter().cloned().map(Arc::new).collect();
         let line = |action| match action {
             Action::Create(pod) => format!("create {}", pod.meta().name),
-            Action::UpdateStatus(pod, _) => format!("update {} to {}", pod.meta().name, model::pod::phase(&pod)),
+            Action::UpdateStatus(pod, _) => format!("update {} to {}", pod.meta().name, objects::pod::phase(&pod)),
             Action::Delete(pod) => format!("delete {}", pod.meta().name),
             Action::Blocked(pod) => format!("blocked by {}", pod.meta().name),
         };
@@ -256,9 +255,9 @@ mod tests {
     fn a_mirror_belongs_to_its_node_and_has_the_priority_of_its_class() {
         let web = read("web", "web:1");
         let mirror = mirror(&web, &node());
-        assert_eq!((&mirror.meta().annotations[MIRROR], mirror.meta().uid.as_str()), (&web.meta().uid, ""));
+        assert_eq!((&mirror.meta().annotations[CONFIG_MIRROR], mirror.meta().uid.as_str()), (&web.meta().uid, ""));
         assert_eq!(
-            (mirror.meta().owner_references.as_slice(), model::pod::spec(&mirror).priority),
+            (mirror.meta().owner_references.as_slice(), objects::pod::spec(&mirror).priority),
             (&[node()][..], None)
         );
     }

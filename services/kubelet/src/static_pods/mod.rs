@@ -10,11 +10,12 @@ mod references;
 use std::{collections::BTreeMap, sync::Arc};
 
 use api_client::Cache;
+use objects::annotation::{CONFIG_MIRROR, CONFIG_SEEN};
 use parking_lot::Mutex;
 use proto::{Kind, k8s::core::v1::Pod};
 use tokio::sync::watch;
 
-use manifest::{MIRROR, is_mirror};
+use manifest::is_mirror;
 
 /// A pod before and after a change in the API or in its manifest.
 pub type Change = (Option<Arc<Pod>>, Option<Arc<Pod>>);
@@ -153,7 +154,7 @@ pub fn name_of(pod: &Pod) -> (&str, &str) {
 fn is_same(known: &Pod, read: &Pod) -> bool {
     let annotations = |pod: &Pod| {
         let mut annotations = pod.meta().annotations.clone();
-        annotations.remove(manifest::SEEN);
+        annotations.remove(CONFIG_SEEN);
         annotations
     };
     known.spec == read.spec && known.meta().labels == read.meta().labels && annotations(known) == annotations(read)
@@ -186,7 +187,7 @@ impl NodePods {
     pub fn find(&self, namespace: &str, name: &str, uid: &str) -> Option<Arc<Pod>> {
         let is_mirrored = |pod: &Pod| {
             let shown = self.api.get(namespace, name).filter(|shown| shown.meta().uid == uid);
-            shown.is_some_and(|shown| shown.meta().annotations.get(MIRROR) == Some(&pod.meta().uid))
+            shown.is_some_and(|shown| shown.meta().annotations.get(CONFIG_MIRROR) == Some(&pod.meta().uid))
         };
         self.get(namespace, name).filter(|pod| uid.is_empty() || pod.meta().uid == uid || is_mirrored(pod))
     }

@@ -15,8 +15,9 @@ use api_client::{
     Client, Reflector,
     events::{Recorder, WARNING},
 };
-use model::{
+use objects::{
     meta::{add_finalizer, has_finalizer, is_deleting, remove_finalizer},
+    reason,
     volume::{
         VOLUME_PROTECTION,
         local::{self, FOLDER},
@@ -117,7 +118,7 @@ pub async fn clean(reflector: Reflector, client: Client, folders: PathBuf, recor
         for volume in reflector.cache::<PersistentVolume>().list() {
             if let Err(why) = release(&client, &volume, &folders).await {
                 warn!(volume = volume.meta().name, error = why, "cannot delete the folder of a volume, retrying");
-                recorder.event(&*volume, WARNING, "VolumeFailedDelete", why);
+                recorder.event(&*volume, WARNING, reason::VOLUME_FAILED_DELETE, why);
                 has_failed = true;
             }
         }
@@ -183,7 +184,7 @@ fn delete(folder: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use client_testing::fake::FakeApi;
-    use model::volume::PROVISIONED_BY;
+    use objects::volume::PROVISIONED_BY;
     use process_runtime::shutdown::Tasks;
     use proto::k8s::{
         core::v1::{LocalVolumeSource, PersistentVolumeSpec},

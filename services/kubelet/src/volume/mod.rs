@@ -271,7 +271,7 @@ fn is_used(pod: &Pod, volume: &str) -> bool {
         container.volume_mounts.iter().any(|mount| mount.name == volume)
             || container.volume_devices.iter().any(|device| device.name == volume)
     };
-    model::pod::containers(pod).any(has) || ephemeral_containers(spec(pod)).any(|container| has(&container))
+    objects::pod::containers(pod).any(has) || ephemeral_containers(spec(pod)).any(|container| has(&container))
 }
 
 /// For work on files, of which there may be many.

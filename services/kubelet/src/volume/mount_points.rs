@@ -10,9 +10,9 @@ use proto::k8s::core::v1::{Pod, VolumeMount};
 
 /// Where the pod's containers mount something directly inside a volume, relative to it, by volume. Pure.
 pub fn nested(pod: &Pod) -> BTreeMap<&str, Vec<PathBuf>> {
-    let ephemeral = model::pod::spec(pod).ephemeral_containers.iter();
+    let ephemeral = objects::pod::spec(pod).ephemeral_containers.iter();
     let ephemeral = ephemeral.flat_map(|container| &container.ephemeral_container_common);
-    let mounts = model::pod::containers(pod).map(|container| &container.volume_mounts);
+    let mounts = objects::pod::containers(pod).map(|container| &container.volume_mounts);
     let mut points: BTreeMap<&str, Vec<PathBuf>> = BTreeMap::new();
     for mounts in mounts.chain(ephemeral.map(|container| &container.volume_mounts)) {
         let mut targets: Vec<(PathBuf, &VolumeMount)> =

@@ -287,7 +287,7 @@ pub fn references(pod: &Pod) -> References {
 pub fn references_of_environment(pod: &Pod) -> References {
     let mut found = References::default();
     let ephemeral: Vec<Container> = ephemeral_containers(spec(pod)).collect();
-    for container in model::pod::containers(pod).chain(&ephemeral) {
+    for container in objects::pod::containers(pod).chain(&ephemeral) {
         for from in &container.env_from {
             found.config_maps.extend(from.config_map_ref.as_ref().and_then(|r| name(&r.local_object_reference)));
             found.secrets.extend(from.secret_ref.as_ref().and_then(|r| name(&r.local_object_reference)));

@@ -1,6 +1,6 @@
 //! Volumes of a CSI driver in containers.
 
-use model::volume::{BLOCK, FILESYSTEM};
+use objects::volume::{BLOCK, FILESYSTEM};
 use process_runtime::shutdown::Shutdown;
 use proto::{
     Kind,

@@ -22,7 +22,7 @@ fn limits_of_a_whole_pod_bound_its_containers_and_are_resized_without_a_restart(
         web.spec.as_mut().unwrap().resources = resources("500m", "64Mi");
         testbed.client.create(&web).await.unwrap();
         let web = testbed.until_ready("web").await;
-        let container_id = |pod: &Pod| model::pod::status(pod).container_statuses[0].container_id.clone();
+        let container_id = |pod: &Pod| objects::pod::status(pod).container_statuses[0].container_id.clone();
         let of_pod = format!("burstable/pod{}", web.meta().uid);
         let of_container = format!("{of_pod}/{}", container_id(&web).trim_start_matches("docker://"));
         let limits = |cgroup: &str| {
@@ -37,7 +37,7 @@ fn limits_of_a_whole_pod_bound_its_containers_and_are_resized_without_a_restart(
             resized.spec.as_mut().unwrap().resources = resources(cpu, memory);
             testbed.api.put(&resized);
             let is_done = |pod: &Pod| {
-                let status = model::pod::status(pod);
+                let status = objects::pod::status(pod);
                 let is_resizing = status.conditions.iter().any(|condition| condition.r#type.starts_with("PodResize"));
                 let limits = |resources: Option<ResourceRequirements>| resources.map(|resources| resources.limits);
                 limits(status.resources.clone()) == limits(resources(cpu, memory)) && !is_resizing

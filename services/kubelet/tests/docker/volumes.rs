@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use model::volume::{PROVISIONED_BY, local};
+use objects::volume::{PROVISIONED_BY, local};
 use proto::{
     Kind,
     k8s::{

@@ -5,7 +5,7 @@ use futures::{StreamExt, stream::BoxStream};
 use sha2::{Digest, Sha256};
 
 pub fn sha256(bytes: &[u8]) -> String {
-    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(bytes))
 }
 
 /// Builds a tar archive with one executable file.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::ip_family::Cidrs;
+use objects::ip_family::Cidrs;
 use serde_json::{Value, json};
 
 use crate::{Options, runtime::CgroupDriver};

@@ -22,6 +22,7 @@ use nix::{
     errno::Errno,
     fcntl::{OFlag, OpenHow, ResolveFlag, openat2},
 };
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use process_runtime::{
     long_running::{stopping, until_shutdown},
     shutdown::Shutdown,
@@ -151,21 +152,15 @@ fn list(opened: &Path, path: &Path, base: &str) -> io::Result<String> {
 }
 
 fn encoded(name: &[u8]) -> String {
-    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._~".contains(byte);
-    name.iter()
-        .map(|byte| if is_plain(byte) { char::from(*byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    percent_encode(name, RESERVED).to_string()
 }
 
+/// None if a `%` begins no escape.
 fn decoded(segment: &str) -> Option<Vec<u8>> {
-    let mut parts = segment.split('%');
-    let mut name = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2)?;
-        name.push(u8::from_str_radix(digits, 16).ok()?);
-        name.extend_from_slice(rest.as_bytes());
-    }
-    Some(name)
+    let name: Vec<u8> = percent_decode_str(segment).collect();
+    // Each escape becomes two bytes shorter; the decoder leaves any other `%` as it is.
+    (segment.len() - name.len() == 2 * segment.matches('%').count()).then_some(name)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
-use model::{pem, selector::Labels};
+use objects::{pem, selector::Labels};
 use proto::{
     Kind,
     k8s::{certificates::v1::ClusterTrustBundle, core::v1::ClusterTrustBundleProjection},

@@ -1,6 +1,6 @@
 //! Private keys of pods. They are made on the node, and are written nowhere but into the pod's volume.
 
-use model::pem;
+use objects::pem;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 
 use super::Error;

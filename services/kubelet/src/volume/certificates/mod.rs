@@ -18,6 +18,7 @@ use std::{
 
 use api_client::{Cache, Client, Reflector, Selection};
 use jiff::{SignedDuration, Timestamp};
+use objects::reason;
 use parking_lot::Mutex;
 use process_runtime::{
     clock::Clock,
@@ -157,7 +158,7 @@ impl PodCertificates {
                 let folder = pod_dir.join("volumes").join(payload::PROJECTED).join(name);
                 let present: Option<Vec<_>> = paths.iter().map(|path| fs::read(folder.join(path)).ok()).collect();
                 let Some(present) = present else { return Err(error) };
-                self.setup.events.warning(pod, "FailedMount", &error.to_string());
+                self.setup.events.warning(pod, reason::FAILED_MOUNT, &error.to_string());
                 Ok(present)
             })?;
             files.extend(paths.iter().map(|path| (name.to_owned(), (*path).to_owned())).zip(contents));

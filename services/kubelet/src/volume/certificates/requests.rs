@@ -1,9 +1,9 @@
 //! The life of one `podCertificate` source: asked for, issued, renewed, or refused for good. Pure. Follows `handleProjection`.
 
 use jiff::{SignedDuration, Timestamp};
-use model::{
+use objects::{
     certificates::{ISSUED, answer},
-    pem,
+    condition, pem,
 };
 use process_runtime::clock::later;
 use proto::{
@@ -95,7 +95,7 @@ impl Issuance {
         let (answer, status) = (answer(request)?, request.status.as_ref()?);
         if answer.r#type != ISSUED {
             let (reason, message) = (answer.reason.clone(), answer.message.clone());
-            let outcome = if answer.r#type == "Denied" { "was denied" } else { "failed" };
+            let outcome = if answer.r#type == condition::DENIED { "was denied" } else { "failed" };
             let ObjectMeta { namespace, name, .. } = request.meta();
             let text =
                 format!("PodCertificateRequest {namespace}/{name} {outcome}, reason={reason:?}, message={message:?}");

@@ -1,6 +1,6 @@
 use api_client::events::Recorder;
 use client_testing::FakeApi;
-use model::pem;
+use objects::pem;
 use process_runtime::clock::Manual;
 use proto::k8s::{
     certificates::v1::{ClusterTrustBundleSpec, PodCertificateRequestStatus},
@@ -103,7 +103,7 @@ impl Fixture {
     async fn pending(&self) -> PodCertificateRequest {
         let find = |api: &FakeApi| {
             let all = api.list::<PodCertificateRequest>();
-            all.into_iter().find(|request| model::certificates::answer(request).is_none())
+            all.into_iter().find(|request| objects::certificates::answer(request).is_none())
         };
         self.api.until("a request is pending", |api| find(api).is_some()).await;
         find(&self.api).unwrap()

@@ -1,6 +1,6 @@
 //! Lets the volumes of pods grow when their claims say so.
 
-use model::{resources::Amount, volume::STORAGE};
+use objects::{resources::Amount, volume::STORAGE};
 use proto::{Kind, k8s::core::v1::PersistentVolumeClaim};
 use tracing::{Instrument, debug};
 

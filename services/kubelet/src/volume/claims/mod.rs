@@ -16,8 +16,9 @@ use std::{
 };
 
 use api_client::Client;
-use model::{
+use objects::{
     meta::{has_finalizer, is_deleting},
+    phase,
     volume::{BLOCK, CLAIM_PROTECTION, ClaimUse, FILESYSTEM, claims_of, foreign, is_reachable, local},
 };
 use parking_lot::Mutex;
@@ -192,7 +193,7 @@ impl ClaimedVolumes {
         if is_deleting(claim.meta()) && !has_finalizer(claim.meta(), CLAIM_PROTECTION) {
             return Err("PVC is being deleted".to_owned());
         }
-        if phase != "Bound" {
+        if phase != phase::claim::BOUND {
             return Err("PVC is not bound".to_owned());
         }
         match foreign(pod.meta(), &claim).filter(|_| used.is_ephemeral) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use api_client::Client;
 use jiff::Timestamp;
-use model::{
+use objects::{
     condition,
     resources::Amount,
     volume::{STORAGE, has_access_mode, requested},
@@ -26,10 +26,8 @@ use super::driver::explain;
 const PENDING: &str = "NodeResizePending";
 const IN_PROGRESS: &str = "NodeResizeInProgress";
 const INFEASIBLE: &str = "NodeResizeInfeasible";
-/// Conditions of claims that are about their size.
-const FILE_SYSTEM_PENDING: &str = "FileSystemResizePending";
-const NODE_ERROR: &str = "NodeResizeError";
-const CONDITIONS: [&str; 4] = [FILE_SYSTEM_PENDING, NODE_ERROR, "Resizing", "ControllerResizeError"];
+const CONDITIONS: [&str; 4] =
+    [condition::FILE_SYSTEM_RESIZE_PENDING, condition::NODE_RESIZE_ERROR, "Resizing", "ControllerResizeError"];
 /// On a claim whose driver has nothing to do on nodes.
 const NOT_REQUIRED: &str = "volume.kubernetes.io/node-expansion-not-required";
 /// Writes of one status while others change it.
@@ -45,7 +43,7 @@ pub fn size_due(claim: &PersistentVolumeClaim, known: Amount) -> Option<Amount> 
         None => {}
     }
     // Older resizers say it by the condition only.
-    if condition::is_true(&status.conditions, FILE_SYSTEM_PENDING) {
+    if condition::is_true(&status.conditions, condition::FILE_SYSTEM_RESIZE_PENDING) {
         return Some(requested(claim));
     }
     // The node that was first has reported it; a shared volume has to grow on the others, too.
@@ -118,8 +116,8 @@ fn apply(mut status: PersistentVolumeClaimStatus, outcome: Outcome, now: Time) -
 
 fn node_error(why: &str) -> PersistentVolumeClaimCondition {
     PersistentVolumeClaimCondition {
-        r#type: NODE_ERROR.to_owned(),
-        status: "True".to_owned(),
+        r#type: condition::NODE_RESIZE_ERROR.to_owned(),
+        status: condition::TRUE.to_owned(),
         message: format!("failed to expand pvc with {why}"),
         ..Default::default()
     }
@@ -165,7 +163,7 @@ mod tests {
         assert_eq!(due(INFEASIBLE), None);
         let mut old = claim("ReadWriteOnce", "");
         let pending = PersistentVolumeClaimCondition {
-            r#type: FILE_SYSTEM_PENDING.into(),
+            r#type: condition::FILE_SYSTEM_RESIZE_PENDING.into(),
             status: "True".into(),
             ..Default::default()
         };

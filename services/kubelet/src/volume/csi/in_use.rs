@@ -6,7 +6,7 @@ use std::{
 };
 
 use api_client::{Client, Reflector};
-use model::volume::csi::{attachment_name, unique_name};
+use objects::volume::csi::{attachment_name, unique_name};
 use process_runtime::shutdown::Shutdown;
 use proto::k8s::{core::v1::Node, storage::v1::VolumeAttachment};
 use tokio::sync::Mutex;

@@ -24,7 +24,7 @@ use api_client::{
     Client, Reflector,
     events::{NORMAL, Recorder},
 };
-use model::{
+use objects::{
     pod::is_terminal,
     resources::Amount,
     volume::{

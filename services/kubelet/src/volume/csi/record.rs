@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use model::volume::{BLOCK, csi::hash};
+use objects::volume::{BLOCK, csi::hash};
 use serde::{Deserialize, Serialize};
 
 use crate::volume::subpath::unmount;

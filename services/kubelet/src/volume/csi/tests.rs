@@ -3,7 +3,7 @@
 use api_client::Selection;
 use client_testing::FakeApi;
 use expect_test::expect;
-use model::volume::csi::unique_name;
+use objects::volume::csi::unique_name;
 use process_runtime::clock;
 use proto::k8s::{
     core::v1::{

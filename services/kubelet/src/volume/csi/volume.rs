@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::volume::{
+use objects::volume::{
     FILESYSTEM, READ_WRITE_ONCE_POD, capacity,
     csi::{ephemeral_handle, source},
 };

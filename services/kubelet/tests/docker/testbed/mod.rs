@@ -326,7 +326,7 @@ impl Testbed {
     pub async fn shell(&self, pod: &str, container: &str, line: &str) -> String {
         let docker = Docker::connect(&self.engine.socket(), "n1", "none").await.unwrap();
         let pod = self.api.get::<Pod>("default", pod).unwrap();
-        let status = model::pod::container_status(&pod, container).unwrap();
+        let status = objects::pod::container_status(&pod, container).unwrap();
         let id = status.container_id.strip_prefix("docker://").unwrap();
         let command = ["/bin/sh", "-c", line].map(str::to_owned);
         let result = docker.exec_wait(id, &command, WAIT_MAX).await.unwrap();

@@ -58,7 +58,7 @@ pub fn read(path: &Path) -> Ledger {
     let read = fs::read(path).and_then(|text| Ok(serde_json::from_slice::<Checkpoint>(&text)?));
     let checkpoint = read.unwrap_or_else(|error| {
         if error.kind() != io::ErrorKind::NotFound {
-            warn!(path = %path.display(), %error, "cannot read which containers have which devices: two may get the same");
+            warn!(path = %path.display(), %error, "cannot read the device checkpoint: a device may be allocated twice");
         }
         Checkpoint::default()
     });

@@ -178,7 +178,7 @@ impl DeviceManager {
         if let Some(path) = &self.checkpoint
             && let Err(error) = checkpoint::write(path, &self.ledger.lock())
         {
-            warn!(path = %path.display(), %error, "cannot save which containers have which devices");
+            warn!(path = %path.display(), %error, "cannot write the device checkpoint");
         }
     }
 
@@ -251,7 +251,7 @@ impl DeviceManager {
         let answered = answer(plugin.client.allocate(wanted), ALLOCATE_MAX).await?;
         let answer = answered.container_responses.into_iter().next();
         let answer = answer.ok_or("no containers return in allocation response")?;
-        info!(container = request.container, resource = request.resource, ?devices, "gave devices to a container");
+        info!(container = request.container, resource = request.resource, ?devices, "allocated devices");
         self.ledger.lock().store(request, Allocation { devices: devices.clone(), answer: Some(answer) });
         self.save();
         Ok(devices)

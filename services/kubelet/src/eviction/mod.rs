@@ -100,12 +100,12 @@ pub struct EvictionManager {
 }
 
 /// When the files of pods are measured again: the longer that takes, the rarer.
-struct Pace {
+struct DiskScanSchedule {
     next: Instant,
     last_duration: Duration,
 }
 
-impl Pace {
+impl DiskScanSchedule {
     fn new(now: Instant) -> Self {
         Self { next: now, last_duration: Duration::ZERO }
     }
@@ -121,14 +121,14 @@ impl Pace {
 impl EvictionManager {
     /// Runs until shutdown.
     pub async fn run(self, shutdown: Shutdown) {
-        let (mut history, mut pace) = (History::default(), Pace::new(Instant::now()));
+        let (mut history, mut schedule) = (History::default(), DiskScanSchedule::new(Instant::now()));
         loop {
             tokio::select! {
                 () = shutdown.triggered() => return,
                 () = tokio::time::sleep(self.options.interval) => {}
             }
             // Pods are ranked together, so a panic there has none to name. The next round tries again.
-            let evicted = contain_async(EVICTION, &self.node.meta().name, self.evict(&mut history, &mut pace));
+            let evicted = contain_async(EVICTION, &self.node.meta().name, self.evict(&mut history, &mut schedule));
             let evicted = evicted.await.unwrap_or_default();
             if !evicted.is_empty() {
                 tokio::select! {
@@ -140,7 +140,7 @@ impl EvictionManager {
     }
 
     /// Measures once. Returns the uids of the pods that it evicted.
-    async fn evict(&self, history: &mut History, pace: &mut Pace) -> Vec<String> {
+    async fn evict(&self, history: &mut History, schedule: &mut DiskScanSchedule) -> Vec<String> {
         let (options, observed) = (&self.options, self.machine.observe());
         let Decision { pressures, crossed } =
             decide(history, &options.thresholds, &observed, options.transition, Timestamp::now());
@@ -150,10 +150,10 @@ impl EvictionManager {
         // Measuring files takes long, and memory runs out meanwhile. A full disk may have its cause in a pod above its
         // limits.
         let mut evicted = self.relieve(urgent.first().copied()).await;
-        if evicted.is_empty() && pace.next <= Instant::now() {
+        if evicted.is_empty() && schedule.next <= Instant::now() {
             let began = Instant::now();
             evicted = self.evict_above_limits().await;
-            pace.measured(began, Instant::now());
+            schedule.measured(began, Instant::now());
         }
         if evicted.is_empty() {
             evicted = self.relieve(disk.first().copied()).await;
@@ -244,7 +244,7 @@ impl EvictionManager {
         }
         rank(&mut candidates, threshold.signal);
         let Some(Candidate { pod, .. }) = candidates.into_iter().next() else {
-            warn!(resource = threshold.signal.resource(), "the node is short of this, and there is no pod to evict");
+            warn!(resource = threshold.signal.resource(), "eviction threshold met, but no pod can be evicted");
             return None;
         };
         let uses = self.uses_of_containers(&pod, threshold).await;
@@ -322,10 +322,10 @@ mod tests {
     #[test]
     fn only_measurements_that_stay_slow_become_rare() {
         let (start, second) = (Instant::now(), Duration::from_secs(1));
-        let mut pace = Pace::new(start);
-        pace.measured(start, start + second);
-        assert_eq!(pace.next, start + second);
-        pace.measured(start + second, start + 3 * second);
-        assert_eq!(pace.next, start + 3 * second + MEASURING_SHARE * second);
+        let mut schedule = DiskScanSchedule::new(start);
+        schedule.measured(start, start + second);
+        assert_eq!(schedule.next, start + second);
+        schedule.measured(start + second, start + 3 * second);
+        assert_eq!(schedule.next, start + 3 * second + MEASURING_SHARE * second);
     }
 }

@@ -32,7 +32,7 @@ const INTERVAL: Duration = Duration::from_secs(300);
 
 /// What is known of an image since the kubelet was started.
 #[derive(Clone, Copy, Debug)]
-struct Seen {
+struct ImageHistory {
     first: Timestamp,
     last_used: Option<Timestamp>,
 }
@@ -47,7 +47,7 @@ pub struct ImageCollector {
     node: Node,
     started: Timestamp,
     /// By image id.
-    seen: Mutex<HashMap<String, Seen>>,
+    seen: Mutex<HashMap<String, ImageHistory>>,
 }
 
 impl ImageCollector {
@@ -85,9 +85,9 @@ impl ImageCollector {
         let now = Timestamp::now();
         let (images, unused) = self.unused(now).await?;
         let disk = DiskSpace::of(&self.folder).unwrap_or_default();
-        let collection = gc_policy::plan(unused, &disk, &self.policy, self.started, now);
-        let freed = self.remove(&images, &collection.images).await;
-        if freed < collection.wanted_bytes {
+        let plan = gc_policy::plan(unused, &disk, &self.policy, self.started, now);
+        let freed = self.remove(&images, &plan.images).await;
+        if freed < plan.wanted_bytes {
             self.events.node_warning(&self.node, "FreeDiskSpaceFailed", &insufficient(&disk, freed));
         }
         Ok(())
@@ -116,7 +116,7 @@ impl ImageCollector {
         seen.retain(|id, _| present.contains(id.as_str()));
         let mut unused = Vec::new();
         for image in &images {
-            let known = seen.entry(image.id.clone()).or_insert(Seen { first: now, last_used: None });
+            let known = seen.entry(image.id.clone()).or_insert(ImageHistory { first: now, last_used: None });
             if in_use.contains(&image.id) {
                 known.last_used = Some(now);
             } else if self.records.was_pulled(&image.id) {

@@ -37,7 +37,7 @@ pub struct UnusedImage {
 
 /// What to remove.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Collection {
+pub struct RemovalPlan {
     pub images: Vec<UnusedImage>,
     /// Bytes to free, besides images that are too old; 0 if the disk has room.
     pub wanted_bytes: u64,
@@ -51,7 +51,7 @@ pub fn plan(
     policy: &CollectionPolicy,
     started: Timestamp,
     now: Timestamp,
-) -> Collection {
+) -> RemovalPlan {
     images.sort_by_key(|image| (image.last_used, image.first_seen, Reverse(image.size_bytes)));
     let age = |since: Timestamp| now.duration_since(since).unsigned_abs();
     let is_too_old = |image: &UnusedImage| {
@@ -68,7 +68,7 @@ pub fn plan(
         freed = freed.saturating_add(image.size_bytes);
         removed.push(image);
     }
-    Collection { images: removed, wanted_bytes }
+    RemovalPlan { images: removed, wanted_bytes }
 }
 
 /// Bytes between the use of the disk and the lower threshold; 0 while the use is below the upper one.

@@ -191,7 +191,7 @@ impl PullRecords {
         if let Some(path) = &self.path
             && let Err(error) = write(path, records)
         {
-            warn!(path = %path.display(), %error, "cannot record who has pulled which image");
+            warn!(path = %path.display(), %error, "cannot write the image pull records");
         }
     }
 }
@@ -206,7 +206,7 @@ fn read(path: &Path) -> Records {
     let read = fs::read(path).and_then(|text| Ok(serde_json::from_slice(&text)?));
     read.unwrap_or_else(|error| {
         if error.kind() != io::ErrorKind::NotFound {
-            warn!(path = %path.display(), %error, "cannot read who has pulled which image: all count as preloaded");
+            warn!(path = %path.display(), %error, "cannot read the image pull records: all images count as preloaded");
         }
         Records::default()
     })

@@ -13,6 +13,9 @@ pub struct MissingFeature {
     pub remedy: &'static str,
 }
 
+/// IP forwarding, which the kubelet turns on with the pod network.
+pub const FORWARDING: &str = "Forwarding";
+
 /// Finds what a node needs of the kernel and lacks now.
 pub type KernelCheck = fn() -> Vec<MissingFeature>;
 
@@ -50,7 +53,7 @@ pub fn missing_features() -> Vec<MissingFeature> {
             "UDP traffic to Services and host ports may still go to deleted pods: install the program conntrack (`apt install conntrack`)",
         ),
         (
-            "Forwarding",
+            FORWARDING,
             read_line("/proc/sys/net/ipv4/ip_forward") != "0",
             "the pod network needs it: find what disabled it (/etc/sysctl.conf, /etc/sysctl.d), then `sysctl -w net.ipv4.ip_forward=1`",
         ),

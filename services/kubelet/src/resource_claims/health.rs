@@ -136,7 +136,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn only_another_health_or_message_is_a_change() {
+    fn a_repeated_health_report_is_no_change() {
         let (mut table, now) = (HealthTable::default(), Instant::now());
         let mut report =
             |status, message: &str, seconds| names(table.report(vec![reported("a", status, message, seconds)], now));

@@ -116,7 +116,7 @@ impl ClaimManager {
         if let Some(path) = &self.checkpoint
             && let Err(error) = self.claims.lock().write(path)
         {
-            warn!(path = %path.display(), %error, "cannot save which ResourceClaims are prepared");
+            warn!(path = %path.display(), %error, "cannot write the checkpoint of ResourceClaims");
         }
     }
 

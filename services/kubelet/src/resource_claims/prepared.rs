@@ -151,7 +151,7 @@ impl PreparedClaims {
         let read = fs::read(path).and_then(|text| Ok(serde_json::from_slice(&text)?));
         read.unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
-                warn!(path = %path.display(), %error, "cannot read which ResourceClaims are prepared: drivers do not hear of their end");
+                warn!(path = %path.display(), %error, "cannot read the checkpoint of ResourceClaims: they will not be unprepared");
             }
             Self::default()
         })

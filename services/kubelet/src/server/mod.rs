@@ -173,7 +173,9 @@ impl NodeService {
                 "\"{}\" may not access the kubelet: use the apiserver",
                 peer.common_name
             ))),
-            None => Err(Status::unauthenticated("show a client certificate of the apiserver or of an administrator")),
+            None => {
+                Err(Status::unauthenticated("a client certificate of the apiserver or of an administrator is required"))
+            }
         }
     }
 

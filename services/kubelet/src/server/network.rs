@@ -1,6 +1,6 @@
 //! Tries the network from this node or one of its pods: `forestay.node.v1.Network`.
 
-use std::net::IpAddr;
+use std::{fmt::Debug, net::IpAddr};
 
 use futures::future::try_join_all;
 use hickory_proto::rr::Name;
@@ -48,25 +48,27 @@ impl NodeService {
     }
 
     fn read(&self, wanted: Wanted) -> Result<Probe, Status> {
-        let refused = |field: &str, value: &str| Status::invalid_argument(format!("{field}: {value:?} is not valid"));
+        let refused = |field: &str, value: &dyn Debug, expected: &str| {
+            Status::invalid_argument(format!("{field}: {value:?} is not {expected}"))
+        };
         match wanted.target {
             Some(What::Name(name)) => {
                 let server = self.dns.servers.first().copied();
                 let server =
                     server.ok_or_else(|| Status::failed_precondition("the pods of this node use no cluster DNS"))?;
                 let whole = format!("{}.{}.", name.trim_end_matches('.'), self.dns.domain);
-                let name = Name::from_ascii(whole).map_err(|_| refused("name", &name))?;
+                let name = Name::from_ascii(whole).map_err(|_| refused("name", &name, "a DNS name"))?;
                 Ok(Probe::Name { name, server })
             }
             Some(What::Tcp(Endpoint { address, port })) => {
-                let ip: IpAddr = address.parse().map_err(|_| refused("tcp.address", &address))?;
-                let port = u16::try_from(port).ok().filter(|port| *port > 0);
-                Ok(Probe::Tcp((ip, port.ok_or_else(|| refused("tcp.port", ""))?).into()))
+                let ip: IpAddr = address.parse().map_err(|_| refused("tcp.address", &address, "an IP address"))?;
+                let valid = u16::try_from(port).ok().filter(|port| *port > 0);
+                Ok(Probe::Tcp((ip, valid.ok_or_else(|| refused("tcp.port", &port, "a port from 1 to 65535"))?).into()))
             }
             Some(What::Echo(Echo { address, packet_bytes })) => {
-                let ip = address.parse().map_err(|_| refused("echo.address", &address))?;
-                let packet_bytes = u16::try_from(packet_bytes);
-                let packet_bytes = packet_bytes.map_err(|_| refused("echo.packet_bytes", "above 65535"))?;
+                let ip = address.parse().map_err(|_| refused("echo.address", &address, "an IP address"))?;
+                let packet_bytes = u16::try_from(packet_bytes)
+                    .map_err(|_| refused("echo.packet_bytes", &packet_bytes, "a size from 0 to 65535"))?;
                 Ok(Probe::Echo { address: ip, packet_bytes })
             }
             None => Err(Status::invalid_argument("target: name, tcp or echo is missing")),

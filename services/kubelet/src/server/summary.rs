@@ -18,7 +18,7 @@ use crate::{
 
 /// What the summary says of the machine, besides its measured use.
 #[derive(Clone, Debug, Default)]
-pub struct NodeFacts {
+pub struct NodeInfo {
     pub name: String,
     pub started_at: i64,
     pub memory_bytes: u64,
@@ -27,7 +27,7 @@ pub struct NodeFacts {
 }
 
 /// A `Summary` of Kubernetes' `stats/v1alpha1`. Without `facts.disks` it has CPU and memory only.
-pub fn summary(measured: &Measurement, facts: &NodeFacts, claims: &[ClaimUsage]) -> Value {
+pub fn summary(measured: &Measurement, facts: &NodeInfo, claims: &[ClaimUsage]) -> Value {
     let at = time(measured.node.time_ms / 1000);
     let mut node = Map::new();
     node.insert("nodeName".to_owned(), json!(facts.name));
@@ -52,7 +52,7 @@ pub fn summary(measured: &Measurement, facts: &NodeFacts, claims: &[ClaimUsage])
     json!({ "node": node, "pods": pods })
 }
 
-fn pod(measured: &MeasuredPod, claims: &[ClaimUsage], at: &str, facts: &NodeFacts) -> Value {
+fn pod(measured: &MeasuredPod, claims: &[ClaimUsage], at: &str, facts: &NodeInfo) -> Value {
     let meta = measured.pod.meta();
     let seconds = |at: &Option<Time>| at.as_ref().map_or(0, |at| at.seconds);
     let containers: Vec<Value> = measured.containers.iter().map(|one| container_stats(measured, one)).collect();
@@ -161,8 +161,8 @@ mod tests {
 
     #[test]
     fn the_summary_has_kubernetes_fields() {
-        let facts = NodeFacts { name: "n1".into(), started_at: 1_699_999_000, memory_bytes: 4 << 30, disks: None };
-        let shown = |facts: &NodeFacts| serde_json::to_string_pretty(&summary(&measurement(), facts, &[])).unwrap();
+        let facts = NodeInfo { name: "n1".into(), started_at: 1_699_999_000, memory_bytes: 4 << 30, disks: None };
+        let shown = |facts: &NodeInfo| serde_json::to_string_pretty(&summary(&measurement(), facts, &[])).unwrap();
         expect![[r#"
             {
               "node": {
@@ -225,7 +225,7 @@ mod tests {
             }"#]]
         .assert_eq(&shown(&facts));
         let space = DiskSpace { capacity_bytes: 100, available_bytes: 60, free_bytes: 70, inodes: 9, inodes_free: 5 };
-        let whole = summary(&measurement(), &NodeFacts { disks: Some([space; 2]), ..facts }, &[]);
+        let whole = summary(&measurement(), &NodeInfo { disks: Some([space; 2]), ..facts }, &[]);
         assert_eq!(whole["node"]["fs"]["usedBytes"], 30);
         assert_eq!(whole["pods"][0]["network"]["rxBytes"], 10);
     }

@@ -18,6 +18,7 @@ use crate::{
     node::{
         Health, Profile,
         lease::{self, LeaseConfig},
+        missing_features::FORWARDING,
         remembered,
         status::{self, HealthSources},
     },
@@ -47,7 +48,7 @@ pub async fn start(host: &dyn Host, context: &Context<'_>, pressures: &watch::Se
     let Context { options, client, profile, reflector, events, tasks, shutdown, .. } = context;
     let mut health = Health::of(options, host.kernel_check(), None, pressures.borrow().clone());
     // IP forwarding is enabled later, with the pod network.
-    health.missing_features.retain(|missing| missing.feature != "Forwarding");
+    health.missing_features.retain(|missing| missing.feature != FORWARDING);
     let (node, has_api) = register_or_recall(options, profile, client, &health).await;
     events.node(&node, "Starting", "Starting kubelet.");
     let config = LeaseConfig {

@@ -110,7 +110,7 @@ impl MirrorPods {
                 Ok(()) => _ = retry.reset(),
                 Err(error) => {
                     if retry.should_log(&error) {
-                        warn!(error, "the API does not show all static pods, retrying");
+                        warn!(error, "cannot update all mirror pods, retrying");
                     }
                     pause = retry.wait();
                 }

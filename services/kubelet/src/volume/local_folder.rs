@@ -88,22 +88,22 @@ fn make(folder: &Path) -> io::Result<()> {
 
 /// What has to become of the folder of a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum ReclaimAction {
     /// The volume is in use, or somebody else's.
-    Stays,
-    Deleted,
+    Keep,
+    Delete,
     /// The volume is gone, and its reclaim policy leaves the data to the user.
-    Left,
+    Retain,
 }
 
-fn fate(volume: &PersistentVolume) -> Fate {
+fn reclaim_action(volume: &PersistentVolume) -> ReclaimAction {
     let meta = volume.meta();
     // The other finalizer stays for as long as the volume is bound to a claim.
     if !is_deleting(meta) || !has_finalizer(meta, FOLDER) || has_finalizer(meta, VOLUME_PROTECTION) {
-        return Fate::Stays;
+        return ReclaimAction::Keep;
     }
     let policy = volume.spec.as_ref().map_or("", |spec| &spec.persistent_volume_reclaim_policy);
-    if policy == "Delete" { Fate::Deleted } else { Fate::Left }
+    if policy == "Delete" { ReclaimAction::Delete } else { ReclaimAction::Retain }
 }
 
 /// Deletes the folders of deleted volumes until shutdown. `reflector` watches the volumes of this node.
@@ -145,12 +145,12 @@ async fn changed(changes: &mut api_client::Changes) {
 }
 
 async fn release(client: &Client, volume: &PersistentVolume, folders: &Path) -> Result<(), String> {
-    let fate = fate(volume);
-    if fate == Fate::Stays {
+    let action = reclaim_action(volume);
+    if action == ReclaimAction::Keep {
         return Ok(());
     }
     let folder = local::folder(volume, folders).ok_or("spec.local.path names no folder")?;
-    if fate == Fate::Deleted {
+    if action == ReclaimAction::Delete {
         let target = folder.clone();
         let deleted = tasks::blocking(move || delete(&target)).await.map_err(|error| error.to_string())?;
         deleted.map_err(|error| format!("delete {}: {error}", folder.display()))?;
@@ -161,7 +161,7 @@ async fn release(client: &Client, volume: &PersistentVolume, folders: &Path) -> 
         Err(error) if !error.is_not_found() && !error.is_conflict() => Err(format!("release the volume: {error}")),
         // After a conflict, the change that caused it comes next.
         _ => {
-            info!(volume = volume.meta().name, folder = %folder.display(), ?fate, "volume released");
+            info!(volume = volume.meta().name, folder = %folder.display(), ?action, "volume released");
             Ok(())
         }
     }

@@ -74,7 +74,7 @@ impl Token {
     }
 }
 
-struct Held {
+struct CachedTokens {
     tokens: BTreeMap<TokenUse, Token>,
     /// When the first of them must be renewed.
     renew_at: Timestamp,
@@ -92,7 +92,7 @@ pub struct PodTokens {
     issue: Box<Issue>,
     clock: Arc<dyn Clock>,
     /// By pod uid.
-    held: Mutex<HashMap<String, Held>>,
+    held: Mutex<HashMap<String, CachedTokens>>,
     /// Those of CSI drivers, by pod uid. They are renewed when the driver is called.
     of_drivers: Mutex<BTreeMap<(String, TokenUse), Token>>,
 }
@@ -141,7 +141,7 @@ impl PodTokens {
         let uid = &pod.meta().uid;
         let retry_at = later(self.clock.now(), RETRY);
         // Before the first request, which may fail: the pod may run already.
-        let new = || Held { tokens: BTreeMap::new(), renew_at: retry_at, is_failing: false };
+        let new = || CachedTokens { tokens: BTreeMap::new(), renew_at: retry_at, is_failing: false };
         self.held.lock().entry(uid.clone()).or_insert_with(new);
         for (volume, wanted) in wanted {
             let token = self.token(pod, &wanted).await;

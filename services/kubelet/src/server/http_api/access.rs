@@ -44,7 +44,7 @@ impl Reviews for Client {
 }
 
 /// Why a request is refused: status code and text.
-pub type Refusal = (StatusCode, String);
+pub type AccessDenied = (StatusCode, String);
 
 /// Decides who may send which request.
 pub struct Access {
@@ -75,7 +75,7 @@ impl Access {
         headers: &HeaderMap,
         method: &Method,
         path: &str,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), AccessDenied> {
         let user = match connection.and_then(|connection| connection.peer.as_ref()) {
             Some(peer) => UserInfo {
                 username: peer.common_name.clone(),

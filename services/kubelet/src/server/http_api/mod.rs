@@ -41,7 +41,7 @@ use super::{
     logs,
     metrics::{self, RunningContainers},
     stats::Measurement,
-    summary::{NodeFacts, summary},
+    summary::{NodeInfo, summary},
 };
 use crate::{
     machine_info::{DiskSpace, MachineInfo, boot_time},
@@ -173,7 +173,7 @@ impl HttpApi {
         let is_short = query.split('&').any(|pair| pair == "only_cpu_and_memory=true");
         let [pods, images] = &self.details.directories;
         let disks = DiskSpace::of(pods).zip(DiskSpace::of(images)).map(|(pods, images)| [pods, images]);
-        let facts = NodeFacts {
+        let facts = NodeInfo {
             name: self.details.name.clone(),
             started_at: boot_time(),
             memory_bytes: self.details.machine.memory_bytes,
@@ -236,7 +236,8 @@ async fn require_certificate(State(service): State<NodeService>, request: Reques
     let connection = request.extensions().get::<ConnectInfo>();
     let is_certified = connection.is_some_and(|connection| connection.peer.is_some());
     if service.requires_administrator && !is_certified {
-        return Status::unauthenticated("show a client certificate of the cluster's CA").into_http::<Body>();
+        return Status::unauthenticated("a client certificate signed by the cluster's CA is required")
+            .into_http::<Body>();
     }
     next.run(request).await
 }

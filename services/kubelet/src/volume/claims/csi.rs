@@ -25,12 +25,12 @@ const INTERVAL: Duration = Duration::from_secs(30);
 
 impl ClaimedVolumes {
     /// Has its driver mount a volume.
-    pub(super) async fn mount_driven(&self, pod: &Pod, volume: CsiVolume, pod_dir: &Path) -> Result<Prepared, String> {
+    pub(super) async fn mount_csi(&self, pod: &Pod, volume: CsiVolume, pod_dir: &Path) -> Result<Prepared, String> {
         let csi = self.csi.as_ref().ok_or_else(|| not_registered(&volume.record.driver_name))?;
         let path = csi.publish(pod, &volume, pod_group(pod)?, pod_dir).await?;
         let (read_only, is_block) = (volume.read_only, volume.record.is_block());
         let mounted = PodVolume { path, read_only, may_relabel: !read_only, is_block };
-        Ok(Prepared { driven: Some(volume), ..Prepared::new(mounted) })
+        Ok(Prepared { csi_volume: Some(volume), ..Prepared::new(mounted) })
     }
 
     /// Grows volumes whose claims ask for more, until shutdown. Sends the uids of pods whose drivers want to refresh
@@ -42,9 +42,9 @@ impl ClaimedVolumes {
                 () = tokio::time::sleep(INTERVAL) => {}
             }
             if let Some(csi) = &self.csi {
-                for (uid, pod) in self.pods_with(|prepared| prepared.driven.is_some()) {
-                    let mut driven = pod.volumes.values().filter_map(|prepared| prepared.driven.as_ref());
-                    if driven.any(|volume| csi.is_republished(volume)) && due.send(uid).await.is_err() {
+                for (uid, pod) in self.pods_with(|prepared| prepared.csi_volume.is_some()) {
+                    let mut volumes = pod.volumes.values().filter_map(|prepared| prepared.csi_volume.as_ref());
+                    if volumes.any(|volume| csi.is_republished(volume)) && due.send(uid).await.is_err() {
                         return;
                     }
                 }
@@ -56,8 +56,8 @@ impl ClaimedVolumes {
     /// Has drivers refresh their volumes that want it. The pod does not wait for it.
     pub(super) fn refresh(&self, pod: &Pod, known: &PreparedPod) {
         let Some(csi) = self.csi.as_ref().filter(|_| !known.is_released) else { return };
-        let driven = known.volumes.values().filter_map(|prepared| prepared.driven.as_ref());
-        for volume in driven.filter(|volume| csi.is_republished(volume)) {
+        let volumes = known.volumes.values().filter_map(|prepared| prepared.csi_volume.as_ref());
+        for volume in volumes.filter(|volume| csi.is_republished(volume)) {
             let (csi, pod, volume) = (csi.clone(), pod.clone(), volume.clone());
             tasks::spawn(async move {
                 let group = pod_group(&pod).unwrap_or_default();
@@ -74,8 +74,8 @@ impl ClaimedVolumes {
         let (Some(csi), Some(pod)) = (&self.csi, known) else { return BTreeMap::new() };
         let mut spaces = BTreeMap::new();
         for (name, prepared) in pod.volumes {
-            if let Some(driven) = prepared.driven
-                && let Some(space) = csi.space(uid, &driven).await
+            if let Some(csi_volume) = prepared.csi_volume
+                && let Some(space) = csi.space(uid, &csi_volume).await
             {
                 spaces.insert(name, space);
             }

@@ -47,7 +47,7 @@ impl ClaimedVolumes {
 
     /// Returns the new size. After an error, which the claim's status has, the volume is usable with the `known` one.
     async fn grow(&self, uid: &str, prepared: &Prepared, claim: &PersistentVolumeClaim, known: Amount) -> Amount {
-        let grown = match (&prepared.driven, &self.csi) {
+        let grown = match (&prepared.csi_volume, &self.csi) {
             (Some(volume), Some(csi)) => csi.grow(uid, volume, claim, known).await,
             _ => self.grow_local(prepared, claim, known).await,
         };

@@ -76,7 +76,7 @@ struct PreparedPod {
 struct Prepared {
     volume: PodVolume,
     /// Some if a CSI driver has mounted it.
-    driven: Option<CsiVolume>,
+    csi_volume: Option<CsiVolume>,
     /// The local device whose file system it is.
     device: Option<PathBuf>,
     followed: Option<FollowedClaim>,
@@ -84,7 +84,7 @@ struct Prepared {
 
 impl Prepared {
     fn new(volume: PodVolume) -> Self {
-        Self { volume, driven: None, device: None, followed: None }
+        Self { volume, csi_volume: None, device: None, followed: None }
     }
 
     fn files(path: PathBuf, read_only: bool) -> Self {
@@ -228,8 +228,8 @@ impl ClaimedVolumes {
             if let Some(share) = volume.volume_source.as_ref().and_then(|source| source.nfs.as_ref()) {
                 let mounted = nfs::mount(share, &[], &nfs::folder(pod_dir).join(&volume.name)).await;
                 remember(&volume.name, Prepared::files(mounted.map_err(failed)?, share.read_only));
-            } else if let Some(driven) = CsiVolume::ephemeral(pod, volume) {
-                remember(&volume.name, self.mount_driven(pod, driven, pod_dir).await.map_err(failed)?);
+            } else if let Some(csi_volume) = CsiVolume::ephemeral(pod, volume) {
+                remember(&volume.name, self.mount_csi(pod, csi_volume, pod_dir).await.map_err(failed)?);
             }
         }
         Ok(paths(&self.known(pod)))
@@ -266,8 +266,8 @@ impl ClaimedVolumes {
         let volume_spec = volume.spec.clone().unwrap_or_default();
         let mode = volume_spec.volume_mode.as_deref().unwrap_or(FILESYSTEM);
         check_mode(pod, &used.volume, mode)?;
-        if let Some(driven) = CsiVolume::persistent(&volume, used.read_only) {
-            let prepared = self.mount_driven(pod, driven, pod_dir).await?;
+        if let Some(csi_volume) = CsiVolume::persistent(&volume, used.read_only) {
+            let prepared = self.mount_csi(pod, csi_volume, pod_dir).await?;
             return Ok(self.follow(&pod.meta().uid, prepared, &claim).await);
         }
         let source = volume_spec.persistent_volume_source.unwrap_or_default();
@@ -314,7 +314,8 @@ impl ClaimedVolumes {
         let prepared = self.prepared.lock();
         let Some(pod) = prepared.get(uid) else { return BTreeMap::new() };
         let mounted = pod.volumes.iter().filter(|(_, known)| !known.volume.is_block);
-        let mounted = mounted.filter(|(_, known)| !pod.is_released || known.driven.is_none() && known.device.is_none());
+        let mounted =
+            mounted.filter(|(_, known)| !pod.is_released || known.csi_volume.is_none() && known.device.is_none());
         mounted.map(|(name, known)| (name.clone(), known.volume.path.clone())).collect()
     }
 

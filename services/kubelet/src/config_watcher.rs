@@ -72,10 +72,10 @@ struct PodObjects {
 }
 
 /// Why objects cannot be read.
-struct ReadError {
-    message: String,
+enum ReadError {
     /// The API does not answer. It may answer later.
-    is_outage: bool,
+    Unavailable(String),
+    Refused(String),
 }
 
 impl ConfigWatcher {
@@ -100,9 +100,9 @@ impl ConfigWatcher {
         let read = self.read(namespace, references);
         let answer = match last_read {
             None => read.await,
-            Some(_) => tokio::time::timeout(ANSWER_MAX, read).await.unwrap_or_else(|_| {
-                Err(ReadError { message: format!("no answer within {ANSWER_MAX:?}"), is_outage: true })
-            }),
+            Some(_) => tokio::time::timeout(ANSWER_MAX, read)
+                .await
+                .unwrap_or_else(|_| Err(ReadError::Unavailable(format!("no answer within {ANSWER_MAX:?}")))),
         };
         match (answer, last_read) {
             (Ok(objects), _) => {
@@ -112,11 +112,11 @@ impl ConfigWatcher {
                 }
                 Ok(objects)
             }
-            (Err(error), Some(last_read)) if error.is_outage => {
-                debug!(error = error.message, "using the ConfigMaps and Secrets that were read before");
+            (Err(ReadError::Unavailable(error)), Some(last_read)) => {
+                debug!(error, "using the ConfigMaps and Secrets that were read before");
                 Ok(last_read)
             }
-            (Err(error), _) => Err(error.message),
+            (Err(ReadError::Unavailable(error) | ReadError::Refused(error)), _) => Err(error),
         }
     }
 
@@ -139,10 +139,10 @@ impl ConfigWatcher {
         match self.client.get::<K>(namespace, name).await {
             Ok(found) => Ok(Some(found)),
             Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(ReadError {
-                message: format!("get {} {namespace}/{name}: {error}", K::PLURAL),
-                is_outage: error.is_transient(),
-            }),
+            Err(error) => {
+                let message = format!("get {} {namespace}/{name}: {error}", K::PLURAL);
+                Err(if error.is_transient() { ReadError::Unavailable(message) } else { ReadError::Refused(message) })
+            }
         }
     }
 

@@ -1,7 +1,7 @@
 //! Kubernetes Events of pods and of the node, as `kubectl describe` shows them.
 
-use api_client::events::{NORMAL, Recorder, WARNING};
-use objects::reason::CRASH_LOOP_BACK_OFF;
+use api_client::events::{EventCause, NORMAL, ProbeFailure, ProbeType, Recorder, WARNING};
+use objects::reason::{CRASH_LOOP_BACK_OFF, KILLING, UNHEALTHY};
 use proto::{
     Kind,
     k8s::core::v1::{Container, Node, Pod},
@@ -48,13 +48,31 @@ impl Events {
     }
 
     pub fn container(&self, pod: &Pod, container: &Container, reason: &str, message: &str) {
-        if self.of_containers == ContainerEvents::All {
-            self.record(pod, container, NORMAL, reason, message);
-        }
+        self.record(pod, container, NORMAL, reason, message, None);
     }
 
     pub fn container_warning(&self, pod: &Pod, container: &Container, reason: &str, message: &str) {
-        self.record(pod, container, WARNING, reason, message);
+        self.record(pod, container, WARNING, reason, message, None);
+    }
+
+    /// Records that a probe has failed, or without a `failure` that it has succeeded with a warning.
+    pub fn probe(
+        &self,
+        pod: &Pod,
+        container: &Container,
+        probe: ProbeType,
+        failure: Option<ProbeFailure>,
+        detail: &str,
+    ) {
+        let (reason, outcome) = if failure.is_some() { (UNHEALTHY, "failed") } else { ("ProbeWarning", "warning") };
+        let message = format!("{} probe {outcome}: {detail}", probe.as_str());
+        let cause = failure.map(|failure| EventCause::ProbeFailed { probe, failure });
+        self.record(pod, container, WARNING, reason, &message, cause);
+    }
+
+    /// Records that a container is being stopped, and for which probe if it has failed one.
+    pub fn killing(&self, pod: &Pod, container: &Container, failed_probe: Option<ProbeType>, message: &str) {
+        self.record(pod, container, NORMAL, KILLING, message, failed_probe.map(EventCause::KilledByProbe));
     }
 
     /// Records that a container is in back-off, for `reason` of its waiting state.
@@ -73,7 +91,18 @@ impl Events {
         self.container_warning(pod, container, FAILED, &format!("Error: {error}"));
     }
 
-    fn record(&self, pod: &Pod, container: &Container, r#type: &str, reason: &str, message: &str) {
+    fn record(
+        &self,
+        pod: &Pod,
+        container: &Container,
+        r#type: &str,
+        reason: &str,
+        message: &str,
+        cause: Option<EventCause>,
+    ) {
+        if r#type == NORMAL && self.of_containers == ContainerEvents::Warnings {
+            return;
+        }
         let has = |containers: &[Container]| containers.iter().any(|known| known.name == container.name);
         let list = match spec(pod) {
             spec if has(&spec.init_containers) => "initContainers",
@@ -82,7 +111,7 @@ impl Events {
         };
         let mut note = api_client::events::EventRecord::new(pod, r#type, reason, message);
         note.regarding.field_path = format!("spec.{list}{{{}}}", container.name);
-        self.recorder.record(note);
+        self.recorder.record_with_cause(note, cause);
     }
 }
 
@@ -101,4 +130,31 @@ impl Events {
 fn full_name(pod: &Pod) -> String {
     let meta = pod.meta();
     format!("{}_{}({})", meta.name, meta.namespace, meta.uid)
+}
+
+#[cfg(test)]
+mod tests {
+    use process_runtime::shutdown::{Shutdown, Tasks};
+    use proto::k8s::core::v1::{Event, Namespace};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn events_of_a_failed_probe_carry_their_cause() {
+        let (client, api) = client_testing::FakeApi::start().await;
+        let (mut namespace, mut pod) = (Namespace::default(), Pod::default());
+        namespace.meta_mut().name = "shop".into();
+        api.put(&namespace);
+        (pod.meta_mut().namespace, pod.meta_mut().name) = ("shop".into(), "web".into());
+        let recorder = Recorder::start(client, "kubelet", "n1", &Tasks::new(), Shutdown::new());
+        let events = Events::new(recorder, ContainerEvents::All);
+        let (probe, failure) = (ProbeType::Liveness, ProbeFailure::Timeout);
+        events.probe(&pod, &Container::default(), probe, Some(failure), "no answer");
+        events.killing(&pod, &Container::default(), Some(probe), "restarting");
+        api.until("both are written", |api| api.list::<Event>().len() == 2).await;
+        let written = api.list::<Event>();
+        let cause = |reason: &str| written.iter().find(|event| event.reason == reason).and_then(EventCause::of);
+        assert_eq!(cause("Unhealthy"), Some(EventCause::ProbeFailed { probe, failure }));
+        assert_eq!(cause("Killing"), Some(EventCause::KilledByProbe(probe)));
+    }
 }

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use objects::reason;
+use api_client::events::ProbeType;
 use proto::k8s::{
     core::v1::{Container as ContainerSpec, Pod},
     meta::v1::{DeleteOptions, Preconditions},
@@ -64,7 +64,12 @@ impl PodExecutor {
             StopReason::SpecChanged => format!("Container {name} definition changed, will be restarted"),
             StopReason::Superseded => format!("Stopping an earlier attempt of container {name} that was started again"),
         };
-        self.events.container(pod, &container, reason::KILLING, &message);
+        let failed_probe = match reason {
+            StopReason::FailedLiveness => Some(ProbeType::Liveness),
+            StopReason::FailedStartup => Some(ProbeType::Startup),
+            _ => None,
+        };
+        self.events.killing(pod, &container, failed_probe, &message);
         let grace = match is_hook_due {
             true => self.pre_stop(pod, name, id, grace_seconds, ip).await,
             false => duration(grace_seconds),

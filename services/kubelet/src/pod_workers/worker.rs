@@ -15,7 +15,7 @@ use api_client::{
 };
 use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
-use objects::{condition::POD_RESIZE_IN_PROGRESS, meta::is_deleting, reason};
+use objects::{condition::POD_RESIZE_IN_PROGRESS, meta::is_deleting};
 use process_runtime::{clock::later, shutdown::Shutdown};
 use proto::{
     Kind as _,
@@ -718,14 +718,11 @@ impl Worker {
     }
 
     fn handle_probe_update(&mut self, update: ProbeUpdate) {
-        let ProbeUpdate { container_id, container, kind, result, message, is_warning } = update;
+        let ProbeUpdate { container_id, container, kind, result, message, failure } = update;
         if !message.is_empty()
             && let Some(spec) = snapshot::container(snapshot::spec(&self.pod), &container)
         {
-            let (reason, outcome) =
-                if is_warning { ("ProbeWarning", "warning") } else { (reason::UNHEALTHY, "failed") };
-            let message = format!("{} probe {outcome}: {message}", kind.as_str());
-            self.executor.events.container_warning(&self.pod, &spec, reason, &message);
+            self.executor.events.probe(&self.pod, &spec, kind.into(), failure, &message);
         }
         if let Some(result) = result {
             let results = self.probes.entry(container_id).or_default();

@@ -5,9 +5,11 @@ use std::time::Duration;
 use tonic::{Code, transport::Endpoint};
 use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient};
 
+use super::ProbeError;
+
 /// # Errors
 /// The server does not answer in time, or does not serve. The messages are those of Kubernetes, without the server's own text.
-pub async fn check(host: &str, port: u16, service: &str, timeout: Duration) -> Result<(), String> {
+pub async fn check(host: &str, port: u16, service: &str, timeout: Duration) -> Result<(), ProbeError> {
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
     let address = format!("{host}:{port}");
     let failed = |error: tonic::transport::Error| {
@@ -26,11 +28,13 @@ pub async fn check(host: &str, port: u16, service: &str, timeout: Duration) -> R
         })?;
         match answer.into_inner().status() {
             ServingStatus::Serving => Ok(()),
-            status => Err(format!("service unhealthy (responded with {:?})", status.as_str_name())),
+            status => Err(format!("service unhealthy (responded with {:?})", status.as_str_name()).into()),
         }
     };
     let in_time = tokio::time::timeout(timeout, answer).await;
-    in_time.unwrap_or_else(|_| Err(format!("timeout: health rpc did not complete within {timeout:?}")))
+    in_time.unwrap_or_else(|_| {
+        Err(ProbeError::Timeout(format!("timeout: health rpc did not complete within {timeout:?}")))
+    })
 }
 
 #[cfg(test)]
@@ -53,11 +57,14 @@ mod tests {
         tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
         let check = async |service| super::check("127.0.0.1", port, service, Duration::from_secs(5)).await;
         assert_eq!(check("good").await, Ok(()));
-        assert_eq!(check("bad").await.unwrap_err(), "service unhealthy (responded with \"NOT_SERVING\")");
-        assert_eq!(check("none").await.unwrap_err(), "error: health rpc probe failed: rpc error: code = NotFound");
+        assert_eq!(check("bad").await.unwrap_err().to_string(), "service unhealthy (responded with \"NOT_SERVING\")");
+        assert_eq!(
+            check("none").await.unwrap_err().to_string(),
+            "error: health rpc probe failed: rpc error: code = NotFound"
+        );
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = silent.local_addr().unwrap().port();
         let error = super::check("127.0.0.1", port, "", Duration::from_millis(50)).await.unwrap_err();
-        assert_eq!(error, "timeout: health rpc did not complete within 50ms");
+        assert_eq!(error, ProbeError::Timeout("timeout: health rpc did not complete within 50ms".into()));
     }
 }

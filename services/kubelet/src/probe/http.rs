@@ -14,6 +14,8 @@ use process_runtime::tls::{authority, connect_unverified};
 use proto::k8s::core::v1::{HttpGetAction, HttpHeader};
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use super::ProbeError;
+
 const REDIRECTS_MAX: usize = 10;
 /// What an Event shows of an answer.
 const BODY_BYTES_MAX: usize = 256;
@@ -80,7 +82,7 @@ enum Response {
 ///
 /// # Errors
 /// The connection failed, the status is not 200-399, or there were too many redirects.
-pub async fn get(action: &HttpGetAction, host: &str, port: u16, server: Server) -> Result<String, String> {
+pub async fn get(action: &HttpGetAction, host: &str, port: u16, server: Server) -> Result<String, ProbeError> {
     let path = if action.path.starts_with('/') { action.path.clone() } else { format!("/{}", action.path) };
     let first = Url { is_https: action.scheme == "HTTPS", host: host.to_owned(), port, path };
     let mut url = first.clone();
@@ -92,7 +94,7 @@ pub async fn get(action: &HttpGetAction, host: &str, port: u16, server: Server) 
             Response::Warning(warning) => return Ok(warning),
         }
     }
-    Err(format!("Get \"{first}\": stopped after {REDIRECTS_MAX} redirects"))
+    Err(format!("Get \"{first}\": stopped after {REDIRECTS_MAX} redirects").into())
 }
 
 async fn redirect_warning(mut body: Incoming, server: Server) -> String {
@@ -115,7 +117,11 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Sends one request. The outer error is the connection's, the inner one a bad status.
-async fn send_request(url: &Url, headers: &[HttpHeader], server: Server) -> Result<Result<Response, String>, BoxError> {
+async fn send_request(
+    url: &Url,
+    headers: &[HttpHeader],
+    server: Server,
+) -> Result<Result<Response, ProbeError>, BoxError> {
     let stream = tokio::net::TcpStream::connect((url.host.as_str(), url.port)).await?;
     let stream: Box<dyn Stream> =
         if url.is_https { Box::new(connect_unverified(&url.host, stream).await?) } else { Box::new(stream) };
@@ -152,7 +158,7 @@ async fn send_request(url: &Url, headers: &[HttpHeader], server: Server) -> Resu
         if status.is_success() {
             return Ok(Ok(Response::Good));
         }
-        Ok(Err(format!("HTTP probe failed with statuscode: {}", status.as_u16())))
+        Ok(Err(ProbeError::HttpStatus(status.as_u16())))
     };
     tokio::pin!(answer);
     tokio::pin!(connection);
@@ -216,9 +222,10 @@ mod tests {
             super::get(&action, "127.0.0.1", port, Server::Pod).await
         };
         assert_eq!(get("/moved").await, Ok(String::new()));
-        assert!(get("/round").await.unwrap_err().contains("stopped after 10 redirects"));
+        assert!(get("/round").await.unwrap_err().to_string().contains("stopped after 10 redirects"));
         assert_eq!(get("away").await.unwrap(), "Probe terminated redirects, Response body: Found");
-        assert_eq!(get("/sick").await.unwrap_err(), "HTTP probe failed with statuscode: 500");
+        assert_eq!(get("/sick").await.unwrap_err().to_string(), "HTTP probe failed with statuscode: 500");
+        assert_eq!(get("/sick").await, Err(ProbeError::HttpStatus(500)));
     }
 
     /// With `httpGet.host`, a user read in Events what only the node could reach.
@@ -233,7 +240,8 @@ mod tests {
         .await;
         for path in ["/missing", "/away", "/round"] {
             let action = HttpGetAction { path: path.into(), ..Default::default() };
-            let (Ok(message) | Err(message)) = get(&action, "127.0.0.1", port, Server::Other).await;
+            let message =
+                get(&action, "127.0.0.1", port, Server::Other).await.unwrap_or_else(|error| error.to_string());
             assert!(!message.is_empty() && !message.contains("secret"), "{message}");
         }
     }

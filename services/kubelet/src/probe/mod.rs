@@ -1,13 +1,17 @@
 //! Startup, liveness and readiness probes by HTTP, gRPC, TCP or exec, and lifecycle hooks.
 
 mod counts;
+mod error;
 mod grpc;
 mod http;
 mod threshold;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use api_client::panics::contain_async;
+use api_client::{
+    events::{ProbeFailure, ProbeType},
+    panics::contain_async,
+};
 use process_runtime::tls::authority;
 use proto::k8s::{
     core::v1::{Container, ExecAction, GrpcAction, HttpGetAction, LifecycleHandler, Probe, TcpSocketAction},
@@ -24,6 +28,7 @@ use crate::{
     pod::snapshot::ProbeResult,
     runtime::{Error, PodKey, Runtime},
 };
+use error::ProbeError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ProbeKind {
@@ -34,11 +39,7 @@ pub enum ProbeKind {
 
 impl ProbeKind {
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Startup => "Startup",
-            Self::Liveness => "Liveness",
-            Self::Readiness => "Readiness",
-        }
+        ProbeType::from(self).as_str()
     }
 
     pub fn of(self, container: &Container) -> Option<&Probe> {
@@ -46,6 +47,16 @@ impl ProbeKind {
             Self::Startup => container.startup_probe.as_ref(),
             Self::Liveness => container.liveness_probe.as_ref(),
             Self::Readiness => container.readiness_probe.as_ref(),
+        }
+    }
+}
+
+impl From<ProbeKind> for ProbeType {
+    fn from(kind: ProbeKind) -> Self {
+        match kind {
+            ProbeKind::Startup => Self::Startup,
+            ProbeKind::Liveness => Self::Liveness,
+            ProbeKind::Readiness => Self::Readiness,
         }
     }
 }
@@ -60,8 +71,8 @@ pub struct ProbeUpdate {
     pub result: Option<ProbeResult>,
     /// The error or warning; empty after a success.
     pub message: String,
-    /// The probe succeeded with a warning.
-    pub is_warning: bool,
+    /// None: the probe succeeded, perhaps with a warning.
+    pub failure: Option<ProbeFailure>,
 }
 
 /// Runs the probes of all pods of a node.
@@ -74,22 +85,6 @@ pub enum Prober {
     },
     /// On hollow nodes all probes succeed.
     Hollow,
-}
-
-/// Why a probe failed.
-enum ProbeError {
-    /// The container failed the probe.
-    Failed(String),
-    /// The runtime did not answer, so the container was not probed.
-    RuntimeUnavailable(String),
-}
-
-impl ProbeError {
-    fn into_message(self) -> String {
-        match self {
-            Self::Failed(reason) | Self::RuntimeUnavailable(reason) => reason,
-        }
-    }
 }
 
 /// The container to probe.
@@ -139,9 +134,8 @@ impl Prober {
                 continue;
             }
             self.count(&pod, &target.container.name, kind, &answer);
-            let answer = match answer {
-                Ok(warning) => Ok(warning),
-                Err(ProbeError::Failed(message)) => Err(message),
+            let (message, failure) = match answer {
+                Ok(warning) => (warning, None),
                 // This says nothing about the container.
                 Err(ProbeError::RuntimeUnavailable(reason)) => {
                     debug!(
@@ -152,10 +146,9 @@ impl Prober {
                     );
                     continue;
                 }
+                Err(error) => (error.to_string(), Some(error.failure())),
             };
-            let is_warning = answer.is_ok();
-            let result = counter.count(answer.is_ok());
-            let (Ok(message) | Err(message)) = answer;
+            let result = counter.count(failure.is_none());
             if result.is_none() && message.is_empty() {
                 continue;
             }
@@ -165,7 +158,7 @@ impl Prober {
                 kind,
                 result,
                 message,
-                is_warning,
+                failure,
             };
             let is_last = match kind {
                 ProbeKind::Startup => result.is_some(),
@@ -182,8 +175,8 @@ impl Prober {
         let Self::Real { counts, .. } = self else { return };
         let result = match answer {
             Ok(_) => "successful",
-            Err(ProbeError::Failed(_)) => "failed",
             Err(ProbeError::RuntimeUnavailable(_)) => "unknown",
+            Err(_) => "failed",
         };
         counts.add(ProbeOutcome { pod: pod.clone(), container: container.to_owned(), kind, result });
     }
@@ -207,9 +200,8 @@ impl Prober {
     async fn probe_once(&self, probe: &Probe, target: &ProbeTarget, timeout: Duration) -> Result<String, ProbeError> {
         let Some(handler) = &probe.handler else { return Ok(String::new()) };
         if let Some(exec) = &handler.exec {
-            return self.exec(exec, &target.id, timeout).await.map(|()| String::new());
-        }
-        let answer = if let Some(get) = &handler.http_get {
+            self.exec(exec, &target.id, timeout).await.map(|()| String::new())
+        } else if let Some(get) = &handler.http_get {
             self.http(get, target, timeout).await
         } else if let Some(socket) = &handler.tcp_socket {
             self.tcp(socket, target, timeout).await.map(|()| String::new())
@@ -217,8 +209,7 @@ impl Prober {
             self.grpc(action, target, timeout).await.map(|()| String::new())
         } else {
             Ok(String::new())
-        };
-        answer.map_err(ProbeError::Failed)
+        }
     }
 
     /// Runs a postStart or preStop hook, for at most `limit`.
@@ -232,10 +223,10 @@ impl Prober {
         id: &str,
         ip: Option<IpAddr>,
         limit: Duration,
-    ) -> Result<(), String> {
+    ) -> Result<(), ProbeError> {
         let target = ProbeTarget { container: container.clone(), id: id.to_owned(), ip };
         if let Some(exec) = &hook.exec {
-            self.exec(exec, id, limit).await.map_err(ProbeError::into_message)
+            self.exec(exec, id, limit).await
         } else if let Some(get) = &hook.http_get {
             self.http(get, &target, limit).await.map(drop)
         } else if let Some(sleep) = &hook.sleep {
@@ -249,10 +240,12 @@ impl Prober {
 
     async fn exec(&self, action: &ExecAction, id: &str, timeout: Duration) -> Result<(), ProbeError> {
         let Self::Real { runtime, .. } = self else { return Ok(()) };
+        let message = |error: Error| format!("command {:?}: {error}", action.command);
         let result = match runtime.exec_wait(id, &action.command, timeout).await {
             Ok(result) => result,
             Err(error @ Error::Unavailable(_)) => return Err(ProbeError::RuntimeUnavailable(error.to_string())),
-            Err(error) => return Err(ProbeError::Failed(format!("command {:?}: {error}", action.command))),
+            Err(error @ Error::Timeout { .. }) => return Err(ProbeError::Timeout(message(error))),
+            Err(error) => return Err(ProbeError::Failed(message(error))),
         };
         match result.exit_code {
             0 => Ok(()),
@@ -263,7 +256,12 @@ impl Prober {
         }
     }
 
-    async fn http(&self, action: &HttpGetAction, target: &ProbeTarget, timeout: Duration) -> Result<String, String> {
+    async fn http(
+        &self,
+        action: &HttpGetAction,
+        target: &ProbeTarget,
+        timeout: Duration,
+    ) -> Result<String, ProbeError> {
         let Self::Real { node_ip, .. } = self else { return Ok(String::new()) };
         let (host, server) = match (action.host.as_str(), target.ip) {
             ("", Some(ip)) => (ip.to_string(), http::Server::Pod),
@@ -274,14 +272,14 @@ impl Prober {
         within(timeout, http::get(action, &host, port, server)).await
     }
 
-    async fn grpc(&self, action: &GrpcAction, target: &ProbeTarget, timeout: Duration) -> Result<(), String> {
+    async fn grpc(&self, action: &GrpcAction, target: &ProbeTarget, timeout: Duration) -> Result<(), ProbeError> {
         let Self::Real { node_ip, .. } = self else { return Ok(()) };
         let port = u16::try_from(action.port).map_err(|_| format!("{} is not a port", action.port))?;
         let host = target.ip.unwrap_or(*node_ip).to_string();
         grpc::check(&host, port, action.service(), timeout).await
     }
 
-    async fn tcp(&self, action: &TcpSocketAction, target: &ProbeTarget, timeout: Duration) -> Result<(), String> {
+    async fn tcp(&self, action: &TcpSocketAction, target: &ProbeTarget, timeout: Duration) -> Result<(), ProbeError> {
         let Self::Real { node_ip, .. } = self else { return Ok(()) };
         let host = match action.host.as_str() {
             "" => target.ip.unwrap_or(*node_ip).to_string(),
@@ -290,16 +288,16 @@ impl Prober {
         let port = port(action.port.as_ref(), &target.container)?;
         let connect = async {
             let connected = tokio::net::TcpStream::connect((host.as_str(), port)).await;
-            connected.map(drop).map_err(|error| format!("dial tcp {}: {error}", authority(&host, port)))
+            connected.map(drop).map_err(|error| format!("dial tcp {}: {error}", authority(&host, port)).into())
         };
         within(timeout, connect).await
     }
 }
 
-async fn within<T>(limit: Duration, answer: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+async fn within<T>(limit: Duration, answer: impl Future<Output = Result<T, ProbeError>>) -> Result<T, ProbeError> {
     match tokio::time::timeout(limit, answer).await {
         Ok(answer) => answer,
-        Err(_) => Err(format!("no answer within {limit:?}")),
+        Err(_) => Err(ProbeError::Timeout(format!("no answer within {limit:?}"))),
     }
 }
 

@@ -6,7 +6,7 @@
 //!
 //! A module uses only those that stand before it here:
 //!
-//! 1. Basics: `tasks`, `retry`, `panics`, `duration`, `pressure`.
+//! 1. Basics: `tasks`, `grpc`, `retry`, `panics`, `duration`, `pressure`.
 //! 2. The machine: `file_tree`, `disk_use`, `machine_info`, `cgroup`, `runtime`, `spans`, `network`.
 //! 3. Plugins: `plugin_api`, `plugin_registration`, `devices`, `resource_claims`.
 //! 4. The decisions about a pod: `pod`.
@@ -25,6 +25,7 @@ mod events;
 pub mod eviction;
 mod executor;
 pub mod file_tree;
+mod grpc;
 pub mod image;
 mod machine_info;
 pub mod network;

@@ -26,6 +26,7 @@ use objects::{
 };
 use parking_lot::Mutex;
 use process_runtime::shutdown::Shutdown;
+use prost::Message;
 use proto::{
     Kind,
     k8s::core::v1::{Container, Pod, ResourceStatus},
@@ -35,10 +36,12 @@ use tonic::transport::Channel;
 use tracing::{info, warn};
 
 use crate::{
+    grpc::client::unary,
     plugin_api::v1beta1::{
-        AllocateRequest, ContainerAllocateRequest, ContainerAllocateResponse, ContainerPreferredAllocationRequest,
-        DevicePluginOptions, Empty, PreStartContainerRequest, PreferredAllocationRequest,
-        device_plugin_client::DevicePluginClient,
+        AllocateRequest, AllocateResponse, ContainerAllocateRequest, ContainerAllocateResponse,
+        ContainerPreferredAllocationRequest, DevicePluginOptions, Empty, PreStartContainerRequest,
+        PreferredAllocationRequest, PreferredAllocationResponse, device_plugin_client::DevicePluginClient,
+        device_plugin_server::SERVICE_NAME,
     },
     plugin_registration::connect,
     runtime::{ContainerDevices, Device, Mount},
@@ -57,7 +60,7 @@ const LOST_AFTER: Duration = Duration::from_secs(300);
 /// A registered plugin.
 #[derive(Clone)]
 struct Plugin {
-    client: DevicePluginClient<Channel>,
+    channel: Channel,
     options: DevicePluginOptions,
     /// Tells it from an earlier plugin of the same resource.
     number: u64,
@@ -108,16 +111,16 @@ impl DeviceManager {
         if !is_extended(resource) {
             return Err(format!("the ResourceName {resource:?} is invalid: it has the form \"example.com/gpu\""));
         }
-        let mut client = DevicePluginClient::new(connect(socket));
-        let options = answer(client.get_device_plugin_options(Empty {}), OPTIONS_MAX).await;
+        let channel = connect(socket);
+        let options = call(&channel, "GetDevicePluginOptions", Empty {}, OPTIONS_MAX).await;
         let options = options.map_err(|error| format!("failed to get device plugin options: {error}"))?;
         let number = self.last_number.fetch_add(1, Ordering::Relaxed) + 1;
-        self.plugins.lock().insert(resource.to_owned(), Plugin { client: client.clone(), options, number });
+        self.plugins.lock().insert(resource.to_owned(), Plugin { channel: channel.clone(), options, number });
         info!(resource, socket = %socket.display(), "device plugin registered");
         let (manager, resource) = (self.clone(), resource.to_owned());
         tasks::spawn(async move {
             let following = async {
-                manager.follow(&resource, number, client).await;
+                manager.follow(&resource, number, DevicePluginClient::new(channel)).await;
                 manager.lose(&resource, number).await;
             };
             tokio::select! {
@@ -243,12 +246,12 @@ impl DeviceManager {
             return Ok(self.ledger.lock().allocation(request).map(|own| own.devices.clone()).unwrap_or_default());
         };
         let plugin = self.plugins.lock().get(request.resource).cloned();
-        let mut plugin = plugin.ok_or_else(|| format!("unknown Device Plugin {}", request.resource))?;
-        let preferred = preferred(&mut plugin, request, &candidates).await?;
+        let plugin = plugin.ok_or_else(|| format!("unknown Device Plugin {}", request.resource))?;
+        let preferred = preferred(&plugin, request, &candidates).await?;
         let devices = self.ledger.lock().reserve(request, &candidates, &preferred);
         let wanted = ContainerAllocateRequest { devices_ids: devices.iter().cloned().collect() };
         let wanted = AllocateRequest { container_requests: vec![wanted] };
-        let answered = answer(plugin.client.allocate(wanted), ALLOCATE_MAX).await?;
+        let answered = call::<AllocateResponse>(&plugin.channel, "Allocate", wanted, ALLOCATE_MAX).await?;
         let answer = answered.container_responses.into_iter().next();
         let answer = answer.ok_or("no containers return in allocation response")?;
         info!(container = request.container, resource = request.resource, ?devices, "allocated devices");
@@ -282,10 +285,10 @@ impl DeviceManager {
 
     async fn pre_start(&self, request: &Request<'_>, devices: BTreeSet<String>) -> Result<(), String> {
         let plugin = self.plugins.lock().get(request.resource).cloned();
-        let Some(mut plugin) = plugin.filter(|plugin| plugin.options.pre_start_required) else { return Ok(()) };
+        let Some(plugin) = plugin.filter(|plugin| plugin.options.pre_start_required) else { return Ok(()) };
         let devices = PreStartContainerRequest { devices_ids: devices.into_iter().collect() };
-        let started = answer(plugin.client.pre_start_container(devices), PRE_START_MAX).await;
-        started.map(drop).map_err(|error| format!("device plugin PreStartContainer rpc failed with err: {error}"))
+        let started = call::<()>(&plugin.channel, "PreStartContainer", devices, PRE_START_MAX).await;
+        started.map_err(|error| format!("device plugin PreStartContainer rpc failed with err: {error}"))
     }
 
     /// Frees the devices of a pod whose containers have ended.
@@ -309,7 +312,7 @@ impl DeviceManager {
 }
 
 /// The devices that the plugin would choose, if it wants to and there is a choice.
-async fn preferred(plugin: &mut Plugin, request: &Request<'_>, from: &Candidates) -> Result<BTreeSet<String>, String> {
+async fn preferred(plugin: &Plugin, request: &Request<'_>, from: &Candidates) -> Result<BTreeSet<String>, String> {
     let has_choice = from.reused.len() + from.free.len() > request.count;
     if !plugin.options.get_preferred_allocation_available || !has_choice {
         return Ok(BTreeSet::new());
@@ -320,10 +323,23 @@ async fn preferred(plugin: &mut Plugin, request: &Request<'_>, from: &Candidates
         allocation_size: i32::try_from(request.count).unwrap_or(i32::MAX),
     };
     let wanted = PreferredAllocationRequest { container_requests: vec![wanted] };
-    let answered = answer(plugin.client.get_preferred_allocation(wanted), OPTIONS_MAX).await;
+    let answered =
+        call::<PreferredAllocationResponse>(&plugin.channel, "GetPreferredAllocation", wanted, OPTIONS_MAX).await;
     let answered =
         answered.map_err(|error| format!("device plugin GetPreferredAllocation rpc failed with err: {error}"))?;
     Ok(answered.container_responses.into_iter().flat_map(|preferred| preferred.device_i_ds).collect())
+}
+
+async fn call<A: Message + Default>(
+    channel: &Channel,
+    method: &str,
+    request: impl Message,
+    limit: Duration,
+) -> Result<A, String> {
+    match tokio::time::timeout(limit, unary(channel, SERVICE_NAME, method, request)).await {
+        Ok(answer) => answer.map_err(|status| status.message().to_owned()),
+        Err(_) => Err(format!("the device plugin has not answered within {limit:?}")),
+    }
 }
 
 impl ContainerDevices {
@@ -371,15 +387,4 @@ fn is_extended(name: &str) -> bool {
     let is_own = |domain: &str| domain == "kubernetes.io" || domain.ends_with(".kubernetes.io");
     name.split_once('/').is_some_and(|(domain, _)| !is_own(domain))
         && objects::validate::qualified_name(name).is_empty()
-}
-
-async fn answer<T>(
-    call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-    limit: Duration,
-) -> Result<T, String> {
-    match tokio::time::timeout(limit, call).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
-        Ok(Err(status)) => Err(status.message().to_owned()),
-        Err(_) => Err(format!("the device plugin has not answered within {limit:?}")),
-    }
 }

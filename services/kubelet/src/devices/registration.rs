@@ -9,15 +9,17 @@ use std::{
 };
 
 use async_trait::async_trait;
+use futures::{StreamExt, TryStreamExt};
 use nix::fcntl::{Flock, FlockArg};
 use process_runtime::shutdown::Shutdown;
 use tokio::net::UnixListener;
 use tokio_stream::wrappers::UnixListenerStream;
-use tonic::{Request, Response, Status, transport::Server};
+use tonic::{Request, Response, Status, service::Routes, transport::Server};
 use tracing::{info, warn};
 
 use super::DeviceManager;
 use crate::{
+    grpc::server::{self, Accepted},
     plugin_api::v1beta1::{
         Empty, RegisterRequest,
         registration_server::{Registration, RegistrationServer},
@@ -41,9 +43,8 @@ pub async fn serve(folder: PathBuf, devices: Arc<DeviceManager>, shutdown: Shutd
     };
     info!(socket = %folder.join(SOCKET).display(), "device plugins can register");
     let service = RegistrationServer::new(RegistrationService { folder: folder.clone(), devices });
-    let stopped = async move { shutdown.triggered().await };
-    let server = Server::builder().add_service(service);
-    if let Err(error) = server.serve_with_incoming_shutdown(UnixListenerStream::new(listener), stopped).await {
+    let incoming = UnixListenerStream::new(listener).map_ok(Accepted::plain).boxed();
+    if let Err(error) = server::serve(Server::builder(), Routes::new(service), incoming, shutdown).await {
         warn!(%error, "device plugins can no longer register");
     }
     let _ = fs::remove_file(folder.join(SOCKET));

@@ -15,12 +15,14 @@ use std::{
 use async_trait::async_trait;
 use hyper_util::rt::TokioIo;
 use process_runtime::shutdown::Shutdown;
+use prost::Message;
 use tokio::{net::UnixStream, sync::watch, task::JoinSet};
 use tonic::transport::{Channel, Endpoint};
 use tracing::{info, warn};
 
 use crate::{
-    plugin_api::pluginregistration::{InfoRequest, RegistrationStatus, registration_client::RegistrationClient},
+    grpc::client::unary,
+    plugin_api::pluginregistration::{InfoRequest, PluginInfo, RegistrationStatus, registration_server::SERVICE_NAME},
     retry::Retry,
 };
 
@@ -144,8 +146,8 @@ async fn keep_registered(
 }
 
 async fn register(socket: &Path, handlers: &[Arc<dyn PluginHandler>]) -> Result<Plugin, String> {
-    let mut client = RegistrationClient::new(connect(socket));
-    let info = answer(client.get_info(InfoRequest {})).await?;
+    let channel = connect(socket);
+    let info: PluginInfo = call(&channel, "GetInfo", InfoRequest {}).await?;
     let plugin = Plugin {
         kind: info.r#type,
         name: info.name,
@@ -158,23 +160,19 @@ async fn register(socket: &Path, handlers: &[Arc<dyn PluginHandler>]) -> Result<
         None => Err(format!("no handler registered for plugin type: {}", plugin.kind)),
     };
     let error = registered.as_ref().err().cloned().unwrap_or_default();
-    let told = answer(client.notify_registration_status(RegistrationStatus {
-        plugin_registered: registered.is_ok(),
-        error: error.clone(),
-    }));
-    let told = told.await;
+    let status = RegistrationStatus { plugin_registered: registered.is_ok(), error };
+    let told = call(&channel, "NotifyRegistrationStatus", status).await;
     registered?;
     // It would wait for ever to be registered.
     if let (Err(_), Some(handler)) = (&told, handler) {
         handler.deregister(&plugin).await;
     }
-    told.map(|_| plugin)
+    told.map(|()| plugin)
 }
 
-async fn answer<T>(call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>) -> Result<T, String> {
-    match tokio::time::timeout(ANSWER_MAX, call).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
-        Ok(Err(status)) => Err(status.message().to_owned()),
+async fn call<A: Message + Default>(channel: &Channel, method: &str, request: impl Message) -> Result<A, String> {
+    match tokio::time::timeout(ANSWER_MAX, unary(channel, SERVICE_NAME, method, request)).await {
+        Ok(answer) => answer.map_err(|status| status.message().to_owned()),
         Err(_) => Err(format!("no answer within {ANSWER_MAX:?}")),
     }
 }

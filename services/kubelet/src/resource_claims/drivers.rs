@@ -15,7 +15,6 @@ use std::{
 
 use api_client::Selection;
 use async_trait::async_trait;
-use http::uri::PathAndQuery;
 use parking_lot::Mutex;
 use process_runtime::shutdown::Shutdown;
 use prost::Message;
@@ -24,12 +23,12 @@ use proto::{
     k8s::{meta::v1::DeleteOptions, resource::v1::ResourceSlice},
 };
 use tokio::time::{sleep, timeout};
-use tonic::{Code, Request, Status, client::Grpc, transport::Channel};
-use tonic_prost::ProstCodec;
+use tonic::{Code, transport::Channel};
 use tracing::{info, warn};
 
 use super::{ClaimManager, health::HealthTable, health_stream::HealthStream};
 use crate::{
+    grpc::client::unary,
     plugin_registration::{Plugin, PluginHandler, connect},
     retry::Retry,
     tasks,
@@ -61,8 +60,8 @@ impl Connection {
         method: &str,
         request: impl Message + 'static,
     ) -> Result<A, String> {
-        let path = format!("/k8s.io.kubelet.pkg.apis.dra.{}/{method}", self.service);
-        match timeout(ANSWER_MAX, self.unary(&path, request)).await {
+        let service = format!("k8s.io.kubelet.pkg.apis.dra.{}", self.service);
+        match timeout(ANSWER_MAX, unary(&self.channel, &service, method, request)).await {
             Ok(answer) => answer.map_err(|status| format!("{method}: {}", status.message())),
             Err(_) => Err(format!("{method}: the driver has not answered within {ANSWER_MAX:?}")),
         }
@@ -70,19 +69,8 @@ impl Connection {
 
     /// Whether a gRPC server is at the other end. Any answer will do, also that it has no such service, and a slow one.
     async fn is_open(&self) -> bool {
-        let answer = timeout(CHECK_INTERVAL, self.unary::<(), ()>("/grpc.health.v1.Health/Check", ())).await;
+        let answer = timeout(CHECK_INTERVAL, unary::<()>(&self.channel, "grpc.health.v1.Health", "Check", ())).await;
         !matches!(answer, Ok(Err(status)) if status.code() == Code::Unavailable || status.source().is_some())
-    }
-
-    async fn unary<R: Message + 'static, A: Message + Default + 'static>(
-        &self,
-        path: &str,
-        request: R,
-    ) -> Result<A, Status> {
-        let path = PathAndQuery::try_from(path).map_err(|error| Status::internal(error.to_string()))?;
-        let mut grpc = Grpc::new(self.channel.clone());
-        grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-        Ok(grpc.unary(Request::new(request), path, ProstCodec::<R, A>::default()).await?.into_inner())
     }
 }
 

@@ -20,12 +20,11 @@ use std::{
     time::Duration,
 };
 
-use futures::{Stream, StreamExt, stream};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use objects::annotation::DEFAULT_CONTAINER;
 use process_runtime::{
     connection_limit::ClientLimiter,
-    grpc::{CONNECTION_AGE_MAX, ConnectInfo, Connection, SYSTEM_MASTERS, accept, limit_anonymous},
-    long_running::grpc_until_shutdown,
+    grpc::{CONNECTION_AGE_MAX, Connection, SYSTEM_MASTERS, accept, limit_anonymous},
     shutdown::Shutdown,
     tls::{ClientAuth, server_config},
 };
@@ -44,20 +43,19 @@ use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{
     Extensions, Request, Response, Status, Streaming,
-    body::Body,
     service::{Routes, RoutesBuilder},
     transport::Server,
 };
-use tower::util::MapResponseLayer;
 use tracing::info;
 
-use http_api::{HttpApi, is_grpc};
+use http_api::HttpApi;
 use stats::StatsProvider;
 
 use crate::{
     ServerTls,
-    pod::dns::ClusterDns,
+    grpc::server::{Accepted, serve, tls_client},
     pod::{
+        dns::ClusterDns,
         runtime_config::NodeConfig,
         snapshot::{spec, status},
     },
@@ -127,38 +125,24 @@ impl NodeService {
         routes.add_service(ImagesServer::new(self.clone())).add_service(NetworkServer::new(self.clone()));
         routes.add_service(NodeServer::new(self));
         let routes = Routes::from(http.add_to(routes.routes().into_axum_router()));
-        let (stopped, ending) = (shutdown.clone(), shutdown.clone());
-        let stopped = async move { stopped.triggered().await };
-        // Health watches and followed logs would hold up the end of the kubelet.
-        let until_shutdown = move |answer: http::Response<Body>| match is_grpc(answer.headers()) {
-            true => answer.map(|body| grpc_until_shutdown(body, ending.clone())),
-            false => answer,
-        };
-        let mut server = Server::builder()
-            .layer(MapResponseLayer::new(until_shutdown))
+        let server = Server::builder()
             .accept_http1(true)
             .max_concurrent_streams(STREAMS_MAX)
             .max_connection_age(CONNECTION_AGE_MAX)
             .http2_keepalive_interval(Some(KEEP_ALIVE))
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-        match tls {
+        let incoming = match tls {
             Some(tls) => {
                 let protocols = &["h2", "http/1.1"];
                 let config = server_config(&tls.identity, &tls.client_ca_pem, ClientAuth::Optional, protocols)?;
                 let limiter = ClientLimiter::new(ANONYMOUS_CONNECTIONS_MAX, CLIENT_ANONYMOUS_CONNECTIONS_MAX);
-                let incoming = limit_anonymous(
-                    without_revoked(accept(listener, config, shutdown), tls.is_revoked.clone()),
-                    limiter,
-                );
-                server.add_routes(routes).serve_with_incoming_shutdown(incoming, stopped).await?;
+                let accepted = without_revoked(accept(listener, config, shutdown.clone()), tls.is_revoked.clone());
+                limit_anonymous(accepted, limiter).map_ok(Accepted::tls).boxed()
             }
-            None => {
-                let incoming = TcpListenerStream::new(listener);
-                server.add_routes(routes).serve_with_incoming_shutdown(incoming, stopped).await?;
-            }
-        }
-        Ok(())
+            None => TcpListenerStream::new(listener).map_ok(Accepted::plain).boxed(),
+        };
+        Ok(serve(server, routes, incoming, shutdown).await?)
     }
 
     /// Authorizes a request by its extensions.
@@ -166,7 +150,7 @@ impl NodeService {
         if !self.requires_administrator {
             return Ok(());
         }
-        let peer = request.get::<ConnectInfo>().and_then(|info| info.peer.as_ref());
+        let peer = tls_client(request).and_then(|info| info.peer.as_ref());
         match peer {
             Some(peer) if peer.organizations.iter().any(|organization| organization == SYSTEM_MASTERS) => Ok(()),
             Some(peer) => Err(Status::permission_denied(format!(

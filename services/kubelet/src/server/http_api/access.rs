@@ -46,25 +46,27 @@ impl Reviews for Client {
 /// Why a request is refused: status code and text.
 pub type AccessDenied = (StatusCode, String);
 
+/// An answer of the API server. Both caches hold this type, so that their code is compiled once.
+#[derive(Clone)]
+enum Review {
+    Token(Option<UserInfo>),
+    Access { is_allowed: bool },
+}
+
 /// Decides who may send which request.
 pub struct Access {
     node: String,
     reviews: Box<dyn Reviews>,
     /// By the digest of the token.
-    users: Cache<[u8; 32], Option<UserInfo>>,
+    users: Cache<Vec<u8>, Review>,
     /// By the encoded review.
-    decisions: Cache<Vec<u8>, bool>,
+    decisions: Cache<Vec<u8>, Review>,
 }
 
 impl Access {
     pub fn new(node: String, reviews: impl Reviews) -> Self {
-        let (users, decisions) = (Cache::builder(), Cache::builder());
-        Self {
-            node,
-            reviews: Box::new(reviews),
-            users: users.max_capacity(KEPT_MAX).time_to_live(KEPT).build(),
-            decisions: decisions.max_capacity(KEPT_MAX).time_to_live(KEPT).build(),
-        }
+        let cache = || Cache::builder().max_capacity(KEPT_MAX).time_to_live(KEPT).build();
+        Self { node, reviews: Box::new(reviews), users: cache(), decisions: cache() }
     }
 
     /// # Errors
@@ -113,13 +115,13 @@ impl Access {
         let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
         let (scheme, token) = value.split_once(' ')?;
         let token = Some(token.trim()).filter(|token| !token.is_empty() && scheme.eq_ignore_ascii_case("bearer"))?;
-        let key: [u8; 32] = Sha256::digest(token.as_bytes()).into();
-        if let Some(known) = self.users.get(&key) {
+        let key = Sha256::digest(token.as_bytes()).to_vec();
+        if let Some(Review::Token(known)) = self.users.get(&key) {
             return known;
         }
         match self.reviews.user_of(token).await {
             Ok(user) => {
-                self.users.insert(key, user.clone());
+                self.users.insert(key, Review::Token(user.clone()));
                 user
             }
             Err(error) => {
@@ -148,11 +150,11 @@ impl Access {
             ..Default::default()
         };
         let key = access.encode_to_vec();
-        if let Some(known) = self.decisions.get(&key) {
-            return Ok(known);
+        if let Some(Review::Access { is_allowed }) = self.decisions.get(&key) {
+            return Ok(is_allowed);
         }
         let is_allowed = self.reviews.is_allowed(access).await?;
-        self.decisions.insert(key, is_allowed);
+        self.decisions.insert(key, Review::Access { is_allowed });
         Ok(is_allowed)
     }
 }

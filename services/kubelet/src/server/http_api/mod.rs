@@ -19,10 +19,9 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures::StreamExt;
-use http::{HeaderMap, Method, StatusCode, Uri, header, request::Parts};
+use http::{Method, StatusCode, Uri, header, request::Parts};
 use jiff::Timestamp;
 use process_runtime::{
-    grpc::ConnectInfo,
     long_running::{stopping, until_shutdown},
     shutdown::Shutdown,
 };
@@ -44,6 +43,7 @@ use super::{
     summary::{NodeInfo, summary},
 };
 use crate::{
+    grpc::server::{is_grpc, tls_client},
     machine_info::{DiskSpace, MachineInfo, boot_time},
     pod::terminations::Terminations,
     probe::ProbeCounts,
@@ -98,7 +98,7 @@ impl HttpApi {
         if is_grpc(&request.headers) {
             return Status::unimplemented("").into_http::<Body>();
         }
-        let connection = request.extensions.get::<ConnectInfo>();
+        let connection = tls_client(&request.extensions);
         let path = request.uri.path();
         if self.service.requires_administrator
             && let Err(refusal) = self.access.check(connection, &request.headers, &request.method, path).await
@@ -233,18 +233,13 @@ impl LogQuery {
 
 /// Refuses gRPC requests of clients that have shown no certificate. Each service decides about those that have.
 async fn require_certificate(State(service): State<NodeService>, request: Request, next: Next) -> Response {
-    let connection = request.extensions().get::<ConnectInfo>();
+    let connection = tls_client(request.extensions());
     let is_certified = connection.is_some_and(|connection| connection.peer.is_some());
     if service.requires_administrator && !is_certified {
         return Status::unauthenticated("a client certificate signed by the cluster's CA is required")
             .into_http::<Body>();
     }
     next.run(request).await
-}
-
-/// Whether these are headers of a gRPC request or response.
-pub fn is_grpc(headers: &HeaderMap) -> bool {
-    headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
 fn json(body: Vec<u8>) -> Response {

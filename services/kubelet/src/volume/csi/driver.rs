@@ -8,16 +8,18 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use prost::Message;
 use tokio::sync::OnceCell;
-use tonic::{Code, Response, Status, transport::Channel};
+use tonic::{Code, Status, transport::Channel};
 
 use crate::{
+    grpc::client::unary,
     machine_info::DiskSpace,
     plugin_api::csi::v1::{
-        NodeExpandVolumeRequest, NodeGetCapabilitiesRequest, NodeGetInfoRequest, NodeGetInfoResponse,
-        NodeGetVolumeStatsRequest, NodeGetVolumeStatsResponse, NodePublishVolumeRequest, NodeStageVolumeRequest,
-        NodeUnpublishVolumeRequest, NodeUnstageVolumeRequest,
-        node_client::NodeClient,
+        NodeExpandVolumeRequest, NodeGetCapabilitiesRequest, NodeGetCapabilitiesResponse, NodeGetInfoRequest,
+        NodeGetInfoResponse, NodeGetVolumeStatsRequest, NodeGetVolumeStatsResponse, NodePublishVolumeRequest,
+        NodeStageVolumeRequest, NodeUnpublishVolumeRequest, NodeUnstageVolumeRequest,
+        node_server::SERVICE_NAME,
         node_service_capability::{self, rpc},
         volume_usage::Unit,
     },
@@ -42,26 +44,27 @@ pub struct Capabilities {
 
 /// One driver, for as long as it is registered.
 pub struct Driver {
-    client: NodeClient<Channel>,
+    channel: Channel,
     capabilities: OnceCell<Capabilities>,
 }
 
 impl Driver {
     pub fn new(socket: &Path) -> Self {
-        Self { client: NodeClient::new(connect(socket)), capabilities: OnceCell::new() }
+        Self { channel: connect(socket), capabilities: OnceCell::new() }
     }
 
     /// # Errors
     /// As the driver says.
     pub async fn info(&self) -> Result<NodeGetInfoResponse, Status> {
-        answer(self.client.clone().node_get_info(NodeGetInfoRequest {})).await
+        self.call("NodeGetInfo", NodeGetInfoRequest {}).await
     }
 
     /// # Errors
     /// As the driver says.
     pub async fn capabilities(&self) -> Result<Capabilities, Status> {
         let ask = async {
-            let given = answer(self.client.clone().node_get_capabilities(NodeGetCapabilitiesRequest {})).await?;
+            let given: NodeGetCapabilitiesResponse =
+                self.call("NodeGetCapabilities", NodeGetCapabilitiesRequest {}).await?;
             let types = given.capabilities.iter().filter_map(|capability| {
                 capability.r#type.as_ref().map(|node_service_capability::Type::Rpc(rpc)| rpc.r#type())
             });
@@ -81,13 +84,13 @@ impl Driver {
     /// # Errors
     /// As the driver says.
     pub async fn stage(&self, request: NodeStageVolumeRequest) -> Result<(), Status> {
-        answer(self.client.clone().node_stage_volume(request)).await.map(drop)
+        self.call("NodeStageVolume", request).await
     }
 
     /// # Errors
     /// As the driver says.
     pub async fn publish(&self, request: NodePublishVolumeRequest) -> Result<(), Status> {
-        answer(self.client.clone().node_publish_volume(request)).await.map(drop)
+        self.call("NodePublishVolume", request).await
     }
 
     /// # Errors
@@ -95,7 +98,7 @@ impl Driver {
     pub async fn unpublish(&self, handle: &str, target: &Path) -> Result<(), Status> {
         let request =
             NodeUnpublishVolumeRequest { volume_id: handle.to_owned(), target_path: target.display().to_string() };
-        answer(self.client.clone().node_unpublish_volume(request)).await.map(drop)
+        self.call("NodeUnpublishVolume", request).await
     }
 
     /// # Errors
@@ -105,13 +108,13 @@ impl Driver {
             volume_id: handle.to_owned(),
             staging_target_path: staging.display().to_string(),
         };
-        answer(self.client.clone().node_unstage_volume(request)).await.map(drop)
+        self.call("NodeUnstageVolume", request).await
     }
 
     /// # Errors
     /// As the driver says.
     pub async fn expand(&self, request: NodeExpandVolumeRequest) -> Result<(), Status> {
-        answer(self.client.clone().node_expand_volume(request)).await.map(drop)
+        self.call("NodeExpandVolume", request).await
     }
 
     /// The space of a mounted volume; None if the driver does not measure it.
@@ -124,14 +127,14 @@ impl Driver {
             volume_path: target.display().to_string(),
             staging_target_path: String::new(),
         };
-        answer(self.client.clone().node_get_volume_stats(request)).await.ok().map(|stats| space(&stats))
+        self.call("NodeGetVolumeStats", request).await.ok().map(|stats| space(&stats))
     }
-}
 
-async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {
-    let answer = tokio::time::timeout(ANSWER_MAX, call).await;
-    let late = |_| Err(Status::deadline_exceeded(format!("no answer within {} s", ANSWER_MAX.as_secs())));
-    answer.unwrap_or_else(late).map(Response::into_inner)
+    async fn call<A: Message + Default>(&self, method: &str, request: impl Message) -> Result<A, Status> {
+        let answer = tokio::time::timeout(ANSWER_MAX, unary(&self.channel, SERVICE_NAME, method, request)).await;
+        let late = |_| Err(Status::deadline_exceeded(format!("no answer within {} s", ANSWER_MAX.as_secs())));
+        answer.unwrap_or_else(late)
+    }
 }
 
 fn space(stats: &NodeGetVolumeStatsResponse) -> DiskSpace {

@@ -3,7 +3,7 @@
 //! Objects are requested by name, because a node may read only those that its pods refer to.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
     time::Duration,
 };
@@ -35,8 +35,8 @@ const WATCHED_MAX: usize = 256;
 /// The ConfigMaps and Secrets that a pod refers to, by name. Missing objects are left out.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigObjects {
-    pub config_maps: BTreeMap<String, ConfigMap>,
-    pub secrets: BTreeMap<String, Secret>,
+    pub config_maps: HashMap<String, ConfigMap>,
+    pub secrets: HashMap<String, Secret>,
 }
 
 /// A reference to a ConfigMap or Secret.
@@ -244,7 +244,7 @@ impl ConfigWatcher {
         // The initial state counts as a change: it may differ from what was read before the watch began.
         while let Some(message) = stream.next().await.transpose()? {
             retry.reset();
-            let changed_refs: BTreeSet<&ObjectRef> =
+            let changed_refs: HashSet<&ObjectRef> =
                 message.events.iter().filter_map(|event| names.get(event.set as usize).copied()).collect();
             let uids: Vec<String> = {
                 let pods = self.shared.pods.lock();

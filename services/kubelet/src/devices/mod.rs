@@ -10,7 +10,7 @@ pub mod registration;
 mod tests;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -70,9 +70,9 @@ struct Plugin {
 pub struct DeviceManager {
     ledger: Mutex<Ledger>,
     /// By resource.
-    plugins: Mutex<BTreeMap<String, Plugin>>,
+    plugins: Mutex<HashMap<String, Plugin>>,
     /// For each resource one allocation at a time: which devices are free depends on the one before.
-    turns: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
+    turns: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
     last_number: AtomicU64,
     /// None: nothing outlives the process.
     checkpoint: Option<PathBuf>,

@@ -1,6 +1,6 @@
 //! Pod conditions: Initialized, Ready, ContainersReady, PodReadyToStartContainers and PodScheduled. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use objects::{
     condition,
@@ -153,7 +153,7 @@ fn ready(snapshot: &Snapshot, containers: &ConditionValue) -> ConditionValue {
     if !containers.holds {
         return ConditionValue::unmet(containers.reason, containers.message.clone());
     }
-    let known: BTreeMap<&str, &str> =
+    let known: HashMap<&str, &str> =
         known_status(snapshot.pod).conditions.iter().map(|c| (c.r#type.as_str(), c.status.as_str())).collect();
     let gates = snapshot.spec().readiness_gates.iter().map(|gate| gate.condition_type.as_str());
     let closed: Vec<String> = gates

@@ -28,9 +28,9 @@ pub struct ValueSources<'a> {
     pub node: &'a NodeIdentity,
     pub pod_ips: &'a [IpAddr],
     /// ConfigMaps of the pod's namespace, by name.
-    pub config_maps: &'a BTreeMap<String, ConfigMap>,
+    pub config_maps: &'a HashMap<String, ConfigMap>,
     /// Secrets of the pod's namespace, by name.
-    pub secrets: &'a BTreeMap<String, Secret>,
+    pub secrets: &'a HashMap<String, Secret>,
     /// Services of the pod's namespace, and `default/kubernetes`.
     pub services: &'a [std::sync::Arc<Service>],
     /// The node's allocatable resources: the limits of containers that have none.
@@ -356,7 +356,7 @@ mod tests {
 
     struct Fixture {
         pod: Pod,
-        config_maps: BTreeMap<String, ConfigMap>,
+        config_maps: HashMap<String, ConfigMap>,
         services: Vec<std::sync::Arc<Service>>,
     }
 
@@ -390,7 +390,7 @@ mod tests {
             node: &NodeIdentity::default(),
             pod_ips: &[[10, 244, 0, 5].into()],
             config_maps: &fixture.config_maps,
-            secrets: &BTreeMap::new(),
+            secrets: &HashMap::new(),
             services: &fixture.services,
             allocatable: &BTreeMap::new(),
             env_files: None,

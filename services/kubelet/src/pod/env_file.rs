@@ -1,9 +1,9 @@
 //! The format of files with environment variables (`fileKeyRef`). Pure.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 /// Texts by volume and path. Files that do not exist are left out.
-pub type EnvFiles = BTreeMap<(String, String), String>;
+pub type EnvFiles = HashMap<(String, String), String>;
 
 /// The value of the first `KEY='value'` with this key; None if there is none, or it is empty.
 ///

@@ -1,6 +1,6 @@
 //! Test fixture: builds pod snapshots for the tests of plans and statuses.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use jiff::{SignedDuration, Timestamp};
 use proto::{
@@ -30,9 +30,9 @@ pub struct PodFixture {
     pub pod: Pod,
     pub orphaned: bool,
     pub state: PodState,
-    pub probes: BTreeMap<String, ProbeResults>,
-    pub failures: BTreeMap<String, Failure>,
-    pub busy: BTreeSet<Target>,
+    pub probes: HashMap<String, ProbeResults>,
+    pub failures: HashMap<String, Failure>,
+    pub busy: HashSet<Target>,
     pub starting: BTreeSet<String>,
     pub restarting: BTreeSet<String>,
     pub pre_stopped: BTreeSet<String>,
@@ -65,9 +65,9 @@ pub fn pod(containers: &[&str]) -> PodFixture {
         pod,
         orphaned: false,
         state: PodState::default(),
-        probes: BTreeMap::new(),
-        failures: BTreeMap::new(),
-        busy: BTreeSet::new(),
+        probes: HashMap::new(),
+        failures: HashMap::new(),
+        busy: HashSet::new(),
         starting: BTreeSet::new(),
         restarting: BTreeSet::new(),
         pre_stopped: BTreeSet::new(),

@@ -3,7 +3,7 @@
 //! Actions for different targets run in parallel. No action is planned for a target that is busy. Outdated plans are
 //! harmless: actions name container ids and attempts, and the runtime rejects those that no longer apply.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use jiff::{SignedDuration, Timestamp};
 use process_runtime::clock::later;
@@ -113,7 +113,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     } else {
         run_pod(snapshot)
     };
-    let mut targets = BTreeSet::new();
+    let mut targets = HashSet::new();
     actions.retain(|action| action.target().is_none_or(|target| !snapshot.is_busy(&target) && targets.insert(target)));
     // Failed stops and removals are retried after a back-off.
     for action in &mut actions {

@@ -2,7 +2,7 @@
 
 use std::{
     borrow::Cow,
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     net::IpAddr,
     time::Duration,
 };
@@ -27,12 +27,12 @@ pub struct Snapshot<'a> {
     pub orphaned: bool,
     pub state: &'a PodState,
     /// Probe results by container id, so a new attempt starts without results.
-    pub probes: &'a BTreeMap<String, ProbeResults>,
+    pub probes: &'a HashMap<String, ProbeResults>,
     /// The last failure of each action: starts by container name or `plan::SANDBOX`, stops and removals by container
     /// id, the pod's removal by `plan::REMOVAL`.
-    pub failures: &'a BTreeMap<String, Failure>,
+    pub failures: &'a HashMap<String, Failure>,
     /// Targets of running actions. No second action is planned for them.
-    pub busy: &'a BTreeSet<Target>,
+    pub busy: &'a HashSet<Target>,
     /// Containers whose start is in progress. That includes their postStart hook.
     pub starting: &'a BTreeSet<String>,
     /// Ids of dead containers that the kubelet has stopped to start them again, whatever their policy says.
@@ -65,7 +65,7 @@ pub struct NodeIdentity {
 }
 
 /// What an action works on. Each target has one action at a time.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Target {
     Sandbox,
     Container(String),

@@ -1,6 +1,6 @@
 //! Computes a pod's status: phase and container statuses. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use jiff::Timestamp;
 use objects::{
@@ -136,7 +136,7 @@ pub fn is_init_complete(snapshot: &Snapshot, spec: &ContainerSpec) -> bool {
 }
 
 /// Probe results from the pod's status in the API. A restarted kubelet uses them until its own probes have results.
-pub fn known_probe_results(pod: &Pod, state: &PodState) -> BTreeMap<String, ProbeResults> {
+pub fn known_probe_results(pod: &Pod, state: &PodState) -> HashMap<String, ProbeResults> {
     let known = known_status(pod);
     let success_if = |holds: bool| if holds { ProbeResult::Success } else { ProbeResult::Unknown };
     let of = |reported: &ContainerStatus| {

@@ -4,7 +4,7 @@
 mod worker;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, hash_map::Entry},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet, hash_map::Entry},
     sync::Arc,
     time::Duration,
 };
@@ -65,7 +65,7 @@ pub struct RuntimeTimings {
 }
 
 /// A pod as the runtime lists it: container ids, and whether they run. Reveals lost events.
-type SeenPod = (PodKey, BTreeSet<(String, bool)>);
+type SeenPod = (PodKey, HashSet<(String, bool)>);
 
 /// A pod whose admission has panicked. Its worker, if it has one, goes on with an earlier version of it.
 struct Postponed {
@@ -407,7 +407,7 @@ impl PodWorkers {
         self.list_retry.reset();
         let mut by_uid: HashMap<String, SeenPod> = HashMap::new();
         for ContainerSummary { id, pod, running, .. } in summaries {
-            by_uid.entry(pod.uid.clone()).or_insert_with(|| (pod, BTreeSet::new())).1.insert((id, running));
+            by_uid.entry(pod.uid.clone()).or_insert_with(|| (pod, HashSet::new())).1.insert((id, running));
         }
         let stale: Vec<&String> =
             self.workers.keys().filter(|uid| self.last_seen.get(*uid) != by_uid.get(*uid)).collect();
@@ -438,7 +438,7 @@ fn started_first(changes: Vec<Change>) -> Vec<Change> {
     };
     let has_started =
         |(_, after): &&Change| after.as_ref().is_some_and(|pod| objects::pod::status(pod).start_time.is_some());
-    let started: BTreeSet<_> = changes.iter().filter(has_started).map(name).collect();
+    let started: HashSet<_> = changes.iter().filter(has_started).map(name).collect();
     let (mut sorted, new): (Vec<Change>, Vec<Change>) =
         changes.into_iter().partition(|change| started.contains(&name(change)));
     sorted.extend(new);

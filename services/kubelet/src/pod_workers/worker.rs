@@ -4,7 +4,7 @@
 //! Workers do not block each other. Dropping a worker does not affect containers.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::Arc,
     time::Duration,
 };
@@ -147,12 +147,12 @@ pub fn spawn(
         has_restored_probes: false,
         is_network_restored: false,
         network_retry: Retry::new(RETRY, RETRY_MAX),
-        probes: BTreeMap::new(),
+        probes: HashMap::new(),
         probe_tasks: HashMap::new(),
-        failures: BTreeMap::new(),
+        failures: HashMap::new(),
         devices: BTreeMap::new(),
         messages: BTreeMap::new(),
-        busy: BTreeSet::new(),
+        busy: HashSet::new(),
         starting: BTreeSet::new(),
         restarting: BTreeSet::new(),
         pre_stopped: BTreeSet::new(),
@@ -219,14 +219,14 @@ struct Worker {
     /// The network of a pod that was running before the kubelet started has been checked.
     is_network_restored: bool,
     network_retry: Retry,
-    probes: BTreeMap<String, ProbeResults>,
+    probes: HashMap<String, ProbeResults>,
     /// Running probes by container id and kind.
     probe_tasks: HashMap<(String, ProbeKind), AbortHandle>,
-    failures: BTreeMap<String, Failure>,
+    failures: HashMap<String, Failure>,
     /// Health of the pod's devices by container.
     devices: BTreeMap<String, Vec<ResourceStatus>>,
     messages: BTreeMap<String, String>,
-    busy: BTreeSet<Target>,
+    busy: HashSet<Target>,
     starting: BTreeSet<String>,
     /// Ids of containers that were stopped to start them again.
     restarting: BTreeSet<String>,
@@ -684,7 +684,7 @@ impl Worker {
 
     /// Starts missing probes, and stops those whose container has ended.
     fn sync_probes(&mut self) {
-        let running: BTreeMap<&str, &Container> =
+        let running: HashMap<&str, &Container> =
             self.state.containers.iter().filter(|c| c.is_running()).map(|c| (c.id.as_str(), c)).collect();
         let is_deleted = self.orphaned || self.pod.meta().deletion_timestamp.is_some();
         self.probe_tasks.retain(|(id, kind), task| {

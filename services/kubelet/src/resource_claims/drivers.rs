@@ -3,7 +3,7 @@
 //! Follows `DRAPluginManager`.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     error::Error as _,
     path::PathBuf,
     sync::{
@@ -96,7 +96,7 @@ pub struct Drivers {
     /// By name. In a rolling update a driver has two.
     instances: BTreeMap<String, Vec<Instance>>,
     /// Drivers without a running instance, each with what ends the task that withdraws its devices.
-    lost: BTreeMap<String, Shutdown>,
+    lost: HashMap<String, Shutdown>,
 }
 
 impl Drivers {

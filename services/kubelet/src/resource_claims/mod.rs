@@ -10,7 +10,7 @@ pub mod prepared;
 mod tests;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     path::PathBuf,
     sync::{Arc, Weak},
 };
@@ -59,7 +59,7 @@ pub struct ClaimManager {
     claims: Mutex<PreparedClaims>,
     /// A lock for each claim that is being worked on: pods may share a claim, and a slow driver must not
     /// hold up the pods of other claims.
-    turns: Mutex<BTreeMap<ClaimName, Weak<tokio::sync::Mutex<()>>>>,
+    turns: Mutex<HashMap<ClaimName, Weak<tokio::sync::Mutex<()>>>>,
     /// Held while the claims of unknown pods are unprepared.
     unpreparing: Arc<tokio::sync::Mutex<()>>,
     /// None: nothing outlives the process.

@@ -2,7 +2,7 @@
 //!
 //! [`plan`] compares both sides. It is repeated after each change, and once the API server answers again.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use api_client::{Cache, Client, Reflector};
 use objects::annotation::{CONFIG_HASH, CONFIG_MIRROR};
@@ -28,7 +28,7 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 const REPEAT_DELAY: Duration = Duration::from_secs(1);
 
 /// The last status written to each mirror pod, by its uid, and the resource version it led to.
-type Sent = BTreeMap<String, (PodStatus, String)>;
+type Sent = HashMap<String, (PodStatus, String)>;
 
 #[derive(Clone, Debug, PartialEq)]
 enum Action {

@@ -3,11 +3,7 @@
 //! A token is requested for one pod, and renewed long before it expires. The last one is kept in memory, so that containers
 //! restart while the API is unavailable.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use api_client::Client;
 use futures::{FutureExt, future::BoxFuture};
@@ -43,7 +39,7 @@ const RETRY: SignedDuration = SignedDuration::from_secs(30);
 const RENEWAL_MAX: Duration = Duration::from_secs(5);
 
 /// What a volume wants a token for.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TokenUse {
     /// Empty: the API server.
     audience: String,
@@ -57,7 +53,7 @@ impl From<&ServiceAccountTokenProjection> for TokenUse {
 }
 
 /// The tokens of one pod.
-pub type Tokens = BTreeMap<TokenUse, String>;
+pub type Tokens = HashMap<TokenUse, String>;
 
 #[derive(Clone, Debug)]
 struct Token {
@@ -75,7 +71,7 @@ impl Token {
 }
 
 struct CachedTokens {
-    tokens: BTreeMap<TokenUse, Token>,
+    tokens: HashMap<TokenUse, Token>,
     /// When the first of them must be renewed.
     renew_at: Timestamp,
     /// The last renewal failed, and was logged.
@@ -94,7 +90,7 @@ pub struct PodTokens {
     /// By pod uid.
     held: Mutex<HashMap<String, CachedTokens>>,
     /// Those of CSI drivers, by pod uid. They are renewed when the driver is called.
-    of_drivers: Mutex<BTreeMap<(String, TokenUse), Token>>,
+    of_drivers: Mutex<HashMap<(String, TokenUse), Token>>,
 }
 
 impl PodTokens {
@@ -141,7 +137,7 @@ impl PodTokens {
         let uid = &pod.meta().uid;
         let retry_at = later(self.clock.now(), RETRY);
         // Before the first request, which may fail: the pod may run already.
-        let new = || CachedTokens { tokens: BTreeMap::new(), renew_at: retry_at, is_failing: false };
+        let new = || CachedTokens { tokens: HashMap::new(), renew_at: retry_at, is_failing: false };
         self.held.lock().entry(uid.clone()).or_insert_with(new);
         for (volume, wanted) in wanted {
             let token = self.token(pod, &wanted).await;

@@ -4,7 +4,7 @@
 //! edits that Docker's API cannot express, such as hooks, are refused.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, HashSet},
     fs,
     path::{Path, PathBuf},
 };
@@ -96,7 +96,7 @@ fn parse(text: &str) -> anyhow::Result<Spec> {
 /// The container with the edits of its CDI devices in place of their names. `folders` has the specs of each of [`FOLDERS`].
 /// Follows `InjectDevices` of the interface's library.
 pub fn inject(mut config: ContainerConfig, folders: &[Vec<Spec>]) -> Result<ContainerConfig, Error> {
-    let mut seen = BTreeSet::new();
+    let mut seen = HashSet::new();
     for name in std::mem::take(&mut config.cdi_devices) {
         for edits in edits_of(&name, folders, &mut seen)? {
             edits.apply(&mut config).map_err(|edit| Error::Unsupported { device: name.clone(), edit })?;
@@ -107,7 +107,7 @@ pub fn inject(mut config: ContainerConfig, folders: &[Vec<Spec>]) -> Result<Cont
 
 /// The container with the variables of its CDI devices. All else is left to Docker, which may have specs in other folders.
 pub fn with_variables(mut config: ContainerConfig, folders: &[Vec<Spec>]) -> ContainerConfig {
-    let mut seen = BTreeSet::new();
+    let mut seen = HashSet::new();
     for name in &config.cdi_devices {
         for edits in edits_of(name, folders, &mut seen).unwrap_or_default() {
             edits.set_variables(&mut config.env);
@@ -120,7 +120,7 @@ pub fn with_variables(mut config: ContainerConfig, folders: &[Vec<Spec>]) -> Con
 fn edits_of<'a>(
     name: &str,
     folders: &'a [Vec<Spec>],
-    seen: &mut BTreeSet<(usize, usize)>,
+    seen: &mut HashSet<(usize, usize)>,
 ) -> Result<Vec<&'a Edits>, Error> {
     let (place, device) = find(name, folders)?;
     let of_spec = seen.insert(place).then(|| &folders[place.0][place.1].container_edits);

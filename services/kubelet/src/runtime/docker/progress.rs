@@ -1,6 +1,6 @@
 //! Long requests: Docker reports their progress in a stream of messages.
 
-use std::{collections::BTreeMap, pin::pin, time::Duration};
+use std::{collections::HashMap, pin::pin, time::Duration};
 
 use bollard::{errors::Error as BollardError, models::CreateImageInfo};
 use futures::{Stream, StreamExt};
@@ -17,14 +17,14 @@ const FIRST_REPORT: Duration = Duration::from_secs(10);
 
 /// Sums up the messages of a pull, which are each about one layer.
 pub struct Layers {
-    by_id: BTreeMap<String, PullProgress>,
+    by_id: HashMap<String, PullProgress>,
     reported_at: Instant,
     interval: Duration,
 }
 
 impl Layers {
     pub fn new() -> Self {
-        Self { by_id: BTreeMap::new(), reported_at: Instant::now(), interval: FIRST_REPORT }
+        Self { by_id: HashMap::new(), reported_at: Instant::now(), interval: FIRST_REPORT }
     }
 
     /// Returns the sum when a report is due.

@@ -1,6 +1,9 @@
 //! `/runningpods`: the pods of which the runtime runs anything, whatever the API says. Pure.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 use proto::{
     Kind,
@@ -14,7 +17,7 @@ use crate::{
 
 /// Each has its name and its running containers, with their images if the pod is `known`. Follows `GetRunningPods`.
 pub fn running_pods(summaries: &[ContainerSummary], known: &[Arc<Pod>]) -> Vec<Arc<Pod>> {
-    let known: BTreeMap<&str, &Pod> = known.iter().map(|pod| (pod.meta().uid.as_str(), &**pod)).collect();
+    let known: HashMap<&str, &Pod> = known.iter().map(|pod| (pod.meta().uid.as_str(), &**pod)).collect();
     let mut pods = BTreeMap::new();
     for summary in summaries.iter().filter(|summary| summary.running) {
         let key = &summary.pod;

@@ -1,7 +1,7 @@
 //! Volumes that have a CSI driver: mounts them, lets them be refreshed, and gives them back.
 
 use std::{
-    collections::{BTreeMap, hash_map::Entry},
+    collections::{HashMap, hash_map::Entry},
     path::Path,
     sync::Arc,
     time::Duration,
@@ -69,10 +69,10 @@ impl ClaimedVolumes {
     }
 
     /// The space of a pod's volumes that their drivers measure, by the volumes' names in the pod.
-    pub async fn spaces_by_drivers(&self, uid: &str) -> BTreeMap<String, DiskSpace> {
+    pub async fn spaces_by_drivers(&self, uid: &str) -> HashMap<String, DiskSpace> {
         let known = self.prepared.lock().get(uid).cloned().filter(|pod| !pod.is_released);
-        let (Some(csi), Some(pod)) = (&self.csi, known) else { return BTreeMap::new() };
-        let mut spaces = BTreeMap::new();
+        let (Some(csi), Some(pod)) = (&self.csi, known) else { return HashMap::new() };
+        let mut spaces = HashMap::new();
         for (name, prepared) in pod.volumes {
             if let Some(csi_volume) = prepared.csi_volume
                 && let Some(space) = csi.space(uid, &csi_volume).await

@@ -310,9 +310,9 @@ impl ClaimedVolumes {
     }
 
     /// Where the volumes of a pod are mounted on the node, by their names in the pod. Devices are not.
-    pub fn folders(&self, uid: &str) -> BTreeMap<String, PathBuf> {
+    pub fn folders(&self, uid: &str) -> HashMap<String, PathBuf> {
         let prepared = self.prepared.lock();
-        let Some(pod) = prepared.get(uid) else { return BTreeMap::new() };
+        let Some(pod) = prepared.get(uid) else { return HashMap::new() };
         let mounted = pod.volumes.iter().filter(|(_, known)| !known.volume.is_block);
         let mounted =
             mounted.filter(|(_, known)| !pod.is_released || known.csi_volume.is_none() && known.device.is_none());

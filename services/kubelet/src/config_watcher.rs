@@ -3,7 +3,7 @@
 //! Objects are requested by name, because a node may read only those that its pods refer to.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
     time::Duration,
 };
@@ -22,7 +22,7 @@ use proto::{
 use tokio::sync::{Notify, mpsc};
 use tracing::{debug, warn};
 
-use crate::{pod::snapshot::key, retry::Retry, volume::payload::References};
+use crate::{retry::Retry, volume::payload::References};
 
 /// Delay before a failed watch is retried.
 const RETRY: Duration = Duration::from_millis(500);
@@ -35,8 +35,8 @@ const WATCHED_MAX: usize = 256;
 /// The ConfigMaps and Secrets that a pod refers to, by name. Missing objects are left out.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigObjects {
-    pub config_maps: BTreeMap<String, ConfigMap>,
-    pub secrets: BTreeMap<String, Secret>,
+    pub config_maps: HashMap<String, ConfigMap>,
+    pub secrets: HashMap<String, Secret>,
 }
 
 /// A reference to a ConfigMap or Secret.
@@ -72,10 +72,10 @@ struct PodObjects {
 }
 
 /// Why objects cannot be read.
-struct ReadError {
-    message: String,
+enum ReadError {
     /// The API does not answer. It may answer later.
-    is_outage: bool,
+    Unavailable(String),
+    Refused(String),
 }
 
 impl ConfigWatcher {
@@ -100,9 +100,9 @@ impl ConfigWatcher {
         let read = self.read(namespace, references);
         let answer = match last_read {
             None => read.await,
-            Some(_) => tokio::time::timeout(ANSWER_MAX, read).await.unwrap_or_else(|_| {
-                Err(ReadError { message: format!("no answer within {ANSWER_MAX:?}"), is_outage: true })
-            }),
+            Some(_) => tokio::time::timeout(ANSWER_MAX, read)
+                .await
+                .unwrap_or_else(|_| Err(ReadError::Unavailable(format!("no answer within {ANSWER_MAX:?}")))),
         };
         match (answer, last_read) {
             (Ok(objects), _) => {
@@ -112,11 +112,11 @@ impl ConfigWatcher {
                 }
                 Ok(objects)
             }
-            (Err(error), Some(last_read)) if error.is_outage => {
-                debug!(pod = %key(pod), error = error.message, "using the ConfigMaps and Secrets that were read before");
+            (Err(ReadError::Unavailable(error)), Some(last_read)) => {
+                debug!(error, "using the ConfigMaps and Secrets that were read before");
                 Ok(last_read)
             }
-            (Err(error), _) => Err(error.message),
+            (Err(ReadError::Unavailable(error) | ReadError::Refused(error)), _) => Err(error),
         }
     }
 
@@ -139,10 +139,10 @@ impl ConfigWatcher {
         match self.client.get::<K>(namespace, name).await {
             Ok(found) => Ok(Some(found)),
             Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(ReadError {
-                message: format!("get {} {namespace}/{name}: {error}", K::PLURAL),
-                is_outage: error.is_transient(),
-            }),
+            Err(error) => {
+                let message = format!("get {} {namespace}/{name}: {error}", K::PLURAL);
+                Err(if error.is_transient() { ReadError::Unavailable(message) } else { ReadError::Refused(message) })
+            }
         }
     }
 
@@ -244,7 +244,7 @@ impl ConfigWatcher {
         // The initial state counts as a change: it may differ from what was read before the watch began.
         while let Some(message) = stream.next().await.transpose()? {
             retry.reset();
-            let changed_refs: BTreeSet<&ObjectRef> =
+            let changed_refs: HashSet<&ObjectRef> =
                 message.events.iter().filter_map(|event| names.get(event.set as usize).copied()).collect();
             let uids: Vec<String> = {
                 let pods = self.shared.pods.lock();

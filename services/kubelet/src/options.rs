@@ -3,15 +3,16 @@
 use std::{collections::BTreeMap, net::IpAddr, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use ipnet::Ipv4Net;
-use model::ip_family::Cidrs;
+use objects::ip_family::Cidrs;
 use tokio::sync::Semaphore;
 
 use crate::{
     eviction::EvictionOptions,
     image::ImageOptions,
     network,
-    pod::backoff::BackoffPolicy,
+    pod::{backoff::BackoffPolicy, dns::ClusterDns},
     runtime::{docker::LogDriver, fake::Fake},
+    volume::Volumes,
 };
 
 /// The container runtime.
@@ -163,6 +164,14 @@ impl Options {
     /// Where the folders of local volumes are.
     pub(crate) fn volume_folders(&self) -> PathBuf {
         self.root_dir.join("volumes")
+    }
+
+    pub(crate) fn volumes(&self) -> Volumes {
+        Volumes::new(self.root_dir.clone(), self.dns(), self.resolv_conf.clone())
+    }
+
+    pub(crate) fn dns(&self) -> ClusterDns {
+        ClusterDns { servers: self.cluster_dns.clone(), domain: self.cluster_domain.clone() }
     }
 
     pub(crate) fn network(&self) -> network::Config {

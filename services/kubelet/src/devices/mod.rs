@@ -10,7 +10,7 @@ pub mod registration;
 mod tests;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -19,13 +19,14 @@ use std::{
     time::Duration,
 };
 
-use model::{
+use objects::{
     pod::{containers, is_sidecar, spec},
     resource_claim::extended_requests,
     resources::Amount,
 };
 use parking_lot::Mutex;
 use process_runtime::shutdown::Shutdown;
+use prost::Message;
 use proto::{
     Kind,
     k8s::core::v1::{Container, Pod, ResourceStatus},
@@ -35,13 +36,16 @@ use tonic::transport::Channel;
 use tracing::{info, warn};
 
 use crate::{
+    grpc::client::unary,
     plugin_api::v1beta1::{
-        AllocateRequest, ContainerAllocateRequest, ContainerAllocateResponse, ContainerPreferredAllocationRequest,
-        DevicePluginOptions, Empty, PreStartContainerRequest, PreferredAllocationRequest,
-        device_plugin_client::DevicePluginClient,
+        AllocateRequest, AllocateResponse, ContainerAllocateRequest, ContainerAllocateResponse,
+        ContainerPreferredAllocationRequest, DevicePluginOptions, Empty, PreStartContainerRequest,
+        PreferredAllocationRequest, PreferredAllocationResponse, device_plugin_client::DevicePluginClient,
+        device_plugin_server::SERVICE_NAME,
     },
     plugin_registration::connect,
-    runtime::{Device, Mount},
+    runtime::{ContainerDevices, Device, Mount},
+    tasks,
 };
 use ledger::{Allocation, Candidates, DeviceCounts, Devices, Ledger, Request};
 
@@ -53,21 +57,10 @@ const PRE_START_MAX: Duration = Duration::from_secs(30);
 /// How long the node reports the devices of a plugin that is gone. It may only be restarted.
 const LOST_AFTER: Duration = Duration::from_secs(300);
 
-/// What a container gets with its devices.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct ContainerDevices {
-    pub env: Vec<(String, String)>,
-    pub mounts: Vec<Mount>,
-    pub devices: Vec<Device>,
-    pub annotations: BTreeMap<String, String>,
-    /// Names of the Container Device Interface: "example.com/gpu=0".
-    pub cdi_devices: Vec<String>,
-}
-
 /// A registered plugin.
 #[derive(Clone)]
 struct Plugin {
-    client: DevicePluginClient<Channel>,
+    channel: Channel,
     options: DevicePluginOptions,
     /// Tells it from an earlier plugin of the same resource.
     number: u64,
@@ -77,9 +70,9 @@ struct Plugin {
 pub struct DeviceManager {
     ledger: Mutex<Ledger>,
     /// By resource.
-    plugins: Mutex<BTreeMap<String, Plugin>>,
+    plugins: Mutex<HashMap<String, Plugin>>,
     /// For each resource one allocation at a time: which devices are free depends on the one before.
-    turns: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
+    turns: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
     last_number: AtomicU64,
     /// None: nothing outlives the process.
     checkpoint: Option<PathBuf>,
@@ -118,16 +111,16 @@ impl DeviceManager {
         if !is_extended(resource) {
             return Err(format!("the ResourceName {resource:?} is invalid: it has the form \"example.com/gpu\""));
         }
-        let mut client = DevicePluginClient::new(connect(socket));
-        let options = answer(client.get_device_plugin_options(Empty {}), OPTIONS_MAX).await;
+        let channel = connect(socket);
+        let options = call(&channel, "GetDevicePluginOptions", Empty {}, OPTIONS_MAX).await;
         let options = options.map_err(|error| format!("failed to get device plugin options: {error}"))?;
         let number = self.last_number.fetch_add(1, Ordering::Relaxed) + 1;
-        self.plugins.lock().insert(resource.to_owned(), Plugin { client: client.clone(), options, number });
+        self.plugins.lock().insert(resource.to_owned(), Plugin { channel: channel.clone(), options, number });
         info!(resource, socket = %socket.display(), "device plugin registered");
         let (manager, resource) = (self.clone(), resource.to_owned());
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             let following = async {
-                manager.follow(&resource, number, client).await;
+                manager.follow(&resource, number, DevicePluginClient::new(channel)).await;
                 manager.lose(&resource, number).await;
             };
             tokio::select! {
@@ -188,7 +181,7 @@ impl DeviceManager {
         if let Some(path) = &self.checkpoint
             && let Err(error) = checkpoint::write(path, &self.ledger.lock())
         {
-            warn!(path = %path.display(), %error, "cannot save which containers have which devices");
+            warn!(path = %path.display(), %error, "cannot write the device checkpoint");
         }
     }
 
@@ -253,21 +246,15 @@ impl DeviceManager {
             return Ok(self.ledger.lock().allocation(request).map(|own| own.devices.clone()).unwrap_or_default());
         };
         let plugin = self.plugins.lock().get(request.resource).cloned();
-        let mut plugin = plugin.ok_or_else(|| format!("unknown Device Plugin {}", request.resource))?;
-        let preferred = preferred(&mut plugin, request, &candidates).await?;
+        let plugin = plugin.ok_or_else(|| format!("unknown Device Plugin {}", request.resource))?;
+        let preferred = preferred(&plugin, request, &candidates).await?;
         let devices = self.ledger.lock().reserve(request, &candidates, &preferred);
         let wanted = ContainerAllocateRequest { devices_ids: devices.iter().cloned().collect() };
         let wanted = AllocateRequest { container_requests: vec![wanted] };
-        let answered = answer(plugin.client.allocate(wanted), ALLOCATE_MAX).await?;
+        let answered = call::<AllocateResponse>(&plugin.channel, "Allocate", wanted, ALLOCATE_MAX).await?;
         let answer = answered.container_responses.into_iter().next();
         let answer = answer.ok_or("no containers return in allocation response")?;
-        info!(
-            pod = request.pod,
-            container = request.container,
-            resource = request.resource,
-            ?devices,
-            "gave devices to a container"
-        );
+        info!(container = request.container, resource = request.resource, ?devices, "allocated devices");
         self.ledger.lock().store(request, Allocation { devices: devices.clone(), answer: Some(answer) });
         self.save();
         Ok(devices)
@@ -298,10 +285,10 @@ impl DeviceManager {
 
     async fn pre_start(&self, request: &Request<'_>, devices: BTreeSet<String>) -> Result<(), String> {
         let plugin = self.plugins.lock().get(request.resource).cloned();
-        let Some(mut plugin) = plugin.filter(|plugin| plugin.options.pre_start_required) else { return Ok(()) };
+        let Some(plugin) = plugin.filter(|plugin| plugin.options.pre_start_required) else { return Ok(()) };
         let devices = PreStartContainerRequest { devices_ids: devices.into_iter().collect() };
-        let started = answer(plugin.client.pre_start_container(devices), PRE_START_MAX).await;
-        started.map(drop).map_err(|error| format!("device plugin PreStartContainer rpc failed with err: {error}"))
+        let started = call::<()>(&plugin.channel, "PreStartContainer", devices, PRE_START_MAX).await;
+        started.map_err(|error| format!("device plugin PreStartContainer rpc failed with err: {error}"))
     }
 
     /// Frees the devices of a pod whose containers have ended.
@@ -325,7 +312,7 @@ impl DeviceManager {
 }
 
 /// The devices that the plugin would choose, if it wants to and there is a choice.
-async fn preferred(plugin: &mut Plugin, request: &Request<'_>, from: &Candidates) -> Result<BTreeSet<String>, String> {
+async fn preferred(plugin: &Plugin, request: &Request<'_>, from: &Candidates) -> Result<BTreeSet<String>, String> {
     let has_choice = from.reused.len() + from.free.len() > request.count;
     if !plugin.options.get_preferred_allocation_available || !has_choice {
         return Ok(BTreeSet::new());
@@ -336,10 +323,23 @@ async fn preferred(plugin: &mut Plugin, request: &Request<'_>, from: &Candidates
         allocation_size: i32::try_from(request.count).unwrap_or(i32::MAX),
     };
     let wanted = PreferredAllocationRequest { container_requests: vec![wanted] };
-    let answered = answer(plugin.client.get_preferred_allocation(wanted), OPTIONS_MAX).await;
+    let answered =
+        call::<PreferredAllocationResponse>(&plugin.channel, "GetPreferredAllocation", wanted, OPTIONS_MAX).await;
     let answered =
         answered.map_err(|error| format!("device plugin GetPreferredAllocation rpc failed with err: {error}"))?;
     Ok(answered.container_responses.into_iter().flat_map(|preferred| preferred.device_i_ds).collect())
+}
+
+async fn call<A: Message + Default>(
+    channel: &Channel,
+    method: &str,
+    request: impl Message,
+    limit: Duration,
+) -> Result<A, String> {
+    match tokio::time::timeout(limit, unary(channel, SERVICE_NAME, method, request)).await {
+        Ok(answer) => answer.map_err(|status| status.message().to_owned()),
+        Err(_) => Err(format!("the device plugin has not answered within {limit:?}")),
+    }
 }
 
 impl ContainerDevices {
@@ -385,16 +385,6 @@ impl ContainerDevices {
 /// Whether this is the name of a resource that the node does not have by itself, as "example.com/gpu".
 fn is_extended(name: &str) -> bool {
     let is_own = |domain: &str| domain == "kubernetes.io" || domain.ends_with(".kubernetes.io");
-    name.split_once('/').is_some_and(|(domain, _)| !is_own(domain)) && model::validate::qualified_name(name).is_empty()
-}
-
-async fn answer<T>(
-    call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-    limit: Duration,
-) -> Result<T, String> {
-    match tokio::time::timeout(limit, call).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
-        Ok(Err(status)) => Err(status.message().to_owned()),
-        Err(_) => Err(format!("the device plugin has not answered within {limit:?}")),
-    }
+    name.split_once('/').is_some_and(|(domain, _)| !is_own(domain))
+        && objects::validate::qualified_name(name).is_empty()
 }

@@ -9,10 +9,11 @@ mod machine;
 pub mod ranking;
 pub mod threshold;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use api_client::panics::{contain, contain_async};
 use jiff::Timestamp;
+use objects::reason::EVICTED;
 use process_runtime::shutdown::Shutdown;
 use proto::{
     Kind,
@@ -22,7 +23,7 @@ use tokio::{
     sync::{mpsc, watch},
     time::Instant,
 };
-use tracing::{info, warn};
+use tracing::{Instrument, info, warn};
 
 use crate::{
     cgroup,
@@ -31,23 +32,23 @@ use crate::{
     image::collector::ImageCollector,
     panics::EVICTION,
     pod::{
-        admission::Rejection,
-        in_use::check_unused,
+        admission::{Rejection, is_critical},
         runtime_config::{NodeConfig, cgroup_parent},
         snapshot::{key, spec},
     },
-    runtime::{ContainerSummary, Runtime},
+    pressure::{Pressure, Pressures},
+    runtime::{ContainerSummary, Runtime, in_use::check_unused},
+    spans::pod_span,
     static_pods::NodePods,
+    tasks,
     volume::Volumes,
 };
 use decision::{Decision, History, Reclaim, decide, is_crossed};
 use limits::PodDiskUse;
 pub use machine::Machine;
-use ranking::{Candidate, is_critical, rank};
-pub use threshold::{Pressure, Threshold};
+use ranking::{Candidate, rank};
+pub use threshold::Threshold;
 
-/// Reason of evicted pods, and of pods that a node in need does not accept.
-pub const EVICTED: &str = "Evicted";
 /// What a hard threshold or a limit leaves a pod, in seconds.
 const GRACE_SECONDS: i64 = 1;
 /// How long to wait for an evicted pod to end before another one is evicted.
@@ -79,9 +80,6 @@ impl Default for EvictionOptions {
     }
 }
 
-/// What the node is short of.
-pub type Pressures = BTreeSet<Pressure>;
-
 /// The uid of a pod to evict, and why.
 pub type Eviction = (String, Rejection);
 
@@ -102,12 +100,12 @@ pub struct EvictionManager {
 }
 
 /// When the files of pods are measured again: the longer that takes, the rarer.
-struct Pace {
+struct DiskScanSchedule {
     next: Instant,
     last_duration: Duration,
 }
 
-impl Pace {
+impl DiskScanSchedule {
     fn new(now: Instant) -> Self {
         Self { next: now, last_duration: Duration::ZERO }
     }
@@ -123,14 +121,14 @@ impl Pace {
 impl EvictionManager {
     /// Runs until shutdown.
     pub async fn run(self, shutdown: Shutdown) {
-        let (mut history, mut pace) = (History::default(), Pace::new(Instant::now()));
+        let (mut history, mut schedule) = (History::default(), DiskScanSchedule::new(Instant::now()));
         loop {
             tokio::select! {
                 () = shutdown.triggered() => return,
                 () = tokio::time::sleep(self.options.interval) => {}
             }
             // Pods are ranked together, so a panic there has none to name. The next round tries again.
-            let evicted = contain_async(EVICTION, &self.node.meta().name, self.evict(&mut history, &mut pace));
+            let evicted = contain_async(EVICTION, &self.node.meta().name, self.evict(&mut history, &mut schedule));
             let evicted = evicted.await.unwrap_or_default();
             if !evicted.is_empty() {
                 tokio::select! {
@@ -142,7 +140,7 @@ impl EvictionManager {
     }
 
     /// Measures once. Returns the uids of the pods that it evicted.
-    async fn evict(&self, history: &mut History, pace: &mut Pace) -> Vec<String> {
+    async fn evict(&self, history: &mut History, schedule: &mut DiskScanSchedule) -> Vec<String> {
         let (options, observed) = (&self.options, self.machine.observe());
         let Decision { pressures, crossed } =
             decide(history, &options.thresholds, &observed, options.transition, Timestamp::now());
@@ -152,10 +150,10 @@ impl EvictionManager {
         // Measuring files takes long, and memory runs out meanwhile. A full disk may have its cause in a pod above its
         // limits.
         let mut evicted = self.relieve(urgent.first().copied()).await;
-        if evicted.is_empty() && pace.next <= Instant::now() {
+        if evicted.is_empty() && schedule.next <= Instant::now() {
             let began = Instant::now();
             evicted = self.evict_above_limits().await;
-            pace.measured(began, Instant::now());
+            schedule.measured(began, Instant::now());
         }
         if evicted.is_empty() {
             evicted = self.relieve(disk.first().copied()).await;
@@ -179,7 +177,7 @@ impl EvictionManager {
     /// Pods that run on this node and may be evicted.
     fn active_pods(&self) -> Vec<Arc<Pod>> {
         let pods = self.pods.list().into_iter();
-        pods.filter(|pod| !model::pod::is_terminal(pod) && !is_critical(pod)).collect()
+        pods.filter(|pod| !objects::pod::is_terminal(pod) && !is_critical(pod)).collect()
     }
 
     async fn evict_above_limits(&self) -> Vec<String> {
@@ -200,8 +198,8 @@ impl EvictionManager {
     async fn reclaim_disk(&self) -> bool {
         // Without this list nobody knows which containers still run.
         if let Ok(containers) = self.runtime.pods().await {
-            for pod in self.pods.list().iter().filter(|pod| model::pod::is_terminal(pod)) {
-                self.reclaim_disk_of(pod, &containers).await;
+            for pod in self.pods.list().iter().filter(|pod| objects::pod::is_terminal(pod)) {
+                self.reclaim_disk_of(pod, &containers).instrument(pod_span(&key(pod))).await;
             }
         }
         if let Err(error) = self.images.remove_unused().await {
@@ -222,11 +220,11 @@ impl EvictionManager {
         }
         for container in own {
             if let Err(error) = self.runtime.remove_container(&container.id).await {
-                warn!(pod = %key(pod), %error, "cannot remove a dead container to free its disk space");
+                warn!(%error, "cannot remove a dead container to free its disk space");
             }
         }
         if let Err(error) = self.volumes.remove_written_files(uid).await {
-            warn!(pod = %key(pod), %error, "cannot remove what containers have written to free its disk space");
+            warn!(%error, "cannot remove what containers have written to free its disk space");
         }
     }
 
@@ -246,7 +244,7 @@ impl EvictionManager {
         }
         rank(&mut candidates, threshold.signal);
         let Some(Candidate { pod, .. }) = candidates.into_iter().next() else {
-            warn!(resource = threshold.signal.resource(), "the node is short of this, and there is no pod to evict");
+            warn!(resource = threshold.signal.resource(), "eviction threshold met, but no pod can be evicted");
             return None;
         };
         let uses = self.uses_of_containers(&pod, threshold).await;
@@ -290,14 +288,14 @@ impl EvictionManager {
         }
         for (name, _) in limits::empty_dirs_on_disk(pod) {
             let folder = self.volumes.empty_dir(uid, name);
-            let files = tokio::task::spawn_blocking(move || disk_use(&folder)).await;
+            let files = tasks::blocking(move || disk_use(&folder)).await;
             used.empty_dirs.insert(name.to_owned(), files.ok().and_then(Result::ok).unwrap_or_default());
         }
         used
     }
 
     async fn send(&self, pod: &Pod, rejection: Rejection) {
-        info!(pod = %key(pod), why = rejection.message, "evicting a pod");
+        info!(parent: &pod_span(&key(pod)), why = rejection.message, "evicting a pod");
         self.events.warning(pod, EVICTED, &rejection.message);
         // The receiver lives as long as the kubelet.
         let _ = self.evictions.send((pod.meta().uid.clone(), rejection)).await;
@@ -324,10 +322,10 @@ mod tests {
     #[test]
     fn only_measurements_that_stay_slow_become_rare() {
         let (start, second) = (Instant::now(), Duration::from_secs(1));
-        let mut pace = Pace::new(start);
-        pace.measured(start, start + second);
-        assert_eq!(pace.next, start + second);
-        pace.measured(start + second, start + 3 * second);
-        assert_eq!(pace.next, start + 3 * second + MEASURING_SHARE * second);
+        let mut schedule = DiskScanSchedule::new(start);
+        schedule.measured(start, start + second);
+        assert_eq!(schedule.next, start + second);
+        schedule.measured(start + second, start + 3 * second);
+        assert_eq!(schedule.next, start + 3 * second + MEASURING_SHARE * second);
     }
 }

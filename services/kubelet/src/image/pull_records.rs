@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::reference::Reference;
-use crate::{pod::pull_credentials::PullCredentials, runtime::Image};
+use crate::{image::pull_credentials::PullCredentials, runtime::Image};
 
 /// Which images need credentials although they are present.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -191,7 +191,7 @@ impl PullRecords {
         if let Some(path) = &self.path
             && let Err(error) = write(path, records)
         {
-            warn!(path = %path.display(), %error, "cannot record who has pulled which image");
+            warn!(path = %path.display(), %error, "cannot write the image pull records");
         }
     }
 }
@@ -206,7 +206,7 @@ fn read(path: &Path) -> Records {
     let read = fs::read(path).and_then(|text| Ok(serde_json::from_slice(&text)?));
     read.unwrap_or_else(|error| {
         if error.kind() != io::ErrorKind::NotFound {
-            warn!(path = %path.display(), %error, "cannot read who has pulled which image: all count as preloaded");
+            warn!(path = %path.display(), %error, "cannot read the image pull records: all images count as preloaded");
         }
         Records::default()
     })

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use futures::{StreamExt, TryStreamExt, channel::mpsc::UnboundedReceiver};
 use ipnet::IpNet;
-use model::ip_family::{Family, nth_address};
+use objects::ip_family::{Family, nth_address};
 use process_runtime::ports_and_paths;
 use rtnetlink::{
     Handle, LinkUnspec, LinkVxlan, MulticastGroup, RouteMessageBuilder, new_multicast_connection,
@@ -32,6 +32,7 @@ use super::{
     },
     routes::{Changes, LocalNode, NextHop, Routes, vxlan_overhead},
 };
+use crate::tasks;
 
 /// Route protocol number that marks our routes ("fs"). No routing daemon uses it.
 const PROTOCOL: RouteProtocol = RouteProtocol::Other(0xf5);
@@ -86,7 +87,7 @@ impl KernelRoutes {
         let (connection, handle, messages) =
             new_multicast_connection(&groups).map_err(io_error("subscribe to route changes"))?;
         // The task ends when the handle is dropped.
-        tokio::spawn(connection);
+        tasks::spawn(connection);
         Ok(Self { config, handle, messages })
     }
 

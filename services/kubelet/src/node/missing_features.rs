@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use super::machine_info::read_line;
+use crate::machine_info::read_line;
 
 /// A feature that does not work on this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +12,12 @@ pub struct MissingFeature {
     /// What needs the feature, and how to get it.
     pub remedy: &'static str,
 }
+
+/// IP forwarding, which the kubelet turns on with the pod network.
+pub const FORWARDING: &str = "Forwarding";
+
+/// Finds what a node needs of the kernel and lacks now.
+pub type KernelCheck = fn() -> Vec<MissingFeature>;
 
 /// Features whose presence cannot be determined are assumed to work.
 pub fn missing_features() -> Vec<MissingFeature> {
@@ -47,7 +53,7 @@ pub fn missing_features() -> Vec<MissingFeature> {
             "UDP traffic to Services and host ports may still go to deleted pods: install the program conntrack (`apt install conntrack`)",
         ),
         (
-            "Forwarding",
+            FORWARDING,
             read_line("/proc/sys/net/ipv4/ip_forward") != "0",
             "the pod network needs it: find what disabled it (/etc/sysctl.conf, /etc/sysctl.d), then `sysctl -w net.ipv4.ip_forward=1`",
         ),

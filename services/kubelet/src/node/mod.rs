@@ -2,8 +2,7 @@
 
 mod conditions;
 pub mod lease;
-mod machine_info;
-mod missing_features;
+pub mod missing_features;
 pub mod remembered;
 pub mod status;
 pub mod usage;
@@ -12,7 +11,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use api_client::{Client, Selection};
 use jiff::Timestamp;
-use model::volume::local;
+use objects::{label, volume::local};
 use proto::{
     Kind, codec,
     k8s::{
@@ -25,16 +24,16 @@ use proto::{
 };
 
 use crate::{
-    Options, RuntimeChoice,
+    Options,
     cgroup::Limits,
     devices::ledger::{DeviceCount, DeviceCounts},
     eviction::threshold::{Signal, Threshold},
+    machine_info::MachineInfo,
     pod::resources::node_limits,
     runtime::{Image, Version},
 };
 pub use conditions::Health;
 use conditions::conditions;
-pub use machine_info::{DiskSpace, MachineInfo, boot_time, has_app_armor, lasting_ipv6_addresses, meminfo, read_line};
 
 /// The kubelet version that the Node reports.
 pub const KUBELET_VERSION: &str = concat!("v1.36.0+forestay.", env!("CARGO_PKG_VERSION"));
@@ -59,7 +58,8 @@ pub struct Profile {
 }
 
 impl Profile {
-    pub fn new(options: &Options, machine: MachineInfo, version: Version, port: u16) -> Self {
+    /// What the hard ones of `thresholds` keep free is not allocatable.
+    pub fn new(options: &Options, thresholds: &[Threshold], machine: MachineInfo, version: Version, port: u16) -> Self {
         let quantity = |string: String| Quantity { string };
         let mut capacity: BTreeMap<String, Quantity> = [
             ("cpu".to_owned(), quantity(machine.cpus.to_string())),
@@ -83,8 +83,6 @@ impl Profile {
         for (name, reserved) in &options.reserved {
             reserve(name, &quantity(reserved.clone()));
         }
-        let is_hollow = matches!(options.runtime, RuntimeChoice::Fake(_));
-        let thresholds = if is_hollow { &[][..] } else { &options.eviction.thresholds };
         for (name, signal, whole) in [
             ("memory", Signal::MemoryAvailable, machine.memory_bytes),
             ("ephemeral-storage", Signal::NodeFsAvailable, machine.disk_bytes),
@@ -110,11 +108,11 @@ impl Profile {
     fn labels(&self) -> BTreeMap<String, String> {
         let mut labels = self.labels.clone();
         let own = [
-            ("kubernetes.io/hostname", self.name.as_str()),
-            ("kubernetes.io/os", "linux"),
-            ("kubernetes.io/arch", self.machine.architecture),
-            ("beta.kubernetes.io/os", "linux"),
-            ("beta.kubernetes.io/arch", self.machine.architecture),
+            (label::HOSTNAME, self.name.as_str()),
+            (label::OS, "linux"),
+            (label::ARCH, self.machine.architecture),
+            (label::BETA_OS, "linux"),
+            (label::BETA_ARCH, self.machine.architecture),
         ];
         labels.extend(own.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
         labels
@@ -327,19 +325,18 @@ mod tests {
 
     #[test]
     fn pods_may_use_what_is_neither_reserved_nor_kept_free() {
-        let mut options = Options {
+        let options = Options {
             capacity: [("cpu".to_owned(), "4".to_owned()), ("memory".to_owned(), "4Gi".to_owned())].into(),
             reserved: [("cpu".to_owned(), "500m".to_owned()), ("memory".to_owned(), "1Gi".to_owned())].into(),
             ..Options::default()
         };
-        let allocatable = |options: &Options| {
-            let profile = Profile::new(options, MachineInfo::default(), Version::default(), 0);
+        let allocatable = |thresholds: &[Threshold]| {
+            let profile = Profile::new(&options, thresholds, MachineInfo::default(), Version::default(), 0);
             (profile.allocatable["cpu"].milli(), profile.allocatable["memory"].value() >> 20, profile.pod_limits)
         };
         let limits = Limits { cpu_shares: 3584, memory_bytes: 3 << 30, ..Limits::default() };
-        assert_eq!(allocatable(&options), (3500, 3072 - 100, limits));
-        options.runtime = RuntimeChoice::Fake(crate::runtime::fake::Fake::new());
-        assert_eq!(allocatable(&options).1, 3072, "hollow nodes have no thresholds");
+        assert_eq!(allocatable(&options.eviction.thresholds), (3500, 3072 - 100, limits));
+        assert_eq!(allocatable(&[]).1, 3072);
     }
 
     /// Nodes wrote their status every ten seconds.

@@ -17,13 +17,9 @@ use proto::{
 };
 
 use super::{
+    env_file::{self, EnvFiles},
     expansion::{Allowance, PROGRAM_BYTES_MAX, TooLarge, expand},
     snapshot::{NodeIdentity, container as container_named, spec},
-};
-use crate::volume::{
-    certificates::CertificateFiles,
-    env_files::{self, EnvFiles},
-    tokens::Tokens,
 };
 
 /// The objects that values can refer to.
@@ -32,13 +28,9 @@ pub struct ValueSources<'a> {
     pub node: &'a NodeIdentity,
     pub pod_ips: &'a [IpAddr],
     /// ConfigMaps of the pod's namespace, by name.
-    pub config_maps: &'a BTreeMap<String, ConfigMap>,
+    pub config_maps: &'a HashMap<String, ConfigMap>,
     /// Secrets of the pod's namespace, by name.
-    pub secrets: &'a BTreeMap<String, Secret>,
-    /// Service-account tokens for the pod's volumes.
-    pub tokens: &'a Tokens,
-    /// Trust bundles, certificates and keys for the pod's volumes.
-    pub certificates: &'a CertificateFiles,
+    pub secrets: &'a HashMap<String, Secret>,
     /// Services of the pod's namespace, and `default/kubernetes`.
     pub services: &'a [std::sync::Arc<Service>],
     /// The node's allocatable resources: the limits of containers that have none.
@@ -202,7 +194,7 @@ fn variable_value(
 fn file_value(files: &EnvFiles, selector: &FileKeySelector) -> Result<Option<String>, Error> {
     let (key, path, volume) = (selector.key.clone(), selector.path.clone(), selector.volume_name.clone());
     let text = files.get(&(volume.clone(), path.clone())).map_or("", String::as_str);
-    match env_files::value(text, &key) {
+    match env_file::value(text, &key) {
         Ok(None) if !selector.optional() => Err(Error::NoKeyInFile { key, path, volume }),
         Ok(value) => Ok(value.map(str::to_owned)),
         Err(why) => Err(Error::File { path, volume, why }),
@@ -364,7 +356,7 @@ mod tests {
 
     struct Fixture {
         pod: Pod,
-        config_maps: BTreeMap<String, ConfigMap>,
+        config_maps: HashMap<String, ConfigMap>,
         services: Vec<std::sync::Arc<Service>>,
     }
 
@@ -398,9 +390,7 @@ mod tests {
             node: &NodeIdentity::default(),
             pod_ips: &[[10, 244, 0, 5].into()],
             config_maps: &fixture.config_maps,
-            secrets: &BTreeMap::new(),
-            tokens: &Tokens::new(),
-            certificates: &CertificateFiles::new(),
+            secrets: &HashMap::new(),
             services: &fixture.services,
             allocatable: &BTreeMap::new(),
             env_files: None,

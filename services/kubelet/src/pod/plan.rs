@@ -3,7 +3,7 @@
 //! Actions for different targets run in parallel. No action is planned for a target that is busy. Outdated plans are
 //! harmless: actions name container ids and attempts, and the runtime rejects those that no longer apply.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use jiff::{SignedDuration, Timestamp};
 use process_runtime::clock::later;
@@ -113,7 +113,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     } else {
         run_pod(snapshot)
     };
-    let mut targets = BTreeSet::new();
+    let mut targets = HashSet::new();
     actions.retain(|action| action.target().is_none_or(|target| !snapshot.is_busy(&target) && targets.insert(target)));
     // Failed stops and removals are retried after a back-off.
     for action in &mut actions {
@@ -226,7 +226,7 @@ fn run_pod(snapshot: &Snapshot) -> Vec<Action> {
 
 /// The container of this sandbox whose end makes all others start anew, by one of its rules.
 pub fn restarts_all<'a>(snapshot: &Snapshot<'a>, sandbox: &Sandbox) -> Option<&'a Container> {
-    model::pod::containers(snapshot.pod).find_map(|spec| {
+    objects::pod::containers(snapshot.pod).find_map(|spec| {
         let newest = snapshot.state.newest(&spec.name)?;
         let has_ended = newest.is_dead() && newest.sandbox_id == sandbox.id;
         (has_ended && restarts_all_after(spec, newest.exit_code)).then_some(newest)

@@ -22,7 +22,6 @@ use crate::{
     cgroup::Limits,
     network::host_ports,
     runtime::{CgroupDriver, ContainerConfig, Device, DiscardedLimits, Image, Mount, RecursiveReadOnly, SandboxConfig},
-    volume::PodVolume,
 };
 
 /// Properties of the node that all containers depend on.
@@ -47,6 +46,18 @@ pub struct NodeConfig {
     /// Processes and threads that a pod may have; None: any number.
     pub pod_pids_max: Option<u32>,
     pub discarded_limits: DiscardedLimits,
+}
+
+/// A volume that is ready to be mounted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PodVolume {
+    pub path: PathBuf,
+    /// Volumes with API objects are always mounted read-only.
+    pub read_only: bool,
+    /// It may get the pod's SELinux label: nobody else on the node needs it.
+    pub may_relabel: bool,
+    /// It is a device and has no files.
+    pub is_block: bool,
 }
 
 /// # Errors
@@ -85,7 +96,7 @@ pub fn with_dots(name: &str) -> String {
 
 /// The name of a pod's cgroup.
 pub fn cgroup_parent(spec: &PodSpec, node: &NodeConfig, uid: &str) -> String {
-    resources::cgroup_parent(node.cgroup_driver, &node.cgroup_root, model::pod::qos(spec), uid)
+    resources::cgroup_parent(node.cgroup_driver, &node.cgroup_root, objects::pod::qos(spec), uid)
 }
 
 /// Hash of a container's spec. If it changes, the container is recreated.
@@ -94,7 +105,7 @@ pub fn cgroup_parent(spec: &PodSpec, node: &NodeConfig, uid: &str) -> String {
 pub fn container_hash(container: &Container) -> String {
     let essence = Container { resources: None, resize_policy: Vec::new(), ..container.clone() };
     let digest = Sha256::digest(essence.encode_to_vec());
-    digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&digest[..8])
 }
 
 /// Why a container cannot be created from its spec and image.
@@ -387,10 +398,8 @@ mod tests {
                 pod: &Pod::default(),
                 node: &Default::default(),
                 pod_ips: &[],
-                config_maps: &BTreeMap::new(),
-                secrets: &BTreeMap::new(),
-                tokens: &Default::default(),
-                certificates: &Default::default(),
+                config_maps: &Default::default(),
+                secrets: &Default::default(),
                 services: &[],
                 allocatable: &BTreeMap::new(),
                 env_files: None,

@@ -2,18 +2,19 @@
 
 use std::{
     borrow::Cow,
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     net::IpAddr,
     time::Duration,
 };
 
 use jiff::{SignedDuration, Timestamp};
+use objects::reason;
 use proto::{
     Kind,
     k8s::core::v1::{Container as ContainerSpec, ContainerRestartRule, Pod, PodSpec, ResourceStatus},
 };
 
-pub use model::pod::{is_sidecar, spec, status};
+pub use objects::pod::{is_sidecar, spec, status};
 
 use super::{admission::Rejection, backoff::BackoffPolicy, resize::PendingResize};
 use crate::runtime::{Container, DiscardedLimits, PodKey, PodState};
@@ -26,12 +27,12 @@ pub struct Snapshot<'a> {
     pub orphaned: bool,
     pub state: &'a PodState,
     /// Probe results by container id, so a new attempt starts without results.
-    pub probes: &'a BTreeMap<String, ProbeResults>,
+    pub probes: &'a HashMap<String, ProbeResults>,
     /// The last failure of each action: starts by container name or `plan::SANDBOX`, stops and removals by container
     /// id, the pod's removal by `plan::REMOVAL`.
-    pub failures: &'a BTreeMap<String, Failure>,
+    pub failures: &'a HashMap<String, Failure>,
     /// Targets of running actions. No second action is planned for them.
-    pub busy: &'a BTreeSet<Target>,
+    pub busy: &'a HashSet<Target>,
     /// Containers whose start is in progress. That includes their postStart hook.
     pub starting: &'a BTreeSet<String>,
     /// Ids of dead containers that the kubelet has stopped to start them again, whatever their policy says.
@@ -64,7 +65,7 @@ pub struct NodeIdentity {
 }
 
 /// What an action works on. Each target has one action at a time.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Target {
     Sandbox,
     Container(String),
@@ -124,13 +125,13 @@ impl FailureReason {
     /// The reason in the container's waiting state, directly after the failure.
     pub fn as_str(self) -> &'static str {
         match self {
-            Self::ImagePull => "ErrImagePull",
-            Self::ImageNeverPull => "ErrImageNeverPull",
-            Self::InvalidImageName => "InvalidImageName",
-            Self::Config => "CreateContainerConfigError",
-            Self::Create => "CreateContainerError",
-            Self::Run => "RunContainerError",
-            Self::Sandbox | Self::Mount | Self::AttachLimit | Self::Stop | Self::Resize => "ContainerCreating",
+            Self::ImagePull => reason::ERR_IMAGE_PULL,
+            Self::ImageNeverPull => reason::ERR_IMAGE_NEVER_PULL,
+            Self::InvalidImageName => reason::INVALID_IMAGE_NAME,
+            Self::Config => reason::CREATE_CONTAINER_CONFIG_ERROR,
+            Self::Create => reason::CREATE_CONTAINER_ERROR,
+            Self::Run => reason::RUN_CONTAINER_ERROR,
+            Self::Sandbox | Self::Mount | Self::AttachLimit | Self::Stop | Self::Resize => reason::CONTAINER_CREATING,
         }
     }
 }
@@ -289,7 +290,7 @@ pub fn container<'a>(spec: &'a PodSpec, name: &str) -> Option<Cow<'a, ContainerS
 
 /// The containers that were added to the running pod.
 pub fn ephemeral_containers(spec: &PodSpec) -> impl Iterator<Item = ContainerSpec> {
-    spec.ephemeral_containers.iter().map(model::pod::ephemeral_container)
+    spec.ephemeral_containers.iter().map(objects::pod::ephemeral_container)
 }
 
 /// The container whose processes an ephemeral one sees; empty if it has its own.

@@ -3,7 +3,7 @@
 //! Follows `DRAPluginManager`.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     error::Error as _,
     path::PathBuf,
     sync::{
@@ -15,7 +15,6 @@ use std::{
 
 use api_client::Selection;
 use async_trait::async_trait;
-use http::uri::PathAndQuery;
 use parking_lot::Mutex;
 use process_runtime::shutdown::Shutdown;
 use prost::Message;
@@ -24,14 +23,15 @@ use proto::{
     k8s::{meta::v1::DeleteOptions, resource::v1::ResourceSlice},
 };
 use tokio::time::{sleep, timeout};
-use tonic::{Code, Request, Status, client::Grpc, transport::Channel};
-use tonic_prost::ProstCodec;
+use tonic::{Code, transport::Channel};
 use tracing::{info, warn};
 
 use super::{ClaimManager, health::HealthTable, health_stream::HealthStream};
 use crate::{
+    grpc::client::unary,
     plugin_registration::{Plugin, PluginHandler, connect},
     retry::Retry,
+    tasks,
 };
 
 /// The services of which a driver must have one, the preferred first. Their messages are alike.
@@ -60,8 +60,8 @@ impl Connection {
         method: &str,
         request: impl Message + 'static,
     ) -> Result<A, String> {
-        let path = format!("/k8s.io.kubelet.pkg.apis.dra.{}/{method}", self.service);
-        match timeout(ANSWER_MAX, self.unary(&path, request)).await {
+        let service = format!("k8s.io.kubelet.pkg.apis.dra.{}", self.service);
+        match timeout(ANSWER_MAX, unary(&self.channel, &service, method, request)).await {
             Ok(answer) => answer.map_err(|status| format!("{method}: {}", status.message())),
             Err(_) => Err(format!("{method}: the driver has not answered within {ANSWER_MAX:?}")),
         }
@@ -69,19 +69,8 @@ impl Connection {
 
     /// Whether a gRPC server is at the other end. Any answer will do, also that it has no such service, and a slow one.
     async fn is_open(&self) -> bool {
-        let answer = timeout(CHECK_INTERVAL, self.unary::<(), ()>("/grpc.health.v1.Health/Check", ())).await;
+        let answer = timeout(CHECK_INTERVAL, unary::<()>(&self.channel, "grpc.health.v1.Health", "Check", ())).await;
         !matches!(answer, Ok(Err(status)) if status.code() == Code::Unavailable || status.source().is_some())
-    }
-
-    async fn unary<R: Message + 'static, A: Message + Default + 'static>(
-        &self,
-        path: &str,
-        request: R,
-    ) -> Result<A, Status> {
-        let path = PathAndQuery::try_from(path).map_err(|error| Status::internal(error.to_string()))?;
-        let mut grpc = Grpc::new(self.channel.clone());
-        grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-        Ok(grpc.unary(Request::new(request), path, ProstCodec::<R, A>::default()).await?.into_inner())
     }
 }
 
@@ -107,7 +96,7 @@ pub struct Drivers {
     /// By name. In a rolling update a driver has two.
     instances: BTreeMap<String, Vec<Instance>>,
     /// Drivers without a running instance, each with what ends the task that withdraws its devices.
-    lost: BTreeMap<String, Shutdown>,
+    lost: HashMap<String, Shutdown>,
 }
 
 impl Drivers {
@@ -170,7 +159,7 @@ impl ClaimManager {
             drivers.lost.insert(driver.clone(), ended.clone());
             // From now on, and not from when the task first runs.
             let waited = sleep(LOST_AFTER);
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 let withdrawn = async {
                     waited.await;
                     manager.withdraw(&driver).await;
@@ -263,8 +252,8 @@ impl PluginHandler for DraPluginHandler {
             drivers.instances.entry(plugin.name.clone()).or_default().push(instance);
         }
         manager.reconsider(&plugin.name);
-        tokio::spawn(stream.run());
-        tokio::spawn(async move {
+        tasks::spawn(stream.run());
+        tasks::spawn(async move {
             tokio::select! {
                 () = ended.triggered() => {}
                 () = checked => {}

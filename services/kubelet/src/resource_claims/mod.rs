@@ -10,13 +10,13 @@ pub mod prepared;
 mod tests;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     path::PathBuf,
     sync::{Arc, Weak},
 };
 
 use api_client::Client;
-use model::{
+use objects::{
     pod::spec,
     resource_claim::{PodClaim, extended_claim_name, extended_requests, is_made_for, is_reserved_for},
 };
@@ -32,9 +32,13 @@ use proto::{
 use tokio::sync::{OwnedMutexGuard, mpsc};
 use tracing::{debug, info, warn};
 
-use crate::plugin_api::k8s::io::kubelet::pkg::apis::dra::v1::{
-    Claim, NodePrepareResourcesRequest, NodePrepareResourcesResponse, NodeUnprepareResourcesRequest,
-    NodeUnprepareResourcesResponse,
+use crate::{
+    plugin_api::k8s::io::kubelet::pkg::apis::dra::v1::{
+        Claim, NodePrepareResourcesRequest, NodePrepareResourcesResponse, NodeUnprepareResourcesRequest,
+        NodeUnprepareResourcesResponse,
+    },
+    spans::uid_span,
+    tasks,
 };
 pub use drivers::DraPluginHandler;
 use drivers::{Connection, Drivers};
@@ -55,7 +59,7 @@ pub struct ClaimManager {
     claims: Mutex<PreparedClaims>,
     /// A lock for each claim that is being worked on: pods may share a claim, and a slow driver must not
     /// hold up the pods of other claims.
-    turns: Mutex<BTreeMap<ClaimName, Weak<tokio::sync::Mutex<()>>>>,
+    turns: Mutex<HashMap<ClaimName, Weak<tokio::sync::Mutex<()>>>>,
     /// Held while the claims of unknown pods are unprepared.
     unpreparing: Arc<tokio::sync::Mutex<()>>,
     /// None: nothing outlives the process.
@@ -112,7 +116,7 @@ impl ClaimManager {
         if let Some(path) = &self.checkpoint
             && let Err(error) = self.claims.lock().write(path)
         {
-            warn!(path = %path.display(), %error, "cannot save which ResourceClaims are prepared");
+            warn!(path = %path.display(), %error, "cannot write the checkpoint of ResourceClaims");
         }
     }
 
@@ -309,10 +313,10 @@ impl ClaimManager {
         }
         let Ok(only_one) = self.unpreparing.clone().try_lock_owned() else { return };
         let manager = self.clone();
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             for pod in pods {
                 if let Err(error) = manager.unprepare(&pod).await {
-                    debug!(uid = pod, error, "cannot unprepare the claims of a pod that this node does not have");
+                    debug!(parent: &uid_span(&pod), error, "cannot unprepare the claims of a pod that this node does not have");
                 }
             }
             drop(only_one);

@@ -20,11 +20,11 @@ use std::{
     time::Duration,
 };
 
-use futures::{Stream, StreamExt, stream};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
+use objects::annotation::DEFAULT_CONTAINER;
 use process_runtime::{
     connection_limit::ClientLimiter,
-    grpc::{CONNECTION_AGE_MAX, ConnectInfo, Connection, accept, limit_anonymous},
-    long_running::grpc_until_shutdown,
+    grpc::{CONNECTION_AGE_MAX, Connection, SYSTEM_MASTERS, accept, limit_anonymous},
     shutdown::Shutdown,
     tls::{ClientAuth, server_config},
 };
@@ -43,29 +43,25 @@ use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{
     Extensions, Request, Response, Status, Streaming,
-    body::Body,
     service::{Routes, RoutesBuilder},
     transport::Server,
 };
-use tower::util::MapResponseLayer;
 use tracing::info;
 
-use http_api::{HttpApi, is_grpc};
+use http_api::HttpApi;
 use stats::StatsProvider;
 
 use crate::{
     ServerTls,
-    pod::dns::ClusterDns,
+    grpc::server::{Accepted, serve, tls_client},
     pod::{
+        dns::ClusterDns,
         runtime_config::NodeConfig,
         snapshot::{spec, status},
     },
     runtime::{Container, Error, Runtime, Sandbox},
     static_pods::NodePods,
 };
-
-/// The organization in client certificates that grants access.
-const ADMINISTRATORS: &str = "system:masters";
 
 /// Connections that wait at once to learn whether their certificates are revoked.
 const CHECKS_MAX: usize = 256;
@@ -129,38 +125,24 @@ impl NodeService {
         routes.add_service(ImagesServer::new(self.clone())).add_service(NetworkServer::new(self.clone()));
         routes.add_service(NodeServer::new(self));
         let routes = Routes::from(http.add_to(routes.routes().into_axum_router()));
-        let (stopped, ending) = (shutdown.clone(), shutdown.clone());
-        let stopped = async move { stopped.triggered().await };
-        // Health watches and followed logs would hold up the end of the kubelet.
-        let until_shutdown = move |answer: http::Response<Body>| match is_grpc(answer.headers()) {
-            true => answer.map(|body| grpc_until_shutdown(body, ending.clone())),
-            false => answer,
-        };
-        let mut server = Server::builder()
-            .layer(MapResponseLayer::new(until_shutdown))
+        let server = Server::builder()
             .accept_http1(true)
             .max_concurrent_streams(STREAMS_MAX)
             .max_connection_age(CONNECTION_AGE_MAX)
             .http2_keepalive_interval(Some(KEEP_ALIVE))
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-        match tls {
+        let incoming = match tls {
             Some(tls) => {
                 let protocols = &["h2", "http/1.1"];
                 let config = server_config(&tls.identity, &tls.client_ca_pem, ClientAuth::Optional, protocols)?;
                 let limiter = ClientLimiter::new(ANONYMOUS_CONNECTIONS_MAX, CLIENT_ANONYMOUS_CONNECTIONS_MAX);
-                let incoming = limit_anonymous(
-                    without_revoked(accept(listener, config, shutdown), tls.is_revoked.clone()),
-                    limiter,
-                );
-                server.add_routes(routes).serve_with_incoming_shutdown(incoming, stopped).await?;
+                let accepted = without_revoked(accept(listener, config, shutdown.clone()), tls.is_revoked.clone());
+                limit_anonymous(accepted, limiter).map_ok(Accepted::tls).boxed()
             }
-            None => {
-                let incoming = TcpListenerStream::new(listener);
-                server.add_routes(routes).serve_with_incoming_shutdown(incoming, stopped).await?;
-            }
-        }
-        Ok(())
+            None => TcpListenerStream::new(listener).map_ok(Accepted::plain).boxed(),
+        };
+        Ok(serve(server, routes, incoming, shutdown).await?)
     }
 
     /// Authorizes a request by its extensions.
@@ -168,14 +150,16 @@ impl NodeService {
         if !self.requires_administrator {
             return Ok(());
         }
-        let peer = request.get::<ConnectInfo>().and_then(|info| info.peer.as_ref());
+        let peer = tls_client(request).and_then(|info| info.peer.as_ref());
         match peer {
-            Some(peer) if peer.organizations.iter().any(|organization| organization == ADMINISTRATORS) => Ok(()),
+            Some(peer) if peer.organizations.iter().any(|organization| organization == SYSTEM_MASTERS) => Ok(()),
             Some(peer) => Err(Status::permission_denied(format!(
                 "\"{}\" may not access the kubelet: use the apiserver",
                 peer.common_name
             ))),
-            None => Err(Status::unauthenticated("show a client certificate of the apiserver or of an administrator")),
+            None => {
+                Err(Status::unauthenticated("a client certificate of the apiserver or of an administrator is required"))
+            }
         }
     }
 
@@ -223,11 +207,10 @@ fn without_revoked(
 
 /// The requested container. Without a name the pod's default container, or else its first.
 fn container_name(pod: &Pod, target: &Target) -> Result<String, Status> {
-    const DEFAULT: &str = "kubectl.kubernetes.io/default-container";
     let spec = spec(pod);
-    let names: Vec<&str> = model::pod::container_names(pod).collect();
+    let names: Vec<&str> = objects::pod::container_names(pod).collect();
     let wanted = match target.container.as_str() {
-        "" => match (pod.meta().annotations.get(DEFAULT), spec.containers.as_slice()) {
+        "" => match (pod.meta().annotations.get(DEFAULT_CONTAINER), spec.containers.as_slice()) {
             (Some(name), _) => name.as_str(),
             (None, [first, ..]) => first.name.as_str(),
             (None, []) => "",

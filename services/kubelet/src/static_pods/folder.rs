@@ -17,8 +17,8 @@ use proto::{Kind, k8s::core::v1::Pod};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
-use super::{StaticPods, manifest, name_of};
-use crate::{pod_workers::Change, retry::Retry};
+use super::{Change, StaticPods, manifest, name_of};
+use crate::retry::Retry;
 
 /// Time from one look at the files to the next.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
@@ -188,7 +188,7 @@ mod tests {
     }
 
     fn images(folder: &mut ManifestFolder) -> Vec<String> {
-        let image = |pod: &Pod| model::pod::spec(pod).containers[0].image.clone();
+        let image = |pod: &Pod| objects::pod::spec(pod).containers[0].image.clone();
         folder.read().unwrap().iter().map(image).collect()
     }
 

@@ -15,8 +15,9 @@ use api_client::{
     Client, Reflector,
     events::{Recorder, WARNING},
 };
-use model::{
+use objects::{
     meta::{add_finalizer, has_finalizer, is_deleting, remove_finalizer},
+    reason,
     volume::{
         VOLUME_PROTECTION,
         local::{self, FOLDER},
@@ -27,7 +28,7 @@ use proto::{Kind, k8s::core::v1::PersistentVolume};
 use tracing::{info, warn};
 
 use super::mounts_below;
-use crate::file_tree;
+use crate::{file_tree, tasks};
 
 /// Attempts to report a folder while others change the volume.
 const ATTEMPTS: usize = 10;
@@ -87,22 +88,22 @@ fn make(folder: &Path) -> io::Result<()> {
 
 /// What has to become of the folder of a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum ReclaimAction {
     /// The volume is in use, or somebody else's.
-    Stays,
-    Deleted,
+    Keep,
+    Delete,
     /// The volume is gone, and its reclaim policy leaves the data to the user.
-    Left,
+    Retain,
 }
 
-fn fate(volume: &PersistentVolume) -> Fate {
+fn reclaim_action(volume: &PersistentVolume) -> ReclaimAction {
     let meta = volume.meta();
     // The other finalizer stays for as long as the volume is bound to a claim.
     if !is_deleting(meta) || !has_finalizer(meta, FOLDER) || has_finalizer(meta, VOLUME_PROTECTION) {
-        return Fate::Stays;
+        return ReclaimAction::Keep;
     }
     let policy = volume.spec.as_ref().map_or("", |spec| &spec.persistent_volume_reclaim_policy);
-    if policy == "Delete" { Fate::Deleted } else { Fate::Left }
+    if policy == "Delete" { ReclaimAction::Delete } else { ReclaimAction::Retain }
 }
 
 /// Deletes the folders of deleted volumes until shutdown. `reflector` watches the volumes of this node.
@@ -117,7 +118,7 @@ pub async fn clean(reflector: Reflector, client: Client, folders: PathBuf, recor
         for volume in reflector.cache::<PersistentVolume>().list() {
             if let Err(why) = release(&client, &volume, &folders).await {
                 warn!(volume = volume.meta().name, error = why, "cannot delete the folder of a volume, retrying");
-                recorder.event(&*volume, WARNING, "VolumeFailedDelete", why);
+                recorder.event(&*volume, WARNING, reason::VOLUME_FAILED_DELETE, why);
                 has_failed = true;
             }
         }
@@ -144,14 +145,14 @@ async fn changed(changes: &mut api_client::Changes) {
 }
 
 async fn release(client: &Client, volume: &PersistentVolume, folders: &Path) -> Result<(), String> {
-    let fate = fate(volume);
-    if fate == Fate::Stays {
+    let action = reclaim_action(volume);
+    if action == ReclaimAction::Keep {
         return Ok(());
     }
     let folder = local::folder(volume, folders).ok_or("spec.local.path names no folder")?;
-    if fate == Fate::Deleted {
+    if action == ReclaimAction::Delete {
         let target = folder.clone();
-        let deleted = tokio::task::spawn_blocking(move || delete(&target)).await.map_err(|error| error.to_string())?;
+        let deleted = tasks::blocking(move || delete(&target)).await.map_err(|error| error.to_string())?;
         deleted.map_err(|error| format!("delete {}: {error}", folder.display()))?;
     }
     let mut released = volume.clone();
@@ -160,7 +161,7 @@ async fn release(client: &Client, volume: &PersistentVolume, folders: &Path) -> 
         Err(error) if !error.is_not_found() && !error.is_conflict() => Err(format!("release the volume: {error}")),
         // After a conflict, the change that caused it comes next.
         _ => {
-            info!(volume = volume.meta().name, folder = %folder.display(), ?fate, "volume released");
+            info!(volume = volume.meta().name, folder = %folder.display(), ?action, "volume released");
             Ok(())
         }
     }
@@ -183,7 +184,7 @@ fn delete(folder: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use client_testing::fake::FakeApi;
-    use model::volume::PROVISIONED_BY;
+    use objects::volume::PROVISIONED_BY;
     use process_runtime::shutdown::Tasks;
     use proto::k8s::{
         core::v1::{LocalVolumeSource, PersistentVolumeSpec},

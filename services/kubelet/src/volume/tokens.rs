@@ -3,11 +3,7 @@
 //! A token is requested for one pod, and renewed long before it expires. The last one is kept in memory, so that containers
 //! restart while the API is unavailable.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use api_client::Client;
 use futures::{FutureExt, future::BoxFuture};
@@ -29,7 +25,7 @@ use tokio::sync::mpsc;
 use tracing::warn;
 
 use super::Error;
-use crate::pod::snapshot::{key, spec};
+use crate::pod::snapshot::spec;
 
 /// The life of a token whose volume names none.
 const SECONDS: i64 = 3600;
@@ -43,7 +39,7 @@ const RETRY: SignedDuration = SignedDuration::from_secs(30);
 const RENEWAL_MAX: Duration = Duration::from_secs(5);
 
 /// What a volume wants a token for.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TokenUse {
     /// Empty: the API server.
     audience: String,
@@ -57,7 +53,7 @@ impl From<&ServiceAccountTokenProjection> for TokenUse {
 }
 
 /// The tokens of one pod.
-pub type Tokens = BTreeMap<TokenUse, String>;
+pub type Tokens = HashMap<TokenUse, String>;
 
 #[derive(Clone, Debug)]
 struct Token {
@@ -74,8 +70,8 @@ impl Token {
     }
 }
 
-struct Held {
-    tokens: BTreeMap<TokenUse, Token>,
+struct CachedTokens {
+    tokens: HashMap<TokenUse, Token>,
     /// When the first of them must be renewed.
     renew_at: Timestamp,
     /// The last renewal failed, and was logged.
@@ -92,9 +88,9 @@ pub struct PodTokens {
     issue: Box<Issue>,
     clock: Arc<dyn Clock>,
     /// By pod uid.
-    held: Mutex<HashMap<String, Held>>,
+    held: Mutex<HashMap<String, CachedTokens>>,
     /// Those of CSI drivers, by pod uid. They are renewed when the driver is called.
-    of_drivers: Mutex<BTreeMap<(String, TokenUse), Token>>,
+    of_drivers: Mutex<HashMap<(String, TokenUse), Token>>,
 }
 
 impl PodTokens {
@@ -141,7 +137,7 @@ impl PodTokens {
         let uid = &pod.meta().uid;
         let retry_at = later(self.clock.now(), RETRY);
         // Before the first request, which may fail: the pod may run already.
-        let new = || Held { tokens: BTreeMap::new(), renew_at: retry_at, is_failing: false };
+        let new = || CachedTokens { tokens: HashMap::new(), renew_at: retry_at, is_failing: false };
         self.held.lock().entry(uid.clone()).or_insert_with(new);
         for (volume, wanted) in wanted {
             let token = self.token(pod, &wanted).await;
@@ -181,7 +177,7 @@ impl PodTokens {
             (Err(error), Some(known)) if now < known.expires_at => {
                 let mut held = self.held.lock();
                 if held.get_mut(uid).is_some_and(|held| !std::mem::replace(&mut held.is_failing, true)) {
-                    warn!(pod = %key(pod), error, "cannot renew a service account token, retrying");
+                    warn!(error, "cannot renew a service account token, retrying");
                 }
                 Ok(known.text)
             }

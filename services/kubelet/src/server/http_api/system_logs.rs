@@ -22,6 +22,7 @@ use nix::{
     errno::Errno,
     fcntl::{OFlag, OpenHow, ResolveFlag, openat2},
 };
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use process_runtime::{
     long_running::{stopping, until_shutdown},
     shutdown::Shutdown,
@@ -29,6 +30,8 @@ use process_runtime::{
 use tokio::{io::AsyncReadExt, sync::Semaphore};
 use tokio_util::io::ReaderStream;
 use tonic::Status;
+
+use crate::tasks;
 
 /// Requests at a time. Each holds one file and one chunk, or one list.
 const READERS_MAX: usize = 16;
@@ -65,7 +68,7 @@ impl SystemLogs {
                 .into_response();
         };
         let (folder, path) = (self.folder.clone(), uri.path().to_owned());
-        let found = tokio::task::spawn_blocking(move || Ok((find(&folder, &path)?, reader))).await;
+        let found = tasks::blocking(move || Ok((find(&folder, &path)?, reader))).await;
         let headers = |kind| [(header::CONTENT_TYPE, kind), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
         match found.unwrap_or_else(|error| Err(io::Error::other(error))) {
             Ok((Found::List(list), _)) => (headers("text/html; charset=utf-8"), list).into_response(),
@@ -149,21 +152,15 @@ fn list(opened: &Path, path: &Path, base: &str) -> io::Result<String> {
 }
 
 fn encoded(name: &[u8]) -> String {
-    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._~".contains(byte);
-    name.iter()
-        .map(|byte| if is_plain(byte) { char::from(*byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    percent_encode(name, RESERVED).to_string()
 }
 
+/// None if a `%` begins no escape.
 fn decoded(segment: &str) -> Option<Vec<u8>> {
-    let mut parts = segment.split('%');
-    let mut name = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2)?;
-        name.push(u8::from_str_radix(digits, 16).ok()?);
-        name.extend_from_slice(rest.as_bytes());
-    }
-    Some(name)
+    let name: Vec<u8> = percent_decode_str(segment).collect();
+    // Each escape becomes two bytes shorter; the decoder leaves any other `%` as it is.
+    (segment.len() - name.len() == 2 * segment.matches('%').count()).then_some(name)
 }
 
 #[cfg(test)]

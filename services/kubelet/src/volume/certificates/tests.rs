@@ -1,6 +1,6 @@
 use api_client::events::Recorder;
 use client_testing::FakeApi;
-use model::pem;
+use objects::pem;
 use process_runtime::clock::Manual;
 use proto::k8s::{
     certificates::v1::{ClusterTrustBundleSpec, PodCertificateRequestStatus},
@@ -37,7 +37,10 @@ impl Fixture {
         let nodes = Reflector::builder(client.clone()).watch::<Node>(Selection::default());
         let nodes = nodes.start(&tasks, shutdown.clone());
         nodes.synced().await;
-        let events = Events::new(Recorder::start(client.clone(), "kubelet", "n1", &tasks, shutdown.clone()), false);
+        let events = Events::new(
+            Recorder::start(client.clone(), "kubelet", "n1", &tasks, shutdown.clone()),
+            crate::events::ContainerEvents::All,
+        );
         let clock = Manual::at(Timestamp::from_second(1_700_000_000).unwrap());
         let setup =
             Setup { client, node_name: "n1".into(), nodes: nodes.cache(), events, clock: Arc::new(clock.clone()) };
@@ -100,7 +103,7 @@ impl Fixture {
     async fn pending(&self) -> PodCertificateRequest {
         let find = |api: &FakeApi| {
             let all = api.list::<PodCertificateRequest>();
-            all.into_iter().find(|request| model::certificates::answer(request).is_none())
+            all.into_iter().find(|request| objects::certificates::answer(request).is_none())
         };
         self.api.until("a request is pending", |api| find(api).is_some()).await;
         find(&self.api).unwrap()

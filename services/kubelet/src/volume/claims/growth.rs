@@ -1,11 +1,14 @@
 //! Lets the volumes of pods grow when their claims say so.
 
-use model::{resources::Amount, volume::STORAGE};
+use objects::{resources::Amount, volume::STORAGE};
 use proto::{Kind, k8s::core::v1::PersistentVolumeClaim};
-use tracing::debug;
+use tracing::{Instrument, debug};
 
 use super::{ClaimedVolumes, Prepared, device};
-use crate::volume::csi::expansion::{self, Outcome, size_due};
+use crate::{
+    spans::uid_span,
+    volume::csi::expansion::{self, Outcome, size_due},
+};
 
 /// The claim of a volume that can grow, and the size that the volume has on this node.
 #[derive(Clone)]
@@ -32,7 +35,7 @@ impl ClaimedVolumes {
                 let Some(followed) = &prepared.followed else { continue };
                 let claim = self.client.get::<PersistentVolumeClaim>(&followed.namespace, &followed.name).await;
                 let Ok(claim) = claim else { continue };
-                let size = self.grow(&uid, prepared, &claim, followed.size).await;
+                let size = self.grow(&uid, prepared, &claim, followed.size).instrument(uid_span(&uid)).await;
                 let mut pods = self.prepared.lock();
                 let known = pods.get_mut(&uid).and_then(|pod| pod.volumes.get_mut(name));
                 if let Some(followed) = known.and_then(|known| known.followed.as_mut()) {
@@ -44,7 +47,7 @@ impl ClaimedVolumes {
 
     /// Returns the new size. After an error, which the claim's status has, the volume is usable with the `known` one.
     async fn grow(&self, uid: &str, prepared: &Prepared, claim: &PersistentVolumeClaim, known: Amount) -> Amount {
-        let grown = match (&prepared.driven, &self.csi) {
+        let grown = match (&prepared.csi_volume, &self.csi) {
             (Some(volume), Some(csi)) => csi.grow(uid, volume, claim, known).await,
             _ => self.grow_local(prepared, claim, known).await,
         };

@@ -24,7 +24,7 @@ use api_client::{
     Client, Reflector,
     events::{NORMAL, Recorder},
 };
-use model::{
+use objects::{
     pod::is_terminal,
     resources::Amount,
     volume::{
@@ -46,11 +46,12 @@ use tonic::Code;
 
 use super::{is_mounted, ownership, tokens::PodTokens};
 use crate::{
-    node::DiskSpace,
+    machine_info::DiskSpace,
     plugin_api::csi::v1::{
         CapacityRange, NodeExpandVolumeRequest, NodePublishVolumeRequest, NodeStageVolumeRequest, VolumeCapability,
     },
     pod::snapshot::spec,
+    tasks,
 };
 pub use driver::not_registered;
 use driver::{Driver, Drivers, explain, is_final};
@@ -393,7 +394,7 @@ impl CsiVolumes {
         }
         let policy = spec(pod).security_context.as_ref().and_then(|context| context.fs_group_change_policy.clone());
         let (target, policy) = (target.to_owned(), policy.unwrap_or_default());
-        let given = tokio::task::spawn_blocking(move || ownership::give_once(&target, group, &policy, &done)).await;
+        let given = tasks::blocking(move || ownership::give_once(&target, group, &policy, &done)).await;
         let given = given.map_err(io::Error::other).and_then(|given| given);
         given.map_err(|error| format!("applyFSGroup failed for vol {}: {error}", volume.record.volume_handle))
     }

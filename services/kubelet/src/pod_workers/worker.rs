@@ -4,7 +4,7 @@
 //! Workers do not block each other. Dropping a worker does not affect containers.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::Arc,
     time::Duration,
 };
@@ -13,8 +13,9 @@ use api_client::{
     Backoff,
     panics::{Panic, contain_async},
 };
+use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
-use model::meta::is_deleting;
+use objects::{condition::POD_RESIZE_IN_PROGRESS, meta::is_deleting};
 use process_runtime::{clock::later, shutdown::Shutdown};
 use proto::{
     Kind as _,
@@ -26,24 +27,25 @@ use tokio::{
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, warn};
+use tracing::{Instrument, debug, warn};
 
-use super::{
-    admission::Rejection,
-    backoff::BackoffPolicy,
-    conditions::RESIZE_IN_PROGRESS,
-    executor::{ActionError, PodExecutor},
-    plan::{self, Action},
-    resize::{self, PendingResize},
-    snapshot::{self, Failure, FailureReason, ProbeResult, ProbeResults, Snapshot, Target, restart_policy},
-    status,
-    status_change::{StatusChange, is_current, status_change},
-};
 use crate::{
+    executor::{ActionError, PodExecutor},
     panics,
+    pod::{
+        admission::Rejection,
+        backoff::BackoffPolicy,
+        plan::{self, Action},
+        resize::{self, PendingResize},
+        snapshot::{self, Failure, FailureReason, ProbeResult, ProbeResults, Snapshot, Target, restart_policy},
+        status,
+        status_change::{StatusChange, is_current, status_change},
+    },
     probe::{ProbeKind, ProbeTarget, ProbeUpdate},
     retry::Retry,
     runtime::{self, Container, PodState},
+    spans::pod_span,
+    tasks,
     volume::payload::uses_pod_fields,
 };
 
@@ -145,12 +147,12 @@ pub fn spawn(
         has_restored_probes: false,
         is_network_restored: false,
         network_retry: Retry::new(RETRY, RETRY_MAX),
-        probes: BTreeMap::new(),
+        probes: HashMap::new(),
         probe_tasks: HashMap::new(),
-        failures: BTreeMap::new(),
+        failures: HashMap::new(),
         devices: BTreeMap::new(),
         messages: BTreeMap::new(),
-        busy: BTreeSet::new(),
+        busy: HashSet::new(),
         starting: BTreeSet::new(),
         restarting: BTreeSet::new(),
         pre_stopped: BTreeSet::new(),
@@ -168,8 +170,9 @@ pub fn spawn(
         overwrite_backoff: Backoff::new(RETRY, RETRY_MAX),
         retry_at: None,
     };
-    tokio::spawn(async move {
-        let key = snapshot::key(&worker.pod);
+    let key = snapshot::key(&worker.pod);
+    let _span = pod_span(&key).entered();
+    tasks::spawn(async move {
         let (delay, began) = (panics::delay(panics), Instant::now());
         let outcome = tokio::select! {
             () = shutdown.triggered() => return,
@@ -216,14 +219,14 @@ struct Worker {
     /// The network of a pod that was running before the kubelet started has been checked.
     is_network_restored: bool,
     network_retry: Retry,
-    probes: BTreeMap<String, ProbeResults>,
+    probes: HashMap<String, ProbeResults>,
     /// Running probes by container id and kind.
     probe_tasks: HashMap<(String, ProbeKind), AbortHandle>,
-    failures: BTreeMap<String, Failure>,
+    failures: HashMap<String, Failure>,
     /// Health of the pod's devices by container.
     devices: BTreeMap<String, Vec<ResourceStatus>>,
     messages: BTreeMap<String, String>,
-    busy: BTreeSet<Target>,
+    busy: HashSet<Target>,
     starting: BTreeSet<String>,
     /// Ids of containers that were stopped to start them again.
     restarting: BTreeSet<String>,
@@ -271,7 +274,7 @@ impl Worker {
 
     /// Gives a new pod the devices that it asks for, unless it is deleted meanwhile. Without them it fails.
     async fn allocate_devices(&mut self) {
-        let has_started = model::pod::status(&self.pod).start_time.is_some();
+        let has_started = objects::pod::status(&self.pod).start_time.is_some();
         let executor = self.executor.clone();
         if self.rejection.is_some() || self.orphaned || has_started || !executor.devices.has_requests(&self.pod) {
             return;
@@ -387,7 +390,7 @@ impl Worker {
                 Ok(()) => self.is_network_restored = true,
                 Err(error) => {
                     if self.network_retry.should_log(&error) {
-                        warn!(pod = %snapshot::key(&self.pod), %error, "cannot restore the pod's network, retrying");
+                        warn!(%error, "cannot restore the pod's network, retrying");
                     }
                     self.retry_at = Some(Instant::now() + self.network_retry.wait());
                 }
@@ -412,7 +415,7 @@ impl Worker {
         self.is_stale = true;
         // An unavailable runtime is logged once for the whole node.
         if self.inspect_retry.should_log(error) && !matches!(error, runtime::Error::Unavailable(_)) {
-            warn!(pod = %snapshot::key(&self.pod), %error, "cannot read the pod's state from the runtime, retrying");
+            warn!(%error, "cannot read the pod's state from the runtime, retrying");
         }
         self.retry_at = Some(Instant::now() + self.inspect_retry.wait());
     }
@@ -436,14 +439,18 @@ impl Worker {
         let (executor, pod, state, orphaned) =
             (self.executor.clone(), self.pod.clone(), self.state.clone(), self.orphaned);
         let deleted = self.deleted.clone();
-        self.tasks.spawn(async move {
+        self.spawn(Box::pin(async move {
             let performed = Box::pin(executor.perform(&pod, &state, orphaned, &action, &deleted));
             let outcome = contain_async(panics::ACTION, snapshot::key(&pod), performed).await;
             match outcome {
                 Ok(outcome) => Finished::Action(target, action, outcome),
                 Err(Panic { .. }) => Finished::Panicked(Some(target)),
             }
-        });
+        }));
+    }
+
+    fn spawn(&mut self, task: BoxFuture<'static, Finished>) {
+        self.tasks.spawn(task.in_current_span());
     }
 
     fn publish(&mut self, wanted: PodStatus, change: StatusChange) {
@@ -465,10 +472,10 @@ impl Worker {
         pod.status = Some(wanted.clone());
         self.sent = Some((wanted, String::new()));
         let executor = self.executor.clone();
-        self.tasks.spawn(async move {
+        self.spawn(Box::pin(async move {
             let written = contain_async(panics::ACTION, snapshot::key(&pod), executor.write_status(&pod)).await;
             written.map_or(Finished::Panicked(None), |answer| Finished::Published(Box::new(answer)))
-        });
+        }));
     }
 
     /// Waits for the next reason to plan. True if the worker is done.
@@ -520,8 +527,8 @@ impl Worker {
             }
             if is_resized {
                 let (executor, pod) = (self.executor.clone(), self.pod.clone());
-                tokio::spawn(async move {
-                    contain_async(panics::ACTION, snapshot::key(&pod), executor.set_cgroup_limits(&pod)).await
+                tasks::spawn(async move {
+                    let _ = contain_async(panics::ACTION, snapshot::key(&pod), executor.set_cgroup_limits(&pod)).await;
                 });
             }
         }
@@ -547,7 +554,7 @@ impl Worker {
 
     /// Records an Event when all containers have their new resources.
     fn record_resize(&mut self, wanted: &PodStatus) {
-        let is_resizing = wanted.conditions.iter().any(|condition| condition.r#type == RESIZE_IN_PROGRESS);
+        let is_resizing = wanted.conditions.iter().any(|condition| condition.r#type == POD_RESIZE_IN_PROGRESS);
         if std::mem::replace(&mut self.is_resizing, is_resizing) && !is_resizing {
             let message = resize::event_message(&self.pod, "completed", "");
             self.executor.events.pod(&self.pod, "ResizeCompleted", &message);
@@ -568,8 +575,9 @@ impl Worker {
     fn refresh_files(&self) {
         let Some(sandbox) = self.state.live_sandbox() else { return };
         let (executor, pod, ips) = (self.executor.clone(), self.pod.clone(), sandbox.ips.clone());
-        tokio::spawn(async move {
-            contain_async(panics::ACTION, snapshot::key(&pod), Box::pin(executor.refresh_files(&pod, &ips))).await
+        tasks::spawn(async move {
+            let _ =
+                contain_async(panics::ACTION, snapshot::key(&pod), Box::pin(executor.refresh_files(&pod, &ips))).await;
         });
     }
 
@@ -645,9 +653,9 @@ impl Worker {
                         self.publish_at = Some(Instant::now() + self.publish_retry.wait());
                         if error.is_not_found() {
                             // The watch will report the deletion, too.
-                            debug!(pod = %snapshot::key(&self.pod), "the pod was deleted from the API");
+                            debug!("the pod was deleted from the API");
                         } else if !error.is_conflict() && self.publish_retry.should_log(&error) {
-                            warn!(pod = %snapshot::key(&self.pod), %error, "cannot update the pod's status, retrying");
+                            warn!(%error, "cannot update the pod's status, retrying");
                         }
                     }
                 }
@@ -666,9 +674,9 @@ impl Worker {
         }
         // Failed starts have Events; failed stops and removals are logged.
         if is_new && (failed.reason == FailureReason::Stop || name == plan::REMOVAL) {
-            warn!(pod = %snapshot::key(&self.pod), error = failed.message, "cannot stop or remove a container of the pod, retrying");
+            warn!(error = failed.message, "cannot stop or remove a container of the pod, retrying");
         } else {
-            debug!(pod = %snapshot::key(&self.pod), container = name, error = failed.message, "pod action failed");
+            debug!(container = name, error = failed.message, "pod action failed");
         }
         let failure = Failure { reason: failed.reason, message: failed.message, at: self.executor.now(), count };
         self.failures.insert(name, failure);
@@ -676,7 +684,7 @@ impl Worker {
 
     /// Starts missing probes, and stops those whose container has ended.
     fn sync_probes(&mut self) {
-        let running: BTreeMap<&str, &Container> =
+        let running: HashMap<&str, &Container> =
             self.state.containers.iter().filter(|c| c.is_running()).map(|c| (c.id.as_str(), c)).collect();
         let is_deleted = self.orphaned || self.pod.meta().deletion_timestamp.is_some();
         self.probe_tasks.retain(|(id, kind), task| {
@@ -703,20 +711,18 @@ impl Worker {
                 self.probe_tasks.entry((id.to_owned(), kind)).or_insert_with(|| {
                     let subject = ProbeTarget { container: spec.clone(), id: id.to_owned(), ip };
                     let (pod, prober) = (snapshot::key(&self.pod), self.executor.prober.clone());
-                    tokio::spawn(prober.keep_running(pod, kind, subject, self.probe_sender.clone())).abort_handle()
+                    tasks::spawn(prober.keep_running(pod, kind, subject, self.probe_sender.clone())).abort_handle()
                 });
             }
         }
     }
 
     fn handle_probe_update(&mut self, update: ProbeUpdate) {
-        let ProbeUpdate { container_id, container, kind, result, message, is_warning } = update;
+        let ProbeUpdate { container_id, container, kind, result, message, failure } = update;
         if !message.is_empty()
             && let Some(spec) = snapshot::container(snapshot::spec(&self.pod), &container)
         {
-            let (reason, outcome) = if is_warning { ("ProbeWarning", "warning") } else { ("Unhealthy", "failed") };
-            let message = format!("{} probe {outcome}: {message}", kind.as_str());
-            self.executor.events.container_warning(&self.pod, &spec, reason, &message);
+            self.executor.events.probe(&self.pod, &spec, kind.into(), failure, &message);
         }
         if let Some(result) = result {
             let results = self.probes.entry(container_id).or_default();

@@ -2,10 +2,10 @@
 //!
 //! Each is prepared once per pod, if a container has it. The pod's containers can restart from then on without the API server.
 
+mod csi;
 mod device;
 #[cfg(test)]
 mod device_tests;
-mod driven;
 mod growth;
 
 use std::{
@@ -16,8 +16,9 @@ use std::{
 };
 
 use api_client::Client;
-use model::{
+use objects::{
     meta::{has_finalizer, is_deleting},
+    phase,
     volume::{BLOCK, CLAIM_PROTECTION, ClaimUse, FILESYSTEM, claims_of, foreign, is_reachable, local},
 };
 use parking_lot::Mutex;
@@ -31,11 +32,17 @@ use proto::{
 use tokio::time::Instant;
 
 use super::{
-    Error, LOCAL, PodVolume,
+    Error, LOCAL,
     csi::{CsiVolume, CsiVolumes},
     host_path, is_used, local_folder, nfs, ownership,
 };
-use crate::pod::snapshot::{key, spec};
+use crate::{
+    pod::{
+        runtime_config::PodVolume,
+        snapshot::{key, spec},
+    },
+    tasks,
+};
 use device::DeviceMount;
 use growth::FollowedClaim;
 
@@ -69,7 +76,7 @@ struct PreparedPod {
 struct Prepared {
     volume: PodVolume,
     /// Some if a CSI driver has mounted it.
-    driven: Option<CsiVolume>,
+    csi_volume: Option<CsiVolume>,
     /// The local device whose file system it is.
     device: Option<PathBuf>,
     followed: Option<FollowedClaim>,
@@ -77,7 +84,7 @@ struct Prepared {
 
 impl Prepared {
     fn new(volume: PodVolume) -> Self {
-        Self { volume, driven: None, device: None, followed: None }
+        Self { volume, csi_volume: None, device: None, followed: None }
     }
 
     fn files(path: PathBuf, read_only: bool) -> Self {
@@ -186,7 +193,7 @@ impl ClaimedVolumes {
         if is_deleting(claim.meta()) && !has_finalizer(claim.meta(), CLAIM_PROTECTION) {
             return Err("PVC is being deleted".to_owned());
         }
-        if phase != "Bound" {
+        if phase != phase::claim::BOUND {
             return Err("PVC is not bound".to_owned());
         }
         match foreign(pod.meta(), &claim).filter(|_| used.is_ephemeral) {
@@ -221,8 +228,8 @@ impl ClaimedVolumes {
             if let Some(share) = volume.volume_source.as_ref().and_then(|source| source.nfs.as_ref()) {
                 let mounted = nfs::mount(share, &[], &nfs::folder(pod_dir).join(&volume.name)).await;
                 remember(&volume.name, Prepared::files(mounted.map_err(failed)?, share.read_only));
-            } else if let Some(driven) = CsiVolume::ephemeral(pod, volume) {
-                remember(&volume.name, self.mount_driven(pod, driven, pod_dir).await.map_err(failed)?);
+            } else if let Some(csi_volume) = CsiVolume::ephemeral(pod, volume) {
+                remember(&volume.name, self.mount_csi(pod, csi_volume, pod_dir).await.map_err(failed)?);
             }
         }
         Ok(paths(&self.known(pod)))
@@ -259,8 +266,8 @@ impl ClaimedVolumes {
         let volume_spec = volume.spec.clone().unwrap_or_default();
         let mode = volume_spec.volume_mode.as_deref().unwrap_or(FILESYSTEM);
         check_mode(pod, &used.volume, mode)?;
-        if let Some(driven) = CsiVolume::persistent(&volume, used.read_only) {
-            let prepared = self.mount_driven(pod, driven, pod_dir).await?;
+        if let Some(csi_volume) = CsiVolume::persistent(&volume, used.read_only) {
+            let prepared = self.mount_csi(pod, csi_volume, pod_dir).await?;
             return Ok(self.follow(&pod.meta().uid, prepared, &claim).await);
         }
         let source = volume_spec.persistent_volume_source.unwrap_or_default();
@@ -295,7 +302,7 @@ impl ClaimedVolumes {
             let context = spec(pod).security_context.clone().unwrap_or_default();
             let (path, policy) = (prepared.volume.path.clone(), context.fs_group_change_policy.unwrap_or_default());
             let done = pod_dir.join("fs-group").join(&used.volume);
-            let given = tokio::task::spawn_blocking(move || ownership::give_once(&path, group, &policy, &done)).await;
+            let given = tasks::blocking(move || ownership::give_once(&path, group, &policy, &done)).await;
             let given = given.map_err(std::io::Error::other).and_then(|given| given);
             given.map_err(|error| format!("applyFSGroup failed for vol {}: {error}", used.volume))?;
         }
@@ -303,11 +310,12 @@ impl ClaimedVolumes {
     }
 
     /// Where the volumes of a pod are mounted on the node, by their names in the pod. Devices are not.
-    pub fn folders(&self, uid: &str) -> BTreeMap<String, PathBuf> {
+    pub fn folders(&self, uid: &str) -> HashMap<String, PathBuf> {
         let prepared = self.prepared.lock();
-        let Some(pod) = prepared.get(uid) else { return BTreeMap::new() };
+        let Some(pod) = prepared.get(uid) else { return HashMap::new() };
         let mounted = pod.volumes.iter().filter(|(_, known)| !known.volume.is_block);
-        let mounted = mounted.filter(|(_, known)| !pod.is_released || known.driven.is_none() && known.device.is_none());
+        let mounted =
+            mounted.filter(|(_, known)| !pod.is_released || known.csi_volume.is_none() && known.device.is_none());
         mounted.map(|(name, known)| (name.clone(), known.volume.path.clone())).collect()
     }
 
@@ -351,7 +359,7 @@ async fn mount_local(
 }
 
 async fn on_device(work: impl FnOnce() -> Result<(), device::Error> + Send + 'static) -> Result<(), String> {
-    let done = tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?;
+    let done = tasks::blocking(work).await.map_err(|error| error.to_string())?;
     done.map_err(|error| error.to_string())
 }
 

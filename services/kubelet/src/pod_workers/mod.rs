@@ -1,14 +1,16 @@
 //! Pod workers: starts a worker for each pod of this node, and wakes it when the API, the runtime or a ConfigMap
 //! changes.
 
+mod worker;
+
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, hash_map::Entry},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet, hash_map::Entry},
     sync::Arc,
     time::Duration,
 };
 
 use api_client::{Reflector, panics::contain};
-use model::{meta::is_deleting, pod::is_terminal};
+use objects::{meta::is_deleting, pod::is_terminal};
 use process_runtime::shutdown::Shutdown;
 use proto::{
     Kind,
@@ -22,23 +24,24 @@ use tracing::{info, warn};
 
 use crate::{
     eviction::Eviction,
+    executor::PodExecutor,
     panics,
     pod::{
         admission::{self, Rejection},
         backoff::BackoffPolicy,
-        executor::PodExecutor,
         resize::{self, PendingResize},
         snapshot,
-        worker::{self, Desired, Handle, Trigger, WorkerExit},
     },
     retry::Retry,
-    runtime::{ContainerSummary, Error, Event, PodKey},
-    runtime_events::{follow_events, with_timeout},
-    static_pods::name_of,
+    runtime::{
+        ContainerSummary, Error, Event, PodKey,
+        events::{follow_events, with_timeout},
+    },
+    spans::pod_span,
+    static_pods::{Change, name_of},
+    tasks,
 };
-
-/// A pod before and after a change in the API.
-pub type Change = (Option<Arc<Pod>>, Option<Arc<Pod>>);
+use worker::{Desired, Handle, Trigger, WorkerExit};
 
 /// Where changes come from.
 pub struct ChangeSources {
@@ -62,7 +65,7 @@ pub struct RuntimeTimings {
 }
 
 /// A pod as the runtime lists it: container ids, and whether they run. Reveals lost events.
-type SeenPod = (PodKey, BTreeSet<(String, bool)>);
+type SeenPod = (PodKey, HashSet<(String, bool)>);
 
 /// A pod whose admission has panicked. Its worker, if it has one, goes on with an earlier version of it.
 struct Postponed {
@@ -120,7 +123,7 @@ impl PodWorkers {
         let (event_sender, mut events) = mpsc::channel(1024);
         let (runtime, timeout) = (self.executor.runtime.clone(), self.timings.answer_timeout);
         let follow = follow_events(runtime, event_sender, timeout, runtime_error, self.shutdown.clone());
-        let follower = tokio::spawn(follow);
+        let follower = tasks::spawn(follow);
         let shutdown = self.shutdown.clone();
         let mut is_synced = false;
         // Static pods may have run before.
@@ -251,7 +254,7 @@ impl PodWorkers {
         let earlier: Vec<PodKey> = self.last_seen.values().map(|(key, _)| key).filter(is_earlier).cloned().collect();
         for key in earlier {
             if !self.workers.contains_key(&key.uid) {
-                info!(pod = %key, uid = key.uid, "removing containers of an earlier static pod");
+                info!(parent: &pod_span(&key), "removing containers of an earlier static pod");
                 self.start_worker(key.uid.clone(), Desired::orphan(Arc::new(pod_from_key(&key))));
             }
         }
@@ -331,7 +334,7 @@ impl PodWorkers {
 
     /// Checks a pod that this node has not seen before against those that are here.
     fn rejection(&self, desired: &Desired) -> Option<Rejection> {
-        let status = model::pod::status(&desired.pod);
+        let status = objects::pod::status(&desired.pod);
         let has_started = status.start_time.is_some() || self.last_seen.contains_key(&desired.pod.meta().uid);
         if desired.orphaned || has_started || is_deleting(desired.pod.meta()) {
             return None;
@@ -404,7 +407,7 @@ impl PodWorkers {
         self.list_retry.reset();
         let mut by_uid: HashMap<String, SeenPod> = HashMap::new();
         for ContainerSummary { id, pod, running, .. } in summaries {
-            by_uid.entry(pod.uid.clone()).or_insert_with(|| (pod, BTreeSet::new())).1.insert((id, running));
+            by_uid.entry(pod.uid.clone()).or_insert_with(|| (pod, HashSet::new())).1.insert((id, running));
         }
         let stale: Vec<&String> =
             self.workers.keys().filter(|uid| self.last_seen.get(*uid) != by_uid.get(*uid)).collect();
@@ -416,7 +419,7 @@ impl PodWorkers {
         let in_api: BTreeSet<String> = self.executor.pods.list().iter().map(|pod| pod.meta().uid.clone()).collect();
         for (uid, (pod, _)) in &by_uid {
             if !in_api.contains(uid) && !self.workers.contains_key(uid) {
-                info!(%pod, uid, "removing containers of a deleted pod");
+                info!(parent: &pod_span(pod), "removing containers of a deleted pod");
                 self.start_worker(uid.clone(), Desired::orphan(Arc::new(pod_from_key(pod))));
             }
         }
@@ -434,8 +437,8 @@ fn started_first(changes: Vec<Change>) -> Vec<Change> {
         meta.map(|meta| (meta.namespace.clone(), meta.name.clone()))
     };
     let has_started =
-        |(_, after): &&Change| after.as_ref().is_some_and(|pod| model::pod::status(pod).start_time.is_some());
-    let started: BTreeSet<_> = changes.iter().filter(has_started).map(name).collect();
+        |(_, after): &&Change| after.as_ref().is_some_and(|pod| objects::pod::status(pod).start_time.is_some());
+    let started: HashSet<_> = changes.iter().filter(has_started).map(name).collect();
     let (mut sorted, new): (Vec<Change>, Vec<Change>) =
         changes.into_iter().partition(|change| started.contains(&name(change)));
     sorted.extend(new);

@@ -20,6 +20,7 @@ use std::{
 
 use api_client::{Cache, Client};
 use jiff::Timestamp;
+use objects::reason;
 use proto::k8s::{
     core::v1::{Container as ContainerSpec, Node, Pod, Service},
     resource::Quantity,
@@ -28,30 +29,31 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use super::{
-    env::ValueSources,
-    plan::{Action, StopReason},
-    runtime_config::{Attempt, NodeConfig, container_config, sandbox_config, volume_devices},
-    snapshot::{FailureReason, NodeIdentity, container, key, spec, target_container},
-    terminations::Terminations,
-};
 use crate::{
     cgroup,
     config_watcher::{ConfigObjects, ConfigWatcher},
     devices::DeviceManager,
     events::Events,
-    eviction::Pressures,
     network::{self, Network},
+    pod::{
+        env::ValueSources,
+        plan::{Action, StopReason},
+        runtime_config::{Attempt, NodeConfig, PodVolume, container_config, sandbox_config, volume_devices},
+        snapshot::{FailureReason, NodeIdentity, container, key, spec, target_container},
+        terminations::Terminations,
+    },
+    pressure::Pressures,
     probe::Prober,
     resource_claims::ClaimManager,
     retry::Retry,
     runtime::{self, PodState, Runtime, SandboxConfig},
     static_pods::NodePods,
     volume::{
-        self, PodFiles, PodVolume, Volumes,
+        self, PodFiles, Volumes,
         certificates::{CertificateFiles, PodCertificates},
         claims::ClaimedVolumes,
-        env_files, payload,
+        env_files,
+        payload::{self, FileSources},
         tokens::{PodTokens, Tokens},
     },
 };
@@ -134,7 +136,7 @@ impl PodExecutor {
         match action {
             Action::StartSandbox { attempt, is_retry } => {
                 // A claim may never be bound, nor its volume attached.
-                let report = |why: &str| self.events.warning(pod, "FailedMount", why);
+                let report = |why: &str| self.events.warning(pod, reason::FAILED_MOUNT, why);
                 let available = match self.volumes {
                     Some(_) => deleted.run_until_cancelled(self.claimed_volumes.available(pod, report)).await,
                     None => Some(Ok(())),
@@ -156,7 +158,7 @@ impl PodExecutor {
                 let running = state.newest(target).filter(|target| target.is_running()).map(|target| target.id.clone());
                 if !target.is_empty() && running.is_none() {
                     let message = format!("unable to find target container {target}: it does not run");
-                    self.events.container_warning(pod, &container, "Failed", &format!("Error: {message}"));
+                    self.events.container_error(pod, &container, &message);
                     return Err(ActionError { reason: FailureReason::Config, message });
                 }
                 let attempt = Attempt {
@@ -213,13 +215,15 @@ impl PodExecutor {
         let mounted = self.claimed_volumes.prepare(pod, &pod_dir).await.map_err(failed)?;
         // Boxed, so that other pods have no room for it.
         referenced.certificates = Box::pin(self.certificates.for_pod(pod, &pod_dir)).await.map_err(failed)?;
-        let mounted = volumes.prepare(&self.sources(pod, ips, &referenced), mounted).map_err(failed)?;
+        let values = self.sources(pod, ips, &referenced);
+        let sources = FileSources { values, tokens: &referenced.tokens, certificates: &referenced.certificates };
+        let mounted = volumes.prepare(&sources, mounted).map_err(failed)?;
         Ok((referenced, mounted))
     }
 
     fn mount_error(&self, pod: &Pod, error: &volume::Error) -> ActionError {
         let message = error.to_string();
-        self.events.warning(pod, "FailedMount", &message);
+        self.events.warning(pod, reason::FAILED_MOUNT, &message);
         ActionError { reason: FailureReason::Mount, message }
     }
 
@@ -235,8 +239,6 @@ impl PodExecutor {
             pod_ips,
             config_maps: &referenced.objects.config_maps,
             secrets: &referenced.objects.secrets,
-            tokens: &referenced.tokens,
-            certificates: &referenced.certificates,
             services: &referenced.services,
             allocatable: &self.allocatable,
             env_files: None,
@@ -248,7 +250,7 @@ impl PodExecutor {
         if self.volumes.is_some()
             && let Err(failed) = self.prepare_volumes(pod, ips).await
         {
-            debug!(pod = %key(pod), message = failed.message, "cannot update the pod's files");
+            debug!(message = failed.message, "cannot update the pod's files");
         }
     }
 
@@ -257,7 +259,11 @@ impl PodExecutor {
     async fn start_sandbox(&self, pod: &Pod, attempt: u32, is_retry: bool) -> Result<(), ActionError> {
         let pod_key = key(pod);
         let failed = |message: String| {
-            self.events.warning(pod, "FailedCreatePodSandBox", &format!("Failed to create pod sandbox: {message}"));
+            self.events.warning(
+                pod,
+                reason::FAILED_CREATE_POD_SANDBOX,
+                &format!("Failed to create pod sandbox: {message}"),
+            );
             ActionError { reason: FailureReason::Sandbox, message }
         };
         if spec(pod).host_users == Some(false) && self.volumes.is_some() {
@@ -285,7 +291,7 @@ impl PodExecutor {
         let (prepared, started) = tokio::join!(prepared, self.run_sandbox(pod, &config));
         let id = started.map_err(failed)?;
         if let Err(error) = prepared {
-            self.remove_sandbox(&config, &id).await;
+            self.remove_sandbox(&id).await;
             return Err(error);
         }
         Ok(())
@@ -300,15 +306,15 @@ impl PodExecutor {
         let (connected, ()) = tokio::join!(connect, self.set_cgroup_limits(pod));
         if let Err(error) = connected {
             // A sandbox without a network must not be used.
-            self.remove_sandbox(config, &sandbox.id).await;
+            self.remove_sandbox(&sandbox.id).await;
             return Err(format!("network: {error}"));
         }
         Ok(sandbox.id)
     }
 
-    async fn remove_sandbox(&self, config: &SandboxConfig, id: &str) {
+    async fn remove_sandbox(&self, id: &str) {
         if let Err(error) = self.runtime.remove_container(id).await {
-            warn!(pod = %config.pod, %error, "cannot remove a sandbox that is not usable");
+            warn!(%error, "cannot remove a sandbox that is not usable");
         }
     }
 
@@ -355,7 +361,7 @@ impl PodExecutor {
         };
         let number = attempt.number;
         let fail = |reason: FailureReason, message: String| {
-            self.events.container_warning(pod, container, "Failed", &format!("Error: {message}"));
+            self.events.container_error(pod, container, &message);
             ActionError { reason, message }
         };
         let env_files = self.volumes.as_ref().map(|_| env_files::read(pod, container, &files.volumes));
@@ -416,7 +422,7 @@ impl PodExecutor {
             {
                 stop.is_hook_due = false;
                 if retry.should_log(&error) {
-                    warn!(pod = %key(pod), container = container.name, %error, "cannot stop the container after its postStart hook failed, retrying");
+                    warn!(container = container.name, %error, "cannot stop the container after its postStart hook failed, retrying");
                 }
                 tokio::time::sleep(retry.wait()).await;
             }

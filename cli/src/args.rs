@@ -284,6 +284,11 @@ mod tests {
     }
 
     #[test]
+    fn the_flag_reference_is_current() {
+        expect_test::expect_file!["../../docs/flags-stay.md"].assert_eq(&manual::flag_reference(&grammar()));
+    }
+
+    #[test]
     fn command_lines_of_the_release_keep_working() {
         compatibility::commands::check(grammar(), compatibility::commands::released::STAY);
     }

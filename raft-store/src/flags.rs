@@ -573,6 +573,21 @@ mod tests {
     }
 
     #[test]
+    fn the_flag_reference_is_current() {
+        expect_test::expect_file!["../../docs/flags-raft-store.md"]
+            .assert_eq(&manual::flag_reference(&Flags::command()));
+    }
+
+    #[test]
+    fn help_shows_only_the_flags_of_the_command() {
+        for (command, own) in [("restore", "--skip-hash-check"), ("repair", "--yes")] {
+            let help =
+                Flags::command().try_get_matches_from(["raft-store", command, "--help"]).unwrap_err().to_string();
+            assert!(help.contains(own) && !help.contains("--listen-client-urls"), "{help}");
+        }
+    }
+
+    #[test]
     fn command_lines_of_the_release_keep_working() {
         compatibility::commands::check(Flags::command(), compatibility::commands::released::RAFT_STORE);
     }

@@ -1,7 +1,10 @@
 //! Man pages and shell completions of a program, for packages and installers: `PROGRAM manual FOLDER` writes them.
 //!
 //! The command is no part of the program's command line, so that neither help nor completions offer it.
+//! [`flag_reference`] renders the same flags for `docs/`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod reference;
 
 use std::{
     env,
@@ -14,6 +17,7 @@ use std::{
 use anyhow::Context as _;
 use clap::Command;
 use clap_complete::{Generator as _, Shell};
+pub use reference::flag_reference;
 
 /// Where shells look below a folder such as `/usr/local/share`.
 const COMPLETIONS: [(Shell, &str); 3] = [

@@ -150,7 +150,7 @@ pub struct ResetFlags {
 
     /// Reset even if this may be the last copy of the cluster's data, the other masters lose their quorum, or Docker does
     /// not answer and containers are left behind
-    #[arg(long, display_order = 0)]
+    #[arg(long)]
     pub force: bool,
 
     /// Only remove containers, pod network and service rules. The machine remains a part of its cluster, and continues when
@@ -178,7 +178,7 @@ pub struct RecoverFlags {
 
     /// Recover even if other masters answer, or the cluster was recovered elsewhere. They stop serving, and writes that
     /// only they have are left out
-    #[arg(long, display_order = 0)]
+    #[arg(long)]
     pub force: bool,
 }
 

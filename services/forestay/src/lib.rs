@@ -11,6 +11,7 @@ pub mod certificates;
 mod cluster_flags;
 pub mod command_flags;
 mod console_routes;
+pub mod help;
 mod hollow;
 pub mod host;
 pub mod join;

@@ -1,13 +1,13 @@
 //! `forestay`: the server.
 
 use anyhow::Result;
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use forestay::{
     backup,
     command_flags::{
         BackupFlags, MasterFlags, MembersFlags, NodeFlags, RecoverFlags, ResetFlags, RestoreFlags, TokenFlags, UpFlags,
     },
-    join, local_cluster, master, membership, node, recovery,
+    help, join, local_cluster, master, membership, node, recovery,
     reset::reset,
     revocations::{self, RevocationsFlags},
     role::{ProcessContext, Role},
@@ -41,7 +41,7 @@ struct Arguments {
 enum Command {
     /// Run a cluster on this machine: all roles in this process, or several masters and nodes as child processes
     Up(Box<UpFlags>),
-    /// Run a master: store, API server, controllers, scheduler
+    /// Run a master, one instance of the control plane: store, API server, controllers, scheduler
     Master(Box<MasterFlags>),
     /// Run a node: kubelet, service proxy, and a local API proxy with failover between the masters
     Node(Box<NodeFlags>),
@@ -78,16 +78,20 @@ enum Command {
     Reset(Box<ResetFlags>),
 }
 
+fn grammar() -> clap::Command {
+    help::hide_unused_flags(Arguments::command())
+}
+
 #[tokio::main]
 async fn main() {
     shutdown::exit(run().await)
 }
 
 async fn run() -> Result<()> {
-    manual::exit_if_asked(Arguments::command);
+    manual::exit_if_asked(grammar);
     name_service::configure(cfg!(target_feature = "crt-static"));
     permissions::keep_files_private();
-    let arguments = Arguments::parse();
+    let arguments = Arguments::from_arg_matches(&grammar().get_matches()).unwrap_or_else(|error| error.exit());
     telemetry::init(arguments.verbose);
     file_descriptors::raise_open_files();
     let shutdown = Shutdown::on_signals()?;
@@ -142,10 +146,56 @@ async fn run() -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use clap::{CommandFactory, Parser};
+    use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser};
     use compatibility::commands::{check, released};
 
-    use super::{Arguments, Command};
+    use super::{Arguments, Command, Settings, grammar};
+
+    /// The flags that the help of a command lists, in its order.
+    fn shown(command: &str) -> Vec<String> {
+        let line = format!("forestay {command} --help");
+        let help = grammar().try_get_matches_from(line.split(' ')).expect_err("help ends the parsing").to_string();
+        let flags = help.lines().filter_map(|line| line.strip_prefix("      --")?.split([' ', '[']).next());
+        flags.map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn help_shows_only_the_flags_of_the_command() {
+        assert_eq!(shown("backup"), ["to", "data-dir", "bind-address", "server", "api-port"]);
+        assert_eq!(shown("signing-keys list"), ["data-dir", "bind-address", "server", "api-port"]);
+        let has = |command: &str, flag: &str| shown(command).iter().any(|shown| shown == flag);
+        assert!(has("master", "audit-log-path") && !has("master", "max-pods"));
+        assert!(has("node", "max-pods") && !has("node", "audit-log-path"));
+    }
+
+    #[test]
+    fn help_leaves_out_no_shared_flag_and_no_command() {
+        let mut all = Vec::new();
+        for command in grammar().get_subcommands() {
+            let action = command.get_subcommands().next().map_or("", |action| action.get_name());
+            let flags = shown(format!("{command} {action}").trim_end());
+            assert!(flags.iter().any(|flag| flag == "data-dir"), "add `{command}` to help::used_by");
+            all.extend(flags);
+        }
+        for flag in Settings::augment_args(clap::Command::new("")).get_arguments().filter_map(Arg::get_long) {
+            assert!(all.iter().any(|shown| shown == flag), "add --{flag} to help::used_by");
+        }
+    }
+
+    #[test]
+    fn flags_that_help_hides_are_still_read() {
+        let line = ["forestay", "backup", "--to=/backup", "--node-name=m1", "--max-pods=7"];
+        let matches = grammar().try_get_matches_from(line).expect("every command takes the shared flags");
+        let Ok(Arguments { command: Command::Backup(flags), .. }) = Arguments::from_arg_matches(&matches) else {
+            panic!("these are flags of a backup");
+        };
+        assert_eq!((flags.settings.node_name().as_str(), flags.settings.kubelet.max_pods), ("m1", 7));
+    }
+
+    #[test]
+    fn the_flag_reference_is_current() {
+        expect_test::expect_file!["../../../docs/flags-forestay.md"].assert_eq(&manual::flag_reference(&grammar()));
+    }
 
     #[test]
     fn command_lines_of_the_release_keep_working() {

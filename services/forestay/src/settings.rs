@@ -1,4 +1,4 @@
-//! The flags that all roles share. Each role uses those that concern it.
+//! The flags that all roles share. Each role uses those that concern it, which [`crate::help`] lists.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -33,7 +33,8 @@ pub struct Settings {
     #[arg(long, value_name = "NAME")]
     pub node_name: Option<String>,
 
-    /// Address to listen on; 0.0.0.0 stands for all, also those of IPv6 where --service-cidr has some
+    /// Address that this machine's servers listen on; 0.0.0.0 means all, including IPv6 if --service-cidr has an IPv6
+    /// range
     #[arg(long, value_name = "ADDRESS", default_value_t = IpAddr::V4(Ipv4Addr::UNSPECIFIED))]
     pub bind_address: IpAddr,
 
@@ -158,31 +159,31 @@ pub struct Settings {
 /// Ports. With 0 the kernel assigns a free one, where no other process needs to know it.
 #[derive(Clone, Debug, Args)]
 pub struct Ports {
-    /// API server: gRPC and REST
+    /// Port of the API server: gRPC and REST
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::API.default)]
     pub api_port: u16,
-    /// The node's API proxy, on loopback, with failover between the masters
+    /// Port of the node's API proxy, on loopback, with failover between the masters
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::API_PROXY.default)]
     pub failover_port: u16,
-    /// The store, if it runs as a process of its own
+    /// Port of the store, if it runs as a process of its own
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::STORE_CLIENT.default)]
     pub store_port: u16,
-    /// The store of a master, for its peers
+    /// Port of a master's store, for its peers
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::STORE_PEER.default)]
     pub store_peer_port: u16,
-    /// Kubelet: logs, exec, metrics
+    /// Port of the kubelet: logs, exec, metrics
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::KUBELET.default)]
     pub kubelet_port: u16,
-    /// Service proxy: its rules and their status
+    /// Port of the service proxy: its rules and their status
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::PROXY.default)]
     pub proxy_port: u16,
-    /// Health checks of the service proxy, in plain HTTP for load balancers: /healthz
+    /// Port for health checks of the service proxy, in plain HTTP for load balancers: /healthz
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::PROXY_HEALTH.default)]
     pub proxy_health_port: u16,
-    /// Controllers: explains their decisions
+    /// Port at which the controllers explain their decisions
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::CONTROLLERS.default)]
     pub controllers_port: u16,
-    /// Scheduler: explains its decisions
+    /// Port at which the scheduler explains its decisions
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::SCHEDULER.default)]
     pub scheduler_port: u16,
 }

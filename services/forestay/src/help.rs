@@ -1,0 +1,94 @@
+//! Which of the shared flags the help of each command shows.
+//!
+//! Every command accepts all of [`Settings`], so that one list of flags serves all commands of a machine. Its help
+//! shows only those that it uses.
+
+use clap::{Arg, Args as _, Command};
+
+use crate::{
+    authentication_flags::AuthenticationFlags, kubelet_flags::KubeletFlags, request_flags::RequestFlags,
+    settings::Settings,
+};
+
+/// Hides the shared flags that a command does not use, and lists its own flags first. Parsing stays as it is.
+pub fn hide_unused_flags(program: Command) -> Command {
+    let shared = flags_of(Settings::augment_args);
+    program.mut_subcommands(|command| {
+        let used = used_by(command.get_name());
+        show_only(command, &used, &shared)
+    })
+}
+
+fn show_only(command: Command, used: &[String], shared: &[String]) -> Command {
+    let is_in = |flag: &Arg, names: &[String]| names.iter().any(|name| flag.get_long() == Some(name.as_str()));
+    command.mut_subcommands(|action| show_only(action, used, shared)).mut_args(|flag| {
+        if !is_in(&flag, shared) {
+            // It has inherited the heading of the last shared flag.
+            flag.help_heading(None).display_order(0)
+        } else if is_in(&flag, used) {
+            let order = flag.get_display_order() + 1;
+            flag.display_order(order)
+        } else {
+            flag.hide(true)
+        }
+    })
+}
+
+/// The shared flags that a command uses.
+fn used_by(command: &str) -> Vec<String> {
+    let names = |names: &str| names.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
+    let machine = names("data-dir node-name bind-address advertise-address");
+    let client = names("data-dir server bind-address api-port");
+    let network = names("service-cidr pod-cidr cluster-domain cluster-dns resolv-conf");
+    // Roles in one process need no flags to find each other.
+    let roles = |roles: &[&str], unused: &str| {
+        let unused = names(unused);
+        roles.iter().flat_map(|role| used_by(role)).filter(|flag| !unused.contains(flag)).collect::<Vec<_>>()
+    };
+    let groups = match command {
+        "up" => vec![roles(&["master", "node"], "server")],
+        "master" => vec![
+            roles(&["raft-store", "apiserver", "controllers", "scheduler"], "server store store-port"),
+            names("store-peer-port"),
+        ],
+        "node" => vec![roles(&["kubelet", "proxy"], "api-port"), names("failover-port hollow-nodes")],
+        "raft-store" => {
+            vec![names("data-dir node-name bind-address store-port machine-version-max finalize-upgrade-after")]
+        }
+        "apiserver" => vec![
+            machine,
+            names("store api-port service-cidr cluster-domain cluster-dns"),
+            names("eviction-seconds certificate-seconds compaction-seconds"),
+            flags_of(AuthenticationFlags::augment_args),
+            flags_of(RequestFlags::augment_args),
+        ],
+        "controllers" => vec![
+            machine,
+            client,
+            names("controllers-port pod-cidr load-balancer-addresses node-grace-seconds eviction-seconds"),
+        ],
+        "scheduler" => vec![machine, client, names("scheduler-port scheduler-config")],
+        "kubelet" => vec![
+            machine,
+            client,
+            network,
+            names("kubelet-port runtime docker-socket pause-binary always-tunnel node-grace-seconds"),
+            flags_of(KubeletFlags::augment_args),
+        ],
+        "proxy" => {
+            vec![machine, client, network, names("proxy-port proxy-health-port proxy-mode keep-rules network-policies")]
+        }
+        "init" => vec![machine, names("api-port service-cidr cluster-domain certificate-seconds hollow-nodes")],
+        "token" => vec![client, names("advertise-address")],
+        "backup" | "revocations" | "signing-keys" => vec![client],
+        "recover" | "restore" => vec![machine, names("store-peer-port")],
+        "members" => vec![names("data-dir bind-address advertise-address store-peer-port")],
+        "reset" => vec![names("data-dir node-name runtime docker-socket proxy-mode")],
+        _ => Vec::new(),
+    };
+    groups.concat()
+}
+
+fn flags_of(add_flags: fn(Command) -> Command) -> Vec<String> {
+    add_flags(Command::new("")).get_arguments().filter_map(Arg::get_long).map(str::to_owned).collect()
+}

@@ -211,12 +211,12 @@ ports: [{port: 80}]
     #[test]
     fn all_commands_of_remedies_are_understood() {
         let tables = [
-            include_str!("../../../services/shared/diagnosis/src/tests/cluster.txt"),
-            include_str!("../../../services/shared/diagnosis/src/tests/network.txt"),
-            include_str!("../../../services/shared/diagnosis/src/tests/pods.txt"),
-            include_str!("../../../services/shared/diagnosis/src/tests/scheduling.txt"),
-            include_str!("../../../services/shared/diagnosis/src/tests/storage.txt"),
-            include_str!("../../../services/shared/diagnosis/src/tests/workloads.txt"),
+            include_str!("../../../services/diagnosis/src/tests/cluster.txt"),
+            include_str!("../../../services/diagnosis/src/tests/network.txt"),
+            include_str!("../../../services/diagnosis/src/tests/pods.txt"),
+            include_str!("../../../services/diagnosis/src/tests/scheduling.txt"),
+            include_str!("../../../services/diagnosis/src/tests/storage.txt"),
+            include_str!("../../../services/diagnosis/src/tests/workloads.txt"),
         ];
         let lines = tables.iter().flat_map(|table| table.lines()).filter(|line| line.starts_with("- "));
         let commands: Vec<&str> = lines.filter_map(|line| Some(&line[line.find(": stay ")? + 2..])).collect();

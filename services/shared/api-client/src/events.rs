@@ -1,6 +1,8 @@
 //! Event recorder: [`Recorder`] writes `core/v1` Events about objects. Repeated ones are counted in one Event, and each
 //! object has a rate limit.
 
+mod cause;
+
 use std::{
     collections::{HashMap, VecDeque},
     time::Duration,
@@ -18,6 +20,7 @@ use proto::{
 use tokio::{sync::mpsc, time::Instant};
 use tracing::debug;
 
+pub use self::cause::{EventCause, ProbeFailure, ProbeType};
 use crate::{Client, Error};
 
 pub const NORMAL: &str = "Normal";
@@ -62,9 +65,12 @@ pub fn reference<K: Kind>(object: &K) -> ObjectReference {
     }
 }
 
+/// An event that waits to be written, and when it happened.
+type Queued = (EventRecord, Option<EventCause>, Timestamp);
+
 /// Writes events in the background. Clones share a queue.
 #[derive(Clone)]
-pub struct Recorder(mpsc::Sender<(EventRecord, Timestamp)>);
+pub struct Recorder(mpsc::Sender<Queued>);
 
 impl Recorder {
     /// Starts a recorder for `component`. `host` is its node, or empty.
@@ -89,7 +95,12 @@ impl Recorder {
     }
 
     pub fn record(&self, record: EventRecord) {
-        if self.0.try_send((record, Timestamp::now())).is_err() {
+        self.record_with_cause(record, None);
+    }
+
+    /// Records an event with what its message says in a form for programs.
+    pub fn record_with_cause(&self, record: EventRecord, cause: Option<EventCause>) {
+        if self.0.try_send((record, cause, Timestamp::now())).is_err() {
             debug!("event queue is full; dropping an event");
         }
     }
@@ -110,23 +121,28 @@ struct Writer {
 }
 
 impl Writer {
-    async fn run(mut self, mut receiver: mpsc::Receiver<(EventRecord, Timestamp)>, shutdown: Shutdown) {
+    async fn run(mut self, mut receiver: mpsc::Receiver<Queued>, shutdown: Shutdown) {
         loop {
             let record = tokio::select! {
                 () = shutdown.triggered() => return,
                 record = receiver.recv() => record,
             };
-            let Some((record, happened_at)) = record else { return };
+            let Some((record, cause, happened_at)) = record else { return };
             if !self.is_within_limit(&record) {
                 continue;
             }
-            if let Err(error) = self.write(record, happened_at).await {
+            if let Err(error) = self.write(record, cause, happened_at).await {
                 debug!(%error, "cannot write an event");
             }
         }
     }
 
-    async fn write(&mut self, record: EventRecord, happened_at: Timestamp) -> Result<(), Error> {
+    async fn write(
+        &mut self,
+        record: EventRecord,
+        cause: Option<EventCause>,
+        happened_at: Timestamp,
+    ) -> Result<(), Error> {
         let now = Time { seconds: happened_at.as_second(), nanos: 0 };
         let about = if record.regarding.uid.is_empty() {
             format!("{}/{}", record.regarding.namespace, record.regarding.name)
@@ -148,7 +164,11 @@ impl Writer {
         }
         // Unique, and in order for events of the same second.
         self.named_at = happened_at.as_nanosecond().max(self.named_at + 1);
-        let event = self.client.create(&self.event(record, now)).await?;
+        let mut event = self.event(record, now);
+        if let Some(cause) = cause {
+            cause.annotate(&mut event);
+        }
+        let event = self.client.create(&event).await?;
         self.remember(series, event);
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api_client::{
     Client, Error, Partial, Selection,
     error::failure,
-    events::{EventRecord, NORMAL, Recorder, WARNING},
+    events::{EventCause, EventRecord, NORMAL, Recorder, WARNING},
 };
 use futures::{StreamExt, future::join_all, stream};
 use jiff::Timestamp;
@@ -162,13 +162,15 @@ impl Executor {
     /// Records the event about an outcome. Conflicts have none: the next plan resolves them.
     fn record(&self, event: Option<OutcomeEvent>, name: &str, remark: &str, error: Option<&Error>) {
         let Some(OutcomeEvent { regarding, done, failed }) = event else { return };
+        let cause = error.map(|error| EventCause::WriteFailed { reason: error.reason().to_owned() });
         let (r#type, (reason, message), error) = match error {
             None => (NORMAL, done, String::new()),
             Some(error) if error.is_conflict() => return,
             Some(error) => (WARNING, failed, error.to_string()),
         };
         let message = fill(message, Facts { name, owner: &regarding.name, remark, error: &error });
-        self.recorder.record(EventRecord { regarding, r#type: r#type.to_owned(), reason: reason.to_owned(), message });
+        let record = EventRecord { regarding, r#type: r#type.to_owned(), reason: reason.to_owned(), message };
+        self.recorder.record_with_cause(record, cause);
     }
 
     /// Deletes an object. A missing one is no error.

@@ -49,6 +49,27 @@ pub struct FitError {
     pub resolvable: Vec<usize>,
 }
 
+impl FitError {
+    /// Between the number of nodes and the reasons.
+    const AVAILABLE: &str = " nodes are available: ";
+
+    /// Reads what `Display` writes, from the beginning of a pod's condition.
+    pub fn parse(message: &str) -> Option<Self> {
+        let (counts, rest) = message.split_once(Self::AVAILABLE)?;
+        let nodes = counts.rsplit('/').next()?.parse().ok()?;
+        let mut reasons: Vec<(String, usize)> = Vec::new();
+        for part in rest.split(". ").next()?.trim_end_matches('.').split(", ") {
+            let counted = part.split_once(' ').and_then(|(count, text)| Some((text.to_owned(), count.parse().ok()?)));
+            match (counted, reasons.last_mut()) {
+                // A reason with a comma in it.
+                (None, Some((last, _))) => last.extend([", ", part]),
+                (counted, _) => reasons.push(counted.unwrap_or_else(|| (part.to_owned(), 0))),
+            }
+        }
+        Some(Self { nodes, reasons: reasons.into_iter().collect(), resolvable: Vec::new() })
+    }
+}
+
 impl fmt::Display for FitError {
     /// Kubernetes' message: `0/3 nodes are available: 1 Insufficient cpu, 2 Too many pods.`
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -61,7 +82,7 @@ impl fmt::Display for FitError {
         };
         let mut counted: Vec<_> = self.reasons.iter().map(text).collect();
         counted.sort();
-        write!(out, "0/{} nodes are available: {}.", self.nodes, counted.join(", "))
+        write!(out, "0/{}{}{}.", self.nodes, Self::AVAILABLE, counted.join(", "))
     }
 }
 

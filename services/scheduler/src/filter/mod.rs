@@ -7,6 +7,7 @@
 pub mod devices;
 mod host_ports;
 pub mod node_affinity;
+mod parse;
 pub mod pod_affinity;
 mod refusals;
 pub mod resources;

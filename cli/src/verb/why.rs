@@ -214,6 +214,7 @@ ports: [{port: 80}]
             include_str!("../../../services/diagnosis/src/tests/cluster.txt"),
             include_str!("../../../services/diagnosis/src/tests/network.txt"),
             include_str!("../../../services/diagnosis/src/tests/pods.txt"),
+            include_str!("../../../services/diagnosis/src/tests/reworded.txt"),
             include_str!("../../../services/diagnosis/src/tests/scheduling.txt"),
             include_str!("../../../services/diagnosis/src/tests/storage.txt"),
             include_str!("../../../services/diagnosis/src/tests/workloads.txt"),

@@ -1,16 +1,32 @@
 //! Why a HorizontalPodAutoscaler does not scale.
 
-use model::condition::find;
-use proto::k8s::autoscaling::v2::HorizontalPodAutoscaler;
+use model::{
+    condition::find,
+    pod::{is_live, is_ready, is_sidecar, spec},
+    resources::pod_requests,
+    selector::Labels,
+};
+use proto::{
+    Kind,
+    k8s::{
+        apps::v1::{Deployment, ReplicaSet, StatefulSet},
+        autoscaling::v2::{HorizontalPodAutoscaler, MetricSpec},
+        core::v1::{Container, Pod, ReplicationController},
+    },
+};
 
 use crate::{
+    mentions::mentions,
     remedies::{argument, set_at},
     report::ObjectRef,
-    snapshot::Snapshot,
+    snapshot::{Found, Snapshot},
     steps::{Cause, Steps, quoted},
 };
 
-pub fn explain(_: &Snapshot, autoscaler: &HorizontalPodAutoscaler, steps: &mut Steps) -> Option<Cause> {
+/// Until then, a pod may not have been measured.
+const NEW_SECONDS: i64 = 60;
+
+pub fn explain(snapshot: &Snapshot, autoscaler: &HorizontalPodAutoscaler, steps: &mut Steps) -> Option<Cause> {
     let (object, spec) = (ObjectRef::of(autoscaler), autoscaler.spec.clone().unwrap_or_default());
     let status = autoscaler.status.clone().unwrap_or_default();
     let target = spec.scale_target_ref.clone().unwrap_or_default();
@@ -28,7 +44,7 @@ pub fn explain(_: &Snapshot, autoscaler: &HorizontalPodAutoscaler, steps: &mut S
     if let Some(unable) = is("AbleToScale", "False") {
         steps.problem(object.clone(), format!("cannot scale {target}"));
         steps.evidence(&unable.message);
-        let text = match unable.message.contains("not found") {
+        let text = match matches!(selector(snapshot, &target), Selector::NoTarget) {
             true => format!("{object} scales nothing: {target} does not exist."),
             false => format!("{object} cannot scale {target}: {}.", quoted(&unable.message)),
         };
@@ -37,7 +53,7 @@ pub fn explain(_: &Snapshot, autoscaler: &HorizontalPodAutoscaler, steps: &mut S
     if let Some(inactive) = is("ScalingActive", "False") {
         steps.problem(object.clone(), format!("has no metrics by which to scale {target}: {}", inactive.reason));
         steps.evidence(&inactive.message);
-        return Some(without_metrics(&object, &target, &inactive.reason, &inactive.message));
+        return Some(without_metrics(snapshot, &spec.metrics, &object, &target, &inactive.reason, &inactive.message));
     }
     if let Some(limited) = is("ScalingLimited", "True") {
         let (min, max) = (spec.min_replicas.unwrap_or(1), spec.max_replicas);
@@ -67,7 +83,14 @@ fn at_limit(object: &ObjectRef, target: &ObjectRef, reason: &str, min: i32, max:
     }
 }
 
-fn without_metrics(object: &ObjectRef, target: &ObjectRef, reason: &str, message: &str) -> Cause {
+fn without_metrics(
+    snapshot: &Snapshot,
+    metrics: &[MetricSpec],
+    object: &ObjectRef,
+    target: &ObjectRef,
+    reason: &str,
+    message: &str,
+) -> Cause {
     if reason == "ScalingDisabled" {
         return Cause::new(format!("{object} does nothing because {target} is scaled to 0."))
             .run("Start it with one replica", format!("stay scale {} --replicas=1", argument(target)));
@@ -78,9 +101,10 @@ fn without_metrics(object: &ObjectRef, target: &ObjectRef, reason: &str, message
         ))
         .run("Find it, and delete one of them", format!("stay get hpa -n {}", object.namespace));
     }
-    if let Some((_, rest)) = message.split_once("missing request for ") {
-        let resource = rest.split(' ').next().unwrap_or_default();
-        let container = rest.split_once("in container ").and_then(|(_, rest)| rest.split(' ').next()).unwrap_or("*");
+    let pods = pods_of(snapshot, target, message);
+    if let Some((container, resource)) =
+        pods.iter().flatten().find_map(|pod| metrics.iter().find_map(|metric| missing_request(pod, metric)))
+    {
         return Cause::new(format!(
             "{object} cannot compute the utilization of {target}: its container {container:?} requests no {resource}."
         ))
@@ -91,15 +115,84 @@ fn without_metrics(object: &ObjectRef, target: &ObjectRef, reason: &str, message
             &format!("-c {container} --requests={resource}=AMOUNT"),
         )]);
     }
-    if message.contains("did not receive metrics") || message.contains("no metrics returned") {
+    let is_new =
+        |pod: &Pod| pod.meta().creation_timestamp.is_some_and(|time| snapshot.now - time.seconds < NEW_SECONDS);
+    let needs_adapter = matches!(reason, "FailedGetPodsMetric" | "FailedGetObjectMetric" | "FailedGetExternalMetric");
+    if !needs_adapter && pods.is_some_and(|pods| pods.iter().all(|pod| !is_ready(pod) || is_new(pod))) {
         return Cause::new(format!("{object} has no metrics of the pods of {target}: none is ready, or all are new."))
             .run("See whether they work", format!("stay why {}", argument(target)));
     }
-    if matches!(reason, "FailedGetPodsMetric" | "FailedGetObjectMetric" | "FailedGetExternalMetric") {
+    if needs_adapter {
         return Cause::new(format!("{object} follows a metric that no adapter serves: {}.", quoted(message)))
             .advise("Install an adapter for it, such as prometheus-adapter or KEDA")
             .advise("Or follow CPU or memory, which need none");
     }
     Cause::new(format!("{object} cannot compute a number of replicas: {}.", quoted(message)))
         .run("See whether there are metrics", format!("stay top pods -n {}", object.namespace))
+}
+
+/// How the pods of an autoscaler's target are found.
+enum Selector {
+    Labels(Labels),
+    NoTarget,
+    /// The target is a custom resource, or may not be read.
+    Unknown,
+}
+
+fn selector(snapshot: &Snapshot, target: &ObjectRef) -> Selector {
+    fn of<K>(found: Found<'_, K>, labels: fn(&K) -> Option<Labels>) -> Selector {
+        match found {
+            Found::Present(object) => labels(object).map_or(Selector::Unknown, Selector::Labels),
+            Found::Absent => Selector::NoTarget,
+            Found::Unknown => Selector::Unknown,
+        }
+    }
+    let ObjectRef { api_version, kind, namespace, name } = target;
+    match (api_version.as_str(), kind.as_str()) {
+        (Deployment::API_VERSION, Deployment::KIND) => {
+            of(snapshot.get::<Deployment>(namespace, name), |it| Labels::of(it.spec.as_ref()?.selector.as_ref()).ok())
+        }
+        (ReplicaSet::API_VERSION, ReplicaSet::KIND) => {
+            of(snapshot.get::<ReplicaSet>(namespace, name), |it| Labels::of(it.spec.as_ref()?.selector.as_ref()).ok())
+        }
+        (StatefulSet::API_VERSION, StatefulSet::KIND) => {
+            of(snapshot.get::<StatefulSet>(namespace, name), |it| Labels::of(it.spec.as_ref()?.selector.as_ref()).ok())
+        }
+        (ReplicationController::API_VERSION, ReplicationController::KIND) => {
+            of(snapshot.get::<ReplicationController>(namespace, name), |it| {
+                Some(Labels::exactly(&it.spec.as_ref()?.selector))
+            })
+        }
+        _ => Selector::Unknown,
+    }
+}
+
+/// The pods of the target; without its selector, the one that the autoscaler's message names.
+fn pods_of<'a>(snapshot: &'a Snapshot, target: &ObjectRef, message: &str) -> Option<Vec<&'a Pod>> {
+    let selector = selector(snapshot, target);
+    let mut pods = snapshot.list::<Pod>(&target.namespace)?.into_iter().map(|pod| &**pod).filter(|pod| is_live(pod));
+    Some(match selector {
+        Selector::Labels(labels) => pods.filter(|pod| labels.matches(&pod.meta().labels)).collect(),
+        Selector::NoTarget | Selector::Unknown => vec![pods.find(|pod| mentions(message, &pod.meta().name))?],
+    })
+}
+
+/// Utilization is a share of the request: a container that has none, and the resource.
+fn missing_request<'a>(pod: &'a Pod, metric: &'a MetricSpec) -> Option<(&'a str, &'a str)> {
+    let (resource, target, only) = match (&metric.resource, &metric.container_resource) {
+        (Some(source), _) => (&source.name, &source.target, None),
+        (_, Some(source)) => (&source.name, &source.target, Some(&source.container)),
+        _ => return None,
+    };
+    let has_own = spec(pod).resources.as_ref().is_some_and(|whole| !whole.requests.is_empty());
+    let is_requested = only.is_none() && has_own && pod_requests(pod).0.contains_key(resource);
+    if is_requested || target.as_ref()?.average_utilization.is_none() {
+        return None;
+    }
+    let lacks = |container: &&Container| {
+        only.is_none_or(|only| *only == container.name)
+            && container.resources.as_ref().is_none_or(|own| !own.requests.contains_key(resource))
+    };
+    let sidecars = spec(pod).init_containers.iter().filter(|container| is_sidecar(container));
+    Some((&spec(pod).containers.iter().chain(sidecars).find(lacks)?.name, resource))
 }

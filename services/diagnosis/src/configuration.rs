@@ -8,6 +8,7 @@ use proto::{
 };
 
 use crate::{
+    mentions::{mentions, quotes},
     remedies,
     report::ObjectRef,
     snapshot::{Found, Snapshot, Stored},
@@ -53,8 +54,7 @@ fn exists_now<K: Stored>(
     steps: &mut Steps,
 ) -> Option<Cause> {
     let (namespace, kind) = (&pod.meta().namespace, K::KIND);
-    let is_named = message.ends_with(&format!("{} \"{name}\" not found", kind.to_lowercase()))
-        || message.ends_with(&format!(" in {kind} {namespace}/{name}"));
+    let is_named = quotes(message, name) || mentions(message, &format!("{namespace}/{name}"));
     if !is_named || !matches!(snapshot.get::<K>(namespace, name), Found::Present(_)) {
         return None;
     }

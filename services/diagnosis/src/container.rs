@@ -4,7 +4,9 @@ use model::pod::{container as container_named, is_sidecar, spec, status};
 use proto::k8s::core::v1::{Container, ContainerStatus, Pod};
 
 use crate::{
-    configuration, exit, image, mount, probe, remedies,
+    configuration, exit, image,
+    mentions::mentions,
+    mount, probe, remedies,
     report::ObjectRef,
     snapshot::Snapshot,
     steps::{Cause, Steps, quoted},
@@ -96,12 +98,9 @@ fn of_status(snapshot: &Snapshot, pod: &Pod, status: &ContainerStatus, steps: &m
     if let Some(corrected) = configuration::corrected(snapshot, pod, message, steps) {
         return Some(corrected);
     }
-    let cause = Cause::new(format!(
-        "Container {name:?} of {object} cannot start: {}.",
-        quoted(message.split(" (pod: ").next().unwrap_or_default())
-    ));
+    let cause = Cause::new(format!("Container {name:?} of {object} cannot start: {}.", quoted(message)));
     let field = |path: &str| remedies::field(pod, &format!("containers[{name}]{path}"));
-    Some(match message.contains("runAsNonRoot") || message.contains("non-root policy") {
+    Some(match ["runAsNonRoot", "runAsUser"].iter().any(|field| mentions(message, field)) {
         true => {
             cause.advise(format!("Set {} to the id of a user other than root", field(".securityContext.runAsUser")))
         }

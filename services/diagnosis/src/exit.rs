@@ -1,5 +1,6 @@
 //! Why a container has ended, by its exit code, its log and what the kubelet did to it.
 
+use api_client::events::EventCause;
 use model::{pod::spec, resources::Resources, table::span};
 use proto::{
     Kind,
@@ -7,6 +8,7 @@ use proto::{
 };
 
 use crate::{
+    foreign::{ExecError, telling},
     probe,
     remedies::{self, argument},
     report::ObjectRef,
@@ -18,24 +20,6 @@ use crate::{
 const LOG_LINES: usize = 3;
 /// Characters of a log line that are repeated in the cause.
 const SENTENCE_CHARS_MAX: usize = 160;
-/// Words of log lines that say why a program ended.
-const TELLING: [&str; 14] = [
-    "error",
-    "fatal",
-    "panic",
-    "exception",
-    "cannot",
-    "can't",
-    "could not",
-    "failed",
-    "denied",
-    "refused",
-    "missing",
-    "not found",
-    "no such",
-    "invalid",
-];
-
 /// `None` for a container that has done its work.
 pub fn explain(
     snapshot: &Snapshot,
@@ -64,8 +48,13 @@ pub fn explain(
     if ended.reason == "ContainerCannotRun" {
         return Some(not_started(pod, container, &ended.message));
     }
-    if let Some(kind) = killed_by_probe(snapshot, pod, name, ended) {
-        return Some(probe::not_alive(snapshot, pod, container, kind, steps));
+    if let Some(killing) = killing(snapshot, pod, name, ended) {
+        match EventCause::of(killing) {
+            Some(EventCause::KilledByProbe(kind)) => {
+                return Some(probe::not_alive(snapshot, pod, container, kind, steps));
+            }
+            _ => steps.evidence(&killing.message),
+        }
     }
     let log = snapshot.log(pod, name, restarts > 0).or_else(|| snapshot.log(pod, name, false));
     let lines: Vec<&str> = log.iter().flat_map(|log| log.lines()).filter(|line| !line.trim().is_empty()).collect();
@@ -78,32 +67,14 @@ pub fn explain(
         (Some(_), None) => " Its log is empty.".to_owned(),
         (None, _) => String::new(),
     };
-    Some(match lines.iter().any(|line| line.contains("exec format error")) {
+    Some(match lines.iter().any(|line| ExecError::of(line) == Some(ExecError::WrongArchitecture)) {
         true => wrong_architecture(pod, container),
         false => by_code(pod, container, ended, restarts, &says),
     })
 }
 
-/// The line that says most: the last one with a telling word, with the next one where it ends in a colon. Lines of
-/// stack traces are indented.
-fn telling(lines: &[&str]) -> Option<String> {
-    let is_telling = |line: &&str| {
-        let lower = line.to_lowercase();
-        !line.starts_with([' ', '\t']) && TELLING.iter().any(|word| lower.contains(word))
-    };
-    let at = lines.iter().rposition(is_telling).unwrap_or(lines.len().checked_sub(1)?);
-    let next = lines.get(at + 1).filter(|_| lines[at].trim_end().ends_with(':'));
-    Some([Some(&lines[at]), next].into_iter().flatten().map(|line| line.trim()).collect::<Vec<_>>().join(" "))
-}
-
-/// The probe because of which the kubelet ended the container, by its event: "Container web failed liveness probe, will
-/// be restarted".
-fn killed_by_probe(
-    snapshot: &Snapshot,
-    pod: &Pod,
-    name: &str,
-    ended: &ContainerStateTerminated,
-) -> Option<&'static str> {
+/// The Event by which the kubelet has ended this run of the container.
+fn killing<'a>(snapshot: &'a Snapshot, pod: &Pod, name: &str, ended: &ContainerStateTerminated) -> Option<&'a Event> {
     /// The clock of the kubelet is that of the container; both write whole seconds.
     const SLACK_SECONDS: i64 = 2;
     let started = ended.started_at.as_ref().map_or(0, |time| time.seconds);
@@ -115,8 +86,7 @@ fn killed_by_probe(
             && (started - SLACK_SECONDS..=finished + SLACK_SECONDS).contains(&last_seen(event))
     };
     let events = snapshot.events(Pod::KIND, &meta.namespace, &meta.name, &meta.uid);
-    let message = &events.into_iter().find(is_its_end)?.message;
-    ["liveness", "startup"].into_iter().find(|kind| message.contains(&format!("failed {kind} probe")))
+    events.into_iter().find(is_its_end)
 }
 
 fn out_of_memory(pod: &Pod, container: &Container) -> Cause {
@@ -152,21 +122,20 @@ pub fn not_started(pod: &Pod, container: &Container, message: &str) -> Cause {
     let (name, image) = (&container.name, &container.image);
     let program = container.command.first().or(container.args.first());
     let program = program.map_or_else(|| "the command of the image".to_owned(), |program| format!("{program:?}"));
-    let says = |parts: &[&str]| parts.iter().any(|part| message.contains(part));
     let cause = |why: &str| Cause::new(format!("Container {name:?} of {} cannot start: {why}.", ObjectRef::of(pod)));
-    if says(&["exec format error"]) {
-        return wrong_architecture(pod, container);
+    match ExecError::of(message) {
+        Some(ExecError::WrongArchitecture) => wrong_architecture(pod, container),
+        Some(ExecError::NotExecutable) => cause(&format!("{program} may not be executed"))
+            .advise("Make the file executable in the image: RUN chmod +x FILE"),
+        Some(ExecError::NotFound) => {
+            let field = remedies::field(pod, &format!("containers[{name}].command"));
+            cause(&format!("the image {image:?} does not have {program}"))
+                .advise(format!("Correct {field}, or use an image that has the program"))
+        }
+        None => {
+            cause(&quoted(message)).advise(format!("Correct {}", remedies::field(pod, &format!("containers[{name}]"))))
+        }
     }
-    if says(&["permission denied"]) {
-        return cause(&format!("{program} may not be executed"))
-            .advise("Make the file executable in the image: RUN chmod +x FILE");
-    }
-    if says(&["executable file not found", "no such file or directory"]) {
-        let field = remedies::field(pod, &format!("containers[{name}].command"));
-        return cause(&format!("the image {image:?} does not have {program}"))
-            .advise(format!("Correct {field}, or use an image that has the program"));
-    }
-    cause(&quoted(message)).advise(format!("Correct {}", remedies::field(pod, &format!("containers[{name}]"))))
 }
 
 fn wrong_architecture(pod: &Pod, container: &Container) -> Cause {
@@ -212,21 +181,4 @@ fn by_code(pod: &Pod, container: &Container, ended: &ContainerStateTerminated, r
 fn run_time(ended: &ContainerStateTerminated) -> String {
     let times = ended.started_at.as_ref().zip(ended.finished_at.as_ref());
     span(times.map_or(0, |(started, finished)| (finished.seconds - started.seconds).max(0)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::telling;
-
-    #[test]
-    fn the_last_line_with_an_error_says_most() {
-        let trace = ["starting", "Exception in thread \"main\" no url", "\tat Main.main(Main.java:5)", "bye"];
-        assert_eq!(telling(&trace).unwrap(), "Exception in thread \"main\" no url");
-        assert_eq!(
-            telling(&["thread 'main' panicked at a.rs:5:", "no url"]).unwrap(),
-            "thread 'main' panicked at a.rs:5: no url"
-        );
-        assert_eq!(telling(&["one", "two"]).unwrap(), "two");
-        assert_eq!(telling(&[]), None);
-    }
 }

@@ -6,6 +6,7 @@ use proto::{
 };
 
 use crate::{
+    foreign::PullError,
     remedies::{self, argument},
     report::{ObjectRef, Remedy},
     snapshot::Snapshot,
@@ -19,81 +20,60 @@ const DOCKER_HUB: &str = "docker.io";
 pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &str, message: &str) -> Cause {
     let (image, name) = (&container.image, &container.name);
     let (registry, node) = (registry(image), &model::pod::spec(pod).node_name);
-    let lower = message.to_lowercase();
-    let says = |parts: &[&str]| parts.iter().any(|part| lower.contains(part));
     let cause = |why: String| Cause::new(format!("Container {name:?} of {} cannot start: {why}.", ObjectRef::of(pod)));
     let other_image = |text: &str| remedies::set(pod, text, "image", &format!("{name}=IMAGE"));
 
-    if reason == "InvalidImageName" || says(&["invalid reference format"]) {
-        return cause(format!("{image:?} is not a valid image name")).with([other_image("Correct the name")]);
-    }
     if reason == "ErrImageNeverPull" {
         let field = remedies::field(pod, &format!("containers[{name}].imagePullPolicy"));
         return cause(format!("{node} does not have the image {image:?}, and imagePullPolicy is Never"))
             .run("Copy the image to the nodes", "stay image import ARCHIVE")
             .advise(format!("Or let it be pulled: set {field} to IfNotPresent"));
     }
-    if says(&["no matching manifest", "does not match the specified platform", "does not match the detected host"]) {
-        let field = remedies::field(pod, "nodeSelector");
-        return cause(format!("the image {image:?} does not exist for the architecture of {node}"))
-            .with([other_image("Use an image for this architecture, or for several")])
-            .advise(format!("Or select nodes that fit: add kubernetes.io/arch: ARCH to {field}"));
-    }
-    if says(&["toomanyrequests", "rate limit", "too many requests"]) {
-        return cause(format!("{registry} limits how many images this address may pull, and the limit is reached"))
-            .with(credentials(pod, registry, "Pull as a user with a higher limit"))
-            .advise("Or wait: the pull is repeated every few minutes");
-    }
-    if says(&[
-        "unauthorized",
-        "authentication required",
-        "no basic auth",
-        "access denied",
-        "denied:",
-        "forbidden",
-        "may require 'docker login'",
-    ]) {
-        return refused(snapshot, pod, container, registry).with([other_image("Or correct the name, if it is wrong")]);
-    }
-    if says(&["not found", "manifest unknown", "name unknown", "no such image"]) && !says(&["no such host"]) {
-        return cause(format!("{registry} has no image {image:?}"))
-            .with([other_image("Use a name and tag that exist")]);
-    }
-    if says(&["x509", "certificate"]) {
-        return cause(format!("{node} does not trust the certificate of {registry}")).advise(format!(
-            "On the node, store the certificate authority of the registry as /etc/docker/certs.d/{registry}/ca.crt"
-        ));
-    }
-    if says(&["server gave http response to https client"]) {
-        return cause(format!("{registry} speaks plain HTTP, and the container runtime expects HTTPS")).advise(format!(
+    let error = if reason == "InvalidImageName" { Some(PullError::InvalidName) } else { PullError::of(message) };
+    match error {
+        Some(PullError::InvalidName) => {
+            cause(format!("{image:?} is not a valid image name")).with([other_image("Correct the name")])
+        }
+        Some(PullError::WrongPlatform) => {
+            let field = remedies::field(pod, "nodeSelector");
+            cause(format!("the image {image:?} does not exist for the architecture of {node}"))
+                .with([other_image("Use an image for this architecture, or for several")])
+                .advise(format!("Or select nodes that fit: add kubernetes.io/arch: ARCH to {field}"))
+        }
+        Some(PullError::RateLimited) => {
+            cause(format!("{registry} limits how many images this address may pull, and the limit is reached"))
+                .with(credentials(pod, registry, "Pull as a user with a higher limit"))
+                .advise("Or wait: the pull is repeated every few minutes")
+        }
+        Some(PullError::Unauthorized) => {
+            refused(snapshot, pod, container, registry).with([other_image("Or correct the name, if it is wrong")])
+        }
+        Some(PullError::NotFound) => {
+            cause(format!("{registry} has no image {image:?}")).with([other_image("Use a name and tag that exist")])
+        }
+        Some(PullError::Untrusted) => {
+            cause(format!("{node} does not trust the certificate of {registry}")).advise(format!(
+                "On the node, store the certificate authority of the registry as /etc/docker/certs.d/{registry}/ca.crt"
+            ))
+        }
+        Some(PullError::PlainHttp) => cause(format!(
+            "{registry} speaks plain HTTP, and the container runtime expects HTTPS"
+        ))
+        .advise(format!(
             "Give the registry a certificate, or add {registry:?} to insecure-registries in /etc/docker/daemon.json of \
              the node"
-        ));
-    }
-    if says(&["no space left on device"]) {
-        return cause(format!("the disk of {node} is full"))
+        )),
+        Some(PullError::DiskFull) => cause(format!("the disk of {node} is full"))
             .run("See how much its images take", format!("stay image list --node={node}"))
-            .advise("Free disk space there, or give the node a larger disk");
-    }
-    if says(&["no such host", "server misbehaving", "temporary failure in name resolution"]) {
-        return cause(format!("{node} cannot resolve the name of the registry, {registry}"))
+            .advise("Free disk space there, or give the node a larger disk"),
+        Some(PullError::UnknownHost) => cause(format!("{node} cannot resolve the name of the registry, {registry}"))
             .with([other_image("Correct the name, if it is wrong")])
-            .advise("Otherwise check DNS on the node: /etc/resolv.conf");
-    }
-    if says(&[
-        "timeout",
-        "deadline exceeded",
-        "connection refused",
-        "unreachable",
-        "no route to host",
-        "connection reset",
-        "eof",
-    ]) {
-        return cause(format!("{node} cannot reach the registry, {registry}"))
+            .advise("Otherwise check DNS on the node: /etc/resolv.conf"),
+        Some(PullError::Unreachable) => cause(format!("{node} cannot reach the registry, {registry}"))
             .advise("Check the network, firewall and proxy settings of the node")
-            .run("Or copy the image to the nodes", "stay image import ARCHIVE");
+            .run("Or copy the image to the nodes", "stay image import ARCHIVE"),
+        None => cause(quoted(message)).with([other_image("Use another image")]),
     }
-    cause(quoted(message)).with([other_image("Use another image")])
 }
 
 /// The registry does not let this pod have the image: it is private, or there is none.

@@ -4,6 +4,10 @@
 //! [`diagnose_namespace`] read what these need, and nothing else. A [`Diagnosis`] has the cause, the steps that lead to
 //! it with their evidence, and the remedies. All results are data for `serde`, and text for terminals by `Display`.
 //!
+//! Explanations decide by the state of objects, by reasons, and by the causes of Events. Of a message of the cluster they
+//! read only the names in it (`mentions`), and otherwise quote it. Only `foreign` knows any wording: that of Docker,
+//! registries and the kernel.
+//!
 //! `stay why`, `stay plan` and the console use this crate.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -14,11 +18,14 @@ mod claim;
 mod configuration;
 mod container;
 mod deletion;
+mod eviction;
 mod exit;
 mod explain;
 mod finalizer;
+mod foreign;
 mod image;
 mod ingress;
+mod mentions;
 mod mount;
 mod namespace;
 mod network_policy;

@@ -1,9 +1,16 @@
 //! Why a pod that has a node does not start: its volumes, its network, or a kubelet that is silent.
 
-use model::{table::span, volume::claims_of};
+use model::{
+    pod::{is_scheduled, is_terminal, spec},
+    table::span,
+    volume::{claims_of, has_access_mode},
+};
 use proto::{
     Kind,
-    k8s::core::v1::{Event, PersistentVolumeClaim, Pod},
+    k8s::{
+        core::v1::{Event, PersistentVolume, PersistentVolumeClaim, Pod},
+        storage::v1::CsiNode,
+    },
 };
 
 use crate::{
@@ -20,7 +27,7 @@ const SANDBOX: &str = "FailedCreatePodSandBox";
 
 /// `message` is that of the container's waiting state: why its volumes cannot be mounted.
 pub fn explain(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps) -> Cause {
-    let (object, node) = (ObjectRef::of(pod), &model::pod::spec(pod).node_name);
+    let (object, node) = (ObjectRef::of(pod), &spec(pod).node_name);
     let warning = snapshot.warning(pod, &["FailedMount", "FailedAttachVolume", SANDBOX]);
     let said = if message.is_empty() { warning.map_or("", |event| &event.message) } else { message };
     if said.is_empty() {
@@ -33,22 +40,21 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps)
     if let Some(cause) = configuration::explain(snapshot, pod, steps).or_else(|| unbound(snapshot, pod, steps)) {
         return cause;
     }
-    // `MountVolume.SetUp failed for volume "data" : ...`, `Failed to create pod sandbox: ...`
-    let why = said.split_once(" : ").map_or(said, |(_, why)| why);
-    let why = quoted(why.trim_start_matches("Failed to create pod sandbox: "));
+    let why = quoted(said);
     if is_sandbox {
         return Cause::new(format!("{node} cannot create the sandbox of {object}: {why}."))
             .run("See whether the node works", format!("stay why node/{node}"));
     }
-    if let Some((_, others)) = said.split_once("already used by pod(s) ") {
-        let other = others.split(", ").next().unwrap_or_default();
+    let others = users_elsewhere(snapshot, pod);
+    if let Some(other) = others.first() {
+        let others = others.join(", ");
         let other = argument(&ObjectRef::named::<Pod>(&object.namespace, other));
         return Cause::new(format!("A volume of {object} is attached to another node, where {others} uses it."))
             .run("See why that pod is still there", format!("stay why {other}"))
             .advise("Or use a volume with the access mode ReadWriteMany");
     }
     let cause = Cause::new(format!("{node} cannot mount a volume of {object}: {why}."));
-    match why.contains("registered CSI drivers") {
+    match lacks_driver(snapshot, pod) {
         true => cause.run(
             "See whether the driver runs on this node",
             format!("stay get pods -A -o wide --field-selector=spec.nodeName={node}"),
@@ -57,10 +63,41 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps)
     }
 }
 
+fn claims<'a>(snapshot: &'a Snapshot, pod: &Pod) -> Vec<&'a PersistentVolumeClaim> {
+    claims_of(pod).iter().filter_map(|used| snapshot.get(&pod.meta().namespace, &used.claim).present()).collect()
+}
+
+/// The pods on other nodes that use a volume which cannot be attached here as well.
+fn users_elsewhere<'a>(snapshot: &'a Snapshot, pod: &Pod) -> Vec<&'a str> {
+    if snapshot.warning(pod, &["FailedAttachVolume"]).is_none() {
+        return Vec::new();
+    }
+    let mut exclusive = claims(snapshot, pod);
+    exclusive.retain(|claim| !has_access_mode(claim, "ReadWriteMany") && !has_access_mode(claim, "ReadOnlyMany"));
+    let mut pods = snapshot.list::<Pod>(&pod.meta().namespace).unwrap_or_default();
+    pods.retain(|other| is_scheduled(other) && !is_terminal(other) && spec(other).node_name != spec(pod).node_name);
+    pods.retain(|other| claims_of(other).iter().any(|used| exclusive.iter().any(|one| one.meta().name == used.claim)));
+    pods.into_iter().map(|other| other.meta().name.as_str()).collect()
+}
+
+/// Whether a volume of the pod needs a CSI driver that is not known to be registered on its node.
+fn lacks_driver(snapshot: &Snapshot, pod: &Pod) -> bool {
+    let inline =
+        spec(pod).volumes.iter().filter_map(|volume| Some(&volume.volume_source.as_ref()?.csi.as_ref()?.driver));
+    let persistent = claims(snapshot, pod).into_iter().filter_map(|claim| {
+        let volume = snapshot.get::<PersistentVolume>("", &claim.spec.as_ref()?.volume_name).present()?;
+        Some(&volume.spec.as_ref()?.persistent_volume_source.as_ref()?.csi.as_ref()?.driver)
+    });
+    inline.chain(persistent).any(|driver| {
+        let node = snapshot.get::<CsiNode>("", &spec(pod).node_name).present().and_then(|node| node.spec.as_ref());
+        node.is_none_or(|node| node.drivers.iter().all(|registered| registered.name != *driver))
+    })
+}
+
 /// Nothing has failed yet.
 fn starting(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
     let (object, meta) = (ObjectRef::of(pod), pod.meta());
-    let node = &model::pod::spec(pod).node_name;
+    let node = &spec(pod).node_name;
     let events = snapshot.events(Pod::KIND, &meta.namespace, &meta.name, &meta.uid);
     // Later events say that it is done, or has failed.
     let pulls: Vec<&&Event> = events.iter().take_while(|event| event.reason == "Pulling").collect();

@@ -9,6 +9,7 @@ use proto::{
 
 use crate::{
     deletion, finalizer,
+    mentions::words,
     report::ObjectRef,
     snapshot::Snapshot,
     steps::{Cause, Steps, quoted},
@@ -56,11 +57,9 @@ pub fn explain(snapshot: &Snapshot, namespace: &Namespace, steps: &mut Steps) ->
     })
 }
 
-/// Finds the first object that is left, by the controller's message: `Some resources are remaining: configmaps. has 1
-/// resource instances, widgets.example.com has 2 resource instances`.
+/// Finds the first object that is left, of the resources that the condition names as `RESOURCE.GROUP`.
 fn remaining(snapshot: &Snapshot, namespace: &str, message: &str, steps: &mut Steps) -> Option<Cause> {
-    let list = message.split_once(": ").map_or(message, |(_, list)| list);
-    let resources = list.split(", ").filter_map(|part| part.split_once(" has ")?.0.split_once('.'));
+    let resources = words(message).filter_map(|word| word.split_once('.'));
     let mut left = Vec::new();
     for (resource, group) in resources {
         let target = Target {

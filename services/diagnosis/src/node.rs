@@ -45,7 +45,7 @@ pub fn explain(snapshot: &Snapshot, node: &Node, steps: &mut Steps) -> Option<Ca
             let message = ready.map_or("", |ready| &ready.message);
             steps.problem(object, "is not ready");
             steps.evidence(message);
-            return Some(not_ready(name, message));
+            return Some(not_ready(name, ready.map_or("", |ready| &ready.reason), message));
         }
         _ => return Some(silent(snapshot, object, ready, steps)),
     }
@@ -72,8 +72,9 @@ pub fn explain(snapshot: &Snapshot, node: &Node, steps: &mut Steps) -> Option<Ca
     None
 }
 
-fn not_ready(name: &str, message: &str) -> Cause {
-    match message.contains("dockerd") {
+/// A kubelet reports that it is not ready only while its container runtime does not answer.
+fn not_ready(name: &str, reason: &str, message: &str) -> Cause {
+    match reason == "KubeletNotReady" {
         true => Cause::new(format!("{name} is not ready: Docker does not answer there."))
             .run("On the node, start Docker", "systemctl restart docker"),
         false => Cause::new(format!("{name} is not ready: {}.", quoted(message))).run(LOG.0, LOG.1),

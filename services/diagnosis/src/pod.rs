@@ -10,7 +10,7 @@ use proto::{
 };
 
 use crate::{
-    container, deletion, exit, node,
+    container, deletion, eviction, exit, node,
     remedies::{self, argument},
     report::ObjectRef,
     scheduling,
@@ -119,7 +119,7 @@ fn failed(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
         "Evicted" => {
             steps.problem(object.clone(), "was evicted from its node");
             steps.evidence(&reported.message);
-            let cause = evicted(pod, &message);
+            let cause = eviction::explain(pod);
             let is_named = cause.remedies.iter().any(|remedy| remedy.command == next.1);
             if is_named { cause } else { cause.run(next.0, next.1) }
         }
@@ -133,44 +133,7 @@ fn failed(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
             steps.problem(object.clone(), format!("has failed: {reason}"));
             steps.evidence(&reported.message);
             let why = if message.is_empty() { reason } else { &message };
-            let why = why.trim_start_matches("Pod was rejected: ");
             Cause::new(format!("{} did not accept {object}: {why}.", spec(pod).node_name)).run(next.0, next.1)
         }
-    }
-}
-
-fn evicted(pod: &Pod, message: &str) -> Cause {
-    let (object, node) = (ObjectRef::of(pod), &spec(pod).node_name);
-    if let Some((_, condition)) = message.split_once("The node had condition: ") {
-        return Cause::new(format!("{node} did not accept {object}, because it has the condition {condition}."))
-            .run("See whether it still has it", format!("stay why node/{node}"));
-    }
-    let Some((_, rest)) = message.split_once("low on resource: ") else {
-        let cause = Cause::new(format!("{object} was evicted: {message}."));
-        return match message.contains("ephemeral") {
-            true => {
-                cause.with([remedies::set(pod, "Raise the limit", "resources", "--limits=ephemeral-storage=AMOUNT")])
-            }
-            false => {
-                cause.advise(format!("Raise {}, or write less", remedies::field(pod, "volumes[].emptyDir.sizeLimit")))
-            }
-        };
-    };
-    let resource = rest.split(['.', ' ']).next().unwrap_or_default();
-    let what = match resource {
-        "memory" => "memory",
-        "ephemeral-storage" => "disk space",
-        "pids" => "process ids",
-        other => other,
-    };
-    let cause = Cause::new(format!("{object} was evicted because {node} was short of {what}."));
-    match resource {
-        "memory" | "ephemeral-storage" => cause.with([remedies::set(
-            pod,
-            "Request what it uses",
-            "resources",
-            &format!("--requests={resource}=AMOUNT"),
-        )]),
-        _ => cause,
     }
 }

@@ -1,5 +1,6 @@
 //! Containers that run, and whose probes fail.
 
+use api_client::events::{EventCause, ProbeFailure, ProbeType};
 use model::{pod::port_number, table::span};
 use proto::{
     Kind,
@@ -10,6 +11,7 @@ use proto::{
 };
 
 use crate::{
+    foreign::{ConnectError, os_error},
     remedies::{self, argument},
     report::ObjectRef,
     snapshot::Snapshot,
@@ -25,12 +27,13 @@ pub fn is_of(event: &Event, container: &str) -> bool {
     path.is_empty() || path.ends_with(&format!("{{{container}}}"))
 }
 
-/// The last failure of a container's probe: "Readiness probe failed: ..."
-fn last_failure<'a>(snapshot: &'a Snapshot, pod: &Pod, container: &str, kind: &str) -> Option<&'a Event> {
-    let title = format!("{}{} probe failed", kind[..1].to_uppercase(), &kind[1..]);
+/// The last failure of a container's probe. An Event without a cause may be of any of its probes.
+fn last_failure<'a>(snapshot: &'a Snapshot, pod: &Pod, container: &str, kind: ProbeType) -> Option<&'a Event> {
     let meta = pod.meta();
     let events = snapshot.events(Pod::KIND, &meta.namespace, &meta.name, &meta.uid);
-    events.into_iter().find(|event| event.message.starts_with(&title) && is_of(event, container))
+    let mut failures = events.into_iter().filter(|event| event.reason == "Unhealthy" && is_of(event, container));
+    failures
+        .find(|event| !matches!(EventCause::of(event), Some(EventCause::ProbeFailed { probe, .. }) if probe != kind))
 }
 
 /// Why a running container is not ready.
@@ -43,8 +46,8 @@ pub fn explain(
 ) -> Cause {
     let (name, object) = (&container.name, ObjectRef::of(pod));
     let (kind, probe) = match container.startup_probe.is_some() && status.started != Some(true) {
-        true => ("startup", &container.startup_probe),
-        false => ("readiness", &container.readiness_probe),
+        true => (ProbeType::Startup, &container.startup_probe),
+        false => (ProbeType::Readiness, &container.readiness_probe),
     };
     let running = status.state.as_ref().and_then(|state| state.running.as_ref());
     let started_at = running.and_then(|running| running.started_at.as_ref());
@@ -54,7 +57,8 @@ pub fn explain(
         return Cause::normal(format!("{object} is about to be ready."));
     };
     steps.problem(object.clone(), format!("container {name:?} has run for {}, and is not ready", span(seconds)));
-    let Some(failure) = last_failure(snapshot, pod, name, kind) else {
+    let (failure, kind) = (last_failure(snapshot, pod, name, kind), kind.as_str().to_lowercase());
+    let Some(failure) = failure else {
         let text = format!("The {kind} probe of container {name:?} of {object} has not succeeded yet.");
         let first = i64::from(probe.initial_delay_seconds) + i64::from(probe.period_seconds.max(1)) * 2;
         return match seconds < first.max(START_SECONDS) {
@@ -63,7 +67,7 @@ pub fn explain(
         };
     };
     steps.evidence(&failure.message);
-    let why = reason(pod, container, probe, &failure.message);
+    let why = reason(pod, container, probe, failure);
     Cause::new(format!("Container {name:?} of {object} runs, but its {kind} probe fails: {why}."))
         .run("Read its log", log(pod, name))
         .advise(format!(
@@ -73,17 +77,20 @@ pub fn explain(
 }
 
 /// The kubelet restarts a container because its liveness or startup probe fails.
-pub fn not_alive(snapshot: &Snapshot, pod: &Pod, container: &Container, kind: &str, steps: &mut Steps) -> Cause {
+pub fn not_alive(snapshot: &Snapshot, pod: &Pod, container: &Container, kind: ProbeType, steps: &mut Steps) -> Cause {
     let name = &container.name;
-    let probe = if kind == "startup" { &container.startup_probe } else { &container.liveness_probe };
-    let failure = last_failure(snapshot, pod, name, kind);
+    let is_startup = kind == ProbeType::Startup;
+    let probe = if is_startup { &container.startup_probe } else { &container.liveness_probe };
+    let (failure, kind) = (last_failure(snapshot, pod, name, kind), kind.as_str().to_lowercase());
     failure.iter().for_each(|failure| steps.evidence(&failure.message));
-    let why = probe.as_ref().zip(failure).map(|(probe, failure)| reason(pod, container, probe, &failure.message));
+    let why = probe.as_ref().zip(failure).map(|(probe, failure)| reason(pod, container, probe, failure));
     let why = why.map_or_else(String::new, |why| format!(": {why}"));
     let field = remedies::field(pod, &format!("containers[{name}].{kind}Probe"));
-    let advice = match kind {
-        "startup" => format!("If it needs longer to start, raise failureThreshold in {field}"),
-        _ => format!("If it starts slowly, add a startupProbe; if it answers slowly, raise timeoutSeconds in {field}"),
+    let advice = match is_startup {
+        true => format!("If it needs longer to start, raise failureThreshold in {field}"),
+        false => {
+            format!("If it starts slowly, add a startupProbe; if it answers slowly, raise timeoutSeconds in {field}")
+        }
     };
     Cause::new(format!(
         "Container {name:?} of {} is restarted because its {kind} probe fails{why}.",
@@ -98,7 +105,14 @@ fn log(pod: &Pod, container: &str) -> String {
 }
 
 /// What the answer means, with the port that was asked.
-fn reason(pod: &Pod, container: &Container, probe: &Probe, message: &str) -> String {
+fn reason(pod: &Pod, container: &Container, probe: &Probe, event: &Event) -> String {
+    let message = &event.message;
+    let probes = [&container.startup_probe, &container.liveness_probe, &container.readiness_probe];
+    let failure = match EventCause::of(event) {
+        Some(EventCause::ProbeFailed { failure, .. }) => failure,
+        _ if probes.into_iter().flatten().count() == 1 => ProbeFailure::Other,
+        _ => return quoted(message),
+    };
     let handler = probe.handler.clone().unwrap_or_default();
     let port = |port: Option<&IntOrString>| port.and_then(|port| port_number(pod, port, "TCP"));
     let (asked, port) = match (&handler.http_get, &handler.tcp_socket, &handler.grpc, &handler.exec) {
@@ -113,22 +127,18 @@ fn reason(pod: &Pod, container: &Container, probe: &Probe, message: &str) -> Str
     };
     let Some(port) = port else { return "no port of the container has the name that the probe uses".to_owned() };
     let asked = format!("{asked} {port}");
-    let lower = message.to_lowercase();
-    if lower.contains("connection refused") {
-        let others = container.ports.iter().map(|port| port.container_port).filter(|other| *other != port);
-        let others: Vec<String> = others.map(|port| port.to_string()).collect();
-        let declared = if others.is_empty() { String::new() } else { format!("; it declares {}", others.join(", ")) };
-        return format!("nothing listens on port {port}{declared}");
-    }
-    if let Some((_, code)) = lower.split_once("statuscode: ") {
-        let code: String = code.chars().take_while(char::is_ascii_digit).collect();
-        return format!("{asked} answers with status {code}");
-    }
-    if ["timeout", "deadline exceeded", "timed out", "no answer within"].iter().any(|words| lower.contains(words)) {
-        return format!("{asked} does not answer within {} s", probe.timeout_seconds.max(1));
-    }
-    match message.split_once(": ") {
-        Some((_, why)) => format!("{asked}: {}", quoted(why)),
-        None => format!("{asked} does not answer"),
+    match (failure, ConnectError::of(message)) {
+        (ProbeFailure::HttpStatus(code), _) => format!("{asked} answers with status {code}"),
+        (ProbeFailure::Timeout, _) | (_, Some(ConnectError::TimedOut)) => {
+            format!("{asked} does not answer within {} s", probe.timeout_seconds.max(1))
+        }
+        (_, Some(ConnectError::Refused)) => {
+            let others = container.ports.iter().map(|port| port.container_port).filter(|other| *other != port);
+            let others: Vec<String> = others.map(|port| port.to_string()).collect();
+            let declared =
+                if others.is_empty() { String::new() } else { format!("; it declares {}", others.join(", ")) };
+            format!("nothing listens on port {port}{declared}")
+        }
+        (_, None) => format!("{asked}: {}", quoted(os_error(message).unwrap_or(message))),
     }
 }

@@ -18,6 +18,7 @@ use tonic::transport::Channel;
 
 use crate::{
     explain::explain,
+    foreign::os_error,
     query::{Answer, Destination, Query},
     report::Diagnosis,
     snapshot::Snapshot,
@@ -34,8 +35,6 @@ const LOG_LINES: i64 = 50;
 const LOG_BYTES_MAX: usize = 64 << 10;
 /// A node may not answer.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Part of the kubelet's message where nobody accepts a connection.
-const NOT_ACCEPTED: &str = " in the pod: ";
 
 /// Where explanations read from; mostly made of a [`Client`].
 #[derive(Clone)]
@@ -195,11 +194,14 @@ async fn connect(
     mut nodes: NodeClient<Channel>,
     first: PortForwardRequest,
 ) -> Result<Result<(), String>, tonic::Status> {
+    let port = first.port.to_string();
     let last = PortForwardRequest { close: true, ..PortForwardRequest::default() };
     match nodes.port_forward(stream::iter([first, last])).await {
         Ok(_) => Ok(Ok(())),
-        Err(status) => match status.message().split_once(NOT_ACCEPTED) {
-            Some((_, why)) => Ok(Err(why.to_owned())),
+        // An error on the way to the node names the node's address, not the port by itself.
+        Err(status) if !status.message().split(' ').any(|word| word == port) => Err(status),
+        Err(status) => match os_error(status.message()) {
+            Some(why) => Ok(Err(why.to_owned())),
             None => Err(status),
         },
     }

@@ -1,174 +1,133 @@
-//! Why the API server refuses a pod that a controller wants to create.
+//! Why the API server refuses what a controller wants to create.
+//!
+//! Its answer has no cause, as that of Kubernetes has none. So the pod template is held against the objects that
+//! admission consults.
 
-use proto::k8s::{
-    admissionregistration::v1::{
-        MutatingWebhookConfiguration, ServiceReference, ValidatingWebhookConfiguration, WebhookClientConfig,
+pub mod limit_range;
+pub mod quota;
+mod webhook;
+
+use api_client::events::EventCause;
+use proto::{
+    Kind,
+    k8s::{
+        admissionregistration::v1::ValidatingAdmissionPolicy,
+        core::v1::{Event, LimitRange, Namespace, PersistentVolumeClaim, Pod, PodTemplateSpec, ServiceAccount},
+        scheduling::v1::PriorityClass,
     },
-    core::v1::{ResourceQuota, Service},
 };
 
 use crate::{
-    remedies::{argument, set_at},
+    mentions::{mentions, quotes},
+    remedies::set_at,
     report::ObjectRef,
-    service,
-    snapshot::{Found, Snapshot},
+    snapshot::Snapshot,
     steps::{Cause, Steps, quoted},
 };
 
-/// `owner` is what creates the pods; `template` has their template.
-pub fn explain(
+const ENFORCE: &str = "pod-security.kubernetes.io/enforce";
+
+/// A create that the API server has refused.
+#[derive(Default)]
+pub struct FailedCreate<'a> {
+    pub message: &'a str,
+    /// The reason of the API server's Status, if the controller has recorded it.
+    pub reason: Option<String>,
+    /// Of the pods. A Deployment creates a ReplicaSet, and has none here.
+    pub template: Option<&'a PodTemplateSpec>,
+    /// Created with each pod.
+    pub claims: &'a [PersistentVolumeClaim],
+}
+
+impl<'a> FailedCreate<'a> {
+    /// The last pod that the controller of an object could not create.
+    pub fn last<K: Kind>(snapshot: &'a Snapshot, owner: &K, template: Option<&'a PodTemplateSpec>) -> Option<Self> {
+        Some(Self { template, ..Self::of(snapshot.warning(owner, &["FailedCreate"])?) })
+    }
+
+    pub fn of(event: &'a Event) -> Self {
+        let reason = match EventCause::of(event) {
+            Some(EventCause::WriteFailed { reason }) => Some(reason),
+            _ => None,
+        };
+        Self { message: &event.message, reason, ..Self::default() }
+    }
+}
+
+/// `workload` has the template that a user changes.
+pub fn explain(snapshot: &Snapshot, workload: &ObjectRef, failed: &FailedCreate<'_>, steps: &mut Steps) -> Cause {
+    steps.evidence(failed.message);
+    if failed.reason.as_ref().is_none_or(|reason| reason == "Forbidden")
+        && let Some(cause) = by_built_in_rule(snapshot, workload, failed, steps)
+    {
+        return cause;
+    }
+    let cause = no_pods(workload, &quoted(failed.message));
+    // Few users may read webhooks and policies: they are not asked for while the namespace may have the answer.
+    if snapshot.is_incomplete() {
+        return cause;
+    }
+    webhook::explain(snapshot, workload, failed, steps).unwrap_or_else(|| {
+        let policies = snapshot.list::<ValidatingAdmissionPolicy>("").unwrap_or_default();
+        match policies.iter().any(|policy| quotes(failed.message, &policy.meta().name)) {
+            true => cause.advise(format!("{}, or the policy", correct(workload))),
+            false => cause.advise(correct(workload)),
+        }
+    })
+}
+
+fn by_built_in_rule(
     snapshot: &Snapshot,
-    owner: &ObjectRef,
-    template: &ObjectRef,
-    message: &str,
+    workload: &ObjectRef,
+    failed: &FailedCreate<'_>,
     steps: &mut Steps,
-) -> Cause {
-    let namespace = owner.namespace.as_str();
-    // `pods "web-x" is forbidden: exceeded quota: ...`
-    let why = message.split_once(" is forbidden: ").map_or(message, |(_, why)| why);
-    let cause = |text: String| Cause::new(format!("{template} gets no pods: {text}."));
-    let correct = format!("Correct the pod template of {template}");
-    if let Some(rest) = why.strip_prefix("exceeded quota: ") {
-        return quota(template, namespace, rest, steps);
+) -> Option<Cause> {
+    let Some(template) = failed.template else { return quota::of_replica_set(snapshot, workload, failed, steps) };
+    let ranges = snapshot.list::<LimitRange>(&workload.namespace).unwrap_or_default();
+    let mut pod = Pod { spec: template.spec.clone(), ..Pod::default() };
+    limit_range::request_limits(&mut pod);
+    ranges.iter().for_each(|range| limit_range::set_defaults(range, &mut pod));
+    missing_reference(snapshot, workload, &pod, failed.message)
+        .or_else(|| pod_security(snapshot, workload, failed.message))
+        .or_else(|| ranges.iter().find_map(|range| limit_range::explain(range, workload, &pod, failed.claims, steps)))
+        .or_else(|| quota::of_pod(snapshot, workload, &pod, failed, steps))
+}
+
+fn missing_reference(snapshot: &Snapshot, workload: &ObjectRef, pod: &Pod, message: &str) -> Option<Cause> {
+    let (namespace, spec) = (&workload.namespace, model::pod::spec(pod));
+    let (account, class) = (&spec.service_account_name, &spec.priority_class_name);
+    if mentions(message, account) && snapshot.get::<ServiceAccount>(namespace, account).is_absent() {
+        return Some(
+            no_pods(workload, &format!("their ServiceAccount {account:?} does not exist"))
+                .run("Create it", format!("stay create serviceaccount {account} -n {namespace}"))
+                .with([set_at(workload, "Or use another one", "serviceaccount", "NAME")]),
+        );
     }
-    if let Some(rest) = why.strip_prefix("failed quota: ") {
-        return undeclared(template, namespace, rest, steps);
-    }
-    if why.contains(" usage per ") || why.contains("max limit to request ratio") {
-        let range = "RESOURCE=AMOUNT";
-        return cause(format!("a LimitRange forbids them: {}", quoted(why.trim_matches(['[', ']']))))
-            .with([set_at(template, "Keep its limits", "resources", &format!("--requests={range} --limits={range}"))])
-            .run("Or look at the LimitRange, to change it", format!("stay describe limitranges -n {namespace}"));
-    }
-    if let Some((level, violations)) = why.strip_prefix("violates PodSecurity ").and_then(|rest| rest.split_once(": "))
-    {
-        let level = level.trim_matches('"').split(':').next().unwrap_or_default();
-        let label = "pod-security.kubernetes.io/enforce=LEVEL";
-        let violations = quoted(violations);
-        return cause(format!(
-            "the namespace enforces the Pod Security level {level}, and they violate it: {violations}"
-        ))
-        .advise(correct)
-        .run("Or allow more in this namespace", format!("stay label namespace {namespace} {label} --overwrite"));
-    }
-    if let Some(account) = why.strip_prefix("error looking up service account ") {
-        let account = account.split([':', ' ']).next().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
-        return cause(format!("their ServiceAccount {account:?} does not exist"))
-            .run("Create it", format!("stay create serviceaccount {account} -n {namespace}"))
-            .with([set_at(template, "Or use another one", "serviceaccount", "NAME")]);
-    }
-    if let Some(class) = why.strip_prefix("no PriorityClass with name ") {
-        let class = class.split(' ').next().unwrap_or_default();
-        return cause(format!("their PriorityClass {class:?} does not exist"))
+    (mentions(message, class) && snapshot.get::<PriorityClass>("", class).is_absent()).then(|| {
+        no_pods(workload, &format!("their PriorityClass {class:?} does not exist"))
             .run("Create it", format!("stay create priorityclass {class} --value=1000"))
-            .advise(format!("Or correct priorityClassName in the pod template of {template}"));
-    }
-    if let Some((_, rest)) = message.split_once("failed calling webhook ") {
-        let name = rest.trim_start_matches('"').split('"').next().unwrap_or_default();
-        return silent_webhook(snapshot, template, name, steps);
-    }
-    let webhook = message.split_once("admission webhook ").and_then(|(_, rest)| rest.split_once(" denied the request"));
-    if let Some((name, said)) = webhook {
-        let said = quoted(said.trim_start_matches([':', ' ']));
-        return cause(format!("the admission webhook {name} refuses them: {said}"))
-            .advise(format!("{correct}, or ask who runs the webhook"));
-    }
-    if why.starts_with("ValidatingAdmissionPolicy") {
-        return cause(quoted(why)).advise(format!("{correct}, or the policy"));
-    }
-    cause(quoted(why)).advise(correct)
+            .advise(format!("Or correct priorityClassName in the pod template of {workload}"))
+    })
 }
 
-/// `compute, requested: pods=1, used: pods=3, limited: pods=3`
-fn quota(template: &ObjectRef, namespace: &str, rest: &str, steps: &mut Steps) -> Cause {
-    let (name, amounts) = rest.split_once(", ").unwrap_or((rest, ""));
-    let part = |word: &str| {
-        let after = amounts.split_once(&format!("{word}: ")).map_or("", |(_, after)| after);
-        after.split(", ").next().unwrap_or_default().trim_end_matches('.')
-    };
-    let (requested, used, limited) = (part("requested"), part("used"), part("limited"));
-    let object = ObjectRef::named::<ResourceQuota>(namespace, name);
-    steps.problem(object.clone(), format!("is used up: {used} of {limited}"));
-    let hard = limited.split(',').filter_map(|one| one.split_once('='));
-    let hard: Vec<String> = hard.map(|(resource, _)| format!(r#""{resource}":"AMOUNT""#)).collect();
-    let patch = format!(r#"'{{"spec":{{"hard":{{{}}}}}}}'"#, hard.join(","));
-    Cause::new(format!(
-        "{template} gets no more pods: the quota {name:?} allows {limited}, {used} is in use, and a pod needs {requested}."
-    ))
-    .run("Raise the quota", format!("stay patch {} -p {patch}", argument(&object)))
-    .advise("Or delete something that counts, such as other pods of the namespace")
+/// The message names the standard that the labels of the namespace enforce, as `LEVEL:VERSION`.
+fn pod_security(snapshot: &Snapshot, workload: &ObjectRef, message: &str) -> Option<Cause> {
+    let namespace = &workload.namespace;
+    let labels = &snapshot.get::<Namespace>("", namespace).present()?.meta().labels;
+    let level = labels.get(ENFORCE)?;
+    let version = labels.get(&format!("{ENFORCE}-version")).map_or("latest", String::as_str);
+    let (_, after) = message.split_once(&format!("{level}:{version}"))?;
+    let violations = after.trim_start_matches(|char: char| !char.is_alphanumeric());
+    let violations = quoted(if violations.is_empty() { message } else { violations });
+    let why = format!("the namespace enforces the Pod Security level {level}, and they violate it: {violations}");
+    let relabel = format!("stay label namespace {namespace} {ENFORCE}=LEVEL --overwrite");
+    Some(no_pods(workload, &why).advise(correct(workload)).run("Or allow more in this namespace", relabel))
 }
 
-/// `compute: must specify limits.cpu for: web; limits.memory for: web`
-fn undeclared(template: &ObjectRef, namespace: &str, rest: &str, steps: &mut Steps) -> Cause {
-    let (quota, wanted) = rest.split_once(": must specify ").unwrap_or((rest, ""));
-    let missing = wanted.split("; ").filter_map(|part| part.split(" for: ").next()).filter(|name| !name.is_empty());
-    let missing: Vec<&str> = missing.collect();
-    let names = missing.join(", ");
-    steps.problem(ObjectRef::named::<ResourceQuota>(namespace, quota), format!("requires {names} of every container"));
-    Cause::new(format!("{template} gets no pods: the quota {quota:?} requires that every container sets {names}."))
-        .with([set_at(template, "Set them", "resources", &flags(&missing))])
-        .run("Or give containers defaults, by a LimitRange", format!("stay apply -n {namespace} -f LIMITRANGE.yaml"))
+fn no_pods(workload: &ObjectRef, why: &str) -> Cause {
+    Cause::new(format!("{workload} gets no pods: {why}."))
 }
 
-/// `requests.cpu` and `limits.memory` as flags of `stay set resources`.
-fn flags(missing: &[&str]) -> String {
-    let of = |kind: &str| {
-        let names = missing.iter().filter_map(|name| match name.split_once('.') {
-            Some((of, resource)) => (of == kind).then_some(resource),
-            None => (kind == "requests").then_some(*name),
-        });
-        let amounts: Vec<String> = names.map(|name| format!("{name}=AMOUNT")).collect();
-        (!amounts.is_empty()).then(|| format!("--{kind}={}", amounts.join(",")))
-    };
-    ["requests", "limits"].into_iter().filter_map(of).collect::<Vec<_>>().join(" ")
-}
-
-/// A webhook that does not answer stops everything that it has to review.
-fn silent_webhook(snapshot: &Snapshot, template: &ObjectRef, name: &str, steps: &mut Steps) -> Cause {
-    let text =
-        format!("{template} gets no pods: the admission webhook {name:?} has to review them, and does not answer.");
-    let Some((configuration, backend)) = configuration(snapshot, name) else {
-        return Cause::new(text)
-            .run("Find its configuration", "stay get validatingwebhookconfigurations,mutatingwebhookconfigurations")
-            .advise("Start its server again, or set its failurePolicy to Ignore");
-    };
-    steps.problem(configuration.clone(), format!("requires an answer of the webhook {name:?}"));
-    let delete = ("If the webhook was uninstalled, delete its configuration", format!("stay delete {configuration}"));
-    let Some(backend) = backend else {
-        return Cause::new(text).advise("Start its server again").run(delete.0, delete.1);
-    };
-    let service = ObjectRef::named::<Service>(&backend.namespace, &backend.name);
-    let found = snapshot.get::<Service>(&backend.namespace, &backend.name);
-    if found.is_absent() {
-        steps.problem(service.clone(), "does not exist");
-        let text = format!("{text} Its {service} in {} does not exist.", backend.namespace);
-        return Cause::new(text).run(delete.0, delete.1);
-    }
-    if let Found::Present(found) = found
-        && !steps.has(&service)
-        && let Some(cause) = service::explain(snapshot, found, steps)
-    {
-        return cause.after(text).run(delete.0, delete.1);
-    }
-    Cause::new(text)
-        .run("See whether its server works", format!("stay why {}", argument(&service)))
-        .run(delete.0, delete.1)
-}
-
-/// The configuration that has a webhook of this name, and the Service behind it.
-fn configuration(snapshot: &Snapshot, name: &str) -> Option<(ObjectRef, Option<ServiceReference>)> {
-    let service = |config: &Option<WebhookClientConfig>| config.as_ref().and_then(|config| config.service.clone());
-    // Both are asked for at once.
-    let validating = snapshot.list::<ValidatingWebhookConfiguration>("").unwrap_or_default();
-    let mutating = snapshot.list::<MutatingWebhookConfiguration>("").unwrap_or_default();
-    let mut validating = validating.into_iter().filter_map(|configuration| {
-        let webhook = configuration.webhooks.iter().find(|webhook| webhook.name == name)?;
-        Some((ObjectRef::of(&**configuration), service(&webhook.client_config)))
-    });
-    let mut mutating = mutating.into_iter().filter_map(|configuration| {
-        let webhook = configuration.webhooks.iter().find(|webhook| webhook.name == name)?;
-        Some((ObjectRef::of(&**configuration), service(&webhook.client_config)))
-    });
-    validating.next().or_else(|| mutating.next())
+fn correct(workload: &ObjectRef) -> String {
+    format!("Correct the pod template of {workload}")
 }

@@ -13,7 +13,11 @@ use proto::{
     Kind,
     k8s::core::v1::{Node, PersistentVolumeClaim, Pod},
 };
-use scheduler::explain::{NodeVerdict, Refusal, Shortage, Snapshot as SchedulerSnapshot};
+use scheduler::{
+    explain::{NodeVerdict, Refusal, Shortage, Snapshot as SchedulerSnapshot},
+    filter::Reason,
+    schedule::FitError,
+};
 
 use crate::{
     claim, node,
@@ -179,7 +183,9 @@ pub fn of_claims(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Ca
 /// Where all nodes are down, the question is why they are.
 fn silent_nodes(snapshot: &Snapshot, unfit: &[Unfit], count: usize, steps: &mut Steps) -> Option<Cause> {
     let keys = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
-    let down: Vec<&Unfit> = unfit.iter().filter(|unfit| keys.iter().any(|key| unfit.reason.contains(key))).collect();
+    let is_down =
+        |unfit: &&Unfit| matches!(Reason::parse(&unfit.reason), Some(Reason::Taint { key, .. }) if keys.contains(&key));
+    let down: Vec<&Unfit> = unfit.iter().filter(is_down).collect();
     if down.iter().map(|unfit| unfit.count).sum::<usize>() < count {
         return None;
     }
@@ -219,28 +225,26 @@ fn grouped(verdicts: &[NodeVerdict]) -> Vec<Unfit> {
     found.into_iter().map(|(_, unfit)| unfit).collect()
 }
 
-/// Reads the condition's message: `0/3 nodes are available: 1 Insufficient cpu, 2 Too many pods. preemption: ...`
+/// The reasons in a pod's condition, and the number of nodes.
 fn parsed(message: &str) -> (Vec<Unfit>, usize) {
-    let Some((counts, reasons)) = message.split_once(" nodes are available: ") else { return (Vec::new(), 0) };
-    let nodes = counts.rsplit('/').next().and_then(|count| count.parse().ok()).unwrap_or_default();
-    let reasons = reasons.split(" preemption: ").next().unwrap_or_default().trim_end_matches('.');
-    let mut found: Vec<Unfit> = Vec::new();
-    for part in reasons.split(", ") {
-        match part.split_once(' ').and_then(|(count, reason)| Some((count.parse::<usize>().ok()?, reason))) {
-            Some((count, reason)) => found.push(Unfit { reason: reason.to_owned(), count, ..Unfit::default() }),
-            // A reason with a comma in it, or one without a number.
-            None => match found.last_mut() {
-                Some(last) => last.reason += &format!(", {part}"),
-                None => found.push(Unfit { reason: part.to_owned(), count: nodes, ..Unfit::default() }),
-            },
-        }
-    }
-    (found, nodes)
+    let FitError { nodes, reasons, .. } = FitError::parse(message).unwrap_or_default();
+    let unfit = |(reason, count)| Unfit { reason, count: if count == 0 { nodes } else { count }, ..Unfit::default() };
+    (reasons.into_iter().map(unfit).collect(), nodes)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_reasons_of_the_scheduler_are_read_as_it_writes_them() {
+        let insufficient = Reason::Insufficient { resource: "example.com/gpu", exceeds_node: false };
+        for reason in [insufficient, Reason::Taint { key: "a.b/c", value: "" }, Reason::MissingTopologyLabel] {
+            let error = FitError { nodes: 3, reasons: [(reason.to_string(), 3)].into(), ..FitError::default() };
+            let (unfit, _) = parsed(&error.to_string());
+            assert_eq!(Reason::parse(&unfit[0].reason), Some(reason));
+        }
+    }
 
     #[test]
     fn the_message_of_the_scheduler_is_read() {

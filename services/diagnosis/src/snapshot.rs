@@ -13,13 +13,15 @@ use parking_lot::Mutex;
 use proto::{
     Kind, Object, ObjectError, Resource,
     k8s::{
-        admissionregistration::v1::{MutatingWebhookConfiguration, ValidatingWebhookConfiguration},
+        admissionregistration::v1::{
+            MutatingWebhookConfiguration, ValidatingAdmissionPolicy, ValidatingWebhookConfiguration,
+        },
         apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
         autoscaling::v2::HorizontalPodAutoscaler,
         batch::v1::{CronJob, Job},
         core::v1::{
-            ConfigMap, Event, Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod, ReplicationController,
-            ResourceQuota, Secret, Service,
+            ConfigMap, Event, LimitRange, Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod,
+            ReplicationController, ResourceQuota, Secret, Service, ServiceAccount,
         },
         discovery::v1::EndpointSlice,
         meta::v1::ObjectMeta,
@@ -106,6 +108,8 @@ macro_rules! tables {
 }
 
 tables! {
+    accounts: ServiceAccount,
+    admission_policies: ValidatingAdmissionPolicy,
     autoscalers: HorizontalPodAutoscaler,
     budgets: PodDisruptionBudget,
     claims: PersistentVolumeClaim,
@@ -123,6 +127,7 @@ tables! {
     ingress_classes: IngressClass,
     ingresses: Ingress,
     jobs: Job,
+    limit_ranges: LimitRange,
     mutating_webhooks: MutatingWebhookConfiguration,
     namespaces: Namespace,
     network_policies: NetworkPolicy,
@@ -283,6 +288,11 @@ impl Snapshot {
     /// Takes what explanations have asked for in vain.
     pub fn take_missing(&self) -> HashSet<Query> {
         std::mem::take(&mut *self.missing.lock())
+    }
+
+    /// Whether more is to be read, after which explanations begin again.
+    pub fn is_incomplete(&self) -> bool {
+        !self.missing.lock().is_empty()
     }
 
     /// What could not be read, in words.

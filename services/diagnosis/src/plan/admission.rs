@@ -2,16 +2,25 @@
 
 use api_client::{Client, Error, target};
 use proto::{
-    Kind, Object,
+    Kind, Object, Resource,
     forestay::api::v1::{CreateRequest, WriteOptions},
     k8s::{
-        core::v1::{Namespace, Pod, ServiceAccount},
+        authorization::v1::{ResourceAttributes, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec},
+        core::v1::{LimitRange, Namespace, Pod, ServiceAccount},
         scheduling::v1::PriorityClass,
     },
 };
 
 use super::{Change, Declared, pods::Workload};
-use crate::steps::quoted;
+use crate::{
+    read::{self, Source},
+    refusal::{
+        limit_range::{request_limits, set_defaults},
+        quota,
+    },
+    snapshot::Snapshot,
+    steps::quoted,
+};
 
 /// Declared objects that pods refer to, and that do not exist yet.
 pub struct Admission {
@@ -40,7 +49,7 @@ impl Admission {
     ///
     /// # Errors
     /// The server does not answer.
-    pub async fn admit(&self, client: &Client, mut workload: Workload) -> Result<Workload, Error> {
+    pub async fn admit(&self, source: &Source, mut workload: Workload) -> Result<Workload, Error> {
         let template = &mut workload.template;
         let namespace = template.meta().namespace.clone();
         if self.namespaces.contains(&namespace) {
@@ -53,7 +62,7 @@ impl Admission {
             options: Some(WriteOptions { dry_run: true, field_manager: "stay".to_owned() }),
         };
         let declared_class = self.priority_class(template);
-        match client.raw().create(request).await.map_err(Error::from) {
+        match source.client.raw().create(request).await.map_err(Error::from) {
             Ok(answer) => {
                 template.spec = answer.into_inner().decode_as::<Pod>()?.spec;
                 if let Some(class) = declared_class {
@@ -62,15 +71,16 @@ impl Admission {
                     (spec.priority_class_name, spec.priority, spec.preemption_policy) = (class, None, None);
                 }
             }
-            // Old pods make room first.
-            Err(error) if error.to_string().contains("exceeded quota") && !workload.replaced.is_empty() => {
-                request_limits(template);
-            }
+            // A webhook that cannot be called is an internal error, and refuses the real pods too.
+            Err(error) if error.is_transient() && !matches!(error, Error::Internal(_)) => return Err(error),
             // Who may create workloads need not be allowed to create pods.
-            Err(error) if error.is_forbidden() && error.to_string().contains("cannot create resource") => {
-                request_limits(template);
+            Err(Error::Forbidden(_)) if is_denied_pods(&source.client, &namespace).await => request_limits(template),
+            // Old pods make room first.
+            Err(Error::Forbidden(status))
+                if !workload.replaced.is_empty() && lacks_room(source, template, &status.message).await? =>
+            {
+                request_limits(template)
             }
-            Err(error) if error.is_transient() && !error.to_string().contains("webhook") => return Err(error),
             Err(error) => workload.refusal = format!("The API server refuses them: {}.", quoted(&error.to_string())),
         }
         Ok(workload)
@@ -105,14 +115,28 @@ impl Admission {
     }
 }
 
-/// The default that matters for scheduling: what is limited and not requested, is requested.
-fn request_limits(pod: &mut Pod) {
-    let spec = pod.spec.get_or_insert_default();
-    for container in spec.containers.iter_mut().chain(&mut spec.init_containers) {
-        if let Some(resources) = &mut container.resources {
-            for (name, limit) in resources.limits.clone() {
-                resources.requests.entry(name).or_insert(limit);
-            }
+/// Whether authorization says that the user may not create pods.
+async fn is_denied_pods(client: &Client, namespace: &str) -> bool {
+    let attributes = ResourceAttributes {
+        namespace: namespace.to_owned(),
+        verb: "create".to_owned(),
+        resource: Pod::PLURAL.to_owned(),
+        ..Default::default()
+    };
+    let spec = SelfSubjectAccessReviewSpec { resource_attributes: Some(attributes), ..Default::default() };
+    let review = client.create(&SelfSubjectAccessReview { spec: Some(spec), ..Default::default() }).await;
+    review.is_ok_and(|review| review.status.is_none_or(|status| !status.allowed))
+}
+
+/// Whether the pod was refused because a quota is used up.
+async fn lacks_room(source: &Source, pod: &Pod, message: &str) -> Result<bool, Error> {
+    let decide = |snapshot: &Snapshot| {
+        let mut pod = pod.clone();
+        request_limits(&mut pod);
+        for range in snapshot.list::<LimitRange>(&pod.meta().namespace).unwrap_or_default() {
+            set_defaults(range, &mut pod);
         }
-    }
+        quota::lacks_room(snapshot, &pod, message)
+    };
+    read::complete(source, &mut Snapshot::unread(read::now()), decide).await
 }

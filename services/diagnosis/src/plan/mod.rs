@@ -73,7 +73,7 @@ pub async fn plan_within(source: impl Into<Source>, declared: &[Declared], limit
     let mut admitted = Vec::new();
     for workload in workloads {
         admitted.push(match workload {
-            Some(workload) if workload.needs_admission() => Some(admission.admit(&source.client, workload).await?),
+            Some(workload) if workload.needs_admission() => Some(admission.admit(&source, workload).await?),
             workload => workload,
         });
     }

@@ -10,6 +10,7 @@ use proto::{
     Kind,
     k8s::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod, Taint},
 };
+use scheduler::filter::Reason;
 
 use super::Unfit;
 use crate::{
@@ -57,7 +58,6 @@ fn command(text: &str, command: String) -> Remedy {
 }
 
 fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
-    let reason = unfit.reason.as_str();
     let is_one = unfit.count == 1;
     let nodes = match (unfit.nodes.as_slice(), is_one) {
         ([], true) => "1 node".to_owned(),
@@ -65,29 +65,27 @@ fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
         (named, _) => names(named),
     };
     let (have, are) = if is_one { ("has", "is") } else { ("have", "are") };
-    if let Some(resource) = reason.strip_prefix("Insufficient ") {
-        return resources(pod, unfit, &nodes, resource);
-    }
-    if let Some(taint) = reason.strip_prefix("node(s) had untolerated taint ") {
-        return taints(snapshot, pod, unfit, &nodes, taint);
-    }
+    let as_said = || (format!("{nodes}: {}", quoted(&unfit.reason)), Vec::new());
+    let Some(reason) = Reason::parse(&unfit.reason) else { return as_said() };
     let node = unfit.nodes.first().map_or("NODE", String::as_str);
     match reason {
-        "Too many pods" => (
+        Reason::Insufficient { resource, .. } => resources(pod, unfit, &nodes, resource),
+        Reason::Taint { key, value } => taints(snapshot, pod, unfit, &nodes, key, value),
+        Reason::TooManyPods => (
             format!("{nodes} {have} as many pods as allowed"),
             vec![advice("Add a node, or raise --max-pods of the kubelet")],
         ),
-        "node(s) were unschedulable" => {
+        Reason::Unschedulable => {
             (format!("{nodes} {are} cordoned"), vec![command("Allow new pods again", format!("stay uncordon {node}"))])
         }
-        "node(s) didn't match Pod's node affinity/selector" => affinity(snapshot, pod, &nodes, is_one),
-        "node(s) didn't have free ports for the requested pod ports" => ports(snapshot, pod, unfit, &nodes),
-        "node(s) didn't match pod affinity rules" => {
+        Reason::NodeAffinity => affinity(snapshot, pod, &nodes, is_one),
+        Reason::HostPorts => ports(snapshot, pod, unfit, &nodes),
+        Reason::PodAffinity => {
             let field = remedies::field(pod, "affinity.podAffinity");
             let remedy = advice(format!("Start those pods first, or correct {field}"));
             (format!("{nodes} {have} none of the pods that its podAffinity requires"), vec![remedy])
         }
-        "node(s) didn't match pod anti-affinity rules" => (
+        Reason::PodAntiAffinity => (
             format!("{nodes} {have} a pod that its podAntiAffinity excludes"),
             vec![
                 advice("Add a node, or run fewer replicas"),
@@ -97,47 +95,45 @@ fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
                 )),
             ],
         ),
-        "node(s) didn't satisfy existing pods anti-affinity rules" => (
+        Reason::ExistingPodAntiAffinity => (
             format!("{nodes} {have} a pod whose podAntiAffinity excludes it"),
             vec![advice("Add a node, or relax the podAntiAffinity of those pods")],
         ),
-        "node(s) didn't match PersistentVolume's node affinity" => volumes(snapshot, pod, &nodes),
-        "node(s) didn't find available persistent volumes to bind" => {
+        Reason::VolumeNodeAffinity => volumes(snapshot, pod, &nodes),
+        Reason::NoVolume => {
             let (claims, namespace) = (claims_of(pod), &pod.meta().namespace);
             let claim = claims.first().map_or("CLAIM", |used| &used.claim);
             let see = command("See why", format!("stay why pvc/{claim} -n {namespace}"));
             (format!("{nodes} {have} no volume for its claims"), vec![see])
         }
-        "node(s) exceed max volume count" => (
+        Reason::TooManyVolumes => (
             format!("{nodes} {have} as many volumes of its CSI driver as the driver allows"),
             vec![advice("Add a node, or remove pods with volumes of this driver")],
         ),
-        "node(s) did not have enough free storage" => (
+        Reason::NotEnoughStorage => (
             format!("{nodes} {have} too little storage left for its claims"),
             vec![advice("Request less storage, or add some to the driver's pool")],
         ),
-        "node(s) had no available volume zone" => {
+        Reason::VolumeZone => {
             (format!("{nodes} {are} in another zone than its volume"), vec![advice("Add a node in the volume's zone")])
         }
-        "cannot allocate all claims" => (
+        Reason::NotEnoughDevices => (
             format!("{nodes} {have} too few free devices for its ResourceClaims"),
             vec![command("See what there is", "stay get resourceslices".to_owned())],
         ),
-        "resourceclaim not available on the node" => (
+        Reason::DevicesElsewhere => (
             format!("{nodes} cannot use the devices that its ResourceClaim has"),
             vec![advice("Make place for it on a node that can, or delete the other pods that use the claim")],
         ),
-        "node(s) had no available disk" => {
+        Reason::DiskConflict => {
             (format!("another pod on {nodes} uses its disk"), vec![advice("Delete the other pod, or use another disk")])
         }
-        spreading if spreading.starts_with("node(s) didn't match pod topology spread constraints") => {
-            spread(pod, &nodes, spreading)
-        }
-        exclusive if exclusive.contains("ReadWriteOncePod") => (
+        Reason::TopologySpread | Reason::MissingTopologyLabel => spread(pod, &nodes, &reason),
+        Reason::ClaimInUse => (
             "another pod uses its claim, and the access mode ReadWriteOncePod allows only one".to_owned(),
             vec![advice("Delete the other pod, or use the access mode ReadWriteOnce")],
         ),
-        other => (format!("{nodes}: {}", quoted(other)), Vec::new()),
+        _ => as_said(),
     }
 }
 
@@ -193,10 +189,8 @@ fn resources(pod: &Pod, unfit: &Unfit, nodes: &str, resource: &str) -> Judgement
     (text, vec![lower, advice("Or add a node, or remove pods that are not needed")])
 }
 
-fn taints(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str, taint: &str) -> Judgement {
+fn taints(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str, key: &str, value: &str) -> Judgement {
     let (is, have) = if unfit.count == 1 { ("is", "has") } else { ("are", "have") };
-    let taint = taint.trim_matches(['{', '}']);
-    let (key, value) = taint.split_once(':').map_or((taint, ""), |(key, value)| (key, value.trim()));
     let node = unfit.nodes.first().map_or("NODE", String::as_str);
     let see = || vec![command("See why", format!("stay why node/{node}"))];
     match key {
@@ -287,14 +281,14 @@ fn ports(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str) -> Judgemen
     (text, vec![remedy])
 }
 
-fn spread(pod: &Pod, nodes: &str, reason: &str) -> Judgement {
+fn spread(pod: &Pod, nodes: &str, reason: &Reason<'_>) -> Judgement {
     let constraints = spec(pod).topology_spread_constraints.iter();
     let required: Vec<_> = constraints.filter(|one| one.when_unsatisfiable != "ScheduleAnyway").collect();
     let keys: Vec<&str> = required.iter().map(|one| one.topology_key.as_str()).collect();
     let keys = keys.join(", ");
     let field = remedies::field(pod, "topologySpreadConstraints");
     let prefer = advice(format!("Or prefer instead of require: whenUnsatisfiable: ScheduleAnyway in {field}"));
-    if reason.contains("missing required label") {
+    if *reason == Reason::MissingTopologyLabel {
         let label = advice(format!("Label the nodes with {keys}"));
         return (format!("{nodes} lack the label {keys} of its topologySpreadConstraints"), vec![label, prefer]);
     }

@@ -29,7 +29,7 @@ deployment:
   ReplicaSet/web-6d4b75cb6d:
     owner: Deployment/web
     metadata: {annotations: {deployment.kubernetes.io/revision: "1"}}
-    spec: {replicas: 1}
+    spec: {replicas: 1, template: {spec: {containers: [{name: web, image: "web:1"}]}}}
     status: {replicas: 1}
   Pod/web-6d4b75cb6d-x7k2p:
     owner: ReplicaSet/web-6d4b75cb6d

@@ -194,6 +194,11 @@ fn workloads() {
 }
 
 #[test]
+fn causes_are_found_whatever_the_wording_of_messages() {
+    check(include_str!("reworded.yaml"), expect_file!["reworded.txt"]);
+}
+
+#[test]
 fn storage() {
     check(include_str!("storage.yaml"), expect_file!["storage.txt"]);
 }

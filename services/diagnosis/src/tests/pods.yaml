@@ -257,12 +257,14 @@
       about: Pod/tool
       type: Normal
       reason: Killing
+      metadata: {annotations: {forestay.dev/cause: KilledByProbe/Liveness}}
       lastTimestamp: "2026-01-05T11:58:00Z"
       message: Container tool failed liveness probe, will be restarted
     Event/tool.2:
       about: Pod/tool
       reason: Unhealthy
       lastTimestamp: "2026-01-05T11:58:00Z"
+      metadata: {annotations: {forestay.dev/cause: ProbeFailed/Liveness/Timeout}}
       message: 'Liveness probe failed: no answer within 1s'
 
 - case: an init container fails
@@ -290,6 +292,7 @@
       status:
         phase: Failed
         reason: Evicted
+        conditions: [{type: DisruptionTarget, status: "True", reason: TerminationByKubelet}]
         message: >-
           The node was low on resource: memory. Threshold quantity: 100Mi, available: 52Mi. Container tool was using 900Mi,
           request is 0, has larger consumption of memory.

@@ -69,7 +69,7 @@
   with: [node]
   objects:
     Pod/db:
-      spec: {nodeName: n1, containers: [{name: db}]}
+      spec: {nodeName: n1, volumes: [{name: data, csi: {driver: rbd.csi.ceph.com}}], containers: [{name: db}]}
       status: {phase: Pending, containerStatuses: [{name: db, state: {waiting: {reason: ContainerCreating}}}]}
     Event/db.1:
       about: Pod/db

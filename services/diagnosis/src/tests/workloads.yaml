@@ -12,6 +12,7 @@
           status: "True"
           reason: FailedCreate
           message: 'pods "web-6d4b75cb6d-b2vqn" is forbidden: exceeded quota: small, requested: pods=1, used: pods=1, limited: pods=1'
+    ResourceQuota/small: {spec: {hard: {pods: "1"}}, status: {used: {pods: "1"}}}
     Pod/web-6d4b75cb6d-x7k2p: {status: {conditions: [{type: Ready, status: "True"}]}}
 
 - case: a quota wants requests and limits
@@ -27,13 +28,15 @@
           status: "True"
           reason: FailedCreate
           message: 'pods "web-6d4b75cb6d-b2vqn" is forbidden: failed quota: compute: must specify limits.memory for: web; requests.cpu for: web'
+    ResourceQuota/compute: {spec: {hard: {limits.memory: 1Gi, requests.cpu: "1"}}}
     Pod/web-6d4b75cb6d-x7k2p: null
 
 - case: Pod Security forbids the pods
   why: StatefulSet/db
   with: [node]
   objects:
-    StatefulSet/db: {spec: {replicas: 3}, status: {replicas: 0}}
+    Namespace/shop: {metadata: {labels: {pod-security.kubernetes.io/enforce: baseline}}}
+    StatefulSet/db: {spec: {replicas: 3, template: {spec: {containers: [{name: db}]}}}, status: {replicas: 0}}
     Event/db.1:
       about: StatefulSet/db
       reason: FailedCreate
@@ -207,9 +210,13 @@
 
 - case: an autoscaler needs requests
   why: HorizontalPodAutoscaler/web
+  with: [deployment]
   objects:
     HorizontalPodAutoscaler/web:
-      spec: {scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}, maxReplicas: 5}
+      spec:
+        scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}
+        maxReplicas: 5
+        metrics: [{type: Resource, resource: {name: cpu, target: {type: Utilization, averageUtilization: 80}}}]
       status:
         conditions:
         - {type: AbleToScale, status: "True", reason: SucceededGetScale}

@@ -11,9 +11,9 @@ use proto::{
     },
 };
 
-use super::{failed_recently, pods_of, replicas, unready};
+use super::{failed_recently, pods_of, unready};
 use crate::{
-    refusal,
+    refusal::{self, FailedCreate},
     report::ObjectRef,
     snapshot::Snapshot,
     steps::{Cause, Steps},
@@ -36,10 +36,10 @@ pub fn explain(snapshot: &Snapshot, set: &DaemonSet, steps: &mut Steps) -> Optio
     }
     steps.problem(object.clone(), format!("is ready on {ready} of {wanted} nodes"));
     if status.current_number_scheduled < wanted
-        && let Some(message) = replicas::failed_create(snapshot, set)
+        && let Some(failed) =
+            FailedCreate::last(snapshot, set, set.spec.as_ref().and_then(|spec| spec.template.as_ref()))
     {
-        steps.evidence(&message);
-        return Some(refusal::explain(snapshot, &object, &object, &message, steps));
+        return Some(refusal::explain(snapshot, &object, &failed, steps));
     }
     let cause = unready(snapshot, &pods, steps);
     Some(cause.unwrap_or_else(|| Cause::normal(format!("The pods of {object} are being replaced, node by node."))))

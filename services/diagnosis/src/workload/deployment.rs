@@ -10,7 +10,8 @@ use proto::{
 
 use super::{failed_recently, pods_of, replicas};
 use crate::{
-    pod, refusal,
+    pod,
+    refusal::{self, FailedCreate},
     remedies::argument,
     report::ObjectRef,
     snapshot::Snapshot,
@@ -56,8 +57,9 @@ pub fn explain(snapshot: &Snapshot, deployment: &Deployment, steps: &mut Steps) 
         );
     }
     if let Some(refused) = stuck.filter(|condition| condition.reason == "ReplicaSetCreateError") {
-        let message = refused.message.split_once(": ").map_or(refused.message.as_str(), |(_, error)| error);
-        return Some(refusal::explain(snapshot, &object, &object, message, steps));
+        let event = snapshot.warning(deployment, &[&refused.reason]);
+        let failed = FailedCreate { message: &refused.message, ..event.map(FailedCreate::of).unwrap_or_default() };
+        return Some(refusal::explain(snapshot, &object, &failed, steps));
     }
     let Some(newest) = sets.first() else {
         return Some(Cause::normal(format!("The ReplicaSet of {object} is being created.")));

@@ -12,9 +12,10 @@ use proto::{
     k8s::{batch::v1::Job, core::v1::Pod},
 };
 
-use super::{pods_of, replicas, unready};
+use super::{pods_of, unready};
 use crate::{
-    pod, refusal,
+    pod,
+    refusal::{self, FailedCreate},
     remedies::argument,
     report::ObjectRef,
     snapshot::Snapshot,
@@ -50,10 +51,10 @@ pub fn explain(snapshot: &Snapshot, job: &Job, steps: &mut Steps) -> Option<Caus
     let Some(pods) = pods_of(snapshot, job) else { return Some(Cause::unreadable(&object, "pods")) };
     let live: Vec<&Arc<Pod>> = pods.iter().copied().filter(|pod| !is_terminal(pod)).collect();
     if live.is_empty()
-        && let Some(message) = replicas::failed_create(snapshot, job)
+        && let Some(failed) =
+            FailedCreate::last(snapshot, job, job.spec.as_ref().and_then(|spec| spec.template.as_ref()))
     {
-        steps.evidence(&message);
-        return Some(refusal::explain(snapshot, &object, &object, &message, steps));
+        return Some(refusal::explain(snapshot, &object, &failed, steps));
     }
     if let Some(cause) = unready(snapshot, &live, steps) {
         return Some(cause);

@@ -17,7 +17,7 @@ use proto::{
 
 use super::{failed_recently, pods_of, unready};
 use crate::{
-    refusal,
+    refusal::{self, FailedCreate},
     remedies::argument,
     report::ObjectRef,
     snapshot::Snapshot,
@@ -32,12 +32,19 @@ struct Replicas<'a> {
     wanted: i32,
     pods: Option<Vec<&'a Arc<Pod>>>,
     /// Why no pod could be created.
-    refusal: Option<String>,
+    refusal: Option<FailedCreate<'a>>,
 }
 
 pub fn of_replica_set(snapshot: &Snapshot, set: &ReplicaSet, steps: &mut Steps) -> Option<Cause> {
     let conditions = set.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
     let failure = find(conditions, "ReplicaFailure").filter(|failure| failure.reason == "FailedCreate");
+    let template = set.spec.as_ref().and_then(|spec| spec.template.as_ref());
+    let last = FailedCreate::last(snapshot, set, template);
+    // The condition outlasts the Events.
+    let refusal = match failure {
+        Some(failure) => Some(FailedCreate { message: &failure.message, template, ..last.unwrap_or_default() }),
+        None => last,
+    };
     let object = ObjectRef::of(set);
     let deployment = controller_of(set.meta()).map(|owner| ObjectRef {
         api_version: owner.api_version.clone(),
@@ -50,7 +57,7 @@ pub fn of_replica_set(snapshot: &Snapshot, set: &ReplicaSet, steps: &mut Steps) 
         object,
         wanted: set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1),
         pods: pods_of(snapshot, set),
-        refusal: failure.map(|failure| failure.message.clone()).or_else(|| failed_create(snapshot, set)),
+        refusal,
     };
     explain(snapshot, &replicas, steps)
 }
@@ -62,15 +69,13 @@ pub fn of_controller(snapshot: &Snapshot, controller: &ReplicationController, st
         object,
         wanted: controller.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1),
         pods: pods_of(snapshot, controller),
-        refusal: failed_create(snapshot, controller),
+        refusal: FailedCreate::last(
+            snapshot,
+            controller,
+            controller.spec.as_ref().and_then(|spec| spec.template.as_ref()),
+        ),
     };
     explain(snapshot, &replicas, steps)
-}
-
-/// Why the controller of an object could last not create a pod.
-pub fn failed_create<K: Kind>(snapshot: &Snapshot, owner: &K) -> Option<String> {
-    let message = &snapshot.warning(owner, &["FailedCreate"])?.message;
-    Some(message.trim_start_matches("Error creating: ").to_owned())
 }
 
 fn explain(snapshot: &Snapshot, replicas: &Replicas<'_>, steps: &mut Steps) -> Option<Cause> {
@@ -90,10 +95,9 @@ fn explain(snapshot: &Snapshot, replicas: &Replicas<'_>, steps: &mut Steps) -> O
         steps.ok(object.clone(), format!("{ready} of {wanted} pods are ready"));
         return failed_recently(snapshot, &live, steps);
     }
-    if let Some(message) = refusal.as_ref().filter(|_| missing > 0) {
+    if let Some(failed) = refusal.as_ref().filter(|_| missing > 0) {
         steps.problem(object.clone(), format!("{missing} of {wanted} pods cannot be created"));
-        steps.evidence(message);
-        return Some(refusal::explain(snapshot, object, template, message, steps));
+        return Some(refusal::explain(snapshot, template, failed, steps));
     }
     steps.problem(object.clone(), format!("{ready} of {wanted} pods are ready"));
     let cause = unready(snapshot, &live, steps).or_else(|| unready(snapshot, pods, steps));

@@ -10,7 +10,8 @@ use proto::{
 
 use super::{failed_recently, pods_of, replicas};
 use crate::{
-    pod, refusal,
+    pod,
+    refusal::{self, FailedCreate},
     remedies::argument,
     report::ObjectRef,
     snapshot::Snapshot,
@@ -80,11 +81,10 @@ fn of_pod(
 /// The pod has not been created.
 fn missing(snapshot: &Snapshot, set: &StatefulSet, object: &ObjectRef, name: &str, steps: &mut Steps) -> Cause {
     steps.problem(ObjectRef::named::<Pod>(&object.namespace, name), "does not exist");
-    let Some(message) = replicas::failed_create(snapshot, set) else {
+    let Some(failed) = FailedCreate::last(snapshot, set, set.spec.as_ref().and_then(|spec| spec.template.as_ref()))
+    else {
         return Cause::normal(format!("pod/{name} is being created."));
     };
-    steps.evidence(&message);
-    // `Create Pod web-0 in StatefulSet web failed error: ...`
-    let why = message.split_once("failed error: ").map_or(message.as_str(), |(_, why)| why);
-    refusal::explain(snapshot, object, object, why, steps)
+    let claims = set.spec.as_ref().map(|spec| spec.volume_claim_templates.as_slice()).unwrap_or_default();
+    refusal::explain(snapshot, object, &FailedCreate { claims, ..failed }, steps)
 }

@@ -1,0 +1,153 @@
+//! Classifies text that others write: Docker, registries, the kernel, and programs in containers. It comes without codes.
+
+/// Why an image was not pulled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PullError {
+    InvalidName,
+    WrongPlatform,
+    RateLimited,
+    Unauthorized,
+    UnknownHost,
+    NotFound,
+    Untrusted,
+    PlainHttp,
+    DiskFull,
+    Unreachable,
+}
+
+/// Why the program of a container was not started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExecError {
+    WrongArchitecture,
+    NotExecutable,
+    NotFound,
+}
+
+/// Why a connection was not made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConnectError {
+    Refused,
+    TimedOut,
+}
+
+/// Classes with their phrases in lower case. The first one that fits counts.
+type Phrases<T> = &'static [(T, &'static [&'static str])];
+
+const PULL: Phrases<PullError> = &[
+    (PullError::InvalidName, &["invalid reference format"]),
+    (
+        PullError::WrongPlatform,
+        &["no matching manifest", "does not match the specified platform", "does not match the detected host"],
+    ),
+    (PullError::RateLimited, &["toomanyrequests", "rate limit", "too many requests"]),
+    (
+        PullError::Unauthorized,
+        &[
+            "unauthorized",
+            "authentication required",
+            "no basic auth",
+            "access denied",
+            "denied:",
+            "forbidden",
+            "may require 'docker login'",
+        ],
+    ),
+    (PullError::UnknownHost, &["no such host", "server misbehaving", "temporary failure in name resolution"]),
+    (PullError::NotFound, &["not found", "manifest unknown", "name unknown", "no such image"]),
+    (PullError::Untrusted, &["x509", "certificate"]),
+    (PullError::PlainHttp, &["server gave http response to https client"]),
+    (PullError::DiskFull, &["no space left on device"]),
+    (
+        PullError::Unreachable,
+        &[
+            "timeout",
+            "deadline exceeded",
+            "connection refused",
+            "unreachable",
+            "no route to host",
+            "connection reset",
+            "eof",
+        ],
+    ),
+];
+const EXEC: Phrases<ExecError> = &[
+    (ExecError::WrongArchitecture, &["exec format error"]),
+    (ExecError::NotExecutable, &["permission denied"]),
+    (ExecError::NotFound, &["executable file not found", "no such file or directory"]),
+];
+const CONNECT: Phrases<ConnectError> =
+    &[(ConnectError::Refused, &["connection refused"]), (ConnectError::TimedOut, &["timed out"])];
+/// Words of log lines that say why a program ended.
+const TELLING: [&str; 14] = [
+    "error",
+    "fatal",
+    "panic",
+    "exception",
+    "cannot",
+    "can't",
+    "could not",
+    "failed",
+    "denied",
+    "refused",
+    "missing",
+    "not found",
+    "no such",
+    "invalid",
+];
+
+impl PullError {
+    pub fn of(text: &str) -> Option<Self> {
+        classify(PULL, text)
+    }
+}
+
+impl ExecError {
+    pub fn of(text: &str) -> Option<Self> {
+        classify(EXEC, text)
+    }
+}
+
+impl ConnectError {
+    pub fn of(text: &str) -> Option<Self> {
+        classify(CONNECT, text)
+    }
+}
+
+fn classify<T: Copy>(classes: Phrases<T>, text: &str) -> Option<T> {
+    let lower = text.to_lowercase();
+    classes.iter().find(|(_, phrases)| phrases.iter().any(|phrase| lower.contains(phrase))).map(|(class, _)| *class)
+}
+
+/// The error of the kernel in a chain of errors: `Connection refused (os error 111)`.
+pub fn os_error(text: &str) -> Option<&str> {
+    text.split(": ").find(|part| part.contains("(os error "))
+}
+
+/// The line of a log that says most: the last one with a telling word, with the next one where it ends in a colon. Lines of
+/// stack traces are indented.
+pub fn telling(lines: &[&str]) -> Option<String> {
+    let is_telling = |line: &&str| {
+        let lower = line.to_lowercase();
+        !line.starts_with([' ', '\t']) && TELLING.iter().any(|word| lower.contains(word))
+    };
+    let at = lines.iter().rposition(is_telling).unwrap_or(lines.len().checked_sub(1)?);
+    let next = lines.get(at + 1).filter(|_| lines[at].trim_end().ends_with(':'));
+    Some([Some(&lines[at]), next].into_iter().flatten().map(|line| line.trim()).collect::<Vec<_>>().join(" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::telling;
+
+    #[test]
+    fn the_last_line_with_an_error_says_most() {
+        let trace = ["starting", "Exception in thread \"main\" no url", "\tat Main.main(Main.java:5)", "bye"];
+        assert_eq!(telling(&trace).unwrap(), "Exception in thread \"main\" no url");
+        assert_eq!(
+            telling(&["thread 'main' panicked at a.rs:5:", "no url"]).unwrap(),
+            "thread 'main' panicked at a.rs:5: no url"
+        );
+        assert_eq!(telling(&["one", "two"]).unwrap(), "two");
+        assert_eq!(telling(&[]), None);
+    }
+}

@@ -1,0 +1,93 @@
+//! The admission webhook that denies pods, or does not answer.
+
+use proto::k8s::{
+    admissionregistration::v1::{MutatingWebhookConfiguration, ValidatingWebhookConfiguration, WebhookClientConfig},
+    core::v1::Service,
+};
+
+use super::{FailedCreate, correct, no_pods};
+use crate::{
+    mentions::mentions,
+    remedies::argument,
+    report::ObjectRef,
+    service,
+    snapshot::{Found, Snapshot},
+    steps::{Cause, Steps, quoted},
+};
+
+/// The reason of the API server's Status where it cannot call a webhook.
+const CALL_FAILED: &str = "InternalError";
+
+struct Webhook<'a> {
+    name: &'a str,
+    configuration: ObjectRef,
+    client: Option<&'a WebhookClientConfig>,
+}
+
+pub fn explain(
+    snapshot: &Snapshot,
+    workload: &ObjectRef,
+    failed: &FailedCreate<'_>,
+    steps: &mut Steps,
+) -> Option<Cause> {
+    let (reason, message) = (failed.reason.as_deref(), quoted(failed.message));
+    let Some(webhooks) = all(snapshot) else {
+        let find = "stay get validatingwebhookconfigurations,mutatingwebhookconfigurations";
+        return (reason == Some(CALL_FAILED)).then(|| {
+            no_pods(workload, &message)
+                .run("If that names a webhook, find its configuration", find)
+                .advise("Start its server again, or set its failurePolicy to Ignore")
+        });
+    };
+    let Webhook { name, configuration, client } =
+        webhooks.into_iter().find(|one| mentions(failed.message, one.name))?;
+    steps.problem(configuration.clone(), format!("requires an answer of the webhook {name:?}"));
+    let as_said = no_pods(workload, &message).advise(format!("{}, or ask who runs the webhook", correct(workload)));
+    if reason.is_some_and(|reason| reason != CALL_FAILED) {
+        return Some(as_said);
+    }
+    let silent = no_pods(workload, &format!("the admission webhook {name:?} has to review them, and does not answer"));
+    let backend = client.and_then(|client| client.service.as_ref());
+    let backend = backend.map(|backend| ObjectRef::named::<Service>(&backend.namespace, &backend.name));
+    let cause = match (backend.as_ref().and_then(|backend| of_service(snapshot, backend, steps)), backend) {
+        (Some(cause), _) => cause.after(silent.text),
+        _ if reason.is_none() => return Some(as_said),
+        (None, Some(backend)) => silent.run("See whether its server works", format!("stay why {}", argument(&backend))),
+        (None, None) => silent.advise("Start its server again"),
+    };
+    Some(cause.run("If the webhook was uninstalled, delete its configuration", format!("stay delete {configuration}")))
+}
+
+/// What is wrong with the Service behind a webhook.
+fn of_service(snapshot: &Snapshot, backend: &ObjectRef, steps: &mut Steps) -> Option<Cause> {
+    match snapshot.get::<Service>(&backend.namespace, &backend.name) {
+        Found::Absent => {
+            steps.problem(backend.clone(), "does not exist");
+            Some(Cause::new(format!("Its {backend} in {} does not exist.", backend.namespace)))
+        }
+        Found::Present(found) if !steps.has(backend) => service::explain(snapshot, found, steps),
+        _ => None,
+    }
+}
+
+fn all(snapshot: &Snapshot) -> Option<Vec<Webhook<'_>>> {
+    // Both are asked for at once.
+    let validating = snapshot.list::<ValidatingWebhookConfiguration>("");
+    let mutating = snapshot.list::<MutatingWebhookConfiguration>("");
+    let mut found = Vec::new();
+    for configuration in validating? {
+        found.extend(configuration.webhooks.iter().map(|one| Webhook {
+            name: &one.name,
+            configuration: ObjectRef::of(&**configuration),
+            client: one.client_config.as_ref(),
+        }));
+    }
+    for configuration in mutating? {
+        found.extend(configuration.webhooks.iter().map(|one| Webhook {
+            name: &one.name,
+            configuration: ObjectRef::of(&**configuration),
+            client: one.client_config.as_ref(),
+        }));
+    }
+    Some(found)
+}

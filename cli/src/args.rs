@@ -1,13 +1,13 @@
-//! Command line grammar, compatible with kubectl: one struct per verb, and shared flags.
+//! Command line grammar, compatible with kubectl: one struct per verb.
 
 mod refused;
 mod templates;
 
-use std::{ffi::OsString, time::Duration};
+use std::ffi::OsString;
 
-use clap::{Arg, Args as ClapArgs, Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
+use clap::{Arg, Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use crate::{duration, verb};
+use crate::{flags::Connection, verb};
 
 /// Controls a Forestay (Kubernetes) cluster.
 #[derive(Debug, Parser)]
@@ -107,167 +107,6 @@ pub enum Verb {
     Status(verb::status::Status),
     Doctor(verb::doctor::Doctor),
     Completion(verb::completion::Completion),
-}
-
-/// Cluster, credentials and namespace.
-#[derive(Clone, Debug, Default, PartialEq, ClapArgs)]
-#[command(next_help_heading = "Connection")]
-pub struct Connection {
-    /// Path to the kubeconfig file [default: $KUBECONFIG, ~/.kube/config, /var/lib/forestay/admin.kubeconfig]
-    #[arg(long, global = true, value_name = "FILE")]
-    pub kubeconfig: Option<String>,
-    /// The context of the kubeconfig file to use
-    #[arg(long, global = true)]
-    pub context: Option<String>,
-    /// The cluster of the kubeconfig file to use
-    #[arg(long, global = true)]
-    pub cluster: Option<String>,
-    /// The user of the kubeconfig file to use
-    #[arg(long, global = true)]
-    pub user: Option<String>,
-    /// Address of the API server; several, separated by commas, are tried in turn
-    #[arg(short, long, global = true, value_name = "URL")]
-    pub server: Option<String>,
-    /// The namespace
-    #[arg(short, long, global = true)]
-    pub namespace: Option<String>,
-    /// File of the certificate authority that signed the server's certificate
-    #[arg(long, global = true, value_name = "FILE")]
-    pub certificate_authority: Option<String>,
-    /// File of the client certificate
-    #[arg(long, global = true, value_name = "FILE")]
-    pub client_certificate: Option<String>,
-    /// File of the client certificate's key
-    #[arg(long, global = true, value_name = "FILE")]
-    pub client_key: Option<String>,
-    /// Bearer token, in place of the user's other credentials
-    #[arg(long, global = true, value_name = "TOKEN")]
-    pub token: Option<String>,
-    /// Act as this user; system:serviceaccount:NAMESPACE:NAME is a service account
-    #[arg(long = "as", global = true, value_name = "USER")]
-    pub as_user: Option<String>,
-    /// Act as a member of this group; can be repeated
-    #[arg(long, global = true, value_name = "GROUP")]
-    pub as_group: Vec<String>,
-    /// Act as the user with this uid
-    #[arg(long, global = true, value_name = "UID")]
-    pub as_uid: Option<String>,
-    /// Act as a user with this extra attribute; can be repeated
-    #[arg(long, global = true, value_name = "KEY=VALUE")]
-    pub as_user_extra: Vec<String>,
-    /// The name that the server's certificate must have, in place of its host
-    #[arg(long, global = true, value_name = "NAME")]
-    pub tls_server_name: Option<String>,
-    /// Accept any certificate of the server; whoever answers can then read and change all requests
-    #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
-    pub insecure_skip_tls_verify: bool,
-    /// How long the server may take to begin an answer: 500ms, 5s; 0 sets no limit
-    #[arg(long, global = true, value_name = "SPAN", default_value = "0", value_parser = duration::limit)]
-    pub request_timeout: Duration,
-    /// From 6 on, requests for objects are printed to standard error
-    #[arg(short = 'v', long = "v", global = true, value_name = "LEVEL", default_value_t = 0)]
-    pub verbosity: u32,
-    /// Exit with 1 if the server has sent a warning
-    #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
-    pub warnings_as_errors: bool,
-}
-
-/// Manifests to read.
-#[derive(Clone, Debug, Default, ClapArgs)]
-pub struct Filenames {
-    /// Files or directories of manifests; - for standard input
-    #[arg(short = 'f', long = "filename", value_name = "FILE", value_delimiter = ',')]
-    pub filenames: Vec<String>,
-    /// Process directories recursively
-    #[arg(short = 'R', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
-    pub recursive: bool,
-    /// The manifests that kustomize builds from this directory; needs kustomize or kubectl
-    #[arg(short = 'k', long, value_name = "DIR")]
-    pub kustomize: Option<String>,
-}
-
-impl Filenames {
-    pub fn is_empty(&self) -> bool {
-        self.filenames.is_empty() && self.kustomize.is_none()
-    }
-}
-
-/// Selectors of objects.
-#[derive(Clone, Debug, Default, ClapArgs)]
-pub struct SelectorFlags {
-    /// Label selector: key1=value1,key2!=value2,key3 in (a,b)
-    #[arg(short = 'l', long, value_name = "LABELS")]
-    pub selector: Option<String>,
-    /// Field selector: status.phase=Running,spec.nodeName!=n1
-    #[arg(long, value_name = "FIELDS")]
-    pub field_selector: Option<String>,
-    /// In all namespaces
-    #[arg(short = 'A', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
-    pub all_namespaces: bool,
-}
-
-/// Flags of commands that write.
-#[derive(Clone, Debug, ClapArgs)]
-pub struct WriteFlags {
-    /// Print what would be done: "client" sends no request, "server" runs all checks without storing
-    #[arg(long, global = true, value_enum, num_args = 0..=1, require_equals = true, default_value = "none", default_missing_value = "client")]
-    pub dry_run: DryRun,
-    /// Name of the field manager
-    #[arg(long, global = true, default_value = "stay")]
-    pub field_manager: String,
-    /// Unknown and duplicate fields: "strict" (true) fails, "warn" prints warnings, "ignore" (false) accepts
-    #[arg(long, global = true, value_enum, num_args = 0..=1, require_equals = true, default_value = "strict", default_missing_value = "strict")]
-    pub validate: Validate,
-}
-
-/// Flags of commands that modify existing objects.
-#[derive(Clone, Debug, ClapArgs)]
-pub struct PatchFlags {
-    /// Print what would be done: "client" sends no request, "server" runs all checks without storing
-    #[arg(long, value_enum, num_args = 0..=1, require_equals = true, default_value = "none", default_missing_value = "client")]
-    pub dry_run: DryRun,
-    /// Name of the field manager
-    #[arg(long, default_value = "stay")]
-    pub field_manager: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum DryRun {
-    None,
-    Client,
-    Server,
-}
-
-impl DryRun {
-    /// kubectl's suffix of result lines.
-    pub fn suffix(self) -> &'static str {
-        match self {
-            Self::None => "",
-            Self::Client => " (dry run)",
-            Self::Server => " (server dry run)",
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Validate {
-    #[value(alias = "true")]
-    Strict,
-    Warn,
-    #[value(alias = "false")]
-    Ignore,
-}
-
-/// Output flags.
-#[derive(Clone, Debug, Default, ClapArgs)]
-pub struct PrintFlags {
-    /// Output format: wide, yaml, kyaml, json, name, jsonpath=TEMPLATE, jsonpath-as-json=TEMPLATE, go-template=TEMPLATE,
-    /// custom-columns=TITLE:PATH,...; jsonpath-file=, go-template-file= and custom-columns-file= read a file
-    #[arg(short = 'o', long = "output", global = true, value_name = "FORMAT")]
-    pub output: Option<crate::output::Format>,
-    /// Show managedFields in YAML and JSON
-    #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
-    pub show_managed_fields: bool,
 }
 
 #[cfg(test)]

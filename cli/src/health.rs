@@ -1,6 +1,7 @@
 //! Cluster health: `observe` queries masters, nodes and backups; `problems` diagnoses them, a pure function.
 
 mod masters;
+pub mod reachability;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -17,10 +18,8 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use crate::{
-    paths::{self, Way},
-    session::Session,
-};
+use self::reachability::Way;
+use crate::session::Session;
 
 /// Timeout of a status request.
 const ANSWER_WITHIN: Duration = Duration::from_secs(6);
@@ -263,7 +262,7 @@ impl Cluster {
             }
         }
         problems.extend(self.nodes.iter().flat_map(of_node));
-        problems.extend(paths::problems(&self.ways));
+        problems.extend(reachability::problems(&self.ways));
         problems.sort_by_key(|problem| problem.severity);
         problems
     }

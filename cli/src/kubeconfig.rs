@@ -15,7 +15,7 @@ use process_runtime::{
     tls::{Identity, Transport},
 };
 
-use crate::args::Connection;
+use crate::flags::Connection;
 
 /// The lists of a kubeconfig, each with the key of an entry's settings and all settings that it may have.
 const SETTINGS: [(&str, &str, &str); 3] = [

@@ -1,11 +1,23 @@
 //! `stay`: the command line client of Forestay, compatible with kubectl, over gRPC.
+//!
+//! Each module uses only those before it:
+//!
+//! 1. Values: `resource`, `duration`, `pairs`, `event`, and the `flags` that verbs share.
+//! 2. Text: `output`, `failure`, `last_applied`.
+//! 3. The connection: `kubeconfig`, `session`.
+//! 4. Steps of several verbs: `watch`, `manifest`, `selection`, `modification`, `deletion`, `remote_command`, `health`.
+//! 5. `live`, the view of `stay top`.
+//! 6. `verb`, a file for each command.
+//! 7. `args`, the grammar of them all.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod args;
 mod deletion;
 mod duration;
+mod event;
 mod failure;
+mod flags;
 mod health;
 mod kubeconfig;
 mod last_applied;
@@ -14,9 +26,8 @@ mod manifest;
 mod modification;
 mod output;
 mod pairs;
-mod paths;
+mod remote_command;
 mod resource;
-mod rest;
 mod selection;
 mod session;
 mod verb;
@@ -46,7 +57,7 @@ fn main() -> ExitCode {
     };
     if std::env::args_os().nth(1).is_some_and(|word| word == verb::completion::COMPLETE) {
         let words: Vec<String> = std::env::args_os().skip(2).map(|word| word.to_string_lossy().into_owned()).collect();
-        let candidates = runtime.block_on(verb::completion::complete(&words));
+        let candidates = runtime.block_on(verb::completion::complete(args::grammar(), &words));
         runtime.shutdown_background();
         return ExitCode::from(u8::from(candidates.iter().any(|word| writeln!(io::stdout(), "{word}").is_err())));
     }
@@ -113,7 +124,7 @@ async fn run_in(verb: Verb, session: &Session, streams: &mut Streams<'_>) -> any
         Verb::Rollout(rollout) => rollout.run(session, streams).await?,
         Verb::Set(set) => set.run(session, streams).await?,
         Verb::Autoscale(autoscale) => autoscale.run(session, streams).await?,
-        Verb::Top(top) => return top.run(session, streams).await,
+        Verb::Top(top) => return top.run(|| args::help_of("top"), session, streams).await,
         Verb::Logs(logs) => logs.run(session, streams).await?,
         Verb::Exec(exec) => return exec.run(session, streams).await,
         Verb::Attach(attach) => attach.run(session, streams).await?,
@@ -148,7 +159,7 @@ async fn run_in(verb: Verb, session: &Session, streams: &mut Streams<'_>) -> any
         Verb::Ui(ui) => ui.run(session, streams).await?,
         Verb::Status(status) => return status.run(session, streams).await,
         Verb::Doctor(doctor) => return doctor.run(session, streams).await,
-        Verb::Completion(completion) => completion.run(streams)?,
+        Verb::Completion(completion) => completion.run(args::grammar(), streams)?,
     }
     Ok(0)
 }

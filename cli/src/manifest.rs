@@ -20,7 +20,7 @@ use proto::{
 use serde_json::Value;
 
 use crate::{
-    args::{Filenames, Validate},
+    flags::{Filenames, Validate},
     resource::{self, Resources, line_name},
     session::{Session, target},
 };
@@ -412,7 +412,7 @@ mod tests {
     use expect_test::{Expect, expect};
 
     use super::*;
-    use crate::args::Connection;
+    use crate::flags::Connection;
 
     async fn check(text: &str, expected: Expect) {
         // Without a server to ask.

@@ -9,7 +9,7 @@ use proto::{
 use serde_json::{Value, json};
 
 use crate::{
-    args::{DryRun, PatchFlags},
+    flags::{DryRun, PatchFlags},
     output::ResourceObject,
     selection::ObjectRef,
     session::{Session, write_options},

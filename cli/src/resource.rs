@@ -12,8 +12,6 @@ use proto::{
 };
 use serde_json::Value;
 
-use crate::session::Session;
-
 /// A resource type, with or without the name of an object.
 #[derive(Clone)]
 pub struct ResourceArgument {
@@ -34,35 +32,6 @@ pub struct Query {
 #[derive(Clone, Default)]
 pub struct Resources {
     custom: Vec<&'static ResourceInfo>,
-}
-
-/// Parses `TYPE`, `TYPE NAME...`, `TYPE/NAME...`; TYPE may be a comma-separated list or a category. The server is asked for
-/// its resources unless all types are built in.
-///
-/// # Errors
-/// If a type is unknown, or both forms are mixed.
-pub async fn query(session: &Session, words: &[String]) -> anyhow::Result<Query> {
-    let built_in = Resources::default();
-    let kinds = words.iter().take(1).flat_map(|first| first.split(','));
-    let kinds: Vec<&str> = match words.iter().any(|word| word.contains('/')) {
-        true => words.iter().filter_map(|word| word.split_once('/')).map(|(kind, _)| kind).collect(),
-        false => kinds.collect(),
-    };
-    if kinds.iter().all(|kind| built_in.lookup(kind).is_ok() && built_in.category(kind).is_empty()) {
-        return built_in.query(words);
-    }
-    session.resources().await?.query(words)
-}
-
-/// Finds a resource by any of its names, also a custom one; see [`lookup`].
-///
-/// # Errors
-/// If there is none; suggests a similar name.
-pub async fn find(session: &Session, word: &str) -> anyhow::Result<&'static ResourceInfo> {
-    match lookup(word) {
-        Ok(built_in) => Ok(built_in),
-        Err(_) => session.resources().await?.lookup(word),
-    }
 }
 
 /// Finds a built-in resource by name: plural, singular, kind or short name, with or without `.version.group` or `.group`.
@@ -127,7 +96,8 @@ impl Resources {
         self.all().find(|info| info.resource.kind == kind && info.api_version() == api_version)
     }
 
-    fn query(&self, words: &[String]) -> anyhow::Result<Query> {
+    /// Parses resource arguments.
+    pub fn query(&self, words: &[String]) -> anyhow::Result<Query> {
         let Some(first) = words.first() else {
             bail!("You must specify the type of resource, such as \"pods\" (see: stay api-resources)");
         };
@@ -163,7 +133,8 @@ impl Resources {
         Ok(Query { arguments: arguments.collect(), is_mixed })
     }
 
-    fn lookup(&self, word: &str) -> anyhow::Result<&'static ResourceInfo> {
+    /// By any of its names; see [`lookup`].
+    pub fn lookup(&self, word: &str) -> anyhow::Result<&'static ResourceInfo> {
         let lower = word.to_lowercase();
         let (name, group) = lower.split_once('.').map_or((lower.as_str(), None), |(name, group)| (name, Some(group)));
         let in_group = |info: &&ResourceInfo| match group {
@@ -188,7 +159,7 @@ impl Resources {
     }
 
     /// The resources of a category, by group and name; of several versions the preferred one.
-    fn category(&self, word: &str) -> Vec<&'static ResourceInfo> {
+    pub fn category(&self, word: &str) -> Vec<&'static ResourceInfo> {
         let is_member = |info: &&ResourceInfo| info.resource.categories.iter().any(|category| category == word);
         let mut members: Vec<&ResourceInfo> = self.all().filter(is_member).collect();
         members.sort_by_key(|info| {

@@ -2,14 +2,14 @@
 
 use anyhow::bail;
 use api_client::Target;
-use proto::codec::ResourceInfo;
+use proto::{Object, codec::ResourceInfo};
 
 use crate::{
-    args::{DryRun, Filenames, SelectorFlags, Validate},
     failure::Failures,
+    flags::{DryRun, Filenames, SelectorFlags, Validate},
     manifest,
     output::{ResourceObject, Streams},
-    resource::{self, line_name},
+    resource::line_name,
     session::{Session, target},
 };
 
@@ -147,7 +147,7 @@ impl Selection {
             bail!("setting 'all' parameter but found a non empty selector: use one of them");
         }
         let mut selected = Vec::new();
-        for argument in resource::query(session, &self.words).await?.arguments {
+        for argument in session.resource_query(&self.words).await?.arguments {
             let info = argument.info;
             match argument.name {
                 Some(_) if has_selector || self.all => bail!("name cannot be provided when a selector is specified"),
@@ -158,7 +158,7 @@ impl Selection {
                     selected.push(Selected::Named(ObjectRef { info, target: session.target(info, &name) }));
                 }
                 None if has_selector || self.all || self.type_selects_all => {
-                    let (objects, _) = crate::verb::get::list(session, info, &self.selectors).await?;
+                    let (objects, _) = list(session, info, &self.selectors).await?;
                     selected.extend(
                         objects.into_iter().map(|object| Selected::Listed(Box::new(ResourceObject { info, object }))),
                     );
@@ -168,4 +168,14 @@ impl Selection {
         }
         Ok(selected)
     }
+}
+
+/// All objects of a resource in the session's namespace, or in all.
+pub async fn list(
+    session: &Session,
+    info: &ResourceInfo,
+    selector_flags: &SelectorFlags,
+) -> anyhow::Result<(Vec<Object>, u64)> {
+    let namespace = if selector_flags.all_namespaces { String::new() } else { session.namespace() };
+    session.list(target(info, &namespace, ""), selector_flags.selection()).await
 }

@@ -1,6 +1,8 @@
 //! The connection of one command, opened on first use: some commands need no server.
 
 mod aggregated;
+mod discovery;
+pub mod rest;
 mod verbs;
 
 use std::{
@@ -22,7 +24,7 @@ use proto::{
 use tonic::transport::Channel;
 
 use crate::{
-    args::{Connection, DryRun},
+    flags::{Connection, DryRun},
     kubeconfig::{self, Access},
     resource::{Resources, is_same},
 };

@@ -21,7 +21,7 @@ use proto::{
 };
 
 use super::rollout;
-use crate::{resource, session, verb::top};
+use crate::{output::usage, resource, session};
 
 /// The tables, in the order of their tabs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -234,12 +234,12 @@ impl Item {
                     }
                     None => "-".to_owned(),
                 };
-                let (cpu, memory) = (share("cpu", top::cpu), share("memory", top::memory));
+                let (cpu, memory) = (share("cpu", usage::cpu), share("memory", usage::memory));
                 let status = [cell(1)].into_iter().chain(pressures(node)).collect::<Vec<_>>().join(",");
                 vec![cell(0), status, cell(2), measured.pods.to_string(), cpu, memory, cell(3), cell(4)]
             }
             Self::Pod(_) => {
-                let (cpu, memory) = (used("cpu", top::cpu), used("memory", top::memory));
+                let (cpu, memory) = (used("cpu", usage::cpu), used("memory", usage::memory));
                 vec![cell(0), cell(1), cell(2), cell(3), cpu, memory, cell(4), cell(6)]
             }
             Self::Event(_) => {

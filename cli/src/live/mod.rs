@@ -35,8 +35,8 @@ use tokio::{
 use crate::{
     failure,
     output::Streams,
+    remote_command::{StreamFlags, connect},
     session::Session,
-    verb::exec::{StreamFlags, connect},
 };
 use requests::Requests;
 use source::Source;

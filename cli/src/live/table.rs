@@ -21,7 +21,7 @@ use proto::{
 };
 
 use super::item::{Health, Item, Key, Measured};
-use crate::verb::events;
+use crate::event::last_seen;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Order {
@@ -91,7 +91,7 @@ pub struct Row {
 impl Row {
     pub fn new(item: Item, now: i64) -> Self {
         let mut cells = item.cells(now, &Measured::default());
-        let seen = if let Item::Event(event) = &item { events::last_seen(event) } else { 0 };
+        let seen = if let Item::Event(event) = &item { last_seen(event) } else { 0 };
         let (health, searched) = (item.health(&cells), item.searched(&cells));
         let is_failing_pod = matches!(item, Item::Pod(_)) && health == Health::Failing;
         let status = if is_failing_pod { cells.swap_remove(2) } else { String::new() };

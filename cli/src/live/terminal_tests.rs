@@ -27,7 +27,7 @@ use super::{
     view,
 };
 use crate::{
-    args::Connection,
+    flags::Connection,
     output::Streams,
     verb::fixture::{Fixture, OutputBuffer},
 };

@@ -11,7 +11,7 @@ use anyhow::{Context as _, bail};
 use model::yaml::{self, Document};
 use serde_json::Value;
 
-use crate::args::Filenames;
+use crate::flags::Filenames;
 
 /// Programs that build a kustomization, each with its command; the first one that is installed is used.
 const BUILDERS: [(&str, &str); 2] = [("kustomize", "build"), ("kubectl", "kustomize")];

@@ -7,6 +7,7 @@ pub mod escaping;
 mod go_template;
 mod kyaml;
 mod template;
+pub mod usage;
 
 use std::{io::Write, str::FromStr};
 
@@ -20,7 +21,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::{
-    args::{DryRun, PrintFlags},
+    flags::DryRun,
     resource::{self, line_name},
 };
 pub use custom_columns::CustomColumns;
@@ -31,6 +32,18 @@ pub use model::{
     jsonpath::JsonPath,
 };
 pub use template::{Template, TemplateFlags};
+
+/// Output flags.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct PrintFlags {
+    /// Output format: wide, yaml, kyaml, json, name, jsonpath=TEMPLATE, jsonpath-as-json=TEMPLATE, go-template=TEMPLATE,
+    /// custom-columns=TITLE:PATH,...; jsonpath-file=, go-template-file= and custom-columns-file= read a file
+    #[arg(short = 'o', long = "output", global = true, value_name = "FORMAT")]
+    pub output: Option<Format>,
+    /// Show managedFields in YAML and JSON
+    #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    pub show_managed_fields: bool,
+}
 
 /// Standard output and standard error.
 pub struct Streams<'a> {

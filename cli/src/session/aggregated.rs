@@ -16,8 +16,10 @@ use proto::{
 use serde_json::Value;
 use tonic::body::Body;
 
-use super::Session;
-use crate::rest::{self, Call};
+use super::{
+    Session,
+    rest::{self, Call},
+};
 
 /// The resources in those versions of groups that `own` lacks. A server that does not answer brings a warning.
 pub async fn discover(session: &Session, own: &[Resource]) -> Vec<Resource> {

@@ -13,8 +13,7 @@ use proto::{
     k8s::meta::v1::DeleteOptions,
 };
 
-use super::{Session, aggregated};
-use crate::rest;
+use super::{Session, aggregated, rest};
 
 impl Session {
     pub async fn get(&self, target: Target) -> anyhow::Result<Object> {
@@ -178,7 +177,7 @@ impl Session {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::Connection;
+    use crate::flags::Connection;
 
     #[tokio::test]
     async fn warnings_of_writes_are_kept_once() {

@@ -20,14 +20,14 @@ use proto::{
 use serde_json::{Value, json};
 
 use crate::{
-    args::{DryRun, Filenames, PrintFlags, Validate, WriteFlags},
     deletion::DeletionFlags,
     duration,
     failure::Failures,
+    flags::{DryRun, Filenames, Validate, WriteFlags},
     last_applied,
     manifest::{self, Manifest, NewDefinitions},
     modification::{merge_message, merge_type},
-    output::{self, Format, ResourceObject, ResultPrinter, Streams},
+    output::{self, Format, PrintFlags, ResourceObject, ResultPrinter, Streams},
     selection::ObjectRef,
     session::{Session, is_not_found, write_options},
     watch::wait_until_deleted,

@@ -2,11 +2,12 @@
 
 use anyhow::bail;
 
-use super::{
-    exec::{StreamFlags, connect},
-    logs::{PodFlags, address, container_of, pod_of},
+use super::logs::{PodFlags, address, container_of, pod_of};
+use crate::{
+    output::Streams,
+    remote_command::{StreamFlags, connect},
+    session::Session,
 };
-use crate::{output::Streams, session::Session};
 
 /// Attach to the main process of a container: `stay attach -it web`
 #[derive(Debug, clap::Args)]

@@ -14,7 +14,7 @@ use proto::{
 };
 
 use crate::{
-    args::DryRun,
+    flags::DryRun,
     output::{self, Format, ResourceObject, Streams, columns},
     resource,
     session::{Session, write_options},
@@ -118,7 +118,7 @@ impl CanI {
         let (group, plural, namespaced) = match kind {
             "*" => ("*".to_owned(), "*".to_owned(), true),
             kind => {
-                let found = &resource::find(session, kind).await?.resource;
+                let found = &session.find_resource(kind).await?.resource;
                 (found.group.clone(), found.plural.clone(), found.namespaced)
             }
         };
@@ -196,7 +196,7 @@ impl Whoami {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::Connection;
+    use crate::flags::Connection;
 
     async fn asked(words: [&str; 2]) -> anyhow::Result<SelfSubjectAccessReviewSpec> {
         // Without a server to ask.

@@ -5,11 +5,11 @@ use proto::{codec::ResourceInfo, quantity};
 use serde_json::{Value, json};
 
 use crate::{
-    args::{DryRun, Filenames, PrintFlags, Validate},
     failure::Failures,
+    flags::{DryRun, Filenames, Validate},
     last_applied,
     manifest::{self, Manifest},
-    output::{self, Format, ResourceObject, Streams, sorted},
+    output::{self, Format, PrintFlags, ResourceObject, Streams, sorted},
     resource::{self, line_name},
     session::{Session, write_options},
 };
@@ -81,7 +81,7 @@ impl Autoscale {
             let manifests = manifest::read(&self.files, session, Validate::Ignore, streams.err).await?;
             return Ok(manifests.into_iter().map(|found| (found.info, found.namespace, found.name)).collect());
         }
-        let arguments = resource::query(session, &self.words).await?.arguments.into_iter();
+        let arguments = session.resource_query(&self.words).await?.arguments.into_iter();
         let named = arguments.map(|argument| match argument.name {
             Some(name) => Ok((argument.info, session.namespace(), name)),
             None => bail!("resource(s) were provided, but no name was specified"),

@@ -8,9 +8,9 @@ use proto::{
 };
 
 use crate::{
-    args::{DryRun, Filenames, PrintFlags},
     failure::Failures,
-    output::{ResourceObject, ResultPrinter, Streams},
+    flags::{DryRun, Filenames},
+    output::{PrintFlags, ResourceObject, ResultPrinter, Streams},
     selection::Selection,
     session::{Session, write_options},
 };

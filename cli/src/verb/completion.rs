@@ -4,9 +4,10 @@ mod candidates;
 
 use std::time::Duration;
 
+use clap::Command;
 use clap_complete::Shell;
 
-use crate::{args, output::Streams, session::Session};
+use crate::{output::Streams, session::Session};
 use candidates::Line;
 
 /// The scripts that complete kinds and names too.
@@ -29,11 +30,11 @@ pub struct Completion {
 }
 
 impl Completion {
-    pub fn run(self, streams: &mut Streams<'_>) -> anyhow::Result<()> {
+    pub fn run(self, mut grammar: Command, streams: &mut Streams<'_>) -> anyhow::Result<()> {
         let mut script = Vec::new();
         match SCRIPTS.iter().find(|(shell, _)| *shell == self.shell) {
             Some((_, text)) => script.extend(text.bytes()),
-            None => clap_complete::generate(self.shell, &mut args::grammar(), "stay", &mut script),
+            None => clap_complete::generate(self.shell, &mut grammar, "stay", &mut script),
         }
         streams.out.write_all(&script)?;
         Ok(())
@@ -41,8 +42,7 @@ impl Completion {
 }
 
 /// What the last of the words may become; nothing where the server does not tell.
-pub async fn complete(words: &[String]) -> Vec<String> {
-    let mut grammar = args::grammar();
+pub async fn complete(mut grammar: Command, words: &[String]) -> Vec<String> {
     grammar.build();
     let line = Line::read(&grammar, words);
     let session = Session::new(line.connection());
@@ -52,7 +52,7 @@ pub async fn complete(words: &[String]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verb::fixture::Fixture;
+    use crate::{args, verb::fixture::Fixture};
 
     #[tokio::test]
     async fn commands_flags_kinds_and_names_are_completed() {

@@ -13,7 +13,7 @@ use model::yaml;
 use serde_json::{Value, json};
 
 use crate::{
-    args::Connection,
+    flags::Connection,
     kubeconfig,
     output::{self, Format, Streams, columns, sorted},
     session::Session,

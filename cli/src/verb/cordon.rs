@@ -3,10 +3,10 @@
 use anyhow::bail;
 
 use crate::{
-    args::{PatchFlags, PrintFlags, SelectorFlags},
     failure::Failures,
+    flags::{PatchFlags, SelectorFlags},
     modification::Modifier,
-    output::{ResourceObject, ResultPrinter, Streams},
+    output::{PrintFlags, ResourceObject, ResultPrinter, Streams},
     selection::Selection,
     session::Session,
 };

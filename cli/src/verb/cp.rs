@@ -16,11 +16,10 @@ use proto::forestay::node::v1::{
 use tokio::sync::mpsc;
 
 use super::{
-    exec::open,
     logs::{PodFlags, container_of, pod_of},
     tar_entries,
 };
-use crate::{output::Streams, session::Session};
+use crate::{output::Streams, remote_command::open, session::Session};
 
 /// Bound of the queue between the network and the archive.
 const QUEUED_MAX: usize = 16;

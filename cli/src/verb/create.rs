@@ -4,11 +4,11 @@ use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 
 use crate::{
-    args::{DryRun, Filenames, PrintFlags, WriteFlags},
     failure::Failures,
+    flags::{DryRun, Filenames, WriteFlags},
     last_applied,
     manifest::{self, Manifest, NewDefinitions},
-    output::{self, Format, ResourceObject, Streams, sorted},
+    output::{self, Format, PrintFlags, ResourceObject, Streams, sorted},
     resource,
     session::{Session, write_options},
 };

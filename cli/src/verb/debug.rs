@@ -11,15 +11,13 @@ use model::pod;
 use proto::{Kind as _, k8s::core::v1::Pod};
 use serde_json::{Value, json};
 
-use super::{
-    exec::{StreamFlags, connect},
-    logs::{address, print_present},
-};
+use super::logs::{address, print_present};
 use crate::{
-    args::{DryRun, Filenames},
     failure::Failures,
+    flags::{DryRun, Filenames},
     manifest::Manifest,
     output::{ResourceObject, Streams},
+    remote_command::{StreamFlags, connect},
     resource,
     selection::Selection,
     session::{Session, write_options},

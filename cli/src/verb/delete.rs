@@ -6,9 +6,9 @@ use anyhow::bail;
 use proto::k8s::meta::v1::DeleteOptions;
 
 use crate::{
-    args::{DryRun, Filenames, SelectorFlags},
     deletion, duration,
     failure::Failures,
+    flags::{DryRun, Filenames, SelectorFlags},
     output::{ResourceObject, Streams},
     resource::line_name,
     selection::{ObjectRef, Selection},

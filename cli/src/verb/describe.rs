@@ -10,11 +10,11 @@ use proto::k8s::{
 };
 
 use crate::{
-    args::{Filenames, SelectorFlags, Validate},
     failure::Failures,
+    flags::{Filenames, SelectorFlags, Validate},
     manifest,
     output::{ResourceObject, Streams, description::Description},
-    resource,
+    resource, selection,
     session::{Session, target},
 };
 
@@ -82,12 +82,12 @@ impl Describe {
             }
             return Ok(found);
         }
-        let query = resource::query(session, &self.words).await?;
+        let query = session.resource_query(&self.words).await?;
         for argument in query.arguments {
             let info = argument.info;
             let Some(name) = argument.name else {
                 found.extend(
-                    super::get::list(session, info, &self.selector_flags)
+                    selection::list(session, info, &self.selector_flags)
                         .await?
                         .0
                         .into_iter()
@@ -100,7 +100,7 @@ impl Describe {
                 Err(error) => {
                     // Without an exact match, the name is a prefix.
                     let before = found.len();
-                    for object in super::get::list(session, info, &self.selector_flags).await?.0 {
+                    for object in selection::list(session, info, &self.selector_flags).await?.0 {
                         let one = ResourceObject { info, object };
                         if one.meta()?.name.starts_with(&name) {
                             found.push(one);

@@ -11,7 +11,7 @@ use super::apply::{
     prune::{PruneFlags, Visited},
 };
 use crate::{
-    args::{DryRun, Filenames, Validate},
+    flags::{DryRun, Filenames, Validate},
     last_applied, manifest,
     output::{ResourceObject, Streams, sorted, without_managed_fields},
     session::{Session, is_not_found},

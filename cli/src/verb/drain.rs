@@ -21,9 +21,9 @@ use tokio::{sync::mpsc, time::Instant};
 
 use super::cordon::{Nodes, set_unschedulable};
 use crate::{
-    args::{DryRun, PatchFlags},
     duration,
     failure::Failures,
+    flags::{DryRun, PatchFlags},
     output::{ResourceObject, Streams},
     resource,
     session::{Session, is_not_found, write_options},

@@ -10,11 +10,11 @@ use serde_json::Value;
 use tempfile::NamedTempFile;
 
 use crate::{
-    args::{DryRun, Filenames, PrintFlags, SelectorFlags},
     failure::Failures,
+    flags::{DryRun, Filenames, SelectorFlags},
     manifest::{self, Manifest},
     modification::{difference, merge_type},
-    output::{self, ResourceObject, ResultPrinter, Streams},
+    output::{self, PrintFlags, ResourceObject, ResultPrinter, Streams},
     resource::{self, is_same},
     selection::{ObjectRef, Selection},
     session::{Session, write_options},
@@ -230,7 +230,7 @@ mod tests {
     use proto::k8s::core::v1::ConfigMap;
 
     use super::*;
-    use crate::{args::Connection, verb::fixture::Fixture};
+    use crate::{flags::Connection, verb::fixture::Fixture};
 
     /// Runs `stay edit WORDS` with one text replacement for each time that the editor opens. Returns output and files.
     async fn edit(fixture: &Fixture, words: &[&str], replacements: &[(&str, &str)]) -> (String, Vec<String>) {

@@ -10,8 +10,8 @@ use proto::{
 };
 
 use crate::{
-    args::PrintFlags,
-    output::{self, ResourceObject, Streams, columns::Columns},
+    event::last_seen,
+    output::{self, PrintFlags, ResourceObject, Streams, columns::Columns},
     resource,
     session::{Session, target},
 };
@@ -85,7 +85,7 @@ impl Events {
     async fn selection(&self, session: &Session) -> anyhow::Result<api_client::Selection> {
         let Some(object) = &self.object else { return Ok(api_client::Selection::default()) };
         let Some((kind, name)) = object.split_once('/') else { bail!("--for must be in resource/name form") };
-        let info = resource::find(session, kind).await?;
+        let info = session.find_resource(kind).await?;
         let (kind, api_version) = (&info.resource.kind, info.api_version());
         let fields =
             format!("involvedObject.kind={kind},involvedObject.apiVersion={api_version},involvedObject.name={name}");
@@ -144,13 +144,6 @@ fn row(event: &Event, now: i64) -> Vec<String> {
     };
     let message = event.message.trim().replace('\n', " ");
     vec![seen, event.r#type.clone(), event.reason.clone(), format!("{}/{}", object.kind, object.name), message]
-}
-
-/// When an event was seen last, in seconds since 1970.
-pub fn last_seen(event: &Event) -> i64 {
-    let series = event.series.as_ref().and_then(|series| series.last_observed_time).map(|time| time.seconds);
-    let times = [series, event.last_timestamp.map(|time| time.seconds), event.event_time.map(|time| time.seconds)];
-    times.into_iter().flatten().find(|seconds| *seconds != 0).unwrap_or(0)
 }
 
 #[cfg(test)]

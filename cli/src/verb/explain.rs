@@ -144,11 +144,11 @@ async fn resource_of<'a>(session: &Session, path: &'a str) -> anyhow::Result<(&'
         return Ok(found);
     }
     for end in ends.iter().rev() {
-        if let Ok(info) = resource::find(session, &path[..*end]).await {
+        if let Ok(info) = session.find_resource(&path[..*end]).await {
             return Ok((info, &path[*end..]));
         }
     }
-    resource::find(session, path.split('.').next().unwrap_or_default()).await.map(|info| (info, ""))
+    session.find_resource(path.split('.').next().unwrap_or_default()).await.map(|info| (info, ""))
 }
 
 fn message_of(field: &Field) -> Option<MessageId> {

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::create::{CreateFlags, target_port};
 use crate::{
-    args::Filenames,
     failure::Failures,
+    flags::Filenames,
     manifest::Manifest,
     output::{ResourceObject, Streams},
     pairs,

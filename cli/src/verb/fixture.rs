@@ -127,7 +127,7 @@ impl Fixture {
     }
 
     /// A session with the fake API server and the fake node.
-    pub fn session(&self, connection: args::Connection) -> Session {
+    pub fn session(&self, connection: crate::flags::Connection) -> Session {
         Session::of_fake(&self.fake, connection).with_node(&self.node).with_rest(self.rest.as_ref())
     }
 }

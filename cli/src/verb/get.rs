@@ -1,7 +1,7 @@
 //! `stay get`: prints or watches objects, as tables, YAML, JSON or names.
 
 use anyhow::bail;
-use api_client::{Selection, Target};
+use api_client::Target;
 use futures::StreamExt as _;
 use proto::{
     Object,
@@ -10,10 +10,10 @@ use proto::{
 };
 
 use crate::{
-    args::{Filenames, PrintFlags, SelectorFlags, Validate},
     failure::Failures,
+    flags::{Filenames, SelectorFlags, Validate},
     manifest,
-    output::{self, Format, ResourceObject, Streams, columns::Columns},
+    output::{self, Format, PrintFlags, ResourceObject, Streams, columns::Columns},
     resource::{self, Query, is_same},
     session::{Session, is_not_found, target},
 };
@@ -143,7 +143,7 @@ impl Get {
             };
             return Ok((manifests.into_iter().map(request).collect(), is_mixed));
         }
-        let Query { arguments, is_mixed } = resource::query(session, &self.words).await?;
+        let Query { arguments, is_mixed } = session.resource_query(&self.words).await?;
         let has_names = arguments.iter().any(|one| one.name.is_some());
         if has_names && self.selector_flags.all_namespaces {
             bail!("a resource cannot be retrieved by name across all namespaces");
@@ -163,7 +163,7 @@ impl Get {
         let subresource = self.subresource.clone().unwrap_or_default();
         match &request.name {
             Some(_) => Ok((vec![session.get(Target { subresource, ..target }).await?], 0)),
-            None => session.list_in_pages(target, selection(&self.selector_flags), self.chunk_size).await,
+            None => session.list_in_pages(target, self.selector_flags.selection(), self.chunk_size).await,
         }
     }
 
@@ -268,7 +268,7 @@ impl Get {
         loop {
             let set = WatchSet {
                 target: Some(target(info, &request.namespace, request.name.as_deref().unwrap_or_default())),
-                selection: Some(selection(&self.selector_flags)),
+                selection: Some(self.selector_flags.selection()),
                 from_revision: revision,
                 view: api::View::Full.into(),
             };
@@ -325,23 +325,6 @@ impl Get {
             }
         }
         Ok(streams.out.flush()?)
-    }
-}
-
-/// All objects of a resource in the session's namespace, or in all.
-pub async fn list(
-    session: &Session,
-    info: &ResourceInfo,
-    selector_flags: &SelectorFlags,
-) -> anyhow::Result<(Vec<Object>, u64)> {
-    let namespace = if selector_flags.all_namespaces { String::new() } else { session.namespace() };
-    session.list(target(info, &namespace, ""), selection(selector_flags)).await
-}
-
-fn selection(selector_flags: &SelectorFlags) -> Selection {
-    Selection {
-        labels: selector_flags.selector.clone().unwrap_or_default(),
-        fields: selector_flags.field_selector.clone().unwrap_or_default(),
     }
 }
 

@@ -6,9 +6,9 @@ use proto::forestay::api::v1::patch_request::Type;
 use serde_json::{Map, Value, json};
 
 use crate::{
-    args::{DryRun, Filenames, PatchFlags, PrintFlags, SelectorFlags},
     failure::Failures,
-    output::{ResourceObject, ResultPrinter, Streams},
+    flags::{DryRun, Filenames, PatchFlags, SelectorFlags},
+    output::{PrintFlags, ResourceObject, ResultPrinter, Streams},
     pairs::{self, Pairs},
     selection::{ObjectRef, Selection},
     session::{Session, write_options},

@@ -8,10 +8,10 @@ use proto::forestay::api::v1::patch_request::Type;
 use serde_json::Value;
 
 use crate::{
-    args::{DryRun, Filenames, PatchFlags, PrintFlags},
     failure::Failures,
+    flags::{DryRun, Filenames, PatchFlags},
     modification::merge_message,
-    output::{ResourceObject, ResultPrinter, Streams},
+    output::{PrintFlags, ResourceObject, ResultPrinter, Streams},
     selection::{ObjectRef, Selection},
     session::{Session, write_options},
 };

@@ -11,8 +11,8 @@ use proto::{
 
 use super::apply::{Apply, ServerSideFlags};
 use crate::{
-    args::{Filenames, Validate},
     failure,
+    flags::{Filenames, Validate},
     manifest::{self, Manifest},
     output::{self, Format, Streams},
     session::{Session, is_not_found},

@@ -6,11 +6,13 @@ use anyhow::bail;
 use http::Method;
 
 use crate::{
-    args::Filenames,
+    flags::Filenames,
     manifest,
     output::Streams,
-    rest::{self, Call},
-    session::Session,
+    session::{
+        Session,
+        rest::{self, Call},
+    },
 };
 
 /// `others`: the flags of the command that have no meaning beside `--raw`, each with whether it is given.

@@ -5,12 +5,12 @@ use api_client::Target;
 use serde_json::Value;
 
 use crate::{
-    args::{DryRun, Filenames, PrintFlags, WriteFlags},
     deletion::DeletionFlags,
     failure::Failures,
+    flags::{DryRun, Filenames, WriteFlags},
     last_applied,
     manifest::{self, Manifest},
-    output::{ResourceObject, ResultPrinter, Streams},
+    output::{PrintFlags, ResourceObject, ResultPrinter, Streams},
     session::{Session, write_options},
 };
 

@@ -4,10 +4,10 @@ use anyhow::bail;
 use serde_json::Value;
 
 use crate::{
-    args::{Filenames, PatchFlags, PrintFlags, SelectorFlags},
     failure::Failures,
+    flags::{Filenames, PatchFlags, SelectorFlags},
     modification::Modifier,
-    output::{ResourceObject, ResultPrinter, Streams},
+    output::{PrintFlags, ResourceObject, ResultPrinter, Streams},
     resource::{qualified_kind, qualified_name},
     selection::Selection,
     session::Session,

@@ -9,15 +9,15 @@ use serde_json::{Value, json};
 
 use super::{
     create::CreateFlags,
-    exec::{StreamFlags, connect},
     logs::{address, print_present},
 };
 use crate::{
-    args::DryRun,
     duration::seconds,
+    flags::DryRun,
     manifest::Manifest,
     output::Streams,
     pairs,
+    remote_command::{StreamFlags, connect},
     session::{Session, is_not_found},
     watch::ObjectWatch,
 };

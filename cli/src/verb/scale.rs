@@ -8,10 +8,10 @@ use proto::{forestay::api::v1::patch_request::Type, k8s::autoscaling::v1 as auto
 use serde_json::json;
 
 use crate::{
-    args::{DryRun, Filenames, PrintFlags, SelectorFlags},
     duration,
     failure::Failures,
-    output::{self, ResourceObject, Streams},
+    flags::{DryRun, Filenames, SelectorFlags},
+    output::{self, PrintFlags, ResourceObject, Streams},
     selection::{ObjectRef, Selection},
     session::{Session, write_options},
 };

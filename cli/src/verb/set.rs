@@ -4,10 +4,10 @@ use anyhow::Context as _;
 use serde_json::Value;
 
 use crate::{
-    args::{Filenames, PatchFlags, PrintFlags, SelectorFlags},
     failure::Failures,
+    flags::{Filenames, PatchFlags, SelectorFlags},
     modification::Modifier,
-    output::{ResourceObject, ResultPrinter, Streams},
+    output::{PrintFlags, ResourceObject, ResultPrinter, Streams},
     selection::Selection,
     session::Session,
 };

@@ -5,10 +5,10 @@ use model::validate;
 use serde_json::{Value, json};
 
 use crate::{
-    args::{PatchFlags, PrintFlags, SelectorFlags},
     failure::Failures,
+    flags::{PatchFlags, SelectorFlags},
     modification::Modifier,
-    output::{ResultPrinter, Streams},
+    output::{PrintFlags, ResultPrinter, Streams},
     pairs, resource,
     selection::Selection,
     session::Session,

@@ -17,9 +17,12 @@ use proto::{
 };
 
 use crate::{
-    args::{self, SelectorFlags},
+    flags::SelectorFlags,
     live,
-    output::{Streams, columns},
+    output::{
+        Streams, columns,
+        usage::{cpu, memory},
+    },
     session::Session,
 };
 
@@ -90,14 +93,15 @@ pub enum SortBy {
 const MEASURED_AFTER_SECONDS: i64 = 120;
 
 impl Top {
-    pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
+    /// `help` renders the help of this verb.
+    pub async fn run(self, help: fn() -> String, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
         match self.of {
             Some(TopOf::Nodes(nodes)) => nodes.run(session, streams).await?,
             Some(TopOf::Pods(pods)) => pods.run(session, streams).await?,
             None if live::is_present() => return live::run(session, streams).await,
             None => {
                 // Nobody would see a live view.
-                write!(streams.err, "{}", args::help_of("top"))?;
+                write!(streams.err, "{}", help())?;
                 return Ok(1);
             }
         }
@@ -156,10 +160,10 @@ impl TopPods {
         let namespace = if is_everywhere { String::new() } else { session.namespace() };
         let mut metrics = match &self.name {
             Some(name) => vec![client.get::<PodMetrics>(&namespace, name).await?],
-            None => client.list::<PodMetrics>(&namespace, self.selection()).await?.0,
+            None => client.list::<PodMetrics>(&namespace, self.selector_flags.selection()).await?.0,
         };
         if metrics.is_empty() {
-            let pods = client.list::<Pod>(&namespace, self.selection()).await?.0;
+            let pods = client.list::<Pod>(&namespace, self.selector_flags.selection()).await?.0;
             explain_absence(&pods, jiff::Timestamp::now().as_second())?;
             match is_everywhere {
                 true => writeln!(streams.err, "No resources found")?,
@@ -172,11 +176,6 @@ impl TopPods {
             order(self.sort_by, &total(pod), &[namespace, &pod.meta().name])
         });
         Ok(columns::print(streams.out, &self.rows(&metrics))?)
-    }
-
-    fn selection(&self) -> Selection {
-        let SelectorFlags { selector, field_selector, .. } = &self.selector_flags;
-        Selection { labels: selector.clone().unwrap_or_default(), fields: field_selector.clone().unwrap_or_default() }
     }
 
     fn rows(&self, metrics: &[PodMetrics]) -> Vec<Vec<String>> {
@@ -240,14 +239,6 @@ fn order(by: Option<SortBy>, used: &Resources, names: &[&str]) -> (Reverse<Amoun
         Some(SortBy::Memory) => used.get("memory"),
     };
     (Reverse(used), names.iter().map(|name| (*name).to_owned()).collect())
-}
-
-pub fn cpu(amount: Amount) -> String {
-    format!("{}m", amount.milli_value())
-}
-
-pub fn memory(amount: Amount) -> String {
-    format!("{}Mi", amount.value() >> 20)
 }
 
 /// kubectl, too, fills up the last column.

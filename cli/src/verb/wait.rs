@@ -7,10 +7,10 @@ use jiff::SignedDuration;
 use serde_json::Value;
 
 use crate::{
-    args::{DryRun, Filenames, PrintFlags, SelectorFlags},
     duration,
     failure::Failures,
-    output::{JsonPath, ResourceObject, ResultPrinter, Streams},
+    flags::{DryRun, Filenames, SelectorFlags},
+    output::{JsonPath, PrintFlags, ResourceObject, ResultPrinter, Streams},
     selection::{ObjectRef, Selection},
     session::{Session, is_not_found},
     watch::{ObjectWatch, wait_until_deleted},

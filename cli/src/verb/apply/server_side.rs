@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::{Applied, Apply, CONFLICTS_MAX, is_conflict};
 use crate::{
-    args::DryRun,
+    flags::DryRun,
     manifest::Manifest,
     output::ResourceObject,
     session::{Session, write_options},

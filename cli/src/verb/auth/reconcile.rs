@@ -14,10 +14,10 @@ use proto::{
 };
 
 use crate::{
-    args::{DryRun, Filenames, PrintFlags, WriteFlags},
     failure::Failures,
+    flags::{DryRun, Filenames, WriteFlags},
     manifest::{self, Manifest},
-    output::{ResourceObject, ResultPrinter, Streams},
+    output::{PrintFlags, ResourceObject, ResultPrinter, Streams},
     session::{Session, is_not_found, write_options},
 };
 

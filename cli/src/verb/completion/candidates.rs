@@ -1,14 +1,14 @@
 //! The words that may follow on a command line: commands and flags from the grammar, kinds and names from the server.
 
 use api_client::{Selection, kubeconfig::Kubeconfig};
-use clap::{Arg, Command};
+use clap::{Arg, Args as _, Command, FromArgMatches as _};
 use proto::k8s::core::v1::Pod;
 
 use crate::{
-    args::{self, Connection},
+    flags::Connection,
     kubeconfig,
     output::{FORMATS, ResourceObject},
-    resource::{self, qualified_name},
+    resource::qualified_name,
     session::Session,
 };
 
@@ -91,10 +91,11 @@ impl<'a> Line<'a> {
     }
 
     pub fn connection(&self) -> Connection {
-        let words = ["stay", "version"].into_iter().chain(self.connection.iter().map(String::as_str));
+        let grammar = Connection::augment_args(Command::new("stay")).no_binary_name(true).args_override_self(true);
         // Flags that cannot be read must not lead to the usual cluster in place of the one that is meant.
         let nowhere = || Connection { kubeconfig: Some(String::new()), ..Connection::default() };
-        args::parse(words).map_or_else(|_| nowhere(), |args| args.connection)
+        let matches = grammar.try_get_matches_from(&self.connection);
+        matches.and_then(|matches| Connection::from_arg_matches(&matches)).unwrap_or_else(|_| nowhere())
     }
 
     /// The words that begin with the last one, in order.
@@ -177,7 +178,7 @@ impl<'a> Line<'a> {
 }
 
 async fn names(session: &Session, kind: &str) -> anyhow::Result<Vec<String>> {
-    let info = resource::find(session, kind).await?;
+    let info = session.find_resource(kind).await?;
     let (objects, _) = session.list(session.target(info, ""), Selection::default()).await?;
     objects.into_iter().map(|object| Ok(ResourceObject { info, object }.meta()?.name)).collect()
 }

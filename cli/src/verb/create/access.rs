@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::bail;
 use serde_json::{Value, json};
 
-use crate::{output::Streams, resource, session::Session};
+use crate::{output::Streams, session::Session};
 
 const API_VERSION: &str = "rbac.authorization.k8s.io/v1";
 const GROUP: &str = "rbac.authorization.k8s.io";
@@ -170,7 +170,7 @@ impl Rule {
             let (group, plural) = match name {
                 "*" => (String::new(), "*".to_owned()),
                 name => {
-                    let found = &resource::find(session, name).await?.resource;
+                    let found = &session.find_resource(name).await?.resource;
                     (found.group.clone(), found.plural.clone())
                 }
             };

@@ -11,8 +11,8 @@ use proto::{
 
 use super::CreateFlags;
 use crate::{
-    args::DryRun,
     duration,
+    flags::DryRun,
     output::{self, Streams},
     session::{Session, write_options},
 };

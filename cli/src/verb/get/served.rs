@@ -8,8 +8,11 @@ use serde_json::Value;
 
 use crate::{
     output::ResourceObject,
-    rest::{self, Call},
-    session::{Session, target},
+    session::{
+        Session,
+        rest::{self, Call},
+        target,
+    },
 };
 
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";

@@ -19,9 +19,8 @@ use proto::{
 
 use super::Workloads;
 use crate::{
-    args::PrintFlags,
     failure::Failures,
-    output::{self, ResourceObject, Streams, description::Description},
+    output::{self, PrintFlags, ResourceObject, Streams, description::Description},
     resource::{self, line_name, qualified_kind},
     session::Session,
     verb::{describe::pod_template, logs::selector_of},

@@ -14,10 +14,10 @@ use super::{
     history::{REVISION, Revision, revisions, template_text},
 };
 use crate::{
-    args::{DryRun, PatchFlags, PrintFlags},
     failure::Failures,
+    flags::{DryRun, PatchFlags},
     last_applied,
-    output::{ResourceObject, ResultPrinter, Streams},
+    output::{PrintFlags, ResourceObject, ResultPrinter, Streams},
     resource,
     selection::ObjectRef,
     session::{Session, write_options},

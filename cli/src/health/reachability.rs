@@ -21,7 +21,7 @@ use proto::{
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
-use crate::health::{Problem, error, is_ready as is_node_ready};
+use super::{Problem, error, is_ready as is_node_ready};
 
 /// Nodes that each node tries: in large clusters not all of them.
 const PEERS_MAX: usize = 16;

@@ -18,7 +18,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use self::reachability::Way;
+use self::reachability::NodePath;
 use crate::session::Session;
 
 /// Timeout of a status request.
@@ -44,7 +44,7 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     pub last_backup: Option<Timestamp>,
     /// Between the nodes, if they were tried.
-    pub ways: Vec<Way>,
+    pub paths: Vec<NodePath>,
 }
 
 impl Cluster {
@@ -262,7 +262,7 @@ impl Cluster {
             }
         }
         problems.extend(self.nodes.iter().flat_map(of_node));
-        problems.extend(reachability::problems(&self.ways));
+        problems.extend(reachability::problems(&self.paths));
         problems.sort_by_key(|problem| problem.severity);
         problems
     }
@@ -478,7 +478,7 @@ pub mod tests {
             api: None,
             nodes: vec![node("w1", "True")],
             last_backup: Some(now() - SignedDuration::from_hours(3)),
-            ways: Vec::new(),
+            paths: Vec::new(),
         }
     }
 

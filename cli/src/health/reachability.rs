@@ -41,9 +41,9 @@ struct Peer {
     pod: String,
 }
 
-/// What came of the way from one node to another.
+/// What came of the path from one node to another.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Way {
+pub struct NodePath {
     from: String,
     to: Peer,
     /// A connection to the kubelet.
@@ -55,8 +55,8 @@ pub struct Way {
     passes_bytes: u32,
 }
 
-/// Tries the ways between the nodes. Those that are not known, or that the user may not try, are left out.
-pub async fn observe(client: &Client, network: &NetworkClient<Channel>, nodes: &[Node]) -> Vec<Way> {
+/// Tries the paths between the nodes. Those that are not known, or that the user may not try, are left out.
+pub async fn observe(client: &Client, network: &NetworkClient<Channel>, nodes: &[Node]) -> Vec<NodePath> {
     let pods = client.list::<Pod>("", Selection::default()).await.map(|(pods, _)| pods).unwrap_or_default();
     let policies = client.list::<NetworkPolicy>("", Selection::default()).await;
     let peers = peers(nodes, &pods, &policies.map(|(policies, _)| policies).unwrap_or_default());
@@ -100,7 +100,7 @@ fn peers(nodes: &[Node], pods: &[Pod], policies: &[NetworkPolicy]) -> Vec<Peer> 
     nodes.iter().filter_map(peer).collect()
 }
 
-async fn try_from(network: NetworkClient<Channel>, from: String, others: Vec<Peer>) -> Vec<Way> {
+async fn try_from(network: NetworkClient<Channel>, from: String, others: Vec<Peer>) -> Vec<NodePath> {
     let ask = async |probes: Vec<Target>| {
         let probes = probes.into_iter().map(|target| Probe { target: Some(target) }).collect();
         let request = ProbeRequest { node: from.clone(), probes, ..ProbeRequest::default() };
@@ -113,35 +113,35 @@ async fn try_from(network: NetworkClient<Channel>, from: String, others: Vec<Pee
         [Target::Tcp(Endpoint { address: to.address.clone(), port: to.port }), echo(to, SMALL_BYTES), echo(to, 0)]
     });
     let results = ask(probes.collect()).await;
-    let mut ways = Vec::new();
+    let mut paths = Vec::new();
     for (to, results) in with_pods.into_iter().zip(results.chunks_exact(3)) {
         let [node, small, large] = [0, 1, 2].map(|at| results[at].clone());
-        let mut way = Way { from: from.clone(), to, node, small, large, passes_bytes: 0 };
-        if way.loses_long_packets() {
-            let sizes: Vec<u32> = SIZES.into_iter().filter(|size| *size < way.large.packet_bytes).collect();
-            let found = ask(sizes.iter().map(|size| echo(&way.to, *size)).collect()).await;
+        let mut path = NodePath { from: from.clone(), to, node, small, large, passes_bytes: 0 };
+        if path.loses_long_packets() {
+            let sizes: Vec<u32> = SIZES.into_iter().filter(|size| *size < path.large.packet_bytes).collect();
+            let found = ask(sizes.iter().map(|size| echo(&path.to, *size)).collect()).await;
             let passed = found.iter().filter(|result| result.is_answered).map(|result| result.packet_bytes);
-            way.passes_bytes = passed.max().unwrap_or(SMALL_BYTES);
+            path.passes_bytes = passed.max().unwrap_or(SMALL_BYTES);
         }
-        ways.push(way);
+        paths.push(path);
     }
-    ways
+    paths
 }
 
-impl Way {
+impl NodePath {
     /// Routers tell of packets that are too long. Some firewalls keep that to themselves.
     fn loses_long_packets(&self) -> bool {
         self.small.is_answered && !self.large.is_answered && self.large.packet_bytes > SMALL_BYTES
     }
 }
 
-/// What is in the way. Pure.
-pub fn problems(ways: &[Way]) -> Vec<Problem> {
+/// What blocks the paths. Pure.
+pub fn problems(paths: &[NodePath]) -> Vec<Problem> {
     // By what it is, and the node that is not reached: those that do not reach it.
     let mut found: BTreeMap<(String, String), Vec<&str>> = BTreeMap::new();
-    for way in ways {
-        let Way { from, to: Peer { name, address, .. }, node, small, large, passes_bytes } = way;
-        let (what, remedy) = if way.loses_long_packets() {
+    for path in paths {
+        let NodePath { from, to: Peer { name, address, .. }, node, small, large, passes_bytes } = path;
+        let (what, remedy) = if path.loses_long_packets() {
             let (sent, less) = (large.packet_bytes, large.packet_bytes - passes_bytes);
             (
                 format!("packets of {sent} bytes to pods on {name} are lost, and those of {passes_bytes} are not"),
@@ -186,22 +186,22 @@ mod tests {
         ProbeResult { error: error.into(), is_answered: error.is_empty(), packet_bytes, ..ProbeResult::default() }
     }
 
-    fn way(from: &str, to: &str, node: &str, small: &str, large: &str) -> Way {
+    fn path(from: &str, to: &str, node: &str, small: &str, large: &str) -> NodePath {
         let peer = Peer { name: to.into(), address: "10.0.0.9".into(), port: 10250, pod: "10.244.1.7".into() };
         let (node, small, large) = (result(node, 0), result(small, SMALL_BYTES), result(large, 1450));
-        Way { from: from.into(), to: peer, node, small, large, passes_bytes: 1380 }
+        NodePath { from: from.into(), to: peer, node, small, large, passes_bytes: 1380 }
     }
 
     #[test]
     fn what_is_in_the_way_is_told_once_for_all_nodes_that_it_concerns() {
-        let ways = [
-            way("n1", "n2", "", "", ""),
-            way("n3", "n2", "", "", "no answer"),
-            way("n2", "n1", "", "no answer", "no answer"),
-            way("n1", "n3", "no answer", "no answer", "no answer"),
-            way("n2", "n3", "no answer", "no answer", "no answer"),
+        let paths = [
+            path("n1", "n2", "", "", ""),
+            path("n3", "n2", "", "", "no answer"),
+            path("n2", "n1", "", "no answer", "no answer"),
+            path("n1", "n3", "no answer", "no answer", "no answer"),
+            path("n2", "n3", "no answer", "no answer", "no answer"),
         ];
-        let told = problems(&ways).into_iter().map(|problem| format!("{}\n", problem.what)).collect::<String>();
+        let told = problems(&paths).into_iter().map(|problem| format!("{}\n", problem.what)).collect::<String>();
         expect![[r#"
             from n1, n2: n3 is not reached at 10.0.0.9: no answer
             from n3: packets of 1450 bytes to pods on n2 are lost, and those of 1380 are not

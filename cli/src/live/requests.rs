@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tonic::{Status, transport::Channel};
 
 use super::{
-    state::{Answer, Command, Input},
+    state::{Command, Input, Response},
     text,
 };
 use crate::{failure, output::ResourceObject, resource};
@@ -51,11 +51,11 @@ impl Requests {
                     Ok(diagnosis) => diagnosis.to_string(),
                     Err(error) => failure::of_server(&error, ""),
                 };
-                answers.send(Answer::Diagnosis(found)).await;
+                answers.send(Response::Diagnosis(found)).await;
             }),
             Command::ReadYaml { document, target } => self.spawn(document, |answers| async move {
                 let text = yaml(&source.client, target).await.unwrap_or_else(|error| failure::describe(&error));
-                answers.send(Answer::Lines(text::lines(&text))).await;
+                answers.send(Response::Lines(text::lines(&text))).await;
             }),
             Command::ReadLogs { document, containers, is_previous } => {
                 self.spawn(document, move |answers| async move {
@@ -101,9 +101,9 @@ struct Answers {
 }
 
 impl Answers {
-    async fn send(&self, answer: Answer) {
+    async fn send(&self, answer: Response) {
         // It fails once the view has ended.
-        let _ = self.inputs.send(Input::Answer { document: self.document, answer }).await;
+        let _ = self.inputs.send(Input::Response { document: self.document, answer }).await;
     }
 }
 
@@ -136,7 +136,7 @@ async fn follow(
             rest.extend_from_slice(&message.chunk);
             let lines = take_lines(&mut rest, &prefix);
             if !lines.is_empty() {
-                answers.send(Answer::Lines(lines)).await;
+                answers.send(Response::Lines(lines)).await;
             }
         }
         Ok::<_, Status>(())
@@ -151,7 +151,7 @@ async fn follow(
         Ok(()) => format!("{prefix}(end of the log of container {name:?})"),
         Err(status) => format!("{prefix}({})", text::line(&failure::of_server(&Error::from(status), ""))),
     });
-    answers.send(Answer::Lines(last)).await;
+    answers.send(Response::Lines(last)).await;
 }
 
 /// Takes the whole lines of what has arrived.

@@ -42,9 +42,9 @@ pub enum Input {
     Connection(Connection),
     Usage(Usage),
     /// An answer for a document.
-    Answer {
+    Response {
         document: u64,
-        answer: Answer,
+        answer: Response,
     },
     Message(String),
 }
@@ -57,7 +57,7 @@ pub struct Change {
 }
 
 #[derive(Debug)]
-pub enum Answer {
+pub enum Response {
     Diagnosis(String),
     /// More lines of a text.
     Lines(Vec<String>),
@@ -173,7 +173,7 @@ impl State {
             }
             Input::Changes(changes) => changes.into_iter().for_each(|change| self.change(change)),
             Input::Usage(usage) => self.usage = usage,
-            Input::Answer { document, answer } => self.answer(document, answer),
+            Input::Response { document, answer } => self.answer(document, answer),
             Input::Message(message) => self.message = message,
         }
         self.is_changed = true;
@@ -248,11 +248,11 @@ impl State {
         }
     }
 
-    fn answer(&mut self, id: u64, answer: Answer) {
+    fn answer(&mut self, id: u64, answer: Response) {
         let Some(document) = self.document.as_mut().filter(|document| document.id == id) else { return };
         match answer {
-            Answer::Lines(lines) => document.add(lines),
-            Answer::Diagnosis(found) => {
+            Response::Lines(lines) => document.add(lines),
+            Response::Diagnosis(found) => {
                 document.diagnosis.lines = text::lines(&found);
                 document.diagnosis.is_running = false;
             }

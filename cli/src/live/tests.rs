@@ -12,7 +12,7 @@ use ratatui::{
 
 use super::{
     item::{Item, Key},
-    state::{Answer, Change, Command, Connection, Input, State},
+    state::{Change, Command, Connection, Input, Response, State},
     table::Usage,
     view,
 };
@@ -261,7 +261,7 @@ fn why_is_a_key_away_and_follows_the_object() {
     assert_eq!((target.resource.as_str(), target.namespace.as_str(), target.name.as_str()), ("pods", "shop", "web-2"));
     let document = *document;
     let found = "Container \"web\" was killed.\n\n! pod/web-2  exit code 137\n\nRemedies:\n- Raise the limit\n";
-    person.tell(Input::Answer { document, answer: Answer::Diagnosis(found.into()) });
+    person.tell(Input::Response { document, answer: Response::Diagnosis(found.into()) });
     person.sees(&[
         "pod/web-2 -n shop Container \"web\" was killed. ! pod/web-2 exit code 137 Remedies: - Raise the limit",
         "Events: 30s (x7) BackOff: Back-off restarting failed container web",
@@ -277,7 +277,7 @@ fn why_is_a_key_away_and_follows_the_object() {
     // Answers for a document that was closed come too late.
     person.press(KeyCode::Esc);
     person.type_text("y");
-    person.tell(Input::Answer { document, answer: Answer::Lines(vec!["late".into()]) });
+    person.tell(Input::Response { document, answer: Response::Lines(vec!["late".into()]) });
     assert!(!person.screen().contains("late"));
 }
 
@@ -297,7 +297,7 @@ fn logs_are_those_of_all_pods_of_a_workload() {
     };
     assert_eq!(containers.iter().map(|one| one.pod.as_str()).collect::<Vec<_>>(), ["web-1", "web-2"]);
     let lines = vec!["web-1/web started".into(), "web-2/web failed".into()];
-    person.tell(Input::Answer { document, answer: Answer::Lines(lines) });
+    person.tell(Input::Response { document, answer: Response::Lines(lines) });
     person.type_text("/fail");
     person.press(KeyCode::Enter);
     person.sees(&["Log of deployment/web -n shop web-2/web failed", "Filter: fail"]);

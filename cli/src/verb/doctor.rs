@@ -20,7 +20,7 @@ pub struct Doctor {
 impl Doctor {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
         let (mut cluster, now) = (Cluster::observe(session).await?, Timestamp::now());
-        cluster.ways = reachability::observe(&session.client()?, &session.network_client()?, &cluster.nodes).await;
+        cluster.paths = reachability::observe(&session.client()?, &session.network_client()?, &cluster.nodes).await;
         let problems = cluster.problems(now);
         match &self.output {
             Some(format) => output::print_value(streams.out, format, &cluster.to_value(now)["troubles"])?,

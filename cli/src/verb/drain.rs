@@ -43,7 +43,7 @@ pub struct Drain {
     #[command(flatten)]
     pub nodes: Nodes,
     #[command(flatten)]
-    pub rules: Rules,
+    pub filters: PodFilters,
     /// Seconds for pods to terminate; -1 uses the grace period of each pod
     #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
     pub grace_period: i64,
@@ -62,7 +62,7 @@ pub struct Drain {
 
 /// Which pods may be evicted.
 #[derive(Clone, Debug, Default, clap::Args)]
-pub struct Rules {
+pub struct PodFilters {
     /// Evict pods without a controller too: nothing replaces them
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub force: bool,
@@ -148,7 +148,7 @@ impl Drain {
                 Err(error) => return Err(error),
             }
         }
-        Ok(plan(pods, &missing, &self.rules, process_runtime::clock::system().now().as_second()))
+        Ok(plan(pods, &missing, &self.filters, process_runtime::clock::system().now().as_second()))
     }
 
     /// Evicts pods concurrently, and prints what happens.
@@ -259,9 +259,9 @@ fn daemon_set_of(pod: &Pod) -> Option<(String, String)> {
 }
 
 /// Decides which pods are evicted. `missing` are DaemonSets that no longer exist.
-fn plan(pods: Vec<Pod>, missing: &BTreeSet<(String, String)>, rules: &Rules, now: i64) -> Plan {
+fn plan(pods: Vec<Pod>, missing: &BTreeSet<(String, String)>, filters: &PodFilters, now: i64) -> Plan {
     let mut plan = Plan::default();
-    let skipped_after = i64::from(rules.skip_wait_for_delete_timeout);
+    let skipped_after = i64::from(filters.skip_wait_for_delete_timeout);
     for pod in pods {
         let (meta, key) = (pod.meta(), key(&pod));
         let deleted = meta.deletion_timestamp.map(|time| time.seconds);
@@ -274,7 +274,7 @@ fn plan(pods: Vec<Pod>, missing: &BTreeSet<(String, String)>, rules: &Rules, now
         if !pod::is_terminal(&pod) {
             let daemon_set = daemon_set_of(&pod);
             match daemon_set.as_ref().map(|set| missing.contains(set)) {
-                Some(false) if rules.ignore_daemonsets => {
+                Some(false) if filters.ignore_daemonsets => {
                     plan.warnings.entry("ignoring DaemonSet-managed Pods").or_default().push(key);
                     continue;
                 }
@@ -282,7 +282,7 @@ fn plan(pods: Vec<Pod>, missing: &BTreeSet<(String, String)>, rules: &Rules, now
                     refuse("DaemonSet-managed Pods (use --ignore-daemonsets to ignore)");
                     continue;
                 }
-                Some(true) if !rules.force => {
+                Some(true) if !filters.force => {
                     refuse("Pods whose DaemonSet does not exist (use --force to override)");
                     continue;
                 }
@@ -293,14 +293,14 @@ fn plan(pods: Vec<Pod>, missing: &BTreeSet<(String, String)>, rules: &Rules, now
                 volume.volume_source.as_ref().is_some_and(|source| source.empty_dir.is_some())
             };
             if pod::spec(&pod).volumes.iter().any(has_volume) {
-                if !rules.delete_emptydir_data {
+                if !filters.delete_emptydir_data {
                     refuse("Pods with local storage (use --delete-emptydir-data to override)");
                     continue;
                 }
                 reasons.push("deleting Pods with local storage");
             }
             if controller_of(meta).is_none() {
-                if !rules.force {
+                if !filters.force {
                     refuse("Pods that declare no controller (use --force to override)");
                     continue;
                 }

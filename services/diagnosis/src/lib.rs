@@ -51,7 +51,7 @@ mod workload;
 mod tests;
 
 pub use explain::explain;
-pub use query::{Answer, Destination, Query};
+pub use query::{Destination, Query, QueryResult};
 pub use read::{Source, diagnose, diagnose_from, diagnose_namespace};
 pub use report::{Diagnosis, ObjectRef, Remedy, Step};
 pub use snapshot::Snapshot;

@@ -33,7 +33,7 @@ pub enum Destination {
 
 /// The answer to a [`Query`].
 #[derive(Clone, Debug)]
-pub enum Answer {
+pub enum QueryResult {
     Objects(Vec<Object>),
     Log(String),
     /// Why nobody accepts the connection.

@@ -19,7 +19,7 @@ use tonic::transport::Channel;
 use crate::{
     explain::explain,
     foreign::os_error,
-    query::{Answer, Destination, Query},
+    query::{Destination, Query, QueryResult},
     report::Diagnosis,
     snapshot::Snapshot,
     survey::{Survey, survey},
@@ -76,7 +76,7 @@ pub async fn diagnose_from(
 
 async fn complete_diagnosis(source: Source, mut snapshot: Snapshot, subject: &Target) -> Result<Diagnosis, Error> {
     let object = source.client.get_object(subject.clone(), View::Full).await?;
-    snapshot.answer(Query::Objects(subject.clone()), Ok(Answer::Objects(vec![object])))?;
+    snapshot.answer(Query::Objects(subject.clone()), Ok(QueryResult::Objects(vec![object])))?;
     let found = complete(&source, &mut snapshot, |snapshot| explain(snapshot, subject)).await?;
     Ok(Diagnosis { unreadable: snapshot.unreadable(), ..found })
 }
@@ -119,18 +119,18 @@ pub async fn complete<T>(
     Ok(decide(snapshot))
 }
 
-async fn read(source: &Source, query: &Query) -> Result<Answer, Error> {
+async fn read(source: &Source, query: &Query) -> Result<QueryResult, Error> {
     let client = &source.client;
     match query {
         Query::Objects(target) if target.name.is_empty() => {
             let (objects, _) = client.list_objects(target.clone(), Selection::default(), View::Full).await?;
-            Ok(Answer::Objects(objects))
+            Ok(QueryResult::Objects(objects))
         }
-        Query::Objects(target) => Ok(Answer::Objects(vec![client.get_object(target.clone(), View::Full).await?])),
+        Query::Objects(target) => Ok(QueryResult::Objects(vec![client.get_object(target.clone(), View::Full).await?])),
         Query::Events { namespace, name } => {
             let selection = Selection { fields: format!("involvedObject.name={name}"), ..Selection::default() };
             let (events, _) = client.list_objects(target::<Event>(namespace, ""), selection, View::Full).await?;
-            Ok(Answer::Objects(events))
+            Ok(QueryResult::Objects(events))
         }
         Query::Log { namespace, pod, container, is_previous } => {
             let request = LogsRequest {
@@ -139,7 +139,7 @@ async fn read(source: &Source, query: &Query) -> Result<Answer, Error> {
                 tail_lines: Some(LOG_LINES),
                 ..LogsRequest::default()
             };
-            Ok(Answer::Log(within_timeout(log(source.nodes.clone(), request)).await?))
+            Ok(QueryResult::Log(within_timeout(log(source.nodes.clone(), request)).await?))
         }
         Query::Port { namespace, pod, port, at_localhost } => {
             let first = PortForwardRequest {
@@ -148,7 +148,7 @@ async fn read(source: &Source, query: &Query) -> Result<Answer, Error> {
                 at_pod_ip: !at_localhost,
                 ..PortForwardRequest::default()
             };
-            Ok(Answer::Port(within_timeout(connect(source.nodes.clone(), first)).await?))
+            Ok(QueryResult::Port(within_timeout(connect(source.nodes.clone(), first)).await?))
         }
         Query::Reach { namespace, pod, destination } => {
             let target = match destination.clone() {
@@ -162,7 +162,7 @@ async fn read(source: &Source, query: &Query) -> Result<Answer, Error> {
                 probes: vec![Probe { target: Some(target) }],
                 ..ProbeRequest::default()
             };
-            Ok(Answer::Reach(within_timeout(reach(source.network.clone(), request)).await?))
+            Ok(QueryResult::Reach(within_timeout(reach(source.network.clone(), request)).await?))
         }
     }
 }

@@ -35,7 +35,7 @@ use proto::{
 use scheduler::explain::Snapshot as SchedulerSnapshot;
 
 use crate::{
-    query::{Answer, Destination, Query},
+    query::{Destination, Query, QueryResult},
     report::ObjectRef,
     scheduling::cluster,
 };
@@ -213,9 +213,9 @@ impl Snapshot {
     ///
     /// # Errors
     /// An object cannot be decoded.
-    pub fn answer(&mut self, query: Query, answer: Result<Answer, Error>) -> Result<(), Error> {
+    pub fn answer(&mut self, query: Query, answer: Result<QueryResult, Error>) -> Result<(), Error> {
         let known = match answer {
-            Ok(Answer::Objects(objects)) => {
+            Ok(QueryResult::Objects(objects)) => {
                 if let Query::Objects(target) = &query {
                     objects.iter().try_for_each(|object| self.insert(target, object))?;
                 } else {
@@ -224,15 +224,15 @@ impl Snapshot {
                 }
                 Ok(())
             }
-            Ok(Answer::Log(text)) => {
+            Ok(QueryResult::Log(text)) => {
                 self.logs.insert(query.clone(), text);
                 Ok(())
             }
-            Ok(Answer::Port(accepted)) => {
+            Ok(QueryResult::Port(accepted)) => {
                 self.ports.insert(query.clone(), accepted);
                 Ok(())
             }
-            Ok(Answer::Reach(reached)) => {
+            Ok(QueryResult::Reach(reached)) => {
                 self.reached.insert(query.clone(), reached);
                 Ok(())
             }

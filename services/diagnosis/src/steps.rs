@@ -4,10 +4,10 @@ use crate::report::{Diagnosis, ObjectRef, Remedy, Step};
 
 /// Findings from the object that was asked about to the cause.
 #[derive(Clone, Debug, Default)]
-pub struct Steps(Vec<Found>);
+pub struct Steps(Vec<Finding>);
 
 #[derive(Clone, Debug)]
-struct Found {
+struct Finding {
     step: Step,
     /// Whether it is a problem if the cause is one: a workload that is starting is not ready, and nothing is wrong.
     follows_cause: bool,
@@ -37,7 +37,7 @@ impl Steps {
     }
 
     fn add(&mut self, object: ObjectRef, finding: String, follows_cause: bool) {
-        self.0.push(Found { step: Step { object, finding, ..Step::default() }, follows_cause });
+        self.0.push(Finding { step: Step { object, finding, ..Step::default() }, follows_cause });
     }
 
     /// Adds a message of the cluster to the last finding.
@@ -58,7 +58,7 @@ impl Steps {
 
     pub fn into_diagnosis(self, object: ObjectRef, cause: Option<Cause>) -> Diagnosis {
         let is_problem = cause.as_ref().is_some_and(|cause| !cause.is_normal);
-        let step = |found: Found| Step {
+        let step = |found: Finding| Step {
             finding: printable(&found.step.finding),
             is_problem: found.follows_cause && is_problem,
             ..found.step

@@ -20,7 +20,7 @@ use proto::{
 };
 use serde_json::{Map, Value, json};
 
-use crate::{Answer, Destination, Query, Snapshot, explain};
+use crate::{Destination, Query, QueryResult, Snapshot, explain};
 
 /// 2026-01-05T12:00:00Z
 const NOW: i64 = 1_767_614_400;
@@ -132,7 +132,7 @@ impl Cluster {
             for is_previous in [false, true] {
                 let (pod, container) = (pod.to_owned(), container.to_owned());
                 let query = Query::Log { namespace: NAMESPACE.into(), pod, container, is_previous };
-                snapshot.answer(query, Ok(Answer::Log(text.as_str().unwrap().to_owned()))).unwrap();
+                snapshot.answer(query, Ok(QueryResult::Log(text.as_str().unwrap().to_owned()))).unwrap();
             }
         }
         for (of, accepted) in case["ports"].as_object().into_iter().flatten() {
@@ -143,7 +143,7 @@ impl Cluster {
                 let answer = if accepts { Ok(()) } else { Err("Connection refused (os error 111)".to_owned()) };
                 let (pod, port) = (pod.to_owned(), port.parse().unwrap());
                 let query = Query::Port { namespace: NAMESPACE.into(), pod, port, at_localhost };
-                snapshot.answer(query, Ok(Answer::Port(answer))).unwrap();
+                snapshot.answer(query, Ok(QueryResult::Port(answer))).unwrap();
             }
         }
         // "POD NAME: ADDRESS", "POD ADDRESS:PORT: ''"; an error begins with "!".
@@ -156,7 +156,7 @@ impl Cluster {
             let answer =
                 outcome.strip_prefix('!').map_or_else(|| Ok(vec![outcome.to_owned()]), |why| Err(why.to_owned()));
             let query = Query::Reach { namespace: NAMESPACE.into(), pod: pod.to_owned(), destination };
-            snapshot.answer(query, Ok(Answer::Reach(answer))).unwrap();
+            snapshot.answer(query, Ok(QueryResult::Reach(answer))).unwrap();
         }
         if let Some(client) = case["from"].as_str() {
             snapshot = snapshot.from_pod(NAMESPACE, client);

@@ -25,7 +25,7 @@ pub struct Args {
 /// For invalid command lines and requests for help; the error prints itself.
 pub fn parse(words: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Result<Args, clap::Error> {
     let words: Vec<OsString> = words.into_iter().map(Into::into).collect();
-    let matches = templates::with_values(grammar(), &words).try_get_matches_from(&words);
+    let matches = templates::with_values(own_flags_only(grammar()), &words).try_get_matches_from(&words);
     let mut args = Args::from_arg_matches(&matches.map_err(|error| refused::explain(error, &grammar(), &words))?)?;
     if matches!(&args.verb, Verb::Create(create) if create.binds_users()) {
         // Here `--user` is a subject of the binding, not a user of the kubeconfig.
@@ -34,16 +34,25 @@ pub fn parse(words: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Re
     Ok(args)
 }
 
-/// The whole grammar, as help and completion show it.
+/// The whole grammar, as man pages and completion show it.
 pub fn grammar() -> Command {
     quiet_switches(templates::add_flags(Args::command()))
 }
 
 /// The help of a verb.
 pub fn help_of(verb: &str) -> String {
-    let mut grammar = grammar();
+    let mut grammar = own_flags_only(grammar());
     grammar.build();
     grammar.find_subcommand_mut(verb).map(|verb| verb.render_help().to_string()).unwrap_or_default()
+}
+
+/// Hides the flags of all commands in help, and says where they are listed.
+fn own_flags_only(command: Command) -> Command {
+    let own = command.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
+    command
+        .mut_args(|arg| if Connection::has(&arg) { arg.hide(true) } else { arg })
+        .after_help(format!("{own}`stay options` lists the flags that all commands take, such as -n and --kubeconfig."))
+        .mut_subcommands(own_flags_only)
 }
 
 /// Hides the values `true` and `false` of switches in help.
@@ -107,6 +116,7 @@ pub enum Verb {
     Status(verb::status::Status),
     Doctor(verb::doctor::Doctor),
     Completion(verb::completion::Completion),
+    Options(verb::options::Options),
 }
 
 #[cfg(test)]
@@ -131,6 +141,16 @@ mod tests {
     fn the_help_of_a_verb_lists_its_commands() {
         let help = help_of("top");
         assert!(help.contains("Usage: stay top ") && help.contains("  nodes  Usage of nodes"), "{help}");
+    }
+
+    #[tokio::test]
+    async fn flags_of_all_commands_are_listed_by_options_alone() {
+        for (command, own) in [("", "options"), ("get", "--output"), ("create rolebinding", "--user")] {
+            let help = parsed(&format!("stay {command} --help")).unwrap_err().to_string();
+            assert!(help.contains(own) && help.contains("stay options") && !help.contains("--as-group"), "{help}");
+        }
+        let listed = verb::fixture::Fixture::new().await.run("options").await;
+        assert!(listed.contains("--as-group") && listed.contains("-n, --namespace"), "{listed}");
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::duration;
 
 /// Cluster, credentials and namespace.
 #[derive(Clone, Debug, Default, PartialEq, ClapArgs)]
-#[command(next_help_heading = "Connection")]
+#[command(next_help_heading = Connection::HEADING)]
 pub struct Connection {
     /// Path to the kubeconfig file [default: $KUBECONFIG, ~/.kube/config, /var/lib/forestay/admin.kubeconfig]
     #[arg(long, global = true, value_name = "FILE")]
@@ -68,6 +68,15 @@ pub struct Connection {
     /// Exit with 1 if the server has sent a warning
     #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub warnings_as_errors: bool,
+}
+
+impl Connection {
+    const HEADING: &str = "Connection";
+
+    /// Whether a flag of the grammar is one of these.
+    pub fn has(flag: &clap::Arg) -> bool {
+        flag.get_help_heading() == Some(Self::HEADING)
+    }
 }
 
 /// Manifests to read.

@@ -19,7 +19,6 @@ const REFUSED: &[(&str, &str, &str)] = &[
     ("", "plugin", "run the program kubectl-NAME itself"),
     ("", "kuberc --kuberc", "stay reads no kuberc: use aliases of the shell"),
     ("", "alpha", "use kubectl for its experimental commands"),
-    ("", "options", "`stay --help` lists the flags of all commands"),
     ("", "--cache-dir", NO_CACHE),
     ("", "--disable-compression", "stay never asks for compression: leave it out"),
     ("", "--match-server-version", "compare the versions that `stay version` prints"),

@@ -59,7 +59,7 @@ impl<'a> Line<'a> {
                     continue;
                 }
             };
-            if let Some(name) = flag.get_long().filter(|_| flag.get_help_heading() == Some("Connection")) {
+            if let Some(name) = flag.get_long().filter(|_| Connection::has(flag)) {
                 line.connection.push(format!("--{name}={value}"));
             }
         }

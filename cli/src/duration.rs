@@ -4,16 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use jiff::SignedDuration;
-use proto::k8s::meta::v1 as meta;
-
-use crate::resource::decode_part;
 
 /// A span that may be negative.
 pub fn signed(text: &str) -> anyhow::Result<SignedDuration> {
     let with_unit = if text.parse::<i64>().is_ok() { format!("{text}s") } else { text.to_owned() };
-    let span: anyhow::Result<meta::Duration> = decode_part("k8s.api.meta.v1.Duration", &with_unit.into());
-    let span = span.map_err(|_| anyhow!("{text:?} is not a span of time such as 500ms, 30s, 5m or 2h"))?;
-    Ok(SignedDuration::from_nanos(span.duration))
+    let nanos = proto::duration::parse(&with_unit)
+        .map_err(|_| anyhow!("{text:?} is not a span of time such as 500ms, 30s, 5m or 2h"))?;
+    Ok(SignedDuration::from_nanos(nanos))
 }
 
 /// A time limit. Zero, which a negative span gives too, stands for none.

@@ -75,6 +75,7 @@ pub fn of_server(error: &Error, context: &str) -> String {
     match error {
         Error::Unavailable(_) if status.message.contains("transport error") => unreachable(&status.message),
         _ if status.reason == "Invalid" => invalid(error, context),
+        // literal: the reason of a Status
         _ if status.reason.is_empty() || status.reason == "Unknown" => {
             format!("Error from server: {context}{}", status.message)
         }

@@ -8,7 +8,10 @@ use std::{collections::BTreeMap, time::Duration};
 use api_client::{Config, Selection};
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
-use model::condition::{CERTIFICATE_OVERDUE, KERNEL_LACKS};
+use objects::{
+    condition::{self, CERTIFICATE_OVERDUE, KERNEL_LACKS},
+    label::NODE_ROLE_PREFIX,
+};
 use process_runtime::tls::Validity;
 use prost::Message as _;
 use proto::{
@@ -31,8 +34,6 @@ const SYNC_SECONDS_MAX: f64 = 0.1;
 const BACKUP_AGE_MAX: SignedDuration = SignedDuration::from_hours(7 * 24);
 /// Namespace and name of the ConfigMap that `forestay backup` writes.
 const BACKUP: (&str, &str) = ("kube-system", "last-backup");
-
-const ROLE: &str = "node-role.kubernetes.io/";
 
 /// A snapshot of the cluster.
 #[derive(Clone, Debug, Default)]
@@ -209,16 +210,16 @@ async fn status_of(config: &Config, server: String) -> (String, Result<StatusRes
 }
 
 pub fn is_ready(node: &Node) -> bool {
-    conditions(node).any(|(name, holds)| name == "Ready" && holds)
+    conditions(node).any(|(name, holds)| name == condition::READY && holds)
 }
 
 fn conditions(node: &Node) -> impl Iterator<Item = (&str, bool)> {
     let all = node.status.iter().flat_map(|status| &status.conditions);
-    all.map(|condition| (condition.r#type.as_str(), condition.status == "True"))
+    all.map(|condition| (condition.r#type.as_str(), condition.status == condition::TRUE))
 }
 
 pub fn roles(node: &Node) -> Vec<&str> {
-    node.meta().labels.keys().filter_map(|key| key.strip_prefix(ROLE)).collect()
+    node.meta().labels.keys().filter_map(|key| key.strip_prefix(NODE_ROLE_PREFIX)).collect()
 }
 
 /// An error impairs the cluster now; a warning may do so later.
@@ -415,7 +416,11 @@ fn lacks(node: &Node) -> impl Iterator<Item = (&str, &str)> {
 
 /// True conditions whose type has the prefix: the rest of the type, and the message.
 fn said<'node>(node: &'node Node, prefix: &'static str) -> impl Iterator<Item = (&'node str, &'node str)> {
-    let all = node.status.iter().flat_map(|status| &status.conditions).filter(|condition| condition.status == "True");
+    let all = node
+        .status
+        .iter()
+        .flat_map(|status| &status.conditions)
+        .filter(|condition| condition.status == condition::TRUE);
     all.filter_map(move |condition| Some((condition.r#type.strip_prefix(prefix)?, condition.message.as_str())))
 }
 
@@ -460,7 +465,7 @@ pub mod tests {
     fn node(name: &str, status: &str) -> Node {
         let mut node = Node::default();
         node.meta_mut().name = name.to_owned();
-        node.meta_mut().labels.insert(format!("{ROLE}worker"), String::new());
+        node.meta_mut().labels.insert(format!("{NODE_ROLE_PREFIX}worker"), String::new());
         node.status = Some(Default::default());
         add_condition(&mut node, "Ready", status, "");
         node

@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use anyhow::{Context as _, bail};
 use api_client::CUSTOM_ARM;
-use model::{
+use objects::{
     custom_resource::requested,
     selector::Labels,
     yaml::{self, Document, Position},

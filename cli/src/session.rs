@@ -12,6 +12,7 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use api_client::{Client, Config, Error, Target};
+use objects::condition;
 use proto::{
     codec::{ResourceInfo, schema},
     forestay::{
@@ -139,7 +140,7 @@ impl Session {
         let name = format!("{}.{}", info.resource.plural, info.resource.group);
         let definition: CustomResourceDefinition = client.get("", &name).await?;
         let conditions = definition.status.unwrap_or_default().conditions.into_iter();
-        let problems = conditions.filter(|condition| condition.status != "True");
+        let problems = conditions.filter(|condition| condition.status != condition::TRUE);
         let problems: Vec<String> =
             problems.map(|condition| format!("{}: {}", condition.reason, condition.message)).collect();
         bail!("the CustomResourceDefinition {name:?} is not served after {SERVED_MAX:?}. {}", problems.join("; "))

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use api_client::{Client, Selection};
 use futures::{StreamExt as _, stream};
-use model::{
+use objects::{
     pod::{is_live, is_ready, spec, status},
     selector::Labels,
 };

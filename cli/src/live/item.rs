@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use api_client::{Target, target};
-use model::{
-    pod,
+use api_client::{Target, events::WARNING, target};
+use model::table;
+use objects::{
+    condition,
+    pod::{self, phase},
+    reason,
     resources::{Amount, Resources},
     selector::Labels,
-    table,
 };
 use prost::Message as _;
 use proto::{
@@ -265,12 +267,12 @@ impl Item {
     pub fn health(&self, cells: &[String]) -> Health {
         match self {
             Self::Node(_) => match cells.get(1).map(String::as_str) {
-                Some("Ready") => Health::Healthy,
+                Some(condition::READY) => Health::Healthy,
                 Some(status) if status.starts_with("Ready,") => Health::Progressing,
                 _ => Health::Failing,
             },
             Self::Pod(pod) => pod_health(pod, cells),
-            Self::Event(event) if event.r#type == "Warning" => Health::Failing,
+            Self::Event(event) if event.r#type == WARNING => Health::Failing,
             Self::Event(_) | Self::Namespace(_) => Health::Healthy,
             workload => rollout::of(workload).health,
         }
@@ -324,7 +326,7 @@ impl Item {
 fn pressures(node: &Node) -> impl Iterator<Item = String> {
     let conditions = node.status.iter().flat_map(|status| &status.conditions);
     conditions
-        .filter(|condition| condition.r#type != "Ready" && condition.status == "True")
+        .filter(|condition| condition.r#type != condition::READY && condition.status == condition::TRUE)
         .map(|condition| condition.r#type.clone())
 }
 
@@ -334,12 +336,13 @@ fn pod_health(pod: &Pod, cells: &[String]) -> Health {
     let is_unschedulable = pod::status(pod)
         .conditions
         .iter()
-        .any(|condition| condition.r#type == "PodScheduled" && condition.reason == "Unschedulable");
+        .any(|condition| condition.r#type == condition::POD_SCHEDULED && condition.reason == reason::UNSCHEDULABLE);
     match status.as_str() {
         _ if pod::phase(pod) == pod::phase::SUCCEEDED => Health::Finished,
-        "Running" if is_ready => Health::Healthy,
-        "Pending" if is_unschedulable => Health::Failing,
-        "Running" | "Pending" | "ContainerCreating" | "PodInitializing" | "Terminating" => Health::Progressing,
+        phase::RUNNING if is_ready => Health::Healthy,
+        phase::PENDING if is_unschedulable => Health::Failing,
+        phase::RUNNING | phase::PENDING | reason::CONTAINER_CREATING | reason::POD_INITIALIZING => Health::Progressing,
+        "Terminating" => Health::Progressing, // literal: kubectl's word for a deleted pod
         // Init:1/3
         status if status.starts_with("Init:") && status.contains('/') => Health::Progressing,
         _ => Health::Failing,

@@ -1,6 +1,6 @@
 //! What keys do. Pure.
 
-use model::pod;
+use objects::pod;
 use proto::{
     forestay::node::v1::Container,
     k8s::core::v1::{ContainerStatus, Pod},

@@ -110,7 +110,7 @@ impl Answers {
 async fn yaml(client: &Client, target: Target) -> anyhow::Result<String> {
     let object = client.get_object(target, View::Full).await?;
     let info = resource::of_kind(&object.api_version, &object.kind).context("find the resource of the object")?;
-    Ok(model::yaml::to_string(&ResourceObject { info, object }.shown_value(false)?))
+    Ok(objects::yaml::to_string(&ResourceObject { info, object }.shown_value(false)?))
 }
 
 /// Sends the lines of a log as they come, until the container has ended.

@@ -1,8 +1,10 @@
 //! How far the rollout of a workload is. Pure.
 
-use model::{
+use objects::{
+    annotation::REVISION,
     condition::{self, Condition},
     meta::is_deleting,
+    reason,
 };
 use proto::{
     Kind as _,
@@ -13,8 +15,6 @@ use proto::{
 };
 
 use super::item::{Health, Item};
-
-const REVISION: &str = "deployment.kubernetes.io/revision";
 
 #[derive(Debug, Default)]
 pub struct Rollout {
@@ -109,8 +109,8 @@ pub fn of(item: &Item) -> Rollout {
 
 fn failure<C: Condition>(conditions: &[C]) -> Option<String> {
     let failed = conditions.iter().find(|condition| {
-        (condition.kind() == "ReplicaFailure" && condition.status() == "True")
-            || condition.reason() == "ProgressDeadlineExceeded"
+        (condition.kind() == condition::REPLICA_FAILURE && condition.status() == condition::TRUE)
+            || condition.reason() == reason::PROGRESS_DEADLINE_EXCEEDED
     });
     failed.map(|condition| match condition.message() {
         "" => condition.reason().to_owned(),
@@ -145,13 +145,13 @@ fn progress(meta: &ObjectMeta, replicas: &Replicas) -> (String, Health) {
 fn of_job(job: &Job) -> Rollout {
     let (spec, status) = (job.spec.clone().unwrap_or_default(), job.status.clone().unwrap_or_default());
     let (text, health) = if let Some(failed) =
-        condition::find(&status.conditions, "Failed").filter(|condition| condition.status == "True")
+        condition::find(&status.conditions, condition::FAILED).filter(|condition| condition.status == condition::TRUE)
     {
-        (if failed.message.is_empty() { "Failed".to_owned() } else { failed.message.clone() }, Health::Failing)
-    } else if condition::is_true(&status.conditions, "Complete") {
-        ("Complete".to_owned(), Health::Finished)
+        (if failed.message.is_empty() { condition::FAILED.to_owned() } else { failed.message.clone() }, Health::Failing)
+    } else if condition::is_true(&status.conditions, condition::COMPLETE) {
+        (condition::COMPLETE.to_owned(), Health::Finished)
     } else if spec.suspend == Some(true) {
-        ("Suspended".to_owned(), Health::Finished)
+        (condition::SUSPENDED.to_owned(), Health::Finished)
     } else if status.failed > 0 {
         (format!("{} running, {} failed", status.active, status.failed), Health::Failing)
     } else {
@@ -165,7 +165,7 @@ fn of_cron_job(job: &CronJob) -> Rollout {
     let spec = job.spec.clone().unwrap_or_default();
     let active = job.status.as_ref().map_or(0, |status| status.active.len()) as i32;
     let (text, health) = match (spec.suspend == Some(true), active) {
-        (true, _) => ("Suspended".to_owned(), Health::Finished),
+        (true, _) => (condition::SUSPENDED.to_owned(), Health::Finished),
         (false, 0) => (spec.schedule, Health::Healthy),
         (false, active) => (format!("{}, {active} running", spec.schedule), Health::Healthy),
     };

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use api_client::{Change as Changed, Changes, Client, Error, Reflector, Selection, WatchRequest, WatchSet, target};
 use futures::future::join_all;
-use model::{meta::controller_of, resources::Resources};
+use objects::{meta::controller_of, resources::Resources};
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
     Kind as _, Resource,

@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use api_client::Target;
-use model::pod;
+use objects::pod;
 use proto::forestay::node::v1::Container;
 use ratatui::crossterm::event::KeyEvent;
 

@@ -5,7 +5,8 @@ use std::{
     collections::{BTreeMap, HashMap},
 };
 
-use model::{
+use objects::{
+    label,
     meta::controller_of,
     pod,
     resources::{Amount, Resources},
@@ -105,7 +106,7 @@ fn workload_of(pod: &Pod) -> Option<Key> {
         [StatefulSet::KIND, DaemonSet::KIND, ReplicaSet::KIND, ReplicationController::KIND, Job::KIND];
     let meta = pod.meta();
     let owner = controller_of(meta)?;
-    let hash = meta.labels.get("pod-template-hash").filter(|_| owner.kind == ReplicaSet::KIND);
+    let hash = meta.labels.get(label::POD_TEMPLATE_HASH).filter(|_| owner.kind == ReplicaSet::KIND);
     let (kind, name) = match hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-')) {
         Some(name) => (Deployment::KIND, name),
         None => (KINDS.into_iter().find(|kind| *kind == owner.kind)?, owner.name.as_str()),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::resources::{Amount, Resources};
+use objects::resources::{Amount, Resources};
 use proto::{Kind, k8s::core::v1::Pod};
 use ratatui::{
     Terminal,
@@ -114,7 +114,7 @@ impl Person {
     }
 
     fn put(&mut self, manifest: &str) {
-        let documents = model::yaml::parse(manifest, "test").unwrap();
+        let documents = objects::yaml::parse(manifest, "test").unwrap();
         let items = documents.iter().map(|document| item(&document.value));
         let changes = items.map(|item| Change { key: item.key(), item: Some(item) }).collect();
         self.tell(Input::Changes(changes));

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
-use model::yaml::{self, Document};
+use objects::yaml::{self, Document};
 use serde_json::Value;
 
 use crate::flags::Filenames;

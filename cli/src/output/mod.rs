@@ -26,11 +26,11 @@ use crate::{
 };
 pub use custom_columns::CustomColumns;
 use escaping::Output;
-use model::json::escaped;
 pub use model::{
     json::{compact, sorted},
     jsonpath::JsonPath,
 };
+use objects::json::escaped;
 pub use template::{Template, TemplateFlags};
 
 /// Output flags.
@@ -178,7 +178,7 @@ pub fn print_one(
     match format {
         Format::Name | Format::Wide => writeln!(out, "{}/{}", line_name(found.info), found.meta()?.name)?,
         Format::Yaml => {
-            out.raw().write_all(model::yaml::to_string(&found.shown_value(with_managed_fields)?).as_bytes())?
+            out.raw().write_all(objects::yaml::to_string(&found.shown_value(with_managed_fields)?).as_bytes())?
         }
         Format::Json => writeln!(out.raw(), "{}", json(&found.shown_value(with_managed_fields)?))?,
         Format::Kyaml => print_value(out, format, &found.shown_value(with_managed_fields)?)?,
@@ -225,7 +225,7 @@ pub fn print_value(out: &mut dyn Output, format: &Format, value: &Value) -> anyh
             let rows = std::iter::once(Ok(custom.header())).chain(objects.iter().map(|one| custom.row(one)));
             columns::print(out, &rows.collect::<anyhow::Result<Vec<_>>>()?)?;
         }
-        _ => out.raw().write_all(model::yaml::to_string(value).as_bytes())?,
+        _ => out.raw().write_all(objects::yaml::to_string(value).as_bytes())?,
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! CPU and memory in the units of `kubectl top`.
 
-use model::resources::Amount;
+use objects::resources::Amount;
 
 pub fn cpu(amount: Amount) -> String {
     format!("{}m", amount.milli_value())

@@ -323,7 +323,7 @@ impl Apply {
                  annotation will be patched automatically.",
                 manifest.info.resource.plural,
                 manifest.name,
-                last_applied::ANNOTATION
+                objects::annotation::LAST_APPLIED
             )?;
         }
         let merge_message = merge_message(manifest.info);

@@ -34,8 +34,8 @@ pub struct Attach {
 impl Attach {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
         let pod = pod_of(session, &self.target, self.pod_flags).await?;
-        if model::pod::is_terminal(&pod) {
-            bail!("cannot attach a container in a completed pod; current phase is {}", model::pod::phase(&pod));
+        if objects::pod::is_terminal(&pod) {
+            bail!("cannot attach a container in a completed pod; current phase is {}", objects::pod::phase(&pod));
         }
         let meta = pod.metadata.clone().unwrap_or_default();
         let container = container_of(&pod, self.container.as_ref(), streams)?;

@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, bail};
 use api_client::{Error, Target};
+use objects::condition;
 use proto::{
     Object,
     k8s::certificates::v1::{CertificateSigningRequest, CertificateSigningRequestCondition},
@@ -56,10 +57,14 @@ struct Decision {
     verb: &'static str,
 }
 
-const APPROVAL: Decision =
-    Decision { condition: "Approved", reason: "StayApprove", done: "approved", verb: "stay certificate approve" };
+const APPROVAL: Decision = Decision {
+    condition: condition::APPROVED,
+    reason: "StayApprove",
+    done: "approved",
+    verb: "stay certificate approve",
+};
 const DENIAL: Decision =
-    Decision { condition: "Denied", reason: "StayDeny", done: "denied", verb: "stay certificate deny" };
+    Decision { condition: condition::DENIED, reason: "StayDeny", done: "denied", verb: "stay certificate deny" };
 
 impl Certificate {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
@@ -114,7 +119,7 @@ impl Decision {
         }
         conditions.push(CertificateSigningRequestCondition {
             r#type: self.condition.to_owned(),
-            status: "True".to_owned(),
+            status: condition::TRUE.to_owned(),
             reason: self.reason.to_owned(),
             message: format!("This CSR was {} by {}.", self.done, self.verb),
             ..CertificateSigningRequestCondition::default()

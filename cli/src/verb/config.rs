@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context as _, bail};
 use api_client::kubeconfig::Kubeconfig;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use model::yaml;
+use objects::yaml;
 use serde_json::{Value, json};
 
 use crate::{

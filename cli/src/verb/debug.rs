@@ -7,7 +7,7 @@ mod tests;
 
 use anyhow::{Context as _, anyhow, bail};
 use api_client::PatchKind;
-use model::pod;
+use objects::{label::APP_MANAGED_BY, pod};
 use proto::{Kind as _, k8s::core::v1::Pod};
 use serde_json::{Value, json};
 
@@ -93,7 +93,6 @@ pub struct Debug {
 
 /// What the others who write the object are told.
 const FIELD_MANAGER: &str = "stay";
-const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 
 impl Debug {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
@@ -239,7 +238,7 @@ impl Debug {
         let mut pod = json!({
             "apiVersion": "v1",
             "kind": "Pod",
-            "metadata": { "name": name, "labels": { MANAGED_BY: "stay-debug" } },
+            "metadata": { "name": name, "labels": { APP_MANAGED_BY: "stay-debug" } },
             "spec": { "nodeName": node, "restartPolicy": "Never", "tolerations": [{ "operator": "Exists" }] },
         });
         self.profile.apply(Style::Node, &mut pod, &mut container);

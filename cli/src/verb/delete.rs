@@ -254,7 +254,7 @@ mod tests {
         let text = "apiVersion: v1\nkind: Pod\nmetadata: {name: slow}\nspec: {nodeName: n1, containers: [{name: a, image: i}]}\n";
         fixture.create(text).await;
         let its_node = async {
-            let is_leaving = |pod: proto::k8s::core::v1::Pod| model::pod::is_deleting(&pod);
+            let is_leaving = |pod: proto::k8s::core::v1::Pod| objects::pod::is_deleting(&pod);
             fixture
                 .fake
                 .until("the pod is being deleted", |fake| fake.get("default", "slow").is_some_and(is_leaving))

@@ -190,14 +190,14 @@ fn labels(description: &mut Description, meta: &ObjectMeta) {
         .annotations
         .iter()
         // The last applied configuration is noise here.
-        .filter(|(key, _)| *key != crate::last_applied::ANNOTATION)
+        .filter(|(key, _)| *key != objects::annotation::LAST_APPLIED)
         .map(|(key, value)| (key.clone(), value.replace('\n', " ")))
         .collect();
     description.values(0, "Annotations", pairs(&annotations, ": "));
 }
 
 fn selector(selector: Option<&LabelSelector>) -> String {
-    model::selector::Labels::of(selector).map(|labels| labels.to_string()).unwrap_or_default()
+    objects::selector::Labels::of(selector).map(|labels| labels.to_string()).unwrap_or_default()
 }
 
 /// `3` or `25%`

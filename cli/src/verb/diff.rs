@@ -12,7 +12,7 @@ use super::apply::{
 };
 use crate::{
     flags::{DryRun, Filenames, Validate},
-    last_applied, manifest,
+    manifest,
     output::{ResourceObject, Streams, sorted, without_managed_fields},
     session::{Session, is_not_found},
 };
@@ -93,7 +93,7 @@ impl Diff {
         let (resource, meta) = (&info.resource, |field: &str| value["metadata"][field].as_str().unwrap_or_default());
         let group = if resource.group.is_empty() { String::new() } else { format!("{}.", resource.group) };
         let name = format!("{group}{}.{}.{}.{}", resource.version, resource.kind, meta("namespace"), meta("name"));
-        fs::write(folder.join(name), model::yaml::to_string(&sorted(value))).context("write a temporary file")
+        fs::write(folder.join(name), objects::yaml::to_string(&sorted(value))).context("write a temporary file")
     }
 }
 
@@ -101,7 +101,7 @@ impl Diff {
 fn without_last_applied(value: &mut Value) {
     let Some(meta) = value["metadata"].as_object_mut() else { return };
     let Some(annotations) = meta.get_mut("annotations").and_then(Value::as_object_mut) else { return };
-    annotations.shift_remove(last_applied::ANNOTATION);
+    annotations.shift_remove(objects::annotation::LAST_APPLIED);
     if annotations.is_empty() {
         meta.shift_remove("annotations");
     }

@@ -8,7 +8,7 @@ use std::{
 use anyhow::{anyhow, bail};
 use api_client::{Error, Target};
 use futures::future::join_all;
-use model::{meta::controller_of, pod, selector::Labels};
+use objects::{annotation::CONFIG_MIRROR, meta::controller_of, pod, selector::Labels};
 use proto::{
     Kind as _, Object,
     k8s::{
@@ -34,8 +34,6 @@ use crate::{
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Bound of the queue of output lines.
 const LINES_QUEUED_MAX: usize = 64;
-
-const MIRROR_POD: &str = "kubernetes.io/config.mirror";
 
 /// Prepare nodes for maintenance: cordon them and evict their pods
 #[derive(Debug, clap::Args)]
@@ -243,7 +241,7 @@ fn print(line: Line, streams: &mut Streams<'_>) -> anyhow::Result<()> {
 
 /// `default/web`
 fn key(pod: &Pod) -> String {
-    model::meta::key(pod.meta())
+    objects::meta::key(pod.meta())
 }
 
 /// `pods/"web" -n "default"`
@@ -266,7 +264,7 @@ fn plan(pods: Vec<Pod>, missing: &BTreeSet<(String, String)>, filters: &PodFilte
         let (meta, key) = (pod.meta(), key(&pod));
         let deleted = meta.deletion_timestamp.map(|time| time.seconds);
         let is_skipped = skipped_after > 0 && deleted.is_some_and(|deleted| now - deleted > skipped_after);
-        if is_skipped || meta.annotations.contains_key(MIRROR_POD) {
+        if is_skipped || meta.annotations.contains_key(CONFIG_MIRROR) {
             continue;
         }
         let mut refuse = |reason: &str| plan.errors.entry(reason.to_owned()).or_default().push(key.clone());

@@ -4,7 +4,7 @@ use std::{env, fs, path::Path, process::Command};
 
 use anyhow::{Context as _, bail};
 use api_client::{Error, Target};
-use model::yaml;
+use objects::yaml;
 use proto::forestay::api::v1::patch_request::Type;
 use serde_json::Value;
 use tempfile::NamedTempFile;

@@ -39,8 +39,8 @@ impl Exec {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
         let pod = pod_of(session, &self.target, self.pod_flags).await?;
         let meta = pod.metadata.clone().unwrap_or_default();
-        if model::pod::is_terminal(&pod) {
-            bail!("cannot exec into a container in a completed pod; current phase is {}", model::pod::phase(&pod));
+        if objects::pod::is_terminal(&pod) {
+            bail!("cannot exec into a container in a completed pod; current phase is {}", objects::pod::phase(&pod));
         }
         let container = container_of(&pod, self.container.as_ref(), streams)?;
         let target = address(session, &meta.name, &meta.uid, &container);

@@ -250,7 +250,7 @@ impl Get {
             // Fails for a missing object; the watch starts at the revision of the object.
             Some(name) => {
                 let object = session.get(target(info, &request.namespace, name)).await?;
-                let revision = model::meta::revision(&ResourceObject { info, object: object.clone() }.meta()?);
+                let revision = objects::meta::revision(&ResourceObject { info, object: object.clone() }.meta()?);
                 (vec![object], revision)
             }
             None => self.fetch(session, request).await?,

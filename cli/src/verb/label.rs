@@ -1,7 +1,8 @@
 //! `stay label`: sets and removes labels.
 
 use anyhow::bail;
-use model::{patch, validate};
+use model::patch;
+use objects::validate;
 use proto::forestay::api::v1::patch_request::Type;
 use serde_json::{Map, Value, json};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use api_client::Error;
-use model::{pod, selector::Labels};
+use objects::{pod, selector::Labels};
 use proto::{
     forestay::node::v1::{Container as Address, LogsRequest},
     k8s::{

@@ -3,7 +3,8 @@
 use std::fs;
 
 use anyhow::{Context as _, bail};
-use model::{patch, yaml};
+use model::patch;
+use objects::yaml;
 use proto::forestay::api::v1::patch_request::Type;
 use serde_json::Value;
 

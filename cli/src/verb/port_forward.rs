@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use anyhow::{Context as _, bail};
 use api_client::{Client, Error, Selection};
 use futures::{StreamExt as _, stream::SelectAll};
-use model::pod;
+use objects::pod::{self, phase};
 use proto::{
     forestay::node::v1::{Container, PortForwardRequest, node_client::NodeClient},
     k8s::core::v1::{Pod, Service},
@@ -58,7 +58,7 @@ impl PortForward {
             _ => None,
         };
         let pod = pods_of(session, &self.target, self.pod_flags).await?.swap_remove(0);
-        if pod::phase(&pod) != "Running" {
+        if pod::phase(&pod) != phase::RUNNING {
             bail!("unable to forward port because pod is not running. Current status={}", pod::phase(&pod));
         }
         let routes = self.ports.iter().map(|text| Route::parse(text, &pod, service.as_ref()));

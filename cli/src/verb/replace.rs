@@ -193,7 +193,7 @@ mod tests {
                     kubectl.kubernetes.io/last-applied-configuration: '{}'\ndata: {x: 'old'}\n";
         let saved = || {
             let map: proto::k8s::core::v1::ConfigMap = fixture.fake.get("default", "a").unwrap();
-            map.metadata.unwrap().annotations[crate::last_applied::ANNOTATION].clone()
+            map.metadata.unwrap().annotations[objects::annotation::LAST_APPLIED].clone()
         };
         fixture.create(text).await;
         assert!(saved().contains(r#""x":"old""#), "{}", saved());

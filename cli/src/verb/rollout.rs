@@ -1,6 +1,7 @@
 //! `stay rollout`: follows, repeats, reverts and pauses the rollouts of Deployments, StatefulSets and DaemonSets.
 
 use anyhow::bail;
+use objects::annotation::RESTARTED_AT;
 use serde_json::Value;
 
 use crate::{
@@ -16,8 +17,6 @@ use crate::{
 mod history;
 mod status;
 mod undo;
-
-const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 
 /// Manage rollouts: `stay rollout status deployment/web`
 #[derive(Debug, clap::Args)]

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
-use model::{patch, pod};
+use model::patch;
+use objects::pod::{self, phase};
 use proto::k8s::core::v1::Pod;
 use serde_json::{Value, json};
 
@@ -142,7 +143,7 @@ impl Run {
             container[if self.command { "command" } else { "args" }] = json!(self.arguments);
         }
         let variable = |variable: &String| {
-            let pair = variable.split_once('=').filter(|(name, _)| model::validate::env_name(name).is_empty());
+            let pair = variable.split_once('=').filter(|(name, _)| objects::validate::env_name(name).is_empty());
             let (name, value) = pair.with_context(|| format!("invalid env: {variable}: write NAME=VALUE"))?;
             Ok(json!({"name": name, "value": value}))
         };
@@ -212,7 +213,8 @@ impl Run {
         if policy == "Always" || self.leave_stdin_open {
             return Ok(0);
         }
-        let is_over = |pod: &Pod| pod::phase(pod) == "Succeeded" || (policy == "Never" && pod::phase(pod) == "Failed");
+        let is_over =
+            |pod: &Pod| pod::phase(pod) == phase::SUCCEEDED || (policy == "Never" && pod::phase(pod) == phase::FAILED);
         let ended = if is_over(&running) { running } else { until(&mut states, is_over).await? };
         exit_code(&ended)
     }
@@ -230,13 +232,13 @@ async fn until(states: &mut ObjectWatch<'_>, holds: impl Fn(&Pod) -> bool) -> an
 }
 
 fn exit_code(pod: &Pod) -> anyhow::Result<u8> {
-    if pod::phase(pod) == "Succeeded" {
+    if pod::phase(pod) == phase::SUCCEEDED {
         return Ok(0);
     }
     let status = pod::status(pod).container_statuses.first().and_then(|status| status.state.clone());
     let code = status.and_then(|state| state.terminated).map_or(0, |terminated| terminated.exit_code);
     if code == 0 {
-        bail!("pod {} failed with unknown exit code", model::meta::key(&pod.metadata.clone().unwrap_or_default()));
+        bail!("pod {} failed with unknown exit code", objects::meta::key(&pod.metadata.clone().unwrap_or_default()));
     }
     Ok(u8::try_from(code).unwrap_or(1))
 }

@@ -1,6 +1,7 @@
 //! `stay status`: health of masters and nodes.
 
 use jiff::Timestamp;
+use objects::condition;
 
 use crate::{
     health::{Cluster, Severity, is_ready, roles},
@@ -65,7 +66,7 @@ fn print(cluster: &Cluster, now: Timestamp, streams: &mut Streams<'_>) -> anyhow
     writeln!(streams.out)?;
     let mut rows = vec![["NODE", "STATUS", "ROLES"].map(str::to_owned).to_vec()];
     rows.extend(cluster.nodes.iter().map(|node| {
-        let (status, roles) = (if is_ready(node) { "Ready" } else { "NotReady" }, roles(node));
+        let (status, roles) = (if is_ready(node) { condition::READY } else { "NotReady" }, roles(node));
         let roles = if roles.is_empty() { "<none>".to_owned() } else { roles.join(",") };
         vec![proto::Kind::meta(node).name.clone(), status.to_owned(), roles]
     }));

@@ -1,7 +1,7 @@
 //! `stay taint`: sets and removes taints of nodes.
 
 use anyhow::{Context as _, bail};
-use model::validate;
+use objects::{taint, validate};
 use serde_json::{Value, json};
 
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
     session::Session,
 };
 
-const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
+const EFFECTS: [&str; 3] = [taint::NO_SCHEDULE, taint::PREFER_NO_SCHEDULE, taint::NO_EXECUTE];
 
 /// Set and remove taints of nodes: `stay taint nodes n1 dedicated=db:NoSchedule old-`
 #[derive(Debug, clap::Args)]

@@ -4,10 +4,8 @@ use std::cmp::Reverse;
 
 use anyhow::bail;
 use api_client::Selection;
-use model::{
-    resources::{Amount, Quantities, Resources},
-    table::since,
-};
+use model::table::since;
+use objects::resources::{Amount, Quantities, Resources};
 use proto::{
     Kind,
     k8s::{

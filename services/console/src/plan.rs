@@ -97,7 +97,7 @@ fn too_large(why: impl Display) -> Error {
 
 /// `None` for custom resources, which have no pods.
 fn declared(Written { change, yaml }: &Written) -> Result<Option<Declared>, Error> {
-    let documents = model::yaml::parse_within(yaml, "", VALUES_MAX).map_err(unreadable)?;
+    let documents = objects::yaml::parse_within(yaml, "", VALUES_MAX).map_err(unreadable)?;
     let Some(value) = documents.first().map(|document| &document.value) else { return Ok(None) };
     let (api_version, kind) = (value["apiVersion"].as_str(), value["kind"].as_str());
     let resources = codec::schema().resources().iter();

@@ -1,8 +1,9 @@
 //! Why a HorizontalPodAutoscaler does not scale.
 
-use model::{
-    condition::find,
+use objects::{
+    condition::{self, find},
     pod::{is_live, is_ready, is_sidecar, spec},
+    reason,
     resources::pod_requests,
     selector::Labels,
 };
@@ -41,7 +42,7 @@ pub fn explain(snapshot: &Snapshot, autoscaler: &HorizontalPodAutoscaler, steps:
         steps.problem(object.clone(), "has no status yet");
         return Some(Cause::normal(format!("{object} is new: autoscalers are evaluated every 15 seconds.")));
     }
-    if let Some(unable) = is("AbleToScale", "False") {
+    if let Some(unable) = is(condition::ABLE_TO_SCALE, condition::FALSE) {
         steps.problem(object.clone(), format!("cannot scale {target}"));
         steps.evidence(&unable.message);
         let text = match matches!(selector(snapshot, &target), Selector::NoTarget) {
@@ -50,12 +51,12 @@ pub fn explain(snapshot: &Snapshot, autoscaler: &HorizontalPodAutoscaler, steps:
         };
         return Some(Cause::new(text).run("Correct spec.scaleTargetRef", format!("stay edit {}", argument(&object))));
     }
-    if let Some(inactive) = is("ScalingActive", "False") {
+    if let Some(inactive) = is(condition::SCALING_ACTIVE, condition::FALSE) {
         steps.problem(object.clone(), format!("has no metrics by which to scale {target}: {}", inactive.reason));
         steps.evidence(&inactive.message);
         return Some(without_metrics(snapshot, &spec.metrics, &object, &target, &inactive.reason, &inactive.message));
     }
-    if let Some(limited) = is("ScalingLimited", "True") {
+    if let Some(limited) = is(condition::SCALING_LIMITED, condition::TRUE) {
         let (min, max) = (spec.min_replicas.unwrap_or(1), spec.max_replicas);
         steps.problem(object.clone(), format!("scales {target} between {min} and {max} replicas: {}", limited.reason));
         steps.evidence(&limited.message);
@@ -71,11 +72,11 @@ fn at_limit(object: &ObjectRef, target: &ObjectRef, reason: &str, min: i32, max:
         format!("stay patch {} --type=merge -p {patch}", argument(object))
     };
     match reason {
-        "TooManyReplicas" => {
+        reason::TOO_MANY_REPLICAS => {
             Cause::new(format!("{object} has reached its maximum of {max} replicas, and {target} needs more."))
                 .run("Raise the maximum", patch("maxReplicas"))
         }
-        "TooFewReplicas" => {
+        reason::TOO_FEW_REPLICAS => {
             Cause::normal(format!("{object} keeps its minimum of {min} replicas, although {target} needs fewer."))
                 .run("Lower the minimum", patch("minReplicas"))
         }
@@ -91,11 +92,11 @@ fn without_metrics(
     reason: &str,
     message: &str,
 ) -> Cause {
-    if reason == "ScalingDisabled" {
+    if reason == reason::SCALING_DISABLED {
         return Cause::new(format!("{object} does nothing because {target} is scaled to 0."))
             .run("Start it with one replica", format!("stay scale {} --replicas=1", argument(target)));
     }
-    if reason == "AmbiguousSelector" {
+    if reason == reason::AMBIGUOUS_SELECTOR {
         return Cause::new(format!(
             "{object} does nothing because another HorizontalPodAutoscaler scales the same pods."
         ))
@@ -117,7 +118,10 @@ fn without_metrics(
     }
     let is_new =
         |pod: &Pod| pod.meta().creation_timestamp.is_some_and(|time| snapshot.now - time.seconds < NEW_SECONDS);
-    let needs_adapter = matches!(reason, "FailedGetPodsMetric" | "FailedGetObjectMetric" | "FailedGetExternalMetric");
+    let needs_adapter = matches!(
+        reason,
+        reason::FAILED_GET_PODS_METRIC | reason::FAILED_GET_OBJECT_METRIC | reason::FAILED_GET_EXTERNAL_METRIC
+    );
     if !needs_adapter && pods.is_some_and(|pods| pods.iter().all(|pod| !is_ready(pod) || is_new(pod))) {
         return Cause::new(format!("{object} has no metrics of the pods of {target}: none is ready, or all are new."))
             .run("See whether they work", format!("stay why {}", argument(target)));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::{disruption::covers, pod::is_ready};
+use objects::{disruption::covers, pod::is_ready};
 use proto::{
     Kind,
     k8s::{core::v1::Pod, intstr::IntOrString, policy::v1::PodDisruptionBudget},

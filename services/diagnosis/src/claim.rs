@@ -1,7 +1,9 @@
 //! Why a PersistentVolumeClaim has no volume.
 
-use model::{
+use api_client::events::WARNING;
+use objects::{
     meta::is_deleting,
+    phase,
     pod::is_scheduled,
     volume::{
         self, NO_PROVISIONER, capacity, claim_class, claims_of, is_claimed, is_reserved_for, local, mismatch,
@@ -44,11 +46,11 @@ pub fn explain(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut S
     let status = claim.status.clone().unwrap_or_default();
     let spec = claim.spec.clone().unwrap_or_default();
     match status.phase.as_str() {
-        "Bound" => {
+        phase::claim::BOUND => {
             steps.ok(object, format!("is bound to the volume {}", spec.volume_name));
             return None;
         }
-        "Lost" => {
+        phase::claim::LOST => {
             steps.problem(object.clone(), format!("its volume {} is gone", spec.volume_name));
             let volume = &spec.volume_name;
             return Some(
@@ -144,7 +146,7 @@ fn no_volume(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Ste
         return Cause::new(format!("The claim {name:?} gets no volume: {volume:?} is free, and does not fit: {why}."))
             .advise("Create a PersistentVolume that fits, or create the claim again so that it requests less");
     }
-    if let Some(released) = of_class.iter().find(|volume| phase(volume) == "Released") {
+    if let Some(released) = of_class.iter().find(|volume| phase(volume) == phase::volume::RELEASED) {
         steps.problem(ObjectRef::of(&***released), "is released, and keeps the data of its former claim");
         let volume = &released.meta().name;
         let text = format!("The claim {name:?} gets no volume: {volume:?} still has the data of a deleted claim.");
@@ -195,7 +197,7 @@ fn by_event(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Step
     let name = &meta.name;
     let provisioner = snapshot.get::<StorageClass>("", class).present().map_or("", |class| &class.provisioner);
     let events = snapshot.events(PersistentVolumeClaim::KIND, &meta.namespace, name, &meta.uid);
-    let warning = events.iter().find(|event| event.r#type == "Warning");
+    let warning = events.iter().find(|event| event.r#type == WARNING);
     steps.problem(ObjectRef::of(claim), format!("waits for a volume of class {class:?}"));
     warning.or(events.first()).iter().for_each(|event| steps.evidence(&event.message));
     if let Some(warning) = warning {
@@ -217,18 +219,18 @@ pub fn explain_volume(_: &Snapshot, volume: &PersistentVolume, steps: &mut Steps
     let owner = volume.spec.as_ref().and_then(|spec| spec.claim_ref.clone()).unwrap_or_default();
     let owner = format!("{}/{}", owner.namespace, owner.name);
     match phase(volume) {
-        "Released" => {
+        phase::volume::RELEASED => {
             steps.problem(object, format!("its claim {owner} was deleted, and its data is kept"));
             let text = "and its reclaim policy keeps the data, so no other claim gets it";
             Some(release(volume, format!("The claim {owner} of the volume {name:?} was deleted, {text}.")))
         }
-        "Failed" => {
+        phase::volume::FAILED => {
             let message = volume.status.as_ref().map_or("", |status| &status.message);
             steps.problem(object, "could not be deleted");
             steps.evidence(message);
             Some(Cause::new(format!("The volume {name:?} could not be deleted: {}.", quoted(message))))
         }
-        "Bound" => {
+        phase::volume::BOUND => {
             steps.ok(object, format!("is bound to the claim {owner}"));
             None
         }

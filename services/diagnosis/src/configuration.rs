@@ -102,7 +102,7 @@ fn check<K: Stored>(
 
 fn references(pod: &Pod) -> Vec<Reference<'_>> {
     let mut found = Vec::new();
-    let spec = model::pod::spec(pod);
+    let spec = objects::pod::spec(pod);
     for volume in &spec.volumes {
         let Some(source) = &volume.volume_source else { continue };
         let user = format!("volume {:?}", volume.name);

@@ -1,6 +1,9 @@
 //! Why a container does not run, or is not ready.
 
-use model::pod::{container as container_named, is_sidecar, spec, status};
+use objects::{
+    pod::{container as container_named, is_sidecar, spec, status},
+    reason,
+};
 use proto::k8s::core::v1::{Container, ContainerStatus, Pod};
 
 use crate::{
@@ -13,7 +16,7 @@ use crate::{
 };
 
 /// Reasons of a container that the runtime could not start.
-const START_FAILED: [&str; 3] = ["CreateContainerError", "RunContainerError", "StartError"];
+const START_FAILED: [&str; 3] = [reason::CREATE_CONTAINER_ERROR, reason::RUN_CONTAINER_ERROR, reason::START_ERROR];
 
 /// The first container that keeps the pod from being ready. Init containers run one after another, before the others.
 pub fn explain(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Cause> {
@@ -57,11 +60,11 @@ fn rank(status: &ContainerStatus) -> usize {
 /// The container whose rule restarts all is in back-off, and is the cause.
 fn restarts_for_another(status: &ContainerStatus) -> bool {
     let waiting = status.state.as_ref().and_then(|state| state.waiting.as_ref());
-    waiting.is_some_and(|waiting| waiting.reason == "RestartingAllContainers")
+    waiting.is_some_and(|waiting| waiting.reason == reason::RESTARTING_ALL_CONTAINERS)
 }
 
 fn is_creating(reason: &str) -> bool {
-    matches!(reason, "" | "ContainerCreating" | "PodInitializing")
+    matches!(reason, "" | reason::CONTAINER_CREATING | reason::POD_INITIALIZING)
 }
 
 /// `None` for a container that has completed.
@@ -79,7 +82,7 @@ fn of_status(snapshot: &Snapshot, pod: &Pod, status: &ContainerStatus, steps: &m
     };
     let (reason, message) = (waiting.reason.as_str(), waiting.message.as_str());
     match (reason, last) {
-        ("CrashLoopBackOff", Some(last)) => {
+        (reason::CRASH_LOOP_BACK_OFF, Some(last)) => {
             return exit::explain(snapshot, pod, &container, last, status.restart_count, steps);
         }
         (reason, _) if is_creating(reason) => return Some(mount::explain(snapshot, pod, message, steps)),

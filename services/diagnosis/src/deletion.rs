@@ -1,6 +1,7 @@
 //! Why a pod that was deleted does not end.
 
-use model::{pod::spec, table::span};
+use model::table::span;
+use objects::pod::spec;
 use proto::{
     Kind,
     k8s::core::v1::{Node, Pod},

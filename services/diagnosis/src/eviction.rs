@@ -1,7 +1,7 @@
 //! Why the kubelet has evicted a pod: its node was short of something, or it was over a limit of its own.
 
-use model::{
-    condition::is_true,
+use objects::{
+    condition::{self, is_true},
     pod::{spec, status},
     resources::pod_limits,
 };
@@ -18,12 +18,12 @@ const STORAGE: &str = "ephemeral-storage";
 /// What a node can be short of, and its name in a sentence.
 const RESOURCES: [(&str, &str); 4] =
     [("memory", "memory"), (STORAGE, "disk space"), ("pids", "process ids"), ("inodes", "inodes")];
-const PRESSURES: [&str; 3] = ["MemoryPressure", "DiskPressure", "PIDPressure"];
+const PRESSURES: [&str; 3] = [condition::MEMORY_PRESSURE, condition::DISK_PRESSURE, condition::PID_PRESSURE];
 
 pub fn explain(pod: &Pod) -> Cause {
     let (object, node, message) = (ObjectRef::of(pod), &spec(pod).node_name, &status(pod).message);
     let cause = Cause::new(format!("{object} was evicted: {}.", quoted(message)));
-    if is_true(&status(pod).conditions, "DisruptionTarget") {
+    if is_true(&status(pod).conditions, condition::DISRUPTION_TARGET) {
         return shortage(pod, message).unwrap_or(cause);
     }
     let pressures: Vec<&str> = PRESSURES.into_iter().filter(|pressure| mentions(message, pressure)).collect();

@@ -1,7 +1,8 @@
 //! Why a container has ended, by its exit code, its log and what the kubelet did to it.
 
 use api_client::events::EventCause;
-use model::{pod::spec, resources::Resources, table::span};
+use model::table::span;
+use objects::{pod::spec, reason, resources::Resources};
 use proto::{
     Kind,
     k8s::core::v1::{Container, ContainerStateTerminated, Event, Pod},
@@ -39,13 +40,13 @@ pub fn explain(
         1 => ", 1 restart".to_owned(),
         restarts => format!(", {restarts} restarts"),
     };
-    let reason = if ended.reason.is_empty() { "Error" } else { &ended.reason };
+    let reason = if ended.reason.is_empty() { reason::ERROR } else { &ended.reason };
     steps.problem(ObjectRef::of(pod), format!("container {name:?} has ended: {reason}, exit code {code}{often}"));
     steps.evidence(&ended.message);
-    if ended.reason == "OOMKilled" {
+    if ended.reason == reason::OOM_KILLED {
         return Some(out_of_memory(pod, container));
     }
-    if ended.reason == "ContainerCannotRun" {
+    if ended.reason == reason::CONTAINER_CANNOT_RUN {
         return Some(not_started(pod, container, &ended.message));
     }
     if let Some(killing) = killing(snapshot, pod, name, ended) {
@@ -81,7 +82,7 @@ fn killing<'a>(snapshot: &'a Snapshot, pod: &Pod, name: &str, ended: &ContainerS
     let finished = ended.finished_at.as_ref().map_or(snapshot.now, |time| time.seconds);
     let meta = pod.meta();
     let is_its_end = |event: &&Event| {
-        event.reason == "Killing"
+        event.reason == reason::KILLING
             && probe::is_of(event, name)
             && (started - SLACK_SECONDS..=finished + SLACK_SECONDS).contains(&last_seen(event))
     };

@@ -1,7 +1,7 @@
 //! From an object to its explanation.
 
 use api_client::Target;
-use model::meta::is_deleting;
+use objects::meta::is_deleting;
 use proto::{
     Kind, Resource,
     k8s::{

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use model::{
+use model::table::span;
+use objects::{
+    finalizer::{CUSTOM_RESOURCE_CLEANUP, FOREGROUND_DELETION, ORPHAN},
     job::TRACKING_FINALIZER,
     meta::is_deleting,
     pod::is_scheduled,
-    table::span,
     volume::{CLAIM_PROTECTION, VOLUME_PROTECTION, claims_of, local},
 };
 use proto::{
@@ -25,9 +26,6 @@ use crate::{
     steps::{Cause, Steps},
 };
 
-const FOREGROUND: &str = "foregroundDeletion";
-const ORPHAN: &str = "orphan";
-const DEFINITION_CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
 /// Words in the names of finalizers and programs that say nothing of the program.
 const COMMON_WORDS: [&str; 21] = [
     "finalizer",
@@ -66,10 +64,10 @@ pub fn explain(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, steps
         CLAIM_PROTECTION => claim_in_use(snapshot, object, steps),
         VOLUME_PROTECTION => volume_in_use(snapshot, object, steps),
         local::FOLDER => folder(snapshot, object, steps),
-        FOREGROUND => dependents(snapshot, object, meta, steps),
+        FOREGROUND_DELETION => dependents(snapshot, object, meta, steps),
         ORPHAN => Cause::normal(format!("{object} is gone once its dependents no longer name it as their owner.")),
         TRACKING_FINALIZER => Cause::normal(format!("{object} is gone once its Job has counted it.")),
-        DEFINITION_CLEANUP => Cause::new(format!("{object} is still there because some of its objects exist."))
+        CUSTOM_RESOURCE_CLEANUP => Cause::new(format!("{object} is still there because some of its objects exist."))
             .run("List them", format!("stay get {} -A", object.name))
             .advise("Ask of each why it is still there: stay why TYPE/NAME"),
         _ => by_program(snapshot, object, meta, finalizer, steps),
@@ -159,12 +157,12 @@ fn by_program(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, finali
     };
     let is_program = |pod: &&Arc<Pod>| {
         let meta = pod.meta();
-        let images = model::pod::containers(pod).map(|container| container.image.to_lowercase());
+        let images = objects::pod::containers(pod).map(|container| container.image.to_lowercase());
         let names: Vec<String> = [meta.name.clone(), meta.namespace.clone()].into_iter().chain(images).collect();
         words.iter().any(|word| names.iter().any(|name| name.contains(word)))
     };
     let programs: Vec<&Arc<Pod>> = pods.into_iter().filter(is_program).collect();
-    let ready = programs.iter().find(|pod| model::pod::is_ready(pod));
+    let ready = programs.iter().find(|pod| objects::pod::is_ready(pod));
     match (ready, programs.first()) {
         (Some(program), _) => {
             let program = ObjectRef::of(&***program);

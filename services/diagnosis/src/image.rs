@@ -1,5 +1,6 @@
 //! Why an image cannot be pulled, by what the registry or the container runtime says.
 
+use objects::reason;
 use proto::{
     Kind,
     k8s::core::v1::{Container, Pod, Secret, ServiceAccount},
@@ -14,22 +15,24 @@ use crate::{
 };
 
 /// The reasons of a container that waits for its image.
-pub const REASONS: [&str; 4] = ["ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull"];
+pub const REASONS: [&str; 4] =
+    [reason::ERR_IMAGE_PULL, reason::IMAGE_PULL_BACK_OFF, reason::INVALID_IMAGE_NAME, reason::ERR_IMAGE_NEVER_PULL];
 const DOCKER_HUB: &str = "docker.io";
 
 pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &str, message: &str) -> Cause {
     let (image, name) = (&container.image, &container.name);
-    let (registry, node) = (registry(image), &model::pod::spec(pod).node_name);
+    let (registry, node) = (registry(image), &objects::pod::spec(pod).node_name);
     let cause = |why: String| Cause::new(format!("Container {name:?} of {} cannot start: {why}.", ObjectRef::of(pod)));
     let other_image = |text: &str| remedies::set(pod, text, "image", &format!("{name}=IMAGE"));
 
-    if reason == "ErrImageNeverPull" {
+    if reason == reason::ERR_IMAGE_NEVER_PULL {
         let field = remedies::field(pod, &format!("containers[{name}].imagePullPolicy"));
         return cause(format!("{node} does not have the image {image:?}, and imagePullPolicy is Never"))
             .run("Copy the image to the nodes", "stay image import ARCHIVE")
             .advise(format!("Or let it be pulled: set {field} to IfNotPresent"));
     }
-    let error = if reason == "InvalidImageName" { Some(PullError::InvalidName) } else { PullError::of(message) };
+    let error =
+        if reason == reason::INVALID_IMAGE_NAME { Some(PullError::InvalidName) } else { PullError::of(message) };
     match error {
         Some(PullError::InvalidName) => {
             cause(format!("{image:?} is not a valid image name")).with([other_image("Correct the name")])
@@ -84,7 +87,7 @@ fn refused(snapshot: &Snapshot, pod: &Pod, container: &Container, registry: &str
         container.name,
         ObjectRef::of(pod)
     );
-    let secrets = &model::pod::spec(pod).image_pull_secrets;
+    let secrets = &objects::pod::spec(pod).image_pull_secrets;
     if secrets.is_empty() {
         return Cause::new(format!("{start}. It is private or does not exist, and the pod has no imagePullSecrets."))
             .with(credentials(pod, registry, "If it is private, store its credentials"));
@@ -101,7 +104,7 @@ fn refused(snapshot: &Snapshot, pod: &Pod, container: &Container, registry: &str
 }
 
 fn credentials(pod: &Pod, registry: &str, text: &str) -> [Remedy; 2] {
-    let (namespace, spec) = (&pod.meta().namespace, model::pod::spec(pod));
+    let (namespace, spec) = (&pod.meta().namespace, objects::pod::spec(pod));
     let account = if spec.service_account_name.is_empty() { "default" } else { &spec.service_account_name };
     let account = argument(&ObjectRef::named::<ServiceAccount>(namespace, account));
     let patch = r#"'{"imagePullSecrets":[{"name":"registry"}]}'"#;

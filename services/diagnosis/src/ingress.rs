@@ -1,5 +1,6 @@
 //! Why an Ingress leads nowhere: its backends, its certificate, its class, its controller.
 
+use objects::annotation::{INGRESS_CLASS, IS_DEFAULT_INGRESS_CLASS};
 use proto::{
     Kind,
     k8s::{
@@ -15,10 +16,6 @@ use crate::{
     snapshot::{Found, Snapshot},
     steps::{Cause, Steps},
 };
-
-const IS_DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
-/// The class, before it had a field.
-const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 
 pub fn explain(snapshot: &Snapshot, ingress: &Ingress, steps: &mut Steps) -> Option<Cause> {
     let (object, spec) = (ObjectRef::of(ingress), ingress.spec.clone().unwrap_or_default());
@@ -43,14 +40,15 @@ pub fn explain(snapshot: &Snapshot, ingress: &Ingress, steps: &mut Steps) -> Opt
         steps.ok(object, "has an address, and its Services work");
         return None;
     }
-    let named = spec.ingress_class_name.as_ref().or_else(|| ingress.meta().annotations.get(CLASS_ANNOTATION));
+    let named = spec.ingress_class_name.as_ref().or_else(|| ingress.meta().annotations.get(INGRESS_CLASS));
     of_class(snapshot, &object, named.map(String::as_str), steps)
 }
 
 /// Everything behind the Ingress works, and no controller has given it an address.
 fn of_class(snapshot: &Snapshot, object: &ObjectRef, named: Option<&str>, steps: &mut Steps) -> Option<Cause> {
     let classes = snapshot.list::<IngressClass>("")?;
-    let is_default = |class: &IngressClass| class.meta().annotations.get(IS_DEFAULT).is_some_and(|it| it == "true");
+    let is_default =
+        |class: &IngressClass| class.meta().annotations.get(IS_DEFAULT_INGRESS_CLASS).is_some_and(|it| it == "true");
     let class = match named {
         Some(name) => classes.iter().find(|class| class.meta().name == name),
         None => classes.iter().find(|class| is_default(class)),

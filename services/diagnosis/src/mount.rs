@@ -1,8 +1,9 @@
 //! Why a pod that has a node does not start: its volumes, its network, or a kubelet that is silent.
 
-use model::{
+use model::table::span;
+use objects::{
     pod::{is_scheduled, is_terminal, spec},
-    table::span,
+    reason::{self, FAILED_CREATE_POD_SANDBOX},
     volume::{claims_of, has_access_mode},
 };
 use proto::{
@@ -23,17 +24,17 @@ use crate::{
 
 /// Until then, a pod without a warning is just starting.
 const START_SECONDS: i64 = 60;
-const SANDBOX: &str = "FailedCreatePodSandBox";
 
 /// `message` is that of the container's waiting state: why its volumes cannot be mounted.
 pub fn explain(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps) -> Cause {
     let (object, node) = (ObjectRef::of(pod), &spec(pod).node_name);
-    let warning = snapshot.warning(pod, &["FailedMount", "FailedAttachVolume", SANDBOX]);
+    let warning =
+        snapshot.warning(pod, &[reason::FAILED_MOUNT, reason::FAILED_ATTACH_VOLUME, FAILED_CREATE_POD_SANDBOX]);
     let said = if message.is_empty() { warning.map_or("", |event| &event.message) } else { message };
     if said.is_empty() {
         return starting(snapshot, pod, steps);
     }
-    let is_sandbox = message.is_empty() && warning.is_some_and(|event| event.reason == SANDBOX);
+    let is_sandbox = message.is_empty() && warning.is_some_and(|event| event.reason == FAILED_CREATE_POD_SANDBOX);
     let what = if is_sandbox { "its sandbox cannot be created" } else { "its volumes cannot be mounted" };
     steps.problem(object.clone(), format!("is on {node}; {what}"));
     steps.evidence(said);
@@ -69,7 +70,7 @@ fn claims<'a>(snapshot: &'a Snapshot, pod: &Pod) -> Vec<&'a PersistentVolumeClai
 
 /// The pods on other nodes that use a volume which cannot be attached here as well.
 fn users_elsewhere<'a>(snapshot: &'a Snapshot, pod: &Pod) -> Vec<&'a str> {
-    if snapshot.warning(pod, &["FailedAttachVolume"]).is_none() {
+    if snapshot.warning(pod, &[reason::FAILED_ATTACH_VOLUME]).is_none() {
         return Vec::new();
     }
     let mut exclusive = claims(snapshot, pod);
@@ -100,7 +101,7 @@ fn starting(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
     let node = &spec(pod).node_name;
     let events = snapshot.events(Pod::KIND, &meta.namespace, &meta.name, &meta.uid);
     // Later events say that it is done, or has failed.
-    let pulls: Vec<&&Event> = events.iter().take_while(|event| event.reason == "Pulling").collect();
+    let pulls: Vec<&&Event> = events.iter().take_while(|event| event.reason == reason::PULLING).collect();
     if let (Some(pulling), Some(begin)) = (pulls.first(), pulls.last()) {
         let time = span((snapshot.now - last_seen(begin)).max(0));
         steps.problem(object.clone(), format!("is on {node}, which has pulled an image for {time}"));
@@ -124,7 +125,7 @@ fn starting(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
 fn unbound(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Cause> {
     let namespace = &pod.meta().namespace;
     claims_of(pod).into_iter().find_map(|used| match snapshot.get::<PersistentVolumeClaim>(namespace, &used.claim) {
-        Found::Present(found) if !model::volume::is_bound(found) => claim::explain(snapshot, found, steps),
+        Found::Present(found) if !objects::volume::is_bound(found) => claim::explain(snapshot, found, steps),
         Found::Absent => Some(claim::missing(pod, &used.claim, steps)),
         _ => None,
     })

@@ -1,7 +1,11 @@
 //! Why a namespace that was deleted does not end.
 
 use api_client::Target;
-use model::{condition::find, meta::is_deleting, table::span};
+use model::table::span;
+use objects::{
+    condition::{self, find},
+    meta::is_deleting,
+};
 use proto::{
     Kind,
     k8s::core::v1::{Namespace, Pod},
@@ -23,9 +27,9 @@ pub fn explain(snapshot: &Snapshot, namespace: &Namespace, steps: &mut Steps) ->
     }
     let since = span(meta.deletion_timestamp.as_ref().map_or(0, |time| snapshot.now - time.seconds).max(0));
     let conditions = namespace.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
-    let problem = |kind: &str| find(conditions, kind).filter(|condition| condition.status == "True");
+    let problem = |kind: &str| find(conditions, kind).filter(|condition| condition.status == condition::TRUE);
     steps.problem(object.clone(), format!("was deleted {since} ago"));
-    if let Some(condition) = problem("NamespaceDeletionDiscoveryFailure") {
+    if let Some(condition) = problem(condition::NAMESPACE_DELETION_DISCOVERY_FAILURE) {
         steps.evidence(&condition.message);
         let why = quoted(&condition.message);
         return Some(
@@ -33,13 +37,13 @@ pub fn explain(snapshot: &Snapshot, namespace: &Namespace, steps: &mut Steps) ->
                 .run("See whether the masters work", "stay doctor"),
         );
     }
-    if let Some(condition) = problem("NamespaceContentRemaining") {
+    if let Some(condition) = problem(condition::NAMESPACE_CONTENT_REMAINING) {
         steps.evidence(&condition.message);
         if let Some(cause) = remaining(snapshot, &meta.name, &condition.message, steps) {
             return Some(cause.after(format!("{object} does not end while anything is left in it.")));
         }
     }
-    if let Some(condition) = problem("NamespaceDeletionContentFailure") {
+    if let Some(condition) = problem(condition::NAMESPACE_DELETION_CONTENT_FAILURE) {
         steps.evidence(&condition.message);
         let why = quoted(&condition.message);
         return Some(Cause::new(format!("{object} is still there because its content cannot be deleted: {why}.")));
@@ -48,7 +52,7 @@ pub fn explain(snapshot: &Snapshot, namespace: &Namespace, steps: &mut Steps) ->
         return Some(finalizer::explain(snapshot, &object, meta, steps));
     }
     let finalizers = namespace.spec.as_ref().map(|spec| spec.finalizers.as_slice()).unwrap_or_default();
-    Some(match finalizers.iter().find(|finalizer| *finalizer != "kubernetes") {
+    Some(match finalizers.iter().find(|finalizer| *finalizer != objects::finalizer::NAMESPACE) {
         Some(foreign) => Cause::new(format!(
             "{object} is still there until the controller of its finalizer {foreign:?} has cleaned up."
         ))

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use ipnet::IpNet;
-use model::{pod::port_number, selector::Labels};
+use objects::{pod::port_number, selector::Labels};
 use proto::{
     Kind,
     k8s::{
@@ -95,7 +95,7 @@ pub fn refusal(snapshot: &Snapshot, client: &Pod, pod: &Pod, (port, protocol): (
 /// Whether a rule of a policy in the namespace `own` means a pod.
 fn is_peer(snapshot: &Snapshot, own: &str, peer: &NetworkPolicyPeer, pod: &Pod) -> bool {
     if let Some(block) = &peer.ip_block {
-        return contains(block, &model::pod::status(pod).pod_ip);
+        return contains(block, &objects::pod::status(pod).pod_ip);
     }
     let meta = pod.meta();
     let is_in_namespace = match &peer.namespace_selector {

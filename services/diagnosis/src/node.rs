@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use model::{
-    condition::{CERTIFICATE_OVERDUE, KERNEL_LACKS, find, is_true},
+use model::table::span;
+use objects::{
+    condition::{self, CERTIFICATE_OVERDUE, KERNEL_LACKS, find, is_true},
     disruption::covers,
     meta::controller_of,
     pod::{is_terminal, spec},
-    table::span,
 };
 use proto::{
     Kind,
@@ -32,16 +32,16 @@ fn conditions(node: &Node) -> &[NodeCondition] {
 }
 
 pub fn is_ready(node: &Node) -> bool {
-    is_true(conditions(node), "Ready")
+    is_true(conditions(node), condition::READY)
 }
 
 pub fn explain(snapshot: &Snapshot, node: &Node, steps: &mut Steps) -> Option<Cause> {
     let (object, name) = (ObjectRef::of(node), &node.meta().name);
     let conditions = conditions(node);
-    let ready = find(conditions, "Ready");
+    let ready = find(conditions, condition::READY);
     match ready.map(|ready| ready.status.as_str()) {
-        Some("True") => {}
-        Some("False") => {
+        Some(condition::TRUE) => {}
+        Some(condition::FALSE) => {
             let message = ready.map_or("", |ready| &ready.message);
             steps.problem(object, "is not ready");
             steps.evidence(message);
@@ -53,7 +53,7 @@ pub fn explain(snapshot: &Snapshot, node: &Node, steps: &mut Steps) -> Option<Ca
         return Some(cause);
     }
     let lacking = conditions.iter().find(|condition| {
-        condition.status == "True"
+        condition.status == condition::TRUE
             && (condition.r#type.starts_with(KERNEL_LACKS) || condition.r#type == CERTIFICATE_OVERDUE)
     });
     if let Some(lacking) = lacking {
@@ -105,9 +105,13 @@ fn silent(snapshot: &Snapshot, object: ObjectRef, ready: Option<&NodeCondition>,
 /// The node lacks something that pods use.
 fn pressure(name: &str, conditions: &[NodeCondition], object: &ObjectRef, steps: &mut Steps) -> Option<Cause> {
     let pressures = [
-        ("MemoryPressure", "memory", "stay top pods -A --sort-by=memory".to_owned()),
-        ("DiskPressure", "disk space", format!("stay image list --node={name}")),
-        ("PIDPressure", "process ids", format!("stay get pods -A -o wide --field-selector=spec.nodeName={name}")),
+        (condition::MEMORY_PRESSURE, "memory", "stay top pods -A --sort-by=memory".to_owned()),
+        (condition::DISK_PRESSURE, "disk space", format!("stay image list --node={name}")),
+        (
+            condition::PID_PRESSURE,
+            "process ids",
+            format!("stay get pods -A -o wide --field-selector=spec.nodeName={name}"),
+        ),
     ];
     let (kind, what, see) = pressures.into_iter().find(|(kind, ..)| is_true(conditions, kind))?;
     steps.problem(object.clone(), format!("is ready, and short of {what}"));

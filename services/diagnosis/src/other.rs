@@ -1,7 +1,7 @@
 //! Objects of all other kinds, such as custom resources: their conditions say what their controller found.
 
-use api_client::DynamicObject;
-use model::meta::is_deleting;
+use api_client::{DynamicObject, events::WARNING};
+use objects::{condition, meta::is_deleting};
 use serde_json::Value;
 
 use crate::{
@@ -13,20 +13,20 @@ use crate::{
 
 /// Conditions that are false while something is wrong.
 const WANTED: [&str; 11] = [
-    "Ready",
-    "Available",
+    condition::READY,
+    condition::AVAILABLE,
     "Synced",
     "Healthy",
-    "Established",
-    "NamesAccepted",
+    condition::ESTABLISHED,
+    condition::NAMES_ACCEPTED,
     "Accepted",
     "Programmed",
     "Reconciled",
     "ResolvedRefs",
-    "Succeeded",
+    condition::SUCCEEDED,
 ];
 /// Conditions that are true while something is wrong.
-const UNWANTED: [&str; 5] = ["Failed", "Degraded", "Stalled", "Error", "Invalid"];
+const UNWANTED: [&str; 5] = [condition::FAILED, "Degraded", "Stalled", "Error", "Invalid"];
 
 pub fn explain(snapshot: &Snapshot, found: &DynamicObject, steps: &mut Steps) -> Option<Cause> {
     let meta = &found.metadata;
@@ -50,7 +50,7 @@ pub fn explain(snapshot: &Snapshot, found: &DynamicObject, steps: &mut Steps) ->
         return Some(Cause::new(format!("{object} does not work, its controller reports: {why}.")));
     }
     let events = snapshot.events(&found.kind, &meta.namespace, &meta.name, &meta.uid);
-    if let Some(warning) = events.first().filter(|event| event.r#type == "Warning") {
+    if let Some(warning) = events.first().filter(|event| event.r#type == WARNING) {
         steps.problem(object.clone(), format!("its last event is a warning: {}", warning.reason));
         steps.evidence(&warning.message);
         return Some(Cause::new(format!("{object} has a problem: {}.", quoted(&warning.message))));
@@ -63,8 +63,8 @@ pub fn explain(snapshot: &Snapshot, found: &DynamicObject, steps: &mut Steps) ->
 fn is_problem(condition: &Value) -> bool {
     let kind = condition["type"].as_str().unwrap_or_default();
     match condition["status"].as_str() {
-        Some("False") => WANTED.contains(&kind),
-        Some("True") => UNWANTED.contains(&kind),
+        Some(condition::FALSE) => WANTED.contains(&kind),
+        Some(condition::TRUE) => UNWANTED.contains(&kind),
         _ => false,
     }
 }

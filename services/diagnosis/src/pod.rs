@@ -1,8 +1,9 @@
 //! Why a pod does not run, or is not ready.
 
-use model::{
+use model::table::span;
+use objects::{
     pod::{self, phase, spec, status},
-    table::span,
+    reason,
 };
 use proto::{
     Kind,
@@ -57,7 +58,7 @@ pub fn recent_failure(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Opti
     let last = |status: &ContainerStatus| status.last_state.as_ref()?.terminated.clone();
     let ended_at = |ended: &ContainerStateTerminated| ended.finished_at.as_ref().map_or(0, |time| time.seconds);
     let is_recent_failure = |ended: &ContainerStateTerminated| {
-        (ended.exit_code != 0 || ended.reason == "OOMKilled") && snapshot.now - ended_at(ended) < RECENT_SECONDS
+        (ended.exit_code != 0 || ended.reason == reason::OOM_KILLED) && snapshot.now - ended_at(ended) < RECENT_SECONDS
     };
     let statuses = status(pod).container_statuses.iter();
     let (status, ended) =
@@ -73,7 +74,7 @@ fn gates(pod: &Pod, steps: &mut Steps) -> Cause {
     let object = ObjectRef::of(pod);
     let conditions = &status(pod).conditions;
     let gates = spec(pod).readiness_gates.iter().map(|gate| gate.condition_type.as_str());
-    let missing: Vec<&str> = gates.filter(|gate| !model::condition::is_true(conditions, gate)).collect();
+    let missing: Vec<&str> = gates.filter(|gate| !objects::condition::is_true(conditions, gate)).collect();
     let is_running = |status: &&ContainerStatus| status.state.as_ref().is_some_and(|state| state.running.is_some());
     let (all, running) = (spec(pod).containers.len(), status(pod).container_statuses.iter().filter(is_running).count());
     if running < all {
@@ -94,7 +95,7 @@ fn gates(pod: &Pod, steps: &mut Steps) -> Cause {
 fn failed(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
     let (object, reported) = (ObjectRef::of(pod), status(pod));
     let (reason, message) = (reported.reason.as_str(), quoted(&reported.message));
-    let next = match model::meta::controller_of(pod.meta()) {
+    let next = match objects::meta::controller_of(pod.meta()) {
         Some(_) => (
             "Delete what is left of it; its controller has created another",
             format!("stay delete {}", argument(&object)),
@@ -116,14 +117,14 @@ fn failed(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
                 Cause::new(format!("{object} has failed, and its status does not say why.")).run(next.0, next.1)
             })
         }
-        "Evicted" => {
+        reason::EVICTED => {
             steps.problem(object.clone(), "was evicted from its node");
             steps.evidence(&reported.message);
             let cause = eviction::explain(pod);
             let is_named = cause.remedies.iter().any(|remedy| remedy.command == next.1);
             if is_named { cause } else { cause.run(next.0, next.1) }
         }
-        "DeadlineExceeded" => {
+        reason::DEADLINE_EXCEEDED => {
             steps.problem(object.clone(), "ran longer than its deadline");
             steps.evidence(&reported.message);
             Cause::new(format!("{object} was ended because it ran longer than its activeDeadlineSeconds."))

@@ -1,7 +1,8 @@
 //! Containers that run, and whose probes fail.
 
 use api_client::events::{EventCause, ProbeFailure, ProbeType};
-use model::{pod::port_number, table::span};
+use model::table::span;
+use objects::{pod::port_number, reason};
 use proto::{
     Kind,
     k8s::{
@@ -31,7 +32,7 @@ pub fn is_of(event: &Event, container: &str) -> bool {
 fn last_failure<'a>(snapshot: &'a Snapshot, pod: &Pod, container: &str, kind: ProbeType) -> Option<&'a Event> {
     let meta = pod.meta();
     let events = snapshot.events(Pod::KIND, &meta.namespace, &meta.name, &meta.uid);
-    let mut failures = events.into_iter().filter(|event| event.reason == "Unhealthy" && is_of(event, container));
+    let mut failures = events.into_iter().filter(|event| event.reason == reason::UNHEALTHY && is_of(event, container));
     failures
         .find(|event| !matches!(EventCause::of(event), Some(EventCause::ProbeFailed { probe, .. }) if probe != kind))
 }

@@ -1,6 +1,6 @@
 //! Which limits of a ResourceQuota are reached.
 
-use model::resources::Resources;
+use objects::resources::Resources;
 use proto::k8s::core::v1::ResourceQuota;
 
 use crate::{

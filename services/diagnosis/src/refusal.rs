@@ -8,6 +8,7 @@ pub mod quota;
 mod webhook;
 
 use api_client::events::EventCause;
+use objects::{label, reason};
 use proto::{
     Kind,
     k8s::{
@@ -25,8 +26,6 @@ use crate::{
     steps::{Cause, Steps, quoted},
 };
 
-const ENFORCE: &str = "pod-security.kubernetes.io/enforce";
-
 /// A create that the API server has refused.
 #[derive(Default)]
 pub struct FailedCreate<'a> {
@@ -42,7 +41,7 @@ pub struct FailedCreate<'a> {
 impl<'a> FailedCreate<'a> {
     /// The last pod that the controller of an object could not create.
     pub fn last<K: Kind>(snapshot: &'a Snapshot, owner: &K, template: Option<&'a PodTemplateSpec>) -> Option<Self> {
-        Some(Self { template, ..Self::of(snapshot.warning(owner, &["FailedCreate"])?) })
+        Some(Self { template, ..Self::of(snapshot.warning(owner, &[reason::FAILED_CREATE])?) })
     }
 
     pub fn of(event: &'a Event) -> Self {
@@ -94,7 +93,7 @@ fn by_built_in_rule(
 }
 
 fn missing_reference(snapshot: &Snapshot, workload: &ObjectRef, pod: &Pod, message: &str) -> Option<Cause> {
-    let (namespace, spec) = (&workload.namespace, model::pod::spec(pod));
+    let (namespace, spec) = (&workload.namespace, objects::pod::spec(pod));
     let (account, class) = (&spec.service_account_name, &spec.priority_class_name);
     if mentions(message, account) && snapshot.get::<ServiceAccount>(namespace, account).is_absent() {
         return Some(
@@ -114,13 +113,14 @@ fn missing_reference(snapshot: &Snapshot, workload: &ObjectRef, pod: &Pod, messa
 fn pod_security(snapshot: &Snapshot, workload: &ObjectRef, message: &str) -> Option<Cause> {
     let namespace = &workload.namespace;
     let labels = &snapshot.get::<Namespace>("", namespace).present()?.meta().labels;
-    let level = labels.get(ENFORCE)?;
-    let version = labels.get(&format!("{ENFORCE}-version")).map_or("latest", String::as_str);
+    let enforce = format!("{}enforce", label::POD_SECURITY_PREFIX);
+    let level = labels.get(&enforce)?;
+    let version = labels.get(&format!("{enforce}-version")).map_or("latest", String::as_str);
     let (_, after) = message.split_once(&format!("{level}:{version}"))?;
     let violations = after.trim_start_matches(|char: char| !char.is_alphanumeric());
     let violations = quoted(if violations.is_empty() { message } else { violations });
     let why = format!("the namespace enforces the Pod Security level {level}, and they violate it: {violations}");
-    let relabel = format!("stay label namespace {namespace} {ENFORCE}=LEVEL --overwrite");
+    let relabel = format!("stay label namespace {namespace} {enforce}=LEVEL --overwrite");
     Some(no_pods(workload, &why).advise(correct(workload)).run("Or allow more in this namespace", relabel))
 }
 

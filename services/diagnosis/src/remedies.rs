@@ -1,6 +1,6 @@
 //! Commands that change what a pod is made of: most of its own fields are fixed once it exists.
 
-use model::meta::controller_of;
+use objects::{label::POD_TEMPLATE_HASH, meta::controller_of};
 use proto::{
     Kind,
     k8s::{
@@ -12,8 +12,6 @@ use proto::{
 
 use crate::report::{ObjectRef, Remedy};
 
-/// Label of a Deployment's pods, and the end of their ReplicaSet's name.
-const TEMPLATE_HASH: &str = "pod-template-hash";
 /// Digits at the end of the name of a CronJob's Job: the minute for which it was created.
 const MINUTE_DIGITS: usize = 8;
 
@@ -22,7 +20,7 @@ const MINUTE_DIGITS: usize = 8;
 pub fn template_owner(pod: &Pod) -> ObjectRef {
     let meta = pod.meta();
     let Some(owner) = controller_of(meta) else { return ObjectRef::of(pod) };
-    let hash = meta.labels.get(TEMPLATE_HASH).map(|hash| format!("-{hash}"));
+    let hash = meta.labels.get(POD_TEMPLATE_HASH).map(|hash| format!("-{hash}"));
     let deployment = hash.and_then(|hash| owner.name.strip_suffix(&hash)).filter(|_| owner.kind == ReplicaSet::KIND);
     if let Some(deployment) = deployment {
         return ObjectRef::named::<Deployment>(&meta.namespace, deployment);
@@ -102,7 +100,7 @@ mod tests {
         let owner = |kind: &str, name: &str| {
             let mut pod = Pod::default();
             pod.meta_mut().namespace = "shop".into();
-            pod.meta_mut().labels.insert(TEMPLATE_HASH.into(), "6d4b75cb6d".into());
+            pod.meta_mut().labels.insert(POD_TEMPLATE_HASH.into(), "6d4b75cb6d".into());
             let (kind, name) = (kind.to_owned(), name.to_owned());
             pod.meta_mut().owner_references =
                 vec![OwnerReference { kind, name, controller: Some(true), ..Default::default() }];

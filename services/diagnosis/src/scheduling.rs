@@ -3,10 +3,12 @@
 pub mod cluster;
 mod reasons;
 
-use model::{
+use model::table::span;
+use objects::{
+    condition,
     node::NAME_FIELD,
     pod::{spec, status},
-    table::span,
+    taint,
     volume::claims_of,
 };
 use proto::{
@@ -45,7 +47,7 @@ pub struct Unfit {
 
 pub fn explain(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Cause> {
     let object = ObjectRef::of(pod);
-    let condition = model::condition::find(&status(pod).conditions, "PodScheduled");
+    let condition = objects::condition::find(&status(pod).conditions, condition::POD_SCHEDULED);
     let message = condition.map_or("", |condition| &condition.message);
     let gates: Vec<&str> = spec(pod).scheduling_gates.iter().map(|gate| gate.name.as_str()).collect();
     if !gates.is_empty() {
@@ -167,7 +169,7 @@ pub fn of_claims(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Ca
         let reference = ObjectRef::named::<PersistentVolumeClaim>(namespace, &used.claim);
         match snapshot.get::<PersistentVolumeClaim>(namespace, &used.claim) {
             Found::Absent if !used.is_ephemeral => return Some(claim::missing(pod, &used.claim, steps)),
-            Found::Present(found) if !model::volume::is_bound(found) && !steps.has(&reference) => {
+            Found::Present(found) if !objects::volume::is_bound(found) && !steps.has(&reference) => {
                 if claim::waits_for_consumer(snapshot, found) {
                     continue;
                 }
@@ -182,7 +184,7 @@ pub fn of_claims(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Ca
 
 /// Where all nodes are down, the question is why they are.
 fn silent_nodes(snapshot: &Snapshot, unfit: &[Unfit], count: usize, steps: &mut Steps) -> Option<Cause> {
-    let keys = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
+    let keys = [taint::NOT_READY, taint::UNREACHABLE];
     let is_down =
         |unfit: &&Unfit| matches!(Reason::parse(&unfit.reason), Some(Reason::Taint { key, .. }) if keys.contains(&key));
     let down: Vec<&Unfit> = unfit.iter().filter(is_down).collect();

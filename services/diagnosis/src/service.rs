@@ -7,8 +7,10 @@ mod way;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use model::{
-    condition, load_balancer,
+use objects::{
+    condition,
+    label::SERVICE_NAME,
+    load_balancer,
     pod::{is_live, is_ready, is_terminal, spec as pod_spec},
 };
 use proto::{
@@ -26,8 +28,6 @@ use crate::{
     steps::{Cause, Steps, quoted},
 };
 
-/// Label of an EndpointSlice: its Service.
-const SERVICE_NAME: &str = "kubernetes.io/service-name";
 const HEADLESS: &str = "None";
 /// Endpoints that are shown.
 const SHOWN_MAX: usize = 5;

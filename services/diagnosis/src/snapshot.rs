@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use api_client::{DynamicObject, Error, Target, target};
+use api_client::{DynamicObject, Error, Target, events::WARNING, target};
 use parking_lot::Mutex;
 use proto::{
     Kind, Object, ObjectError, Resource,
@@ -403,7 +403,7 @@ impl Snapshot {
         let meta = object.meta();
         let events = self.events(K::KIND, &meta.namespace, &meta.name, &meta.uid);
         let is_such = |event: &&Event| reasons.is_empty() || reasons.contains(&event.reason.as_str());
-        events.into_iter().filter(|event| event.r#type == "Warning").find(is_such)
+        events.into_iter().filter(|event| event.r#type == WARNING).find(is_such)
     }
 
     /// The last lines of a container's log; `None` if it cannot be read.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use model::meta::controller_of;
+use objects::meta::controller_of;
 use proto::k8s::{
     apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
     autoscaling::v2::HorizontalPodAutoscaler,

@@ -165,7 +165,7 @@ fn query(byte: u8) -> Vec<u8> {
     match byte {
         b' ' => vec![b'+'],
         _ if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) => vec![byte],
-        _ => format!("%{byte:02X}").into(),
+        _ => percent_encoding::percent_encode_byte(byte).into(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Go's `fmt.Sprintf` for the values of templates. Wrong formats show in the output as they do there: `%!d(string=a)`.
 
 use anyhow::{bail, ensure};
-use model::json::go_float;
+use objects::json::go_float;
 
 use super::{Value, functions::is_printable};
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use anyhow::bail;
-use model::json::go_float;
+use objects::json::go_float;
 use serde_json::{Map, Value as Json};
 
 /// A part of the object, or the result of a function.

@@ -9,7 +9,6 @@ use api_client::Selection;
 use proto::codec::ResourceInfo;
 
 use crate::{
-    last_applied,
     output::ResourceObject,
     resource::{self, qualified_name},
     session::{Session, target},
@@ -102,7 +101,7 @@ impl PruneFlags {
         for object in listed.with_context(|| format!("error pruning {}", qualified_name(info)))?.0 {
             let found = ResourceObject { info, object };
             let meta = found.meta()?;
-            if meta.annotations.contains_key(last_applied::ANNOTATION) && !visited.uids.contains(&meta.uid) {
+            if meta.annotations.contains_key(objects::annotation::LAST_APPLIED) && !visited.uids.contains(&meta.uid) {
                 surplus.push(found);
             }
         }

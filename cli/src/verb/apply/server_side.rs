@@ -102,9 +102,9 @@ impl Apply {
 }
 
 fn explained(error: anyhow::Error) -> anyhow::Error {
-    let message =
-        error.downcast_ref::<api_client::Error>().map_or_else(String::new, |error| error.status().message.clone());
-    if !message.starts_with("Apply failed") {
+    let Some(status) = error.downcast_ref::<api_client::Error>().map(api_client::Error::status) else { return error };
+    let (message, mut causes) = (&status.message, status.details.iter().flat_map(|details| &details.causes));
+    if !causes.any(|cause| cause.reason == "FieldManagerConflict") {
         return error;
     }
     anyhow::anyhow!(

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, bail};
 use api_client::Error;
-use model::rbac::{
+use objects::rbac::{
     Binding, Difference, Extras, GROUP, Operation, reconcile_binding, reconcile_role, set_default_groups,
 };
 use proto::{

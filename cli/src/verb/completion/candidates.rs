@@ -132,7 +132,7 @@ impl<'a> Line<'a> {
             ("output", _) => FORMATS.split(',').map(str::to_owned).collect(),
             ("container", [pod, ..]) => {
                 let pod: Pod = session.get_as(&session.namespace(), pod.rsplit('/').next().unwrap_or(pod)).await?;
-                model::pod::containers(&pod).map(|container| container.name.clone()).collect()
+                objects::pod::containers(&pod).map(|container| container.name.clone()).collect()
             }
             _ => Vec::new(),
         })

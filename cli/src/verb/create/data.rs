@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use anyhow::{Context as _, bail};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use model::validate;
+use objects::{secret_type, validate};
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -190,10 +190,10 @@ impl Secret {
     pub fn object(&self) -> anyhow::Result<Value> {
         let (name, kind, pairs) = match &self.kind {
             SecretKind::Generic { name, kind, sources } => (name, kind.clone(), sources.read()?),
-            SecretKind::Tls { name, cert, key } => (name, Some("kubernetes.io/tls".to_owned()), tls(cert, key)?),
+            SecretKind::Tls { name, cert, key } => (name, Some(secret_type::TLS.to_owned()), tls(cert, key)?),
             SecretKind::DockerRegistry { name, from_file, .. } if !from_file.is_empty() => {
                 let sources = Sources { from_file: from_file.clone(), ..Default::default() };
-                (name, Some("kubernetes.io/dockerconfigjson".to_owned()), sources.read()?)
+                (name, Some(secret_type::DOCKER_CONFIG_JSON.to_owned()), sources.read()?)
             }
             SecretKind::DockerRegistry {
                 name, docker_username, docker_password, docker_email, docker_server, ..
@@ -207,7 +207,7 @@ impl Secret {
                 credentials["auth"] = STANDARD.encode(format!("{user}:{password}")).into();
                 let config = json!({"auths": {docker_server: credentials}}).to_string();
                 let pairs = vec![(".dockerconfigjson".to_owned(), config.into_bytes())];
-                (name, Some("kubernetes.io/dockerconfigjson".to_owned()), pairs)
+                (name, Some(secret_type::DOCKER_CONFIG_JSON.to_owned()), pairs)
             }
         };
         let mut object = super::only_name("Secret", name);

@@ -1,7 +1,7 @@
 //! Services.
 
 use anyhow::{Context as _, bail};
-use model::validate;
+use objects::validate;
 use serde_json::{Value, json};
 
 /// Create a Service: clusterip, nodeport, loadbalancer or externalname

@@ -1,7 +1,8 @@
 //! Containers in the JSON of a pod. Pure, but for random names.
 
 use anyhow::{Context as _, bail};
-use model::{patch, yaml};
+use model::patch;
+use objects::yaml;
 use proto::{
     codec::schema,
     k8s::core::v1::{ContainerState, PodStatus},

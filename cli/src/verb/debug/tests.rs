@@ -29,7 +29,7 @@ fn spec(fixture: &Fixture, name: &str) -> PodSpec {
 
 /// The first container that was added to the pod.
 fn added(fixture: &Fixture) -> Container {
-    model::pod::ephemeral_container(&spec(fixture, "web").ephemeral_containers[0])
+    objects::pod::ephemeral_container(&spec(fixture, "web").ephemeral_containers[0])
 }
 
 /// The capabilities that a container has besides the usual ones.

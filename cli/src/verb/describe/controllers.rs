@@ -1,6 +1,6 @@
 //! Deployments, ReplicaSets, StatefulSets and DaemonSets, with their pods and ReplicaSets.
 
-use model::volume::claim_class;
+use objects::{label::POD_TEMPLATE_HASH, pod::phase, volume::claim_class};
 use proto::k8s::{
     apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
     core::v1::{PersistentVolumeClaim, Pod, PodTemplateSpec},
@@ -8,9 +8,6 @@ use proto::k8s::{
 
 use super::{amount, conditions, head, joined, labels, or, pairs, pod, selector, timestamp};
 use crate::output::description::Description;
-
-/// The label that tells the ReplicaSets of a Deployment apart.
-const TEMPLATE_HASH: &str = "pod-template-hash";
 
 pub fn deployment(description: &mut Description, deployment: &Deployment, sets: &[ReplicaSet]) {
     let meta = deployment.metadata.clone().unwrap_or_default();
@@ -60,7 +57,7 @@ pub fn deployment(description: &mut Description, deployment: &Deployment, sets: 
 
 fn without_hash(mut template: PodTemplateSpec) -> PodTemplateSpec {
     if let Some(meta) = &mut template.metadata {
-        meta.labels.remove(TEMPLATE_HASH);
+        meta.labels.remove(POD_TEMPLATE_HASH);
     }
     template
 }
@@ -72,7 +69,7 @@ pub fn replica_set(description: &mut Description, set: &ReplicaSet, pods: &[Pod]
     head(description, &meta);
     description.field(0, "Selector", selector(spec.selector.as_ref()));
     labels(description, &meta);
-    if let Some(owner) = model::meta::controller_of(&meta) {
+    if let Some(owner) = objects::meta::controller_of(&meta) {
         description.field(0, "Controlled By", format!("{}/{}", owner.kind, owner.name));
     }
     let replicas = format!("{} current / {} desired", status.replicas, spec.replicas.unwrap_or(1));
@@ -143,8 +140,9 @@ pub fn daemon_set(description: &mut Description, set: &DaemonSet, pods: &[Pod]) 
 }
 
 pub fn pods_status(description: &mut Description, pods: &[Pod]) {
-    let count = |phase: &str| pods.iter().filter(|pod| model::pod::phase(pod) == phase).count();
-    let [running, waiting, succeeded, failed] = ["Running", "Pending", "Succeeded", "Failed"].map(count);
+    let count = |phase: &str| pods.iter().filter(|pod| objects::pod::phase(pod) == phase).count();
+    let [running, waiting, succeeded, failed] =
+        [phase::RUNNING, phase::PENDING, phase::SUCCEEDED, phase::FAILED].map(count);
     let counts = format!("{running} Running / {waiting} Waiting / {succeeded} Succeeded / {failed} Failed");
     description.field(0, "Pods Status", counts);
 }

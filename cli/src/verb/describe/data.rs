@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::resources::Amount;
+use objects::{resources::Amount, secret_type};
 use proto::k8s::{
     core::v1::{ConfigMap, LimitRange, ResourceQuota, Secret},
     resource::Quantity,
@@ -34,7 +34,7 @@ pub fn describe_secret(description: &mut Description, secret: &Secret) {
     head(description, &meta);
     labels(description, &meta);
     description.line(0, [""]);
-    description.line(0, ["Type:".to_owned(), or(&secret.r#type, "Opaque").to_owned()]);
+    description.line(0, ["Type:".to_owned(), or(&secret.r#type, secret_type::OPAQUE).to_owned()]);
     title(description, "Data");
     for (key, bytes) in &secret.data {
         description.field(0, key, format!("{} bytes", bytes.len()));

@@ -1,6 +1,7 @@
 //! Jobs and CronJobs.
 
 use model::table::span;
+use objects::condition;
 use proto::k8s::batch::v1::{CronJob, Job, JobSpec};
 
 use super::{head, labels, or, pod, selector, timestamp};
@@ -10,11 +11,11 @@ const INDEXES_SHOWN: usize = 50;
 
 pub fn job(description: &mut Description, job: &Job) {
     let meta = job.metadata.clone().unwrap_or_default();
-    let (spec, status) = (model::job::spec(job), model::job::status(job));
+    let (spec, status) = (objects::job::spec(job), objects::job::status(job));
     head(description, &meta);
     description.field(0, "Selector", selector(spec.selector.as_ref()));
     labels(description, &meta);
-    if let Some(owner) = model::meta::controller_of(&meta) {
+    if let Some(owner) = objects::meta::controller_of(&meta) {
         description.field(0, "Controlled By", format!("{}/{}", owner.kind, owner.name));
     }
     description.field(0, "Parallelism", spec.parallelism.unwrap_or(1).to_string());
@@ -40,7 +41,7 @@ pub fn job(description: &mut Description, job: &Job) {
     let ready = status.ready.map(|ready| format!(" ({ready} Ready)")).unwrap_or_default();
     let counts = format!("{} Active{ready} / {} Succeeded / {} Failed", status.active, status.succeeded, status.failed);
     description.field(0, "Pods Statuses", counts);
-    if model::job::is_indexed(spec) {
+    if objects::job::is_indexed(spec) {
         description.field(0, "Completed Indexes", indexes(&status.completed_indexes));
     }
     pod::template(description, &spec.template.clone().unwrap_or_default());
@@ -63,7 +64,7 @@ pub fn cron_job(description: &mut Description, job: &CronJob) {
     labels(description, &meta);
     description.field(0, "Schedule", &spec.schedule);
     description.field(0, "Concurrency Policy", or(&spec.concurrency_policy, "Allow"));
-    description.field(0, "Suspend", if spec.suspend == Some(true) { "True" } else { "False" });
+    description.field(0, "Suspend", if spec.suspend == Some(true) { condition::TRUE } else { condition::FALSE });
     description.field(0, "Time Zone", spec.time_zone.as_deref().unwrap_or("<unset>"));
     description.field(0, "Successful Job History Limit", number(spec.successful_jobs_history_limit));
     description.field(0, "Failed Job History Limit", number(spec.failed_jobs_history_limit));

@@ -1,7 +1,7 @@
 //! Which description a kind has, and the other objects that it needs.
 
 use api_client::{Client, Selection};
-use model::selector::Labels;
+use objects::{label, selector::Labels};
 use proto::{
     Kind, Object,
     k8s::{
@@ -91,7 +91,7 @@ pub async fn describe(
         ("v1", "Node") => describe_node(client, description, &object.decode_as()?).await?,
         ("v1", "Service") => {
             let service: Service = object.decode_as()?;
-            let labels = format!("kubernetes.io/service-name={}", service.meta().name);
+            let labels = format!("{}={}", label::SERVICE_NAME, service.meta().name);
             let slices = list(client, &service.meta().namespace, labels).await?;
             workload::describe_service(description, &service, &slices);
         }
@@ -163,7 +163,7 @@ async fn list<K: proto::Resource>(client: &Client, namespace: &str, labels: Stri
 /// The objects that the selector matches and this object controls.
 async fn owned<K: proto::Resource>(client: &Client, owner: &ObjectMeta, selector: &Labels) -> anyhow::Result<Vec<K>> {
     let mut objects = list::<K>(client, &owner.namespace, selector.to_string()).await?;
-    objects.retain(|object| model::meta::is_controlled_by(object.meta(), &owner.uid));
+    objects.retain(|object| objects::meta::is_controlled_by(object.meta(), &owner.uid));
     Ok(objects)
 }
 

@@ -1,6 +1,6 @@
 //! Ingresses with their backends, network policies, and what Services get their addresses from.
 
-use model::selector::Labels;
+use objects::{label::SERVICE_NAME, selector::Labels};
 use proto::k8s::{
     core::v1::Service,
     discovery::v1::EndpointSlice,
@@ -13,8 +13,6 @@ use proto::k8s::{
 
 use super::{amount, head, labels, or, pairs, timestamp, workload::endpoints};
 use crate::output::description::Description;
-
-const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 /// The Services of a namespace and their endpoints.
 pub struct Backends {

@@ -1,8 +1,9 @@
 //! A node in full, with the pods on it and what they ask for.
 
-use model::{
+use model::table::age;
+use objects::{
+    label::NODE_ROLE_PREFIX,
     resources::{Amount, Quantities, Resources, pod_limits, pod_requests},
-    table::age,
 };
 use proto::k8s::{
     coordination::v1::Lease,
@@ -12,14 +13,12 @@ use proto::k8s::{
 use super::{head, labels, second, timestamp};
 use crate::output::description::Description;
 
-const ROLE: &str = "node-role.kubernetes.io/";
-
 pub fn describe(description: &mut Description, node: &Node, lease: Option<&Lease>, pods: &[Pod], now: i64) {
     let meta = node.metadata.clone().unwrap_or_default();
     let spec = node.spec.clone().unwrap_or_default();
     let status = node.status.clone().unwrap_or_default();
     head(description, &meta);
-    let roles: Vec<&str> = meta.labels.keys().filter_map(|key| key.strip_prefix(ROLE)).collect();
+    let roles: Vec<&str> = meta.labels.keys().filter_map(|key| key.strip_prefix(NODE_ROLE_PREFIX)).collect();
     description.field(0, "Roles", if roles.is_empty() { "<none>".to_owned() } else { roles.join(",") });
     labels(description, &meta);
     description.field(0, "CreationTimestamp", timestamp(meta.creation_timestamp.as_ref()));

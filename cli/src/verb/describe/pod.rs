@@ -1,6 +1,9 @@
 //! A pod in full.
 
-use model::pod::{spec, status};
+use objects::{
+    condition,
+    pod::{phase, spec, status},
+};
 use proto::k8s::{
     core::v1::{Container, ContainerState, ContainerStatus, EnvVar, Pod, PodTemplateSpec, Probe, Toleration, Volume},
     intstr::IntOrString,
@@ -27,14 +30,14 @@ pub fn describe(description: &mut Description, pod: &Pod) {
     }
     labels(description, &meta);
     if meta.deletion_timestamp.is_some() {
-        description.field(0, "Status", "Terminating");
+        description.field(0, "Status", "Terminating"); // literal: kubectl's word for a deleted pod
         description.field(
             0,
             "Termination Grace Period",
             format!("{}s", meta.deletion_grace_period_seconds.unwrap_or(0)),
         );
     } else {
-        description.field(0, "Status", model::pod::phase(pod));
+        description.field(0, "Status", objects::pod::phase(pod));
     }
     description.field_if(0, "Reason", &status.reason);
     description.field_if(0, "Message", &status.message);
@@ -45,7 +48,7 @@ pub fn describe(description: &mut Description, pod: &Pod) {
         description.heading(0, "IPs");
         status.pod_ips.iter().for_each(|ip| description.field(1, "IP", &ip.ip));
     }
-    if let Some(owner) = model::meta::controller_of(&meta) {
+    if let Some(owner) = objects::meta::controller_of(&meta) {
         description.field(0, "Controlled By", format!("{}/{}", owner.kind, owner.name));
     }
     containers(description, 0, "Init Containers", &spec.init_containers, &status.init_container_statuses);
@@ -59,7 +62,7 @@ pub fn describe(description: &mut Description, pod: &Pod) {
         }
     }
     volumes(description, 0, &spec.volumes);
-    description.field(0, "QoS Class", or(&status.qos_class, model::pod::qos(spec).as_str()));
+    description.field(0, "QoS Class", or(&status.qos_class, objects::pod::qos(spec).as_str()));
     description.field(0, "Node-Selectors", joined(&spec.node_selector));
     description.values(0, "Tolerations", spec.tolerations.iter().map(toleration));
 }
@@ -153,14 +156,14 @@ fn life(description: &mut Description, status: &ContainerStatus) {
     if status.last_state.as_ref().is_some_and(|last| last.terminated.is_some()) {
         state(description, "Last State", status.last_state.as_ref());
     }
-    description.field(2, "Ready", if status.ready { "True" } else { "False" });
+    description.field(2, "Ready", condition::status_of(status.ready));
     description.field(2, "Restart Count", status.restart_count.to_string());
 }
 
 fn state(description: &mut Description, name: &str, state: Option<&ContainerState>) {
     let state = state.cloned().unwrap_or_default();
     if let Some(running) = state.running {
-        description.field(2, name, "Running");
+        description.field(2, name, phase::RUNNING);
         description.field(3, "Started", timestamp(running.started_at.as_ref()));
     } else if let Some(terminated) = state.terminated {
         description.field(2, name, "Terminated");

@@ -1,6 +1,9 @@
 //! Persistent volumes, claims with the pods that use them, and storage classes.
 
-use model::volume::{claim_class, is_default_class, volume_class};
+use objects::{
+    condition,
+    volume::{claim_class, is_default_class, volume_class},
+};
 use proto::k8s::{
     core::v1::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeSource, Pod, VolumeNodeAffinity},
     meta::v1::ObjectMeta,
@@ -54,7 +57,7 @@ pub fn claim(description: &mut Description, claim: &PersistentVolumeClaim, pods:
 /// Whether one of the pod's volumes is the claim, or made the claim.
 fn uses(pod: &Pod, claim: &str) -> bool {
     let name = pod.metadata.as_ref().map_or("", |meta| meta.name.as_str());
-    model::pod::spec(pod).volumes.iter().any(|volume| {
+    objects::pod::spec(pod).volumes.iter().any(|volume| {
         let source = volume.volume_source.clone().unwrap_or_default();
         source.persistent_volume_claim.is_some_and(|found| found.claim_name == claim)
             || (source.ephemeral.is_some() && format!("{name}-{}", volume.name) == claim)
@@ -158,8 +161,8 @@ pub fn class(description: &mut Description, class: &StorageClass) {
     description.field(0, "Parameters", joined(&class.parameters));
     let expansion = match class.allow_volume_expansion {
         None => "<unset>",
-        Some(true) => "True",
-        Some(false) => "False",
+        Some(true) => condition::TRUE,
+        Some(false) => condition::FALSE,
     };
     description.field(0, "AllowVolumeExpansion", expansion);
     if class.mount_options.is_empty() {
@@ -214,6 +217,6 @@ pub fn csi_node(description: &mut Description, node: &CsiNode) {
 
 fn without_applied(meta: &ObjectMeta) -> std::collections::BTreeMap<String, String> {
     let mut annotations = meta.annotations.clone();
-    annotations.remove(crate::last_applied::ANNOTATION);
+    annotations.remove(objects::annotation::LAST_APPLIED);
     annotations
 }

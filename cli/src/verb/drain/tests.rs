@@ -26,8 +26,8 @@ async fn fixture() -> Fixture {
     };
     fixture.create(&workload("ReplicaSet")).await;
     fixture.create(&workload("DaemonSet")).await;
-    let replica_set = model::meta::controlled_by(&fixture.fake.get::<ReplicaSet>("default", "web").unwrap());
-    let daemon_set = model::meta::controlled_by(&fixture.fake.get::<DaemonSet>("default", "web").unwrap());
+    let replica_set = objects::meta::controlled_by(&fixture.fake.get::<ReplicaSet>("default", "web").unwrap());
+    let daemon_set = objects::meta::controlled_by(&fixture.fake.get::<DaemonSet>("default", "web").unwrap());
     for (name, owner, volumes) in [
         ("replica", Some(&replica_set), ""),
         ("daemon", Some(&daemon_set), ""),

@@ -7,7 +7,11 @@ use std::collections::BTreeMap;
 
 use anyhow::{anyhow, bail};
 use api_client::Selection;
-use model::{meta::is_controlled_by, patch};
+use model::patch;
+use objects::{
+    annotation::{CHANGE_CAUSE, REVISION},
+    meta::is_controlled_by,
+};
 use proto::{
     Object,
     k8s::{
@@ -25,9 +29,6 @@ use crate::{
     session::Session,
     verb::{describe::pod_template, logs::selector_of},
 };
-
-pub const REVISION: &str = "deployment.kubernetes.io/revision";
-const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
 
 /// Show the revisions of a workload
 #[derive(Debug, clap::Args)]

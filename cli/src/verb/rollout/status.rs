@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{anyhow, bail};
-use model::condition;
+use objects::{condition, reason};
 use proto::k8s::{
     apps::v1::{DaemonSet, Deployment, StatefulSet},
     meta::v1::ObjectMeta,
@@ -108,8 +108,8 @@ fn of_deployment(deployment: &Deployment, revision: i64) -> anyhow::Result<Progr
     if meta.generation > status.observed_generation {
         return Ok(Progress::waiting("Waiting for deployment spec update to be observed..."));
     }
-    let progressing = condition::find(&status.conditions, "Progressing");
-    if progressing.is_some_and(|condition| condition.reason == "ProgressDeadlineExceeded") {
+    let progressing = condition::find(&status.conditions, condition::PROGRESSING);
+    if progressing.is_some_and(|condition| condition.reason == reason::PROGRESS_DEADLINE_EXCEEDED) {
         bail!("deployment {name:?} exceeded its progress deadline");
     }
     let waiting =

@@ -33,7 +33,7 @@ async fn deployment() -> Fixture {
         meta.labels = [("app".into(), "web".into()), ("pod-template-hash".into(), revision.into())].into();
         meta.annotations.insert("deployment.kubernetes.io/revision".into(), revision.into());
         meta.annotations.extend(cause.map(|cause| ("kubernetes.io/change-cause".into(), cause.into())));
-        meta.owner_references = vec![model::meta::controlled_by(&deployment)];
+        meta.owner_references = vec![objects::meta::controlled_by(&deployment)];
         let mut template = deployment.spec.clone().unwrap().template.unwrap();
         template.metadata.as_mut().unwrap().labels.insert("pod-template-hash".into(), revision.into());
         template.spec.as_mut().unwrap().containers[0].image = format!("web:{revision}");
@@ -142,7 +142,7 @@ async fn a_daemon_set_is_restored_from_its_controller_revisions() {
         let meta = revision.meta_mut();
         (meta.name, meta.namespace) = (format!("web-{number}"), "default".into());
         meta.labels = [("app".into(), "web".into())].into();
-        meta.owner_references = vec![model::meta::controlled_by(&set)];
+        meta.owner_references = vec![objects::meta::controlled_by(&set)];
         fixture.client.create(&revision).await.unwrap();
     }
     fixture.check("rollout undo ds/web", expect!["daemonset.apps/web rolled back\n"]).await;

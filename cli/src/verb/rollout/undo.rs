@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, bail};
+use objects::{annotation, label::POD_TEMPLATE_HASH};
 use proto::{
     forestay::api::v1::patch_request::Type,
     k8s::{apps::v1::Deployment, core::v1::PodTemplateSpec, meta::v1::ObjectMeta},
@@ -11,12 +12,11 @@ use serde_json::json;
 
 use super::{
     Workloads,
-    history::{REVISION, Revision, revisions, template_text},
+    history::{Revision, revisions, template_text},
 };
 use crate::{
     failure::Failures,
     flags::{DryRun, PatchFlags},
-    last_applied,
     output::{PrintFlags, ResourceObject, ResultPrinter, Streams},
     resource,
     selection::ObjectRef,
@@ -25,14 +25,13 @@ use crate::{
 
 /// Annotations that belong to the Deployment, not to a revision.
 const NOT_RESTORED: [&str; 6] = [
-    last_applied::ANNOTATION,
-    REVISION,
-    "deployment.kubernetes.io/revision-history",
-    "deployment.kubernetes.io/desired-replicas",
-    "deployment.kubernetes.io/max-replicas",
+    annotation::LAST_APPLIED,
+    annotation::REVISION,
+    annotation::REVISION_HISTORY,
+    annotation::DESIRED_REPLICAS,
+    annotation::MAX_REPLICAS,
     "deprecated.deployment.rollback.to",
 ];
-const TEMPLATE_HASH: &str = "pod-template-hash";
 
 /// Roll back to an earlier revision
 #[derive(Debug, clap::Args)]
@@ -54,7 +53,7 @@ impl Undo {
         let mut printer = ResultPrinter::new(&self.print_flags, self.patch_flags.dry_run);
         for workload in self.workloads.read(session, streams, &mut failures).await? {
             let meta = workload.meta()?;
-            if meta.annotations.contains_key(last_applied::ANNOTATION) {
+            if meta.annotations.contains_key(annotation::LAST_APPLIED) {
                 writeln!(
                     streams.err,
                     "Warning: resource {}/{} was previously managed with 'stay apply'. Rolling back will not update the {} \
@@ -62,7 +61,7 @@ impl Undo {
                      apply' with your previous configuration file instead.",
                     workload.info.resource.plural,
                     meta.name,
-                    last_applied::ANNOTATION
+                    annotation::LAST_APPLIED
                 )?;
             }
             match self.undo(session, &workload).await {
@@ -124,7 +123,7 @@ fn choose<'a>(
 }
 
 fn without_hash(mut template: PodTemplateSpec) -> PodTemplateSpec {
-    template.metadata.get_or_insert_default().labels.remove(TEMPLATE_HASH);
+    template.metadata.get_or_insert_default().labels.remove(POD_TEMPLATE_HASH);
     template
 }
 
@@ -132,7 +131,7 @@ fn without_hash(mut template: PodTemplateSpec) -> PodTemplateSpec {
 fn of_deployment(revision: &Revision, meta: &ObjectMeta) -> anyhow::Result<Vec<u8>> {
     let mut template = revision.object.value()?["spec"]["template"].take();
     if let Some(labels) = template.pointer_mut("/metadata/labels").and_then(|labels| labels.as_object_mut()) {
-        labels.shift_remove(TEMPLATE_HASH);
+        labels.shift_remove(POD_TEMPLATE_HASH);
     }
     let is_own = |key: &str| NOT_RESTORED.contains(&key);
     let own = meta.annotations.iter().filter(|(key, _)| is_own(key));

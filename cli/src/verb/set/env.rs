@@ -3,7 +3,7 @@
 use std::io::Read as _;
 
 use anyhow::{Context as _, bail};
-use model::validate;
+use objects::validate;
 use proto::k8s::core::v1::{ConfigMap, Secret};
 use serde_json::{Value, json};
 

@@ -94,7 +94,7 @@ impl Admission {
         meta.owner_references.clear();
         meta.uid.clear();
         meta.resource_version.clear();
-        let account = (meta.namespace.clone(), model::pod::spec(template).service_account_name.clone());
+        let account = (meta.namespace.clone(), objects::pod::spec(template).service_account_name.clone());
         let spec = pod.spec.get_or_insert_default();
         spec.node_name.clear();
         if self.accounts.contains(&account) {
@@ -110,7 +110,7 @@ impl Admission {
 
     /// The pod's class, if it is declared with it.
     fn priority_class(&self, pod: &Pod) -> Option<String> {
-        let class = &model::pod::spec(pod).priority_class_name;
+        let class = &objects::pod::spec(pod).priority_class_name;
         self.priority_classes.contains(class).then(|| class.clone())
     }
 }

@@ -1,6 +1,6 @@
 //! The claims that new pods would use, and the volumes that these would get.
 
-use model::volume::{
+use objects::volume::{
     BIND_COMPLETED, NO_PROVISIONER, best_match, claim_class, default_class, has_class, is_bound, is_claimed,
     waits_for_consumer,
 };

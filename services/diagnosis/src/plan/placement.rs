@@ -123,7 +123,7 @@ impl Trial<'_> {
     /// Why a pod fits no node, in a sentence.
     fn explain(&self, pod: &Pod, message: &str) -> String {
         let mut steps = Steps::default();
-        if !model::pod::spec(pod).scheduling_gates.is_empty() {
+        if !objects::pod::spec(pod).scheduling_gates.is_empty() {
             return format!("{message}.");
         }
         let cause = scheduling::of_claims(self.after, pod, &mut steps)
@@ -138,7 +138,7 @@ impl Trial<'_> {
 
 /// Whether the old pod has to go for the new one: it has its name, or its node.
 fn is_predecessor(old: &Pod, new: &Pod) -> bool {
-    old.meta().name == new.meta().name || scheduling::pinned_to(new) == Some(&*model::pod::spec(old).node_name)
+    old.meta().name == new.meta().name || scheduling::pinned_to(new) == Some(&*objects::pod::spec(old).node_name)
 }
 
 impl PodPlan {

@@ -2,12 +2,13 @@
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
-use model::{
+use objects::{
     int_or_percent::{Rounding, scaled_value},
     job::spec as job_spec,
     meta::{controlled_by, is_controlled_by},
     node::{NAME_FIELD, effect, is_selected, untolerated},
     pod::is_live,
+    taint,
 };
 use proto::{
     Kind, Object,
@@ -29,12 +30,12 @@ use crate::snapshot::{Snapshot, Stored};
 
 /// Taints that all pods of DaemonSets tolerate.
 const TOLERATED_BY_DAEMONS: [(&str, &str); 6] = [
-    ("node.kubernetes.io/not-ready", effect::NO_EXECUTE),
-    ("node.kubernetes.io/unreachable", effect::NO_EXECUTE),
-    ("node.kubernetes.io/disk-pressure", effect::NO_SCHEDULE),
-    ("node.kubernetes.io/memory-pressure", effect::NO_SCHEDULE),
-    ("node.kubernetes.io/pid-pressure", effect::NO_SCHEDULE),
-    ("node.kubernetes.io/unschedulable", effect::NO_SCHEDULE),
+    (taint::NOT_READY, effect::NO_EXECUTE),
+    (taint::UNREACHABLE, effect::NO_EXECUTE),
+    (taint::DISK_PRESSURE, effect::NO_SCHEDULE),
+    (taint::MEMORY_PRESSURE, effect::NO_SCHEDULE),
+    (taint::PID_PRESSURE, effect::NO_SCHEDULE),
+    (taint::UNSCHEDULABLE, effect::NO_SCHEDULE),
 ];
 
 /// The new pods of an object: copies of one pod.
@@ -330,7 +331,7 @@ fn ephemeral_claims(pod: &Pod) -> Vec<PersistentVolumeClaim> {
         };
         Some(PersistentVolumeClaim { metadata: Some(metadata), spec: template.spec, status: None })
     };
-    model::pod::spec(pod).volumes.iter().filter_map(claim).collect()
+    objects::pod::spec(pod).volumes.iter().filter_map(claim).collect()
 }
 
 fn daemon_set(snapshot: &Snapshot, object: &Object) -> Option<Workload> {
@@ -353,7 +354,7 @@ fn daemon_set(snapshot: &Snapshot, object: &Object) -> Option<Workload> {
             && untolerated(taints, &pod_spec.tolerations, &[effect::NO_SCHEDULE, effect::NO_EXECUTE]).is_none()
     };
     let nodes = snapshot.list::<Node>("").unwrap_or_default().into_iter().filter(is_meant);
-    let with_pod: BTreeSet<&String> = present.iter().map(|pod| &model::pod::spec(pod).node_name).collect();
+    let with_pod: BTreeSet<&String> = present.iter().map(|pod| &objects::pod::spec(pod).node_name).collect();
     let nodes = nodes.filter(|node| is_changed || !with_pod.contains(&node.meta().name)).cloned().collect();
     let mut workload = Workload::new(template, Copies::PerNode(nodes));
     if is_changed {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::{
+use objects::{
     quota::{covers, usage::of_pod},
     resources::Resources,
 };

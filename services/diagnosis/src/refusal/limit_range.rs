@@ -1,6 +1,6 @@
 //! What a LimitRange adds to a pod, and which of its bounds a pod or claim does not keep.
 
-use model::{
+use objects::{
     pod::containers,
     resources::{Amount, Resources, pod_limits, pod_requests},
 };

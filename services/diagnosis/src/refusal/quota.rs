@@ -1,6 +1,6 @@
 //! The ResourceQuota that has no room for a new object, or requires amounts that its containers do not declare.
 
-use model::{
+use objects::{
     pod::{containers, spec},
     quota::{covers, covers_all, covers_claim, usage},
     resources::Resources,

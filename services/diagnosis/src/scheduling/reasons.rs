@@ -1,9 +1,10 @@
 //! The scheduler's reasons in plain sentences, with the amounts and labels that matter, and what helps.
 
-use model::{
+use objects::{
     node::{is_tolerated, matches_term},
     pod::{host_ports, is_terminal, spec},
     resources::pod_requests,
+    taint,
     volume::{claims_of, is_reachable, local},
 };
 use proto::{
@@ -194,13 +195,13 @@ fn taints(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str, key: &str,
     let node = unfit.nodes.first().map_or("NODE", String::as_str);
     let see = || vec![command("See why", format!("stay why node/{node}"))];
     match key {
-        "node.kubernetes.io/not-ready" | "node.kubernetes.io/unreachable" => {
+        taint::NOT_READY | taint::UNREACHABLE => {
             return (format!("{nodes} {is} not ready"), see());
         }
-        "node.kubernetes.io/memory-pressure" => return (format!("{nodes} {is} short of memory"), see()),
-        "node.kubernetes.io/disk-pressure" => return (format!("{nodes} {is} short of disk space"), see()),
-        "node.kubernetes.io/pid-pressure" => return (format!("{nodes} {is} short of process ids"), see()),
-        "node.kubernetes.io/unschedulable" => {
+        taint::MEMORY_PRESSURE => return (format!("{nodes} {is} short of memory"), see()),
+        taint::DISK_PRESSURE => return (format!("{nodes} {is} short of disk space"), see()),
+        taint::PID_PRESSURE => return (format!("{nodes} {is} short of process ids"), see()),
+        taint::UNSCHEDULABLE => {
             let uncordon = command("Allow new pods again", format!("stay uncordon {node}"));
             return (format!("{nodes} {is} cordoned"), vec![uncordon]);
         }
@@ -209,7 +210,7 @@ fn taints(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str, key: &str,
     let is_it =
         |taint: &&Taint| taint.key == key && taint.value == value && !is_tolerated(taint, &spec(pod).tolerations);
     let found = snapshot.get::<Node>("", node).present().and_then(|node| node.spec.as_ref()?.taints.iter().find(is_it));
-    let effect = found.map_or("NoSchedule", |taint| &taint.effect);
+    let effect = found.map_or(taint::NO_SCHEDULE, |taint| &taint.effect);
     let (shown, toleration) = match value {
         "" => (format!("{key}:{effect}"), format!("{{key: {key}, operator: Exists, effect: {effect}}}")),
         value => (format!("{key}={value}:{effect}"), format!("{{key: {key}, value: {value:?}, effect: {effect}}}")),

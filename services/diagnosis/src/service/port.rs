@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::pod::{containers, port_number};
+use objects::pod::{containers, port_number};
 use proto::k8s::core::v1::{Pod, ServicePort};
 
 use crate::{

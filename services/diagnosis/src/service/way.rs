@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::pod::{is_live, is_ready, spec, status};
+use objects::pod::{is_live, is_ready, spec, status};
 use proto::{
     Kind,
     k8s::core::v1::{Pod, ServicePort, ServiceSpec},

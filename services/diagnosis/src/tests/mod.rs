@@ -12,7 +12,8 @@ use std::fmt::Write as _;
 
 use api_client::{CUSTOM_ARM, DynamicObject, Target, target_of};
 use expect_test::{ExpectFile, expect_file};
-use model::{patch, yaml};
+use model::patch;
+use objects::yaml;
 use proto::{
     Kind as _, Object,
     codec::{ResourceInfo, schema, value_to_proto},

@@ -2,11 +2,13 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
+use api_client::events::WARNING;
 use jiff::Timestamp;
-use model::{
+use model::table::span;
+use objects::{
     cron::{Schedule, time_zone},
     meta::is_controlled_by,
-    table::span,
+    reason,
 };
 use proto::{
     Kind,
@@ -47,7 +49,7 @@ pub fn explain(snapshot: &Snapshot, cron: &CronJob, steps: &mut Steps) -> Option
         jobs.into_iter().filter(|job| is_controlled_by(job.meta(), &cron.meta().uid)).collect();
     jobs.sort_by_key(|job| Reverse(job.meta().creation_timestamp.as_ref().map(|time| time.seconds)));
     let events = snapshot.events(CronJob::KIND, &object.namespace, &object.name, &cron.meta().uid);
-    let is_blocked = events.first().is_some_and(|event| event.reason == "JobAlreadyActive");
+    let is_blocked = events.first().is_some_and(|event| event.reason == reason::JOB_ALREADY_ACTIVE);
     let is_active = |job: &&&Arc<Job>| status.active.iter().any(|active| active.name == job.meta().name);
     if let Some(active) = jobs.iter().find(is_active).filter(|_| is_blocked) {
         let running = ObjectRef::of(&***active);
@@ -66,7 +68,7 @@ pub fn explain(snapshot: &Snapshot, cron: &CronJob, steps: &mut Steps) -> Option
             }
         }
         None => {
-            if let Some(warning) = events.iter().find(|event| event.r#type == "Warning") {
+            if let Some(warning) = events.iter().find(|event| event.r#type == WARNING) {
                 steps.problem(object.clone(), format!("has started no Job; it runs next {next}"));
                 steps.evidence(&warning.message);
                 return Some(

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::node::{effect, is_selected, untolerated};
+use objects::node::{effect, is_selected, untolerated};
 use proto::{
     Kind,
     k8s::{

@@ -2,7 +2,13 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use model::{condition::find, meta::is_controlled_by, pod::is_deleting};
+use objects::{
+    annotation::REVISION,
+    condition::{self, find},
+    meta::is_controlled_by,
+    pod::is_deleting,
+    reason,
+};
 use proto::{
     Kind,
     k8s::apps::v1::{Deployment, DeploymentCondition, ReplicaSet},
@@ -17,9 +23,6 @@ use crate::{
     snapshot::Snapshot,
     steps::{Cause, Steps},
 };
-
-/// Annotation of a ReplicaSet: the number of its rollout.
-const REVISION: &str = "deployment.kubernetes.io/revision";
 
 pub fn explain(snapshot: &Snapshot, deployment: &Deployment, steps: &mut Steps) -> Option<Cause> {
     let object = ObjectRef::of(deployment);
@@ -48,7 +51,8 @@ pub fn explain(snapshot: &Snapshot, deployment: &Deployment, steps: &mut Steps) 
     }
     let outdated = if updated < wanted { format!(", {updated} of them up to date") } else { String::new() };
     steps.problem(object.clone(), format!("{available} of {wanted} replicas are available{outdated}"));
-    let stuck = find(&status.conditions, "Progressing").filter(|condition| condition.status == "False");
+    let stuck =
+        find(&status.conditions, condition::PROGRESSING).filter(|condition| condition.status == condition::FALSE);
     stuck.iter().for_each(|condition| steps.evidence(&condition.message));
     if spec.paused && updated < wanted {
         return Some(
@@ -56,7 +60,7 @@ pub fn explain(snapshot: &Snapshot, deployment: &Deployment, steps: &mut Steps) 
                 .run("Resume it", format!("stay rollout resume {}", argument(&object))),
         );
     }
-    if let Some(refused) = stuck.filter(|condition| condition.reason == "ReplicaSetCreateError") {
+    if let Some(refused) = stuck.filter(|condition| condition.reason == reason::REPLICA_SET_CREATE_ERROR) {
         let event = snapshot.warning(deployment, &[&refused.reason]);
         let failed = FailedCreate { message: &refused.message, ..event.map(FailedCreate::of).unwrap_or_default() };
         return Some(refusal::explain(snapshot, &object, &failed, steps));

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use model::{
-    condition::find,
+use objects::{
+    condition::{self, find},
     job::conditions::{COMPLETE, FAILED, FAILURE_TARGET},
     pod::{is_terminal, phase},
+    reason,
 };
 use proto::{
     Kind,
@@ -26,8 +27,8 @@ use crate::{
 const BACKOFF_LIMIT: i32 = 6;
 
 pub fn explain(snapshot: &Snapshot, job: &Job, steps: &mut Steps) -> Option<Cause> {
-    let (object, spec, status) = (ObjectRef::of(job), model::job::spec(job), model::job::status(job));
-    let is = |kind: &str| find(&status.conditions, kind).filter(|condition| condition.status == "True");
+    let (object, spec, status) = (ObjectRef::of(job), objects::job::spec(job), objects::job::status(job));
+    let is = |kind: &str| find(&status.conditions, kind).filter(|condition| condition.status == condition::TRUE);
     if is(COMPLETE).is_some() {
         steps.ok(object, "is complete");
         return None;
@@ -69,19 +70,23 @@ pub fn explain(snapshot: &Snapshot, job: &Job, steps: &mut Steps) -> Option<Caus
 }
 
 fn latest_failed<'a>(pods: &[&'a Arc<Pod>]) -> Option<&'a Arc<Pod>> {
-    let failed = pods.iter().copied().filter(|pod| model::pod::phase(pod) == phase::FAILED);
+    let failed = pods.iter().copied().filter(|pod| objects::pod::phase(pod) == phase::FAILED);
     failed.max_by_key(|pod| pod.meta().creation_timestamp.as_ref().map(|time| time.seconds))
 }
 
 /// The Job has given up: the last pod that failed says why.
 fn ended(snapshot: &Snapshot, job: &Job, reason: &str, message: &str, steps: &mut Steps) -> Cause {
     let object = ObjectRef::of(job);
-    let limit = model::job::spec(job).backoff_limit.unwrap_or(BACKOFF_LIMIT);
+    let limit = objects::job::spec(job).backoff_limit.unwrap_or(BACKOFF_LIMIT);
     let rule = match reason {
-        "BackoffLimitExceeded" => format!("{object} has given up: its backoffLimit is {limit}."),
-        "DeadlineExceeded" => format!("{object} was ended because it ran longer than its activeDeadlineSeconds."),
-        "PodFailurePolicy" => format!("{object} has given up, as its podFailurePolicy says: {}.", quoted(message)),
-        "FailedIndexes" | "MaxFailedIndexesExceeded" => {
+        reason::BACKOFF_LIMIT_EXCEEDED => format!("{object} has given up: its backoffLimit is {limit}."),
+        reason::DEADLINE_EXCEEDED => {
+            format!("{object} was ended because it ran longer than its activeDeadlineSeconds.")
+        }
+        reason::POD_FAILURE_POLICY => {
+            format!("{object} has given up, as its podFailurePolicy says: {}.", quoted(message))
+        }
+        reason::FAILED_INDEXES | reason::MAX_FAILED_INDEXES_EXCEEDED => {
             format!("{object} has given up because too many of its indexes have failed.")
         }
         reason => format!("{object} has failed: {reason}."),
@@ -95,7 +100,7 @@ fn ended(snapshot: &Snapshot, job: &Job, reason: &str, message: &str, steps: &mu
             let remedies = remedies.collect();
             Cause { remedies, ..cause }.after(rule).run(again.0, again.1)
         }
-        None if reason == "DeadlineExceeded" => {
+        None if reason == reason::DEADLINE_EXCEEDED => {
             Cause::new(rule).advise("Raise spec.activeDeadlineSeconds in its file").run(again.0, again.1)
         }
         None => Cause::new(format!("{rule} Its pods are gone, and their logs with them.")).run(again.0, again.1),

@@ -9,7 +9,7 @@ pub mod stateful_set;
 
 use std::sync::Arc;
 
-use model::{meta::is_controlled_by, pod::is_ready};
+use objects::{meta::is_controlled_by, pod::is_ready};
 use proto::{Kind, k8s::core::v1::Pod};
 
 use crate::{

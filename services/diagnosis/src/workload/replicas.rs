@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use model::{
-    condition::find,
+use objects::{
+    condition::{self, find},
     meta::controller_of,
     pod::{is_live, is_ready},
+    reason,
 };
 use proto::{
     Kind,
@@ -37,7 +38,8 @@ struct Replicas<'a> {
 
 pub fn of_replica_set(snapshot: &Snapshot, set: &ReplicaSet, steps: &mut Steps) -> Option<Cause> {
     let conditions = set.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
-    let failure = find(conditions, "ReplicaFailure").filter(|failure| failure.reason == "FailedCreate");
+    let failure =
+        find(conditions, condition::REPLICA_FAILURE).filter(|failure| failure.reason == reason::FAILED_CREATE);
     let template = set.spec.as_ref().and_then(|spec| spec.template.as_ref());
     let last = FailedCreate::last(snapshot, set, template);
     // The condition outlasts the Events.

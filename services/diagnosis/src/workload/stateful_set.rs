@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use model::pod::{is_live, is_ready};
+use objects::{
+    label::CONTROLLER_REVISION_HASH,
+    pod::{is_live, is_ready},
+};
 use proto::{
     Kind,
     k8s::{apps::v1::StatefulSet, core::v1::Pod},
@@ -17,8 +20,6 @@ use crate::{
     snapshot::Snapshot,
     steps::{Cause, Steps},
 };
-
-const REVISION: &str = "controller-revision-hash";
 
 pub fn explain(snapshot: &Snapshot, set: &StatefulSet, steps: &mut Steps) -> Option<Cause> {
     let (object, spec) = (ObjectRef::of(set), set.spec.clone().unwrap_or_default());
@@ -67,7 +68,7 @@ fn of_pod(
     let cause = pod::explain(snapshot, found, steps)?;
     let status = set.status.clone().unwrap_or_default();
     let is_outdated = status.current_revision != status.update_revision
-        && found.meta().labels.get(REVISION) != Some(&status.update_revision);
+        && found.meta().labels.get(CONTROLLER_REVISION_HASH) != Some(&status.update_revision);
     // The controller waits for a broken pod before it replaces it, also by a corrected one.
     Some(match is_outdated && is_ordered && !cause.is_normal {
         true => cause.run(

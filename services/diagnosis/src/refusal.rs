@@ -20,7 +20,7 @@ use proto::{
 
 use crate::{
     mentions::{mentions, quotes},
-    remedies::set_at,
+    remedies::{argument, set_at},
     report::ObjectRef,
     snapshot::Snapshot,
     steps::{Cause, Steps, quoted},
@@ -68,9 +68,14 @@ pub fn explain(snapshot: &Snapshot, workload: &ObjectRef, failed: &FailedCreate<
     }
     webhook::explain(snapshot, workload, failed, steps).unwrap_or_else(|| {
         let policies = snapshot.list::<ValidatingAdmissionPolicy>("").unwrap_or_default();
-        match policies.iter().any(|policy| quotes(failed.message, &policy.meta().name)) {
-            true => cause.advise(format!("{}, or the policy", correct(workload))),
-            false => cause.advise(correct(workload)),
+        if policies.iter().any(|policy| quotes(failed.message, &policy.meta().name)) {
+            return cause.advise(format!("{}, or the policy", correct(workload)));
+        }
+        let cause = cause.advise(correct(workload));
+        // Webhooks may add to a pod, so that it needs more than its template says.
+        match quota::named(snapshot, &workload.namespace, failed.message).first() {
+            Some(quota) => cause.run("Or change the quota", format!("stay edit {}", argument(&ObjectRef::of(*quota)))),
+            None => cause,
         }
     })
 }

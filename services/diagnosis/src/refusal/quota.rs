@@ -65,7 +65,8 @@ pub fn lacks_room(snapshot: &Snapshot, pod: &Pod, message: &str) -> bool {
         .any(|quota| covers(quota, pod) && undeclared(quota, pod).is_empty() && !exceeded(quota, &needed).is_empty())
 }
 
-fn named<'a>(snapshot: &'a Snapshot, namespace: &str, message: &str) -> Vec<&'a ResourceQuota> {
+/// The quotas that a message names.
+pub fn named<'a>(snapshot: &'a Snapshot, namespace: &str, message: &str) -> Vec<&'a ResourceQuota> {
     let quotas = snapshot.list::<ResourceQuota>(namespace).unwrap_or_default();
     quotas.into_iter().map(|quota| &**quota).filter(|quota| mentions(message, &quota.meta().name)).collect()
 }

@@ -209,7 +209,8 @@ fn taints(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str, key: &str,
     }
     let is_it =
         |taint: &&Taint| taint.key == key && taint.value == value && !is_tolerated(taint, &spec(pod).tolerations);
-    let found = snapshot.get::<Node>("", node).present().and_then(|node| node.spec.as_ref()?.taints.iter().find(is_it));
+    let found = unfit.nodes.first().and_then(|node| snapshot.get::<Node>("", node).present());
+    let found = found.and_then(|node| node.spec.as_ref()?.taints.iter().find(is_it));
     let effect = found.map_or(taint::NO_SCHEDULE, |taint| &taint.effect);
     let (shown, toleration) = match value {
         "" => (format!("{key}:{effect}"), format!("{{key: {key}, operator: Exists, effect: {effect}}}")),

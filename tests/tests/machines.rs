@@ -6,6 +6,7 @@ mod many_machines {
     mod crashes;
     mod ip_families;
     mod ways;
+    mod why;
     mod workloads;
 
     use std::{

@@ -19,3 +19,4 @@ mod processes;
 mod recovery;
 mod released;
 mod store_contract;
+mod why;

@@ -16,7 +16,7 @@ use super::{service, until_routes};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until the command's answer has all of these texts: nodes take a while to know what has changed.
-async fn until_stay_says(cluster: &Cluster<'_>, line: &str, expected: &[&str]) {
+pub async fn until_stay_says(cluster: &Cluster<'_>, line: &str, expected: &[&str]) {
     let words = ["--kubeconfig", "/var/lib/forestay/admin.kubeconfig"].into_iter().chain(line.split(' '));
     let words: Vec<&str> = words.collect();
     let mut said = String::new();

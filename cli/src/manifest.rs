@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use anyhow::{Context as _, bail};
 use api_client::CUSTOM_ARM;
-use model::{
+use objects::{
     custom_resource::requested,
     selector::Labels,
     yaml::{self, Document, Position},
@@ -20,7 +20,7 @@ use proto::{
 use serde_json::Value;
 
 use crate::{
-    args::{Filenames, Validate},
+    flags::{Filenames, Validate},
     resource::{self, Resources, line_name},
     session::{Session, target},
 };
@@ -412,7 +412,7 @@ mod tests {
     use expect_test::{Expect, expect};
 
     use super::*;
-    use crate::args::Connection;
+    use crate::flags::Connection;
 
     async fn check(text: &str, expected: Expect) {
         // Without a server to ask.

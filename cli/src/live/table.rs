@@ -5,7 +5,8 @@ use std::{
     collections::{BTreeMap, HashMap},
 };
 
-use model::{
+use objects::{
+    label,
     meta::controller_of,
     pod,
     resources::{Amount, Resources},
@@ -21,7 +22,7 @@ use proto::{
 };
 
 use super::item::{Health, Item, Key, Measured};
-use crate::verb::events;
+use crate::event::last_seen;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Order {
@@ -91,7 +92,7 @@ pub struct Row {
 impl Row {
     pub fn new(item: Item, now: i64) -> Self {
         let mut cells = item.cells(now, &Measured::default());
-        let seen = if let Item::Event(event) = &item { events::last_seen(event) } else { 0 };
+        let seen = if let Item::Event(event) = &item { last_seen(event) } else { 0 };
         let (health, searched) = (item.health(&cells), item.searched(&cells));
         let is_failing_pod = matches!(item, Item::Pod(_)) && health == Health::Failing;
         let status = if is_failing_pod { cells.swap_remove(2) } else { String::new() };
@@ -105,7 +106,7 @@ fn workload_of(pod: &Pod) -> Option<Key> {
         [StatefulSet::KIND, DaemonSet::KIND, ReplicaSet::KIND, ReplicationController::KIND, Job::KIND];
     let meta = pod.meta();
     let owner = controller_of(meta)?;
-    let hash = meta.labels.get("pod-template-hash").filter(|_| owner.kind == ReplicaSet::KIND);
+    let hash = meta.labels.get(label::POD_TEMPLATE_HASH).filter(|_| owner.kind == ReplicaSet::KIND);
     let (kind, name) = match hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-')) {
         Some(name) => (Deployment::KIND, name),
         None => (KINDS.into_iter().find(|kind| *kind == owner.kind)?, owner.name.as_str()),

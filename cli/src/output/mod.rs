@@ -7,6 +7,7 @@ pub mod escaping;
 mod go_template;
 mod kyaml;
 mod template;
+pub mod usage;
 
 use std::{io::Write, str::FromStr};
 
@@ -20,17 +21,29 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::{
-    args::{DryRun, PrintFlags},
+    flags::DryRun,
     resource::{self, line_name},
 };
 pub use custom_columns::CustomColumns;
 use escaping::Output;
-use model::json::escaped;
 pub use model::{
     json::{compact, sorted},
     jsonpath::JsonPath,
 };
+use objects::json::escaped;
 pub use template::{Template, TemplateFlags};
+
+/// Output flags.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct PrintFlags {
+    /// Output format: wide, yaml, kyaml, json, name, jsonpath=TEMPLATE, jsonpath-as-json=TEMPLATE, go-template=TEMPLATE,
+    /// custom-columns=TITLE:PATH,...; jsonpath-file=, go-template-file= and custom-columns-file= read a file
+    #[arg(short = 'o', long = "output", global = true, value_name = "FORMAT")]
+    pub output: Option<Format>,
+    /// Show managedFields in YAML and JSON
+    #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    pub show_managed_fields: bool,
+}
 
 /// Standard output and standard error.
 pub struct Streams<'a> {
@@ -165,7 +178,7 @@ pub fn print_one(
     match format {
         Format::Name | Format::Wide => writeln!(out, "{}/{}", line_name(found.info), found.meta()?.name)?,
         Format::Yaml => {
-            out.raw().write_all(model::yaml::to_string(&found.shown_value(with_managed_fields)?).as_bytes())?
+            out.raw().write_all(objects::yaml::to_string(&found.shown_value(with_managed_fields)?).as_bytes())?
         }
         Format::Json => writeln!(out.raw(), "{}", json(&found.shown_value(with_managed_fields)?))?,
         Format::Kyaml => print_value(out, format, &found.shown_value(with_managed_fields)?)?,
@@ -212,7 +225,7 @@ pub fn print_value(out: &mut dyn Output, format: &Format, value: &Value) -> anyh
             let rows = std::iter::once(Ok(custom.header())).chain(objects.iter().map(|one| custom.row(one)));
             columns::print(out, &rows.collect::<anyhow::Result<Vec<_>>>()?)?;
         }
-        _ => out.raw().write_all(model::yaml::to_string(value).as_bytes())?,
+        _ => out.raw().write_all(objects::yaml::to_string(value).as_bytes())?,
     }
     Ok(())
 }

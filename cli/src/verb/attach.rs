@@ -2,11 +2,12 @@
 
 use anyhow::bail;
 
-use super::{
-    exec::{StreamFlags, connect},
-    logs::{PodFlags, address, container_of, pod_of},
+use super::logs::{PodFlags, address, container_of, pod_of};
+use crate::{
+    output::Streams,
+    remote_command::{StreamFlags, connect},
+    session::Session,
 };
-use crate::{output::Streams, session::Session};
 
 /// Attach to the main process of a container: `stay attach -it web`
 #[derive(Debug, clap::Args)]
@@ -33,8 +34,8 @@ pub struct Attach {
 impl Attach {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
         let pod = pod_of(session, &self.target, self.pod_flags).await?;
-        if model::pod::is_terminal(&pod) {
-            bail!("cannot attach a container in a completed pod; current phase is {}", model::pod::phase(&pod));
+        if objects::pod::is_terminal(&pod) {
+            bail!("cannot attach a container in a completed pod; current phase is {}", objects::pod::phase(&pod));
         }
         let meta = pod.metadata.clone().unwrap_or_default();
         let container = container_of(&pod, self.container.as_ref(), streams)?;

@@ -6,9 +6,9 @@ use anyhow::bail;
 use proto::k8s::meta::v1::DeleteOptions;
 
 use crate::{
-    args::{DryRun, Filenames, SelectorFlags},
     deletion, duration,
     failure::Failures,
+    flags::{DryRun, Filenames, SelectorFlags},
     output::{ResourceObject, Streams},
     resource::line_name,
     selection::{ObjectRef, Selection},
@@ -254,7 +254,7 @@ mod tests {
         let text = "apiVersion: v1\nkind: Pod\nmetadata: {name: slow}\nspec: {nodeName: n1, containers: [{name: a, image: i}]}\n";
         fixture.create(text).await;
         let its_node = async {
-            let is_leaving = |pod: proto::k8s::core::v1::Pod| model::pod::is_deleting(&pod);
+            let is_leaving = |pod: proto::k8s::core::v1::Pod| objects::pod::is_deleting(&pod);
             fixture
                 .fake
                 .until("the pod is being deleted", |fake| fake.get("default", "slow").is_some_and(is_leaving))

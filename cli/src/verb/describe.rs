@@ -10,11 +10,11 @@ use proto::k8s::{
 };
 
 use crate::{
-    args::{Filenames, SelectorFlags, Validate},
     failure::Failures,
+    flags::{Filenames, SelectorFlags, Validate},
     manifest,
     output::{ResourceObject, Streams, description::Description},
-    resource,
+    resource, selection,
     session::{Session, target},
 };
 
@@ -82,12 +82,12 @@ impl Describe {
             }
             return Ok(found);
         }
-        let query = resource::query(session, &self.words).await?;
+        let query = session.resource_query(&self.words).await?;
         for argument in query.arguments {
             let info = argument.info;
             let Some(name) = argument.name else {
                 found.extend(
-                    super::get::list(session, info, &self.selector_flags)
+                    selection::list(session, info, &self.selector_flags)
                         .await?
                         .0
                         .into_iter()
@@ -100,7 +100,7 @@ impl Describe {
                 Err(error) => {
                     // Without an exact match, the name is a prefix.
                     let before = found.len();
-                    for object in super::get::list(session, info, &self.selector_flags).await?.0 {
+                    for object in selection::list(session, info, &self.selector_flags).await?.0 {
                         let one = ResourceObject { info, object };
                         if one.meta()?.name.starts_with(&name) {
                             found.push(one);
@@ -190,14 +190,14 @@ fn labels(description: &mut Description, meta: &ObjectMeta) {
         .annotations
         .iter()
         // The last applied configuration is noise here.
-        .filter(|(key, _)| *key != crate::last_applied::ANNOTATION)
+        .filter(|(key, _)| *key != objects::annotation::LAST_APPLIED)
         .map(|(key, value)| (key.clone(), value.replace('\n', " ")))
         .collect();
     description.values(0, "Annotations", pairs(&annotations, ": "));
 }
 
 fn selector(selector: Option<&LabelSelector>) -> String {
-    model::selector::Labels::of(selector).map(|labels| labels.to_string()).unwrap_or_default()
+    objects::selector::Labels::of(selector).map(|labels| labels.to_string()).unwrap_or_default()
 }
 
 /// `3` or `25%`

@@ -1,14 +1,15 @@
 //! `stay label`: sets and removes labels.
 
 use anyhow::bail;
-use model::{patch, validate};
+use model::patch;
+use objects::validate;
 use proto::forestay::api::v1::patch_request::Type;
 use serde_json::{Map, Value, json};
 
 use crate::{
-    args::{DryRun, Filenames, PatchFlags, PrintFlags, SelectorFlags},
     failure::Failures,
-    output::{ResourceObject, ResultPrinter, Streams},
+    flags::{DryRun, Filenames, PatchFlags, SelectorFlags},
+    output::{PrintFlags, ResourceObject, ResultPrinter, Streams},
     pairs::{self, Pairs},
     selection::{ObjectRef, Selection},
     session::{Session, write_options},

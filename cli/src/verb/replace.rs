@@ -5,12 +5,12 @@ use api_client::Target;
 use serde_json::Value;
 
 use crate::{
-    args::{DryRun, Filenames, PrintFlags, WriteFlags},
     deletion::DeletionFlags,
     failure::Failures,
+    flags::{DryRun, Filenames, WriteFlags},
     last_applied,
     manifest::{self, Manifest},
-    output::{ResourceObject, ResultPrinter, Streams},
+    output::{PrintFlags, ResourceObject, ResultPrinter, Streams},
     session::{Session, write_options},
 };
 
@@ -193,7 +193,7 @@ mod tests {
                     kubectl.kubernetes.io/last-applied-configuration: '{}'\ndata: {x: 'old'}\n";
         let saved = || {
             let map: proto::k8s::core::v1::ConfigMap = fixture.fake.get("default", "a").unwrap();
-            map.metadata.unwrap().annotations[crate::last_applied::ANNOTATION].clone()
+            map.metadata.unwrap().annotations[objects::annotation::LAST_APPLIED].clone()
         };
         fixture.create(text).await;
         assert!(saved().contains(r#""x":"old""#), "{}", saved());

@@ -1,13 +1,14 @@
 //! `stay rollout`: follows, repeats, reverts and pauses the rollouts of Deployments, StatefulSets and DaemonSets.
 
 use anyhow::bail;
+use objects::annotation::RESTARTED_AT;
 use serde_json::Value;
 
 use crate::{
-    args::{Filenames, PatchFlags, PrintFlags, SelectorFlags},
     failure::Failures,
+    flags::{Filenames, PatchFlags, SelectorFlags},
     modification::Modifier,
-    output::{ResourceObject, ResultPrinter, Streams},
+    output::{PrintFlags, ResourceObject, ResultPrinter, Streams},
     resource::{qualified_kind, qualified_name},
     selection::Selection,
     session::Session,
@@ -16,8 +17,6 @@ use crate::{
 mod history;
 mod status;
 mod undo;
-
-const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 
 /// Manage rollouts: `stay rollout status deployment/web`
 #[derive(Debug, clap::Args)]

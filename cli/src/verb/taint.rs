@@ -1,20 +1,20 @@
 //! `stay taint`: sets and removes taints of nodes.
 
 use anyhow::{Context as _, bail};
-use model::validate;
+use objects::{taint, validate};
 use serde_json::{Value, json};
 
 use crate::{
-    args::{PatchFlags, PrintFlags, SelectorFlags},
     failure::Failures,
+    flags::{PatchFlags, SelectorFlags},
     modification::Modifier,
-    output::{ResultPrinter, Streams},
+    output::{PrintFlags, ResultPrinter, Streams},
     pairs, resource,
     selection::Selection,
     session::Session,
 };
 
-const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
+const EFFECTS: [&str; 3] = [taint::NO_SCHEDULE, taint::PREFER_NO_SCHEDULE, taint::NO_EXECUTE];
 
 /// Set and remove taints of nodes: `stay taint nodes n1 dedicated=db:NoSchedule old-`
 #[derive(Debug, clap::Args)]

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, bail};
 use api_client::Error;
-use model::rbac::{
+use objects::rbac::{
     Binding, Difference, Extras, GROUP, Operation, reconcile_binding, reconcile_role, set_default_groups,
 };
 use proto::{
@@ -14,10 +14,10 @@ use proto::{
 };
 
 use crate::{
-    args::{DryRun, Filenames, PrintFlags, WriteFlags},
     failure::Failures,
+    flags::{DryRun, Filenames, WriteFlags},
     manifest::{self, Manifest},
-    output::{ResourceObject, ResultPrinter, Streams},
+    output::{PrintFlags, ResourceObject, ResultPrinter, Streams},
     session::{Session, is_not_found, write_options},
 };
 

@@ -1,0 +1,221 @@
+//! Reads what explanations need, and nothing else.
+
+use std::time::Duration;
+
+use api_client::{Client, Error, Selection, Target, error::failure, target};
+use futures::{StreamExt, stream};
+use proto::{
+    forestay::{
+        api::v1::View,
+        node::v1::{
+            Container, Endpoint, LogsRequest, PortForwardRequest, Probe, ProbeRequest, network_client::NetworkClient,
+            node_client::NodeClient, probe,
+        },
+    },
+    k8s::core::v1::{Event, Pod},
+};
+use tonic::transport::Channel;
+
+use crate::{
+    explain::explain,
+    foreign::os_error,
+    query::{Destination, Query, QueryResult},
+    report::Diagnosis,
+    snapshot::Snapshot,
+    survey::{Survey, survey},
+};
+
+/// Requests at the same time.
+const REQUESTS_MAX: usize = 16;
+/// Each round reads what the last one found to be missing. The longest chains need ten.
+const ROUNDS_MAX: usize = 30;
+/// Lines of a log that may tell why a container has ended.
+const LOG_LINES: i64 = 50;
+/// What is kept of their end: a line may have any length.
+const LOG_BYTES_MAX: usize = 64 << 10;
+/// A node may not answer.
+const NODE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Where explanations read from; mostly made of a [`Client`].
+#[derive(Clone)]
+pub struct Source {
+    pub client: Client,
+    /// For logs and ports of pods. The API server forwards these requests to the nodes.
+    pub nodes: NodeClient<Channel>,
+    /// Tries the network from pods.
+    pub network: NetworkClient<Channel>,
+}
+
+impl From<&Client> for Source {
+    fn from(client: &Client) -> Self {
+        Self { client: client.clone(), nodes: client.nodes(), network: client.network() }
+    }
+}
+
+/// Says why an object does not work.
+///
+/// # Errors
+/// The object itself cannot be read. What else cannot be is in [`Diagnosis::unreadable`].
+pub async fn diagnose(source: impl Into<Source>, subject: &Target) -> Result<Diagnosis, Error> {
+    complete_diagnosis(source.into(), Snapshot::unread(now()).trying_ports(), subject).await
+}
+
+/// As [`diagnose`], and tries Services from the pod of this namespace and name.
+///
+/// # Errors
+/// As [`diagnose`]; or there is no such pod.
+pub async fn diagnose_from(
+    source: impl Into<Source>,
+    subject: &Target,
+    (namespace, pod): (&str, &str),
+) -> Result<Diagnosis, Error> {
+    let source = source.into();
+    source.client.get::<Pod>(namespace, pod).await?;
+    complete_diagnosis(source, Snapshot::unread(now()).trying_ports().from_pod(namespace, pod), subject).await
+}
+
+async fn complete_diagnosis(source: Source, mut snapshot: Snapshot, subject: &Target) -> Result<Diagnosis, Error> {
+    let object = source.client.get_object(subject.clone(), View::Full).await?;
+    snapshot.answer(Query::Objects(subject.clone()), Ok(QueryResult::Objects(vec![object])))?;
+    let found = complete(&source, &mut snapshot, |snapshot| explain(snapshot, subject)).await?;
+    Ok(Diagnosis { unreadable: snapshot.unreadable(), ..found })
+}
+
+/// Says what does not work in a namespace; in all of them, for the namespace "".
+///
+/// # Errors
+/// The server does not answer, or the user may not read the pods.
+pub async fn diagnose_namespace(source: impl Into<Source>, namespace: &str) -> Result<Survey, Error> {
+    let source = source.into();
+    let mut snapshot = Snapshot::unread(now());
+    let pods = Query::Objects(target::<Pod>(namespace, ""));
+    let answer = read(&source, &pods).await?;
+    snapshot.answer(pods, Ok(answer))?;
+    let found = complete(&source, &mut snapshot, |snapshot| survey(snapshot, namespace)).await?;
+    Ok(Survey { unreadable: snapshot.unreadable(), ..found })
+}
+
+/// Repeats a pure function until nothing that it asks for is missing.
+pub async fn complete<T>(
+    source: &Source,
+    snapshot: &mut Snapshot,
+    decide: impl Fn(&Snapshot) -> T,
+) -> Result<T, Error> {
+    for _ in 0..ROUNDS_MAX {
+        let decided = decide(snapshot);
+        let missing = snapshot.take_missing();
+        if missing.is_empty() {
+            return Ok(decided);
+        }
+        let answers = stream::iter(missing).map(|query| async {
+            let answer = read(source, &query).await;
+            (query, answer)
+        });
+        let answers: Vec<_> = answers.buffer_unordered(REQUESTS_MAX).collect().await;
+        for (query, answer) in answers {
+            snapshot.answer(query, answer)?;
+        }
+    }
+    Ok(decide(snapshot))
+}
+
+async fn read(source: &Source, query: &Query) -> Result<QueryResult, Error> {
+    let client = &source.client;
+    match query {
+        Query::Objects(target) if target.name.is_empty() => {
+            let (objects, _) = client.list_objects(target.clone(), Selection::default(), View::Full).await?;
+            Ok(QueryResult::Objects(objects))
+        }
+        Query::Objects(target) => Ok(QueryResult::Objects(vec![client.get_object(target.clone(), View::Full).await?])),
+        Query::Events { namespace, name } => {
+            let selection = Selection { fields: format!("involvedObject.name={name}"), ..Selection::default() };
+            let (events, _) = client.list_objects(target::<Event>(namespace, ""), selection, View::Full).await?;
+            Ok(QueryResult::Objects(events))
+        }
+        Query::Log { namespace, pod, container, is_previous } => {
+            let request = LogsRequest {
+                target: Some(container_of(namespace, pod, container)),
+                previous: *is_previous,
+                tail_lines: Some(LOG_LINES),
+                ..LogsRequest::default()
+            };
+            Ok(QueryResult::Log(within_timeout(log(source.nodes.clone(), request)).await?))
+        }
+        Query::Port { namespace, pod, port, at_localhost } => {
+            let first = PortForwardRequest {
+                target: Some(container_of(namespace, pod, "")),
+                port: u32::try_from(*port).unwrap_or_default(),
+                at_pod_ip: !at_localhost,
+                ..PortForwardRequest::default()
+            };
+            Ok(QueryResult::Port(within_timeout(connect(source.nodes.clone(), first)).await?))
+        }
+        Query::Reach { namespace, pod, destination } => {
+            let target = match destination.clone() {
+                Destination::Name(name) => probe::Target::Name(name),
+                Destination::Port { address, port } => {
+                    probe::Target::Tcp(Endpoint { address, port: u32::try_from(port).unwrap_or_default() })
+                }
+            };
+            let request = ProbeRequest {
+                pod: Some(container_of(namespace, pod, "")),
+                probes: vec![Probe { target: Some(target) }],
+                ..ProbeRequest::default()
+            };
+            Ok(QueryResult::Reach(within_timeout(reach(source.network.clone(), request)).await?))
+        }
+    }
+}
+
+fn container_of(namespace: &str, pod: &str, container: &str) -> Container {
+    let [namespace, pod, container] = [namespace, pod, container].map(str::to_owned);
+    Container { namespace, pod, container, ..Container::default() }
+}
+
+async fn within_timeout<T>(request: impl Future<Output = Result<T, tonic::Status>>) -> Result<T, Error> {
+    match tokio::time::timeout(NODE_TIMEOUT, request).await {
+        Ok(answer) => Ok(answer?),
+        Err(_) => Err(Error::from_status(failure(504, "Timeout", "the node does not answer"))),
+    }
+}
+
+async fn log(mut nodes: NodeClient<Channel>, request: LogsRequest) -> Result<String, tonic::Status> {
+    let mut chunks = nodes.logs(request).await?.into_inner();
+    let mut text = Vec::new();
+    while let Some(part) = chunks.message().await? {
+        text.extend_from_slice(&part.chunk);
+        text.drain(..text.len().saturating_sub(LOG_BYTES_MAX));
+    }
+    Ok(String::from_utf8_lossy(&text).into_owned())
+}
+
+/// Opens a connection to a port of a pod, and closes it without sending anything.
+async fn connect(
+    mut nodes: NodeClient<Channel>,
+    first: PortForwardRequest,
+) -> Result<Result<(), String>, tonic::Status> {
+    let port = first.port.to_string();
+    let last = PortForwardRequest { close: true, ..PortForwardRequest::default() };
+    match nodes.port_forward(stream::iter([first, last])).await {
+        Ok(_) => Ok(Ok(())),
+        // An error on the way to the node names the node's address, not the port by itself.
+        Err(status) if !status.message().split(' ').any(|word| word == port) => Err(status),
+        Err(status) => match os_error(status.message()) {
+            Some(why) => Ok(Err(why.to_owned())),
+            None => Err(status),
+        },
+    }
+}
+
+async fn reach(
+    mut network: NetworkClient<Channel>,
+    request: ProbeRequest,
+) -> Result<Result<Vec<String>, String>, tonic::Status> {
+    let results = network.probe(request).await?.into_inner().results;
+    let result = results.into_iter().next().ok_or_else(|| tonic::Status::internal("the node has tried nothing"))?;
+    Ok(if result.error.is_empty() { Ok(result.addresses) } else { Err(result.error) })
+}
+
+pub fn now() -> i64 {
+    process_runtime::clock::system().now().as_second()
+}

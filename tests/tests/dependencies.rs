@@ -1,7 +1,9 @@
-//! Compares the dependencies between packages that ARCHITECTURE.md allows with those in the manifests.
+//! The manifests have only the dependencies that ARCHITECTURE.md allows, and leave out no file of tests.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fs,
+    path::Path,
     process::Command,
 };
 
@@ -13,12 +15,12 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("process-runtime", &[]),
     ("kit", &["process-runtime"]),
     ("ipvs-rs", &[]),
-    ("netfilter", &["objects"]),
     ("fuzzing", &[]),
     ("skips", &[]),
     ("test-ports", &[]),
     ("manual", &[]),
     ("pause", &[]),
+    ("workspace-hack", &[]),
     ("history", &["proto"]),
     ("compatibility", &[]),
     ("rest-client", &[]),
@@ -27,9 +29,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("store-bench", &["proto"]),
     ("objects", &["proto"]),
     ("model", &["objects", "proto"]),
-    ("api-client", &["process-runtime", "objects", "proto"]),
-    ("controller-runtime", &["api-client", "process-runtime", "objects", "proto"]),
-    ("client-testing", &["api-client", "process-runtime", "model", "objects", "proto"]),
+    ("netfilter", &["objects"]),
+    ("api-client", &["objects", "process-runtime", "proto"]),
+    ("controller-runtime", &["api-client", "objects", "process-runtime", "proto"]),
+    ("client-testing", &["api-client", "model", "objects", "process-runtime", "proto"]),
     ("client", &["api-client", "client-testing", "controller-runtime"]),
     ("expressions", &["model", "objects", "proto"]),
     ("raft-store-engine", &["process-runtime", "proto"]),
@@ -46,17 +49,75 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "raft-store-state-machine",
         ],
     ),
-    ("apiserver", &["expressions", "process-runtime", "model", "objects", "proto"]),
-    ("scheduler", &["api-client", "controller-runtime", "expressions", "process-runtime", "objects", "proto"]),
-    ("diagnosis", &["api-client", "process-runtime", "model", "objects", "proto", "scheduler"]),
-    ("console", &["api-client", "diagnosis", "model", "objects", "proto"]),
-    ("controllers", &["api-client", "controller-runtime", "process-runtime", "objects", "proto"]),
+    ("apiserver-request", &["objects", "proto"]),
+    ("apiserver-storage", &["apiserver-request", "objects", "process-runtime", "proto"]),
+    ("apiserver-kinds", &["apiserver-request", "expressions", "model", "objects", "process-runtime", "proto"]),
+    ("apiserver-outbound", &["apiserver-request", "apiserver-storage", "objects", "process-runtime", "proto"]),
     (
-        "kubelet",
-        &["api-client", "controller-runtime", "process-runtime", "model", "objects", "netfilter", "pause", "proto"],
+        "apiserver-auth",
+        &[
+            "apiserver-kinds",
+            "apiserver-outbound",
+            "apiserver-request",
+            "apiserver-storage",
+            "objects",
+            "process-runtime",
+            "proto",
+        ],
     ),
-    ("proxy", &["api-client", "ipvs-rs", "process-runtime", "objects", "netfilter", "proto"]),
-    ("stay", &["api-client", "diagnosis", "manual", "process-runtime", "model", "objects", "proto"]),
+    (
+        "apiserver-admission",
+        &[
+            "apiserver-auth",
+            "apiserver-kinds",
+            "apiserver-outbound",
+            "apiserver-request",
+            "apiserver-storage",
+            "expressions",
+            "model",
+            "objects",
+            "process-runtime",
+            "proto",
+        ],
+    ),
+    (
+        "apiserver-verbs",
+        &[
+            "apiserver-admission",
+            "apiserver-auth",
+            "apiserver-kinds",
+            "apiserver-outbound",
+            "apiserver-request",
+            "apiserver-storage",
+            "model",
+            "objects",
+            "process-runtime",
+            "proto",
+        ],
+    ),
+    (
+        "apiserver",
+        &[
+            "apiserver-admission",
+            "apiserver-auth",
+            "apiserver-kinds",
+            "apiserver-outbound",
+            "apiserver-request",
+            "apiserver-storage",
+            "apiserver-verbs",
+            "model",
+            "objects",
+            "process-runtime",
+            "proto",
+        ],
+    ),
+    ("scheduler", &["api-client", "controller-runtime", "expressions", "objects", "process-runtime", "proto"]),
+    ("diagnosis", &["api-client", "model", "objects", "process-runtime", "proto", "scheduler"]),
+    ("console", &["api-client", "diagnosis", "objects", "proto"]),
+    ("controllers", &["api-client", "controller-runtime", "objects", "process-runtime", "proto"]),
+    ("kubelet", &["api-client", "netfilter", "objects", "pause", "process-runtime", "proto"]),
+    ("proxy", &["api-client", "ipvs-rs", "netfilter", "objects", "process-runtime", "proto"]),
+    ("stay", &["api-client", "diagnosis", "manual", "model", "objects", "process-runtime", "proto"]),
 ];
 /// Packages that may use all others.
 const UNRESTRICTED: &[&str] = &["forestay", "tests"];
@@ -110,6 +171,53 @@ fn one_package_uses_openraft_and_one_rocksdb() {
     for (library, owner) in [("openraft", "raft-store-consensus"), ("rocksdb", "raft-store-engine")] {
         for package in packages().iter().filter(|package| name(package) != owner) {
             assert!(dependencies(package).all(|used| used != library), "{} uses {library}", name(package));
+        }
+    }
+}
+
+/// Whether a Rust file at or below `path` has a test.
+fn has_tests(path: &Path) -> bool {
+    if path.is_dir() {
+        return fs::read_dir(path).unwrap().any(|entry| has_tests(&entry.unwrap().path()));
+    }
+    is_rust(path) && has_line(path, |line| line == "#[test]" || line.starts_with("#[tokio::test"))
+}
+
+fn is_rust(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "rs")
+}
+
+fn has_line(file: &Path, is_wanted: impl Fn(&str) -> bool) -> bool {
+    file.exists() && fs::read_to_string(file).unwrap().lines().any(|line| is_wanted(line.trim()))
+}
+
+/// With `autotests = false`, Cargo silently ignores a file that nothing lists.
+#[test]
+fn every_file_of_integration_tests_is_compiled() {
+    for package in packages() {
+        let manifest = Path::new(package["manifest_path"].as_str().unwrap());
+        let folder = manifest.with_file_name("tests");
+        if !folder.is_dir() || !has_line(manifest, |line| line == "autotests = false") {
+            continue;
+        }
+        let main = folder.join("main.rs");
+        let targets = package["targets"].as_array().unwrap();
+        let roots: Vec<&Path> = targets.iter().map(|target| Path::new(target["src_path"].as_str().unwrap())).collect();
+        for entry in fs::read_dir(&folder).unwrap() {
+            let path = entry.unwrap().path();
+            if !is_rust(&path) && !has_tests(&path) {
+                continue;
+            }
+            let declaration = format!("mod {}", path.file_stem().unwrap().to_str().unwrap());
+            let declares = |line: &str| matches!(line.strip_prefix(declaration.as_str()), Some(";" | " {"));
+            let is_module = roots.iter().any(|root| root.parent() == path.parent() && has_line(root, declares));
+            let is_target = roots.iter().any(|root| root.starts_with(&path));
+            assert!(
+                is_module || is_target,
+                "{} is not compiled: add `{declaration};` to {}",
+                path.display(),
+                main.display()
+            );
         }
     }
 }

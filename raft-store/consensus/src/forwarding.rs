@@ -269,7 +269,7 @@ async fn answer(leader_client: &LeaderClient, answers: Vec<PendingReply>) {
     for (_, reply, outcome) in now {
         let _ = reply.send(outcome);
     }
-    let index = |(_, _, outcome): &Answer| if let Reply::Done((_, index)) = outcome { *index } else { 0 };
+    let index = |(_, _, outcome): &PendingReply| if let Reply::Done((_, index)) = outcome { *index } else { 0 };
     // If this member stops first, the commands are committed nevertheless.
     let _ = leader_client.applied_state.wait_applied(later.iter().map(index).max().unwrap_or_default()).await;
     for (_, reply, outcome) in later {

@@ -1,6 +1,5 @@
 //! What routes tell the audit log about an answer, in its extensions.
 
-use http_body_util::BodyExt;
 use proto::k8s::meta::v1::Status;
 
 /// Marks an answer with too many objects to be recorded.

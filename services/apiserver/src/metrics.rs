@@ -3,19 +3,12 @@
 use std::time::Duration;
 
 use apiserver_kinds::Catalog;
-use apiserver_outbound::webhook::metrics::WebhookMetrics;
-use apiserver_storage::{
-    Objects, keys,
-    metrics::{counters, gauges, histograms, registered},
-};
-use apiserver_verbs::Api;
+use apiserver_storage::metrics::{counters, gauges, histograms, registered};
 use http::StatusCode;
 use prometheus::{
-    Encoder, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
-    TextEncoder, core::Collector, process_collector::ProcessCollector,
+    Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry,
+    process_collector::ProcessCollector,
 };
-use proto::codec::{ResourceInfo, schema};
-use tracing::debug;
 
 use crate::request_info::RequestInfo;
 

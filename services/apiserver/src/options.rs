@@ -2,14 +2,9 @@
 
 use std::{net::IpAddr, ops::RangeInclusive, time::Duration};
 
-use apiserver_auth::{
-    authentication::AuthenticationOptions,
-    authorization::{DEFAULT_MODES, Mode},
-};
-use apiserver_kinds::Settings;
+use apiserver_auth::{authentication::AuthenticationOptions, authorization::Mode};
 use apiserver_verbs::ApiOptions;
-use ipnet::Ipv4Net;
-use objects::ip_family::{Cidrs, nth_address};
+use objects::ip_family::Cidrs;
 use process_runtime::tls::ClientTls;
 
 use crate::audit::AuditLog;

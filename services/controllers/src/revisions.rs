@@ -45,7 +45,7 @@ pub trait HasRevisions: Resource + Clone + Debug {
 }
 
 macro_rules! has_revisions {
-    ($kind:ty, $hash_label:literal) => {
+    ($kind:ty, $hash_label:expr) => {
         impl HasRevisions for $kind {
             const HASH_LABEL: &'static str = $hash_label;
 

@@ -5,6 +5,7 @@
 use std::{env, fs, os::unix::process::CommandExt, process::Command, time::Duration};
 
 use anyhow::{Context, Result, ensure};
+use futures::future::LocalBoxFuture;
 use process_runtime::{
     ports_and_paths::{self, Port},
     shutdown::{Shutdown, Tasks},
@@ -40,64 +41,66 @@ pub fn ports(settings: &Settings) -> Vec<(Port, u16)> {
 ///
 /// # Errors
 /// Where it cannot start or join, a role exits by itself, or the store fails.
-pub async fn master(flags: MasterFlags, shutdown: Shutdown) -> Result<()> {
-    let MasterFlags { mut settings, init, joining, peer_store, supervision } = flags;
-    tokio::select! {
-        () = maintenance::until_unlocked(&settings.data_dir) => {}
-        () = shutdown.triggered() => return Ok(()),
-    }
-    let _lock = if supervision.supervised { None } else { Some(up::lock_data_dir(&settings)?) };
-    if !supervision.supervised {
-        node_name::settle(&mut settings)?;
-        settings.load_cluster_flags()?;
-    }
-    settings.check(&ports(&settings))?;
-    if !supervision.supervised {
-        settings.report_address();
-    }
-    let start_mode = tokio::select! {
-        start_mode = start_mode(&mut settings, init, &joining, peer_store) => start_mode?,
-        () = shutdown.triggered() => return Ok(()),
-    };
-    if supervision.supervised {
-        local_cluster::stop_when_parent_exits(&shutdown);
-    } else {
-        up::make_certificates(&settings)?;
-    }
-    if supervision.supervised || !settings.directories().cluster_flags().exists() {
-        settings.save_cluster_flags()?;
-    }
+pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let MasterFlags { mut settings, init, joining, peer_store, supervision } = flags;
+        tokio::select! {
+            () = maintenance::until_unlocked(&settings.data_dir) => {}
+            () = shutdown.triggered() => return Ok(()),
+        }
+        let _lock = if supervision.supervised { None } else { Some(up::lock_data_dir(&settings)?) };
+        if !supervision.supervised {
+            node_name::settle(&mut settings)?;
+            settings.load_cluster_flags()?;
+        }
+        settings.check(&ports(&settings))?;
+        if !supervision.supervised {
+            settings.report_address();
+        }
+        let start_mode = tokio::select! {
+            start_mode = start_mode(&mut settings, init, &joining, peer_store) => start_mode?,
+            () = shutdown.triggered() => return Ok(()),
+        };
+        if supervision.supervised {
+            local_cluster::stop_when_parent_exits(&shutdown);
+        } else {
+            up::make_certificates(&settings)?;
+        }
+        if supervision.supervised || !settings.directories().cluster_flags().exists() {
+            settings.save_cluster_flags()?;
+        }
 
-    let mut context = ProcessContext::new(settings);
-    context.is_supervised = supervision.supervised;
-    if let Some(successor) = replaced::recorded(&context.settings) {
-        replaced::serve(&context, successor, &shutdown).await?;
-        return start_again(&shutdown);
-    }
-    let control = ControlSocket::bind(&context.settings.data_dir);
-    let store = tokio::select! {
-        store = open_store(&context, &start_mode) => store?,
-        () = shutdown.triggered() => return Ok(()),
-    };
-    context.store = Some(store.clone());
-    let tasks = Tasks::of(&shutdown);
-    if start_mode == StartMode::NewCluster && !supervision.supervised {
-        tasks.spawn("print_join_commands", print_join_commands(context.clone(), shutdown.clone()));
-    }
-    let ended = run(&context, &store, &control, &shutdown).await;
-    tasks.join(SHUTDOWN_GRACE).await;
-    if supervision.supervised && shutdown.is_triggered() {
-        // The masters of `up --masters` stop together. Roles of the others still need this store for their last
-        // writes.
-        tokio::time::sleep(SHUTDOWN_GRACE).await;
-    }
-    let closed = store.shutdown().await.context("close the store");
-    drop(control);
-    info!("stopped");
-    match (ended?, closed?) {
-        (Ending::Exit, ()) => Ok(()),
-        (Ending::StartAgain, ()) => start_again(&shutdown),
-    }
+        let mut context = ProcessContext::new(settings);
+        context.is_supervised = supervision.supervised;
+        if let Some(successor) = replaced::recorded(&context.settings) {
+            replaced::serve(&context, successor, &shutdown).await?;
+            return start_again(&shutdown);
+        }
+        let control = ControlSocket::bind(&context.settings.data_dir);
+        let store = tokio::select! {
+            store = open_store(&context, &start_mode) => store?,
+            () = shutdown.triggered() => return Ok(()),
+        };
+        context.store = Some(store.clone());
+        let tasks = Tasks::of(&shutdown);
+        if start_mode == StartMode::NewCluster && !supervision.supervised {
+            tasks.spawn("print_join_commands", print_join_commands(context.clone(), shutdown.clone()));
+        }
+        let ended = run(&context, &store, &control, &shutdown).await;
+        tasks.join(SHUTDOWN_GRACE).await;
+        if supervision.supervised && shutdown.is_triggered() {
+            // The masters of `up --masters` stop together. Roles of the others still need this store for their last
+            // writes.
+            tokio::time::sleep(SHUTDOWN_GRACE).await;
+        }
+        let closed = store.shutdown().await.context("close the store");
+        drop(control);
+        info!("stopped");
+        match (ended?, closed?) {
+            (Ending::Exit, ()) => Ok(()),
+            (Ending::StartAgain, ()) => start_again(&shutdown),
+        }
+    })
 }
 
 /// What follows once the store is closed.

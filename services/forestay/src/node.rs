@@ -7,6 +7,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use api_client::Client;
+use futures::future::LocalBoxFuture;
 use objects::condition;
 use process_runtime::{
     api_proxy,
@@ -61,87 +62,89 @@ pub fn ports(settings: &Settings) -> Vec<(Port, u16)> {
 ///
 /// # Errors
 /// Where it cannot start, or a role exits by itself.
-pub async fn node(flags: NodeFlags, shutdown: Shutdown) -> Result<()> {
-    let NodeFlags { mut settings, joining, supervision } = flags;
-    let _lock = if supervision.supervised { None } else { Some(reset::lock_to_run(&settings)?) };
-    if supervision.supervised {
-        local_cluster::stop_when_parent_exits(&shutdown);
-    } else {
-        node_name::settle(&mut settings)?;
-    }
-    tokio::select! {
-        joined = join::as_node(&mut settings, &joining) => joined?,
-        () = shutdown.triggered() => return Ok(()),
-    }
-    settings.check(&ports(&settings))?;
-    if !supervision.supervised {
-        settings.report_address();
-    }
-    let given =
-        if settings.servers.is_empty() { Vec::new() } else { process_runtime::tls::endpoints(&settings.servers)? };
-    let (roles, port) = (roles(&settings), settings.ports.failover_port);
-    let holder = roles.first().map(|role| role.holder(&settings));
-    let holder = holder.context("this node has nothing to do: --runtime and --proxy-mode are both none")?;
-    let mut context = ProcessContext::new(settings);
-    let (probing, prober) = (context.clone(), holder.clone());
-    let connect = move |servers| {
-        let mut context = probing.clone();
-        context.servers = Some(servers);
-        context.client_as(&prober)
-    };
-    let mut masters = KnownMasters::load(context.settings.directories(), given, Box::new(connect));
-    let servers = masters.servers();
-    ensure!(
-        !servers.all().is_empty(),
-        "this machine has not joined a cluster: run `forestay token create --print-join-command` on a master, and the command it prints here"
-    );
-    context.servers = Some(servers.clone());
+pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let NodeFlags { mut settings, joining, supervision } = flags;
+        let _lock = if supervision.supervised { None } else { Some(reset::lock_to_run(&settings)?) };
+        if supervision.supervised {
+            local_cluster::stop_when_parent_exits(&shutdown);
+        } else {
+            node_name::settle(&mut settings)?;
+        }
+        tokio::select! {
+            joined = join::as_node(&mut settings, &joining) => joined?,
+            () = shutdown.triggered() => return Ok(()),
+        }
+        settings.check(&ports(&settings))?;
+        if !supervision.supervised {
+            settings.report_address();
+        }
+        let given =
+            if settings.servers.is_empty() { Vec::new() } else { process_runtime::tls::endpoints(&settings.servers)? };
+        let (roles, port) = (roles(&settings), settings.ports.failover_port);
+        let holder = roles.first().map(|role| role.holder(&settings));
+        let holder = holder.context("this node has nothing to do: --runtime and --proxy-mode are both none")?;
+        let mut context = ProcessContext::new(settings);
+        let (probing, prober) = (context.clone(), holder.clone());
+        let connect = move |servers| {
+            let mut context = probing.clone();
+            context.servers = Some(servers);
+            context.client_as(&prober)
+        };
+        let mut masters = KnownMasters::load(context.settings.directories(), given, Box::new(connect));
+        let servers = masters.servers();
+        ensure!(
+            !servers.all().is_empty(),
+            "this machine has not joined a cluster: run `forestay token create --print-join-command` on a master, and the command it prints here"
+        );
+        context.servers = Some(servers.clone());
 
-    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let listener = TcpListener::bind(address).await.with_context(|| {
-        let api_proxy = ports_and_paths::API_PROXY;
-        format!(
-            "listen on {address} for the {}: free the port, or choose another with {}",
-            api_proxy.name, api_proxy.flag
-        )
-    })?;
-    let mut listeners = vec![listener];
-    if let Some((listener, address)) = bind_pod_api_proxy(&context.settings, &roles) {
-        listeners.push(listener);
-        context.pod_api_proxy = Some(address);
-    }
-    let certificates = context.certificates();
-    let tls = ClientTls { ca_pem: certificates.cluster_ca()?, identity: Some(certificates.identity(&holder)?) };
-    if !supervision.supervised {
-        node_name::remember(&context.settings)?;
-    }
-    masters.check().await;
-    let stop = shutdown.child();
-    let tasks = Tasks::of(&stop);
-    tasks.spawn("masters", masters.follow(context.client_as(&holder)?, stop.clone()));
-    let own = Holder::Node(context.settings.node_name());
-    // The parent process renews them, if there is one.
-    if !supervision.supervised && certificates.identity(&own).is_ok() {
-        tasks.spawn("certificates", renew_certificates(context.clone(), joining, stop.clone()));
-    }
-    if !supervision.supervised {
-        tasks.spawn("readiness", notify_when_ready(context.client_as(&holder)?, holder.clone(), stop.clone()));
-    }
-    // When one of the two ends, the other is stopped.
-    let proxying = async {
-        let ended = api_proxy::run(listeners, servers, &tls, stop.clone()).await;
-        stop.trigger();
-        ended.context("run the API proxy")
-    };
-    let running = async {
-        let ended = up::run_until_first_exit(&context, roles, &stop).await;
-        stop.trigger();
-        ended
-    };
-    let (proxied, ran) = tokio::join!(proxying, running);
-    tasks.join(SHUTDOWN_TIMEOUT).await;
-    info!("stopped");
-    ran.and(proxied)
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        let listener = TcpListener::bind(address).await.with_context(|| {
+            let api_proxy = ports_and_paths::API_PROXY;
+            format!(
+                "listen on {address} for the {}: free the port, or choose another with {}",
+                api_proxy.name, api_proxy.flag
+            )
+        })?;
+        let mut listeners = vec![listener];
+        if let Some((listener, address)) = bind_pod_api_proxy(&context.settings, &roles) {
+            listeners.push(listener);
+            context.pod_api_proxy = Some(address);
+        }
+        let certificates = context.certificates();
+        let tls = ClientTls { ca_pem: certificates.cluster_ca()?, identity: Some(certificates.identity(&holder)?) };
+        if !supervision.supervised {
+            node_name::remember(&context.settings)?;
+        }
+        masters.check().await;
+        let stop = shutdown.child();
+        let tasks = Tasks::of(&stop);
+        tasks.spawn("masters", masters.follow(context.client_as(&holder)?, stop.clone()));
+        let own = Holder::Node(context.settings.node_name());
+        // The parent process renews them, if there is one.
+        if !supervision.supervised && certificates.identity(&own).is_ok() {
+            tasks.spawn("certificates", renew_certificates(context.clone(), joining, stop.clone()));
+        }
+        if !supervision.supervised {
+            tasks.spawn("readiness", notify_when_ready(context.client_as(&holder)?, holder.clone(), stop.clone()));
+        }
+        // When one of the two ends, the other is stopped.
+        let proxying = async {
+            let ended = api_proxy::run(listeners, servers, &tls, stop.clone()).await;
+            stop.trigger();
+            ended.context("run the API proxy")
+        };
+        let running = async {
+            let ended = up::run_until_first_exit(&context, roles, &stop).await;
+            stop.trigger();
+            ended
+        };
+        let (proxied, ran) = tokio::join!(proxying, running);
+        tasks.join(SHUTDOWN_TIMEOUT).await;
+        info!("stopped");
+        ran.and(proxied)
+    })
 }
 
 /// Binds the API proxy's second listener, for pods. They cannot reach the node's loopback, so it uses the address of

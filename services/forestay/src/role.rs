@@ -8,6 +8,7 @@ use apiserver::{
     auth::tokens::signing_keys::SigningKeys,
     storage::{EtcdStore, Store},
 };
+use futures::future::BoxFuture;
 use kubelet::runtime::fake::Fake;
 use process_runtime::{
     ports_and_paths::{self, Port},
@@ -140,18 +141,20 @@ impl ProcessContext {
     ///
     /// # Errors
     /// Where the role cannot start, or fails.
-    pub async fn run(&self, role: &Role, shutdown: Shutdown) -> Result<()> {
-        let ended = match role {
-            // Boxed, or each of thousands of hollow nodes would take the memory of the largest role.
-            Role::RaftStore => Box::pin(self.raft_store(shutdown)).await,
-            Role::Apiserver => Box::pin(self.apiserver(shutdown)).await,
-            Role::Controllers => Box::pin(self.controllers(shutdown)).await,
-            Role::Scheduler => Box::pin(self.scheduler(shutdown)).await,
-            Role::Kubelet => Box::pin(self.kubelet(shutdown)).await,
-            Role::Proxy => Box::pin(self.proxy(shutdown)).await,
-            Role::HollowKubelet(node) => self.hollow_kubelet(node, shutdown).await,
-        };
-        ended.with_context(|| format!("run {}", role.name()))
+    pub fn run<'a>(&'a self, role: &'a Role, shutdown: Shutdown) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let ended = match role {
+                // Boxed, or each of thousands of hollow nodes would take the memory of the largest role.
+                Role::RaftStore => Box::pin(self.raft_store(shutdown)).await,
+                Role::Apiserver => Box::pin(self.apiserver(shutdown)).await,
+                Role::Controllers => Box::pin(self.controllers(shutdown)).await,
+                Role::Scheduler => Box::pin(self.scheduler(shutdown)).await,
+                Role::Kubelet => Box::pin(self.kubelet(shutdown)).await,
+                Role::Proxy => Box::pin(self.proxy(shutdown)).await,
+                Role::HollowKubelet(node) => self.hollow_kubelet(node, shutdown).await,
+            };
+            ended.with_context(|| format!("run {}", role.name()))
+        })
     }
 
     /// Opens the store member of this machine.

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use futures::{StreamExt, stream::FuturesUnordered};
+use futures::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use nix::fcntl::{Flock, FlockArg};
 use process_runtime::{
     api_proxy, permissions, sd_notify,
@@ -72,45 +72,47 @@ async fn renew_certificates(context: &ProcessContext) -> Infallible {
 ///
 /// # Errors
 /// Where a role cannot start, or exits by itself.
-pub async fn up(mut settings: Settings, shutdown: Shutdown) -> Result<()> {
-    node_name::settle(&mut settings)?;
-    let _lock = reset::lock_to_run(&settings)?;
-    let roles = roles(&settings);
-    let ports: Vec<_> = roles.iter().flat_map(|role| role.ports(&settings)).collect();
-    settings.check(&ports)?;
-    settings.report_address();
+pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        node_name::settle(&mut settings)?;
+        let _lock = reset::lock_to_run(&settings)?;
+        let roles = roles(&settings);
+        let ports: Vec<_> = roles.iter().flat_map(|role| role.ports(&settings)).collect();
+        settings.check(&ports)?;
+        settings.report_address();
 
-    make_certificates(&settings)?;
-    node_name::remember(&settings)?;
-    settings.save_cluster_flags()?;
-    let mut context = ProcessContext::new(settings);
-    let store = context.open_store().await?;
-    let members = store.members()?;
-    if members.len() > 1 {
-        store.shutdown().await.context("close the store")?;
-        let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
-        bail!(
-            "the store of this master has {} members ({}): start it with `up --masters` or `forestay master` as before, or remove the other members with `forestay members --remove`; if they are lost, run `forestay recover`",
-            members.len(),
-            names.join(", ")
-        );
-    }
-    context.store = Some(store.clone());
-    let api_proxy_shutdown = Shutdown::new();
-    let tasks = Tasks::of(&api_proxy_shutdown);
-    if context.settings.advertise_address().is_loopback() {
-        start_pod_api_proxy(&mut context, &roles, &tasks, &api_proxy_shutdown)?;
-    }
+        make_certificates(&settings)?;
+        node_name::remember(&settings)?;
+        settings.save_cluster_flags()?;
+        let mut context = ProcessContext::new(settings);
+        let store = context.open_store().await?;
+        let members = store.members()?;
+        if members.len() > 1 {
+            store.shutdown().await.context("close the store")?;
+            let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
+            bail!(
+                "the store of this master has {} members ({}): start it with `up --masters` or `forestay master` as before, or remove the other members with `forestay members --remove`; if they are lost, run `forestay recover`",
+                members.len(),
+                names.join(", ")
+            );
+        }
+        context.store = Some(store.clone());
+        let api_proxy_shutdown = Shutdown::new();
+        let tasks = Tasks::of(&api_proxy_shutdown);
+        if context.settings.advertise_address().is_loopback() {
+            start_pod_api_proxy(&mut context, &roles, &tasks, &api_proxy_shutdown)?;
+        }
 
-    let ended = tokio::select! {
-        ended = run_roles(&context, roles, READY_TIMEOUT, &shutdown) => ended,
-        failure = store.stopped() => Err(store_failed(failure)),
-    };
-    api_proxy_shutdown.trigger();
-    tasks.join(SHUTDOWN_TIMEOUT).await;
-    let closed = store.shutdown().await.context("close the store");
-    info!("stopped");
-    ended.and(closed)
+        let ended = tokio::select! {
+            ended = run_roles(&context, roles, READY_TIMEOUT, &shutdown) => ended,
+            failure = store.stopped() => Err(store_failed(failure)),
+        };
+        api_proxy_shutdown.trigger();
+        tasks.join(SHUTDOWN_TIMEOUT).await;
+        let closed = store.shutdown().await.context("close the store");
+        info!("stopped");
+        ended.and(closed)
+    })
 }
 
 /// Starts an API proxy for pods if the API server listens on loopback only, which pods cannot reach.

@@ -10,7 +10,7 @@ use proto::{
 use crate::pod::snapshot::spec;
 
 /// The reason of Events about a container that cannot be pulled, created or started.
-pub const FAILED: &str = "Failed";
+pub const FAILED: &str = "Failed"; // literal: a reason
 
 /// Which Events of containers are recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

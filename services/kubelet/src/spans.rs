@@ -1,6 +1,6 @@
 //! Tracing spans around the work for one pod: `pod{name=shop/web uid=…}` stands before each of its log lines.
 //!
-//! They have the level of errors, so that no filter shows a line without its pod.
+//! They have the level of errors, so that a line names its pod at every level.
 
 use tracing::{Span, error_span};
 

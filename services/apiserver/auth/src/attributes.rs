@@ -5,7 +5,6 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::Verb,
 };
-use futures::FutureExt;
 use objects::{
     rbac,
     selector::{Fields, Labels, Operator},
@@ -70,7 +69,7 @@ impl<'a> Attributes<'a> {
     }
 
     /// The request as RBAC rules see it.
-    pub(super) fn as_rule_request(&self) -> rbac::Request<'a> {
+    pub fn as_rule_request(&self) -> rbac::Request<'a> {
         let Self { verb, group, resource, subresource, name, .. } = *self;
         rbac::Request::Resource { verb, group, resource, subresource, name }
     }
@@ -78,7 +77,7 @@ impl<'a> Attributes<'a> {
 
 impl<'a> Action<'a> {
     /// The namespace, and the request as RBAC rules see it.
-    fn as_rule_request(self) -> (&'a str, rbac::Request<'a>) {
+    pub fn as_rule_request(self) -> (&'a str, rbac::Request<'a>) {
         match self {
             Self::Resource(attributes) => (attributes.namespace, attributes.as_rule_request()),
             Self::Path { verb, path } => ("", rbac::Request::Path { verb, path }),

@@ -5,17 +5,12 @@ use std::{pin::pin, sync::Arc};
 use apiserver_outbound::webhook::metrics::WebhookMetrics;
 pub use apiserver_request::user::{is_anonymous, is_superuser};
 use apiserver_request::{
-    RequestContext, Target, protobuf_field,
+    RequestContext,
     status_error::{Result, StatusError},
     user::node_of,
-    verbs::Verb,
 };
 use apiserver_storage::{Event, Objects};
 use futures::FutureExt;
-use objects::{
-    rbac,
-    selector::{Fields, Labels, Operator},
-};
 use proto::{codec::ResourceInfo, k8s::rbac::v1::PolicyRule};
 
 pub use crate::attributes::Attributes;

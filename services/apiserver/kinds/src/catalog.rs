@@ -2,22 +2,17 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use apiserver_request::{
-    CUSTOM_ARM, StoredObject,
-    status_error::{Result, StatusError},
-};
+use apiserver_request::CUSTOM_ARM;
 use bytes::Bytes;
 use prost::Message as _;
 use proto::{
-    Resource as _,
     codec::{ResourceInfo, schema},
-    envelope::splice_resource_version,
     k8s::apiextensions::v1::CustomResourceDefinition,
 };
 use tracing::warn;
 
 use crate::{
-    DynStrategy, Settings, conversion,
+    Settings, conversion,
     custom::{CustomResources, Definition, SharedCustomResources, version_order},
     kind,
     resource::RegisteredResource,

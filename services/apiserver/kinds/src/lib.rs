@@ -39,6 +39,6 @@ pub use self::{
     strategy::{Allocation, Pool},
 };
 pub(crate) use self::{
-    object::{DecodeError, Shape},
-    strategy::{DynStrategy, Strategy, Typed},
+    object::DecodeError,
+    strategy::{DynStrategy, Strategy},
 };

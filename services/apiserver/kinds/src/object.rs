@@ -75,10 +75,10 @@ pub(crate) trait Shape: proto::Resource {
 /// `of`. `both`, or `whole` for neither.
 macro_rules! shape {
     ($($kind:ty: $shape:ident $(of $($field:ident)+)?,)*) => { $( shape!(@ $shape $kind $(, $($field)+)?); )* };
-    (@ whole $kind:ty) => { impl $crate::registry::object::Shape for $kind {} };
+    (@ whole $kind:ty) => { impl $crate::object::Shape for $kind {} };
     (@ generation $kind:ty) => { shape!(@ generation $kind, spec); };
     (@ generation $kind:ty, $($field:ident)+) => {
-        impl $crate::registry::object::Shape for $kind {
+        impl $crate::object::Shape for $kind {
             const HAS_GENERATION: bool = true;
             fn has_spec_of(&self, other: &Self) -> bool {
                 $(self.$field == other.$field)&&+
@@ -88,7 +88,7 @@ macro_rules! shape {
     (@ status $kind:ty) => { shape!(@@ false $kind); };
     (@ both $kind:ty) => { shape!(@@ true $kind); };
     (@@ $generation:literal $kind:ty) => {
-        impl $crate::registry::object::Shape for $kind {
+        impl $crate::object::Shape for $kind {
             const HAS_STATUS: bool = true;
             const HAS_GENERATION: bool = $generation;
             fn set_status_of(&mut self, other: &Self) {

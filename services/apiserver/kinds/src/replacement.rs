@@ -70,7 +70,7 @@ pub fn creates_missing(info: &ResourceInfo) -> bool {
 /// 422 if the object must name the resourceVersion that it replaces.
 pub fn check_version(info: &ResourceInfo, subresource: &str, sent: &ObjectMeta, is_rest: bool) -> Result<()> {
     let is_versioned = match is_rest {
-        _ if info.arm == ARM => true,
+        _ if info.arm == CUSTOM_ARM => true,
         true => is_in(VERSIONED, info) || is_in(VERSIONED_IN_REST, info),
         false => is_in(VERSIONED, info) && subresource.is_empty(),
     };
@@ -87,10 +87,6 @@ pub fn check_version(info: &ResourceInfo, subresource: &str, sent: &ObjectMeta, 
 
 #[cfg(test)]
 mod tests {
-    use proto::{
-        Kind,
-        k8s::{coordination::v1::Lease, core::v1::ConfigMap},
-    };
 
     use super::*;
 

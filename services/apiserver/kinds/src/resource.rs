@@ -1,10 +1,7 @@
 //! [`RegisteredResource`]: a stored resource with the rules of its kind.
 
-use apiserver_request::{
-    CUSTOM_ARM, StoredObject,
-    status_error::{Result, StatusError},
-};
-use proto::{codec::ResourceInfo, envelope::splice_resource_version};
+use apiserver_request::CUSTOM_ARM;
+use proto::codec::ResourceInfo;
 
 use crate::DynStrategy;
 

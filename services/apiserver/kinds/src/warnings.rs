@@ -166,12 +166,7 @@ fn is_text(value: &Value, expected: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use proto::{
-        Object,
-        codec::{Scalar, value_to_proto},
-        forestay::api::{v1 as wire, v1::objects_client::ObjectsClient},
-        k8s::storage::v1::{CsiDriver, CsiDriverSpec},
-    };
+    use proto::codec::{Scalar, value_to_proto};
     use serde_json::json;
 
     use super::*;

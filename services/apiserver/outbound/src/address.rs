@@ -3,8 +3,6 @@
 use std::net::IpAddr;
 
 use apiserver_request::status_error::{Result, StatusError};
-use futures::StreamExt;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Parses the address of a pod or node. Whoever may write a status must not direct this server to itself.
 ///

@@ -3,11 +3,7 @@
 //!
 //! A pod is reached through the kubelet of its node, since this server may be outside the pods' network.
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::anyhow;
 use apiserver_request::status_error::{Result, StatusError};

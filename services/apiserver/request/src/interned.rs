@@ -1,4 +1,4 @@
-//! Descriptions of custom resources that live as long as the process, like those of the built-in ones.
+//! Descriptions of kinds and resources that live as long as the process, custom ones like built-in ones.
 //!
 //! Requests, watches and cached objects refer to them without counting references. Equal descriptions share one, so only
 //! definitions with new names need memory: about 1 KiB each.
@@ -11,11 +11,58 @@ use std::{
 use parking_lot::RwLock;
 use prost::Message;
 use proto::{
-    codec::{ResourceInfo, schema},
+    codec::{MessageId, ResourceInfo, schema},
     schema::Resource,
 };
 
-use crate::{CUSTOM_ARM, GroupVersionKind};
+/// The field number of custom objects in `forestay.api.v1.Object`. All custom resources have it.
+pub const CUSTOM_ARM: u32 = 9;
+
+/// An API kind and its message in the protobuf schema.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct GroupVersionKind {
+    pub message: MessageId,
+    /// Its field number in the oneof of `forestay.api.v1.Object`.
+    pub arm: u32,
+    /// "v1", "apps/v1"
+    pub api_version: &'static str,
+    /// "Pod"
+    pub kind: &'static str,
+}
+
+impl GroupVersionKind {
+    /// Looks a kind up by its field number in the oneof of `forestay.api.v1.Object`.
+    pub fn by_field_number(arm: u32) -> Option<Self> {
+        static FORMS: LazyLock<Vec<Option<GroupVersionKind>>> = LazyLock::new(|| {
+            let last = proto::ARMS.iter().map(|(arm, ..)| *arm).max().unwrap_or(0);
+            let mut forms = vec![None; last as usize + 1];
+            for (arm, message, api_version, kind) in proto::ARMS {
+                let message = proto::codec::schema().message(message);
+                forms[*arm as usize] =
+                    message.map(|message| GroupVersionKind { message, arm: *arm, api_version, kind });
+            }
+            forms
+        });
+        FORMS.get(arm as usize).copied().flatten()
+    }
+
+    /// The kind of a stored object. One of a custom resource may be in another version than is stored now.
+    pub fn of_stored(resource: &ResourceInfo, api_version: &str) -> Self {
+        let kind = Self::of(resource);
+        if resource.arm != CUSTOM_ARM || kind.api_version == api_version {
+            return kind;
+        }
+        Self { api_version: text(api_version), ..kind }
+    }
+
+    /// The kind of a resource's objects.
+    pub fn of(resource: &ResourceInfo) -> Self {
+        if resource.arm == CUSTOM_ARM {
+            return kind_of(resource);
+        }
+        Self::by_field_number(resource.arm).expect("Object has a field for the kind of every resource")
+    }
+}
 
 #[derive(Default)]
 struct Interned {

@@ -17,21 +17,19 @@ pub mod verbs;
 use std::{
     any::Any,
     collections::BTreeMap,
-    sync::{Arc, LazyLock, OnceLock},
+    sync::{Arc, OnceLock},
 };
 
 use bytes::Bytes;
-use proto::{
-    codec::{MessageId, ResourceInfo},
-    k8s::meta::v1::ObjectMeta,
-};
+use proto::{codec::ResourceInfo, k8s::meta::v1::ObjectMeta};
 use tokio::sync::OnceCell;
 
-pub use self::causes::Causes;
+pub use self::{
+    causes::Causes,
+    interned::{CUSTOM_ARM, GroupVersionKind},
+};
 use crate::status_error::{Result, StatusError};
 
-/// The field number of custom objects in `forestay.api.v1.Object`. All custom resources have it.
-pub const CUSTOM_ARM: u32 = 9;
 /// Largest request body, and largest gRPC message of a request.
 pub const BODY_BYTES_MAX: usize = 3 * 1024 * 1024;
 
@@ -75,52 +73,6 @@ pub struct StoredObject {
 
 /// A custom object as one version of its resource has it, after that version's entry in the catalog, which is only compared.
 type ConvertedObject = OnceCell<(Arc<dyn Any + Send + Sync>, Arc<StoredObject>)>;
-
-/// An API kind and its message in the protobuf schema.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct GroupVersionKind {
-    pub message: MessageId,
-    /// Its field number in the oneof of `forestay.api.v1.Object`.
-    pub arm: u32,
-    /// "v1", "apps/v1"
-    pub api_version: &'static str,
-    /// "Pod"
-    pub kind: &'static str,
-}
-
-impl GroupVersionKind {
-    /// Looks a kind up by its field number in the oneof of `forestay.api.v1.Object`.
-    pub fn by_field_number(arm: u32) -> Option<Self> {
-        static FORMS: LazyLock<Vec<Option<GroupVersionKind>>> = LazyLock::new(|| {
-            let last = proto::ARMS.iter().map(|(arm, ..)| *arm).max().unwrap_or(0);
-            let mut forms = vec![None; last as usize + 1];
-            for (arm, message, api_version, kind) in proto::ARMS {
-                let message = proto::codec::schema().message(message);
-                forms[*arm as usize] =
-                    message.map(|message| GroupVersionKind { message, arm: *arm, api_version, kind });
-            }
-            forms
-        });
-        FORMS.get(arm as usize).copied().flatten()
-    }
-
-    /// The kind of a stored object. One of a custom resource may be in another version than is stored now.
-    pub fn of_stored(resource: &ResourceInfo, api_version: &str) -> Self {
-        let kind = Self::of(resource);
-        if resource.arm != CUSTOM_ARM || kind.api_version == api_version {
-            return kind;
-        }
-        Self { api_version: interned::text(api_version), ..kind }
-    }
-
-    /// The kind of a resource's objects.
-    pub fn of(resource: &ResourceInfo) -> Self {
-        if resource.arm == CUSTOM_ARM {
-            return interned::kind_of(resource);
-        }
-        Self::by_field_number(resource.arm).expect("Object has a field for the kind of every resource")
-    }
-}
 
 impl std::fmt::Debug for StoredObject {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

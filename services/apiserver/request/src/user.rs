@@ -1,7 +1,5 @@
 //! Well-known users and groups, and what they say about the user of a request.
 
-use futures::FutureExt;
-
 use crate::RequestContext;
 
 pub(crate) const MASTERS: &str = "system:masters";

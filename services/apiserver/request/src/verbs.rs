@@ -3,7 +3,6 @@
 //! The table is the option `k8s.message` of each kind in `proto/`, or the definition of a custom resource; discovery shows it.
 //! Every verb asks it first, so that a right to a subresource never reaches the object, whatever the protocol.
 
-use futures::FutureExt;
 use proto::codec::ResourceInfo;
 
 use crate::{

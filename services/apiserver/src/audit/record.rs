@@ -10,7 +10,6 @@ use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
 use process_runtime::{clock::Clock, grpc::ConnectInfo};
-use proto::k8s::meta::v1::Status;
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 

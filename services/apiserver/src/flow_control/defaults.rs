@@ -12,12 +12,7 @@ use apiserver_verbs::{
 use objects::condition;
 use proto::{
     Kind, Resource,
-    k8s::flowcontrol::v1::{
-        ExemptPriorityLevelConfiguration, FlowDistinguisherMethod, FlowSchema, FlowSchemaCondition, FlowSchemaSpec,
-        GroupSubject, LimitResponse, LimitedPriorityLevelConfiguration, NonResourcePolicyRule, PolicyRulesWithSubjects,
-        PriorityLevelConfiguration, PriorityLevelConfigurationReference, PriorityLevelConfigurationSpec,
-        QueuingConfiguration, ResourcePolicyRule, ServiceAccountSubject, Subject, UserSubject,
-    },
+    k8s::flowcontrol::v1::{FlowSchema, FlowSchemaCondition, PriorityLevelConfiguration},
 };
 use tokio::time::Instant;
 use tracing::debug;

@@ -69,6 +69,7 @@ impl ResponseFormat {
         };
         let agent = headers.get(header::USER_AGENT).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let is_interactive = ["curl", "Wget", "Mozilla/5.0"].iter().any(|name| agent.starts_with(name));
+        // literal: Go's booleans
         let is_true = |value| matches!(value, "1" | "t" | "T" | "true" | "True" | "TRUE");
         let pretty = query.get("pretty").map_or(is_interactive, is_true);
         Ok(Self { encoding, view, meta_version, names_list, include, pretty, now, printer: None })

@@ -14,7 +14,7 @@ use proto::{
     envelope,
     k8s::meta::v1::{ListMeta, PartialObjectMetadata, Status},
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{
     accept::{self, Encoding, View},

@@ -38,7 +38,7 @@ async fn a_webhook_knows_the_users_of_other_tokens() {
     let verify = async |token: &str| {
         // As after some seconds.
         cluster.api().authentication.verified.clear();
-        let verified = cluster.api().verify_token(token).await;
+        let verified = cluster.api().authentication.verify_token(token, cluster.api()).await;
         verified.map(|verified| verified.user.clone()).map_err(|error| error.to_string())
     };
     for _ in 0..2 {
@@ -55,7 +55,7 @@ async fn a_webhook_knows_the_users_of_other_tokens() {
         })
     };
     assert_eq!(webhook.take(), [expected("janes"), expected("x")], "each is asked for once");
-    let of_mail = cluster.api().verify_token("of-mail").await.unwrap();
+    let of_mail = cluster.api().authentication.verify_token("of-mail", cluster.api()).await.unwrap();
     assert!(of_mail.accepted_by(&own, &own).is_empty());
     // A bootstrap token that the cluster does not have may be one of the webhook's.
     assert_eq!(verify("abcdef.0123456789abcdef").await.unwrap_err(), "Unauthorized: never seen");

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use apiserver_request::testing::names;
 use axum::body::Body;
-use futures::StreamExt;
 use http_body_util::BodyExt;
 use proto::{
     envelope,

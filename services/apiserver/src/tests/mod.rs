@@ -24,21 +24,17 @@ mod wire;
 use std::sync::Arc;
 
 use apiserver_request::{
-    ListOptions, RequestContext, StoredObject, Target, WriteOptions,
+    ListOptions, RequestContext, Target, WriteOptions,
     state::RequestState,
     status_error::Result,
-    testing::{from_yaml, named, namespace, pod, raw, typed},
+    testing::{from_yaml, named, namespace, pod, raw},
 };
 use apiserver_storage::{Store, testing::MemoryStore};
-use apiserver_verbs::Api;
 use bytes::Bytes;
 use prost::Message;
 use proto::{
     Resource,
-    k8s::{
-        core::v1::{Container, Namespace, Pod, PodSpec},
-        meta::v1::DeleteOptions,
-    },
+    k8s::{core::v1::Pod, meta::v1::DeleteOptions},
 };
 
 use crate::{Options, Server};

@@ -65,13 +65,13 @@ async fn a_user_of_the_issuer_logs_in_with_the_groups_of_the_token() {
     let claims = |audience: &str| json!({ "iss": issuer_url, "aud": audience, "exp": expires, "email": "jane@example.com", "groups": ["devs"] });
     let key = keys.current();
     let token = |audience: &str| key.signing().unwrap().sign(&claims(audience)).unwrap();
-    let jane = cluster.api().verify_token(&token("cluster")).await.unwrap().user.clone();
+    let jane = cluster.api().authentication.verify_token(&token("cluster"), cluster.api()).await.unwrap().user.clone();
     assert_eq!(jane.user, "jane@example.com");
     assert_eq!(jane.groups, ["oidc:devs", "system:authenticated"]);
-    assert_eq!(cluster.api().verify_token(&token("mail")).await.unwrap_err().code(), 401);
+    assert_eq!(cluster.api().authentication.verify_token(&token("mail"), cluster.api()).await.unwrap_err().code(), 401);
     // The issuer has not signed this.
     let other = SigningKeys::new(Arc::new(MemoryStore::new()));
     other.load(process_runtime::clock::system().now()).await.unwrap();
     let forged = other.current().signing().unwrap().sign(&claims("cluster")).unwrap();
-    assert_eq!(cluster.api().verify_token(&forged).await.unwrap_err().code(), 401);
+    assert_eq!(cluster.api().authentication.verify_token(&forged, cluster.api()).await.unwrap_err().code(), 401);
 }

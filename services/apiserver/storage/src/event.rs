@@ -7,7 +7,6 @@ use std::{
 
 use apiserver_request::{GroupVersionKind, StoredObject, protobuf_field};
 use bytes::Bytes;
-use futures::StreamExt;
 use proto::{
     codec::ResourceInfo,
     envelope,

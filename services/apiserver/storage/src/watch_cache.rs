@@ -3,23 +3,13 @@
 //! A client's watch is a position in the buffer, not a queue: a slow client needs no memory. Once the buffer has evicted
 //! its position, its events are replayed from the store's history. Objects are encoded once for all clients.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use apiserver_request::{GroupVersionKind, StoredObject, protobuf_field};
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
 use parking_lot::RwLock;
 use process_runtime::shutdown::Shutdown;
-use proto::{
-    codec::ResourceInfo,
-    envelope,
-    etcdserverpb::{RangeRequest, WatchCreateRequest, WatchResponse},
-    mvccpb::{self, event::EventType},
-};
+use proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
 use tokio::{sync::watch, time::Instant};
 use tonic::Status;
 use tracing::{info, warn};

@@ -43,7 +43,7 @@ type Watchers = Vec<Arc<Unread>>;
 /// The field number of the kind. Custom resources share one, so theirs is a hash of their names; watchers of two resources
 /// with the same hash would only wake in vain.
 fn resource_key(resource: &ResourceInfo) -> u64 {
-    if resource.arm != ARM {
+    if resource.arm != CUSTOM_ARM {
         return resource.arm.into();
     }
     let mut hasher = DefaultHasher::new();

@@ -6,35 +6,24 @@
 //!
 //! A Service's IPAddress is written and removed in the transaction of the Service (`handlers/allocation.rs`).
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Once},
-    time::Duration,
-};
+use std::sync::Arc;
 
 use apiserver_kinds::{
-    Pool,
-    ipaddress::{ALLOCATOR, MANAGED_BY, is_of_service},
+    ipaddress::{ALLOCATOR, MANAGED_BY},
     meta,
 };
-use apiserver_request::status_error::{Result, StatusError};
-use apiserver_storage::{Write, keys, store_error};
+use apiserver_storage::keys;
 use bytes::Bytes;
 use ipnet::IpNet;
-use objects::{
-    condition,
-    ip_family::{Cidrs, Family},
-};
+use objects::{condition, ip_family::Cidrs};
 use prost::Message;
 use proto::{
     Kind, Resource,
-    etcdserverpb::RangeRequest,
     k8s::{
-        meta::v1::{Condition, Time},
-        networking::v1::{IpAddress, IpAddressSpec, ParentReference, ServiceCidr, ServiceCidrSpec},
+        meta::v1::Time,
+        networking::v1::{IpAddress, IpAddressSpec, ParentReference, ServiceCidr},
     },
 };
-use tracing::{debug, warn};
 
 const FAMILY: &str = "ipaddress.kubernetes.io/ip-family";
 pub(crate) const DEFAULT_RANGE: &str = "kubernetes";

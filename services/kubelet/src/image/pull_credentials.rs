@@ -11,8 +11,8 @@ use sha2::{Digest, Sha256};
 use crate::runtime::RegistryCredentials;
 
 /// Type of a Secret, and the key that it has.
-const CONFIG_JSON: (&str, &str) = ("kubernetes.io/dockerconfigjson", ".dockerconfigjson");
-const CONFIG: (&str, &str) = ("kubernetes.io/dockercfg", ".dockercfg");
+const CONFIG_JSON: (&str, &str) = (objects::secret_type::DOCKER_CONFIG_JSON, ".dockerconfigjson");
+const CONFIG: (&str, &str) = (objects::secret_type::DOCKERCFG, ".dockercfg");
 /// Docker Hub, as in the names of images and as in Docker's configuration.
 const HUB: &str = "docker.io";
 const HUB_IN_CONFIG: &str = "index.docker.io";

@@ -33,6 +33,7 @@ impl Health {
         let health = match self.status {
             HealthStatus::Healthy => "Healthy",
             HealthStatus::Unhealthy => "Unhealthy",
+            // literal: a device's health
             HealthStatus::Unknown => "Unknown",
         };
         let message = Some(self.message).filter(|message| !message.is_empty());

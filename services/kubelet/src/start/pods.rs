@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use anyhow::Context as _;
 use process_runtime::clock;
 use tokio::sync::{Semaphore, mpsc, watch};
 
@@ -34,12 +33,12 @@ pub async fn start_executor(
     host: &dyn Host,
     context: &Context<'_>,
     network: Network,
+    node_ip: std::net::IpAddr,
     pressures: watch::Sender<Pressures>,
     changed: mpsc::Sender<String>,
 ) -> anyhow::Result<Arc<PodExecutor>> {
     let Context { options, client, profile, tasks, shutdown, .. } = context;
     let ips = profile.machine.ips.clone();
-    let node_ip = ips.first().copied().context("detect the node's address: set it with --advertise-address")?;
     let tokens = Arc::new(PodTokens::new(client.clone(), clock::system()));
     let csi_volumes = host.csi_volumes(context, &tokens);
     let (devices, claims) = start_plugins(context, csi_volumes.as_ref(), &changed);

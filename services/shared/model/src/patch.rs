@@ -25,12 +25,29 @@ pub enum Error {
     Inapplicable(String),
 }
 
+#[derive(Debug, thiserror::Error)]
+enum JsonPatchError {
+    #[error(transparent)]
+    TestFailed(Error),
+    #[error(transparent)]
+    Other(#[from] Error),
+}
+
 /// Applies a JSON patch.
 ///
 /// # Errors
 /// If the patch is malformed or too large, or an operation fails. Then no operation is applied.
 pub fn json(object: &Value, patch: &[u8]) -> Result<Value, Error> {
-    operations::apply(object, patch)
+    operations::apply(object, patch).map_err(|(JsonPatchError::TestFailed(error) | JsonPatchError::Other(error))| error)
+}
+
+/// Applies a JSON patch like [`json`]; `None` if one of its `test` operations fails.
+pub fn json_if_tests_pass(object: &Value, patch: &[u8]) -> Result<Option<Value>, Error> {
+    match operations::apply(object, patch) {
+        Ok(patched) => Ok(Some(patched)),
+        Err(JsonPatchError::TestFailed(_)) => Ok(None),
+        Err(JsonPatchError::Other(error)) => Err(error),
+    }
 }
 
 /// Applies a merge patch.

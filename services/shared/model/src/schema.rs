@@ -1,4 +1,4 @@
-//! The schema of objects, as patches and server-side apply need it: one trait for protobuf's tables and, later, for the
+//! The schema of objects, as patches and server-side apply need it: one trait for protobuf's tables and for the
 //! structural schemas of custom resources.
 
 use proto::{

@@ -1,6 +1,5 @@
 //! Whatever users write, reading and evaluating it ends, without a panic and within limits of time and memory.
 
-
 use std::{collections::BTreeMap, fs, sync::LazyLock};
 
 use fuzzing::fuzz;

@@ -1,6 +1,5 @@
 //! Field ownership and server-side apply: transcripts of small cases, and properties of many.
 
-
 use expect_test::{Expect, expect};
 use model::{
     managed_fields::{

@@ -12,7 +12,6 @@ mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use apiserver_kinds::AnyObject;
 use apiserver_request::{Causes, notes::Notes};
 use objects::label::POD_SECURITY_PREFIX;
 use proto::{
@@ -49,7 +48,7 @@ pub(super) fn is_significant(new: &Pod, old: &Pod) -> bool {
 }
 
 /// The template of a workload, whose pods will be checked later.
-pub(super) fn template(workload: &dyn AnyObject) -> Option<&PodTemplateSpec> {
+pub(super) fn template(workload: &dyn apiserver_kinds::AnyObject) -> Option<&PodTemplateSpec> {
     macro_rules! of {
         ($($kind:ty)+) => {
             $(if let Some(found) = workload.as_kind::<$kind>() {

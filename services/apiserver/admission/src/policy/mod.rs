@@ -22,9 +22,8 @@ use proto::{
     Kind,
     codec::ResourceInfo,
     k8s::admissionregistration::v1::{
-        MatchResources, MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, MutatingAdmissionPolicySpec,
-        ParamKind, ParamRef, ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding,
-        ValidatingAdmissionPolicySpec,
+        MatchResources, MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, ParamKind, ParamRef,
+        ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding,
     },
 };
 

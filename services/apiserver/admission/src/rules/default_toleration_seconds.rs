@@ -2,8 +2,7 @@
 
 use apiserver_kinds::{AnyObject, default_tolerations};
 use apiserver_request::status_error::Result;
-use objects::taint;
-use proto::k8s::core::v1::{Pod, PodSpec, Toleration};
+use proto::k8s::core::v1::Pod;
 
 use crate::rule::Attempt;
 

@@ -21,6 +21,7 @@ use proto::k8s::core::v1::{
 
 use crate::rule::Attempt;
 
+// literal: a device's health
 const HEALTH: &[&str] = &["Healthy", "Unhealthy", "Unknown"];
 const HEALTH_MESSAGE_BYTES_MAX: usize = 1024;
 const NOT_NEGATIVE: &str = "must be a non-negative integer";

@@ -206,6 +206,7 @@ fn missing(namespace: &str, account: &str) -> String {
 
 fn enforces_secrets(account: &ServiceAccount) -> bool {
     let value = proto::Kind::meta(account).annotations.get(ENFORCE_MOUNTABLE_SECRETS);
+    // literal: Go's booleans
     value.is_some_and(|value| matches!(value.as_str(), "1" | "t" | "T" | "true" | "TRUE" | "True"))
 }
 

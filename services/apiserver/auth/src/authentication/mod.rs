@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 use apiserver_request::{
     RequestContext,
-    status_error::{Result, StatusError, unauthorized},
+    status_error::{Result, unauthorized},
     user::{AUTHENTICATED, is_anonymous},
 };
-use apiserver_storage::{Objects, Store};
+use apiserver_storage::Objects;
 use http::HeaderMap;
 use process_runtime::{clock::Clock, tls::Peer};
 

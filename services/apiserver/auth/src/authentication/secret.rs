@@ -1,6 +1,5 @@
 //! Secrets of the type `kubernetes.io/service-account-token`: the API server fills in a token that does not expire.
 
-use apiserver_kinds::AnyObject;
 use apiserver_request::{
     StoredObject,
     status_error::{Result, StatusError},
@@ -25,7 +24,7 @@ const NAMESPACE: &str = "namespace";
 
 impl Authentication {
     /// Completes a Secret of this type that is about to be written, if its account exists. Others stay as they are.
-    pub async fn fill_token_secret(&self, object: &mut dyn AnyObject) -> Result<()> {
+    pub async fn fill_token_secret(&self, object: &mut dyn apiserver_kinds::AnyObject) -> Result<()> {
         let Some(secret) = object.as_kind_mut::<Secret>().filter(|secret| is_incomplete(secret)) else { return Ok(()) };
         let (namespace, account) = (secret.meta().namespace.clone(), account_of(secret).to_owned());
         let Some(account) = self.objects.read::<ServiceAccount>(&namespace, &account).await? else { return Ok(()) };
@@ -36,7 +35,7 @@ impl Authentication {
 }
 
 /// Removes the token, which is for a Secret of another name.
-pub fn forget_token(object: &mut dyn AnyObject) {
+pub fn forget_token(object: &mut dyn apiserver_kinds::AnyObject) {
     if let Some(secret) =
         object.as_kind_mut::<Secret>().filter(|secret| secret.r#type == secret_type::SERVICE_ACCOUNT_TOKEN)
     {
@@ -48,7 +47,7 @@ pub fn forget_token(object: &mut dyn AnyObject) {
 pub struct SentToken(Option<Vec<u8>>);
 
 impl SentToken {
-    pub fn of(object: &dyn AnyObject) -> Self {
+    pub fn of(object: &dyn apiserver_kinds::AnyObject) -> Self {
         Self(object.as_kind::<Secret>().and_then(|secret| secret.data.get(TOKEN).cloned()))
     }
 

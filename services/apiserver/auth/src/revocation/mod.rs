@@ -24,7 +24,6 @@ use proto::{
 use tokio::sync::watch;
 use tracing::warn;
 
-pub(crate) use self::list::InvalidName;
 pub use self::{
     connection::CertificateCheck,
     list::{Certificate, List, NODE_GROUP, Name, Revocation},

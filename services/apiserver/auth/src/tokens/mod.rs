@@ -9,17 +9,7 @@ pub mod signing_keys;
 pub mod static_tokens;
 pub(crate) mod verified;
 
-use std::sync::Arc;
-
-use apiserver_request::status_error::{Result, StatusError, unauthorized};
-use apiserver_storage::keys;
-use proto::{Resource, codec::schema, k8s::core::v1::Secret};
 use sha2::{Digest, Sha256};
-
-use self::{
-    bootstrap::BootstrapToken,
-    verified::{ObjectKey, TokenHash, VerifiedToken},
-};
 
 /// Compares secrets in a time that tells nothing about them.
 pub(crate) fn same_text(one: &str, other: &str) -> bool {

@@ -19,7 +19,7 @@ mod event;
 mod flow_control;
 mod horizontalpodautoscaler;
 mod ingress;
-pub(crate) mod ipaddress;
+pub mod ipaddress;
 mod job;
 mod lease;
 mod limitrange;

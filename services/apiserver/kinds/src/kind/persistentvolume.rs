@@ -20,8 +20,10 @@ use proto::{
 };
 
 use super::{
+    cloud_volume,
     persistentvolumeclaim::{CLASS_ANNOTATION_WARNING, VOLUME_MODES, validate_access_modes, validate_positive},
     pod::validate_node_selector,
+    volume_source,
 };
 use crate::{Strategy, deprecated_labels, strategy::set_defaults};
 

@@ -19,6 +19,7 @@ use proto::{
 use crate::Strategy;
 
 const SCOPES: &[&str] = &[
+    // literal: a scope
     "Terminating",
     "NotTerminating",
     "BestEffort",
@@ -30,6 +31,7 @@ const SCOPES: &[&str] = &[
 /// Scopes that select objects by a name.
 const NAMED_SCOPES: &[&str] = &["PriorityClass", "VolumeAttributesClass"];
 /// Scopes that exclude each other.
+// literal: a scope
 const OPPOSITES: &[(&str, &str)] = &[("BestEffort", "NotBestEffort"), ("Terminating", "NotTerminating")];
 /// Standard resources of which there are whole numbers.
 const COUNTED: &[&str] = &[

@@ -60,6 +60,7 @@ impl Strategy for StorageMigrations {
         if holds(condition::SUCCEEDED) && holds(condition::FAILED) {
             causes.inconsistent(CONDITIONS, "Both success and failed conditions cannot be true at the same time");
         }
+        // literal: Kubernetes' message
         for (kind, name) in [(condition::SUCCEEDED, "Success"), (condition::FAILED, "Failed")] {
             if condition::is_true(&old.conditions, kind) && !holds(kind) {
                 causes.inconsistent(CONDITIONS, format!("{name} condition cannot be set to false once it is true"));

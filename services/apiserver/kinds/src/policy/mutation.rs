@@ -11,9 +11,6 @@ use super::{
     merge::merge,
 };
 
-/// A JSON patch ends with this where a `test` does not hold: then it changes nothing.
-const TEST_FAILED: &str = "value did not match";
-
 /// The expressions of a policy, compiled.
 #[derive(Debug, Default)]
 pub struct Mutations {
@@ -112,9 +109,8 @@ impl Mutations {
                 Ok(merged)
             }
             Compiled::Patch(_) if matches!(result, CelValue::List(_)) => {
-                match model::patch::json(&object, json.to_string().as_bytes()) {
-                    Ok(patched) => Ok(patched),
-                    Err(error) if error.to_string().ends_with(TEST_FAILED) => Ok(object),
+                match model::patch::json_if_tests_pass(&object, json.to_string().as_bytes()) {
+                    Ok(patched) => Ok(patched.unwrap_or(object)),
                     Err(error) => Err(format!("JSON Patch: {error}")),
                 }
             }

@@ -16,14 +16,10 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use process_runtime::tls::{Ca, Identity, Subject};
-use proto::{
-    Kind,
-    etcdserverpb::{
-        Compare, PutRequest, RangeRequest, RequestOp, TxnRequest,
-        compare::{CompareResult, CompareTarget, TargetUnion},
-        request_op::Request,
-    },
-    k8s::core::v1::ConfigMap,
+use proto::etcdserverpb::{
+    Compare, PutRequest, RangeRequest, RequestOp, TxnRequest,
+    compare::{CompareResult, CompareTarget, TargetUnion},
+    request_op::Request,
 };
 use serde::{Deserialize, Serialize};
 
@@ -157,13 +153,13 @@ fn escaped(key: &str) -> String {
 ///
 /// # Errors
 /// If the path is invalid.
-pub(crate) fn request(path: &str, accept: &str) -> Result<Request<Body>> {
+pub(crate) fn request(path: &str, accept: &str) -> Result<http::Request<Body>> {
     let user = RequestContext {
         user: "system:kube-aggregator".to_owned(),
         groups: vec!["system:masters".to_owned()],
         ..RequestContext::default()
     };
-    let request = Request::get(path).header(http::header::ACCEPT, accept).body(Body::empty());
+    let request = http::Request::get(path).header(http::header::ACCEPT, accept).body(Body::empty());
     let mut request = request.map_err(StatusError::internal)?;
     set_identity(request.headers_mut(), &user)?;
     Ok(request)

@@ -15,7 +15,6 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
-    time::Duration,
 };
 
 use apiserver_outbound::service_client::{Location, ServerAddress, ServiceClient, ServiceClients};
@@ -34,9 +33,8 @@ use proto::{
         discovery::v1::EndpointSlice,
     },
 };
-use tokio::{sync::Notify, time::Instant};
-use tokio_util::task::AbortOnDropHandle;
-use tracing::{debug, warn};
+use tokio::sync::Notify;
+use tracing::warn;
 
 use self::{documents::Documents, front_proxy::FrontProxy};
 
@@ -224,7 +222,7 @@ impl AggregatedApi {
         Ok(self.client.get_or_init(|| client).clone())
     }
 
-    fn address(&self) -> ServerAddress {
+    pub(crate) fn address(&self) -> ServerAddress {
         let service = self.spec.service.clone().unwrap_or_default();
         let port = service.port.and_then(|port| u16::try_from(port).ok()).unwrap_or(HTTPS);
         ServerAddress {

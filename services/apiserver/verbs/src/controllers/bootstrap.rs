@@ -27,13 +27,7 @@ use proto::{
 use tracing::{debug, warn};
 
 use super::{default_roles::create_default_roles, default_storage_class, older_masters, service_addresses};
-use crate::{
-    controllers::ensure::ensure,
-    handlers::{
-        Api,
-        guaranteed_update::{UpdateRequest, UpdateScope},
-    },
-};
+use crate::{controllers::ensure::ensure, handlers::Api};
 
 const NAMESPACES: &[&str] = &["default", "kube-system", "kube-public", "kube-node-lease"];
 const DEFAULT: &str = "default";

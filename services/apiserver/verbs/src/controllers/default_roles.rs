@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use apiserver_auth::rbac::defaults::{Defaults, controller_manager};
 use apiserver_request::{
-    RequestContext, Target,
+    Target,
     state::RequestState,
     status_error::{Result, StatusError},
 };

@@ -2,7 +2,7 @@
 
 use apiserver_request::status_error::{Result, StatusError};
 use apiserver_storage::keys;
-use proto::{Kind, Resource};
+use proto::Resource;
 
 use crate::handlers::{
     Api,

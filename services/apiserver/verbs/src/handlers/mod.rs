@@ -55,10 +55,7 @@ use apiserver_request::{
 use apiserver_storage::{Objects, ResourceLookup, Store, TtlLeases, WatchCache};
 use futures::future::BoxFuture;
 use objects::selector::{Fields, Labels};
-use process_runtime::{
-    clock::{self, Clock},
-    shutdown::Shutdown,
-};
+use process_runtime::{clock::Clock, shutdown::Shutdown};
 use proto::codec::ResourceInfo;
 use tokio_util::task::TaskTracker;
 

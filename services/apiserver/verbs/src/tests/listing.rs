@@ -2,11 +2,9 @@ use std::time::Duration;
 
 use apiserver_request::{Selection, testing::names};
 use proto::{
-    Kind, envelope,
-    forestay::api::{v1 as wire, v1::objects_client::ObjectsClient},
-    k8s::core::v1::{ConfigMap, ConfigMapList, Pod},
+    Kind,
+    k8s::core::v1::{ConfigMap, Pod},
 };
-use serde_json::Value;
 
 use super::*;
 

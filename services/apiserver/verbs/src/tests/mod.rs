@@ -26,13 +26,9 @@ use apiserver_request::{
 use apiserver_storage::{Store, testing::MemoryStore};
 use bytes::Bytes;
 use process_runtime::{clock, shutdown::Tasks};
-use prost::Message;
 use proto::{
     Resource,
-    k8s::{
-        core::v1::{Container, Namespace, Pod, PodSpec},
-        meta::v1::DeleteOptions,
-    },
+    k8s::{core::v1::Pod, meta::v1::DeleteOptions},
 };
 
 use crate::{Api, ApiOptions};

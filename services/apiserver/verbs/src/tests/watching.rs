@@ -1,10 +1,7 @@
-use std::time::Duration;
-
 use apiserver_request::{Batch, ChangeKind, Selection, WatchSet, WatchStream};
 use futures::StreamExt;
 use proto::{
     Kind,
-    forestay::api::{v1 as wire, v1::objects_client::ObjectsClient},
     k8s::{
         coordination::v1::Lease,
         core::v1::{ConfigMap, Namespace, Pod},

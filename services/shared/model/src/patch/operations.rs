@@ -4,10 +4,10 @@
 //! - A missing `value` is null.
 //! - A negative index counts from the end of a list.
 
-use json_patch::{AddOperation, PatchOperation, jsonptr::PointerBuf};
+use json_patch::{AddOperation, PatchErrorKind, PatchOperation, jsonptr::PointerBuf};
 use serde_json::{Map, Value};
 
-use super::Error;
+use super::{Error, JsonPatchError};
 
 /// Operations in one JSON patch.
 const OPERATIONS_MAX: usize = 10_000;
@@ -19,19 +19,25 @@ const DEPTH_MAX: usize = 120;
 /// list.
 const MOVED_MAX: usize = 20_000_000;
 
-pub(super) fn apply(object: &Value, patch: &[u8]) -> Result<Value, Error> {
+pub(super) fn apply(object: &Value, patch: &[u8]) -> Result<Value, JsonPatchError> {
     let (mut result, mut work) = (object.clone(), Work::default());
     for (at, operation) in parse(patch)?.into_iter().enumerate() {
         let Some(operation) = strict(operation, &result) else { continue };
         work.count(&operation, &result)?;
         json_patch::patch(&mut result, &[operation]).map_err(|problem| {
-            Error::Inapplicable(format!("the JSON patch's operation {at}: {}: {}", problem.kind, problem.path))
+            let error =
+                Error::Inapplicable(format!("the JSON patch's operation {at}: {}: {}", problem.kind, problem.path));
+            match problem.kind {
+                PatchErrorKind::TestFailed => JsonPatchError::TestFailed(error),
+                _ => error.into(),
+            }
         })?;
     }
     if !result.is_object() {
         return Err(Error::Inapplicable(
             "the JSON patch replaces the object by something that is no object".to_owned(),
-        ));
+        )
+        .into());
     }
     Ok(result)
 }

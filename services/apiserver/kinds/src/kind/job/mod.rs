@@ -37,6 +37,7 @@ impl Strategy for Jobs {
         spec.completion_mode.get_or_insert_with(|| "NonIndexed".to_owned());
         spec.suspend.get_or_insert(false);
         spec.manual_selector.get_or_insert(false);
+        // literal: a podReplacementPolicy
         let replaced = if spec.pod_failure_policy.is_some() { "Failed" } else { "TerminatingOrFailed" };
         spec.pod_replacement_policy.get_or_insert_with(|| replaced.to_owned());
         default_template(spec);

@@ -41,6 +41,7 @@ pub(in crate::kind) fn validate(spec: &JobSpec, field: &str, causes: &mut Causes
     }
     if let Some(replacement) = &spec.pod_replacement_policy {
         let supported: &[&str] =
+            // literal: a podReplacementPolicy
             if spec.pod_failure_policy.is_some() { &["Failed"] } else { &["Failed", "TerminatingOrFailed"] };
         if !supported.contains(&replacement.as_str()) {
             causes.not_supported(format!("{field}.podReplacementPolicy"), replacement, supported);

@@ -44,6 +44,7 @@ fn validate_conditions(new: &Job, old: &Job, causes: &mut Causes) {
     let field = "status.conditions";
     let both = |one: &str, other: &str| format!("cannot set {one} and {other} conditions");
     if is(COMPLETE) && is(FAILED) && (changes(COMPLETE) || changes(FAILED)) {
+        // literal: Kubernetes' message
         causes.inconsistent(field, both("Complete=True", "Failed=true"));
     }
     if is(COMPLETE) && is(FAILURE_TARGET) && (changes(COMPLETE) || changes(FAILURE_TARGET)) {
@@ -56,6 +57,7 @@ fn validate_conditions(new: &Job, old: &Job, causes: &mut Causes) {
         causes.inconsistent(field, "cannot set Complete=True condition without the SuccessCriteriaMet=true condition");
     }
     if is(SUCCESS_CRITERIA_MET) && is(FAILED) {
+        // literal: Kubernetes' message
         causes.inconsistent(field, both("SuccessCriteriaMet=True", "Failed=true"));
     }
     if is(SUCCESS_CRITERIA_MET) && is(FAILURE_TARGET) {

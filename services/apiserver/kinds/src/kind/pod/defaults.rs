@@ -1,7 +1,7 @@
 //! Defaults of Pods.
 
 pub(super) use objects::pod::defaults::GRACE_SECONDS as GRACE;
-pub(in crate::registry::kind) use objects::pod::defaults::{round_up, set_in_pod as default_spec};
+pub(in crate::kind) use objects::pod::defaults::{round_up, set_in_pod as default_spec};
 use proto::k8s::core::v1::PodSpec;
 
 /// Takes back defaults that an earlier version did not give to a stored pod: kubelets restart a container whose spec changes.

@@ -1,15 +1,12 @@
 //! Validation of pod specs and pod templates. Rules of single fields are options in `proto/k8s/api/core/v1.proto`.
 
-use std::{
-    borrow::Cow,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::{borrow::Cow, collections::BTreeSet};
 
 use apiserver_request::Causes;
 use objects::{annotation::CONFIG_MIRROR, validate};
 use proto::{
     Kind,
-    k8s::core::v1::{Container, Pod, PodSpec, PodTemplateSpec, Toleration, VolumeSource},
+    k8s::core::v1::{Pod, PodSpec, PodTemplateSpec},
 };
 
 use super::{

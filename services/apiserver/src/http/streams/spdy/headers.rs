@@ -113,6 +113,10 @@ pub fn empty_block(is_first: bool) -> &'static [u8] {
     &BLOCKS[if is_first { 0 } else { 2 }..]
 }
 
+pub fn invalid(reason: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason)
+}
+
 #[cfg(test)]
 pub mod tests {
     use flate2::{Compress, Compression, FlushCompress};
@@ -173,8 +177,4 @@ pub mod tests {
         assert!(block.len() < BLOCK_BYTES_MAX, "{}", block.len());
         assert_eq!(HeaderDecoder::default().decode(&block).unwrap_err().to_string(), "the headers are too large");
     }
-}
-
-pub fn invalid(reason: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, reason)
 }

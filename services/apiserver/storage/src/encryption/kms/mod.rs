@@ -5,7 +5,7 @@
 
 pub(super) mod api;
 mod data_key;
-pub(crate) mod testing;
+pub mod testing;
 
 use std::{
     collections::BTreeMap,

@@ -5,13 +5,8 @@
 use std::{sync::Arc, time::Duration};
 
 use apiserver_outbound::backends::ready_endpoints;
-use apiserver_request::{
-    RequestContext,
-    status_error::{Result, StatusError},
-};
-use axum::body::Body;
+use apiserver_request::status_error::{Result, StatusError};
 use futures::future::select_ok;
-use http::Request;
 use objects::condition;
 use proto::{
     Resource,
@@ -24,10 +19,7 @@ use proto::{
 use tracing::{debug, info};
 
 use crate::{
-    aggregation::{
-        AggregatedApi, documents,
-        front_proxy::{request, set_identity},
-    },
+    aggregation::{AggregatedApi, documents, front_proxy::request},
     handlers::{
         Api,
         guaranteed_update::{UpdateRequest, UpdateScope},

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use apiserver_request::{
-    CUSTOM_ARM, RequestContext, Target,
+    CUSTOM_ARM, Target,
     state::RequestState,
     status_error::{Result, StatusError},
 };

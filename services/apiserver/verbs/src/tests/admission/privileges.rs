@@ -1,7 +1,7 @@
 //! Rules that keep users, nodes and controllers from gaining privileges.
 
 use apiserver_auth::attributes::Attributes;
-use apiserver_request::{PodBinding, verbs::Verb};
+use apiserver_request::{Patch, PatchKind, PodBinding};
 use apiserver_storage::keys;
 use expect_test::expect;
 use objects::annotation::CONFIG_MIRROR;
@@ -298,7 +298,7 @@ async fn the_controller_manager_has_the_rights_of_all_controllers_only_beside_ol
 
 /// A service account on the node `n1` that may update the status of claims, and has these further rules.
 async fn account_with(cluster: &Cluster, name: &str, rules: &str) -> RequestContext {
-    let status = "{apiGroups: [resource.k8s.io], resources: [resourceclaims/status], verbs: [update]}";
+    let status = "{apiGroups: [resource.k8s.io], resources: [resourceclaims/status], verbs: [update, patch]}";
     cluster
         .create(&named::<ClusterRole>("", name, from_yaml(&format!("{{rules: [{status}, {rules}]}}"))))
         .await
@@ -362,7 +362,10 @@ async fn each_part_of_a_claims_status_needs_its_own_right() {
         ok
     "#]].assert_eq(&text);
 
-    let stored: ResourceClaim = cluster.get("default", "c").await.unwrap();
-    let patched: ResourceClaim = from_yaml(&format!("{{status: {{{here}}}}}"));
-    assert!(cluster.api().check_claim_status(&binder, Verb::Patch, &target, &patched, &stored).is_err());
+    let body =
+        format!("apiVersion: resource.k8s.io/v1\nkind: ResourceClaim\nmetadata: {{name: c}}\nstatus: {{{here}}}");
+    let patch = Patch { kind: PatchKind::Apply, body: body.as_bytes(), force: true };
+    let options = WriteOptions { field_manager: "binder".into(), ..WriteOptions::default() };
+    let refused = outcome(cluster.api().patch(&RequestState::of(&binder), target, patch, &options).await);
+    assert!(refused.contains(r#"requires resource="resourceclaims/binding", verb="patch" permission"#), "{refused}");
 }

@@ -79,7 +79,7 @@ async fn start(
     let (config_sender, config_changes) = mpsc::channel(CONFIG_CHANGES_MAX);
     let (eviction_sender, evictions) = mpsc::channel(EVICTIONS_MAX);
     let (runtime_error_sender, runtime_error) = watch::channel(None);
-    let executor = pods::start_executor(host, &context, network, node_ip, pressures, config_sender).await?;
+    let executor = pods::start_executor(host, &context, network, node_ip, pressures, config_sender).await;
     node::start_status(host, &context, &executor, registered.pod_cidr, runtime_error);
     host.start_eviction(&context, &executor, registered.node, eviction_sender);
     network::start_firewall_monitor(&context, executor.clone());

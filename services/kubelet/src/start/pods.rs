@@ -36,7 +36,7 @@ pub async fn start_executor(
     node_ip: std::net::IpAddr,
     pressures: watch::Sender<Pressures>,
     changed: mpsc::Sender<String>,
-) -> anyhow::Result<Arc<PodExecutor>> {
+) -> Arc<PodExecutor> {
     let Context { options, client, profile, tasks, shutdown, .. } = context;
     let ips = profile.machine.ips.clone();
     let tokens = Arc::new(PodTokens::new(client.clone(), clock::system()));
@@ -57,7 +57,7 @@ pub async fn start_executor(
     let claimed_volumes = Arc::new(claimed_volumes.with_drivers(csi_volumes));
     tasks.spawn("claimed volumes", claimed_volumes.clone().run(changed, shutdown.clone()));
 
-    Ok(Arc::new(PodExecutor {
+    Arc::new(PodExecutor {
         client: client.clone(),
         runtime: context.runtime.clone(),
         network,
@@ -81,7 +81,7 @@ pub async fn start_executor(
         node: NodeIdentity { name: options.node_name.clone(), ips },
         allocatable: profile.allocatable.clone(),
         pressures,
-    }))
+    })
 }
 
 /// Follows the manifests of static pods, and shows these pods in the API. Returns their changes.

@@ -2,7 +2,7 @@
 
 use std::{fmt, io};
 
-use api_client::Error;
+use api_client::{Error, error::ConnectionFailure};
 
 use crate::output::Streams;
 
@@ -72,25 +72,19 @@ pub fn describe(error: &anyhow::Error) -> String {
 /// As [`describe`], for an error of the API server.
 pub fn of_server(error: &Error, context: &str) -> String {
     let status = error.status();
-    match error {
-        Error::Unavailable(_) if status.message.contains("transport error") => unreachable(&status.message),
+    match error.connection_failure() {
+        Some(ConnectionFailure::Refused { server }) => {
+            format!("The connection to the server {server} was refused - did you specify the right host or port?")
+        }
+        Some(ConnectionFailure::Other) => {
+            format!("Unable to connect to the server: {}", status.message.trim_end_matches(": transport error"))
+        }
         _ if status.reason == "Invalid" => invalid(error, context),
         // literal: the reason of a Status
         _ if status.reason.is_empty() || status.reason == "Unknown" => {
             format!("Error from server: {context}{}", status.message)
         }
         _ => format!("Error from server ({}): {context}{}", status.reason, status.message),
-    }
-}
-
-/// Message for connection failures.
-fn unreachable(message: &str) -> String {
-    let message = message.trim_end_matches(": transport error");
-    match message.strip_prefix("connect to ").and_then(|rest| rest.split_once(": Connection refused")) {
-        Some((address, _)) => {
-            format!("The connection to the server {address} was refused - did you specify the right host or port?")
-        }
-        None => format!("Unable to connect to the server: {message}"),
     }
 }
 
@@ -192,13 +186,32 @@ mod tests {
             .assert_eq(&describe(&anyhow::anyhow!("no such file").context("read kubeconfig")));
     }
 
-    #[test]
-    fn a_server_that_does_not_answer_is_told_from_one_that_is_busy() {
-        let unavailable = |message: &str| text(failure(503, "ServiceUnavailable", message));
-        expect!["The connection to the server 127.0.0.1:1 was refused - did you specify the right host or port?"]
-            .assert_eq(&unavailable("connect to 127.0.0.1:1: Connection refused (os error 111): transport error"));
-        expect!["Unable to connect to the server: connect to a:1: invalid peer certificate"]
-            .assert_eq(&unavailable("connect to a:1: invalid peer certificate: transport error"));
-        expect!["Error from server (ServiceUnavailable): no leader"].assert_eq(&unavailable("no leader"));
+    #[tokio::test]
+    async fn a_server_that_does_not_answer_is_told_from_one_that_is_busy() {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let server = socket.local_addr().unwrap();
+        let ca_pem = process_runtime::tls::Ca::create("test").unwrap().cert_pem().to_owned();
+        let tls = process_runtime::tls::ClientTls { ca_pem, identity: None };
+        let call = async || {
+            let channel = process_runtime::tls::channel(&[format!("https://{server}")], &tls).unwrap();
+            describe(&api_client::Client::from_channel(channel).version().await.unwrap_err().into())
+        };
+        assert_eq!(
+            call().await,
+            format!("The connection to the server {server} was refused - did you specify the right host or port?")
+        );
+
+        let listener = socket.listen(8).unwrap();
+        tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+        let closed = call().await;
+        assert!(closed.starts_with(&format!("Unable to connect to the server: connect to {server}: ")), "{closed}");
+        assert!(!closed.contains("transport error"), "{closed}");
+
+        expect!["Error from server (ServiceUnavailable): no leader"].assert_eq(&text(failure(
+            503,
+            "ServiceUnavailable",
+            "no leader",
+        )));
     }
 }

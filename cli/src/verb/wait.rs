@@ -109,7 +109,7 @@ impl Condition {
 
 /// An element that a list does not have yet is waited for. Other errors would last.
 fn pending<'a>(error: model::jsonpath::Error) -> anyhow::Result<Vec<&'a Value>> {
-    if error.to_string().starts_with("array index out of bounds") { Ok(Vec::new()) } else { Err(error.into()) }
+    if matches!(error, model::jsonpath::Error::OutOfBounds { .. }) { Ok(Vec::new()) } else { Err(error.into()) }
 }
 
 /// Conditions of an older generation do not count.

@@ -1,6 +1,8 @@
 //! [`Error`]: a Kubernetes Status, by what the caller can do about it.
 
-use process_runtime::message_size::MessageTooLarge;
+use std::{io, iter};
+
+use process_runtime::{message_size::MessageTooLarge, tls::ConnectError};
 use prost::Message;
 use proto::{k8s::meta, rpc};
 use tonic::Code;
@@ -48,6 +50,20 @@ pub enum Error {
     #[error("{}", .0.message)]
     Internal(Box<meta::v1::Status>),
 }
+
+/// How the connection to the server failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConnectionFailure<'a> {
+    /// Nothing listens at this host and port.
+    Refused {
+        server: &'a str,
+    },
+    Other,
+}
+
+/// The reasons of the causes in which a Status keeps a [`ConnectionFailure`].
+const CONNECTION_REFUSED: &str = "ConnectionRefused";
+const CONNECTION_FAILED: &str = "ConnectionFailed";
 
 impl Error {
     /// The Kubernetes Status: reason, message, code, details.
@@ -101,6 +117,17 @@ impl Error {
 
     pub fn is_expired(&self) -> bool {
         matches!(self, Self::Expired(_))
+    }
+
+    /// Why the call reached no server, if that is what failed.
+    pub fn connection_failure(&self) -> Option<ConnectionFailure<'_>> {
+        let Self::Unavailable(status) = self else { return None };
+        let cause = status.details.as_ref()?.causes.first()?;
+        match cause.reason.as_str() {
+            CONNECTION_REFUSED => Some(ConnectionFailure::Refused { server: &cause.message }),
+            CONNECTION_FAILED => Some(ConnectionFailure::Other),
+            _ => None,
+        }
     }
 
     /// Whether a retry of the same call may succeed.
@@ -165,7 +192,10 @@ impl From<tonic::Status> for Error {
             Code::Unimplemented => (405, "MethodNotAllowed"),
             _ => (500, "InternalError"),
         };
-        Self::from_status(failure(code, reason, with_causes(&status)))
+        Self::from_status(meta::v1::Status {
+            details: connection_details(&status),
+            ..failure(code, reason, with_causes(&status))
+        })
     }
 }
 
@@ -173,6 +203,19 @@ impl From<proto::ObjectError> for Error {
     fn from(error: proto::ObjectError) -> Self {
         Self::internal(format!("the server's answer cannot be read: {error}"))
     }
+}
+
+/// The details of a Status for an error of the transport; `None` for others.
+pub(crate) fn connection_details(error: &(dyn std::error::Error + 'static)) -> Option<meta::v1::StatusDetails> {
+    let mut chain = iter::successors(Some(error), |error| error.source());
+    chain.find(|error| error.is::<tonic::transport::Error>())?;
+    let attempt = chain.find_map(|error| error.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref::<ConnectError>());
+    let (reason, message) = match attempt.filter(|attempt| attempt.error.kind() == io::ErrorKind::ConnectionRefused) {
+        Some(attempt) => (CONNECTION_REFUSED, attempt.server.clone()),
+        None => (CONNECTION_FAILED, String::new()),
+    };
+    let cause = meta::v1::StatusCause { reason: reason.to_owned(), message, ..Default::default() };
+    Some(meta::v1::StatusDetails { causes: vec![cause], ..Default::default() })
 }
 
 /// A transport error's cause is deep in its chain ("transport error: connection refused").

@@ -7,7 +7,10 @@ use http_body_util::{BodyExt, Limited};
 use serde_json::Value;
 use tower::ServiceExt;
 
-use crate::{Client, Error, acting, error::failure};
+use crate::{
+    Client, Error, acting,
+    error::{connection_details, failure},
+};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const DOCUMENT_BYTES_MAX: usize = 64 << 20;
@@ -46,8 +49,11 @@ impl Client {
     }
 }
 
-fn unreachable(error: impl std::fmt::Display) -> Error {
-    Error::from_status(failure(503, "ServiceUnavailable", format!("the API server does not answer: {error}")))
+fn unreachable(error: impl Into<tower::BoxError>) -> Error {
+    let error = error.into();
+    let mut status = failure(503, "ServiceUnavailable", format!("the API server does not answer: {error}"));
+    status.details = connection_details(&*error);
+    Error::from_status(status)
 }
 
 #[cfg(test)]

@@ -19,8 +19,14 @@ const VISITS_MAX: usize = 1_000_000;
 
 /// What is wrong with a template, or with an object for it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Error(String);
+#[non_exhaustive]
+pub enum Error {
+    #[error("array index out of bounds: index {index}, length {length}")]
+    OutOfBounds { index: i64, length: usize },
+    /// The template is malformed, or does not fit the value in another way.
+    #[error("{0}")]
+    Invalid(String),
+}
 
 /// A parsed template.
 #[derive(Clone, Debug, PartialEq)]

@@ -17,7 +17,7 @@ const COMPARISONS: [(&str, Comparison); 6] = [
 ];
 
 macro_rules! error {
-    ($($text:tt)*) => { Error(format!($($text)*)) };
+    ($($text:tt)*) => { Error::Invalid(format!($($text)*)) };
 }
 
 pub fn template(mut text: &str) -> Result<Vec<Part>, Error> {

@@ -61,7 +61,7 @@ impl Selector {
         }
         match step {
             Step::Field(name) if selected.is_empty() && self.missing == MissingKeys::Error => {
-                Err(Error(format!("{name} is not found")))
+                Err(Error::Invalid(format!("{name} is not found")))
             }
             _ => Ok(selected),
         }
@@ -71,14 +71,14 @@ impl Selector {
         self.visit(1 + more.len())?;
         selected.extend(more);
         if selected.len() > VALUES_MAX {
-            return Err(Error(format!("the path selects more than {VALUES_MAX} values")));
+            return Err(Error::Invalid(format!("the path selects more than {VALUES_MAX} values")));
         }
         Ok(())
     }
 
     fn visit(&mut self, count: usize) -> Result<(), Error> {
         self.visits = self.visits.saturating_sub(count);
-        if self.visits == 0 { Err(Error("the path visits too many values".to_owned())) } else { Ok(()) }
+        if self.visits == 0 { Err(Error::Invalid("the path visits too many values".to_owned())) } else { Ok(()) }
     }
 
     /// What a step selects in one value.
@@ -115,7 +115,7 @@ impl Selector {
                 passed
             }
             (_, Value::Null) => Vec::new(),
-            (_, other) => return Err(Error(format!("{} is not array or slice", type_name(other)))),
+            (_, other) => return Err(Error::Invalid(format!("{} is not array or slice", type_name(other)))),
         })
     }
 
@@ -126,7 +126,7 @@ impl Selector {
                 match (&self.operand(left, element)?[..], &self.operand(right, element)?[..]) {
                     ([], _) | (_, []) => Ok(false),
                     ([left], [right]) => comparison.holds(left, right),
-                    _ => Err(Error("can only compare one element at a time".to_owned())),
+                    _ => Err(Error::Invalid("can only compare one element at a time".to_owned())),
                 }
             }
             _ => Ok(true),
@@ -152,7 +152,7 @@ fn from_end(index: i64, list: &[Value]) -> i64 {
 }
 
 fn out_of_bounds(index: i64, list: &[Value]) -> Error {
-    Error(format!("array index out of bounds: index {index}, length {}", list.len()))
+    Error::OutOfBounds { index, length: list.len() }
 }
 
 fn slice(list: &[Value], start: Option<i64>, end: Option<i64>, step: i64) -> Result<Values<'_>, Error> {
@@ -162,8 +162,8 @@ fn slice(list: &[Value], start: Option<i64>, end: Option<i64>, step: i64) -> Res
         () if start == end => Ok(Vec::new()),
         () if !(0..length).contains(&start) => Err(out_of_bounds(start, list)),
         () if !(0..=length).contains(&end) => Err(out_of_bounds(end.saturating_sub(1), list)),
-        () if start > end => Err(Error(format!("starting index {start} is greater than ending index {end}"))),
-        () if step <= 0 => Err(Error("step must be > 0".to_owned())),
+        () if start > end => Err(Error::Invalid(format!("starting index {start} is greater than ending index {end}"))),
+        () if step <= 0 => Err(Error::Invalid("step must be > 0".to_owned())),
         () => Ok(list[start as usize..end as usize].iter().step_by(step as usize).collect()),
     }
 }
@@ -189,8 +189,10 @@ impl Comparison {
                 None => left.as_f64().partial_cmp(&right.as_f64()).unwrap_or(Ordering::Equal),
             },
             (Value::Bool(left), Value::Bool(right)) if matches!(self, Self::Equal | Self::NotEqual) => left.cmp(right),
-            _ if is_basic(left) && is_basic(right) => return Err(Error("incompatible types for comparison".into())),
-            _ => return Err(Error("invalid type for comparison".into())),
+            _ if is_basic(left) && is_basic(right) => {
+                return Err(Error::Invalid("incompatible types for comparison".into()));
+            }
+            _ => return Err(Error::Invalid("invalid type for comparison".into())),
         };
         Ok(match self {
             Self::Equal => order.is_eq(),

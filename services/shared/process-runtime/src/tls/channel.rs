@@ -116,6 +116,15 @@ pub fn channel(addresses: &[String], tls: &ClientTls) -> Result<Channel, Error> 
     channel_to(&Servers::new(addresses)?, tls)
 }
 
+/// The last attempt to connect. It is the payload of an I/O error of the same kind.
+#[derive(Debug, thiserror::Error)]
+#[error("connect to {server}: {error}")]
+pub struct ConnectError {
+    /// "host:port"
+    pub server: String,
+    pub error: std::io::Error,
+}
+
 /// Like [`channel`], for a list of servers that may change.
 ///
 /// # Errors
@@ -291,7 +300,8 @@ impl Connector {
                 }
                 Ok(Some((index, Err(error)))) => {
                     let (host, port) = &servers[index];
-                    failure = std::io::Error::new(error.kind(), format!("connect to {host}:{port}: {error}"));
+                    failure =
+                        std::io::Error::new(error.kind(), ConnectError { server: format!("{host}:{port}"), error });
                 }
                 Ok(None) | Err(_) => {}
             }

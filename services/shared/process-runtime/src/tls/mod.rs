@@ -27,7 +27,9 @@ use rustls::{
 };
 
 pub use authority::{Ca, Request, Subject, Usage, Validity, write_private};
-pub use channel::{ClientTls, Connector, Servers, authority, channel, channel_pinned, channel_to, endpoints};
+pub use channel::{
+    ClientTls, ConnectError, Connector, Servers, authority, channel, channel_pinned, channel_to, endpoints,
+};
 pub use credentials::{CredentialSource, RequestCredentials};
 pub use pinned::{Fingerprint, Pinned, fingerprint};
 pub use request::{AlternativeName, CertificateRequest, RequestError};

@@ -139,6 +139,14 @@ optimized_rocksdb_environment() {
     export ROCKSDB_LIB_DIR=$folder
 }
 
+# build_in_release PROGRAM: the programs, and this one of the package `tests`.
+build_in_release() {
+    optimized_rocksdb_environment ""
+    step "Building in release" deploy/build release
+    # With the programs' packages, the dependencies have the same features and are not built again.
+    step "Building $1" cargo build --locked --release -p forestay -p stay -p raft-store -p tests --bin "$1"
+}
+
 compile_rocksdb() {
     local folder=$1 target=()
     [ -z "$cross" ] || target=(--target "$rust_target")

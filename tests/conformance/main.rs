@@ -1,10 +1,13 @@
-//! Runs Kubernetes' end-to-end specs on a cluster of one master and three nodes: `tests/conformance/run`.
+//! Runs Kubernetes' end-to-end specs on clusters of one master and three nodes: `tests/conformance/run`.
 //!
 //! Some specs dial made-up addresses, so everything runs in a network without a way out. The nodes pull their images
 //! from a registry of their own.
 #![allow(clippy::unwrap_used)]
 
+mod cluster;
+mod ginkgo;
 mod known;
+mod plan;
 mod registry;
 mod report;
 mod selection;
@@ -12,27 +15,22 @@ mod selection;
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Command,
+    sync::{
+        OnceLock,
+        atomic::{AtomicUsize, Ordering},
+        mpsc,
+    },
+    thread,
+    time::{Duration, Instant},
 };
 
+use anyhow::{Context, ensure};
 use clap::Parser;
 use jiff::Timestamp;
-use process_runtime::ports_and_paths::{API, DATA_DIR};
-use tests::machines::{Machine, Testbed, cluster::Cluster, in_testbed};
 
-use known::Known;
 use report::Results;
 use selection::Selection;
-
-const MASTER: &str = "master";
-/// Each is in a zone of its own: the specs on traffic distribution need three.
-const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
-/// IPv4 comes first, so that only the specs on dual stack notice. Load balancers are on the machines' network.
-const ADDRESSES: [&str; 3] = [
-    "--service-cidr=10.96.0.0/16,fd00:10:96::/112",
-    "--pod-cidr=10.244.0.0/16,fd00:10:244::/56",
-    "--load-balancer-addresses=10.88.0.200-10.88.0.250",
-];
 
 /// Run Kubernetes' conformance specs, or others of its end-to-end specs, against this build
 #[derive(Parser)]
@@ -48,77 +46,107 @@ struct Flags {
     /// Number of specs at a time
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u8).range(1..))]
     parallel: u8,
-    /// End the run after this time
-    #[arg(long, value_name = "DURATION", default_value = "60m")]
-    timeout: String,
+    /// Number of clusters. Serial specs run on those that the other specs do not use
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
+    clusters: u8,
+    /// End the specs after this time
+    #[arg(long, value_name = "DURATION", default_value = "60m", value_parser = proto::duration::parse_unsigned)]
+    timeout: Duration,
+    /// Build and run optimized programs
+    #[arg(long)]
+    release: bool,
     /// Replace the results in docs/conformance.md with those of this run. Implies --with-serial, unless --serial is given
     #[arg(long)]
     record: bool,
-    /// Keep logs and the report here
+    /// Keep logs, results and the registry of images here
     #[arg(long, value_name = "FOLDER", default_value = "/tmp/forestay-conformance")]
     output: PathBuf,
 }
 
-fn main() {
+fn main() -> anyhow::Result<()> {
     let mut flags = Flags::parse();
     flags.selection.with_serial |= flags.record && !flags.selection.serial;
     let (known, commit, began) = (known::all(), flags.record.then(commit), Timestamp::now());
-    for name in ["ginkgo", "e2e.test", "kubectl"] {
-        let program = flags.programs.join(name);
-        assert!(
+    for program in ["ginkgo", "e2e.test", "kubectl"].map(|name| flags.programs.join(name)) {
+        ensure!(
             program.exists(),
             "--programs: {} is missing; docs/conformance.md says how to get it",
             program.display()
         );
     }
-    fs::create_dir_all(&flags.output).unwrap();
-    // That of an earlier run must not pass for this one's.
-    let report_file = flags.output.join("report.json");
-    if report_file.exists() {
-        fs::remove_file(&report_file).unwrap();
-    }
-    let (mut report, mut docker) = (None, String::new());
-    in_testbed(async |testbed| {
-        testbed.start(&[MASTER].into_iter().chain(NODES).map(|name| (name, 0)).collect::<Vec<_>>());
-        for node in NODES {
-            prepare_for_csi(testbed.machine(node));
-        }
-        registry::start(testbed, &NODES);
-        let cluster = Cluster::start(testbed, &[MASTER], &NODES, &ADDRESSES).await;
-        registry::fill(cluster.testbed, NODES[0], &flags.images);
-        let version = cluster.testbed.machine(NODES[0]).run("docker", &["version", "--format", "{{.Server.Version}}"]);
-        docker = version.trim().to_owned();
-        let kubeconfig = kubeconfig(cluster.testbed);
-        label_zones(&flags.programs.join("kubectl"), &kubeconfig);
-        println!("the nodes are ready; running the specs, log: {}/log.txt", flags.output.display());
-        run_specs(&flags, &known, &kubeconfig);
-        keep_logs(cluster.testbed.folder(), &flags.output);
-        let text = fs::read_to_string(&report_file).expect("ginkgo wrote no report: log.txt says why");
-        report = Some(serde_json::from_str::<serde_json::Value>(&text).unwrap());
-    });
-    let Some(report) = report else { std::process::exit(1) };
-    let results = Results::of_report(&report);
-    fs::write(flags.output.join("results.tsv"), results.table()).unwrap();
+    fs::create_dir_all(&flags.output)?;
+    (flags.programs, flags.output) = (flags.programs.canonicalize()?, flags.output.canonicalize()?);
+
+    let excluded = flags.selection.excluded(&known)?;
+    let listing = [flags.selection.ginkgo_flags(&[]), vec!["--dry-run".to_owned()]].concat();
+    let mut results =
+        Results::of_dry_run(&ginkgo::run(&flags.programs, &listing, Path::new("/dev/null"), &flags.output)?);
+    let left_out = results.leave_out(&excluded);
+    ensure!(!results.0.is_empty(), "no spec is selected");
+    let names: Vec<&str> = results.0.keys().map(String::as_str).collect();
+    let calls = plan::calls(&names, &flags.selection.ginkgo_flags(&excluded), flags.parallel);
+    println!("{} specs; logs: {}/cluster-*/log.txt", names.len(), flags.output.display());
+    let docker = run_calls(&flags, &calls, &mut results).context("no cluster started")?;
+
     let table = Path::new("tests/conformance/results.tsv");
     print!("{}", results.changes(&Results::of_table(&fs::read_to_string(table).unwrap_or_default()), &known));
-    if let Some(why) = report::why_incomplete(&report) {
-        println!("the run is incomplete, and not recorded: {why}");
-        std::process::exit(i32::from(flags.record));
-    }
     if let Some(commit) = commit {
+        ensure!(results.not_reached() < results.0.len(), "no spec ran, and nothing is recorded: the logs say why");
         let run = format!(
-            "One run of commit `{commit}` on {}, in {} minutes on {} cores, with Docker {docker}:\n\n    tests/conformance/run{} --parallel {}",
+            "One run of commit `{commit}` on {}, in {} minutes on {} cores, with Docker {docker}:\n\n    \
+             tests/conformance/run{}{} --parallel {} --clusters {}",
             began.strftime("%F"),
             Timestamp::now().duration_since(began).as_mins(),
-            std::thread::available_parallelism().unwrap(),
+            thread::available_parallelism()?,
+            if flags.release { " --release" } else { "" },
             flags.selection.words(),
             flags.parallel,
+            flags.clusters,
         );
-        fs::write(table, results.table()).unwrap();
+        fs::write(table, results.table())?;
         let page = Path::new("docs/conformance.md");
-        fs::write(page, results.in_page(&fs::read_to_string(page).unwrap(), &run, &known)).unwrap();
+        fs::write(page, results.in_page(&fs::read_to_string(page)?, &run, &known, &left_out))?;
         println!("recorded in {} and {}", table.display(), page.display());
     }
+    Ok(())
+}
+
+/// Each cluster takes the next call until none is left or the time is over. Returns the version of the nodes' Docker.
+fn run_calls(flags: &Flags, calls: &[Vec<String>], results: &mut Results) -> Option<String> {
+    let (docker, deadline, next) = (OnceLock::new(), OnceLock::new(), AtomicUsize::new(0));
+    let take = || {
+        let left = deadline.get_or_init(|| Instant::now() + flags.timeout).checked_duration_since(Instant::now())?;
+        let call = calls.get(next.fetch_add(1, Ordering::Relaxed))?;
+        Some([call.as_slice(), &[format!("--timeout={}s", left.as_secs() + 1)]].concat())
+    };
+    let serve = |number: usize, done: mpsc::Sender<Results>| {
+        let folder = flags.output.join(format!("cluster-{number}"));
+        cluster::run(flags, &folder, &docker, |kubeconfig| {
+            while let Some(call) = take() {
+                match ginkgo::run(&flags.programs, &call, kubeconfig, &folder).and_then(|it| Results::of_run(&it)) {
+                    Ok(results) => done.send(results).unwrap(),
+                    // It would fail all further calls, too.
+                    Err(error) => return println!("cluster {number} is given up: {error:#}"),
+                }
+            }
+        });
+    };
+    thread::scope(|scope| {
+        let (done, parts) = mpsc::channel();
+        let senders = vec![done; calls.len().min(flags.clusters.into())];
+        let clusters: Vec<_> =
+            (1..).zip(senders).map(|(number, done)| scope.spawn(move || serve(number, done))).collect();
+        for part in parts {
+            results.0.extend(part.0);
+            fs::write(flags.output.join("results.tsv"), results.table()).unwrap();
+            println!("{} specs are left", results.not_reached());
+        }
+        // One that did not start has printed why, and the others have taken its calls.
+        for cluster in clusters {
+            let _ = cluster.join();
+        }
+    });
+    docker.into_inner()
 }
 
 /// The commit of this build, which `tests/conformance/run` has just made from the work tree.
@@ -131,70 +159,4 @@ fn commit() -> String {
     let changed = git(&["status", "--porcelain"]);
     assert!(changed.is_empty(), "--record names a commit, and the work tree differs from it; commit first:\n{changed}");
     git(&["rev-parse", "--short", "HEAD"])
-}
-
-/// The administrator's, with the master's address on the lab's network.
-fn kubeconfig(testbed: &Testbed) -> PathBuf {
-    let master = testbed.machine(MASTER);
-    let text = fs::read_to_string(master.path(DATA_DIR).join("admin.kubeconfig")).unwrap();
-    let server = format!("server: https://{}:{}", master.address, API.default);
-    let lines = text.lines().map(|line| match line.split_once("server: ") {
-        Some((indent, _)) => format!("{indent}{server}\n"),
-        None => format!("{line}\n"),
-    });
-    let path = testbed.folder().join("kubeconfig");
-    fs::write(&path, lines.collect::<String>()).unwrap();
-    path
-}
-
-fn prepare_for_csi(node: &Machine) {
-    // In the overlay around it a file has another device number than its folder, and drivers take it for a mount.
-    node.run("mkdir", &["-p", "/var/lib/kubelet"]);
-    node.run("mount", &["-t", "tmpfs", "kubelet", "/var/lib/kubelet"]);
-    // As systemd does. Drivers mount volumes in their containers, for the node.
-    node.run("mount", &["--make-rshared", "/"]);
-}
-
-fn label_zones(kubectl: &Path, kubeconfig: &Path) {
-    for node in NODES {
-        let label = format!("topology.kubernetes.io/zone=zone-of-{node}");
-        let output =
-            Command::new(kubectl).env("KUBECONFIG", kubeconfig).args(["label", "node", node, &label]).output().unwrap();
-        assert!(output.status.success(), "labelling {node}: {}", String::from_utf8_lossy(&output.stderr));
-    }
-}
-
-/// What the machines' programs logged, beside the specs' log: the reason of a failure often stands there.
-fn keep_logs(folder: &Path, output: &Path) {
-    for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
-        if path.extension().is_some_and(|extension| extension == "log") {
-            fs::copy(&path, output.join(path.file_name().unwrap())).unwrap();
-        }
-    }
-}
-
-/// Failed specs are results: ginkgo's exit code says nothing more.
-fn run_specs(flags: &Flags, known: &[Known], kubeconfig: &Path) {
-    let log = fs::File::create(flags.output.join("log.txt")).unwrap();
-    let mut command = Command::new(flags.programs.join("ginkgo"));
-    let parallel = if flags.selection.serial { 1 } else { flags.parallel };
-    command
-        .arg(format!("--procs={parallel}"))
-        .args(["--no-color", "--silence-skips", "--json-report=report.json"])
-        .arg(format!("--output-dir={}", flags.output.display()))
-        .arg(format!("--timeout={}", flags.timeout))
-        .args(flags.selection.ginkgo_flags(known))
-        .arg(flags.programs.join("e2e.test"))
-        .arg("--")
-        .arg(format!("-kubeconfig={}", kubeconfig.display()))
-        .arg(format!("-kubectl-path={}", flags.programs.join("kubectl").display()))
-        // Without it, specs that need several nodes skip themselves.
-        .arg(format!("-num-nodes={}", NODES.len()))
-        .args(["-provider=skeleton", "-minStartupPods=0", "-allowed-not-ready-nodes=-1"])
-        .args(["-node-schedulable-timeout=20s", "-system-pods-startup-timeout=20s"])
-        .args(["-disable-log-dump", "-dump-logs-on-failure=false"])
-        .stdin(Stdio::null())
-        .stdout(log.try_clone().unwrap())
-        .stderr(log);
-    command.status().unwrap();
 }

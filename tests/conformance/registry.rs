@@ -1,6 +1,10 @@
 //! An image registry on every node, under the names that the specs use.
 
-use std::{collections::BTreeSet, fs, path::PathBuf};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
 
 use tests::machines::Testbed;
 
@@ -9,12 +13,11 @@ const HOSTS: [&str; 4] = ["registry.k8s.io", "gcr.io", "k8s.gcr.io", "quay.io"];
 
 /// Starts them. All nodes share one folder of images. Docker needs no certificate from a registry at a loopback
 /// address.
-pub fn start(testbed: &mut Testbed, nodes: &[&str]) {
-    let folder = testbed.folder().join("registry");
-    fs::create_dir_all(&folder).unwrap();
+pub fn start(testbed: &mut Testbed, nodes: &[&str], folder: &Path) {
+    fs::create_dir_all(folder).unwrap();
     let config = testbed.folder().join("registry.yml");
     let text = format!(
-        "version: 0.1\nlog: {{level: warn}}\nstorage:\n  filesystem: {{rootdirectory: {}}}\nhttp: {{addr: \"127.0.0.1:80\"}}\n",
+        "version: 0.1\nlog: {{level: warn, accesslog: {{disabled: true}}}}\nstorage:\n  filesystem: {{rootdirectory: {}}}\nhttp: {{addr: \"127.0.0.1:80\"}}\n",
         folder.display()
     );
     fs::write(&config, text).unwrap();

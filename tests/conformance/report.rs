@@ -7,12 +7,14 @@ use std::{
 
 use serde_json::Value;
 
-use crate::known::{self, Known};
+use crate::known::{self, Kind, Known};
 
 const PASSED: &str = "passed";
 const FAILED: &str = "failed";
 /// The spec found that it lacks something, such as a cloud or SSH.
-const LEFT_OUT: &str = "skipped";
+const SKIPPED: &str = "skipped";
+/// The time was over before its turn, or its cluster broke.
+const NOT_REACHED: &str = "not reached";
 
 /// Failure messages are cut to this length in the table.
 const MESSAGE_CHARS_MAX: usize = 200;
@@ -22,7 +24,7 @@ const END: &str = "<!-- end of results -->\n";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// "passed", "failed" or "skipped".
+    /// "passed", "failed", "skipped" or "not reached".
     pub result: String,
     /// The source file below `test/e2e`.
     pub file: String,
@@ -36,13 +38,54 @@ impl Outcome {
     }
 }
 
+/// How many specs were left out, by the cause in words.
+pub type LeftOut = BTreeMap<String, usize>;
+
 /// Outcomes by the spec's name.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Results(pub BTreeMap<String, Outcome>);
 
 impl Results {
-    pub fn of_report(report: &Value) -> Self {
-        Self(specs(report).filter(|spec| was_tried(spec)).map(outcome).collect())
+    /// Of specs that share a name, a failed one counts.
+    fn of_report(report: &Value) -> Self {
+        let mut outcomes: Vec<_> = specs(report).filter(|spec| was_tried(spec)).map(outcome).collect();
+        outcomes.sort_by_key(|(_, outcome)| (outcome.result == FAILED, outcome.result == PASSED));
+        Self(outcomes.into_iter().collect())
+    }
+
+    /// The selected specs, none of them reached yet.
+    pub fn of_dry_run(report: &Value) -> Self {
+        let mut results = Self::of_report(report);
+        for outcome in results.0.values_mut() {
+            NOT_REACHED.clone_into(&mut outcome.result);
+        }
+        results
+    }
+
+    /// Fails if the suite could not start.
+    pub fn of_run(report: &Value) -> anyhow::Result<Self> {
+        let results = Self::of_report(report);
+        match specs(report).find(|spec| spec["State"] == FAILED) {
+            Some(setup) if results.0.is_empty() => anyhow::bail!("{}", setup["Failure"]["Message"]),
+            _ => Ok(results),
+        }
+    }
+
+    /// Removes the specs of these rows.
+    pub fn leave_out(&mut self, excluded: &[Known]) -> LeftOut {
+        let mut counts = LeftOut::new();
+        self.0.retain(|name, _| {
+            let Some(known) = known::find(excluded, name) else { return true };
+            let cause =
+                if let Kind::Needs(need) = known.kind { format!("need `{need}`") } else { "cannot run".to_owned() };
+            *counts.entry(cause).or_default() += 1;
+            false
+        });
+        counts
+    }
+
+    pub fn not_reached(&self) -> usize {
+        self.0.values().filter(|outcome| outcome.result == NOT_REACHED).count()
     }
 
     pub fn of_table(table: &str) -> Self {
@@ -84,24 +127,31 @@ impl Results {
         }
         let [passed, failed, skipped] = self.counts(|_, _| true);
         writeln!(text, "{passed} of {} passed; {skipped} more skipped themselves", passed + failed).unwrap();
-        text
+        text + &self.incompleteness()
+    }
+
+    fn incompleteness(&self) -> String {
+        match self.not_reached() {
+            0 => String::new(),
+            count => format!("The run is incomplete: {count} more specs were not reached.\n\n"),
+        }
     }
 
     /// The page with a summary of these results in place of its present one. `run` says how they came about.
-    pub fn in_page(&self, page: &str, run: &str, known: &[Known]) -> String {
+    pub fn in_page(&self, page: &str, run: &str, known: &[Known], left_out: &LeftOut) -> String {
         let (before, rest) = page.split_once(BEGIN).expect("the page has the line that begins the results");
         let (_, after) = rest.split_once(END).expect("the page has the line that ends the results");
-        format!("{before}{BEGIN}\n{run}\n\n{}{END}{after}", self.summary(known))
+        format!("{before}{BEGIN}\n{run}\n\n{}{END}{after}", self.summary(known, left_out))
     }
 
     /// How many of some specs passed, failed and skipped themselves.
     fn counts(&self, is_meant: impl Fn(&str, &Outcome) -> bool) -> [usize; 3] {
         let count = |result| self.0.iter().filter(|(name, it)| it.result == result && is_meant(name, it)).count();
-        [PASSED, FAILED, LEFT_OUT].map(count)
+        [PASSED, FAILED, SKIPPED].map(count)
     }
 
     /// The numbers by group, and the names of the specs that failed.
-    fn summary(&self, known: &[Known]) -> String {
+    fn summary(&self, known: &[Known], left_out: &LeftOut) -> String {
         let mut text =
             "| Specs in `test/e2e/` | passed | failed | skipped themselves |\n|---|---|---|---|\n".to_owned();
         for group in self.0.values().map(Outcome::group).collect::<BTreeSet<_>>() {
@@ -112,6 +162,11 @@ impl Results {
         writeln!(text, "| **all** | **{passed}** | **{failed}** | **{skipped}** |").unwrap();
         let [passed, failed, skipped] = self.counts(|name, _| name.contains("[Conformance]"));
         writeln!(text, "| of them conformance specs | {passed} | {failed} | {skipped} |\n").unwrap();
+        text.push_str(&self.incompleteness());
+        if !left_out.is_empty() {
+            let counts: Vec<_> = left_out.iter().map(|(cause, count)| format!("{count} that {cause}")).collect();
+            writeln!(text, "[Left out](#specs-that-are-left-out): {}.\n", counts.join(", ")).unwrap();
+        }
         let failed: Vec<_> = self.0.iter().filter(|(_, outcome)| outcome.result == FAILED).collect();
         if !failed.is_empty() {
             text.push_str("Failed:\n\n");
@@ -125,16 +180,6 @@ impl Results {
     }
 }
 
-/// Why a run did not try all that was selected: its time was over, it was interrupted, or the suite could not start.
-pub fn why_incomplete(report: &Value) -> Option<String> {
-    let suites = report.as_array().into_iter().flatten();
-    let mut reasons = suites.flat_map(|suite| suite["SpecialSuiteFailureReasons"].as_array().into_iter().flatten());
-    let is_setup = |spec: &&Value| spec["LeafNodeType"].as_str().is_some_and(|kind| kind.ends_with("BeforeSuite"));
-    let setup = specs(report).filter(is_setup).find(|spec| spec["State"] != PASSED);
-    let why = reasons.next().or(setup.map(|spec| &spec["Failure"]["Message"])).map(Value::to_string);
-    why.or_else(|| Results::of_report(report).0.is_empty().then(|| "no spec is selected".to_owned()))
-}
-
 fn specs(report: &Value) -> impl Iterator<Item = &Value> {
     let suites = report.as_array().into_iter().flatten();
     suites.flat_map(|suite| suite["SpecReports"].as_array().into_iter().flatten())
@@ -143,15 +188,16 @@ fn specs(report: &Value) -> impl Iterator<Item = &Value> {
 /// One that was not selected is "skipped", too, but gives no reason.
 fn was_tried(spec: &Value) -> bool {
     let has_reason = spec["Failure"]["Message"].as_str().is_some_and(|message| !message.is_empty());
-    spec["LeafNodeType"] == "It" && spec["State"] != "pending" && (spec["State"] != LEFT_OUT || has_reason)
+    spec["LeafNodeType"] == "It" && spec["State"] != "pending" && (spec["State"] != SKIPPED || has_reason)
 }
 
 fn outcome(spec: &Value) -> (String, Outcome) {
     let containers = spec["ContainerHierarchyTexts"].as_array().into_iter().flatten();
-    let words: Vec<&str> = containers.chain([&spec["LeafNodeText"]]).filter_map(Value::as_str).collect();
+    let words: Vec<&str> =
+        containers.chain([&spec["LeafNodeText"]]).filter_map(Value::as_str).filter(|text| !text.is_empty()).collect();
     let place = spec["LeafNodeLocation"]["FileName"].as_str().unwrap_or_default();
     let file = place.split_once("test/e2e/").map_or(place, |(_, file)| file);
-    let result = [PASSED, LEFT_OUT].into_iter().find(|result| spec["State"] == *result).unwrap_or(FAILED);
+    let result = [PASSED, SKIPPED].into_iter().find(|result| spec["State"] == *result).unwrap_or(FAILED);
     let message =
         spec["Failure"]["Message"].as_str().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
     let outcome = Outcome {
@@ -182,12 +228,21 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_was_cut_off_is_incomplete() {
-        let why = |report: &str| why_incomplete(&report.parse().unwrap());
-        assert_eq!(why(REPORT), None);
-        let late = REPORT.replacen('{', r#"{"SpecialSuiteFailureReasons": ["Suite Timeout Elapsed"], "#, 1);
-        assert!(why(&late).unwrap().contains("Suite Timeout Elapsed"));
-        assert!(why(&REPORT.replacen("passed", "failed", 1)).is_some() && why("[]").is_some());
+    fn the_page_counts_what_did_not_run() {
+        let mut planned = Results::of_dry_run(&REPORT.parse().unwrap());
+        let left_out = planned.leave_out(&[Known { kind: Kind::Needs("ssh"), text: "reboots", reason: "" }]);
+        let page = planned.summary(&[], &left_out);
+        assert!(page.contains("| **0** | **0** | **0** |") && page.contains("2 more specs were not reached"));
+        assert!(page.contains(": 1 that need `ssh`."));
+        assert!(!results().summary(&[], &left_out).contains("incomplete"));
+    }
+
+    #[test]
+    fn a_suite_that_does_not_start_is_an_error() {
+        let setup =
+            serde_json::json!({"LeafNodeType": "BeforeSuite", "State": "failed", "Failure": {"Message": "no nodes"}});
+        let error = Results::of_run(&serde_json::json!([{"SpecReports": [setup]}])).unwrap_err();
+        assert!(error.to_string().contains("no nodes"));
     }
 
     #[test]
@@ -215,8 +270,8 @@ mod tests {
 
     #[test]
     fn the_page_keeps_what_stands_around_its_results() {
-        let known = [Known { kind: known::Kind::Fails, text: "Pods ends", reason: "too slow" }];
-        let page = results().in_page(&format!("Before\n{BEGIN}old\n{END}After\n"), "One run.", &known);
+        let known = [Known { kind: Kind::Fails, text: "Pods ends", reason: "too slow" }];
+        let page = results().in_page(&format!("Before\n{BEGIN}old\n{END}After\n"), "One run.", &known, &LeftOut::new());
         assert!(page.starts_with("Before\n") && page.ends_with("After\n") && !page.contains("old"));
         assert!(page.contains("\nOne run.\n") && page.contains("| `apps` | 1 | 0 | 0 |\n| `common` | 0 | 1 | 0 |\n"));
         assert!(page.contains("| **all** | **1** | **1** | **1** |\n| of them conformance specs | 1 | 1 | 0 |"));

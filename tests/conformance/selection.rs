@@ -30,10 +30,28 @@ pub struct Selection {
     /// Also try the specs that cannot run, by tests/conformance/known.tsv
     #[arg(long)]
     with_known: bool,
+    /// Leave out the specs that need what this machine lacks: words after `needs:` in tests/conformance/known.tsv
+    #[arg(long, value_name = "WORD,...")]
+    without: Option<String>,
 }
 
 impl Selection {
-    pub fn ginkgo_flags(&self, known: &[Known]) -> Vec<String> {
+    /// The rows whose specs are left out.
+    pub fn excluded(&self, known: &[Known]) -> anyhow::Result<Vec<Known>> {
+        let lacking: Vec<&str> = self.without.iter().flat_map(|words| words.split(',')).collect();
+        for word in &lacking {
+            let is_known = known.iter().any(|known| matches!(known.kind, Kind::Needs(need) if need == *word));
+            anyhow::ensure!(is_known, "--without {word}: tests/conformance/known.tsv has no row `needs:{word}`");
+        }
+        let is_excluded = |known: &Known| match known.kind {
+            Kind::CannotRun => !self.with_known,
+            Kind::Needs(need) => lacking.contains(&need),
+            Kind::Fails => false,
+        };
+        Ok(known.iter().copied().filter(is_excluded).collect())
+    }
+
+    pub fn ginkgo_flags(&self, excluded: &[Known]) -> Vec<String> {
         let focus = match (&self.label_filter, self.focus.as_str()) {
             (None, "") => r"\[Conformance\]".to_owned(),
             (None, focus) => format!(r"({focus}).*\[Conformance\]"),
@@ -53,8 +71,7 @@ impl Selection {
             self.skip_files.iter().filter(|files| !files.is_empty()).map(|files| format!("--skip-file={files}")),
         );
         flags.extend(self.skip.iter().filter(|skip| !skip.is_empty()).map(|skip| format!("--skip={skip}")));
-        let left_out = known.iter().filter(|known| known.kind == Kind::CannotRun && !self.with_known);
-        flags.extend(left_out.map(|known| format!(r"--skip=\Q{}\E", known.text)));
+        flags.extend(excluded.iter().map(|known| format!("--skip={}", known.expression())));
         flags
     }
 
@@ -66,6 +83,7 @@ impl Selection {
             ("--focus", Some(&self.focus).filter(|focus| !focus.is_empty())),
             ("--skip-files", self.skip_files.as_ref()),
             ("--skip", self.skip.as_ref()),
+            ("--without", self.without.as_ref()),
         ];
         let values =
             values.into_iter().filter_map(|(flag, value)| Some(format!(" {flag} '{}'", value?.replace('\'', r"'\''"))));
@@ -102,9 +120,13 @@ mod tests {
 
     #[test]
     fn specs_that_cannot_run_are_left_out_and_those_that_fail_are_not() {
-        let known = [(Kind::CannotRun, "[a]"), (Kind::Fails, "b")].map(|(kind, text)| Known { kind, text, reason: "" });
-        assert_eq!(selection(&[]).ginkgo_flags(&known)[3..], [r"--skip=\Q[a]\E"]);
-        assert_eq!(selection(&["--with-known"]).ginkgo_flags(&known).len(), 3);
+        let known = [(Kind::CannotRun, "[a]"), (Kind::Fails, "b"), (Kind::Needs("nfs"), "c")];
+        let known = known.map(|(kind, text)| Known { kind, text, reason: "" });
+        let skips =
+            |words: &[&str]| selection(words).ginkgo_flags(&selection(words).excluded(&known).unwrap()).split_off(3);
+        assert_eq!(skips(&[]), [r"--skip=\Q[a]\E"]);
+        assert_eq!(skips(&["--with-known", "--without=nfs"]), [r"--skip=\Qc\E"]);
+        assert!(selection(&["--without=nsf"]).excluded(&known).is_err());
     }
 
     #[test]

@@ -388,7 +388,11 @@ impl PodExecutor {
             config.devices.extend(devices.map_err(|error| fail(FailureReason::Config, error.to_string()))?);
         }
         let prepared = self.devices.prepare(pod, container).await;
-        config.add_devices(prepared.map_err(|message| fail(FailureReason::Config, message))?);
+        let prepared = prepared.map_err(|message| fail(FailureReason::Config, message))?;
+        if self.volumes.is_some() {
+            mounts::make_missing_sources(&prepared.mounts).map_err(|message| fail(FailureReason::Config, message))?;
+        }
+        config.add_devices(prepared);
         config.cdi_devices.extend(self.claims.devices(pod, container));
         let slot = self.start_slots.acquire(Start::Container).await;
         let id = self.runtime.create_container(&config).await;

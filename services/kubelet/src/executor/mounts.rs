@@ -61,3 +61,27 @@ pub fn mounts(
     }
     Ok((mounts, sub_path_mounts))
 }
+
+/// Makes a folder for each path that a device plugin mounts and the node lacks. Plugins rely on containerd doing so; Docker
+/// refuses such a mount.
+pub fn make_missing_sources(mounts: &[Mount]) -> Result<(), String> {
+    let paths = mounts.iter().map(|mount| &mount.host_path);
+    paths.filter(|path| path.is_absolute() && !path.exists()).try_for_each(|path| {
+        std::fs::create_dir_all(path).map_err(|error| format!("make {} for a device plugin: {error}", path.display()))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_source_becomes_a_folder_and_a_file_stays() {
+        let node = tempfile::tempdir().unwrap();
+        let (missing, file) = (node.path().join("gpu/0"), node.path().join("library"));
+        std::fs::write(&file, "").unwrap();
+        let mounts = [&missing, &file].map(|path| Mount { host_path: path.clone(), ..Default::default() });
+        make_missing_sources(&mounts).unwrap();
+        assert!(missing.is_dir() && file.is_file());
+    }
+}

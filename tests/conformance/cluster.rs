@@ -29,7 +29,7 @@ pub fn run(flags: &Flags, folder: &Path, docker: &OnceLock<String>, work: impl F
     in_testbed(async |testbed| {
         testbed.start(&[MASTER].into_iter().chain(NODES).map(|name| (name, 0)).collect::<Vec<_>>());
         for node in NODES {
-            prepare_for_csi(testbed.machine(node));
+            prepare_for_csi(testbed.machine(node), testbed.folder());
         }
         registry::start(testbed, &NODES, &flags.output.join("registry"));
         let cluster = Cluster::start(testbed, &[MASTER], &NODES, &ADDRESSES).await;
@@ -59,7 +59,11 @@ fn kubeconfig(testbed: &Testbed) -> PathBuf {
     path
 }
 
-fn prepare_for_csi(node: &Machine) {
+fn prepare_for_csi(node: &Machine, folder: &Path) {
+    // On the disk: the hostpath driver allocates block volumes in full, ten of 1 GiB for one spec.
+    let (disk, data) = (format!("{}/disks/{}", folder.display(), node.name), "/var/lib/csi-hostpath-data");
+    node.run("mkdir", &["-p", &disk, data]);
+    node.run("mount", &["--bind", &disk, data]);
     // In the overlay around it a file has another device number than its folder, and drivers take it for a mount.
     node.run("mkdir", &["-p", "/var/lib/kubelet"]);
     node.run("mount", &["-t", "tmpfs", "kubelet", "/var/lib/kubelet"]);

@@ -14,4 +14,6 @@ for _ in $(seq 400); do
     find $left -depth -type d -exec rmdir {} \; 2>/dev/null
     sleep 0.05
 done
+# Loop devices belong to no namespace, and would keep the space of their files.
+find "$folder/disks" -type f -exec losetup --noheadings --output NAME --associated {} \; 2>/dev/null | xargs -r losetup --detach
 rm -rf "$folder"

@@ -40,6 +40,7 @@ pub fn run(flags: &Flags, folder: &Path, docker: &OnceLock<String>, work: impl F
         });
         let kubeconfig = kubeconfig(cluster.testbed);
         label_zones(&flags.programs.join("kubectl"), &kubeconfig);
+        publish_cluster_info(&flags.programs.join("kubectl"), &kubeconfig);
         work(&kubeconfig);
         keep_logs(cluster.testbed.folder(), folder);
     });
@@ -78,6 +79,17 @@ fn label_zones(kubectl: &Path, kubeconfig: &Path) {
             Command::new(kubectl).env("KUBECONFIG", kubeconfig).args(["label", "node", node, &label]).output().unwrap();
         assert!(output.status.success(), "labelling {node}: {}", String::from_utf8_lossy(&output.stderr));
     }
+}
+
+/// The ConfigMap that bootstrap tokens sign. In Kubernetes, too, it is made by whatever installs the cluster.
+fn publish_cluster_info(kubectl: &Path, kubeconfig: &Path) {
+    let output = Command::new(kubectl)
+        .env("KUBECONFIG", kubeconfig)
+        .args(["create", "configmap", "cluster-info", "--namespace=kube-public"])
+        .arg("--from-literal=kubeconfig={apiVersion: v1, kind: Config}")
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "creating cluster-info: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// What the machines' programs logged, beside the specs' log: the reason of a failure often stands there.

@@ -49,6 +49,15 @@ impl Results {
     /// Of specs that share a name, a failed one counts.
     fn of_report(report: &Value) -> Self {
         let mut outcomes: Vec<_> = specs(report).filter(|spec| was_tried(spec)).map(outcome).collect();
+        // A spec on invariants only turns on the check of the same title, which runs after the suite.
+        let checks = specs(report).filter(|spec| spec["LeafNodeType"] == "ReportAfterSuite" && spec["State"] == FAILED);
+        for (title, failure) in checks.map(outcome) {
+            for (_, found) in
+                outcomes.iter_mut().filter(|(name, found)| found.file == failure.file && name.contains(&title))
+            {
+                found.clone_from(&failure);
+            }
+        }
         outcomes.sort_by_key(|(_, outcome)| (outcome.result == FAILED, outcome.result == PASSED));
         Self(outcomes.into_iter().collect())
     }
@@ -235,6 +244,16 @@ mod tests {
         assert!(page.contains("| **0** | **0** | **0** |") && page.contains("2 more specs were not reached"));
         assert!(page.contains(": 1 that need `ssh`."));
         assert!(!results().summary(&[], &left_out).contains("incomplete"));
+    }
+
+    #[test]
+    fn a_spec_fails_with_the_check_that_it_turns_on() {
+        let results = Results::of_report(&serde_json::json!([{"SpecReports": [
+            {"LeafNodeType": "It", "State": "passed", "LeafNodeText": "Invariants are on"},
+            {"LeafNodeType": "It", "State": "passed", "LeafNodeText": "Jobs run"},
+            {"LeafNodeType": "ReportAfterSuite", "State": "failed", "LeafNodeText": "Invariants"},
+        ]}]));
+        assert_eq!(results.0.values().map(|outcome| outcome.result.as_str()).collect::<Vec<_>>(), [FAILED, PASSED]);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use apiserver_request::{
 };
 use http::{HeaderMap, HeaderName};
 use objects::validate;
+use proto::k8s::meta::v1::{Status, StatusDetails};
 
 use crate::attributes::Attributes;
 
@@ -112,9 +113,11 @@ impl Impersonation {
     }
 }
 
-/// 403, in Kubernetes' words.
+/// 403, with the words and details of Kubernetes' `ForbiddenStatusError`.
 pub(crate) fn forbidden(user: &RequestContext, attributes: &Attributes<'_>) -> StatusError {
     let Attributes { verb, group, resource, subresource, namespace, name, .. } = attributes;
+    let [name_of, group_of, kind] = [*name, *group, *resource].map(str::to_owned);
+    let details = Some(StatusDetails { name: name_of, group: group_of, kind, ..StatusDetails::default() });
     let resource = if subresource.is_empty() { (*resource).to_owned() } else { format!("{resource}/{subresource}") };
     let qualified = if group.is_empty() { resource.clone() } else { format!("{resource}.{group}") };
     let scope = if namespace.is_empty() {
@@ -126,7 +129,7 @@ pub(crate) fn forbidden(user: &RequestContext, attributes: &Attributes<'_>) -> S
         "{qualified} {name:?} is forbidden: User {:?} cannot {verb} resource {resource:?} in API group {group:?} {scope}",
         user.user
     );
-    StatusError::new(403, "Forbidden", message)
+    StatusError::from_status(Status { details, ..StatusError::new(403, "Forbidden", message).into_status() })
 }
 
 /// Namespace and name of a service account; `None` for other users.

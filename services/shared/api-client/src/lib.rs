@@ -10,6 +10,7 @@ mod backoff;
 mod client;
 mod config;
 mod credentials;
+pub mod denied_by;
 mod deprecated;
 mod dynamic;
 pub mod error;

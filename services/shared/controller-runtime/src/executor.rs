@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use api_client::{
     Client, Error, Partial, Selection,
+    denied_by::DeniedBy,
     error::failure,
     events::{EventCause, EventRecord, NORMAL, Recorder, WARNING},
 };
@@ -162,7 +163,13 @@ impl Executor {
     /// Records the event about an outcome. Conflicts have none: the next plan resolves them.
     fn record(&self, event: Option<OutcomeEvent>, name: &str, remark: &str, error: Option<&Error>) {
         let Some(OutcomeEvent { regarding, done, failed }) = event else { return };
-        let cause = error.map(|error| EventCause::WriteFailed { reason: error.reason().to_owned() });
+        let cause = error.map(|error| {
+            let reason = error.reason().to_owned();
+            match DeniedBy::of(error.status()) {
+                Some(by) => EventCause::WriteDenied { reason, by },
+                None => EventCause::WriteFailed { reason },
+            }
+        });
         let (r#type, (reason, message), error) = match error {
             None => (NORMAL, done, String::new()),
             Some(error) if error.is_conflict() => return,

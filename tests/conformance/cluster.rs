@@ -8,7 +8,7 @@ use std::{
 };
 
 use process_runtime::ports_and_paths::{API, DATA_DIR};
-use tests::machines::{Machine, Testbed, cluster::Cluster, in_testbed};
+use tests::machines::{Machine, Testbed, cluster::Cluster, in_testbed, ip};
 
 use crate::{Flags, registry};
 
@@ -31,6 +31,7 @@ pub fn run(flags: &Flags, folder: &Path, docker: &OnceLock<String>, work: impl F
         for node in NODES {
             prepare_for_csi(testbed.machine(node), testbed.folder());
         }
+        route_to_load_balancers();
         registry::start(testbed, &NODES, &flags.output.join("registry"));
         let cluster = Cluster::start(testbed, &[MASTER], &NODES, &ADDRESSES).await;
         docker.get_or_init(|| {
@@ -70,6 +71,12 @@ fn prepare_for_csi(node: &Machine, folder: &Path) {
     node.run("mount", &["-t", "tmpfs", "kubelet", "/var/lib/kubelet"]);
     // As systemd does. Drivers mount volumes in their containers, for the node.
     node.run("mount", &["--make-rshared", "/"]);
+}
+
+/// The specs come to load balancers from another network: one takes a client in the nodes' /16 for a masqueraded one.
+fn route_to_load_balancers() {
+    ip("address add 10.89.0.1/32 dev switch0");
+    ip("route add 10.88.0.192/26 dev switch0 src 10.89.0.1");
 }
 
 fn label_zones(kubectl: &Path, kubeconfig: &Path) {

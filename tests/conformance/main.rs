@@ -84,7 +84,7 @@ fn main() -> anyhow::Result<()> {
     let left_out = results.leave_out(&excluded);
     ensure!(!results.0.is_empty(), "no spec is selected");
     let names: Vec<&str> = results.0.keys().map(String::as_str).collect();
-    let calls = plan::calls(&names, &flags.selection.ginkgo_flags(&excluded), flags.parallel);
+    let calls = plan::calls(&names, &flags.selection.ginkgo_flags(&excluded), flags.parallel, plan::SERIAL_CALLS);
     println!("{} specs; logs: {}/cluster-*/log.txt", names.len(), flags.output.display());
     let docker = run_calls(&flags, &calls, &mut results).context("no cluster started")?;
 

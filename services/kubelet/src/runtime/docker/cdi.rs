@@ -1,6 +1,6 @@
 //! The Container Device Interface: reads the specs that drivers have written, and adds what they say to a container.
 //!
-//! Docker 25 and newer do that themselves, but for the variables of commands that are run in the container. With an older one,
+//! With its feature `cdi`, Docker does that itself, but for the variables of commands that are run in the container. Without it,
 //! edits that Docker's API cannot express, such as hooks, are refused.
 
 use std::{
@@ -26,7 +26,7 @@ pub enum Error {
     Unknown(String),
     #[error("unresolvable CDI device {0}: several specs in one folder have it")]
     Ambiguous(String),
-    #[error("CDI device {device}: {edit} needs Docker 25 or newer")]
+    #[error("CDI device {device}: {edit} needs Docker 25 or newer, with its feature cdi")]
     Unsupported { device: String, edit: String },
 }
 
@@ -93,9 +93,18 @@ fn parse(text: &str) -> anyhow::Result<Spec> {
     Ok(serde_json::from_value(value.unwrap_or_default())?)
 }
 
+/// The container as Docker has to get it. `dockers_folders` are those in which Docker looks for specs: none without its feature.
+pub fn apply(
+    config: ContainerConfig,
+    folders: &[Vec<Spec>],
+    dockers_folders: &[String],
+) -> Result<ContainerConfig, Error> {
+    if dockers_folders.is_empty() { inject(config, folders) } else { Ok(with_variables(config, folders)) }
+}
+
 /// The container with the edits of its CDI devices in place of their names. `folders` has the specs of each of [`FOLDERS`].
 /// Follows `InjectDevices` of the interface's library.
-pub fn inject(mut config: ContainerConfig, folders: &[Vec<Spec>]) -> Result<ContainerConfig, Error> {
+fn inject(mut config: ContainerConfig, folders: &[Vec<Spec>]) -> Result<ContainerConfig, Error> {
     let mut seen = HashSet::new();
     for name in std::mem::take(&mut config.cdi_devices) {
         for edits in edits_of(&name, folders, &mut seen)? {
@@ -106,7 +115,7 @@ pub fn inject(mut config: ContainerConfig, folders: &[Vec<Spec>]) -> Result<Cont
 }
 
 /// The container with the variables of its CDI devices. All else is left to Docker, which may have specs in other folders.
-pub fn with_variables(mut config: ContainerConfig, folders: &[Vec<Spec>]) -> ContainerConfig {
+fn with_variables(mut config: ContainerConfig, folders: &[Vec<Spec>]) -> ContainerConfig {
     let mut seen = HashSet::new();
     for name in &config.cdi_devices {
         for edits in edits_of(name, folders, &mut seen).unwrap_or_default() {
@@ -221,7 +230,7 @@ devices:
         let env = vec![("VISIBLE".to_owned(), "all".to_owned())];
         let specs = |texts: &&[&str]| texts.iter().map(|text| parse(text).unwrap()).collect();
         let folders: Vec<Vec<Spec>> = folders.iter().map(specs).collect();
-        inject(ContainerConfig { cdi_devices, env, ..Default::default() }, &folders)
+        apply(ContainerConfig { cdi_devices, env, ..Default::default() }, &folders, &[])
     }
 
     #[test]
@@ -239,7 +248,7 @@ devices:
         let cdi_devices = ["a", "hooked", "elsewhere"].map(|name| format!("example.com/gpu={name}")).to_vec();
         let before = ContainerConfig { cdi_devices, ..Default::default() };
         let expected = ContainerConfig { env: vec![("VISIBLE".to_owned(), "a".to_owned())], ..before.clone() };
-        assert_eq!(with_variables(before, &[vec![parse(GPUS).unwrap()]]), expected);
+        assert_eq!(apply(before, &[vec![parse(GPUS).unwrap()]], &FOLDERS.map(String::from)), Ok(expected));
     }
 
     #[test]
@@ -251,7 +260,7 @@ devices:
         assert!(matches!(injected(&["c"], &[&[GPUS]]), Err(Error::Unknown(_))));
         assert_eq!(
             injected(&["hooked"], &[&[GPUS]]).unwrap_err().to_string(),
-            "CDI device example.com/gpu=hooked: containerEdits.hooks needs Docker 25 or newer"
+            "CDI device example.com/gpu=hooked: containerEdits.hooks needs Docker 25 or newer, with its feature cdi"
         );
     }
 }

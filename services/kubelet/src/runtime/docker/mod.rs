@@ -56,8 +56,7 @@ const CALL_TIMEOUT_SECONDS: u64 = 120;
 /// The first version of Docker's API with recursive read-only mounts.
 const RECURSIVE_READ_ONLY_SINCE: (usize, usize) = (1, 44);
 
-/// The first versions of Docker's API with devices of the Container Device Interface, and with annotations.
-const CDI_SINCE: (usize, usize) = (1, 44);
+/// The first version of Docker's API with annotations.
 const ANNOTATIONS_SINCE: (usize, usize) = (1, 43);
 
 /// What Docker says of its storage driver if containerd stores the images.
@@ -347,11 +346,10 @@ impl Runtime for Docker {
         if !config.cdi_devices.is_empty() {
             let specs = tasks::blocking(|| cdi::FOLDERS.map(|folder| cdi::read(Path::new(folder)))).await;
             let specs = specs.map_err(|error| Error::Refused(format!("read CDI specs: {error}")))?;
-            config = Cow::Owned(if version < CDI_SINCE {
-                cdi::inject(config.into_owned(), &specs).map_err(|error| Error::Refused(error.to_string()))?
-            } else {
-                cdi::with_variables(config.into_owned(), &specs)
-            });
+            // Asked each time: Docker may have been restarted with other features.
+            let info = self.engine.info().await.map_err(runtime_error)?;
+            let applied = cdi::apply(config.into_owned(), &specs, &info.cdi_spec_dirs.unwrap_or_default());
+            config = Cow::Owned(applied.map_err(|error| Error::Refused(error.to_string()))?);
         }
         let config = &*config;
         if !config.annotations.is_empty() && version < ANNOTATIONS_SINCE {

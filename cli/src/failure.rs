@@ -2,7 +2,7 @@
 
 use std::{fmt, io};
 
-use api_client::{Error, error::ConnectionFailure};
+use api_client::{Error, denied_by::DeniedBy, error::ConnectionFailure};
 
 use crate::output::Streams;
 
@@ -100,7 +100,7 @@ fn invalid(error: &Error, context: &str) -> String {
         format!("The {} {:?} is invalid", details.kind, details.name)
     };
     let mut causes: Vec<String> = Vec::new();
-    for cause in &details.causes {
+    for cause in details.causes.iter().filter(|cause| cause.reason != DeniedBy::CAUSE) {
         let text =
             if cause.field.is_empty() { cause.message.clone() } else { format!("{}: {}", cause.field, cause.message) };
         if !causes.contains(&text) {
@@ -108,6 +108,7 @@ fn invalid(error: &Error, context: &str) -> String {
         }
     }
     match &causes[..] {
+        [] if details.kind.is_empty() => format!("{subject}: {context}{}", status.message),
         [] => format!("{subject}: {}", status.message),
         [cause] => format!("{subject}: {cause}"),
         causes => format!("{subject}: \n* {}", causes.join("\n* ")),

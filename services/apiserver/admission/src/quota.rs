@@ -11,7 +11,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use apiserver_kinds::{AnyObject, Catalog};
 use apiserver_request::{
     GroupVersionKind,
-    status_error::{Result, StatusError},
+    status_error::{DeniedBy, Result, StatusError},
 };
 use apiserver_storage::{Objects, RelatedUpdate, keys};
 use bytes::Bytes;
@@ -345,7 +345,7 @@ fn check_required_resources(
         return Ok(());
     }
     let why = format!("failed quota: {name}: must specify {}", missing.join("; "));
-    Err(StatusError::forbidden(info, &object.meta().name, &why))
+    Err(StatusError::forbidden(info, &object.meta().name, &why).denied_by(DeniedBy::Quota(name)))
 }
 
 /// The quota with `delta` added to its usage.
@@ -376,7 +376,7 @@ fn add_usage(
             list(&used),
             list(&hard)
         );
-        return Err(StatusError::forbidden(info, object, &why));
+        return Err(StatusError::forbidden(info, object, &why).denied_by(DeniedBy::Quota(name)));
     }
     let mut updated = quota.clone();
     let status = updated.status.get_or_insert_with(ResourceQuotaStatus::default);

@@ -174,7 +174,10 @@ pub(crate) fn validate_generate_name(prefix: &str, name_problems: &dyn Fn(&str) 
         problems = validate::path_segment(prefix);
     }
     // No generated name is "." or "..".
-    problems.retain(|problem| !problem.starts_with("may not be '"));
+    if matches!(prefix, "." | "..") {
+        let as_segment = validate::path_segment(prefix);
+        problems.retain(|problem| !as_segment.contains(problem));
+    }
     causes.invalid_each("metadata.generateName", prefix, problems);
 }
 

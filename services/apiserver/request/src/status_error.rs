@@ -7,7 +7,19 @@ use proto::{
 
 /// An API error: Kubernetes' `Status`, with its HTTP code.
 #[derive(Clone, Debug, PartialEq)]
-pub struct StatusError(Box<Status>);
+pub struct StatusError {
+    status: Box<Status>,
+    denied_by: Option<Box<StatusCause>>,
+}
+
+/// Which part of admission has refused a write, with its name. Clients read it with `api_client::denied_by`.
+#[derive(Clone, Copy, Debug)]
+pub enum DeniedBy<'a> {
+    PodSecurity,
+    Quota(&'a str),
+    Webhook(&'a str),
+    Policy(&'a str),
+}
 
 /// The result of an API call.
 pub type Result<T, E = StatusError> = std::result::Result<T, E>;
@@ -20,18 +32,18 @@ pub fn qualified(resource: &ResourceInfo) -> String {
 
 impl StatusError {
     pub fn new(code: i32, reason: &str, message: impl Into<String>) -> Self {
-        Self(Box::new(Status {
+        Self::from_status(Status {
             metadata: Some(ListMeta::default()),
             status: "Failure".to_owned(),
             message: message.into(),
             reason: reason.to_owned(),
             details: None,
             code,
-        }))
+        })
     }
 
     fn with_details(mut self, resource: &ResourceInfo, name: &str) -> Self {
-        self.0.details = Some(StatusDetails {
+        self.status.details = Some(StatusDetails {
             name: name.to_owned(),
             group: resource.resource.group.clone(),
             kind: resource.resource.plural.clone(),
@@ -65,7 +77,7 @@ impl StatusError {
         let message = format!("Operation cannot be fulfilled on {kind}{dot}{group} {name:?}: {why}");
         let mut error = Self::new(409, "Conflict", message);
         let (name, group, kind) = (name.to_owned(), group.to_owned(), kind.to_owned());
-        error.0.details = Some(StatusDetails { name, group, kind, ..StatusDetails::default() });
+        error.status.details = Some(StatusDetails { name, group, kind, ..StatusDetails::default() });
         error
     }
 
@@ -86,7 +98,7 @@ impl StatusError {
         let text = if let [only] = texts.as_slice() { only.clone() } else { format!("[{}]", texts.join(", ")) };
         let qualified = if group.is_empty() { kind.to_owned() } else { format!("{kind}.{group}") };
         let mut error = Self::new(422, "Invalid", format!("{qualified} {name:?} is invalid: {text}"));
-        error.0.details = Some(StatusDetails {
+        error.status.details = Some(StatusDetails {
             name: name.to_owned(),
             group: group.to_owned(),
             kind: kind.to_owned(),
@@ -144,7 +156,7 @@ impl StatusError {
 
     pub fn too_many_requests(message: impl Into<String>, retry_after_seconds: i32) -> Self {
         let mut error = Self::new(429, "TooManyRequests", message);
-        error.0.details = Some(StatusDetails { retry_after_seconds, ..StatusDetails::default() });
+        error.status.details = Some(StatusDetails { retry_after_seconds, ..StatusDetails::default() });
         error
     }
 
@@ -172,44 +184,63 @@ impl StatusError {
 
     /// Wraps a complete Status.
     pub fn from_status(status: Status) -> Self {
-        Self(Box::new(status))
+        Self { status: Box::new(status), denied_by: None }
     }
 
     pub fn with_prefix(mut self, prefix: &str) -> Self {
-        self.0.message.insert_str(0, prefix);
+        self.status.message.insert_str(0, prefix);
         self
     }
 
     pub fn with_causes(mut self, causes: Vec<StatusCause>) -> Self {
-        self.0.details.get_or_insert_default().causes = causes;
+        self.status.details.get_or_insert_default().causes = causes;
         self
+    }
+
+    pub fn denied_by(self, by: DeniedBy<'_>) -> Self {
+        let message = match by {
+            DeniedBy::PodSecurity => "PodSecurity".to_owned(),
+            DeniedBy::Quota(name) => format!("Quota/{name}"),
+            DeniedBy::Webhook(name) => format!("Webhook/{name}"),
+            DeniedBy::Policy(name) => format!("Policy/{name}"),
+        };
+        let cause = StatusCause { reason: "DeniedBy".to_owned(), message, ..StatusCause::default() };
+        Self { denied_by: Some(Box::new(cause)), ..self }
+    }
+
+    /// The Status with the cause of [`Self::denied_by`], which REST leaves out because Kubernetes has none.
+    pub fn into_grpc_status(mut self) -> Status {
+        if let Some(cause) = self.denied_by {
+            self.status.details.get_or_insert_default().causes.push(*cause);
+        }
+        *self.status
     }
 
     /// The HTTP code.
     pub fn code(&self) -> u16 {
-        u16::try_from(self.0.code).unwrap_or(500)
+        u16::try_from(self.status.code).unwrap_or(500)
     }
 
     pub fn reason(&self) -> &str {
-        &self.0.reason
+        &self.status.reason
     }
 
     pub fn message(&self) -> &str {
-        &self.0.message
+        &self.status.message
     }
 
     pub fn status(&self) -> &Status {
-        &self.0
+        &self.status
     }
 
     pub fn into_status(self) -> Status {
-        *self.0
+        *self.status
     }
 }
 
 impl std::fmt::Display for StatusError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0.message)
+        f.write_str(&self.status.message)
     }
 }
 

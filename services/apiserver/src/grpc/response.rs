@@ -19,7 +19,7 @@ const STATUS_TYPE: &str = "type.googleapis.com/k8s.api.meta.v1.Status";
 pub fn status(error: StatusError) -> Status {
     let code = code(&error);
     let message = error.message().to_owned();
-    let detail = Any { type_url: STATUS_TYPE.to_owned(), value: error.into_status().encode_to_vec() };
+    let detail = Any { type_url: STATUS_TYPE.to_owned(), value: error.into_grpc_status().encode_to_vec() };
     let details = rpc::Status { code: code as i32, message: message.clone(), details: vec![detail] };
     Status::with_details(code, message, Bytes::from(details.encode_to_vec()))
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use apiserver_kinds::policy::evaluation::Inputs;
-use apiserver_request::status_error::{Result, StatusError};
+use apiserver_request::status_error::{DeniedBy, Result, StatusError};
 use model::schema::Protobuf;
 use proto::k8s::meta::v1::StatusCause;
 use serde_json::Value;
@@ -96,6 +96,6 @@ impl MutatingPolicy {
         status.reason = "Invalid".to_owned();
         status.message.clone_from(&message);
         let cause = StatusCause { message, ..StatusCause::default() };
-        Err(StatusError::from_status(status).with_causes(vec![cause]))
+        Err(StatusError::from_status(status).with_causes(vec![cause]).denied_by(DeniedBy::Policy(&self.name)))
     }
 }

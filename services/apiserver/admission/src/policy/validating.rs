@@ -3,7 +3,7 @@
 use apiserver_kinds::policy::validation::Denial;
 use apiserver_request::{
     notes::Notes,
-    status_error::{Result, StatusError},
+    status_error::{DeniedBy, Result, StatusError},
 };
 use proto::k8s::meta::v1::StatusCause;
 use serde_json::json;
@@ -16,6 +16,7 @@ const FAILURE: &str = "validation.policy.admission.k8s.io/validation_failure";
 
 /// Why a request is refused.
 struct Refusal {
+    policy: String,
     message: String,
     reason: String,
 }
@@ -52,7 +53,7 @@ impl Refusal {
         };
         status.reason = self.reason;
         let cause = StatusCause { message: self.message, ..StatusCause::default() };
-        StatusError::from_status(status).with_causes(vec![cause])
+        StatusError::from_status(status).with_causes(vec![cause]).denied_by(DeniedBy::Policy(&self.policy))
     }
 }
 
@@ -142,7 +143,7 @@ impl ValidatingPolicy {
     fn refusal(&self, binding: Option<&Binding>, why: &str, reason: &str) -> Refusal {
         let with = binding.map(|binding| format!(" with binding '{}'", binding.name)).unwrap_or_default();
         let message = format!("ValidatingAdmissionPolicy '{}'{with} denied request: {why}", self.name);
-        Refusal { message, reason: reason.to_owned() }
+        Refusal { policy: self.name.clone(), message, reason: reason.to_owned() }
     }
 }
 

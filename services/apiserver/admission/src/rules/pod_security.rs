@@ -1,7 +1,7 @@
 //! PodSecurity admission: holds pods, the templates of workloads and changed namespaces against the Pod Security Standards.
 
 use apiserver_kinds::AnyObject;
-use apiserver_request::status_error::{Result, StatusError};
+use apiserver_request::status_error::{DeniedBy, Result, StatusError};
 use apiserver_storage::keys;
 use prost::Message;
 use proto::{
@@ -38,7 +38,7 @@ pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> R
     if attempt.old_as().is_some_and(|old| !is_significant(pod, old)) {
         return Ok(());
     }
-    check_pod(&policy, pod, notes).map_err(|why| attempt.forbid(pod, &why))
+    check_pod(&policy, pod, notes).map_err(|why| attempt.forbid(pod, &why).denied_by(DeniedBy::PodSecurity))
 }
 
 /// Refuses wrong labels, and warns of the pods that break a stricter standard.

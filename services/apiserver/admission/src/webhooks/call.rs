@@ -5,7 +5,7 @@ use std::time::Instant;
 use apiserver_outbound::webhook::CallError;
 use apiserver_request::{
     notes::Notes,
-    status_error::{Result, StatusError},
+    status_error::{DeniedBy, Result, StatusError},
 };
 use futures::future::{BoxFuture, join_all};
 use serde_json::{Value, json};
@@ -161,7 +161,7 @@ impl Hook {
     ) -> Result<()> {
         let (name, configuration) = (&self.name, &self.configuration);
         match failure {
-            Failure::Refused(status) | Failure::Unusable(status) => Err(status),
+            Failure::Refused(status) | Failure::Unusable(status) => Err(status.denied_by(DeniedBy::Webhook(name))),
             Failure::Call(CallError { message, .. }) if self.fails_open => {
                 warn!(webhook = name, configuration, message, "cannot call a webhook, going on without it");
                 request.cluster.metrics.failed_open(name, self.phase.as_str());
@@ -170,7 +170,8 @@ impl Hook {
             }
             Failure::Call(CallError { message, .. }) => {
                 warn!(webhook = name, configuration, message, "cannot call a webhook, refusing the request");
-                Err(StatusError::internal(format!("failed calling webhook {name:?}: {message}")))
+                let error = StatusError::internal(format!("failed calling webhook {name:?}: {message}"));
+                Err(error.denied_by(DeniedBy::Webhook(name)))
             }
         }
     }

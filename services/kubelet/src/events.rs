@@ -1,13 +1,13 @@
 //! Kubernetes Events of pods and of the node, as `kubectl describe` shows them.
 
-use api_client::events::{EventCause, NORMAL, ProbeFailure, ProbeType, Recorder, WARNING};
+use api_client::events::{EventCause, EventRecord, NORMAL, ProbeFailure, ProbeType, Recorder, WARNING};
 use objects::reason::{CRASH_LOOP_BACK_OFF, KILLING, UNHEALTHY};
 use proto::{
     Kind,
     k8s::core::v1::{Container, Node, Pod},
 };
 
-use crate::pod::snapshot::spec;
+use crate::pod::{admission::Rejection, runtime_config::ConfigError, snapshot::spec};
 
 /// The reason of Events about a container that cannot be pulled, created or started.
 pub const FAILED: &str = "Failed"; // literal: a reason
@@ -45,6 +45,12 @@ impl Events {
 
     pub fn warning(&self, pod: &Pod, reason: &str, message: &str) {
         self.recorder.event(pod, WARNING, reason, message);
+    }
+
+    /// Records that a pod is not admitted, or evicted.
+    pub fn rejected(&self, pod: &Pod, rejection: &Rejection) {
+        let record = EventRecord::new(pod, WARNING, &rejection.reason, &rejection.message);
+        self.recorder.record_with_cause(record, rejection.cause.as_deref().cloned());
     }
 
     pub fn container(&self, pod: &Pod, container: &Container, reason: &str, message: &str) {
@@ -91,6 +97,11 @@ impl Events {
         self.container_warning(pod, container, FAILED, &format!("Error: {error}"));
     }
 
+    /// As [`Self::container_error`], with the cause.
+    pub fn config_error(&self, pod: &Pod, container: &Container, error: &ConfigError) {
+        self.record(pod, container, WARNING, FAILED, &format!("Error: {error}"), error.event_cause());
+    }
+
     fn record(
         &self,
         pod: &Pod,
@@ -109,7 +120,7 @@ impl Events {
             spec if has(&spec.containers) => "containers",
             _ => "ephemeralContainers",
         };
-        let mut note = api_client::events::EventRecord::new(pod, r#type, reason, message);
+        let mut note = EventRecord::new(pod, r#type, reason, message);
         note.regarding.field_path = format!("spec.{list}{{{}}}", container.name);
         self.recorder.record_with_cause(note, cause);
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api_client::events::EventCause;
 use objects::{
     pod::spec,
     resources::{Amount, pod_limits},
@@ -42,18 +43,20 @@ pub fn has_limits(pod: &Pod) -> bool {
     empty_dirs_on_disk(pod).any(|(_, source)| source.size_limit.is_some()) || !pod_limits(pod).get(STORAGE).is_zero()
 }
 
-/// The limit that a pod exceeds, as a message in the words of Kubernetes.
-pub fn exceeded(pod: &Pod, used: &PodDiskUse) -> Option<String> {
+/// The limit that a pod exceeds, as a message in the words of Kubernetes, and as a cause if it is that of a volume.
+pub fn exceeded(pod: &Pod, used: &PodDiskUse) -> Option<(String, Option<EventCause>)> {
     for (name, source) in empty_dirs_on_disk(pod) {
         let limit = source.size_limit.as_ref().and_then(Amount::of).unwrap_or_default();
         let used = used.empty_dirs.get(name).map_or(0, |used| used.bytes);
         if !limit.is_zero() && Amount::bytes(used) > limit {
-            return Some(format!("Usage of EmptyDir volume \"{name}\" exceeds the limit \"{limit}\". "));
+            let message = format!("Usage of EmptyDir volume \"{name}\" exceeds the limit \"{limit}\". ");
+            return Some((message, Some(EventCause::VolumeOverLimit(name.to_owned()))));
         }
     }
     let limit = pod_limits(pod).get(STORAGE);
     if !limit.is_zero() && Amount::bytes(used.total().bytes) > limit {
-        return Some(format!("Pod ephemeral local storage usage exceeds the total limit of containers {limit}. "));
+        let message = format!("Pod ephemeral local storage usage exceeds the total limit of containers {limit}. ");
+        return Some((message, None));
     }
     for container in &spec(pod).containers {
         let limits = container.resources.as_ref().map(|resources| &resources.limits);
@@ -61,7 +64,8 @@ pub fn exceeded(pod: &Pod, used: &PodDiskUse) -> Option<String> {
         let used = used.containers.get(&container.name).map_or(0, |used| used.bytes);
         if !limit.is_zero() && Amount::bytes(used) > limit {
             let name = &container.name;
-            return Some(format!("Container {name} exceeded its local ephemeral storage limit \"{limit}\". "));
+            let message = format!("Container {name} exceeded its local ephemeral storage limit \"{limit}\". ");
+            return Some((message, None));
         }
     }
     None
@@ -114,7 +118,8 @@ mod tests {
             ),
             (pod("", None, vec![container("a", "5Mi")]), true, None),
         ] {
-            assert_eq!((has_limits(&pod), exceeded(&pod, &used).as_deref()), (has_limit, expected));
+            let message = exceeded(&pod, &used).map(|(message, _)| message);
+            assert_eq!((has_limits(&pod), message.as_deref()), (has_limit, expected));
         }
     }
 

@@ -11,9 +11,11 @@ pub mod threshold;
 
 use std::{sync::Arc, time::Duration};
 
-use api_client::panics::{contain, contain_async};
+use api_client::{
+    events::EventCause,
+    panics::{contain, contain_async},
+};
 use jiff::Timestamp;
-use objects::reason::EVICTED;
 use process_runtime::shutdown::Shutdown;
 use proto::{
     Kind,
@@ -186,8 +188,9 @@ impl EvictionManager {
         pods.retain(|pod| contain(EVICTION, key(pod), || limits::has_limits(pod)).unwrap_or(false));
         for pod in pods {
             let exceeded = async { limits::exceeded(&pod, &self.disk_use(&pod).await) };
-            if let Ok(Some(message)) = contain_async(EVICTION, key(&pod), exceeded).await {
-                self.send(&pod, Rejection::evicted(message, GRACE_SECONDS)).await;
+            if let Ok(Some((message, cause))) = contain_async(EVICTION, key(&pod), exceeded).await {
+                let cause = cause.map(Box::new);
+                self.send(&pod, Rejection { cause, ..Rejection::evicted(message, GRACE_SECONDS) }).await;
                 evicted.push(pod.meta().uid.clone());
             }
         }
@@ -254,7 +257,8 @@ impl EvictionManager {
             true => GRACE_SECONDS,
             false => own_grace.min(self.options.pod_grace_seconds_max).max(GRACE_SECONDS),
         };
-        self.send(&pod, Rejection { is_disruption: true, ..Rejection::evicted(message, grace) }).await;
+        let cause = Some(Box::new(EventCause::NodeShortOf(threshold.signal.resource().to_owned())));
+        self.send(&pod, Rejection { is_disruption: true, cause, ..Rejection::evicted(message, grace) }).await;
         Some(pod.meta().uid.clone())
     }
 
@@ -296,7 +300,7 @@ impl EvictionManager {
 
     async fn send(&self, pod: &Pod, rejection: Rejection) {
         info!(parent: &pod_span(&key(pod)), why = rejection.message, "evicting a pod");
-        self.events.warning(pod, EVICTED, &rejection.message);
+        self.events.rejected(pod, &rejection);
         // The receiver lives as long as the kubelet.
         let _ = self.evictions.send((pod.meta().uid.clone(), rejection)).await;
     }

@@ -374,7 +374,10 @@ impl PodExecutor {
             attempt,
             vec![],
         )
-        .map_err(|error| fail(FailureReason::Config, error.to_string()))?;
+        .map_err(|error| {
+            self.events.config_error(pod, container, &error);
+            ActionError { reason: FailureReason::Config, message: error.to_string() }
+        })?;
         config.runtime_handler =
             self.runtime_handler(pod).await.map_err(|message| fail(FailureReason::Config, message))?;
         let mut sub_paths = Vec::new();
@@ -398,6 +401,10 @@ impl PodExecutor {
         let id = self.runtime.create_container(&config).await;
         let id = id.map_err(|error| fail(FailureReason::Create, error.to_string()))?;
         self.events.container(pod, container, "Created", &format!("Container created: {}", container.name));
+        if number > 0 {
+            // It may restart for a resize, and must fit into the pod's limits.
+            self.set_cgroup_limits(pod).await;
+        }
         let started = self.runtime.start_container(&id).await;
         started.map_err(|error| fail(FailureReason::Run, error.to_string()))?;
         self.events.container(pod, container, "Started", &format!("Container started: {}", container.name));

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use api_client::events::EventCause;
 use objects::{
     node::{is_selected, is_tolerated, untolerated},
     pod::{Qos, host_ports, is_terminal, qos, spec, status},
@@ -49,12 +50,14 @@ pub struct Rejection {
     pub grace_seconds: Option<i64>,
     /// The pod did nothing wrong: its Job does not count it as failed.
     pub is_disruption: bool,
+    /// For its Event.
+    pub cause: Option<Box<EventCause>>,
 }
 
 impl Rejection {
     /// Ends a pod that runs.
     pub fn evicted(message: String, grace_seconds: i64) -> Self {
-        Self { reason: EVICTED.to_owned(), message, grace_seconds: Some(grace_seconds), is_disruption: false }
+        Self { reason: EVICTED.to_owned(), message, grace_seconds: Some(grace_seconds), ..Self::default() }
     }
 }
 
@@ -77,7 +80,8 @@ pub fn check_pressures(pod: &Pod, pressures: &Pressures) -> Result<(), Rejection
     }
     let names: Vec<&str> = pressures.iter().map(|pressure| pressure.condition()).collect();
     let message = format!("Pod was rejected: The node had condition: [{}]. ", names.join(" "));
-    Err(Rejection { reason: EVICTED.to_owned(), message, ..Rejection::default() })
+    let cause = Some(Box::new(EventCause::NodeConditions(names.into_iter().map(str::to_owned).collect())));
+    Err(Rejection { reason: EVICTED.to_owned(), message, cause, ..Rejection::default() })
 }
 
 /// Refuses pods that are for other nodes: those that name their node themselves have not been checked by the scheduler.
@@ -253,6 +257,8 @@ mod tests {
         assert_eq!(accepted(&[Pressure::Disk]), [false, false, true, false]);
         let rejection = check_pressures(&best_effort, &[Pressure::Memory, Pressure::Disk].into()).unwrap_err();
         assert_eq!(rejection.message, "Pod was rejected: The node had condition: [MemoryPressure DiskPressure]. ");
+        let conditions = vec!["MemoryPressure".to_owned(), "DiskPressure".to_owned()];
+        assert_eq!(rejection.cause.as_deref(), Some(&EventCause::NodeConditions(conditions)));
     }
 
     #[test]

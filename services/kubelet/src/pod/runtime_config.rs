@@ -6,6 +6,7 @@ use std::{
     path::PathBuf,
 };
 
+use api_client::events::EventCause;
 use prost::Message;
 use proto::k8s::core::v1::{Container, Pod, PodSpec};
 use sha2::{Digest, Sha256};
@@ -139,10 +140,6 @@ pub enum ConfigError {
         "volumeMounts \"{0}\": mountPropagation Bidirectional is only for privileged containers: use HostToContainer"
     )]
     Bidirectional(String),
-    #[error(
-        "supplementalGroupsPolicy is Strict, but the group of the container's user is unknown: set runAsGroup (pod: \"{pod}\", container: {container})"
-    )]
-    UnknownGroup { pod: String, container: String },
     #[error("volumeMounts \"{0}\": the pod has no volume of this name")]
     NoVolume(String),
     #[error("volumeDevices \"{0}\": the pod has no volume of this name")]
@@ -151,6 +148,20 @@ pub enum ConfigError {
     MountedDevice(String),
     #[error("volumeDevices \"{0}\": the volume has volumeMode Filesystem; name it in volumeMounts")]
     FilesAsDevice(String),
+}
+
+impl ConfigError {
+    pub fn event_cause(&self) -> Option<EventCause> {
+        match self {
+            Self::Env(env::Error::NoObject { kind, name } | env::Error::NoKey { kind, name, .. }) => {
+                Some(EventCause::MissingReference { kind: kind.to_lowercase(), name: name.clone() })
+            }
+            Self::RootImage { .. } | Self::RootUser { .. } | Self::NamedUser { .. } | Self::InvalidUser { .. } => {
+                Some(EventCause::MayRunAsRoot)
+            }
+            _ => None,
+        }
+    }
 }
 
 /// One attempt of a container.

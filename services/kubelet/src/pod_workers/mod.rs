@@ -141,7 +141,10 @@ impl PodWorkers {
                     }
                     self.relist(is_synced).await;
                 }
-                Some((before, after)) = sources.changes.recv(), if is_synced => self.handle_pod_change(before, after),
+                Some((before, after)) = sources.changes.recv(), if is_synced => {
+                    self.handle_pod_change(before, after);
+                    self.retry_resizes();
+                }
                 Some((before, after)) = sources.static_changes.recv() => self.handle_static_change(before, after),
                 Some(event) = events.recv() => match event {
                     Event::Pod { uid } => self.wake(&uid, Trigger::RuntimeChanged),
@@ -283,9 +286,10 @@ impl PodWorkers {
 
     /// Looks again whether there is room for pods that wait for other resources.
     fn retry_resizes(&mut self) {
-        let known = self.workers.values().map(|worker| worker.desired.borrow().clone());
-        let pending: Vec<Desired> = known.filter(|known| known.pending_resize.is_some()).collect();
-        for waiting in pending {
+        let pending = self.workers.values().filter(|worker| worker.desired.borrow().pending_resize.is_some());
+        let mut pending: Vec<_> = pending.map(|worker| (worker.desired.borrow().clone(), worker.deferred_at)).collect();
+        pending.sort_by_cached_key(|(waiting, since)| (resize::rank(&waiting.pod), *since));
+        for (waiting, _) in pending {
             let meta = waiting.pod.meta();
             let pod = self.executor.pods.get(&meta.namespace, &meta.name);
             if let Some(pod) = pod.filter(|pod| pod.meta().uid == meta.uid && !self.postponed.contains_key(&meta.uid)) {
@@ -310,8 +314,10 @@ impl PodWorkers {
     /// Sends a pod to its worker, or starts one.
     fn update_worker(&mut self, desired: Desired) {
         let uid = desired.pod.meta().uid.clone();
-        match self.workers.get(&uid) {
+        match self.workers.get_mut(&uid) {
             Some(worker) => {
+                let since = worker.deferred_at;
+                worker.deferred_at = desired.pending_resize.is_some().then(|| since.unwrap_or_else(Instant::now));
                 // At once: removing the containers may take long.
                 if desired.orphaned {
                     self.executor.config_watcher.stop_watching_for(&uid);
@@ -351,7 +357,7 @@ impl PodWorkers {
             .and_then(|()| admission::check_sysctls(&desired.pod, &self.executor.node_config.allowed_unsafe_sysctls))
             .and_then(|()| admission::check(&desired.pod, others, &self.executor.allocatable));
         let rejection = checked.err()?;
-        self.executor.events.warning(&desired.pod, &rejection.reason, &rejection.message);
+        self.executor.events.rejected(&desired.pod, &rejection);
         Some(rejection)
     }
 

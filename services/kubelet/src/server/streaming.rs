@@ -116,8 +116,14 @@ async fn close(stdin: Option<std::pin::Pin<Box<dyn tokio::io::AsyncWrite + Send>
 pub async fn connect_in(pid: u32, addresses: &[IpAddr], port: u32) -> Result<TcpStream, Status> {
     let port = u16::try_from(port).map_err(|_| Status::invalid_argument(format!("port {port} is not a port")))?;
     let addresses: Vec<SocketAddr> = addresses.iter().map(|address| SocketAddr::new(*address, port)).collect();
-    let connect_error =
-        |error: std::io::Error| Status::unavailable(format!("connect to port {port} in the pod: {error}"));
+    let connect_error = |error: std::io::Error| {
+        let mut status = Status::unavailable(format!("connect to port {port} in the pod: {error}"));
+        // Lets `stay why` tell a closed port from a node that is not reached.
+        if let Ok(value) = error.to_string().parse() {
+            status.metadata_mut().insert("forestay-connect-error", value);
+        }
+        status
+    };
     let connect = move || {
         if pid != 0 {
             let namespace = File::open(format!("/proc/{pid}/ns/net"))?;

@@ -12,7 +12,7 @@ use tokio::process::Command;
 /// What `stay why` is asked, and parts of its answer.
 const CASES: &[(&str, &[&str])] = &[
     ("pod/large", &["it requests cpu 9000, and hollow-0 has only"]),
-    // Who may not read nodes has only the pod's condition.
+    // Who may not read nodes has only the scheduler's Event.
     ("pod/large --as ann", &["1 node has too little cpu left", "1 node has the taint team=db"]),
     ("pod/picky", &["no node has the label disk=ssd"]),
     ("pod/intolerant", &["n1 has the taint team=db:NoSchedule", "stay taint nodes n1 team:NoSchedule-"]),
@@ -29,6 +29,7 @@ const CASES: &[(&str, &[&str])] = &[
     ("deployment/web -n bounds", &["the LimitRange \"bounds\" forbids them", "memory 128Mi, and the maximum is 64Mi"]),
     ("deployment/web -n secure", &["enforces the Pod Security level baseline", "hostPID"]),
     ("deployment/web -n reviewed", &["has to review them", "service/policy in reviewed does not exist"]),
+    ("namespace/stuck", &["does not end while anything is left in it", "example.com/keep"]),
 ];
 
 async fn stay(cluster: &Cluster, line: &str) -> Output {
@@ -64,6 +65,10 @@ async fn the_main_causes_are_named() {
         "why deployment/rollout",
         "set resources deployment/rollout --requests=cpu=9000",
         "apply -f why-faults.yaml",
+        "create namespace stuck",
+        "create configmap kept -n stuck",
+        r#"patch configmap kept -n stuck -p {"metadata":{"finalizers":["example.com/keep"]}}"#,
+        "delete namespace stuck --wait=false",
     ] {
         until(&cluster, line, 0, &[]).await;
     }

@@ -2,6 +2,7 @@
 
 use objects::{
     condition::{self, find},
+    meta::controller_of,
     pod::{is_live, is_ready, is_sidecar, spec},
     reason,
     resources::pod_requests,
@@ -17,7 +18,6 @@ use proto::{
 };
 
 use crate::{
-    mentions::mentions,
     remedies::{argument, set_at},
     report::ObjectRef,
     snapshot::{Found, Snapshot},
@@ -102,7 +102,7 @@ fn without_metrics(
         ))
         .run("Find it, and delete one of them", format!("stay get hpa -n {}", object.namespace));
     }
-    let pods = pods_of(snapshot, target, message);
+    let pods = pods_of(snapshot, target);
     if let Some((container, resource)) =
         pods.iter().flatten().find_map(|pod| metrics.iter().find_map(|metric| missing_request(pod, metric)))
     {
@@ -171,14 +171,32 @@ fn selector(snapshot: &Snapshot, target: &ObjectRef) -> Selector {
     }
 }
 
-/// The pods of the target; without its selector, the one that the autoscaler's message names.
-fn pods_of<'a>(snapshot: &'a Snapshot, target: &ObjectRef, message: &str) -> Option<Vec<&'a Pod>> {
+/// The pods of the target; without its selector, those that it controls.
+fn pods_of<'a>(snapshot: &'a Snapshot, target: &ObjectRef) -> Option<Vec<&'a Pod>> {
     let selector = selector(snapshot, target);
-    let mut pods = snapshot.list::<Pod>(&target.namespace)?.into_iter().map(|pod| &**pod).filter(|pod| is_live(pod));
+    let pods = snapshot.list::<Pod>(&target.namespace)?.into_iter().map(|pod| &**pod).filter(|pod| is_live(pod));
     Some(match selector {
         Selector::Labels(labels) => pods.filter(|pod| labels.matches(&pod.meta().labels)).collect(),
-        Selector::NoTarget | Selector::Unknown => vec![pods.find(|pod| mentions(message, &pod.meta().name))?],
+        Selector::NoTarget | Selector::Unknown => {
+            let own: Vec<&Pod> = pods.filter(|pod| controls(snapshot, target, pod)).collect();
+            (!own.is_empty()).then_some(own)?
+        }
     })
+}
+
+/// Whether the target is the controller of the pod, or of a workload above it.
+fn controls(snapshot: &Snapshot, target: &ObjectRef, pod: &Pod) -> bool {
+    const DEPTH_MAX: usize = 3;
+    let namespace = &target.namespace;
+    let owners = std::iter::successors(controller_of(pod.meta()), |owner| {
+        controller_of(match owner.kind.as_str() {
+            ReplicaSet::KIND => snapshot.get::<ReplicaSet>(namespace, &owner.name).present()?.meta(),
+            Deployment::KIND => snapshot.get::<Deployment>(namespace, &owner.name).present()?.meta(),
+            StatefulSet::KIND => snapshot.get::<StatefulSet>(namespace, &owner.name).present()?.meta(),
+            _ => return None,
+        })
+    });
+    owners.take(DEPTH_MAX).any(|owner| owner.kind == target.kind && owner.name == target.name)
 }
 
 /// Utilization is a share of the request: a container that has none, and the resource.

@@ -8,7 +8,6 @@ use proto::{
 };
 
 use crate::{
-    mentions::{mentions, quotes},
     remedies,
     report::ObjectRef,
     snapshot::{Found, Snapshot, Stored},
@@ -37,25 +36,17 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Caus
     })
 }
 
-/// The kubelet's `message` names a ConfigMap or Secret as missing that has been made or completed since. Holds only where
-/// [`explain`] finds nothing.
-pub fn corrected(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps) -> Option<Cause> {
-    references(pod).into_iter().find_map(|reference| match reference.is_secret {
-        true => exists_now::<Secret>(snapshot, pod, reference.name, message, steps),
-        false => exists_now::<ConfigMap>(snapshot, pod, reference.name, message, steps),
-    })
+/// The ConfigMap or Secret that the kubelet has missed was made or completed since. Holds only where [`explain`] finds nothing.
+pub fn corrected(snapshot: &Snapshot, pod: &Pod, kind: &str, name: &str, steps: &mut Steps) -> Option<Cause> {
+    match kind.eq_ignore_ascii_case(Secret::KIND) {
+        true => exists_now::<Secret>(snapshot, pod, name, steps),
+        false => exists_now::<ConfigMap>(snapshot, pod, name, steps),
+    }
 }
 
-fn exists_now<K: Stored>(
-    snapshot: &Snapshot,
-    pod: &Pod,
-    name: &str,
-    message: &str,
-    steps: &mut Steps,
-) -> Option<Cause> {
+fn exists_now<K: Stored>(snapshot: &Snapshot, pod: &Pod, name: &str, steps: &mut Steps) -> Option<Cause> {
     let (namespace, kind) = (&pod.meta().namespace, K::KIND);
-    let is_named = quotes(message, name) || mentions(message, &format!("{namespace}/{name}"));
-    if !is_named || !matches!(snapshot.get::<K>(namespace, name), Found::Present(_)) {
+    if !matches!(snapshot.get::<K>(namespace, name), Found::Present(_)) {
         return None;
     }
     steps.ok(ObjectRef::named::<K>(namespace, name), "has what is needed now");

@@ -1,15 +1,17 @@
 //! Why a container does not run, or is not ready.
 
+use api_client::events::EventCause;
 use objects::{
     pod::{container as container_named, is_sidecar, spec, status},
     reason,
 };
-use proto::k8s::core::v1::{Container, ContainerStatus, Pod};
+use proto::{
+    Kind,
+    k8s::core::v1::{Container, ContainerStatus, Pod},
+};
 
 use crate::{
-    configuration, exit, image,
-    mentions::mentions,
-    mount, probe, remedies,
+    configuration, exit, image, mount, probe, remedies,
     report::ObjectRef,
     snapshot::Snapshot,
     steps::{Cause, Steps, quoted},
@@ -98,15 +100,25 @@ fn of_status(snapshot: &Snapshot, pod: &Pod, status: &ContainerStatus, steps: &m
     if let Some(missing) = configuration::explain(snapshot, pod, steps) {
         return Some(missing);
     }
-    if let Some(corrected) = configuration::corrected(snapshot, pod, message, steps) {
+    let recorded = recorded_cause(snapshot, pod, message);
+    if let Some(EventCause::MissingReference { kind, name }) = &recorded
+        && let Some(corrected) = configuration::corrected(snapshot, pod, kind, name, steps)
+    {
         return Some(corrected);
     }
     let cause = Cause::new(format!("Container {name:?} of {object} cannot start: {}.", quoted(message)));
     let field = |path: &str| remedies::field(pod, &format!("containers[{name}]{path}"));
-    Some(match ["runAsNonRoot", "runAsUser"].iter().any(|field| mentions(message, field)) {
+    Some(match recorded == Some(EventCause::MayRunAsRoot) {
         true => {
             cause.advise(format!("Set {} to the id of a user other than root", field(".securityContext.runAsUser")))
         }
         false => cause.advise(format!("Correct {}", field(""))),
     })
+}
+
+/// The cause of the Event that repeats the message of a container's state. Others are about other containers, or earlier faults.
+fn recorded_cause(snapshot: &Snapshot, pod: &Pod, message: &str) -> Option<EventCause> {
+    let meta = pod.meta();
+    let events = snapshot.events(Pod::KIND, &meta.namespace, &meta.name, &meta.uid);
+    events.into_iter().filter(|event| !message.is_empty() && event.message.contains(message)).find_map(EventCause::of)
 }

@@ -1,16 +1,18 @@
 //! Why the kubelet has evicted a pod: its node was short of something, or it was over a limit of its own.
 
+use api_client::events::EventCause;
 use objects::{
     condition::{self, is_true},
     pod::{spec, status},
+    reason,
     resources::pod_limits,
 };
 use proto::k8s::core::v1::Pod;
 
 use crate::{
-    mentions::{mentions, quotes, words},
     remedies,
     report::ObjectRef,
+    snapshot::Snapshot,
     steps::{Cause, quoted},
 };
 
@@ -18,34 +20,29 @@ const STORAGE: &str = "ephemeral-storage";
 /// What a node can be short of, and its name in a sentence.
 const RESOURCES: [(&str, &str); 4] =
     [("memory", "memory"), (STORAGE, "disk space"), ("pids", "process ids"), ("inodes", "inodes")];
-const PRESSURES: [&str; 3] = [condition::MEMORY_PRESSURE, condition::DISK_PRESSURE, condition::PID_PRESSURE];
 
-pub fn explain(pod: &Pod) -> Cause {
-    let (object, node, message) = (ObjectRef::of(pod), &spec(pod).node_name, &status(pod).message);
-    let cause = Cause::new(format!("{object} was evicted: {}.", quoted(message)));
-    if is_true(&status(pod).conditions, condition::DISRUPTION_TARGET) {
-        return shortage(pod, message).unwrap_or(cause);
+pub fn explain(snapshot: &Snapshot, pod: &Pod) -> Cause {
+    let (object, node, reported) = (ObjectRef::of(pod), &spec(pod).node_name, status(pod));
+    let cause = Cause::new(format!("{object} was evicted: {}.", quoted(&reported.message)));
+    match snapshot.warning(pod, &[reason::EVICTED]).and_then(EventCause::of) {
+        Some(EventCause::NodeShortOf(resource)) => shortage(pod, &resource).unwrap_or(cause),
+        Some(EventCause::NodeConditions(conditions)) => {
+            let conditions = conditions.join(", ");
+            Cause::new(format!("{node} did not accept {object}, because it has the condition {conditions}."))
+                .run("See whether it still has it", format!("stay why node/{node}"))
+        }
+        Some(EventCause::VolumeOverLimit(volume)) => {
+            let field = remedies::field(pod, &format!("volumes[{volume}].emptyDir.sizeLimit"));
+            cause.advise(format!("Raise {field}, or write less"))
+        }
+        _ if is_true(&reported.conditions, condition::DISRUPTION_TARGET) => cause,
+        _ if pod_limits(pod).get(STORAGE).is_zero() => cause,
+        _ => cause.with([remedies::set(pod, "Raise the limit", "resources", "--limits=ephemeral-storage=AMOUNT")]),
     }
-    let pressures: Vec<&str> = PRESSURES.into_iter().filter(|pressure| mentions(message, pressure)).collect();
-    if !pressures.is_empty() {
-        let pressures = pressures.join(", ");
-        return Cause::new(format!("{node} did not accept {object}, because it has the condition {pressures}."))
-            .run("See whether it still has it", format!("stay why node/{node}"));
-    }
-    if let Some(volume) = spec(pod).volumes.iter().find(|volume| quotes(message, &volume.name)) {
-        let field = remedies::field(pod, &format!("volumes[{}].emptyDir.sizeLimit", volume.name));
-        return cause.advise(format!("Raise {field}, or write less"));
-    }
-    if pod_limits(pod).get(STORAGE).is_zero() {
-        return cause;
-    }
-    cause.with([remedies::set(pod, "Raise the limit", "resources", "--limits=ephemeral-storage=AMOUNT")])
 }
 
-/// The node was short of the first resource that the message names.
-fn shortage(pod: &Pod, message: &str) -> Option<Cause> {
-    let (resource, what) =
-        words(message).find_map(|word| RESOURCES.into_iter().find(|(name, _)| mentions(word, name)))?;
+fn shortage(pod: &Pod, resource: &str) -> Option<Cause> {
+    let (_, what) = RESOURCES.into_iter().find(|(name, _)| *name == resource)?;
     let (object, node) = (ObjectRef::of(pod), &spec(pod).node_name);
     let request = remedies::set(pod, "Request what it uses", "resources", &format!("--requests={resource}=AMOUNT"));
     let request = matches!(resource, "memory" | STORAGE).then_some(request);

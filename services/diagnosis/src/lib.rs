@@ -25,7 +25,6 @@ mod finalizer;
 mod foreign;
 mod image;
 mod ingress;
-mod mentions;
 mod mount;
 mod namespace;
 mod network_policy;

@@ -1,19 +1,18 @@
 //! Why a namespace that was deleted does not end.
 
-use api_client::Target;
+use api_client::{Target, target};
 use model::table::span;
 use objects::{
     condition::{self, find},
     meta::is_deleting,
 };
 use proto::{
-    Kind,
-    k8s::core::v1::{Namespace, Pod},
+    Kind, Resource,
+    k8s::core::v1::{Event, Namespace, Pod},
 };
 
 use crate::{
     deletion, finalizer,
-    mentions::words,
     report::ObjectRef,
     snapshot::Snapshot,
     steps::{Cause, Steps, quoted},
@@ -39,7 +38,7 @@ pub fn explain(snapshot: &Snapshot, namespace: &Namespace, steps: &mut Steps) ->
     }
     if let Some(condition) = problem(condition::NAMESPACE_CONTENT_REMAINING) {
         steps.evidence(&condition.message);
-        if let Some(cause) = remaining(snapshot, &meta.name, &condition.message, steps) {
+        if let Some(cause) = remaining(snapshot, &meta.name, steps) {
             return Some(cause.after(format!("{object} does not end while anything is left in it.")));
         }
     }
@@ -61,18 +60,13 @@ pub fn explain(snapshot: &Snapshot, namespace: &Namespace, steps: &mut Steps) ->
     })
 }
 
-/// Finds the first object that is left, of the resources that the condition names as `RESOURCE.GROUP`.
-fn remaining(snapshot: &Snapshot, namespace: &str, message: &str, steps: &mut Steps) -> Option<Cause> {
-    let resources = words(message).filter_map(|word| word.split_once('.'));
-    let mut left = Vec::new();
-    for (resource, group) in resources {
-        let target = Target {
-            group: group.to_owned(),
-            resource: resource.to_owned(),
-            namespace: namespace.to_owned(),
-            ..Target::default()
-        };
-        left.extend(snapshot.metadata(&target));
+/// Finds the first object that is left. Pods are deleted before all else.
+fn remaining(snapshot: &Snapshot, namespace: &str, steps: &mut Steps) -> Option<Cause> {
+    let mut left = snapshot.metadata(&target::<Pod>(namespace, ""));
+    if left.is_empty() && !snapshot.is_incomplete() {
+        for resource in snapshot.resources().iter().filter(|resource| resource.resource != Event::PLURAL) {
+            left.extend(snapshot.metadata(&Target { namespace: namespace.to_owned(), ..resource.clone() }));
+        }
     }
     // One with a finalizer keeps others from nothing but itself; the rest goes without help.
     let (object, meta) = left.iter().find(|(_, meta)| !meta.finalizers.is_empty()).or(left.first())?;

@@ -120,7 +120,7 @@ fn failed(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
         reason::EVICTED => {
             steps.problem(object.clone(), "was evicted from its node");
             steps.evidence(&reported.message);
-            let cause = eviction::explain(pod);
+            let cause = eviction::explain(snapshot, pod);
             let is_named = cause.remedies.iter().any(|remedy| remedy.command == next.1);
             if is_named { cause } else { cause.run(next.0, next.1) }
         }

@@ -10,6 +10,8 @@ use proto::Object;
 pub enum Query {
     /// One object; or all of a resource, in a namespace or everywhere.
     Objects(Target),
+    /// The namespaced resources whose objects can be listed and deleted.
+    Resources,
     /// The events about objects of this name.
     Events { namespace: String, name: String },
     /// The last lines of a container's log.
@@ -35,6 +37,7 @@ pub enum Destination {
 #[derive(Clone, Debug)]
 pub enum QueryResult {
     Objects(Vec<Object>),
+    Resources(Vec<Target>),
     Log(String),
     /// Why nobody accepts the connection.
     Port(Result<(), String>),
@@ -52,6 +55,7 @@ impl fmt::Display for Query {
                     namespace => write!(out, "{resource}{name} in {namespace}"),
                 }
             }
+            Self::Resources => out.write_str("the list of resources"),
             Self::Events { namespace, .. } => write!(out, "events in {namespace}"),
             Self::Log { namespace, .. } => write!(out, "logs in {namespace}"),
             Self::Port { namespace, .. } => write!(out, "ports of pods in {namespace}"),

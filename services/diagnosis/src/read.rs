@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_client::{Client, Error, Selection, Target, error::failure, target};
+use api_client::{Client, Error, Selection, Target, error::failure, target, target_of};
 use futures::{StreamExt, stream};
 use proto::{
     forestay::{
@@ -18,7 +18,6 @@ use tonic::transport::Channel;
 
 use crate::{
     explain::explain,
-    foreign::os_error,
     query::{Destination, Query, QueryResult},
     report::Diagnosis,
     snapshot::Snapshot,
@@ -33,6 +32,8 @@ const ROUNDS_MAX: usize = 30;
 const LOG_LINES: i64 = 50;
 /// What is kept of their end: a line may have any length.
 const LOG_BYTES_MAX: usize = 64 << 10;
+/// Metadata of a failed port forward: the error of the connection from the kubelet to the pod.
+const CONNECT_ERROR: &str = "forestay-connect-error";
 /// A node may not answer.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -127,6 +128,13 @@ async fn read(source: &Source, query: &Query) -> Result<QueryResult, Error> {
             Ok(QueryResult::Objects(objects))
         }
         Query::Objects(target) => Ok(QueryResult::Objects(vec![client.get_object(target.clone(), View::Full).await?])),
+        Query::Resources => {
+            let mut all = client.resources().await?;
+            all.retain(|one| {
+                one.namespaced && ["list", "delete"].iter().all(|verb| one.verbs.iter().any(|has| has == verb))
+            });
+            Ok(QueryResult::Resources(all.iter().map(|one| target_of(one, "", "")).collect()))
+        }
         Query::Events { namespace, name } => {
             let selection = Selection { fields: format!("involvedObject.name={name}"), ..Selection::default() };
             let (events, _) = client.list_objects(target::<Event>(namespace, ""), selection, View::Full).await?;
@@ -194,13 +202,10 @@ async fn connect(
     mut nodes: NodeClient<Channel>,
     first: PortForwardRequest,
 ) -> Result<Result<(), String>, tonic::Status> {
-    let port = first.port.to_string();
     let last = PortForwardRequest { close: true, ..PortForwardRequest::default() };
     match nodes.port_forward(stream::iter([first, last])).await {
         Ok(_) => Ok(Ok(())),
-        // An error on the way to the node names the node's address, not the port by itself.
-        Err(status) if !status.message().split(' ').any(|word| word == port) => Err(status),
-        Err(status) => match os_error(status.message()) {
+        Err(status) => match status.metadata().get(CONNECT_ERROR).and_then(|why| why.to_str().ok()) {
             Some(why) => Ok(Err(why.to_owned())),
             None => Err(status),
         },

@@ -3,12 +3,13 @@
 pub mod cluster;
 mod reasons;
 
+use api_client::events::EventCause;
 use model::table::span;
 use objects::{
     condition,
     node::NAME_FIELD,
     pod::{spec, status},
-    taint,
+    reason, taint,
     volume::claims_of,
 };
 use proto::{
@@ -18,7 +19,6 @@ use proto::{
 use scheduler::{
     explain::{NodeVerdict, Refusal, Shortage, Snapshot as SchedulerSnapshot},
     filter::Reason,
-    schedule::FitError,
 };
 
 use crate::{
@@ -38,6 +38,8 @@ const BIND_SECONDS_MAX: i64 = 30;
 pub struct Unfit {
     /// In the scheduler's words: "Insufficient cpu".
     pub reason: String,
+    /// See [`Reason::code`].
+    pub code: String,
     pub count: usize,
     /// Empty if only their number is known.
     pub nodes: Vec<String>,
@@ -77,7 +79,7 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Caus
     }
     match snapshot.cluster() {
         Some(cluster) => Some(on_nodes(snapshot, cluster, pod, steps)),
-        None => Some(by_message(snapshot, pod, message, steps)),
+        None => Some(by_event(snapshot, pod, message, steps)),
     }
 }
 
@@ -107,10 +109,12 @@ pub fn on_nodes(snapshot: &Snapshot, cluster: &SchedulerSnapshot, pod: &Pod, ste
     silent_nodes(snapshot, &unfit, verdicts.len(), steps).unwrap_or_else(|| reasons::cause(snapshot, pod, &unfit))
 }
 
-/// Who may not read nodes and pods still has the message of the scheduler.
-fn by_message(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps) -> Cause {
+/// Who may not read nodes and pods still has the Event of the scheduler.
+fn by_event(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps) -> Cause {
     let object = ObjectRef::of(pod);
-    let (unfit, nodes) = parsed(message);
+    // Events are rate limited, so the last one may be about an earlier attempt.
+    let event = snapshot.warning(pod, &[reason::FAILED_SCHEDULING]).filter(|event| event.message == message);
+    let (unfit, nodes) = event.and_then(EventCause::of).and_then(recorded).unwrap_or_default();
     if unfit.is_empty() {
         steps.problem(object.clone(), "has no node yet");
         steps.evidence(message);
@@ -185,8 +189,7 @@ pub fn of_claims(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Ca
 /// Where all nodes are down, the question is why they are.
 fn silent_nodes(snapshot: &Snapshot, unfit: &[Unfit], count: usize, steps: &mut Steps) -> Option<Cause> {
     let keys = [taint::NOT_READY, taint::UNREACHABLE];
-    let is_down =
-        |unfit: &&Unfit| matches!(Reason::parse(&unfit.reason), Some(Reason::Taint { key, .. }) if keys.contains(&key));
+    let is_down = |unfit: &&Unfit| matches!(Reason::from_code(&unfit.code), Some(Reason::Taint { key, .. }) if keys.contains(&key));
     let down: Vec<&Unfit> = unfit.iter().filter(is_down).collect();
     if down.iter().map(|unfit| unfit.count).sum::<usize>() < count {
         return None;
@@ -214,7 +217,8 @@ fn grouped(verdicts: &[NodeVerdict]) -> Vec<Unfit> {
         for refusal in verdict.refusals.iter().filter(|refusal| weight(refusal) == most) {
             let known = found.iter().position(|(_, unfit)| unfit.reason == refusal.message);
             let at = known.unwrap_or_else(|| {
-                found.push((most, Unfit { reason: refusal.message.clone(), ..Unfit::default() }));
+                let (reason, code) = (refusal.message.clone(), refusal.code.clone());
+                found.push((most, Unfit { reason, code, ..Unfit::default() }));
                 found.len() - 1
             });
             let unfit = &mut found[at].1;
@@ -227,34 +231,37 @@ fn grouped(verdicts: &[NodeVerdict]) -> Vec<Unfit> {
     found.into_iter().map(|(_, unfit)| unfit).collect()
 }
 
-/// The reasons in a pod's condition, and the number of nodes.
-fn parsed(message: &str) -> (Vec<Unfit>, usize) {
-    let FitError { nodes, reasons, .. } = FitError::parse(message).unwrap_or_default();
-    let unfit = |(reason, count)| Unfit { reason, count: if count == 0 { nodes } else { count }, ..Unfit::default() };
-    (reasons.into_iter().map(unfit).collect(), nodes)
+/// The reasons in the scheduler's Event, and the number of nodes; `None` if only the message can tell one of them.
+fn recorded(cause: EventCause) -> Option<(Vec<Unfit>, usize)> {
+    let EventCause::Unschedulable { nodes, reasons } = cause else { return None };
+    let unfit = |(code, count): (String, usize)| {
+        let reason = Reason::from_code(&code)?.to_string();
+        Some(Unfit { reason, code, count, ..Unfit::default() })
+    };
+    Some((reasons.into_iter().map(unfit).collect::<Option<_>>()?, nodes))
 }
 
 #[cfg(test)]
 mod tests {
+    use scheduler::schedule::FitError;
+
     use super::*;
+
+    fn through_event(reason: Reason<'_>) -> Option<(Vec<Unfit>, usize)> {
+        recorded(FitError { nodes: 3, reasons: [(reason.into(), 2)].into(), ..FitError::default() }.event_cause())
+    }
 
     #[test]
     fn the_reasons_of_the_scheduler_are_read_as_it_writes_them() {
         let insufficient = Reason::Insufficient { resource: "example.com/gpu", exceeds_node: false };
         for reason in [insufficient, Reason::Taint { key: "a.b/c", value: "" }, Reason::MissingTopologyLabel] {
-            let error = FitError { nodes: 3, reasons: [(reason.to_string(), 3)].into(), ..FitError::default() };
-            let (unfit, _) = parsed(&error.to_string());
-            assert_eq!(Reason::parse(&unfit[0].reason), Some(reason));
+            let (unfit, nodes) = through_event(reason.clone()).unwrap();
+            assert_eq!((Reason::from_code(&unfit[0].code), unfit[0].count, nodes), (Some(reason), 2, 3));
         }
     }
 
     #[test]
-    fn the_message_of_the_scheduler_is_read() {
-        let message = "0/3 nodes are available: 1 Insufficient cpu, 2 node(s) had untolerated taint {a: b}. preemption: \
-                       0/3 nodes are available: 3 Preemption is not helpful for scheduling.";
-        let (unfit, nodes) = parsed(message);
-        let counts: Vec<(usize, &str)> = unfit.iter().map(|unfit| (unfit.count, unfit.reason.as_str())).collect();
-        assert_eq!(nodes, 3);
-        assert_eq!(counts, [(1, "Insufficient cpu"), (2, "node(s) had untolerated taint {a: b}")]);
+    fn free_text_is_not_interpreted() {
+        assert_eq!(through_event(Reason::Claim("Insufficient cpu".into())), None);
     }
 }

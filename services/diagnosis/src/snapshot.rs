@@ -13,9 +13,7 @@ use parking_lot::Mutex;
 use proto::{
     Kind, Object, ObjectError, Resource,
     k8s::{
-        admissionregistration::v1::{
-            MutatingWebhookConfiguration, ValidatingAdmissionPolicy, ValidatingWebhookConfiguration,
-        },
+        admissionregistration::v1::{MutatingWebhookConfiguration, ValidatingWebhookConfiguration},
         apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
         autoscaling::v2::HorizontalPodAutoscaler,
         batch::v1::{CronJob, Job},
@@ -109,7 +107,6 @@ macro_rules! tables {
 
 tables! {
     accounts: ServiceAccount,
-    admission_policies: ValidatingAdmissionPolicy,
     autoscalers: HorizontalPodAutoscaler,
     budgets: PodDisruptionBudget,
     claims: PersistentVolumeClaim,
@@ -161,6 +158,7 @@ pub struct Snapshot {
     tables: Tables,
     /// Objects of all other kinds, by group, resource, namespace and name.
     others: BTreeMap<[String; 4], Arc<DynamicObject>>,
+    resources: Vec<Target>,
     logs: HashMap<Query, String>,
     ports: HashMap<Query, Result<(), String>>,
     reached: HashMap<Query, Result<Vec<String>, String>>,
@@ -205,6 +203,10 @@ impl Snapshot {
         let mut snapshot = Self { now, is_whole: true, ..Self::default() };
         for (target, object) in objects {
             snapshot.insert(target, object)?;
+            let resource = Target { namespace: String::new(), name: String::new(), ..target.clone() };
+            if !target.namespace.is_empty() && !snapshot.resources.contains(&resource) {
+                snapshot.resources.push(resource);
+            }
         }
         Ok(snapshot)
     }
@@ -222,6 +224,10 @@ impl Snapshot {
                     let events = target::<Event>("", "");
                     objects.iter().try_for_each(|object| self.insert(&events, object))?;
                 }
+                Ok(())
+            }
+            Ok(QueryResult::Resources(resources)) => {
+                self.resources = resources;
                 Ok(())
             }
             Ok(QueryResult::Log(text)) => {
@@ -273,6 +279,7 @@ impl Snapshot {
             now: self.now,
             tables: self.tables.clone(),
             others: self.others.clone(),
+            resources: self.resources.clone(),
             logs: self.logs.clone(),
             ports: self.ports.clone(),
             reached: self.reached.clone(),
@@ -323,7 +330,7 @@ impl Snapshot {
             Query::Events { namespace, .. } => {
                 [namespace.as_str(), ""].map(|namespace| Query::Objects(target::<Event>(namespace, ""))).into()
             }
-            Query::Log { .. } | Query::Port { .. } | Query::Reach { .. } => Vec::new(),
+            Query::Resources | Query::Log { .. } | Query::Port { .. } | Query::Reach { .. } => Vec::new(),
         };
         if wider.iter().any(|wider| self.answers.get(wider) == Some(&Ok(()))) {
             return true;
@@ -362,6 +369,12 @@ impl Snapshot {
             self.is_known(Query::Objects(target.clone()));
         }
         found
+    }
+
+    /// The resources that a namespace may have objects of.
+    pub fn resources(&self) -> &[Target] {
+        self.is_known(Query::Resources);
+        &self.resources
     }
 
     /// The metadata of all objects of any resource, in the target's namespace.

@@ -63,6 +63,8 @@ pub struct Refusal {
     pub plugin: &'static str,
     /// In Kubernetes' words: `Insufficient cpu`.
     pub message: String,
+    /// See [`Reason::code`].
+    pub code: String,
     /// Whether the pod may fit once pods have left the node.
     pub is_resolvable: bool,
     /// The amounts, where a resource is short.
@@ -308,5 +310,5 @@ fn refusal(reason: &Reason, pod: &PodInfo, node: &crate::cache::NodeInfo) -> Ref
         _ => None,
     };
     let (message, is_resolvable) = (reason.to_string(), reason.is_resolvable());
-    Refusal { plugin: reason.plugin(), message, is_resolvable, shortage }
+    Refusal { plugin: reason.plugin(), message, code: reason.code(), is_resolvable, shortage }
 }

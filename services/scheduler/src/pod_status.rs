@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use api_client::{Cache, Client};
+use api_client::{Cache, Client, events::EventCause};
 use futures::{StreamExt, stream};
 use objects::{condition, reason};
 use parking_lot::Mutex;
@@ -33,6 +33,7 @@ struct Update {
     uid: String,
     /// Why it is unschedulable; `None` keeps the condition as it is.
     message: Option<String>,
+    cause: Option<EventCause>,
     /// The node that the pod waits for; empty for none.
     nominated_node: String,
 }
@@ -49,8 +50,15 @@ struct Pending {
 }
 
 impl PendingUpdates {
-    pub fn unschedulable(&self, key: &PodKey, uid: &str, message: String, nominated_node: String) {
-        let update = Update { uid: uid.to_owned(), message: Some(message), nominated_node };
+    pub fn unschedulable(
+        &self,
+        key: &PodKey,
+        uid: &str,
+        message: String,
+        cause: Option<EventCause>,
+        nominated_node: String,
+    ) {
+        let update = Update { uid: uid.to_owned(), message: Some(message), cause, nominated_node };
         self.0.updates.lock().insert(key.clone(), update);
         self.0.added.notify_one();
     }
@@ -58,7 +66,7 @@ impl PendingUpdates {
     /// The pod no longer waits for a node.
     pub fn not_nominated(&self, key: &PodKey, uid: &str) {
         let mut updates = self.0.updates.lock();
-        let new = || Update { uid: uid.to_owned(), message: None, nominated_node: String::new() };
+        let new = || Update { uid: uid.to_owned(), message: None, cause: None, nominated_node: String::new() };
         updates.entry(key.clone()).or_insert_with(new).nominated_node.clear();
         self.0.added.notify_one();
     }
@@ -130,7 +138,7 @@ impl StatusWriter {
                 Ok(_) => {
                     if let Some(message) = &update.message {
                         debug!(message, "unschedulable");
-                        self.recorders.event(&pod, "Warning", reason::FAILED_SCHEDULING, message);
+                        self.recorders.warning(&pod, reason::FAILED_SCHEDULING, message, update.cause.clone());
                     }
                     return None;
                 }
@@ -192,7 +200,7 @@ mod tests {
 
     fn update(message: Option<&str>, nominated_node: &str) -> Update {
         let message = message.map(str::to_owned);
-        Update { uid: String::new(), message, nominated_node: nominated_node.to_owned() }
+        Update { uid: String::new(), message, cause: None, nominated_node: nominated_node.to_owned() }
     }
 
     #[test]

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use api_client::{Client, events::Recorder};
+use api_client::{
+    Client,
+    events::{EventCause, EventRecord, Recorder, WARNING},
+};
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::k8s::core::v1::Pod;
 
@@ -24,9 +27,19 @@ impl Recorders {
 
     /// As [`Self::event`], in the name of a profile.
     pub fn event_by(&self, scheduler_name: &str, pod: &Pod, r#type: &str, reason: &str, message: &str) {
-        let name = if scheduler_name.is_empty() { DEFAULT_SCHEDULER_NAME } else { scheduler_name };
-        if let Some(recorder) = self.0.get(name) {
+        if let Some(recorder) = self.of(scheduler_name) {
             recorder.event(pod, r#type, reason, message);
         }
+    }
+
+    /// As [`Self::event`], for a warning with its cause.
+    pub fn warning(&self, pod: &Pod, reason: &str, message: &str, cause: Option<EventCause>) {
+        if let Some(recorder) = self.of(&objects::pod::spec(pod).scheduler_name) {
+            recorder.record_with_cause(EventRecord::new(pod, WARNING, reason, message), cause);
+        }
+    }
+
+    fn of(&self, scheduler_name: &str) -> Option<&Recorder> {
+        self.0.get(if scheduler_name.is_empty() { DEFAULT_SCHEDULER_NAME } else { scheduler_name })
     }
 }

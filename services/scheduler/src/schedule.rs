@@ -2,10 +2,12 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
+use api_client::events::EventCause;
+
 use crate::{
     cache::{ClusterCache, NodeInfo},
     cycle_state::CycleState,
-    filter::{self, Outcome, Reason, Refusals},
+    filter::{self, CodedReason, Outcome, Reason, Refusals},
     prepared::Prepared,
     requirements::PodRequirements,
     score::{self, NodeScore},
@@ -44,29 +46,16 @@ pub enum Decision {
 pub struct FitError {
     pub nodes: usize,
     /// Number of nodes by reason; 0 for a reason that concerns the pod alone.
-    pub reasons: BTreeMap<String, usize>,
+    pub reasons: BTreeMap<CodedReason, usize>,
     /// Positions in the cache of the nodes that may fit once pods have left them.
     pub resolvable: Vec<usize>,
 }
 
 impl FitError {
-    /// Between the number of nodes and the reasons.
-    const AVAILABLE: &str = " nodes are available: ";
-
-    /// Reads what `Display` writes, from the beginning of a pod's condition.
-    pub fn parse(message: &str) -> Option<Self> {
-        let (counts, rest) = message.split_once(Self::AVAILABLE)?;
-        let nodes = counts.rsplit('/').next()?.parse().ok()?;
-        let mut reasons: Vec<(String, usize)> = Vec::new();
-        for part in rest.split(". ").next()?.trim_end_matches('.').split(", ") {
-            let counted = part.split_once(' ').and_then(|(count, text)| Some((text.to_owned(), count.parse().ok()?)));
-            match (counted, reasons.last_mut()) {
-                // A reason with a comma in it.
-                (None, Some((last, _))) => last.extend([", ", part]),
-                (counted, _) => reasons.push(counted.unwrap_or_else(|| (part.to_owned(), 0))),
-            }
-        }
-        Some(Self { nodes, reasons: reasons.into_iter().collect(), resolvable: Vec::new() })
+    /// What the message says, for programs.
+    pub fn event_cause(&self) -> EventCause {
+        let reasons = self.reasons.iter().map(|(reason, count)| (reason.code.clone(), *count)).collect();
+        EventCause::Unschedulable { nodes: self.nodes, reasons }
     }
 }
 
@@ -76,13 +65,18 @@ impl fmt::Display for FitError {
         if self.nodes == 0 {
             return out.write_str("no nodes available to schedule pods");
         }
-        let text = |(reason, count): (&String, &usize)| match count {
+        // A node that is full only with its nominated pods has the text of a full one, and another code.
+        let mut by_text: BTreeMap<&String, usize> = BTreeMap::new();
+        for (reason, count) in &self.reasons {
+            *by_text.entry(&reason.text).or_default() += count;
+        }
+        let text = |(reason, count): (&String, usize)| match count {
             0 => reason.clone(),
             count => format!("{count} {reason}"),
         };
-        let mut counted: Vec<_> = self.reasons.iter().map(text).collect();
+        let mut counted: Vec<_> = by_text.into_iter().map(text).collect();
         counted.sort();
-        write!(out, "0/{}{}{}.", self.nodes, Self::AVAILABLE, counted.join(", "))
+        write!(out, "0/{} nodes are available: {}.", self.nodes, counted.join(", "))
     }
 }
 
@@ -108,7 +102,7 @@ fn decide(cache: &ClusterCache, pod: &PodRequirements, sample: NodeSample, prepa
     }
     let (state, nodes) = (CycleState::with(cache, pod, prepared.counts.clone()), cache.nodes());
     if let Some(refusal) = state.volumes.refusal().or(state.devices.refusal()) {
-        let reasons = BTreeMap::from([(refusal.to_owned(), 0)]);
+        let reasons = BTreeMap::from([(refusal.to_owned().into(), 0)]);
         return Decision::Unschedulable(FitError { nodes: nodes.len(), reasons, resolvable: Vec::new() });
     }
     if let Some(nominated) = nominated
@@ -139,7 +133,7 @@ fn decide(cache: &ClusterCache, pod: &PodRequirements, sample: NodeSample, prepa
     }
     let Search { feasible, reasons, mut resolvable, fault, .. } = search;
     if let Some(fault) = fault {
-        let reasons = BTreeMap::from([(fault, 0)]);
+        let reasons = BTreeMap::from([(fault.into(), 0)]);
         return Decision::Unschedulable(FitError { nodes: nodes.len(), reasons, resolvable: Vec::new() });
     }
     let best = match feasible.as_slice() {

@@ -1,6 +1,6 @@
 //! Lets the API server judge one pod of each workload, in a dry run: quotas, LimitRanges, Pod Security, webhooks.
 
-use api_client::{Client, Error, target};
+use api_client::{Client, Error, denied_by::DeniedBy, target};
 use proto::{
     Kind, Object, Resource,
     forestay::api::v1::{CreateRequest, WriteOptions},
@@ -77,7 +77,7 @@ impl Admission {
             Err(Error::Forbidden(_)) if is_denied_pods(&source.client, &namespace).await => request_limits(template),
             // Old pods make room first.
             Err(Error::Forbidden(status))
-                if !workload.replaced.is_empty() && lacks_room(source, template, &status.message).await? =>
+                if !workload.replaced.is_empty() && lacks_room(source, template, DeniedBy::of(&status)).await? =>
             {
                 request_limits(template)
             }
@@ -129,14 +129,15 @@ async fn is_denied_pods(client: &Client, namespace: &str) -> bool {
 }
 
 /// Whether the pod was refused because a quota is used up.
-async fn lacks_room(source: &Source, pod: &Pod, message: &str) -> Result<bool, Error> {
+async fn lacks_room(source: &Source, pod: &Pod, by: Option<DeniedBy>) -> Result<bool, Error> {
+    let Some(by @ DeniedBy::Quota(_)) = by else { return Ok(false) };
     let decide = |snapshot: &Snapshot| {
         let mut pod = pod.clone();
         request_limits(&mut pod);
         for range in snapshot.list::<LimitRange>(&pod.meta().namespace).unwrap_or_default() {
             set_defaults(range, &mut pod);
         }
-        quota::lacks_room(snapshot, &pod, message)
+        quota::lacks_room(snapshot, &pod, &by)
     };
     read::complete(source, &mut Snapshot::unread(read::now()), decide).await
 }

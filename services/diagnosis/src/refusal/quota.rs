@@ -1,5 +1,6 @@
 //! The ResourceQuota that has no room for a new object, or requires amounts that its containers do not declare.
 
+use api_client::denied_by::DeniedBy;
 use objects::{
     pod::{containers, spec},
     quota::{covers, covers_all, covers_claim, usage},
@@ -15,7 +16,6 @@ use proto::{
 
 use super::{FailedCreate, no_pods};
 use crate::{
-    mentions::mentions,
     remedies::{argument, set_at},
     report::ObjectRef,
     snapshot::Snapshot,
@@ -29,7 +29,7 @@ pub fn of_pod(
     failed: &FailedCreate<'_>,
     steps: &mut Steps,
 ) -> Option<Cause> {
-    named(snapshot, &workload.namespace, failed.message).into_iter().find_map(|quota| {
+    candidates(snapshot, &workload.namespace, failed.denied_by.as_ref()).into_iter().find_map(|quota| {
         let mut needed = Resources::default();
         if covers(quota, pod) {
             let missing = undeclared(quota, pod);
@@ -53,22 +53,26 @@ pub fn of_replica_set(
     steps: &mut Steps,
 ) -> Option<Cause> {
     let needed = usage::of_objects(ReplicaSet::GROUP, ReplicaSet::PLURAL, 1);
-    let mut quotas = named(snapshot, &workload.namespace, failed.message).into_iter().filter(|quota| covers_all(quota));
+    let mut quotas = candidates(snapshot, &workload.namespace, failed.denied_by.as_ref())
+        .into_iter()
+        .filter(|quota| covers_all(quota));
     quotas.find_map(|quota| used_up(quota, workload, ReplicaSet::KIND, &needed, steps))
 }
 
-/// Whether a pod that was refused with this message lacks only room in a quota.
-pub fn lacks_room(snapshot: &Snapshot, pod: &Pod, message: &str) -> bool {
+/// Whether a pod that was refused lacks only room in a quota.
+pub fn lacks_room(snapshot: &Snapshot, pod: &Pod, by: &DeniedBy) -> bool {
     let needed = usage::of_pod(pod, snapshot.now);
-    named(snapshot, &pod.meta().namespace, message)
+    candidates(snapshot, &pod.meta().namespace, Some(by))
         .into_iter()
         .any(|quota| covers(quota, pod) && undeclared(quota, pod).is_empty() && !exceeded(quota, &needed).is_empty())
 }
 
-/// The quotas that a message names.
-pub fn named<'a>(snapshot: &'a Snapshot, namespace: &str, message: &str) -> Vec<&'a ResourceQuota> {
-    let quotas = snapshot.list::<ResourceQuota>(namespace).unwrap_or_default();
-    quotas.into_iter().map(|quota| &**quota).filter(|quota| mentions(message, &quota.meta().name)).collect()
+/// The quota that has denied a write; all of the namespace if it is not known what has.
+fn candidates<'a>(snapshot: &'a Snapshot, namespace: &str, by: Option<&DeniedBy>) -> Vec<&'a ResourceQuota> {
+    let quotas = snapshot.list::<ResourceQuota>(namespace).unwrap_or_default().into_iter().map(|quota| &**quota);
+    quotas
+        .filter(|quota| by.is_none_or(|by| matches!(by, DeniedBy::Quota(name) if *name == quota.meta().name)))
+        .collect()
 }
 
 fn hard(quota: &ResourceQuota) -> Resources {

@@ -7,7 +7,6 @@ use proto::k8s::{
 
 use super::{FailedCreate, correct, no_pods};
 use crate::{
-    mentions::mentions,
     remedies::argument,
     report::ObjectRef,
     service,
@@ -16,7 +15,7 @@ use crate::{
 };
 
 /// The reason of the API server's Status where it cannot call a webhook.
-const CALL_FAILED: &str = "InternalError";
+pub const CALL_FAILED: &str = "InternalError";
 
 struct Webhook<'a> {
     name: &'a str,
@@ -27,35 +26,38 @@ struct Webhook<'a> {
 pub fn explain(
     snapshot: &Snapshot,
     workload: &ObjectRef,
+    name: &str,
     failed: &FailedCreate<'_>,
     steps: &mut Steps,
-) -> Option<Cause> {
-    let (reason, message) = (failed.reason.as_deref(), quoted(failed.message));
-    let Some(webhooks) = all(snapshot) else {
-        let find = "stay get validatingwebhookconfigurations,mutatingwebhookconfigurations";
-        return (reason == Some(CALL_FAILED)).then(|| {
-            no_pods(workload, &message)
-                .run("If that names a webhook, find its configuration", find)
-                .advise("Start its server again, or set its failurePolicy to Ignore")
-        });
+) -> Cause {
+    let has_answered = failed.reason.as_deref() != Some(CALL_FAILED);
+    let as_said = no_pods(workload, &quoted(failed.message))
+        .advise(format!("{}, or ask who runs the webhook", correct(workload)));
+    let Some(Webhook { configuration, client, .. }) = all(snapshot).into_iter().flatten().find(|one| one.name == name)
+    else {
+        return if has_answered { as_said } else { of_unknown(workload, failed) };
     };
-    let Webhook { name, configuration, client } =
-        webhooks.into_iter().find(|one| mentions(failed.message, one.name))?;
     steps.problem(configuration.clone(), format!("requires an answer of the webhook {name:?}"));
-    let as_said = no_pods(workload, &message).advise(format!("{}, or ask who runs the webhook", correct(workload)));
-    if reason.is_some_and(|reason| reason != CALL_FAILED) {
-        return Some(as_said);
+    if has_answered {
+        return as_said;
     }
     let silent = no_pods(workload, &format!("the admission webhook {name:?} has to review them, and does not answer"));
     let backend = client.and_then(|client| client.service.as_ref());
     let backend = backend.map(|backend| ObjectRef::named::<Service>(&backend.namespace, &backend.name));
     let cause = match (backend.as_ref().and_then(|backend| of_service(snapshot, backend, steps)), backend) {
         (Some(cause), _) => cause.after(silent.text),
-        _ if reason.is_none() => return Some(as_said),
         (None, Some(backend)) => silent.run("See whether its server works", format!("stay why {}", argument(&backend))),
         (None, None) => silent.advise("Start its server again"),
     };
-    Some(cause.run("If the webhook was uninstalled, delete its configuration", format!("stay delete {configuration}")))
+    cause.run("If the webhook was uninstalled, delete its configuration", format!("stay delete {configuration}"))
+}
+
+/// For an internal error, where no webhook's configuration is known.
+pub fn of_unknown(workload: &ObjectRef, failed: &FailedCreate<'_>) -> Cause {
+    let find = "stay get validatingwebhookconfigurations,mutatingwebhookconfigurations";
+    no_pods(workload, &quoted(failed.message))
+        .run("If that names a webhook, find its configuration", find)
+        .advise("Start its server again, or set its failurePolicy to Ignore")
 }
 
 /// What is wrong with the Service behind a webhook.

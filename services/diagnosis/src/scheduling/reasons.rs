@@ -67,7 +67,7 @@ fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
     };
     let (have, are) = if is_one { ("has", "is") } else { ("have", "are") };
     let as_said = || (format!("{nodes}: {}", quoted(&unfit.reason)), Vec::new());
-    let Some(reason) = Reason::parse(&unfit.reason) else { return as_said() };
+    let Some(reason) = Reason::from_code(&unfit.code) else { return as_said() };
     let node = unfit.nodes.first().map_or("NODE", String::as_str);
     match reason {
         Reason::Insufficient { resource, .. } => resources(pod, unfit, &nodes, resource),

@@ -188,6 +188,11 @@
         containerStatuses:
         - name: tool
           state: {waiting: {reason: CreateContainerConfigError, message: 'secret "login" not found'}}
+    Event/e:
+      about: Pod/tool
+      reason: Failed
+      message: 'Error: secret "login" not found'
+      metadata: {annotations: {forestay.dev/cause: MissingReference/secret/login}}
 
 - case: a volume needs a Secret that does not exist
   why: Pod/tool
@@ -218,6 +223,11 @@
             waiting:
               reason: CreateContainerConfigError
               message: 'container has runAsNonRoot and image will run as root (pod: "tool_shop(pod-tool)", container: tool)'
+    Event/e:
+      about: Pod/tool
+      reason: Failed
+      message: 'Error: container has runAsNonRoot and image will run as root (pod: "tool_shop(pod-tool)", container: tool)'
+      metadata: {annotations: {forestay.dev/cause: MayRunAsRoot}}
 
 - case: a readiness probe asks the wrong port
   why: Deployment/web
@@ -296,6 +306,10 @@
         message: >-
           The node was low on resource: memory. Threshold quantity: 100Mi, available: 52Mi. Container tool was using 900Mi,
           request is 0, has larger consumption of memory.
+    Event/e:
+      about: Pod/tool
+      reason: Evicted
+      metadata: {annotations: {forestay.dev/cause: NodeShortOf/memory}}
 
 - case: a readiness gate is not true
   why: Pod/tool

@@ -1,4 +1,4 @@
-# No component writes these messages: they have names at most, so that nothing can depend on their wording.
+# No component writes these messages: nothing can depend on their wording.
 
 - case: a LimitRange forbids the pods
   why: Job/j
@@ -13,7 +13,7 @@
   with: [node]
   objects:
     Job/j: {spec: {template: {spec: {containers: [{name: c}]}}}}
-    Event/e: {about: Job/j, reason: FailedCreate, message: 'xx small', metadata: {annotations: {forestay.dev/cause: WriteFailed/Forbidden}}}
+    Event/e: {about: Job/j, reason: FailedCreate, message: 'xx', metadata: {annotations: {forestay.dev/cause: WriteDenied/Forbidden/Quota/small}}}
     LimitRange/bounds: {spec: {limits: [{type: Container, defaultRequest: {cpu: 600m}}]}}
     ResourceQuota/small: {spec: {hard: {cpu: "1"}}, status: {used: {cpu: 600m}}}
 
@@ -22,14 +22,14 @@
   with: [node]
   objects:
     Job/j: {spec: {template: {spec: {priorityClassName: high}}}}
-    Event/e: {about: Job/j, reason: FailedCreate, message: 'xx high'}
+    Event/e: {about: Job/j, reason: FailedCreate, message: 'xx'}
 
 - case: a webhook denies the pods
   why: Job/j
   with: [node]
   objects:
     Job/j: {spec: {template: {spec: {containers: [{name: c}]}}}}
-    Event/e: {about: Job/j, reason: FailedCreate, message: 'xx pods.policy.example', metadata: {annotations: {forestay.dev/cause: WriteFailed/Forbidden}}}
+    Event/e: {about: Job/j, reason: FailedCreate, message: 'xx', metadata: {annotations: {forestay.dev/cause: WriteDenied/Forbidden/Webhook/pods.policy.example}}}
     MutatingWebhookConfiguration/policy: {webhooks: [{name: pods.policy.example}]}
 
 - case: a webhook does not answer
@@ -37,7 +37,7 @@
   with: [node]
   objects:
     Job/j: {spec: {template: {spec: {containers: [{name: c}]}}}}
-    Event/e: {about: Job/j, reason: FailedCreate, message: 'xx pods.policy.example', metadata: {annotations: {forestay.dev/cause: WriteFailed/InternalError}}}
+    Event/e: {about: Job/j, reason: FailedCreate, message: 'xx', metadata: {annotations: {forestay.dev/cause: WriteDenied/InternalError/Webhook/pods.policy.example}}}
     MutatingWebhookConfiguration/policy: {webhooks: [{name: pods.policy.example}]}
 
 - case: a policy denies the pods
@@ -45,8 +45,7 @@
   with: [node]
   objects:
     Job/j: {spec: {template: {spec: {containers: [{name: c}]}}}}
-    Event/e: {about: Job/j, reason: FailedCreate, message: 'xx "labels"', metadata: {annotations: {forestay.dev/cause: WriteFailed/Invalid}}}
-    ValidatingAdmissionPolicy/labels: {}
+    Event/e: {about: Job/j, reason: FailedCreate, message: 'xx', metadata: {annotations: {forestay.dev/cause: WriteDenied/Invalid/Policy/labels}}}
 
 - case: no object explains a refusal
   why: Job/j
@@ -59,15 +58,15 @@
   why: StatefulSet/db
   with: [node]
   objects:
-    StatefulSet/db: {spec: {template: {spec: {}}, volumeClaimTemplates: [{spec: {resources: {requests: {storage: 2Gi}}}}]}}
+    StatefulSet/db: {spec: {template: {spec: {containers: [{name: c}]}}, volumeClaimTemplates: [{spec: {resources: {requests: {storage: 2Gi}}}}]}}
     ResourceQuota/small: {spec: {hard: {requests.storage: 1Gi}}}
-    Event/e: {about: StatefulSet/db, reason: FailedCreate, message: 'xx small'}
+    Event/e: {about: StatefulSet/db, reason: FailedCreate, message: 'xx', metadata: {annotations: {forestay.dev/cause: WriteDenied/Forbidden/Quota/small}}}
 
 - case: a ReplicaSet exceeds a quota
   why: Deployment/web
   with: [deployment]
   objects:
-    Deployment/web: {status: {conditions: [{type: Progressing, status: "False", reason: ReplicaSetCreateError, message: xx small}]}}
+    Deployment/web: {status: {conditions: [{type: Progressing, status: "False", reason: ReplicaSetCreateError, message: xx}]}}
     ResourceQuota/small: {spec: {hard: {count/replicasets.apps: "0"}}}
 
 - case: a probe gets an HTTP error
@@ -94,7 +93,11 @@
   objects:
     Pod/p:
       spec: {nodeName: n1, containers: [{name: c}]}
-      status: {phase: Failed, reason: Evicted, message: 'xx DiskPressure'}
+      status: {phase: Failed, reason: Evicted, message: 'xx'}
+    Event/e:
+      about: Pod/p
+      reason: Evicted
+      metadata: {annotations: {forestay.dev/cause: NodeConditions/DiskPressure}}
 
 - case: an emptyDir is over its limit
   why: Pod/p
@@ -102,7 +105,11 @@
   objects:
     Pod/p:
       spec: {nodeName: n1, volumes: [{name: tmp, emptyDir: {sizeLimit: 1Mi}}]}
-      status: {phase: Failed, reason: Evicted, message: 'xx "tmp"'}
+      status: {phase: Failed, reason: Evicted, message: 'xx'}
+    Event/e:
+      about: Pod/p
+      reason: Evicted
+      metadata: {annotations: {forestay.dev/cause: VolumeOverLimit/tmp}}
 
 - case: a pod is over its limit of storage
   why: Pod/p
@@ -139,3 +146,11 @@
     HorizontalPodAutoscaler/web:
       spec: {scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}}
       status: {conditions: [{type: ScalingActive, status: "False", reason: FailedGetResourceMetric, message: xx}]}
+
+- case: an eviction without an Event is quoted
+  why: Pod/p
+  with: [node]
+  objects:
+    Pod/p:
+      spec: {nodeName: n1, containers: [{name: c}]}
+      status: {phase: Failed, reason: Evicted, message: 'xx DiskPressure memory'}

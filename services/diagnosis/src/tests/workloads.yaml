@@ -39,6 +39,7 @@
     StatefulSet/db: {spec: {replicas: 3, template: {spec: {containers: [{name: db}]}}}, status: {replicas: 0}}
     Event/db.1:
       about: StatefulSet/db
+      metadata: {annotations: {forestay.dev/cause: WriteDenied/Forbidden/PodSecurity}}
       reason: FailedCreate
       message: >-
         Create Pod db-0 in StatefulSet db failed error: pods "db-0" is forbidden: violates PodSecurity "baseline:latest": privileged
@@ -74,6 +75,10 @@
     Pod/web-6d4b75cb6d-x7k2p: null
     ValidatingWebhookConfiguration/policy:
       webhooks: [{name: pods.policy.example, clientConfig: {service: {namespace: shop, name: policy}}}]
+    Event/e:
+      about: ReplicaSet/web-6d4b75cb6d
+      reason: FailedCreate
+      metadata: {annotations: {forestay.dev/cause: WriteDenied/InternalError/Webhook/pods.policy.example}}
 
 - case: a rollout does not finish
   why: Deployment/web

@@ -225,7 +225,7 @@ pub fn assume(
 /// A claim that keeps the pod from a node where it would fit, and that nobody else uses: without its devices it can get
 /// others.
 pub fn unused_claim(cache: &ClusterCache, pod: &PodRequirements, error: &FitError) -> Option<DeviceBinding> {
-    if !error.reasons.contains_key(&Reason::DevicesElsewhere.to_string()) {
+    if !error.reasons.contains_key(&Reason::DevicesElsewhere.into()) {
         return None;
     }
     let state = DeviceState::of(cache, pod);

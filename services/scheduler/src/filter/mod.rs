@@ -4,10 +4,10 @@
 //!
 //! To add a rule, add a file here and a line to [`FILTERS`].
 
+mod code;
 pub mod devices;
 mod host_ports;
 pub mod node_affinity;
-mod parse;
 pub mod pod_affinity;
 mod refusals;
 pub mod resources;
@@ -21,6 +21,7 @@ mod volume_zone;
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
+pub use code::CodedReason;
 pub use node_affinity::matches_term;
 pub use refusals::Refusals;
 
@@ -181,8 +182,8 @@ impl fmt::Display for Reason<'_> {
     }
 }
 
-/// Counts reasons by their text.
-pub fn count(reasons: &[Reason]) -> BTreeMap<String, usize> {
+/// Counts reasons by their text and code.
+pub fn count(reasons: &[Reason]) -> BTreeMap<CodedReason, usize> {
     let mut counts: BTreeMap<&Reason, usize> = BTreeMap::new();
     // Neighbours often have the same reason.
     for alike in reasons.chunk_by(|a, b| a == b) {
@@ -190,7 +191,7 @@ pub fn count(reasons: &[Reason]) -> BTreeMap<String, usize> {
     }
     let mut texts = BTreeMap::new();
     for (reason, count) in counts {
-        *texts.entry(reason.to_string()).or_default() += count;
+        *texts.entry(reason.clone().into()).or_default() += count;
     }
     texts
 }

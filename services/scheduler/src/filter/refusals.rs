@@ -5,6 +5,8 @@ use std::{
     fmt::{Display, Write},
 };
 
+use super::CodedReason;
+
 #[derive(Clone, Debug, Default)]
 pub struct Refusals {
     /// By the node's position: one more than the index of the refusal; 0 if nothing is known.
@@ -17,7 +19,8 @@ pub struct Refusals {
 #[derive(Clone, Debug)]
 struct FilterFailure {
     /// One reason a line.
-    reasons: String,
+    text: String,
+    reasons: Vec<CodedReason>,
     is_resolvable: bool,
 }
 
@@ -34,12 +37,19 @@ impl Refusals {
     }
 
     /// Notes why a node refuses. Returns false if there are too many different reasons to keep.
-    pub fn note(&mut self, node: usize, nodes: usize, reasons: &[impl Display], is_resolvable: bool) -> bool {
+    pub fn note(
+        &mut self,
+        node: usize,
+        nodes: usize,
+        reasons: &[impl Display + Clone + Into<CodedReason>],
+        is_resolvable: bool,
+    ) -> bool {
         self.scratch.clear();
         reasons.iter().for_each(|reason| _ = writeln!(self.scratch, "{reason}"));
-        let is_same = |known: &FilterFailure| known.reasons == self.scratch && known.is_resolvable == is_resolvable;
+        let is_same = |known: &FilterFailure| known.text == self.scratch && known.is_resolvable == is_resolvable;
         let at = self.known.iter().position(is_same).unwrap_or_else(|| {
-            self.known.push(FilterFailure { reasons: self.scratch.clone(), is_resolvable });
+            let reasons = reasons.iter().cloned().map(Into::into).collect();
+            self.known.push(FilterFailure { text: self.scratch.clone(), reasons, is_resolvable });
             self.known.len() - 1
         });
         let Ok(refusal) = u16::try_from(at + 1) else {
@@ -54,7 +64,7 @@ impl Refusals {
     }
 
     /// Adds the number of nodes by reason, and the nodes that may fit once pods have left them.
-    pub fn add_to(&self, reasons: &mut BTreeMap<String, usize>, resolvable: &mut Vec<usize>) {
+    pub fn add_to(&self, reasons: &mut BTreeMap<CodedReason, usize>, resolvable: &mut Vec<usize>) {
         let mut counts = vec![0; self.known.len()];
         for (node, refusal) in self.nodes.iter().enumerate().filter(|(_, refusal)| **refusal > 0) {
             let at = usize::from(*refusal) - 1;
@@ -64,7 +74,7 @@ impl Refusals {
             }
         }
         for (refusal, count) in self.known.iter().zip(counts).filter(|(_, count)| *count > 0) {
-            refusal.reasons.lines().for_each(|reason| *reasons.entry(reason.to_owned()).or_default() += count);
+            refusal.reasons.iter().for_each(|reason| *reasons.entry(reason.clone()).or_default() += count);
         }
     }
 }

@@ -73,7 +73,7 @@ impl Candidates {
     }
 
     /// Adds the number of nodes by the reason why evictions do not help there.
-    pub(super) fn add_reasons(&self, reasons: &mut BTreeMap<String, usize>) {
+    pub(super) fn add_reasons(&self, reasons: &mut BTreeMap<filter::CodedReason, usize>) {
         self.refusals.add_to(reasons, &mut Vec::new());
     }
 }

@@ -95,7 +95,7 @@ fn search(
     offset: usize,
 ) -> Preemption {
     let nodes = &error.resolvable;
-    let mut reasons = BTreeMap::from([(NOT_HELPFUL.to_owned(), error.nodes - nodes.len())]);
+    let mut reasons = BTreeMap::from([(NOT_HELPFUL.to_owned().into(), error.nodes - nodes.len())]);
     if cache.lowest_priority().is_some_and(|lowest| lowest < pod.priority) {
         let share = nodes.len() * pod.profile.preemption_nodes_percentage / 100;
         let compared_max = share.max(pod.profile.preemption_nodes_min);
@@ -121,7 +121,7 @@ fn search(
         }
         candidates.add_reasons(&mut reasons);
     } else {
-        reasons.insert(NO_VICTIMS.to_owned(), nodes.len());
+        reasons.insert(NO_VICTIMS.to_owned().into(), nodes.len());
     }
     reasons.retain(|_, count| *count > 0);
     Preemption::NotHelpful(FitError { nodes: error.nodes, reasons, resolvable: Vec::new() })

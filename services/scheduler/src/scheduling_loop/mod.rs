@@ -226,7 +226,7 @@ impl SchedulingLoop {
                 let devices = match devices::assume(cache, pod, &node) {
                     Ok(devices) => devices,
                     Err(reason) => {
-                        self.status_updates.unschedulable(&pod.key, &pod.uid, reason.to_string(), String::new());
+                        self.status_updates.unschedulable(&pod.key, &pod.uid, reason.to_string(), None, String::new());
                         return queue.back_off(&pod.key, Instant::now());
                     }
                 };
@@ -242,7 +242,7 @@ impl SchedulingLoop {
                 if let Some(claim) = devices::unused_claim(cache, pod, &error) {
                     let message = format!("{error} deallocation of ResourceClaim completed");
                     cache.nominations.clear(&pod.key);
-                    self.status_updates.unschedulable(&pod.key, &pod.uid, message, String::new());
+                    self.status_updates.unschedulable(&pod.key, &pod.uid, message, None, String::new());
                     batch.released.push((pod.clone(), claim));
                 } else {
                     batch.evictions.extend(self.preempt(cache, queue, pod, &error, *start));
@@ -297,7 +297,7 @@ impl SchedulingLoop {
             Preemption::NotEligible(_) => None,
         };
         let nominated = cache.nominations.node_of(&pod.key).map(ToString::to_string).unwrap_or_default();
-        self.status_updates.unschedulable(&pod.key, &pod.uid, message, nominated);
+        self.status_updates.unschedulable(&pod.key, &pod.uid, message, Some(error.event_cause()), nominated);
         eviction
     }
 

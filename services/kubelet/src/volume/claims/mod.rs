@@ -137,7 +137,9 @@ impl ClaimedVolumes {
             // What is wrong with others shows when they are mounted.
             let Ok((_, volume)) = self.volume(pod, &used).await else { continue };
             let Some(volume) = CsiVolume::persistent(&volume, used.read_only) else { continue };
-            while let Err(why) = csi.attachment(&key(pod).uid, &volume).await {
+            loop {
+                let changed = csi.attachment_changed(&volume);
+                let Err(why) = csi.attachment(&key(pod).uid, &volume).await else { break };
                 let is_late = started.elapsed() >= ATTACH_MAX;
                 if is_late && csi.is_exhausted(&volume).await {
                     return Err(AttachLimitExceeded { volume: used.volume, why });
@@ -150,7 +152,7 @@ impl ClaimedVolumes {
                     ));
                     reported = why;
                 }
-                tokio::time::sleep(POLL).await;
+                let _ = tokio::time::timeout(POLL, changed).await;
             }
         }
         Ok(())

@@ -29,7 +29,7 @@ use objects::{
     resources::Amount,
     volume::{
         READ_WRITE_ONCE_POD,
-        csi::{attachment_name, is_attached_first},
+        csi::{attachment_name, is_attached_first, unique_name},
     },
 };
 use parking_lot::Mutex;
@@ -37,7 +37,7 @@ use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
     Kind,
     k8s::{
-        core::v1::{PersistentVolumeClaim, Pod, Secret, SecretReference},
+        core::v1::{Node, PersistentVolumeClaim, Pod, Secret, SecretReference},
         storage::v1::{CsiDriver, VolumeAttachment},
     },
 };
@@ -176,6 +176,27 @@ impl CsiVolumes {
             return Ok(BTreeMap::new());
         }
         self.in_use.hold(uid, &volume.record).await
+    }
+
+    /// Ends once [`Self::attachment`] may answer otherwise than at the time of this call: the volume has come to the node or
+    /// left it, or its driver has begun or ceased to attach volumes.
+    pub fn attachment_changed(&self, volume: &CsiVolume) -> impl Future<Output = ()> {
+        let driver = &volume.record.driver_name;
+        let name = unique_name(driver, &volume.record.volume_handle);
+        let state = move || {
+            let node = self.reflector.cache::<Node>().get("", &self.node);
+            let status = node.as_ref().and_then(|node| node.status.as_ref());
+            let is_listed = status.is_some_and(|status| status.volumes_attached.iter().any(|known| known.name == name));
+            (is_listed, is_attached_first(self.object(driver).as_deref()))
+        };
+        let (mut changes, before) = (self.reflector.changes(), state());
+        async move {
+            while state() == before {
+                if changes.recv_all().await.is_empty() {
+                    std::future::pending::<()>().await;
+                }
+            }
+        }
     }
 
     /// Whether a volume is not attached because the node has as many as it can, and its driver can tell the scheduler

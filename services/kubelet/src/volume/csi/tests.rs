@@ -3,12 +3,12 @@
 use api_client::Selection;
 use client_testing::FakeApi;
 use expect_test::expect;
-use objects::volume::csi::unique_name;
+use futures::FutureExt;
 use process_runtime::clock;
 use proto::k8s::{
     core::v1::{
         AttachedVolume, Container, CsiPersistentVolumeSource, CsiVolumeSource, EphemeralContainer,
-        EphemeralContainerCommon, Node, ObjectReference, PersistentVolume, PersistentVolumeClaimSpec,
+        EphemeralContainerCommon, ObjectReference, PersistentVolume, PersistentVolumeClaimSpec,
         PersistentVolumeClaimVolumeSource, PersistentVolumeSource, PersistentVolumeSpec, PodSecurityContext, Volume,
         VolumeMount, VolumeSource,
     },
@@ -395,5 +395,25 @@ async fn a_node_is_full_if_the_attacher_says_so() {
         testbed.api.put(&attachment);
         assert_eq!(volumes.is_exhausted(&volume).await, expected);
     }
+    testbed.stop().await;
+}
+
+#[tokio::test]
+async fn a_waiting_pod_learns_at_once_that_its_volume_is_attached_or_need_not_be() {
+    let Some(testbed) = testbed().await else { return };
+    let (_, csi) = testbed.parts(&[]).await;
+    testbed.put_claim();
+    let volume = CsiVolume::persistent(&testbed.api.get::<PersistentVolume>("", "disk").unwrap(), false).unwrap();
+    let wait_max = Duration::from_secs(20);
+
+    let mut changed = Box::pin(csi.attachment_changed(&volume));
+    assert!(csi.attachment("one", &volume).await.is_err());
+    assert!(changed.as_mut().now_or_never().is_none());
+    testbed.attach().await;
+    tokio::time::timeout(wait_max, changed).await.unwrap();
+
+    let changed = csi.attachment_changed(&volume);
+    testbed.put_driver(CsiDriverSpec { attach_required: Some(false), ..Default::default() });
+    tokio::time::timeout(wait_max, changed).await.unwrap();
     testbed.stop().await;
 }

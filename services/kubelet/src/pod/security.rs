@@ -32,10 +32,8 @@ pub fn security(pod: &Pod, container: &Container, image: &Image, profiles: &Path
     let capabilities = own.capabilities.clone().unwrap_or_default();
     let groups = of_pod.supplemental_groups.iter().chain(&of_pod.fs_group);
     Ok(Security {
-        user: user((of_pod, own), of_image).ok_or_else(|| {
-            let (pod, container) = place(pod, container);
-            ConfigError::UnknownGroup { pod, container }
-        })?,
+        user: user((of_pod, own), of_image),
+        has_strict_groups: has_strict_groups(of_pod),
         groups: groups.map(ToString::to_string).collect(),
         privileged: own.privileged(),
         capabilities_add: capabilities.add,
@@ -52,23 +50,24 @@ fn is_non_root((of_pod, own): Contexts<'_>) -> bool {
     own.run_as_non_root.or(of_pod.run_as_non_root).unwrap_or(false)
 }
 
-/// "user:group", "user", or nothing for the image's user. None: the user's group is known only to the image, which
-/// would give it more groups than the pod allows.
-fn user((of_pod, own): Contexts<'_>, of_image: ImageUser) -> Option<String> {
-    // The one that was checked: the image's name may stand for another image by the time the container is created.
-    let unchanged = if is_non_root((of_pod, own)) { of_image.to_string() } else { String::new() };
+fn has_strict_groups(of_pod: &PodSecurityContext) -> bool {
+    of_pod.supplemental_groups_policy.as_deref() == Some("Strict")
+}
+
+/// "user:group", "user", or nothing for the image's user.
+fn user((of_pod, own): Contexts<'_>, of_image: ImageUser) -> String {
     let (user, group) = (own.run_as_user.or(of_pod.run_as_user), own.run_as_group.or(of_pod.run_as_group));
-    let is_strict = of_pod.supplemental_groups_policy.as_deref() == Some("Strict");
+    let is_strict = has_strict_groups(of_pod);
     match (user, group) {
-        (Some(user), Some(group)) => Some(format!("{user}:{group}")),
-        (None, Some(group)) => Some(format!("{}:{group}", of_image.account)),
-        // The runtime adds an image's groups only to a user without an explicit group.
-        (Some(0), None) if is_strict => Some("0:0".to_owned()),
-        (None, None) if is_strict && of_image.is_root() && of_image.group.is_none() => Some("0:0".to_owned()),
-        (None, None) if is_strict && of_image.group.is_some() => Some(unchanged),
-        _ if is_strict => None,
-        (Some(user), None) => Some(user.to_string()),
-        (None, None) => Some(unchanged),
+        (Some(user), Some(group)) => format!("{user}:{group}"),
+        (None, Some(group)) => format!("{}:{group}", of_image.account),
+        // The runtime need not look up root's group in the image.
+        (Some(0), None) if is_strict => "0:0".to_owned(),
+        (None, None) if is_strict && of_image.is_root() && of_image.group.is_none() => "0:0".to_owned(),
+        (Some(user), None) => user.to_string(),
+        // The one that was checked: the image's name may stand for another image by the time the container is created.
+        (None, None) if is_strict || is_non_root((of_pod, own)) => of_image.to_string(),
+        (None, None) => String::new(),
     }
 }
 
@@ -211,13 +210,14 @@ mod tests {
                 run_as_group: group,
                 ..Default::default()
             });
-            made(&pod, &Container::default(), of_image).ok().map(|security| security.user)
+            made(&pod, &Container::default(), of_image).ok().filter(|made| made.has_strict_groups).map(|made| made.user)
         };
         assert_eq!(user(Some(7), Some(8), "web").as_deref(), Some("7:8"));
         assert_eq!(user(None, Some(8), "web").as_deref(), Some("web:8"));
         assert_eq!(user(None, None, "").as_deref(), Some("0:0"));
-        assert_eq!(user(None, None, "web:web").as_deref(), Some(""), "the image's own, which is explicit");
-        assert_eq!((user(Some(7), None, ""), user(None, None, "web")), (None, None), "unknown group");
+        assert_eq!(user(None, None, "web:web").as_deref(), Some("web:web"), "the image's own, which is explicit");
+        let without_group = [user(Some(7), None, ""), user(None, None, "web")];
+        assert_eq!(without_group.map(Option::unwrap), ["7", "web"], "the runtime finds their group");
     }
 
     #[test]

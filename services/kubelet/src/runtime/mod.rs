@@ -286,6 +286,8 @@ pub struct Security {
     /// "1000" or "1000:1000"; empty: the image's user.
     pub user: String,
     pub groups: Vec<String>,
+    /// The user does not get the groups that it is a member of in the image.
+    pub has_strict_groups: bool,
     pub privileged: bool,
     pub capabilities_add: Vec<String>,
     pub capabilities_drop: Vec<String>,

@@ -365,6 +365,13 @@ impl Runtime for Docker {
         }
         let labels = labels::container_labels(&self.node, config);
         let mut body = config::container(config, labels, self.may_lower_oom_score);
+        if config.security.has_strict_groups && !config.security.user.contains(':') {
+            let image = self.engine.inspect_image(&config.image).await.map_err(runtime_error)?;
+            let user = image.graph_driver.and_then(|image| user::with_primary_group(&config.security.user, &image));
+            let message =
+                "supplementalGroupsPolicy is Strict, but the group of the container's user is unknown: set runAsGroup";
+            body.user = Some(user.ok_or_else(|| Error::Refused(message.to_owned()))?);
+        }
         if let Seccomp::Profile(path) = &config.security.seccomp {
             let profile = tokio::fs::read_to_string(path).await;
             let failed = |error| Error::Refused(format!("cannot load seccomp profile {}: {error}", path.display()));

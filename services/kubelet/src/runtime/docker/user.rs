@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use bollard::models::ContainerInspectResponse;
+use bollard::models::{ContainerInspectResponse, DriverData};
 
 use crate::runtime::{
     User,
@@ -34,6 +34,15 @@ pub fn of(found: &ContainerInspectResponse) -> Option<User> {
     resolve(name, added, &read(&layers, "passwd")?, &read(&layers, "group")?)
 }
 
+/// "uid:gid" of a user of an image. Docker gives a user in this form none of the image's other groups. None if the
+/// user is unknown, or the image's files cannot be read.
+pub fn with_primary_group(user: &str, image: &DriverData) -> Option<String> {
+    let layers = [Some(image.data.get("UpperDir")?), image.data.get("LowerDir")];
+    let layers = folders(layers.into_iter().flatten().flat_map(|layers| layers.split(':')))?;
+    let User { uid, gid, .. } = resolve(user, &[], &read(&layers, "passwd")?, "")?;
+    Some(format!("{uid}:{gid}"))
+}
+
 /// The folders of the image's layers, the topmost first. With containerd's image store they are known only while the
 /// container runs.
 fn image_layers(found: &ContainerInspectResponse) -> Option<Vec<PathBuf>> {
@@ -42,7 +51,11 @@ fn image_layers(found: &ContainerInspectResponse) -> Option<Vec<PathBuf>> {
         let pid = found.state.as_ref()?.pid.filter(|pid| *pid > 0)?;
         lower_dirs(&fs::read_to_string(format!("/proc/{pid}/mounts")).ok()?).map(str::to_owned)
     })?;
-    let layers: Vec<PathBuf> = layers.split(':').map(PathBuf::from).collect();
+    folders(layers.split(':'))
+}
+
+fn folders<'a>(layers: impl Iterator<Item = &'a str>) -> Option<Vec<PathBuf>> {
+    let layers: Vec<PathBuf> = layers.map(PathBuf::from).collect();
     // Docker may run in another mount namespace.
     layers.iter().all(|layer| layer.is_absolute() && layer.is_dir()).then_some(layers)
 }
@@ -146,6 +159,18 @@ mod tests {
         assert_eq!(read(&layers, "passwd").as_deref(), Some("top"));
         assert_eq!(read(&layers[..3], "group").as_deref(), Some(""));
         assert_eq!(read(&layers[3..], "passwd"), None);
+    }
+
+    #[test]
+    fn the_primary_group_of_a_user_is_found_in_the_image() {
+        let layer = tempfile::tempdir().unwrap();
+        fs::create_dir(layer.path().join("etc")).unwrap();
+        fs::write(layer.path().join("etc/passwd"), "web:x:101:102::/:/bin/false\n").unwrap();
+        let mut image = DriverData::default();
+        assert_eq!(with_primary_group("101", &image), None, "its layers are unknown");
+        image.data.insert("UpperDir".into(), layer.path().display().to_string());
+        let found = ["web", "101", "55", "nobody"].map(|user| with_primary_group(user, &image).unwrap_or_default());
+        assert_eq!(found, ["101:102", "101:102", "55:0", ""]);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use objects::pod::{Qos, qos, spec};
+use objects::pod::{Qos, is_sidecar, qos, spec};
 use proto::k8s::{
     core::v1::{Container, Pod, PodSpec, ResourceRequirements},
     resource::Quantity,
@@ -126,20 +126,38 @@ pub fn container_resources(spec: &PodSpec, container: &Container, node_memory: i
         cpu_shares: cpu.map_or(SHARES_MIN, shares),
         cpu_quota_us: cpu_limit.or(quantity(pod_limits, "cpu")).map_or(0, quota),
         memory_bytes: quantity(limits, "memory").or(quantity(pod_limits, "memory")).unwrap_or(0),
-        oom_score_adj: oom_score_adj(qos(spec), quantity(requests, "memory").unwrap_or(0), node_memory),
+        oom_score_adj: oom_score_adj(spec, container, node_memory),
     }
 }
 
-/// The OOM killer starts with best-effort pods, then burstable ones with small requests.
-fn oom_score_adj(qos: Qos, memory_request: i64, node_memory: i64) -> i32 {
-    match qos {
+/// The OOM killer starts with best-effort pods, then burstable ones with small requests. Follows `GetContainerOOMScoreAdjust`.
+fn oom_score_adj(spec: &PodSpec, container: &Container, node_memory: i64) -> i32 {
+    let is_node_critical = spec.priority_class_name == "system-node-critical";
+    match if is_node_critical { Qos::Guaranteed } else { qos(spec) } {
         Qos::Guaranteed => -997,
         Qos::BestEffort => 1000,
         Qos::Burstable => {
-            let share = 1000_i128 * i128::from(memory_request) / i128::from(node_memory.max(1));
+            let share = 1000 * protected_memory(spec, container) / i128::from(node_memory.max(1));
             i32::try_from(1000 - share).unwrap_or(0).clamp(3, 999)
         }
     }
+}
+
+/// A container's memory request, and its part of what only the pod requests. A sidecar is not killed before all that it serves.
+fn protected_memory(spec: &PodSpec, container: &Container) -> i128 {
+    let requested = |resources: Option<&ResourceRequirements>| {
+        quantity(resources.map(|resources| &resources.requests), "memory").map(i128::from)
+    };
+    let of = |container: &Container| requested(container.resources.as_ref()).unwrap_or(0);
+    let part = requested(spec.resources.as_ref()).map_or(0, |whole| {
+        // An init container runs beside the sidecars before it.
+        let add = |later: i128, init: &Container| if is_sidecar(init) { later + of(init) } else { later.max(of(init)) };
+        let of_containers = spec.init_containers.iter().rfold(spec.containers.iter().map(of).sum(), add);
+        let count = i128::try_from(spec.init_containers.len() + spec.containers.len()).unwrap_or(1);
+        (whole - of_containers) / count.max(1)
+    });
+    let served = is_sidecar(container).then(|| spec.containers.iter().map(of).min()).flatten();
+    of(container).max(served.unwrap_or(0)) + part
 }
 
 #[cfg(test)]
@@ -211,6 +229,19 @@ mod tests {
         assert_eq!(pod_limits(&one).cpu_shares, SHARES_MAX);
         assert!(pod_limits(&one).cpu_quota_us > i64::MAX / 2000);
         assert_eq!(burstable_limits([&burstable, &burstable].into_iter()).cpu_shares, SHARES_MAX);
+    }
+
+    #[test]
+    fn oom_scores_count_served_containers_requests_of_the_pod_and_its_priority() {
+        let mut spec = pod(&[("memory", "1Gi")], &[]);
+        spec.init_containers.push(Container { restart_policy: Some("Always".into()), ..Default::default() });
+        let scores =
+            |spec: &PodSpec| [&spec.init_containers[0], &spec.containers[0]].map(|c| oom_score_adj(spec, c, 4 << 30));
+        assert_eq!(scores(&spec), [750, 750]);
+        spec.resources = pod(&[("memory", "3Gi")], &[]).containers.remove(0).resources;
+        assert_eq!(scores(&spec), [500, 500]);
+        spec.priority_class_name = "system-node-critical".into();
+        assert_eq!(scores(&spec), [-997, -997]);
     }
 
     #[test]

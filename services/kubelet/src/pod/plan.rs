@@ -302,6 +302,9 @@ fn keep_running(snapshot: &Snapshot, sandbox: &Sandbox, spec: &ContainerSpec, ac
         Some(other) if other.sandbox_id != sandbox.id => {
             Some(start(spec, other.attempt + 1, snapshot.backoff.failures_after(other)))
         }
+        Some(dead) if snapshot.restarts(spec, dead) && is_outdated(snapshot, dead, spec) => {
+            Some(start(spec, dead.attempt + 1, 1))
+        }
         Some(dead) if snapshot.restarts(spec, dead) => {
             let (at, _) = snapshot.backoff.next_attempt(dead);
             let next = start(spec, dead.attempt + 1, snapshot.backoff.failures_after(dead));
@@ -313,6 +316,15 @@ fn keep_running(snapshot: &Snapshot, sandbox: &Sandbox, spec: &ContainerSpec, ac
     let waits =
         matches!(action, Some(Action::StartContainer { .. })).then(|| backoff_after(snapshot, &spec.name)).flatten();
     actions.extend(waits.or(action));
+}
+
+/// Whether a container had another image or other resources, so that its back-off ends. Follows `GetBackoffKey`.
+pub fn is_outdated(snapshot: &Snapshot, dead: &Container, spec: &ContainerSpec) -> bool {
+    has_other_spec(dead, spec) || resize::change(snapshot, dead, spec).is_some()
+}
+
+fn has_other_spec(container: &Container, spec: &ContainerSpec) -> bool {
+    !container.hash.is_empty() && container.hash != container_hash(spec)
 }
 
 /// After a failure: the end of the back-off, or the earlier time at which the status changes to back-off.
@@ -343,7 +355,7 @@ fn stop_reason(snapshot: &Snapshot, container: &Container, spec: &ContainerSpec)
         Some(StopReason::FailedStartup)
     } else if results.liveness == ProbeResult::Failure {
         Some(StopReason::FailedLiveness)
-    } else if !container.hash.is_empty() && container.hash != container_hash(spec) {
+    } else if has_other_spec(container, spec) {
         Some(StopReason::SpecChanged)
     } else {
         None

@@ -3,9 +3,13 @@
 //! A pod keeps the resources it was given until the node has room for others. They are in its status in the API: that
 //! is where a restarted kubelet finds them.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::{borrow::Cow, cmp::Reverse, collections::BTreeMap};
 
-use objects::reason;
+use objects::{
+    condition::POD_RESIZE_PENDING,
+    pod::{Qos, qos},
+    reason,
+};
 use proto::{
     Kind,
     k8s::{
@@ -50,6 +54,13 @@ impl PendingResize {
     pub fn is_news_after(&self, known: Option<&Self>) -> bool {
         known.is_none_or(|known| (known.generation, known.reason) != (self.generation, self.reason))
     }
+}
+
+/// Of the pods whose resizes wait, the lowest gets room first: by priority, QoS class and time. Follows `sortPendingResizes`.
+pub fn rank(pod: &Pod) -> (Reverse<i32>, bool, i64) {
+    let pending = status(pod).conditions.iter().find(|condition| condition.r#type == POD_RESIZE_PENDING);
+    let since = pending.and_then(|pending| pending.last_transition_time).map_or(i64::MAX, |time| time.seconds);
+    (Reverse(spec(pod).priority.unwrap_or(0)), qos(spec(pod)) != Qos::Guaranteed, since)
 }
 
 /// Key of failures to change a container's resources. No container can have this name.
@@ -301,6 +312,36 @@ mod tests {
         let later = pending("1", "1600m").unwrap();
         assert!(later.message != deferred.message && !later.is_news_after(Some(&deferred)));
         assert!(deferred.is_news_after(None) && deferred.is_news_after(Some(&infeasible)));
+    }
+
+    #[test]
+    fn deferred_resizes_get_room_by_priority_then_class_then_age() {
+        let ranked = |priority, is_guaranteed, second| {
+            let mut fixture = if is_guaranteed { running(&[]) } else { pod(&["a"]) };
+            fixture.spec().priority = Some(priority);
+            fixture.pending_resize = Some(PendingResize::default());
+            rank(&fixture.at_second(second).status_reported().pod)
+        };
+        let ranks = [ranked(1, false, 400), ranked(0, true, 300), ranked(0, false, 100), ranked(0, false, 200)];
+        assert!(ranks.is_sorted_by(|one, next| one < next), "{ranks:?}");
+    }
+
+    #[test]
+    fn other_resources_or_another_image_end_a_back_off() {
+        let crashing = || {
+            let mut fixture = resized(pod(&["a"]), "100m", "64Mi").sandbox().exited("a", 1);
+            let hash = crate::pod::runtime_config::container_hash(&fixture.spec().containers[0]);
+            let dead = &mut fixture.state.containers[0];
+            (dead.failures, dead.hash, dead.resources) = (6, hash, running(&[]).state.containers[0].resources);
+            fixture
+        };
+        assert!(crashing().plan().starts_with("wake at"));
+        let mut updated = crashing();
+        updated.spec().containers[0].image = "mended".into();
+        for changed in [updated, resized(crashing(), "100m", "128Mi")] {
+            assert_eq!(changed.plan(), "start a 1 after 1");
+            assert!(!changed.status().contains("CrashLoopBackOff"));
+        }
     }
 
     #[test]

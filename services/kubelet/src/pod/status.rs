@@ -23,7 +23,7 @@ use proto::{
 use super::{
     backoff::BackoffPolicy,
     conditions::conditions,
-    plan::restarts_all,
+    plan::{is_outdated, restarts_all},
     resize,
     snapshot::{
         Failure, FailureReason, ProbeResult, ProbeResults, Snapshot, Target, can_restart_all, ephemeral_containers,
@@ -323,7 +323,7 @@ fn container_status(snapshot: &Snapshot, spec: &ContainerSpec, role: Role) -> Co
         state: Some(state),
         last_state: Some(last.unwrap_or_default()),
         ready: is_ready,
-        restart_count: newest.map_or(0, |container| i32::try_from(container.attempt).unwrap_or(i32::MAX)),
+        restart_count: newest.map_or(0, restart_count),
         image: newest.map_or(&spec.image, |container| &container.image).clone(),
         image_id: newest.map(|container| container.image_id.clone()).unwrap_or_default(),
         container_id: newest.map(container_id).unwrap_or_default(),
@@ -339,6 +339,12 @@ fn container_status(snapshot: &Snapshot, spec: &ContainerSpec, role: Role) -> Co
         user: newest.and_then(|newest| user(snapshot, newest)),
         stop_signal: newest.map(|newest| newest.stop_signal.clone()).filter(|signal| !signal.is_empty()),
     }
+}
+
+/// An attempt counts once it has been started: clients take the time of a restart from the status that first counts it.
+fn restart_count(newest: &Container) -> i32 {
+    let is_unstarted = !newest.is_running() && !newest.is_dead();
+    i32::try_from(newest.attempt.saturating_sub(is_unstarted.into())).unwrap_or(i32::MAX)
 }
 
 /// Some runtimes tell it only while the container runs.
@@ -447,7 +453,7 @@ fn states(
     if may_restart && cause.is_none() && restarts_with_all(snapshot, newest) {
         return (waiting(why_waiting(snapshot, spec)), Some(ended));
     }
-    if restarts && !delay.is_zero() {
+    if restarts && !delay.is_zero() && !is_outdated(snapshot, newest, spec) {
         let message = format!(
             "back-off {} restarting failed container={} pod={}_{}({})",
             go_duration(delay),

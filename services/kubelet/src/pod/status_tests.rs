@@ -460,3 +460,12 @@ fn a_pod_has_its_ip_from_its_connection_to_its_end() {
     let ending = pod(&["a"]).policy("Never").sandbox().exited("a", 0).busy(Target::Sandbox);
     assert_eq!(summary(&ending), "True Succeeded 10.244.0.5");
 }
+
+#[test]
+fn a_restart_counts_once_the_container_has_started() {
+    let mut fixture = pod(&["a"]).sandbox().exited("a", 1).running("a");
+    assert!(fixture.status().contains("restarts=1"));
+    let newest = fixture.state.containers.iter_mut().find(|container| container.attempt == 1).unwrap();
+    newest.state = crate::runtime::ContainerState::Created;
+    assert!(fixture.status().contains("restarts=0"));
+}

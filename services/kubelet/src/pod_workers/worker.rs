@@ -43,7 +43,7 @@ use crate::{
     },
     probe::{ProbeKind, ProbeTarget, ProbeUpdate},
     retry::Retry,
-    runtime::{self, Container, PodState},
+    runtime::{self, Container, PodState, Resources},
     spans::pod_span,
     tasks,
     volume::payload::uses_pod_fields,
@@ -96,6 +96,8 @@ pub struct Handle {
     pub desired: watch::Sender<Desired>,
     /// Why the node has refused the pod, if it has.
     pub rejection: Option<Rejection>,
+    /// Since when its resize waits for room. The pod's condition has only whole seconds.
+    pub deferred_at: Option<Instant>,
     triggers: mpsc::Sender<Trigger>,
 }
 
@@ -158,6 +160,8 @@ pub fn spawn(
         pre_stopped: BTreeSet::new(),
         pending_resize: first.pending_resize,
         is_resizing: false,
+        is_cgroup_outdated: false,
+        before_resize: BTreeMap::new(),
         kill_at: None,
         deleted: CancellationToken::new(),
         backoffs: BTreeMap::new(),
@@ -186,7 +190,7 @@ pub fn spawn(
         };
         let _ = exits.send(WorkerExit { uid: key.uid, panics });
     });
-    Handle { desired: sender, rejection, triggers: trigger_sender }
+    Handle { desired: sender, rejection, deferred_at: None, triggers: trigger_sender }
 }
 
 enum Finished {
@@ -234,6 +238,10 @@ struct Worker {
     pending_resize: Option<PendingResize>,
     /// Containers have other resources than they should.
     is_resizing: bool,
+    /// The pod's own cgroup has to follow a resize.
+    is_cgroup_outdated: bool,
+    /// By name, the resources of containers that are being resized. Docker shows the new ones before the kernel has them.
+    before_resize: BTreeMap<String, Option<Resources>>,
     kill_at: Option<Timestamp>,
     /// Cancelled when the pod is deleted: aborts image pulls and postStart hooks.
     deleted: CancellationToken,
@@ -309,6 +317,7 @@ impl Worker {
         };
         self.record_back_offs(&wanted);
         self.record_resize(&wanted);
+        self.update_cgroup();
         let change = match (self.orphaned, self.is_publishing) {
             (true, _) => StatusChange::None,
             (false, true) => StatusChange::Changed,
@@ -358,6 +367,10 @@ impl Worker {
         match tokio::time::timeout(INSPECT_TIMEOUT, self.executor.runtime.pod(&uid)).await {
             Ok(Ok(state)) => {
                 self.state = state;
+                for container in self.state.containers.iter_mut().filter(|container| container.is_running()) {
+                    container.resources =
+                        self.before_resize.get(&container.name).copied().unwrap_or(container.resources);
+                }
                 if std::mem::replace(&mut self.is_stale, false) {
                     self.retry_after_outage();
                 }
@@ -433,6 +446,9 @@ impl Worker {
         self.busy.insert(target.clone());
         match &action {
             Action::StartContainer { name, .. } => _ = self.starting.insert(name.clone()),
+            Action::ResizeContainer { name, .. } => {
+                self.before_resize.insert(name.clone(), self.state.newest(name).and_then(|newest| newest.resources));
+            }
             Action::RunPreStopHook { id, .. } => _ = self.pre_stopped.insert(id.clone()),
             _ => {}
         }
@@ -520,16 +536,10 @@ impl Worker {
         let has_new_fields =
             pod.meta().labels != self.pod.meta().labels || pod.meta().annotations != self.pod.meta().annotations;
         if orphaned || is_current(&pod, &self.pod) {
-            let is_resized = !resize::has_same_resources(&pod, &self.pod);
+            self.is_cgroup_outdated |= !resize::has_same_resources(&pod, &self.pod);
             (self.pod, self.pending_resize) = (pod, pending_resize);
             if has_new_fields && uses_pod_fields(&self.pod) {
                 self.refresh_files();
-            }
-            if is_resized {
-                let (executor, pod) = (self.executor.clone(), self.pod.clone());
-                tasks::spawn(async move {
-                    let _ = contain_async(panics::ACTION, snapshot::key(&pod), executor.set_cgroup_limits(&pod)).await;
-                });
             }
         }
         self.orphaned |= orphaned;
@@ -549,6 +559,17 @@ impl Worker {
             let at = later(now, SignedDuration::from_secs(snapshot.grace_seconds()));
             self.kill_at = Some(self.kill_at.map_or(at, |known| known.min(at)));
             self.deleted.cancel();
+        }
+    }
+
+    /// Resizes the pod's cgroup after its containers. Before, cgroup v1 refuses a CPU quota below a container's, and v2
+    /// kills a container that uses more than the new memory limit.
+    fn update_cgroup(&mut self) {
+        if !self.is_resizing && std::mem::take(&mut self.is_cgroup_outdated) {
+            let (executor, pod) = (self.executor.clone(), self.pod.clone());
+            tasks::spawn(async move {
+                let _ = contain_async(panics::ACTION, snapshot::key(&pod), executor.set_cgroup_limits(&pod)).await;
+            });
         }
     }
 
@@ -581,13 +602,19 @@ impl Worker {
         });
     }
 
+    /// The action with this target has ended.
+    fn release(&mut self, target: &Target) {
+        self.busy.remove(target);
+        if let Target::Container(name) = target {
+            self.starting.remove(name);
+            self.before_resize.remove(name);
+        }
+    }
+
     fn handle_finished(&mut self, finished: Finished) -> bool {
         match finished {
             Finished::Action(target, action, outcome) => {
-                self.busy.remove(&target);
-                if let Action::StartContainer { name, .. } = &action {
-                    self.starting.remove(name);
-                }
+                self.release(&target);
                 self.needs_inspect = true;
                 if let Action::StopContainer { id, reason, .. } = &action
                     && outcome.is_ok()
@@ -622,10 +649,7 @@ impl Worker {
                 }
             }
             Finished::Panicked(Some(target)) => {
-                if let Target::Container(name) = &target {
-                    self.starting.remove(name);
-                }
-                self.busy.remove(&target);
+                self.release(&target);
                 // It may have done half of its work. Start over from the runtime's state after a pause.
                 self.is_stale = true;
                 self.retry_at = Some(Instant::now() + self.panic_retry.wait());

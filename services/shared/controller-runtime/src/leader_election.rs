@@ -1,4 +1,7 @@
 //! Leader election: an [`Elector`] ensures with a Lease object that at most one of several processes leads.
+//!
+//! The lease is short, so that a dead leader is replaced soon. An overloaded leader would lose it again and again, and each new term
+//! adds load. So after a late renewal it takes longer leases for a while, about as long as those of client-go.
 
 use std::time::Duration;
 
@@ -15,6 +18,11 @@ use tracing::{debug, info, warn};
 
 use crate::metrics;
 
+/// After a late renewal, `lease_duration` and `renew_deadline` are this many times as long.
+const EXTENSION_FACTOR: u32 = 3;
+/// Leases are short again after this many renewal periods without a late renewal.
+const EXTENSION_PERIODS: u32 = 150;
+
 /// The lease, the candidate's identity, and the timing.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -22,7 +30,7 @@ pub struct Options {
     pub name: String,
     /// Unique for each candidate.
     pub identity: String,
-    /// After this long without a renewal, another candidate takes the lease.
+    /// After this long without a renewal, another candidate takes the lease, unless the lease names a longer time.
     pub lease_duration: Duration,
     /// A leader that cannot renew for this long steps down; less than `lease_duration`.
     pub renew_deadline: Duration,
@@ -86,12 +94,14 @@ pub struct Elector {
     /// The last observed state of the lease, and when it was first observed. The lease's own timestamps are not used,
     /// since clocks of other machines may differ.
     seen: Option<(Lease, Instant)>,
+    /// When a renewal was last late, while leases are extended for that.
+    late_at: Option<Instant>,
 }
 
 impl Elector {
     pub fn new(client: Client, options: Options) -> Self {
         metrics::set_leader(&options.name, false);
-        Self { client: metrics::measured(client), options, seen: None }
+        Self { client: metrics::measured(client), options, seen: None, late_at: None }
     }
 
     /// Waits for leadership; `None` if `shutdown` is triggered before.
@@ -100,11 +110,14 @@ impl Elector {
     pub async fn lead(mut self, tasks: &Tasks, shutdown: Shutdown) -> Option<Term> {
         let acquired = loop {
             let asked = Instant::now();
-            match tokio::time::timeout(self.options.renew_deadline, self.acquire_or_renew()).await {
+            match tokio::time::timeout(self.extended(self.options.renew_deadline), self.acquire_or_renew()).await {
                 Ok(Ok(true)) => break asked,
                 Ok(Ok(false)) => {}
                 Ok(Err(error)) => debug!(lease = self.options.name, %error, "cannot acquire the lease"),
-                Err(_) => debug!(lease = self.options.name, "acquiring the lease timed out"),
+                Err(_) => {
+                    debug!(lease = self.options.name, "acquiring the lease timed out");
+                    self.late_at = Some(Instant::now());
+                }
             }
             tokio::select! {
                 () = shutdown.triggered() => return None,
@@ -120,7 +133,10 @@ impl Elector {
             self.renew_while_leading(acquired, &done).await;
             metrics::set_leader(&self.options.name, false);
             over.trigger();
-            self.release().await;
+            // Otherwise writes may still be in progress.
+            if done.is_triggered() {
+                self.release().await;
+            }
         });
         Some(term)
     }
@@ -129,15 +145,22 @@ impl Elector {
     /// renewal, since other candidates may count from then.
     async fn renew_while_leading(&mut self, mut renewed: Instant, done: &Shutdown) {
         let mut pause = self.options.renew_period.saturating_sub(renewed.elapsed());
+        let mut deadline = renewed + self.extended(self.options.renew_deadline);
         loop {
             tokio::select! {
                 () = done.triggered() => return,
                 () = tokio::time::sleep(pause) => {}
             }
-            let (asked, deadline) = (Instant::now(), renewed + self.options.renew_deadline);
+            let asked = Instant::now();
+            self.late_at = last_late(&self.options, self.late_at, renewed, asked);
+            let next_deadline = asked + self.extended(self.options.renew_deadline);
+            // A renewal that shortens the lease may be stored although its answer is lost.
+            deadline = deadline.min(next_deadline);
             match tokio::time::timeout_at(deadline, self.renew()).await {
                 Ok(Ok(true)) => {
-                    (renewed, pause) = (asked, self.options.renew_period.saturating_sub(asked.elapsed()));
+                    self.late_at = last_late(&self.options, self.late_at, renewed, Instant::now());
+                    (renewed, deadline) = (asked, next_deadline);
+                    pause = self.options.renew_period.saturating_sub(asked.elapsed());
                 }
                 Ok(Ok(false)) => {
                     return warn!(lease = self.options.name, "lost leadership: another process holds the lease");
@@ -151,6 +174,10 @@ impl Elector {
                 }
             }
         }
+    }
+
+    fn extended(&self, duration: Duration) -> Duration {
+        if self.late_at.is_some() { duration.saturating_mul(EXTENSION_FACTOR) } else { duration }
     }
 
     /// Renews the lease with one request, unless somebody else has written it. Returns whether this candidate holds it.
@@ -181,7 +208,12 @@ impl Elector {
             self.seen = Some((present.clone(), Instant::now()));
         }
         let holder = holder(&present);
-        let is_expired = self.seen.as_ref().is_some_and(|(_, since)| since.elapsed() >= self.options.lease_duration);
+        if holder == identity {
+            // An earlier term was lost, or the answer to a write.
+            self.late_at = Some(Instant::now());
+        }
+        let duration = lease_duration(&self.options, &present);
+        let is_expired = self.seen.as_ref().is_some_and(|(_, since)| since.elapsed() >= duration);
         if holder.is_empty() || holder == identity || is_expired {
             return self.written(self.client.update(&self.with_holder(present)).await);
         }
@@ -208,7 +240,8 @@ impl Elector {
             spec.acquire_time = Some(now);
         }
         spec.holder_identity = Some(self.options.identity.clone());
-        spec.lease_duration_seconds = i32::try_from(self.options.lease_duration.as_secs()).ok();
+        let seconds = self.extended(self.options.lease_duration).as_millis().div_ceil(1000);
+        spec.lease_duration_seconds = i32::try_from(seconds).ok();
         spec.renew_time = Some(now);
         let renewal = format!("{}@{}", env!("CARGO_PKG_VERSION"), now.seconds);
         lease.meta_mut().annotations.insert(annotation::RENEWED_BY.to_owned(), renewal);
@@ -227,6 +260,22 @@ impl Elector {
     }
 }
 
+/// When a renewal was last late, counting the one that follows `renewed`; `None` if that is long ago. A renewal is late once it has
+/// used a quarter of the time between its turn and its deadline.
+fn last_late(options: &Options, late_at: Option<Instant>, renewed: Instant, now: Instant) -> Option<Instant> {
+    let allowed = options.renew_deadline.saturating_sub(options.renew_period) / 4;
+    if now - renewed > options.renew_period + allowed {
+        return Some(now);
+    }
+    late_at.filter(|at| now - *at < options.renew_period.saturating_mul(EXTENSION_PERIODS))
+}
+
+/// How long a candidate waits for a renewal: at least as long as the holder says, as in client-go's `isLeaseValid`.
+fn lease_duration(options: &Options, lease: &Lease) -> Duration {
+    let seconds = lease.spec.as_ref().and_then(|spec| u64::try_from(spec.lease_duration_seconds?).ok());
+    options.lease_duration.max(Duration::from_secs(seconds.unwrap_or(0)))
+}
+
 fn holder(lease: &Lease) -> &str {
     lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref()).unwrap_or_default()
 }
@@ -235,4 +284,29 @@ fn holder(lease: &Lease) -> &str {
 pub fn micro_now() -> MicroTime {
     let now = Timestamp::now();
     MicroTime { seconds: now.as_second(), nanos: now.subsec_nanosecond() / 1000 * 1000 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_renewal_extends_leases_for_five_minutes() {
+        let (options, start) = (Options::new("", "", "a"), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        assert_eq!(last_late(&options, None, at(0), at(2)), None);
+        assert_eq!(last_late(&options, None, at(0), at(3)), Some(at(3)));
+        assert_eq!(last_late(&options, Some(at(3)), at(300), at(302)), Some(at(3)));
+        assert_eq!(last_late(&options, Some(at(3)), at(302), at(304)), None);
+    }
+
+    #[test]
+    fn a_candidate_waits_as_long_as_the_holder_says() {
+        let waits = |seconds| {
+            let mut lease = Lease::default();
+            lease.spec.get_or_insert_default().lease_duration_seconds = seconds;
+            lease_duration(&Options::new("", "", "a"), &lease).as_secs()
+        };
+        assert_eq!([Some(18), Some(1), Some(-1), None].map(waits), [18, 6, 6, 6]);
+    }
 }

@@ -64,3 +64,24 @@ async fn a_leader_that_falls_silent_is_followed_within_its_leases_duration() {
     assert!(!successor.unwrap().over().is_triggered());
     shutdown.trigger();
 }
+
+#[tokio::test]
+async fn a_leader_that_has_lost_its_lease_takes_a_longer_one() {
+    let (client, fake) = FakeApi::start().await;
+    let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
+    let options = Options {
+        renew_deadline: Duration::from_millis(500),
+        renew_period: Duration::from_millis(50),
+        retry_period: Duration::from_millis(20),
+        ..Options::new("kube-system", "controllers", "a")
+    };
+    let lead = || Elector::new(client.clone(), options.clone()).lead(&tasks, shutdown.clone());
+    let lost = lead().await.unwrap();
+    fake.refuse(|_, _, _| Err(failure(503, "Unavailable", "overloaded")));
+    lost.over().triggered().await;
+    fake.refuse_nothing();
+    let _term = lead().await.unwrap();
+    let lease = fake.get::<Lease>("kube-system", "controllers").unwrap();
+    assert_eq!(lease.spec.unwrap().lease_duration_seconds, Some(18));
+    shutdown.trigger();
+}

@@ -24,6 +24,8 @@ use crate::time::instant;
 const CPU_INITIALIZATION: SignedDuration = SignedDuration::from_secs(300);
 /// A pod that was not ready within this time after its start has never been ready.
 const READINESS_DELAY: SignedDuration = SignedDuration::from_secs(30);
+/// A shorter window is that of a kubelet's first measurement of a container.
+const FULL_WINDOW_MIN: SignedDuration = SignedDuration::from_secs(10);
 
 /// The pods of a target, and what was measured of them.
 pub struct PodUsage<'a> {
@@ -89,7 +91,12 @@ impl Tolerance {
 /// # Errors
 /// Kubernetes' message about the missing metrics.
 pub fn recommend(usage: &PodUsage<'_>, measure: Measure<'_>, target: Target) -> Result<Recommendation, String> {
-    recommend_by(usage, &samples(usage, measure)?, measure, target)
+    let mut samples = samples(usage, measure)?;
+    // Load that has just moved to a new pod is still in the longer means of the others, and would count twice.
+    if measure.resource == "cpu" && samples.values().any(|sample| sample.window >= FULL_WINDOW_MIN) {
+        samples.retain(|_, sample| sample.window >= FULL_WINDOW_MIN);
+    }
+    recommend_by(usage, &samples, measure, target)
 }
 
 /// As [`recommend`], by a metric that an adapter has measured of each pod.

@@ -181,6 +181,18 @@ fn load_adds_replicas_at_once_and_its_end_removes_them_after_five_minutes() {
 }
 
 #[test]
+fn load_that_has_just_moved_to_a_new_pod_counts_once() {
+    let first = |name| PodMetrics { window: Some(Duration { duration: 1_000_000_000 }), ..uses(name, 100, now()) };
+    let replicas = |usage: Vec<PodMetrics>| {
+        let mut simulation = Simulation::of(autoscaler(1, 10), 2);
+        simulation.act(|this| this.snapshot([web("a"), web("b")], Ok(usage.clone())));
+        simulation.replicas
+    };
+    assert_eq!(replicas(vec![uses("a", 100, now()), first("b")]), 2);
+    assert_eq!(replicas(vec![first("a"), first("b")]), 4);
+}
+
+#[test]
 fn a_small_difference_changes_nothing() {
     let mut simulation = Simulation::of(autoscaler(1, 10), 4);
     for load in [220, 181] {

@@ -22,7 +22,7 @@ use tracing::{debug, warn};
 
 use crate::{
     diff::Changes,
-    rules::{Backend, Frontend, Protocol, Rule, RuleSet},
+    rules::{Backend, Backends, Frontend, Protocol, Rule, RuleSet},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -63,9 +63,13 @@ pub fn stale(changes: &Changes, services: IpNet) -> BTreeSet<Flow> {
         flows.extend(had.filter(|was| !keeps(was)).map(|was| flow(NatTarget::Address(was.address.ip()))));
         // Without a backend, packets to a node port reached the node itself, and those to an external address were
         // routed on. Such flows are tracked too. Those to the Service range were rejected before.
-        let serves = |rule: Option<&Rule>| rule.is_some_and(|rule| rule.backends.all_backends().next().is_some());
+        let begins_to_serve = |clients: fn(&Backends) -> &[Backend]| {
+            let serves = |rule: Option<&Rule>| rule.is_some_and(|rule| !clients(&rule.backends).is_empty());
+            !serves(before) && serves(after)
+        };
+        let is_new = begins_to_serve(Backends::for_external_clients) || begins_to_serve(Backends::for_internal_clients);
         let is_guarded = key.address.is_some_and(|address| services.contains(&address));
-        if !is_guarded && !serves(before) && serves(after) {
+        if !is_guarded && is_new {
             flows.insert(flow(NatTarget::Any));
         }
     }
@@ -182,7 +186,7 @@ mod tests {
     use super::*;
     use crate::{
         diff::diff,
-        testing::{key, rule},
+        testing::{backend, key, rule},
     };
 
     #[test]
@@ -203,6 +207,19 @@ mod tests {
         let gone = NatTarget::Address([10, 244, 0, 1].into());
         let all = BTreeSet::from([port, address, external].map(|key| flow(key, gone)));
         assert_eq!(stale(&one, &rules(&[("10.244.0.2", 53)])), all);
+    }
+
+    #[test]
+    fn flows_from_outside_are_stale_when_the_first_local_backend_comes() {
+        let port = Frontend { address: None, protocol: Protocol::Udp, port: 30053 };
+        let rules = |local: &[(&str, u16)]| {
+            let mut rule = rule("dns", local);
+            rule.backends.internal = Some(vec![backend("10.244.1.1", 53)]);
+            RuleSet::from([(port, rule)])
+        };
+        let changes = diff(&rules(&[]), &rules(&[("10.244.0.1", 53)]));
+        let all = Flow { address: None, port: 30053, nat_target: NatTarget::Any };
+        assert_eq!(stale(&changes, "10.96.0.0/16".parse().unwrap()), BTreeSet::from([all]));
     }
 
     #[test]

@@ -99,7 +99,7 @@ pub struct Backend {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Backends {
     list: Vec<Backend>,
-    /// Other backends for clients inside the cluster, if they have any. Only for external addresses.
+    /// Other backends for clients inside the cluster, if they have any. Only for external addresses and node ports.
     pub internal: Option<Vec<Backend>>,
     /// The allowed clients as disjoint ranges (`loadBalancerSourceRanges`); absent: all. Only for external addresses.
     pub source_ranges: Option<Vec<IpNet>>,
@@ -215,6 +215,15 @@ pub fn rules(Snapshot { node, zone, families, service, slices }: &Snapshot) -> R
             affinity_seconds: affinity(spec),
             masquerade,
         };
+        // No load balancer chooses a node with endpoints for clients inside the cluster, so a local policy does not hold
+        // for them. Follows the short circuits of kube-proxy's `syncProxyRules`.
+        let external_rule = |families: &[Family]| {
+            let backends = |local_only| families.iter().flat_map(|family| of_family(*family, local_only)).collect();
+            let mut rule = rule(backends(external_is_local), !external_is_local);
+            let all: Option<Vec<Backend>> = external_is_local.then(|| backends(false));
+            rule.backends.internal = all.filter(|all| *all != rule.backends.list);
+            rule
+        };
         if let Some(port) = port(service_port.port) {
             for address in cluster_ips.iter().copied() {
                 let backends = of_family(Family::of(address), internal_is_local);
@@ -224,19 +233,13 @@ pub fn rules(Snapshot { node, zone, families, service, slices }: &Snapshot) -> R
                 if !is_served(&address) || cluster_ips.contains(&address) {
                     continue;
                 }
-                let family = Family::of(address);
-                let mut rule = Rule { origin, ..rule(of_family(family, external_is_local), !external_is_local) };
-                // Clients inside the cluster connect to all endpoints directly, not through the external load
-                // balancer.
-                let all = external_is_local.then(|| of_family(family, false));
-                rule.backends.internal = all.filter(|all| *all != rule.backends.list);
+                let mut rule = Rule { origin, ..external_rule(&[Family::of(address)]) };
                 rule.backends.source_ranges = source_ranges;
                 rules.insert(Frontend { address: Some(address), protocol, port }, rule);
             }
         }
         if let Some(port) = port(service_port.node_port) {
-            let backends = families.iter().flat_map(|family| of_family(*family, external_is_local)).collect();
-            rules.insert(Frontend { address: None, protocol, port }, rule(backends, !external_is_local));
+            rules.insert(Frontend { address: None, protocol, port }, external_rule(families));
         }
     }
     rules

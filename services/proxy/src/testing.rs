@@ -66,8 +66,8 @@ fn any_rule() -> impl Strategy<Value = Rule> {
 pub fn any_rules() -> impl Strategy<Value = RuleSet> {
     prop::collection::btree_map(any_key(), any_rule(), 0..10).prop_map(|mut rules| {
         for (_, rule) in rules.iter_mut().filter(|(key, _)| key.address != Some([192, 0, 2, 1].into())) {
-            // As for real Services: only external addresses tell clients apart.
-            (rule.backends.internal, rule.backends.source_ranges) = (None, None);
+            // As for real Services: only external addresses have source ranges.
+            rule.backends.source_ranges = None;
         }
         rules
     })

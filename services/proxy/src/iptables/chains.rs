@@ -29,6 +29,7 @@ const HOOKS: [(&str, &str, &str); 6] = [
     ("filter", "FORWARD", "-j FORESTAY-GUARD"),
     ("filter", "OUTPUT", "-j FORESTAY-GUARD"),
 ];
+const FROM_NODE: &str = "-m addrtype --src-type LOCAL ";
 
 /// The chains for these rules; those for SCTP only if the kernel supports it.
 pub fn chains(ranges: &Ranges, rules: &RuleSet, has_sctp: bool) -> Chains {
@@ -57,10 +58,10 @@ fn dispatch(chains: &mut Chains, ranges: &Ranges, rules: &[(&Frontend, &Rule)]) 
             }
         };
         if let Some(inside) = &rule.backends.internal {
-            // An endpoint may be on another node: masquerade, so that replies return through this one.
-            lead(from_inside(ranges.pods, sources), inside_name(key), inside, true);
+            // Other nodes may have no route to the node's source address. Pods keep theirs.
+            lead(from_inside(ranges.pods, sources), inside_name(key), inside, Some(FROM_NODE));
         }
-        lead(from(sources), chain_name(key), &rule.backends, rule.masquerade);
+        lead(from(sources), chain_name(key), &rule.backends, rule.masquerade.then_some(""));
     }
     chains.add("nat", "FORESTAY-SERVICES", format!("-d {} -j RETURN", ranges.services));
     let loopback = loopback(ranges.family());
@@ -87,7 +88,7 @@ fn from_inside(pods: Option<IpNet>, sources: Option<&[IpNet]>) -> Vec<String> {
         None => vec![pods],
     };
     let pods = pods.map(served).unwrap_or_default();
-    let node = from(sources).into_iter().map(|from| format!("{from}-m addrtype --src-type LOCAL "));
+    let node = from(sources).into_iter().map(|from| format!("{from}{FROM_NODE}"));
     pods.iter().map(|range| format!("-s {range} ")).chain(node).collect()
 }
 
@@ -123,18 +124,18 @@ fn guard(chains: &mut Chains, ranges: &Ranges, rules: &[(&Frontend, &Rule)]) {
     }
 }
 
-/// The rules of a chain that picks one of these endpoints.
+/// The rules of a chain that picks one of these endpoints. `masquerade` matches the clients that are masqueraded.
 fn choice(
     chain: &str,
     protocol: Protocol,
     backends: &[Backend],
     affinity_seconds: Option<u32>,
-    masquerade: bool,
+    masquerade: Option<&str>,
 ) -> Vec<String> {
     let protocol = name(protocol);
     let mut rules = Vec::new();
-    if masquerade {
-        rules.push(format!("-j MARK --set-xmark {MASQUERADE_MARK}/{MASQUERADE_MARK}"));
+    if let Some(from) = masquerade {
+        rules.push(format!("{from}-j MARK --set-xmark {MASQUERADE_MARK}/{MASQUERADE_MARK}"));
     }
     let lead = |condition: &str, backend: &Backend| {
         format!("-p {protocol}{condition} -j DNAT --to-destination {}", backend.address)

@@ -145,7 +145,7 @@ mod tests {
             add element ip forestay_proxy hairpin { 10.244.0.1 . 10.244.0.1 }
             add element ip forestay_proxy local_endpoints { 10.244.0.1 }
 
-            add element ip forestay_proxy inside { 192.0.2.1 . tcp . 80 : goto inside_tcp_masquerade_sticky_60_2 }
+            add element ip forestay_proxy inside { 192.0.2.1 . tcp . 80 : goto inside_tcp_sticky_60_2 }
             add element ip forestay_proxy inside_endpoints_tcp { 192.0.2.1 . tcp . 80 . 0 : 10.244.0.1 . 8080, 192.0.2.1 . tcp . 80 . 1 : 10.244.1.1 . 8080 }
             add element ip forestay_proxy sticky_60 { 192.0.2.1 . tcp . 80 }
 

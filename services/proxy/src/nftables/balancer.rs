@@ -3,7 +3,7 @@
 //! Endpoints are elements of shared maps, so that most changes only touch elements. The map `services` leads a
 //! frontend to the chain for its number of endpoints. That chain picks a random index, and finds the endpoint under
 //! (frontend, index) in `endpoints_tcp`. There is one chain per protocol, number of endpoints, affinity and
-//! masquerading, not per Service. Node ports have maps of their own, and so have addresses with other endpoints for
+//! masquerading, not per Service. Node ports have maps of their own, and so have frontends with other endpoints for
 //! clients inside the cluster.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -31,6 +31,8 @@ pub enum DispatchMap {
     /// For clients inside the cluster, where they have other endpoints.
     Internal,
     NodePort,
+    /// The same as `Internal`, for node ports.
+    InternalNodePort,
 }
 
 /// A chain that picks one of `endpoints` endpoints.
@@ -136,8 +138,7 @@ impl Balancer {
         let inside = rule.and_then(|rule| rule.backends.internal.as_deref()).unwrap_or_default();
         let masquerade = rule.is_some_and(|rule| rule.masquerade);
         self.set_endpoints(key, outside, chain(DispatchMap::of(key), masquerade), script, elements);
-        // An endpoint may be on another node: masquerade, so that replies return through this one.
-        self.set_endpoints(key, inside, chain(DispatchMap::Internal, true), script, elements);
+        self.set_endpoints(key, inside, chain(DispatchMap::internal(key), false), script, elements);
         let affinity_seconds = affinity_seconds.filter(|_| !outside.is_empty() || !inside.is_empty());
         self.set_affinity(key, affinity_seconds, script, elements);
     }
@@ -247,7 +248,7 @@ impl ClientScope {
     pub fn dispatch_maps(self) -> &'static [DispatchMap] {
         match self {
             Self::All => &DispatchMap::ALL,
-            Self::Internal => &[DispatchMap::Internal],
+            Self::Internal => &[DispatchMap::Internal, DispatchMap::InternalNodePort],
         }
     }
 
@@ -257,14 +258,17 @@ impl ClientScope {
         let (ip, kind, loopback) = (header(family), address_type(family), loopback(family));
         let maps: String = self.dispatch_maps().iter().map(|dispatch_map| dispatch_map.declaration(family)).collect();
         let service = format!("{ip} daddr . meta l4proto . th dport vmap");
-        let from_pods = pods.map(|pods| format!("  {ip} saddr {pods} {service} @inside\n")).unwrap_or_default();
-        let others = match self {
-            Self::All => format!(
-                "  {service} @services
-  {ip} daddr != {{ {loopback}, {services} }} fib daddr type local meta l4proto . th dport vmap @node_ports
-"
-            ),
-            Self::Internal => String::new(),
+        let node_port =
+            format!("{ip} daddr != {{ {loopback}, {services} }} fib daddr type local meta l4proto . th dport vmap");
+        let from_inside = |lookup: &str, map: &str| {
+            let from_pods = pods.map(|pods| format!("  {ip} saddr {pods} {lookup} @{map}\n")).unwrap_or_default();
+            format!("{from_pods}  fib saddr type local {lookup} @{map}\n")
+        };
+        let (inside, inside_ports) = (from_inside(&service, "inside"), from_inside(&node_port, "inside_node_ports"));
+        let dispatch = match self {
+            Self::All => format!("{inside}  {service} @services\n{inside_ports}  {node_port} @node_ports\n"),
+            // The addresses of Services are local for IPVS, but have no node ports.
+            Self::Internal => format!("{inside}  {ip} daddr @routed return\n{inside_ports}"),
         };
         let affinity = match family {
             Family::IPv4 => format!(
@@ -277,8 +281,7 @@ impl ClientScope {
         };
         format!(
             "{maps}{affinity} chain dispatch {{
-{from_pods}  fib saddr type local {service} @inside
-{others} }}
+{dispatch} }}
 {}{}",
             hook("nat", "dispatch", "prerouting", -100),
             hook("nat", "dispatch", "output", -100)
@@ -287,10 +290,15 @@ impl ClientScope {
 }
 
 impl DispatchMap {
-    pub const ALL: [Self; 3] = [Self::Service, Self::Internal, Self::NodePort];
+    pub const ALL: [Self; 4] = [Self::Service, Self::Internal, Self::NodePort, Self::InternalNodePort];
 
     pub fn of(key: &Frontend) -> Self {
         if key.address.is_some() { Self::Service } else { Self::NodePort }
+    }
+
+    /// The map of a frontend for clients inside the cluster.
+    pub fn internal(key: &Frontend) -> Self {
+        if key.address.is_some() { Self::Internal } else { Self::InternalNodePort }
     }
 
     /// The name of the map from frontends to chains.
@@ -299,6 +307,7 @@ impl DispatchMap {
             Self::Service => "services",
             Self::Internal => "inside",
             Self::NodePort => "node_ports",
+            Self::InternalNodePort => "inside_node_ports",
         }
     }
 
@@ -308,6 +317,7 @@ impl DispatchMap {
             Self::Service => "endpoints",
             Self::Internal => "inside_endpoints",
             Self::NodePort => "node_port_endpoints",
+            Self::InternalNodePort => "inside_port_endpoints",
         };
         format!("{family}_{}", nft_protocol(protocol))
     }
@@ -320,7 +330,7 @@ impl DispatchMap {
     fn declaration(self, family: Family) -> String {
         let ip = header(family);
         let (address, of_address) = match self {
-            Self::NodePort => (String::new(), String::new()),
+            Self::NodePort | Self::InternalNodePort => (String::new(), String::new()),
             Self::Service | Self::Internal => (format!("{ip} daddr . "), format!("{} . ", address_type(family))),
         };
         let chains =
@@ -340,6 +350,7 @@ impl Chain {
             DispatchMap::Service => "service",
             DispatchMap::Internal => "inside",
             DispatchMap::NodePort => "node_port",
+            DispatchMap::InternalNodePort => "inside_node_port",
         };
         let masquerade = if self.masquerade { "_masquerade" } else { "" };
         let affinity = self.affinity_seconds.map(|seconds| format!("_sticky_{seconds}")).unwrap_or_default();
@@ -349,12 +360,15 @@ impl Chain {
 
     fn definition(&self, family: Family) -> String {
         let (map, ip) = (self.dispatch_map.endpoint_map(self.protocol), header(family));
-        let is_node_port = self.dispatch_map == DispatchMap::NodePort;
+        let is_node_port = matches!(self.dispatch_map, DispatchMap::NodePort | DispatchMap::InternalNodePort);
         let address = if is_node_port { String::new() } else { format!("{ip} daddr . ") };
         let key = format!("{address}meta l4proto . {} dport", nft_protocol(self.protocol));
         let mut body = String::new();
         if self.masquerade {
             body += &format!("  meta mark set meta mark or {MASQUERADE_MARK}\n");
+        } else if matches!(self.dispatch_map, DispatchMap::Internal | DispatchMap::InternalNodePort) {
+            // Other nodes may have no route to the node's source address. Pods keep theirs.
+            body += &format!("  fib saddr type local meta mark set meta mark or {MASQUERADE_MARK}\n");
         }
         if self.affinity_seconds.is_some() {
             body += &match family {

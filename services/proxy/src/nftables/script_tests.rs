@@ -74,7 +74,7 @@ fn check_state(kernel: &Kernel, rules: &RuleSet) -> Result<(), TestCaseError> {
     for (key, rule) in rules {
         let inside = rule.backends.internal.as_deref().unwrap_or_default();
         for (dispatch_map, wanted) in
-            [(DispatchMap::of(key), rule.backends.for_external_clients()), (DispatchMap::Internal, inside)]
+            [(DispatchMap::of(key), rule.backends.for_external_clients()), (DispatchMap::internal(key), inside)]
         {
             let wanted: BTreeSet<String> =
                 wanted.iter().map(|backend| format!("{} . {}", backend.address.ip(), backend.address.port())).collect();

@@ -250,6 +250,28 @@ fn clients_inside_of_the_cluster_reach_all_pods_by_an_external_address() {
 }
 
 #[test]
+fn a_local_policy_leads_pods_to_other_nodes_with_their_own_address() {
+    in_namespace(async |testbed: &mut Testbed| {
+        testbed.pods(&["there", "client"]);
+        testbed.outside();
+        testbed::add_route("192.0.2.0/24");
+        testbed.service("web", "10.96.0.20", &[], |spec| {
+            spec.ports[0].node_port = 30020;
+            spec.external_ips = vec!["192.0.2.7".to_owned()];
+            spec.external_traffic_policy = "Local".to_owned();
+        });
+        testbed.endpoints_on("n2", "web", &["there"]);
+        testbed.start().await;
+        for address in ["192.0.2.7:80", "192.168.77.1:30020"] {
+            until("the node gets an answer", || ask(address).is_ok());
+            let client = testbed.pod("client");
+            assert_eq!(client.run(move || ask(address).unwrap().client), client.address, "{address}");
+            assert!(testbed.pod(OUTSIDE).run(move || ask(address).is_err()), "{address}");
+        }
+    });
+}
+
+#[test]
 fn local_policies_keep_to_the_pods_of_this_node() {
     in_namespace(async |testbed: &mut Testbed| {
         testbed.pods(&["here", "there"]);

@@ -65,7 +65,8 @@ impl<'testbed> Cluster<'testbed> {
     /// join with the commands that it prints.
     pub async fn start(testbed: &'testbed mut Testbed, masters: &[&str], nodes: &[&str], flags: &[&str]) -> Self {
         for node in nodes {
-            testbed.machine_mut(node).start("dockerd", &[]);
+            // Kubernetes' specs on RuntimeClasses expect this handler.
+            testbed.machine_mut(node).start("dockerd", &["--add-runtime=test-handler=runc"]);
         }
         let servers =
             masters.iter().map(|master| format!("https://{}:{}", testbed.machine(master).address, API.default));

@@ -31,6 +31,7 @@ pub fn run(flags: &Flags, folder: &Path, docker: &OnceLock<String>, work: impl F
         for node in NODES {
             prepare_for_csi(testbed.machine(node), testbed.folder());
         }
+        prefer(testbed.machine(MASTER));
         route_to_load_balancers();
         registry::start(testbed, &NODES, &flags.output.join("registry"));
         let cluster = Cluster::start(testbed, &[MASTER], &NODES, &ADDRESSES).await;
@@ -59,6 +60,15 @@ fn kubeconfig(testbed: &Testbed) -> PathBuf {
     let path = testbed.folder().join("kubeconfig");
     fs::write(&path, lines.collect::<String>()).unwrap();
     path
+}
+
+/// A real master has cores of its own. Here busy nodes would starve it.
+fn prefer(master: &Machine) {
+    for (file, weight) in [("/sys/fs/cgroup/cpu/cpu.shares", "10240"), ("/sys/fs/cgroup/cpu.weight", "1000")] {
+        if master.path(file).exists() {
+            fs::write(master.path(file), weight).unwrap();
+        }
+    }
 }
 
 fn prepare_for_csi(node: &Machine, folder: &Path) {

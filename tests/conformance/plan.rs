@@ -1,7 +1,7 @@
 //! How the specs are divided into calls of ginkgo. A cluster serves one call at a time.
 
-/// Specs with one of these in their name need a cluster for themselves.
-const SERIAL: [&str; 2] = ["[Serial]", "[Disruptive]"];
+/// Specs with one of these in their name need a cluster for themselves. Those on autoscaling measure CPU use.
+const SERIAL: [&str; 3] = ["[Serial]", "[Disruptive]", "[Feature:HPA]"];
 /// Enough for the clusters to end at about the same time. Each call's start costs seconds.
 pub const SERIAL_CALLS: usize = 31;
 
@@ -31,7 +31,7 @@ mod tests {
         assert_eq!(
             all,
             [
-                r"--focus=. --skip=\Q[Serial]\E --skip=\Q[Disruptive]\E --procs=4 --randomize-all",
+                r"--focus=. --skip=\Q[Serial]\E --skip=\Q[Disruptive]\E --skip=\Q[Feature:HPA]\E --procs=4 --randomize-all",
                 r"--focus=\Q b [Serial]\E$ --focus=\Q d [Serial] [Slow]\E$",
                 r"--focus=\Q c [Disruptive]\E$",
             ]

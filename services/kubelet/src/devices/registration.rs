@@ -19,7 +19,10 @@ use tracing::{info, warn};
 
 use super::DeviceManager;
 use crate::{
-    grpc::server::{self, Accepted},
+    grpc::{
+        authority,
+        server::{self, Accepted},
+    },
     plugin_api::v1beta1::{
         Empty, RegisterRequest,
         registration_server::{Registration, RegistrationServer},
@@ -43,7 +46,7 @@ pub async fn serve(folder: PathBuf, devices: Arc<DeviceManager>, shutdown: Shutd
     };
     info!(socket = %folder.join(SOCKET).display(), "device plugins can register");
     let service = RegistrationServer::new(RegistrationService { folder: folder.clone(), devices });
-    let incoming = UnixListenerStream::new(listener).map_ok(Accepted::plain).boxed();
+    let incoming = UnixListenerStream::new(listener).map_ok(authority::ignored).map_ok(Accepted::plain).boxed();
     if let Err(error) = server::serve(Server::builder(), Routes::new(service), incoming, shutdown).await {
         warn!(%error, "device plugins can no longer register");
     }

@@ -2,5 +2,6 @@
 //!
 //! Tonic and hyper are compiled again for each type of connection and of message. Here they see one of each.
 
+pub mod authority;
 pub mod client;
 pub mod server;

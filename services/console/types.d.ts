@@ -19,6 +19,13 @@ declare namespace Dom {
 
 /** The parts of Kubernetes' objects that the console reads. */
 declare namespace K8s {
+  type Enums = typeof import("./assets/js/api/status.js");
+  type ValueOf<T> = T[keyof T];
+  type PodPhase = ValueOf<Enums["PodPhase"]>;
+  type ConditionStatus = ValueOf<Enums["ConditionStatus"]>;
+  type EventType = ValueOf<Enums["EventType"]>;
+  type Outcome = ValueOf<Enums["Outcome"]>;
+
   type Labels = { [key: string]: string };
   type Quantities = { [resource: string]: string };
 
@@ -78,7 +85,7 @@ declare namespace K8s {
 
   interface Condition {
     type: string;
-    status: string;
+    status: ConditionStatus;
     reason?: string;
     message?: string;
     lastTransitionTime?: string;
@@ -130,7 +137,7 @@ declare namespace K8s {
   interface Pod extends Any {
     spec?: PodSpec;
     status?: {
-      phase?: string;
+      phase?: PodPhase;
       reason?: string;
       message?: string;
       podIP?: string;
@@ -247,7 +254,7 @@ declare namespace K8s {
   }
 
   interface Event extends Any {
-    type?: string;
+    type?: EventType;
     reason?: string;
     message?: string;
     count?: number;

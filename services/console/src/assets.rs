@@ -26,6 +26,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "js/api/collection.js"
     "js/api/resources.js"
     "js/api/schema.js"
+    "js/api/status.js"
     "js/model/diff.js"
     "js/model/log.js"
     "js/model/node.js"

@@ -1,5 +1,6 @@
 // Nodes in a few words.
 
+import { ConditionStatus, ConditionType } from "../api/status.js";
 import { bytes } from "./quantity.js";
 
 const NEARLY_FULL = 0.9;
@@ -8,7 +9,8 @@ const NEARLY_FULL_IF_SMALL = 0.8;
 const LITTLE_BYTES = 10 * 2 ** 30;
 
 /** @param {K8s.Node} node */
-export const isReady = ({ status }) => status?.conditions?.some(({ type, status }) => type === "Ready" && status === "True") ?? false;
+export const isReady = ({ status }) =>
+  status?.conditions?.some(({ type, status }) => type === ConditionType.Ready && status === ConditionStatus.True) ?? false;
 
 /** @param {K8s.Node} node */
 export const roles = ({ metadata }) =>
@@ -22,20 +24,21 @@ export const roles = ({ metadata }) =>
  * @param {K8s.Node} node
  */
 export const troubles = ({ status }) =>
-  (status?.conditions ?? []).filter(({ type, status }) => (type === "Ready") !== (status === "True"));
+  (status?.conditions ?? []).filter(({ type, status }) => (type === ConditionType.Ready) !== (status === ConditionStatus.True));
 
 /** @param {K8s.Node} node */
 export function nodeState(node) {
   const words = [isReady(node) ? "Ready" : "Not ready"];
   if (node.spec?.unschedulable) words.push("no new pods");
-  const others = troubles(node).filter(({ type }) => type !== "Ready");
+  const others = troubles(node).filter(({ type }) => type !== ConditionType.Ready);
   words.push(...others.map(({ type }) => type));
   const mood = !isReady(node) ? "bad" : words.length > 1 ? "busy" : "good";
   return { text: words.join(", "), mood: /** @type {"good" | "busy" | "bad"} */ (mood) };
 }
 
 /** @param {K8s.Node} node */
-export const hasDiskPressure = (node) => troubles(node).some(({ type, status }) => type === "DiskPressure" && status === "True");
+export const hasDiskPressure = (node) =>
+  troubles(node).some(({ type, status }) => type === ConditionType.DiskPressure && status === ConditionStatus.True);
 
 /**
  * How full the disks of a node are: those that are nearly full, or all if its kubelet finds that it is short of space.

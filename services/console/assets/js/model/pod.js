@@ -1,5 +1,14 @@
 // Pods in a few words, in those of kubectl.
 
+import { ConditionType, PodPhase, Reason } from "../api/status.js";
+
+const TERMINATING = "Terminating";
+/**
+ * The words for a pod that is starting or stopping.
+ * @type {Set<string>}
+ */
+const IN_PROGRESS = new Set([PodPhase.Pending, Reason.ContainerCreating, Reason.PodInitializing, TERMINATING]);
+
 /**
  * @typedef {object} Summary
  * @property {string} word The phase, or what holds the pod up: CrashLoopBackOff.
@@ -34,35 +43,34 @@ function summarize({ metadata, spec, status = {} }) {
   const initial = status.initContainerStatuses ?? [];
   const sidecars = (spec?.initContainers ?? []).filter(({ restartPolicy }) => restartPolicy === "Always");
   const isSidecar = (/** @type {string} */ name) => sidecars.some((sidecar) => sidecar.name === name);
-  const phase = status.phase ?? "Unknown";
+  const phase = status.phase ?? PodPhase.Unknown;
   const restarts = [...containers, ...initial].reduce((sum, { restartCount = 0 }) => sum + restartCount, 0);
   const ready = [...containers, ...initial.filter(({ name }) => isSidecar(name))].filter((one) => one.ready).length;
   const total = (spec?.containers.length ?? 0) + sidecars.length;
 
-  const gated = status.conditions?.some(({ type, reason }) => type === "PodScheduled" && reason === "SchedulingGated");
-  let word = gated ? "SchedulingGated" : status.reason || phase;
+  const scheduling = status.conditions?.find(({ type }) => type === ConditionType.PodScheduled)?.reason;
+  let word = scheduling === Reason.SchedulingGated ? scheduling : status.reason || phase;
   const index = initial.findIndex((one) => !isDone(one) && !(isSidecar(one.name) && one.started));
   const blocking = initial[index];
   if (blocking) {
     const reason = reasonOf(blocking.state);
-    const isBusy = !reason || reason === "PodInitializing";
+    const isBusy = !reason || reason === Reason.PodInitializing;
     word = `Init:${isBusy ? `${index}/${spec?.initContainers?.length ?? initial.length}` : reason}`;
   } else {
     word = containers.map(({ state }) => reasonOf(state)).find((reason) => reason) ?? word;
     // Some have ended and others run.
-    if (word === "Completed" && containers.some(({ state }) => state?.running)) word = ready ? "Running" : "NotReady";
+    if (word === Reason.Completed && containers.some(({ state }) => state?.running)) word = ready ? PodPhase.Running : "NotReady";
   }
-  if (metadata.deletionTimestamp && !isOver(phase)) word = status.reason === "NodeLost" ? "Unknown" : "Terminating";
-  const isUnschedulable = status.conditions?.some(({ type, reason }) => type === "PodScheduled" && reason === "Unschedulable");
-  const mood = isUnschedulable && word === "Pending" ? "bad" : moodOf(word, phase, ready === total);
+  if (metadata.deletionTimestamp && !isOver(phase)) word = status.reason === Reason.NodeLost ? PodPhase.Unknown : TERMINATING;
+  const mood = scheduling === Reason.Unschedulable && word === PodPhase.Pending ? "bad" : moodOf(word, phase, ready === total);
   return { word, ready, total, restarts, mood };
 }
 
 /** @param {K8s.ContainerStatus} status */
 const isDone = ({ state }) => state?.terminated?.exitCode === 0;
 
-/** @param {string} phase */
-const isOver = (phase) => phase === "Succeeded" || phase === "Failed";
+/** @param {K8s.PodPhase} phase */
+const isOver = (phase) => phase === PodPhase.Succeeded || phase === PodPhase.Failed;
 
 /**
  * Why a container waits or has ended; "" while it runs.
@@ -77,14 +85,14 @@ function reasonOf({ waiting, terminated } = {}) {
 
 /**
  * @param {string} word
- * @param {string} phase
+ * @param {K8s.PodPhase} phase
  * @param {boolean} isReady
  * @returns {Summary["mood"]}
  */
 function moodOf(word, phase, isReady) {
-  if (phase === "Succeeded") return "done";
-  if (word === "Running") return isReady ? "good" : "busy";
-  return /^(Pending|ContainerCreating|PodInitializing|Terminating|Init:\d+\/\d+)$/.test(word) ? "busy" : "bad";
+  if (phase === PodPhase.Succeeded) return "done";
+  if (word === PodPhase.Running) return isReady ? "good" : "busy";
+  return IN_PROGRESS.has(word) || /^Init:\d+\/\d+$/.test(word) ? "busy" : "bad";
 }
 
 /**

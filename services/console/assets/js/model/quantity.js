@@ -1,5 +1,7 @@
 // Amounts of resources, such as 100m or 1.5Gi.
 
+import { PodPhase } from "../api/status.js";
+
 /** @type {Record<string, number>} */
 const UNITS = {
   n: 1e-9, u: 1e-6, m: 1e-3, k: 1e3, M: 1e6, G: 1e9, T: 1e12, P: 1e15, E: 1e18,
@@ -41,7 +43,7 @@ const round = (value) => Number(value.toPrecision(value >= 100 ? 4 : 3)).toLocal
 export function requested(pods, resource) {
   let sum = 0;
   for (const { spec, status } of pods) {
-    if (status?.phase === "Succeeded" || status?.phase === "Failed") continue;
+    if (status?.phase === PodPhase.Succeeded || status?.phase === PodPhase.Failed) continue;
     for (const { resources } of spec?.containers ?? []) sum += amount(resources?.requests?.[resource]);
   }
   return sum;

@@ -1,10 +1,12 @@
 // What has happened, in order: events, and beside them which program changed what.
 
+import { EventType } from "../api/status.js";
+
 /**
  * @typedef {object} Entry
  * @property {string} key
  * @property {number} time Milliseconds since 1970.
- * @property {"Normal" | "Warning" | "Change"} type
+ * @property {K8s.EventType | "Change"} type
  * @property {string} kind
  * @property {string} namespace
  * @property {string} name
@@ -31,7 +33,7 @@ export function ofEvent(event) {
   return {
     key: event.metadata.uid ?? event.metadata.name,
     time: Date.parse(timeOf(event)) || 0,
-    type: event.type === "Warning" ? "Warning" : "Normal",
+    type: event.type === EventType.Warning ? EventType.Warning : EventType.Normal,
     kind,
     namespace,
     name,

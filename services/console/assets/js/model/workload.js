@@ -3,6 +3,7 @@
 import {
   CRON_JOBS, DAEMON_SETS, DEPLOYMENTS, JOBS, REPLICATION_CONTROLLERS, REPLICA_SETS, STATEFUL_SETS,
 } from "../api/resources.js";
+import { ConditionStatus, ConditionType, Reason } from "../api/status.js";
 import { summary } from "./pod.js";
 
 const REVISION = "deployment.kubernetes.io/revision";
@@ -38,7 +39,7 @@ export function progress(resource, { metadata, spec = {}, status = {} }) {
   const counts = { desired, ready };
   if (metadata.deletionTimestamp) return { ...counts, text: "Being deleted", mood: "busy" };
   const failed = status.conditions?.find(({ type, status, reason }) => {
-    return (type === "ReplicaFailure" && status === "True") || reason === "ProgressDeadlineExceeded";
+    return (type === ConditionType.ReplicaFailure && status === ConditionStatus.True) || reason === Reason.ProgressDeadlineExceeded;
   });
   if (failed) return { ...counts, text: failed.message ?? failed.reason ?? "Failed", mood: "bad" };
   if (spec.paused) return { ...counts, text: "Paused", mood: "busy" };
@@ -62,10 +63,10 @@ export function progress(resource, { metadata, spec = {}, status = {} }) {
  */
 function jobProgress({ completions, parallelism, suspend }, { succeeded = 0, failed = 0, active = 0, conditions = [] }) {
   const counts = { desired: completions ?? parallelism ?? 1, ready: succeeded };
-  const holds = (/** @type {string} */ type) => conditions.find((one) => one.type === type && one.status === "True");
-  const failure = holds("Failed");
+  const holds = (/** @type {string} */ type) => conditions.find((one) => one.type === type && one.status === ConditionStatus.True);
+  const failure = holds(ConditionType.Failed);
   if (failure) return { ...counts, text: failure.message ?? "Failed", mood: "bad" };
-  if (holds("Complete")) return { ...counts, text: "Complete", mood: "done" };
+  if (holds(ConditionType.Complete)) return { ...counts, text: "Complete", mood: "done" };
   if (suspend) return { ...counts, text: "Suspended", mood: "done" };
   return { ...counts, text: `${active} running${failed ? `, ${failed} failed` : ""}`, mood: failed ? "bad" : "busy" };
 }

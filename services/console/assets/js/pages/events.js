@@ -1,6 +1,7 @@
 // Events on a time line, with what was changed beside them.
 
 import { CONFIG_MAPS, DAEMON_SETS, DEPLOYMENTS, EVENTS, SERVICES, STATEFUL_SETS } from "../api/resources.js";
+import { EventType } from "../api/status.js";
 import { clock } from "../model/time.js";
 import { changesOf, histogram, ofEvent } from "../model/timeline.js";
 import { h } from "../view/dom.js";
@@ -94,7 +95,7 @@ export function eventsPage(app) {
                 },
               },
               h("option", { value: "" }, "Everything"),
-              h("option", { value: "Warning" }, "Warnings"),
+              h("option", { value: EventType.Warning }, "Warnings"),
               h("option", { value: "Change" }, "Changes, and by which program"),
             ),
           ),
@@ -122,8 +123,8 @@ function timeline(entries, chosen, choose) {
   const end = Math.ceil(clock.now() / width) * width;
   const bars = histogram(entries, end, HOUR, BARS);
   const highest = Math.max(1, ...bars.map(({ Normal, Warning, Change }) => Normal + Warning + Change));
-  const total = (/** @type {"Normal" | "Warning" | "Change"} */ type) => bars.reduce((sum, bar) => sum + bar[type], 0);
-  const counts = [count(total("Warning"), "warning"), count(total("Change"), "change"), count(total("Normal"), "other event")];
+  const total = (/** @type {Entry["type"]} */ type) => bars.reduce((sum, bar) => sum + bar[type], 0);
+  const counts = [count(total(EventType.Warning), "warning"), count(total("Change"), "change"), count(total(EventType.Normal), "other event")];
   const label = `In the last hour: ${counts.join(", ")}`;
   return h(
     "figure",
@@ -134,7 +135,7 @@ function timeline(entries, chosen, choose) {
       bars.map((bar, at) => {
         const until = end - (BARS - 1 - at) * width;
         let below = 60;
-        const parts = /** @type {const} */ (["Normal", "Change", "Warning"]).map((type) => {
+        const parts = /** @type {const} */ ([EventType.Normal, "Change", EventType.Warning]).map((type) => {
           // One warning among hundreds of others is still seen.
           const height = bar[type] && Math.max(3, (bar[type] / highest) * 54);
           below -= height;

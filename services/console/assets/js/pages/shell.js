@@ -1,6 +1,7 @@
 // A shell in a container.
 
 import { PODS, pathOf } from "../api/resources.js";
+import { Outcome } from "../api/status.js";
 import { Screen, keySequence, runs } from "../model/screen.js";
 import { h } from "../view/dom.js";
 import { badge } from "../view/parts.js";
@@ -121,9 +122,9 @@ class Terminal {
 
   /** @param {string} text A Status in JSON. */
   finish(text) {
-    /** @type {K8s.Status & { status?: string }} */
+    /** @type {K8s.Status & { status?: K8s.Outcome }} */
     const { status, message = "" } = JSON.parse(text);
-    this.isFailed = status !== "Success";
+    this.isFailed = status !== Outcome.Success;
     this.result = this.isFailed ? message : "The shell has ended";
   }
 

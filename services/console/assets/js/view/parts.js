@@ -1,6 +1,7 @@
 // Parts that several pages have.
 
 import { EVENTS, OTHERS, WORKLOADS, pathOf } from "../api/resources.js";
+import { EventType } from "../api/status.js";
 import { pageFor } from "../model/remedy.js";
 import { age, moment } from "../model/time.js";
 import { timeOf } from "../model/timeline.js";
@@ -243,7 +244,7 @@ export function eventsOf(app, { kind }, namespace, name) {
       rows.map((event) =>
         h(
           "li",
-          { key: event.metadata.name, class: event.type === "Warning" ? "bad" : "" },
+          { key: event.metadata.name, class: event.type === EventType.Warning ? "bad" : "" },
           since(timeOf(event)),
           h("strong", null, event.reason),
           h("span", null, event.message, (event.count ?? 1) > 1 && ` (${event.count} times)`),

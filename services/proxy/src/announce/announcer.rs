@@ -242,6 +242,10 @@ impl Announcing<'_> {
                 .entry(address)
                 .or_insert_with(|| Address { claim: Claim::new(now), services: Vec::new() });
             known.services = services;
+            if let Some(endpoints) = &endpoints {
+                let has_others = ranked.iter().any(|name| name != self.node_name);
+                known.claim.set_endpoints(endpoints.contains(self.node_name), has_others, now);
+            }
             let was_held = known.claim.is_held();
             known.claim.set_rank(rank, is_current, now);
             if was_held && !known.claim.is_held() {
@@ -307,8 +311,10 @@ impl Announcing<'_> {
                     return;
                 };
                 segment.send(query.address, &packet::answer(&query, own));
-                if query.sender.is_none() && query.is_broadcast {
-                    known.claim.hear_probe(now);
+                match query.sender {
+                    None if query.is_broadcast => known.claim.hear_probe(now),
+                    None => known.claim.hear_standby(query.sender_mac),
+                    Some(_) => {}
                 }
             }
             Message::Claim(address, machine) if machine != own && self.addresses.contains_key(&address) => {

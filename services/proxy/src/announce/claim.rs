@@ -4,7 +4,10 @@
 //! somebody has it, in the same way as any neighbor would, and take over when no answer comes. So the API takes no part
 //! in a takeover.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use super::packet::Mac;
 
@@ -26,6 +29,11 @@ const ANNOUNCE_AGAIN_AFTER: [Duration; 3] =
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(10);
 /// Between two announcements against another machine's claim.
 const DEFEND_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a node with new endpoints leaves the address to others. A pod without a readiness probe is ready before it
+/// listens, and would get all connections.
+const PREEMPT_DELAY: Duration = Duration::from_secs(30);
+/// How many other nodes to remember for an address.
+const PEERS_MAX: usize = 128;
 /// Nodes agree within this time. Another machine that still claims the address is none of them.
 const CONFLICT_AFTER: Duration = Duration::from_secs(20);
 /// Claims with more time between them are not one conflict.
@@ -66,6 +74,10 @@ pub struct Claim {
     announcements: usize,
     /// The first claim against this node's own.
     contested_at: Option<Instant>,
+    /// Machines that have shown themselves to be nodes.
+    peers: BTreeSet<Mac>,
+    /// Until then this node takes the address only if nobody answers for it.
+    preempt_at: Instant,
 }
 
 impl Claim {
@@ -80,6 +92,8 @@ impl Claim {
             announce_at: now,
             announcements: 0,
             contested_at: None,
+            peers: BTreeSet::new(),
+            preempt_at: now,
         }
     }
 
@@ -88,15 +102,26 @@ impl Claim {
         self.is_held
     }
 
+    /// Notes whether this node has endpoints, and whether other candidates have, where only those can serve the address.
+    pub fn set_endpoints(&mut self, has_own: bool, has_others: bool, now: Instant) {
+        if !has_others {
+            self.preempt_at = now;
+        } else if !has_own {
+            self.preempt_at = now + PREEMPT_DELAY;
+        }
+    }
+
     /// Sets this node's place among the candidates. `is_current` tells whether it knows the cluster's present state.
     ///
-    /// A holder that is no longer the first goes on until the first one claims the address.
+    /// A holder that is no longer the first goes on until the first one claims the address. A first one whose endpoints
+    /// are new acts as the last standby.
     pub fn set_rank(&mut self, rank: Option<usize>, is_current: bool, now: Instant) {
         if self.rank.is_none() {
             self.heard_at = now;
         }
-        self.rank = rank;
-        match rank {
+        let is_delayed = rank == Some(0) && !self.is_held && now < self.preempt_at;
+        self.rank = if is_delayed { Some(STANDBYS) } else { rank };
+        match self.rank {
             None => self.is_held = false,
             Some(0) if is_current && !self.is_held => self.take(now),
             Some(_) => {}
@@ -118,6 +143,9 @@ impl Claim {
         if quiet_for > CONFLICT_PAUSE_MAX {
             self.contested_at = None;
         }
+        if self.peers.contains(&machine) {
+            return Reaction::None;
+        }
         let contested_at = *self.contested_at.get_or_insert(now);
         if now.duration_since(contested_at) < CONFLICT_AFTER {
             return Reaction::None;
@@ -131,6 +159,15 @@ impl Claim {
         if self.is_held {
             self.defend(now);
         }
+    }
+
+    /// A machine probes this node alone, as only standbys do: one that wants the address for itself asks all (RFC 5227).
+    pub fn hear_standby(&mut self, machine: Mac) {
+        // Those that still exist ask again.
+        if self.peers.len() >= PEERS_MAX {
+            self.peers.clear();
+        }
+        self.peers.insert(machine);
     }
 
     /// Announces the address again, as after a change of the interface.

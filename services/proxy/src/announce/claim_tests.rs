@@ -193,6 +193,55 @@ fn a_machine_that_is_no_node_is_reported_and_not_given_way() {
     assert_eq!(claim.hear_claim(mac(9), true, start + seconds(3600.0)), Reaction::None, "that was long ago");
 }
 
+/// As when the holder is short of CPU time, and answers late.
+#[test]
+fn a_standby_that_takes_over_again_and_again_is_no_conflict() {
+    let start = Instant::now();
+    let mut claim = Claim::new(start);
+    claim.set_rank(Some(0), true, start);
+    claim.hear_standby(mac(1));
+    for at in 0..4 {
+        assert_eq!(claim.hear_claim(mac(1), true, start + seconds(15.0) * at), Reaction::None);
+    }
+    assert_eq!(claim.hear_claim(mac(9), true, start + seconds(60.0)), Reaction::None);
+    assert_eq!(claim.hear_claim(mac(9), true, start + seconds(90.0)), Reaction::Conflict);
+}
+
+/// Three nodes, just after the first one's pod was replaced.
+fn with_new_endpoints() -> Segment {
+    let mut segment = Segment::new(3);
+    for has_own in [false, true] {
+        segment.nodes[0].is_ready = has_own;
+        segment.nodes[0].claim.set_endpoints(has_own, true, segment.now);
+        segment.rank();
+        segment.run(seconds(5.0));
+        assert_eq!((segment.holders(), segment.without), (vec![1], Duration::ZERO));
+    }
+    segment
+}
+
+#[test]
+fn a_node_with_new_endpoints_takes_the_address_after_a_delay() {
+    let mut segment = with_new_endpoints();
+    segment.run(PREEMPT_DELAY);
+    segment.rank();
+    segment.run(seconds(1.0));
+    assert_eq!((segment.holders(), segment.without), (vec![0], Duration::ZERO));
+}
+
+#[test]
+fn a_node_with_new_endpoints_comes_after_the_others_and_does_not_wait_if_there_are_none() {
+    let mut segment = with_new_endpoints();
+    segment.nodes[1].is_ready = false;
+    segment.rank();
+    segment.run(seconds(3.0));
+    assert_eq!(segment.holders(), [2]);
+    segment.nodes[2].is_ready = false;
+    segment.nodes[0].claim.set_endpoints(true, false, segment.now);
+    segment.rank();
+    assert_eq!(segment.holders(), [0]);
+}
+
 #[derive(Clone, Copy, Debug)]
 enum Event {
     Power(usize, bool),

@@ -34,7 +34,7 @@ const SHARED: &[&str] = &["ReadWriteMany", "ReadOnlyMany"];
 pub struct Snapshot {
     /// None once it is deleted.
     pub volume: Option<Arc<PersistentVolume>>,
-    /// Its driver attaches volumes. Otherwise attachments are left from when it did, and no mount depends on them.
+    /// Its driver attaches volumes. Otherwise attachments are left from when it did, and go even if they are in use.
     pub is_attachable: bool,
     /// Pods on nodes that need the volume attached.
     pub pods: Vec<Arc<Pod>>,
@@ -135,6 +135,11 @@ fn refuse(snapshot: &Snapshot, volume: &PersistentVolume, site: &Site) -> Vec<Ac
     site.pods.iter().map(|pod| Action::event(&***pod, WARNING, reason::FAILED_ATTACH_VOLUME, message.clone())).collect()
 }
 
+fn answer_deadline(attachment: &VolumeAttachment, now: Timestamp) -> Timestamp {
+    let created = attachment.meta().creation_timestamp.and_then(|time| Timestamp::from_second(time.seconds).ok());
+    later(created.unwrap_or(now), ANSWER_MAX)
+}
+
 /// A volume that pods need: once it is attached, the kubelet is told.
 fn report(
     volume: &PersistentVolume,
@@ -143,8 +148,7 @@ fn report(
     attachment: &VolumeAttachment,
     now: Timestamp,
 ) -> Vec<Action> {
-    let created = attachment.meta().creation_timestamp.and_then(|time| Timestamp::from_second(time.seconds).ok());
-    let late_at = later(created.unwrap_or(now), ANSWER_MAX);
+    let late_at = answer_deadline(attachment, now);
     let status = attachment.status.clone().unwrap_or_default();
     let name = &volume.meta().name;
     let (r#type, reason, message) = match status.attach_error {
@@ -181,6 +185,12 @@ fn detach(
     site: &Site,
     attachment: &VolumeAttachment,
 ) -> Option<Action> {
+    // The driver's pods may be older than its CSIDriver, and still need a new attachment to mount. Kubernetes, too, lets an
+    // attach finish, and `findAndRemoveDeletedPods` sees the change up to a minute later.
+    let kept_until = answer_deadline(attachment, snapshot.now);
+    if !snapshot.is_attachable && snapshot.now < kept_until {
+        return Some(Action::WakeAt(kept_until));
+    }
     let is_ready = site.node.is_some_and(|node| ready_status(node) == Some(condition::TRUE));
     let force_at = later(snapshot.unneeded.get(site.name).copied().unwrap_or(snapshot.now), FORCE_AFTER);
     let is_forced = site.node.is_some_and(is_out_of_service) || !is_ready && force_at <= snapshot.now;

@@ -168,6 +168,16 @@ fn attachments_go_once_their_driver_says_that_it_needs_none() {
     check(plan(&Snapshot { is_attachable: false, ..before }), expect!["delete volumeattachment/csi-n1\n"]);
 }
 
+#[test]
+fn a_new_attachment_has_time_to_be_mounted_although_its_driver_needs_none() {
+    for is_attached in [false, true] {
+        let mut new = attachment("n1", is_attached);
+        new.meta_mut().creation_timestamp = Some(ago(60));
+        let before = snapshot(disk("ReadWriteOnce"), &[], vec![new], vec![node("n1", "True", false, false)]);
+        check(plan(&Snapshot { is_attachable: false, ..before }), expect!["wake at 1970-01-12T13:47:40Z\n"]);
+    }
+}
+
 /// Nobody else could get the volume of a machine that has burnt down.
 #[test]
 fn a_lost_node_loses_its_volumes_after_a_time_or_on_request() {

@@ -372,6 +372,20 @@ mod tests {
     }
 
     #[test]
+    fn resources_of_the_whole_pod_are_reported_once_its_containers_have_them() {
+        let mut fixture = pod(&["a"]).sandbox().running("a");
+        fixture.spec().resources = requirements("1", "64Mi");
+        let spec = fixture.pod.spec.clone().unwrap();
+        fixture.state.containers[0].resources = Some(container_resources(&spec, &spec.containers[0], 1));
+        let limit = |fixture: &PodFixture| status(&fixture.pod).resources.as_ref().unwrap().limits["memory"].value();
+        fixture = fixture.status_reported();
+        fixture.spec().resources = requirements("1", "32Mi");
+        fixture = fixture.status_reported();
+        assert_eq!(limit(&fixture), 64 << 20);
+        assert_eq!(limit(&fixture.after_plan(1).status_reported()), 32 << 20);
+    }
+
+    #[test]
     fn events_have_the_resources_of_all_containers() {
         let message = event_message(&running(&[]).pod, "started", "");
         let resources = r#"{"limits":{"cpu":"100m","memory":"64Mi"},"requests":{"cpu":"100m","memory":"64Mi"}}"#;

@@ -77,7 +77,11 @@ pub fn status(snapshot: &Snapshot) -> PodStatus {
         nominated_node_name: known.nominated_node_name.clone(),
         ..known.clone()
     };
-    status.resources = Some(status_resources::of_pod(snapshot.pod, &status, phase == RUNNING));
+    // The pod has its own new resources only once its containers have theirs.
+    let is_resizing = spec.resources.is_some() && resize::progress(snapshot).is_some();
+    if !is_resizing || status.resources.is_none() {
+        status.resources = Some(status_resources::of_pod(snapshot.pod, &status, phase == RUNNING));
+    }
     status.conditions = conditions(snapshot, &status);
     status
 }

@@ -1,5 +1,7 @@
 //! Exec and attach.
 
+use std::time::Duration;
+
 use bollard::{
     Docker as Engine,
     container::LogOutput,
@@ -7,9 +9,15 @@ use bollard::{
     query_parameters::{AttachContainerOptions, InspectContainerOptions, ResizeContainerTTYOptions},
 };
 use futures::{Stream, StreamExt};
+use tokio::time::{sleep, timeout};
 
 use super::convert::runtime_error;
 use crate::runtime::{Error, ExecResult, Output, Session, SessionId, Streams};
+
+/// How long Docker may take to start a command, or to tell its exit code, beside the command's own time.
+const DELAY_MAX: Duration = Duration::from_secs(30);
+/// How often Docker is asked whether a command has started.
+const START_POLL: Duration = Duration::from_millis(100);
 
 fn output(chunk: Result<LogOutput, bollard::errors::Error>) -> Result<Output, Error> {
     chunk.map_err(runtime_error).map(|chunk| match chunk {
@@ -61,16 +69,45 @@ pub async fn attach(engine: &Engine, id: &str, streams: &Streams) -> Result<Sess
     })
 }
 
-/// Waits for the command to finish. Keeps only the beginning of its output.
-pub async fn collect(engine: &Engine, session: &mut Session) -> Result<ExecResult, Error> {
+/// Waits for the command to finish, at most for `limit` after its start. Keeps only the beginning of its output.
+pub async fn collect(engine: &Engine, session: &mut Session, limit: Duration) -> Result<ExecResult, Error> {
     const KEPT_BYTES_MAX: usize = 10 * 1024;
-    let mut output = Vec::new();
-    while let Some(chunk) = session.output.next().await {
-        let (Output::Stdout(bytes) | Output::Stderr(bytes)) = chunk?;
-        let remaining = KEPT_BYTES_MAX - output.len();
-        output.extend_from_slice(&bytes[..bytes.len().min(remaining)]);
+    let (chunks, id) = (&mut session.output, &session.id);
+    let read = async move {
+        let mut output = Vec::new();
+        while let Some(chunk) = chunks.next().await {
+            let (Output::Stdout(bytes) | Output::Stderr(bytes)) = chunk?;
+            let remaining = KEPT_BYTES_MAX - output.len();
+            output.extend_from_slice(&bytes[..bytes.len().min(remaining)]);
+        }
+        Ok::<Vec<u8>, Error>(output)
+    };
+    let output = tokio::select! {
+        biased;
+        output = read => output?,
+        () = overdue(Box::pin(started(engine, id)), limit) => return Err(Error::Timeout { what: "the command", limit }),
+    };
+    let code = timeout(DELAY_MAX, exit_code(engine, id)).await;
+    let code = code.map_err(|_| Error::Unavailable(format!("no exit code within {DELAY_MAX:?}")))??;
+    Ok(ExecResult { exit_code: code, output })
+}
+
+/// Ends when a command's time is up. It counts from the start of the process, as in containerd's `execInternal`.
+async fn overdue(start: impl Future<Output = ()>, limit: Duration) {
+    let _ = timeout(DELAY_MAX, start).await;
+    sleep(limit).await;
+}
+
+/// Ends once the command has a process, or will get none. Docker answers the call that starts it before that.
+async fn started(engine: &Engine, session: &SessionId) {
+    let SessionId::Exec(exec) = session else { return };
+    loop {
+        sleep(START_POLL).await;
+        let Ok(found) = engine.inspect_exec(exec).await else { return };
+        if found.pid != Some(0) || found.exit_code.is_some() {
+            return;
+        }
     }
-    Ok(ExecResult { exit_code: exit_code(engine, &session.id).await?, output })
 }
 
 /// Kills a command that timed out. Docker would leave it running, and each further probe would start another.
@@ -106,4 +143,18 @@ pub async fn exit_code(engine: &Engine, session: &SessionId) -> Result<i32, Erro
         }
     };
     Ok(code.and_then(|code| i32::try_from(code).ok()).unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_start_does_not_count_as_the_time_of_the_command() {
+        for (start, expected) in [(0, 5), (8, 13), (1000, 35)] {
+            let began = tokio::time::Instant::now();
+            overdue(sleep(Duration::from_secs(start)), Duration::from_secs(5)).await;
+            assert_eq!(began.elapsed().as_secs(), expected);
+        }
+    }
 }

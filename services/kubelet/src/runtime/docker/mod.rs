@@ -555,22 +555,17 @@ impl Runtime for Docker {
 
     async fn exec_wait(&self, id: &str, command: &[String], limit: Duration) -> Result<ExecResult, Error> {
         let streams = Streams { stdout: true, stderr: true, ..Default::default() };
-        // A deadline could overflow: the limit of a hook is the pod's grace period, which may be very long.
-        let began = tokio::time::Instant::now();
         let start = exec::exec(&self.engine, id, command, &streams);
         let started = tokio::time::timeout(limit, start).await;
         let mut session =
             started.map_err(|_| Error::Unavailable(format!("no command was started within {limit:?}")))??;
-        let left = limit.saturating_sub(began.elapsed());
-        match tokio::time::timeout(left, exec::collect(&self.engine, &mut session)).await {
-            Ok(result) => result,
-            Err(_) => {
-                // Do not wait for an engine that hangs.
-                let kill = exec::kill(&self.engine, id, &session.id);
-                let _ = tokio::time::timeout(KILL_TIMEOUT, kill).await;
-                Err(Error::Timeout { what: "the command", limit })
-            }
+        let result = exec::collect(&self.engine, &mut session, limit).await;
+        if matches!(result, Err(Error::Timeout { .. })) {
+            // Do not wait for an engine that hangs.
+            let kill = exec::kill(&self.engine, id, &session.id);
+            let _ = tokio::time::timeout(KILL_TIMEOUT, kill).await;
         }
+        result
     }
 
     async fn stats(&self, id: &str) -> Result<Stats, Error> {

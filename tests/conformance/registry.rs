@@ -11,14 +11,21 @@ use tests::machines::Testbed;
 /// Registries that the specs' images come from.
 const HOSTS: [&str; 4] = ["registry.k8s.io", "gcr.io", "k8s.gcr.io", "quay.io"];
 
-/// Starts them. All nodes share one folder of images. Docker needs no certificate from a registry at a loopback
-/// address.
+/// Starts them. All nodes share one folder of images. Docker accepts any certificate from a registry at a loopback
+/// address. Port 80 stays free for the specs' pods with `hostNetwork`.
 pub fn start(testbed: &mut Testbed, nodes: &[&str], folder: &Path) {
     fs::create_dir_all(folder).unwrap();
+    let (certificate, key) = (testbed.folder().join("registry.crt"), testbed.folder().join("registry.key"));
+    let signed = rcgen::generate_simple_self_signed(HOSTS.map(String::from)).unwrap();
+    fs::write(&certificate, signed.cert.pem()).unwrap();
+    fs::write(&key, signed.signing_key.serialize_pem()).unwrap();
     let config = testbed.folder().join("registry.yml");
     let text = format!(
-        "version: 0.1\nlog: {{level: warn, accesslog: {{disabled: true}}}}\nstorage:\n  filesystem: {{rootdirectory: {}}}\nhttp: {{addr: \"127.0.0.1:80\"}}\n",
-        folder.display()
+        "version: 0.1\nlog: {{level: warn, accesslog: {{disabled: true}}}}\nstorage:\n  filesystem: {{rootdirectory: {}}}\n\
+         http:\n  addr: \"127.0.0.1:443\"\n  tls: {{certificate: {}, key: {}}}\n",
+        folder.display(),
+        certificate.display(),
+        key.display()
     );
     fs::write(&config, text).unwrap();
     let hosts = format!("127.0.0.1 localhost {}\n", HOSTS.join(" "));

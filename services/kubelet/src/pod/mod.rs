@@ -14,7 +14,7 @@ pub mod resources;
 pub mod runtime_config;
 pub mod security;
 pub mod snapshot;
-mod start_order;
+pub mod start_order;
 pub mod status;
 pub mod status_change;
 mod status_resources;

@@ -3,7 +3,9 @@
 //! Kubernetes starts them one after the other, each with its postStart hook, and service meshes hold back the application
 //! with a hook of their proxy. Where no hook can tell the order, containers start side by side here.
 
-use proto::k8s::core::v1::Container as ContainerSpec;
+use std::collections::BTreeSet;
+
+use proto::k8s::core::v1::{Container as ContainerSpec, Pod};
 
 use super::{plan::Action, snapshot::Snapshot, status::has_post_start};
 use crate::runtime::Sandbox;
@@ -30,8 +32,15 @@ pub fn hold_back(snapshot: &Snapshot, sandbox: &Sandbox, actions: &mut Vec<Actio
     }
 }
 
+/// Whether another container is being started. Probes that can stop this one begin after that, since the other may serve
+/// them. Kubernetes' `doProbe` learns of a container only once `SyncPod` has started all.
+pub fn is_other_starting(pod: &Pod, starting: &BTreeSet<String>, name: &str) -> bool {
+    objects::pod::containers(pod).any(|other| other.name != name && starting.contains(&other.name))
+}
+
 #[cfg(test)]
 mod tests {
+    use super::is_other_starting;
     use crate::pod::{
         fixture::{PodFixture, pod},
         snapshot::{FailureReason, Target},
@@ -62,6 +71,13 @@ mod tests {
         let no_image = with_hook("a").failed("a", FailureReason::ImagePull, "no such image", 99);
         assert_eq!(no_image.plan(), "wake at 104\nstart b 0 after 0\nstart c 0 after 0");
         assert_eq!(with_hook("a").exited("a", 137).plan(), "start a 1 after 1\nstart b 0 after 0\nstart c 0 after 0");
+    }
+
+    #[test]
+    fn probes_wait_for_the_start_of_other_containers_but_not_of_ephemeral_ones() {
+        let fixture = pod(&["a", "b"]).ephemeral("debug");
+        let waits = |starting: &str| is_other_starting(&fixture.pod, &[starting.to_owned()].into(), "a");
+        assert_eq!(["a", "b", "debug"].map(waits), [false, true, false]);
     }
 
     #[test]

@@ -38,7 +38,7 @@ use crate::{
         plan::{self, Action},
         resize::{self, PendingResize},
         snapshot::{self, Failure, FailureReason, ProbeResult, ProbeResults, Snapshot, Target, restart_policy},
-        status,
+        start_order, status,
         status_change::{StatusChange, is_current, status_change},
     },
     probe::{ProbeKind, ProbeTarget, ProbeUpdate},
@@ -729,8 +729,8 @@ impl Worker {
             let wanted =
                 if is_started { &[ProbeKind::Liveness, ProbeKind::Readiness][..] } else { &[ProbeKind::Startup][..] };
             let is_in_post_start = status::has_post_start(spec) && self.starting.contains(&spec.name);
-            let is_enabled =
-                |kind: &ProbeKind| kind.of(spec).is_some() && (!is_deleted || *kind == ProbeKind::Readiness);
+            let may_stop = !is_deleted && !start_order::is_other_starting(&self.pod, &self.starting, &spec.name);
+            let is_enabled = |kind: &ProbeKind| kind.of(spec).is_some() && (may_stop || *kind == ProbeKind::Readiness);
             for kind in wanted.iter().copied().filter(|kind| !is_in_post_start && is_enabled(kind)) {
                 self.probe_tasks.entry((id.to_owned(), kind)).or_insert_with(|| {
                     let subject = ProbeTarget { container: spec.clone(), id: id.to_owned(), ip };

@@ -13,7 +13,7 @@ const PASSED: &str = "passed";
 const FAILED: &str = "failed";
 /// The spec found that it lacks something, such as a cloud or SSH.
 const SKIPPED: &str = "skipped";
-/// The time was over before its turn, or its cluster broke.
+/// The time was over before its end, or its cluster broke.
 const NOT_REACHED: &str = "not reached";
 
 /// Failure messages are cut to this length in the table.
@@ -209,6 +209,8 @@ fn outcome(spec: &Value) -> (String, Outcome) {
     let result = [PASSED, SKIPPED].into_iter().find(|result| spec["State"] == *result).unwrap_or(FAILED);
     let message =
         spec["Failure"]["Message"].as_str().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
+    // Ginkgo has one state for the end of a spec's own time and of the run's.
+    let result = if message == "A suite timeout occurred" { NOT_REACHED } else { result };
     let outcome = Outcome {
         result: result.to_owned(),
         file: file.to_owned(),
@@ -243,6 +245,8 @@ mod tests {
         let page = planned.summary(&[], &left_out);
         assert!(page.contains("| **0** | **0** | **0** |") && page.contains("2 more specs were not reached"));
         assert!(page.contains(": 1 that need `ssh`."));
+        let cut_off = REPORT.replace(r"timed\n out", "A suite timeout occurred");
+        assert_eq!(Results::of_report(&cut_off.parse().unwrap()).not_reached(), 1);
         assert!(!results().summary(&[], &left_out).contains("incomplete"));
     }
 

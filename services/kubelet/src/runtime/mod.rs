@@ -564,8 +564,8 @@ pub trait Runtime: Send + Sync + 'static {
     /// The exit code of a finished session.
     async fn exit_code(&self, session: &SessionId) -> Result<i32, Error>;
 
-    /// Runs a command to its end. Kills it once it has run for `limit`. A runtime that does not even accept it within
-    /// `limit` counts as unavailable.
+    /// Runs a command to its end. Kills it once it has run for `limit`. A runtime that does not even accept it in time
+    /// counts as unavailable.
     async fn exec_wait(&self, id: &str, command: &[String], limit: Duration) -> Result<ExecResult, Error>;
 
     async fn stats(&self, id: &str) -> Result<Stats, Error>;

@@ -15,7 +15,7 @@ use super::convert::runtime_error;
 use crate::runtime::{Error, ExecResult, Output, Session, SessionId, Streams};
 
 /// How long Docker may take to start a command, or to tell its exit code, beside the command's own time.
-const DELAY_MAX: Duration = Duration::from_secs(30);
+pub const DELAY_MAX: Duration = Duration::from_secs(30);
 /// How often Docker is asked whether a command has started.
 const START_POLL: Duration = Duration::from_millis(100);
 

@@ -556,9 +556,9 @@ impl Runtime for Docker {
     async fn exec_wait(&self, id: &str, command: &[String], limit: Duration) -> Result<ExecResult, Error> {
         let streams = Streams { stdout: true, stderr: true, ..Default::default() };
         let start = exec::exec(&self.engine, id, command, &streams);
-        let started = tokio::time::timeout(limit, start).await;
-        let mut session =
-            started.map_err(|_| Error::Unavailable(format!("no command was started within {limit:?}")))??;
+        let started = tokio::time::timeout(exec::DELAY_MAX, start).await;
+        let mut session = started
+            .map_err(|_| Error::Unavailable(format!("no command was started within {:?}", exec::DELAY_MAX)))??;
         let result = exec::collect(&self.engine, &mut session, limit).await;
         if matches!(result, Err(Error::Timeout { .. })) {
             // Do not wait for an engine that hangs.

@@ -57,8 +57,22 @@ pub enum Outcome<'a> {
     Started,
     Done(Amount),
     Failed(&'a Status),
+    /// It has failed again, and the claim asks for another size by now.
+    Abandoned(&'a Status),
     /// The file system of a local volume did not grow.
     FailedLocally(&'a str),
+}
+
+/// The outcome of a driver's final error for `size`. The resizer takes up another size only after an infeasible one. Follows
+/// `runPreCheck`.
+pub fn failure<'a>(claim: &PersistentVolumeClaim, size: Amount, error: &'a Status) -> Outcome<'a> {
+    let status = claim.status.as_ref();
+    let has_failed = status.is_some_and(|status| condition::is_true(&status.conditions, condition::NODE_RESIZE_ERROR));
+    if has_failed && requested(claim).value() != size.value() {
+        Outcome::Abandoned(error)
+    } else {
+        Outcome::Failed(error)
+    }
 }
 
 /// Reports a step of a resize in the status of a claim.
@@ -105,6 +119,10 @@ fn apply(mut status: PersistentVolumeClaimStatus, outcome: Outcome, now: Time) -
             if matches!(error.code(), Code::InvalidArgument | Code::OutOfRange | Code::NotFound) {
                 states.insert(STORAGE.to_owned(), INFEASIBLE.to_owned());
             }
+            condition::set(&mut status.conditions, node_error(&explain(error)), now);
+        }
+        Outcome::Abandoned(error) => {
+            states.insert(STORAGE.to_owned(), INFEASIBLE.to_owned());
             condition::set(&mut status.conditions, node_error(&explain(error)), now);
         }
         Outcome::FailedLocally(why) => {
@@ -184,6 +202,17 @@ mod tests {
         let mut exempt = grown("ReadWriteMany");
         exempt.meta_mut().annotations.insert(NOT_REQUIRED.into(), "true".into());
         assert_eq!(size_due(&exempt, gibibytes(1)), None);
+    }
+
+    #[test]
+    fn a_size_that_keeps_failing_is_given_up_once_the_claim_asks_for_another() {
+        let (mut claim, error) = (claim("ReadWriteOnce", IN_PROGRESS), Status::permission_denied("no"));
+        for (size, expected) in [(9, IN_PROGRESS), (2, IN_PROGRESS), (9, INFEASIBLE)] {
+            let outcome = failure(&claim, gibibytes(size), &error);
+            let status = apply(claim.status.take().unwrap(), outcome, Time::default());
+            assert_eq!(status.allocated_resource_statuses[STORAGE], expected);
+            claim.status = Some(status);
+        }
     }
 
     #[test]

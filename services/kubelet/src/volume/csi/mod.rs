@@ -483,7 +483,7 @@ impl CsiVolumes {
                     self.grown_later.lock().insert(id);
                 }
                 if is_final(&status) {
-                    expansion::report(&self.client, claim, Outcome::Failed(&status)).await?;
+                    expansion::report(&self.client, claim, expansion::failure(claim, size, &status)).await?;
                 }
                 return Err(explain(&status));
             }

@@ -15,5 +15,5 @@ for _ in $(seq 400); do
     sleep 0.05
 done
 # Loop devices belong to no namespace, and would keep the space of their files.
-find "$folder/disks" -type f -exec losetup --noheadings --output NAME --associated {} \; 2>/dev/null | xargs -r losetup --detach
+find "$folder/disks" -type f -print0 2>/dev/null | xargs -0rn1 losetup --noheadings --output NAME --associated | xargs -r losetup --detach
 rm -rf "$folder"

@@ -71,8 +71,9 @@ impl Results {
         results
     }
 
-    /// Fails if the suite could not start.
+    /// Fails if the suite could not start, or lost its report.
     pub fn of_run(report: &Value) -> anyhow::Result<Self> {
+        anyhow::ensure!(specs(report).next().is_some(), "a process of ginkgo crashed; only log.txt has the results");
         let results = Self::of_report(report);
         match specs(report).find(|spec| spec["State"] == FAILED) {
             Some(setup) if results.0.is_empty() => anyhow::bail!("{}", setup["Failure"]["Message"]),
@@ -266,6 +267,7 @@ mod tests {
             serde_json::json!({"LeafNodeType": "BeforeSuite", "State": "failed", "Failure": {"Message": "no nodes"}});
         let error = Results::of_run(&serde_json::json!([{"SpecReports": [setup]}])).unwrap_err();
         assert!(error.to_string().contains("no nodes"));
+        assert!(Results::of_run(&serde_json::json!([])).is_err());
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::known::{self, Kind, Known};
 const PASSED: &str = "passed";
 const FAILED: &str = "failed";
 /// The spec found that it lacks something, such as a cloud or SSH.
-const SKIPPED: &str = "skipped";
+const NOT_APPLICABLE: &str = "skipped";
 /// The time was over before its end, or its cluster broke.
 const NOT_REACHED: &str = "not reached";
 
@@ -157,7 +157,7 @@ impl Results {
     /// How many of some specs passed, failed and skipped themselves.
     fn counts(&self, is_meant: impl Fn(&str, &Outcome) -> bool) -> [usize; 3] {
         let count = |result| self.0.iter().filter(|(name, it)| it.result == result && is_meant(name, it)).count();
-        [PASSED, FAILED, SKIPPED].map(count)
+        [PASSED, FAILED, NOT_APPLICABLE].map(count)
     }
 
     /// The numbers by group, and the names of the specs that failed.
@@ -198,7 +198,7 @@ fn specs(report: &Value) -> impl Iterator<Item = &Value> {
 /// One that was not selected is "skipped", too, but gives no reason.
 fn was_tried(spec: &Value) -> bool {
     let has_reason = spec["Failure"]["Message"].as_str().is_some_and(|message| !message.is_empty());
-    spec["LeafNodeType"] == "It" && spec["State"] != "pending" && (spec["State"] != SKIPPED || has_reason)
+    spec["LeafNodeType"] == "It" && spec["State"] != "pending" && (spec["State"] != NOT_APPLICABLE || has_reason)
 }
 
 fn outcome(spec: &Value) -> (String, Outcome) {
@@ -207,7 +207,7 @@ fn outcome(spec: &Value) -> (String, Outcome) {
         containers.chain([&spec["LeafNodeText"]]).filter_map(Value::as_str).filter(|text| !text.is_empty()).collect();
     let place = spec["LeafNodeLocation"]["FileName"].as_str().unwrap_or_default();
     let file = place.split_once("test/e2e/").map_or(place, |(_, file)| file);
-    let result = [PASSED, SKIPPED].into_iter().find(|result| spec["State"] == *result).unwrap_or(FAILED);
+    let result = [PASSED, NOT_APPLICABLE].into_iter().find(|result| spec["State"] == *result).unwrap_or(FAILED);
     let message =
         spec["Failure"]["Message"].as_str().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
     // Ginkgo has one state for the end of a spec's own time and of the run's.

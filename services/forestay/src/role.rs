@@ -17,7 +17,10 @@ use process_runtime::{
 };
 use proto::forestay::cluster::v1::{cluster_server::ClusterServer, revocations_server::RevocationsServer};
 use rustls::ServerConfig;
-use tokio::{net::TcpListener, sync::Semaphore};
+use tokio::{
+    net::TcpListener,
+    sync::{Semaphore, watch},
+};
 use tonic::{service::Routes, transport::Channel};
 
 use crate::{
@@ -109,7 +112,10 @@ impl Role {
 /// What the roles of one process share: settings, certificates, and connections to the masters.
 #[derive(Clone)]
 pub struct ProcessContext {
+    /// As they were when the process started.
     pub settings: Arc<Settings>,
+    /// With the changes since then. What follows a change without a restart subscribes here.
+    pub current: watch::Sender<Arc<Settings>>,
     /// The store member, if it runs in this process.
     pub store: Option<raft_store::Member>,
     /// The masters, updated as they join and leave; absent: those of `--server`.
@@ -123,8 +129,10 @@ pub struct ProcessContext {
 
 impl ProcessContext {
     pub fn new(settings: Settings) -> Self {
+        let settings = Arc::new(settings);
         Self {
-            settings: Arc::new(settings),
+            current: watch::Sender::new(settings.clone()),
+            settings,
             store: None,
             servers: None,
             pod_api_proxy: None,

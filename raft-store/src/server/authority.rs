@@ -10,6 +10,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use process_runtime::hpack;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
@@ -18,12 +19,6 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 const FRAME_HEAD: usize = 9;
 const HEADERS: u8 = 1;
-const PADDED: u8 = 8;
-const WITH_PRIORITY: u8 = 0x20;
-
-/// HPACK: a literal `:authority` with incremental indexing, and the Huffman flag (RFC 7541).
-const AUTHORITY: u8 = 0x41;
-const HUFFMAN: u8 = 0x80;
 
 /// The Huffman code of a URL scheme and its replacement.
 struct Scheme {
@@ -103,8 +98,7 @@ impl Frames {
                 Frames::Payload { left, headers } => {
                     let len = bytes.len().min(*left);
                     if let Some(flags) = headers.take() {
-                        let before = usize::from(flags & PADDED != 0) + if flags & WITH_PRIORITY != 0 { 5 } else { 0 };
-                        bytes[..len].get_mut(before..).and_then(authority).map(replace_scheme);
+                        authority(flags, &mut bytes[..len]).map(replace_scheme);
                     }
                     *left -= len;
                     if *left == 0 {
@@ -130,54 +124,10 @@ fn replace_scheme(text: &mut [u8]) {
     }
 }
 
-/// The `:authority` value of a header block, if it is Huffman-coded.
-fn authority(block: &mut [u8]) -> Option<&mut [u8]> {
-    let mut at = 0;
-    loop {
-        let first = *block.get(at)?;
-        if first == AUTHORITY {
-            let is_huffman = block.get(at + 1)? & HUFFMAN != 0;
-            let (len, begin) = integer(block, at + 1, 7)?;
-            return if is_huffman { block.get_mut(begin..begin.checked_add(len)?) } else { None };
-        }
-        // Indexed field, literal with incremental indexing, table size update, other literals.
-        let (bits, is_literal) = match first {
-            0x80.. => (7, false),
-            0x40.. => (6, true),
-            0x20.. => (5, false),
-            _ => (4, true),
-        };
-        let (name, mut next) = integer(block, at, bits)?;
-        if is_literal && name == 0 {
-            next = after_text(block, next)?;
-        }
-        at = if is_literal { after_text(block, next)? } else { next };
-    }
-}
-
-fn after_text(block: &[u8], at: usize) -> Option<usize> {
-    let (len, begin) = integer(block, at, 7)?;
-    begin.checked_add(len)
-}
-
-/// Decodes an HPACK integer with an N-bit prefix. Returns it and the offset after it.
-fn integer(block: &[u8], mut at: usize, bits: u32) -> Option<(usize, usize)> {
-    let most = (1usize << bits) - 1;
-    let mut number = usize::from(*block.get(at)?) & most;
-    at += 1;
-    if number < most {
-        return Some((number, at));
-    }
-    // A larger number would exceed any frame.
-    for shift in [0, 7, 14, 21] {
-        let byte = *block.get(at)?;
-        at += 1;
-        number += usize::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Some((number, at));
-        }
-    }
-    None
+/// The `:authority` value of a HEADERS frame, if it is Huffman-coded.
+fn authority(flags: u8, payload: &mut [u8]) -> Option<&mut [u8]> {
+    let found = hpack::authority(flags, payload).filter(|found| payload[found.head] & hpack::HUFFMAN != 0)?;
+    payload.get_mut(found.bytes)
 }
 
 impl<T: AsyncRead + Unpin> AsyncRead for UrlAuthority<T> {
@@ -277,7 +227,7 @@ mod tests {
         // Truncated header blocks must not panic.
         for len in 0..BLOCK.len() - 1 {
             let mut cut = BLOCK[..len].to_vec();
-            authority(&mut cut).map(replace_scheme);
+            authority(0, &mut cut).map(replace_scheme);
             assert_eq!(cut, BLOCK[..len]);
         }
     }

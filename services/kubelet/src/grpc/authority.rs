@@ -6,6 +6,7 @@ use std::io;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use process_runtime::hpack;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio_util::{
     codec::{FramedRead, LengthDelimitedCodec},
@@ -16,11 +17,6 @@ use tokio_util::{
 const PREFACE_BYTES: usize = 24;
 const FRAME_HEAD_BYTES: u8 = 9;
 const HEADERS: u8 = 1;
-const PADDED: u8 = 0x08;
-const PRIORITY: u8 = 0x20;
-// RFC 7541.
-const AUTHORITY_INDEX: usize = 1;
-const HUFFMAN: u8 = 0x80;
 
 /// The server's end of an HTTP/2 connection, on which requests have a valid authority that means nothing.
 pub fn ignored(socket: impl AsyncRead + AsyncWrite + Send + 'static) -> impl AsyncRead + AsyncWrite + Send + Unpin {
@@ -43,49 +39,11 @@ pub fn ignored(socket: impl AsyncRead + AsyncWrite + Send + 'static) -> impl Asy
 /// Overwrites the authority of a frame; `None` if it spells none out.
 fn overwrite(frame: &mut [u8]) -> Option<()> {
     let [_, _, _, HEADERS, flags, ..] = *frame else { return None };
-    let has = |flag: u8| usize::from(flags & flag != 0);
-    let mut at = usize::from(FRAME_HEAD_BYTES) + has(PADDED) + 5 * has(PRIORITY);
-    loop {
-        let (mask, has_value) = match *frame.get(at)? {
-            0x80.. => (0x7f, false),
-            0x40..0x80 => (0x3f, true),
-            0x20..0x40 => (0x1f, false),
-            0..0x20 => (0x0f, true),
-        };
-        let name = integer(frame, &mut at, mask)?;
-        if !has_value {
-            continue;
-        }
-        if name == 0 {
-            let length = integer(frame, &mut at, !HUFFMAN)?;
-            at += length;
-        }
-        let start = at;
-        let length = integer(frame, &mut at, !HUFFMAN)?;
-        if name == AUTHORITY_INDEX {
-            frame.get_mut(at..at + length)?.fill(b'x');
-            frame[start] &= !HUFFMAN;
-            return Some(());
-        }
-        at += length;
-    }
-}
-
-/// Reads an integer of HPACK, which begins in the bits of `mask`.
-fn integer(bytes: &[u8], at: &mut usize, mask: u8) -> Option<usize> {
-    let mut bytes = bytes.get(*at..)?.iter().inspect(|_| *at += 1);
-    let mut value = usize::from(bytes.next()? & mask);
-    if value < usize::from(mask) {
-        return Some(value);
-    }
-    for shift in [0, 7, 14] {
-        let byte = *bytes.next()?;
-        value += usize::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(value);
-        }
-    }
-    None
+    let payload = frame.get_mut(usize::from(FRAME_HEAD_BYTES)..)?;
+    let authority = hpack::authority(flags, payload)?;
+    payload[authority.head] &= !hpack::HUFFMAN;
+    payload[authority.bytes].fill(b'x');
+    Some(())
 }
 
 #[cfg(test)]

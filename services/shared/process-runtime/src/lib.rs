@@ -7,6 +7,7 @@ pub mod clock;
 pub mod connection_limit;
 pub mod file_descriptors;
 pub mod grpc;
+pub mod hpack;
 pub mod long_running;
 pub mod message_size;
 pub mod name_service;

@@ -10,6 +10,10 @@ use tracing::warn;
 
 use crate::settings::Settings;
 
+/// The cluster-wide flags that roles follow through `ProcessContext::current`, as in `"--name"`. A change of any other
+/// restarts the process.
+pub const LIVE_FLAGS: &[&str] = &[];
+
 impl Settings {
     /// The cluster-wide flags.
     pub fn cluster_flags(&self) -> Vec<String> {

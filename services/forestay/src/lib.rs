@@ -8,7 +8,7 @@ mod authentication_flags;
 pub mod backup;
 mod certificate_rotation;
 pub mod certificates;
-mod cluster_flags;
+pub mod cluster_flags;
 pub mod command_flags;
 mod console_routes;
 pub mod help;

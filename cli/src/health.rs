@@ -1,18 +1,23 @@
 //! Cluster health: `observe` queries masters, nodes and backups; `problems` diagnoses them, a pure function.
 
+mod backups;
+mod builds;
+mod certificates;
 mod masters;
+mod nodes;
+mod quorum;
 pub mod reachability;
+mod store;
 
 use std::{collections::BTreeMap, time::Duration};
 
 use api_client::{Config, Selection};
 use futures::future::join_all;
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use objects::{
-    condition::{self, CERTIFICATE_OVERDUE, KERNEL_LACKS},
+    condition::{self, KERNEL_LACKS},
     label::NODE_ROLE_PREFIX,
 };
-use process_runtime::tls::Validity;
 use prost::Message as _;
 use proto::{
     Kind as _,
@@ -24,14 +29,27 @@ use serde_json::{Value, json};
 use self::reachability::NodePath;
 use crate::session::Session;
 
+/// A check is a pure function in a file of its own.
+type Check = fn(&Cluster, Timestamp) -> Vec<Problem>;
+
+/// Doctor's first line names the cause, so a check stands above those that see its effects.
+const CHECKS: &[Check] = &[
+    // Causes.
+    masters::check,
+    certificates::check,
+    store::check,
+    // Symptoms.
+    quorum::check,
+    nodes::check,
+    |cluster, _| reachability::problems(&cluster.paths),
+    // What breaks nothing else.
+    builds::check,
+    backups::check,
+];
+
 /// Timeout of a status request.
 const ANSWER_WITHIN: Duration = Duration::from_secs(6);
 
-/// Log entries that a master may be behind before it counts as lagging.
-const LAG_MAX: u64 = 5_000;
-/// Above this p99 of fsync, writes are slow and leaders may miss heartbeats.
-const SYNC_SECONDS_MAX: f64 = 0.1;
-const BACKUP_AGE_MAX: SignedDuration = SignedDuration::from_hours(7 * 24);
 /// Namespace and name of the ConfigMap that `forestay backup` writes.
 const BACKUP: (&str, &str) = ("kube-system", "last-backup");
 
@@ -252,161 +270,15 @@ fn warning(what: impl Into<String>, remedy: impl Into<String>) -> Problem {
 }
 
 impl Cluster {
-    /// All problems, errors first.
+    /// All problems: errors first, and among them causes before symptoms.
     pub fn problems(&self, now: Timestamp) -> Vec<Problem> {
-        let mut problems = self.of_all(now);
-        for (name, master) in &self.masters {
-            match master {
-                Ok(status) => problems.extend(self.of_master(status, now)),
-                Err(silence) => problems
-                    .push(error(format!("master {name} does not answer: {silence}"), self.remedy_for_lost(name))),
-            }
+        if self.has_only_replaced_masters() {
+            return self.of_old_masters();
         }
-        problems.extend(self.nodes.iter().flat_map(of_node));
-        problems.extend(reachability::problems(&self.paths));
+        let mut problems: Vec<Problem> = CHECKS.iter().flat_map(|check| check(self, now)).collect();
         problems.sort_by_key(|problem| problem.severity);
         problems
     }
-
-    fn of_all(&self, now: Timestamp) -> Vec<Problem> {
-        let mut problems = self.of_old_masters();
-        if self.has_only_replaced_masters() {
-            return problems;
-        }
-        if let Some(reason) = &self.api {
-            let remedy = format!(
-                "start more than half of the masters: the log of each says why one does not run; {}",
-                masters::RECOVER
-            );
-            problems.push(error(format!("the API does not answer: {reason}"), remedy));
-        }
-        let leads = self.stores().any(|(_, store)| store.members.iter().any(|member| member.leads));
-        if self.stores().next().is_some() && !leads {
-            let remedy = format!(
-                "more than half of the masters have to run and reach each other on the port of their stores, 2380; {}",
-                masters::RECOVER
-            );
-            problems.push(error("no master leads: nothing can be written", remedy));
-        }
-        if self.masters.len() > 1 && self.masters.len().is_multiple_of(2) {
-            let (count, less) = (self.masters.len(), self.masters.len() - 1);
-            problems.push(warning(
-                format!("{count} masters survive no more losses than {less}"),
-                "join one more: `forestay token create --for master --print-join-command` on a master says how",
-            ));
-        }
-        let versions = self.answering().map(|master| master.version.as_str());
-        let mut versions: Vec<&str> = versions.filter(|version| !version.is_empty()).collect();
-        versions.sort_unstable();
-        versions.dedup();
-        if versions.len() > 1 {
-            let what = format!("the masters are of several builds: {}", versions.join(", "));
-            problems.push(warning(what, "finish the upgrade, one master after the other"));
-        }
-        if self.api.is_some() {
-            return problems;
-        }
-        if self.nodes.is_empty() {
-            let remedy = "join one: `forestay token create --print-join-command` on a master says how";
-            problems.push(warning("no node is there to run pods", remedy));
-        }
-        let remedy = "`forestay backup --to FOLDER` on a master, and keep the folder elsewhere";
-        match self.last_backup {
-            None => problems.push(warning("there is no backup", remedy)),
-            Some(time) if now.duration_since(time) > BACKUP_AGE_MAX => {
-                let days = now.duration_since(time).as_hours() / 24;
-                problems.push(warning(format!("the last backup is {days} days old"), remedy));
-            }
-            Some(_) => {}
-        }
-        problems
-    }
-
-    fn of_master(&self, status: &StatusResponse, now: Timestamp) -> Vec<Problem> {
-        let (mut problems, name) = (Vec::new(), &status.name);
-        if self.part_of(name) == "learns" {
-            let remedy = "wait until it has caught up: `stay status` says then that it votes";
-            problems.push(error(format!("master {name} does not vote yet"), remedy));
-        }
-        for certificate in &status.certificates {
-            let [issued, ends] =
-                [certificate.issued, certificate.ends].map(|second| Timestamp::from_second(second).unwrap_or_default());
-            if (Validity { issued, ends }).is_overdue(now) {
-                let left = ends.as_second() - now.as_second();
-                let what = if left > 0 { format!("ends in {} days", left / 86_400) } else { "has ended".to_owned() };
-                let remedy = match certificate.name.ends_with("authority") {
-                    true => "authorities are not renewed yet: plan a new cluster, and move to it",
-                    false => "restart the master, and read in its log why the certificate was not renewed",
-                };
-                let what = format!("the certificate of the {} on {name} {what}", certificate.name);
-                problems.push(if left > 0 { warning(what, remedy) } else { error(what, remedy) });
-            }
-        }
-        if let Some(store) = &status.store {
-            problems.extend(self.of_store(name, store));
-        }
-        problems
-    }
-
-    fn of_store(&self, name: &str, store: &Store) -> Vec<Problem> {
-        let mut problems = Vec::new();
-        for member in store.members.iter().filter(|member| !member.silence.is_empty()) {
-            // A member that nobody reaches is reported once, as a master that does not answer.
-            if self.masters.get(&member.name).is_some_and(Result::is_ok) {
-                problems.push(error(
-                    format!(
-                        "{name} does not reach the store of {} at {}: {}",
-                        member.name,
-                        member.urls.join(", "),
-                        member.silence
-                    ),
-                    "open TCP port 2380 between the masters, in both directions",
-                ));
-            }
-        }
-        for alarm in &store.errors {
-            let remedy = match alarm.contains("NOSPACE") {
-                true => "delete what is not needed, or make room on the disk: writes are taken again by themselves",
-                false => "docs/running-a-store.md says what each alarm means and how it clears",
-            };
-            problems.push(error(format!("the store of {name} says: {}", alarm.trim()), remedy));
-        }
-        let lag = self.lag_of(store);
-        if lag > LAG_MAX {
-            let remedy = "it catches up by itself; if it does not, its disk or its network is too slow";
-            problems.push(warning(format!("{name} is {lag} entries behind"), remedy));
-        }
-        if store.quota_bytes > 0 && store.size_bytes > store.quota_bytes / 5 * 4 {
-            let what = format!("the store of {name} holds {} of {} bytes", store.size_bytes, store.quota_bytes);
-            problems.push(warning(what, "delete what is not needed before writes are refused"));
-        }
-        if store.sync_seconds_p99 > SYNC_SECONDS_MAX {
-            let what = format!(
-                "one write of 100 waits {:.0} ms and more for the disk of {name}",
-                store.sync_seconds_p99 * 1e3
-            );
-            problems.push(warning(what, "put --data-dir on a faster disk, or on one that nothing else writes to"));
-        }
-        problems
-    }
-}
-
-fn of_node(node: &Node) -> Vec<Problem> {
-    let name = &node.meta().name;
-    let lack = |(feature, remedy)| warning(format!("the kernel of {name} lacks {feature}"), remedy);
-    let mut problems: Vec<Problem> = lacks(node).map(lack).collect();
-    if !is_ready(node) {
-        let remedy = format!("start `forestay node` and Docker on it; `stay describe node {name}` says more");
-        problems.push(error(format!("node {name} is not ready"), remedy));
-        return problems;
-    }
-    let remedy = "read in that node's log why no master renewed it";
-    problems.extend(said(node, CERTIFICATE_OVERDUE).map(|(_, what)| warning(format!("{name}: {what}"), remedy)));
-    let pressures = conditions(node).filter(|(condition, holds)| *holds && condition.ends_with("Pressure"));
-    problems.extend(pressures.map(|(condition, _)| {
-        warning(format!("node {name} has {condition}"), "make room there, or move pods to other nodes")
-    }));
-    problems
 }
 
 /// Kernel features that a node reports as missing, each with the remedy.
@@ -427,6 +299,7 @@ fn said<'node>(node: &'node Node, prefix: &'static str) -> impl Iterator<Item = 
 #[cfg(test)]
 pub mod tests {
     use expect_test::expect;
+    use jiff::SignedDuration;
     use proto::{forestay::cluster::v1::Certificate, k8s::core::v1::NodeCondition};
 
     use super::*;
@@ -471,7 +344,7 @@ pub mod tests {
         node
     }
 
-    fn add_condition(node: &mut Node, kind: &str, status: &str, message: &str) {
+    pub fn add_condition(node: &mut Node, kind: &str, status: &str, message: &str) {
         let (r#type, status, message) = (kind.into(), status.into(), message.into());
         let condition = NodeCondition { r#type, status, message, ..Default::default() };
         node.status.as_mut().unwrap().conditions.push(condition);
@@ -480,14 +353,13 @@ pub mod tests {
     pub fn sound() -> Cluster {
         Cluster {
             masters: ["m1", "m2", "m3"].map(|name| (name.to_owned(), Ok(master(name)))).into(),
-            api: None,
             nodes: vec![node("w1", "True")],
             last_backup: Some(now() - SignedDuration::from_hours(3)),
-            paths: Vec::new(),
+            ..Cluster::default()
         }
     }
 
-    fn text(cluster: &Cluster) -> String {
+    pub fn text(cluster: &Cluster) -> String {
         let lines = cluster.problems(now()).into_iter();
         lines.map(|problem| format!("{}: {}\n", problem.severity.name(), problem.what)).collect()
     }
@@ -531,14 +403,14 @@ pub mod tests {
             error: the store of m2 says: memberID:1 alarm:NOSPACE
             error: master m3 does not answer: no route to host
             error: node w2 is not ready
-            warning: the masters are of several builds: 0.1.0, 0.2.0
-            warning: there is no backup
             warning: the certificate of the apiserver on m2 ends in 5 days
+            warning: w1: its certificate ends
             warning: m2 is 8000 entries behind
             warning: the store of m2 holds 90 of 100 bytes
             warning: one write of 100 waits 250 ms and more for the disk of m2
             warning: the kernel of w1 lacks Vxlan
-            warning: w1: its certificate ends
+            warning: the masters are of several builds: 0.1.0, 0.2.0
+            warning: there is no backup
         "#]]
         .assert_eq(&text(&cluster));
     }

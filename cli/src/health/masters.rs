@@ -2,12 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
+
 use super::{Cluster, Problem, error};
 
 /// The way on without a majority.
 pub const RECOVER: &str = "if half or more of them are gone for good, `forestay recover` on one that is left continues with every write that it has";
 const RESET: &str =
     "stop it and run `forestay reset` there (before that, `forestay backup` saves what it has), then let it join again";
+
+pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
+    cluster.of_old_masters()
+}
 
 impl Cluster {
     /// What to do about a master that does not answer. Removing one needs a majority.

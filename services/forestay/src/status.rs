@@ -38,7 +38,7 @@ pub async fn master_status(context: &ProcessContext) -> Result<StatusResponse, S
         store: store.transpose()?,
         certificates: certificate_status(&context.certificates()),
         old_masters: old_masters.unwrap_or_default(),
-        replaced_by: None,
+        ..StatusResponse::default()
     })
 }
 

@@ -1,0 +1,55 @@
+//! What each master says of its store: members that it does not reach, alarms, lag and size.
+
+use jiff::Timestamp;
+use proto::forestay::cluster::v1::Store;
+
+use super::{Cluster, Problem, error, warning};
+
+/// Log entries that a master may be behind before it counts as lagging.
+const LAG_MAX: u64 = 5_000;
+/// Above this p99 of fsync, writes are slow and leaders may miss heartbeats.
+const SYNC_SECONDS_MAX: f64 = 0.1;
+
+pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
+    cluster.stores().flat_map(|(name, store)| of_store(cluster, name, store)).collect()
+}
+
+fn of_store(cluster: &Cluster, name: &str, store: &Store) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for member in store.members.iter().filter(|member| !member.silence.is_empty()) {
+        // A member that nobody reaches is reported once, as a master that does not answer.
+        if cluster.masters.get(&member.name).is_some_and(Result::is_ok) {
+            problems.push(error(
+                format!(
+                    "{name} does not reach the store of {} at {}: {}",
+                    member.name,
+                    member.urls.join(", "),
+                    member.silence
+                ),
+                "open TCP port 2380 between the masters, in both directions",
+            ));
+        }
+    }
+    for alarm in &store.errors {
+        let remedy = match alarm.contains("NOSPACE") {
+            true => "delete what is not needed, or make room on the disk: writes are taken again by themselves",
+            false => "docs/running-a-store.md says what each alarm means and how it clears",
+        };
+        problems.push(error(format!("the store of {name} says: {}", alarm.trim()), remedy));
+    }
+    let lag = cluster.lag_of(store);
+    if lag > LAG_MAX {
+        let remedy = "it catches up by itself; if it does not, its disk or its network is too slow";
+        problems.push(warning(format!("{name} is {lag} entries behind"), remedy));
+    }
+    if store.quota_bytes > 0 && store.size_bytes > store.quota_bytes / 5 * 4 {
+        let what = format!("the store of {name} holds {} of {} bytes", store.size_bytes, store.quota_bytes);
+        problems.push(warning(what, "delete what is not needed before writes are refused"));
+    }
+    if store.sync_seconds_p99 > SYNC_SECONDS_MAX {
+        let what =
+            format!("one write of 100 waits {:.0} ms and more for the disk of {name}", store.sync_seconds_p99 * 1e3);
+        problems.push(warning(what, "put --data-dir on a faster disk, or on one that nothing else writes to"));
+    }
+    problems
+}

@@ -26,6 +26,7 @@ mod node_name;
 pub mod recovery;
 mod request_flags;
 pub mod reset;
+pub mod restart;
 pub mod revocations;
 mod revocations_at_nodes;
 pub mod role;

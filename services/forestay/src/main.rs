@@ -9,6 +9,7 @@ use forestay::{
     },
     help, join, local_cluster, master, membership, node, recovery,
     reset::reset,
+    restart,
     revocations::{self, RevocationsFlags},
     role::{ProcessContext, Role},
     settings::Settings,
@@ -96,7 +97,11 @@ async fn run() -> Result<()> {
     file_descriptors::raise_open_files();
     let shutdown = Shutdown::on_signals()?;
     tokio::spawn(sd_notify::keep_alive(shutdown.clone()));
-    let (role, settings) = match arguments.command {
+    restart::run(&shutdown, |shutdown| Box::pin(run_command(arguments.command, shutdown))).await
+}
+
+async fn run_command(command: Command, shutdown: Shutdown) -> Result<()> {
+    let (role, settings) = match command {
         Command::Up(flags) if flags.masters == 1 && flags.nodes.is_none() => {
             return up::up(flags.settings, shutdown).await;
         }

@@ -2,7 +2,7 @@
 //!
 //! The first master creates the cluster. Every other one joins it, first as a learner.
 
-use std::{env, fs, os::unix::process::CommandExt, process::Command, time::Duration};
+use std::{fs, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use futures::future::LocalBoxFuture;
@@ -18,6 +18,7 @@ use crate::{
     command_flags::{JoinFlags, MasterFlags},
     join, local_cluster, membership, node_name,
     recovery::{control::ControlSocket, maintenance, replaced},
+    restart,
     role::{ProcessContext, Role, store_failed},
     settings::Settings,
     up,
@@ -74,7 +75,10 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
         context.is_supervised = supervision.supervised;
         if let Some(successor) = replaced::recorded(&context.settings) {
             replaced::serve(&context, successor, &shutdown).await?;
-            return start_again(&shutdown);
+            if !shutdown.is_triggered() {
+                restart::request("this master is being recovered");
+            }
+            return Ok(());
         }
         let control = ControlSocket::bind(&context.settings.data_dir);
         let store = tokio::select! {
@@ -96,10 +100,10 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
         let closed = store.shutdown().await.context("close the store");
         drop(control);
         info!("stopped");
-        match (ended?, closed?) {
-            (Ending::Exit, ()) => Ok(()),
-            (Ending::StartAgain, ()) => start_again(&shutdown),
+        if let (Ending::StartAgain, ()) = (ended?, closed?) {
+            restart::request("the cluster continues with another store");
         }
+        Ok(())
     })
 }
 
@@ -137,20 +141,6 @@ async fn run(context: &ProcessContext, store: &Member, control: &ControlSocket, 
     };
     replaced::record(settings, store.member_id(), &successor)?;
     Ok(Ending::StartAgain)
-}
-
-/// Replaces this process by a new one with the same id and flags, unless it is to stop. No connection, cache or lock
-/// outlives that, and it needs no service manager.
-fn start_again(shutdown: &Shutdown) -> Result<()> {
-    if shutdown.is_triggered() {
-        return Ok(());
-    }
-    info!("starting again");
-    // The file is gone if an upgrade has replaced it.
-    let program = env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| "/proc/self/exe".into());
-    let mut arguments = env::args_os();
-    let error = Command::new(&program).arg0(arguments.next().unwrap_or_default()).args(arguments).exec();
-    Err(error).with_context(|| format!("start {} again", program.display()))
 }
 
 /// How a master starts.

@@ -16,6 +16,7 @@ pub mod diff;
 pub mod dns;
 mod dual_stack;
 mod grpc;
+pub mod handover;
 mod health;
 pub mod iptables;
 pub mod ipvs;

@@ -21,6 +21,7 @@ use crate::{
     dns,
     dual_stack::DualStack,
     grpc::{self, ProxyService},
+    handover,
     health::{self, HealthChecks, HealthState},
     iptables::{self, Iptables},
     ipvs::{self, Ipvs},
@@ -125,7 +126,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
             checks,
         };
         let mut dataplane = reconciler.run(events, shutdown.clone()).await;
-        if options.cleanup_on_exit {
+        if options.cleanup_on_exit && !handover::has_begun() {
             dataplane.remove().await?;
             if let Some(host_network) = host_network {
                 host_network.remove(&options.state_dir).await?;
@@ -133,7 +134,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
         }
     }
     tasks.join(SHUTDOWN_TIMEOUT).await;
-    if options.cleanup_on_exit && options.mode != Mode::Recording {
+    if options.cleanup_on_exit && !handover::has_begun() && options.mode != Mode::Recording {
         policy::remove(&options.state_dir).await?;
         announce::remove().await?;
     }

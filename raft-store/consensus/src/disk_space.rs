@@ -20,7 +20,7 @@ use engine::DataDir;
 const CHECK_INTERVAL_MILLIS: u64 = 10;
 
 /// Below this, puts are refused; deletes and compactions are still accepted.
-const PUTS_MIN_BYTES: u64 = 128 << 20;
+pub const PUTS_MIN_BYTES: u64 = 128 << 20;
 
 /// Below this, a single member refuses all writes.
 const WRITES_MIN_BYTES: u64 = 64 << 20;
@@ -89,10 +89,10 @@ impl DiskMonitor {
         let found = self.data_dir.check_free_space(PUTS_MIN_BYTES);
         match (space, found) {
             (DiskSpace::Low, Err(error)) => {
-                tracing::warn!(%error, "low disk space: puts are refused while this member leads")
+                tracing::warn!(%error, "low disk space: puts are refused while this member leads, until there is space")
             }
             (DiskSpace::Exhausted, Err(error)) => {
-                tracing::error!(%error, "out of disk space: writes are refused")
+                tracing::error!(%error, "out of disk space: writes are refused until there is space")
             }
             _ => tracing::info!("disk space is available again"),
         }

@@ -45,7 +45,7 @@ use proto::forestay::raft::v1::Peer;
 pub use apply::{AppliedState, ApplyHook, check_version};
 pub use apply_hook::MemberHook;
 pub use compaction::CompactionWorker;
-pub use disk_space::DiskSpace;
+pub use disk_space::{DiskSpace, PUTS_MIN_BYTES};
 pub use log_replay::replay_log;
 pub use log_rewrite::{
     continue_log_after, count_voters, drop_conflicting, entry_index, last_purged, summarize_log, write_initial_log,

@@ -353,6 +353,13 @@ pub fn store_error(status: tonic::Status) -> StatusError {
         Code::DeadlineExceeded | Code::Cancelled => {
             StatusError::timeout(format!("the store did not answer in time: {}", status.message()))
         }
+        // 500 as in Kubernetes. After a 429, clients would retry in silence what only an operator can mend.
+        Code::ResourceExhausted if status.message().contains("database space exceeded") => {
+            StatusError::internal(format!(
+                "the control plane's disk is full, or its store is over its quota (`stay doctor` says which): {}",
+                status.message()
+            ))
+        }
         Code::ResourceExhausted => StatusError::too_many_requests(format!("the store: {}", status.message()), 1),
         _ => StatusError::internal(format!("the store: {}", status.message())),
     }

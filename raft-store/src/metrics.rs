@@ -4,6 +4,7 @@
 
 mod calls;
 mod disk;
+mod recent_syncs;
 
 use std::{sync::Arc, time::Duration};
 
@@ -28,6 +29,7 @@ pub const TEXT: &str = prometheus::TEXT_FORMAT;
 pub struct Metrics {
     registry: Registry,
     log_syncs: Histogram,
+    pub(crate) recent_syncs: Arc<recent_syncs::RecentSyncs>,
     state_writes: Histogram,
     round_trips: HistogramVec,
     started: IntCounterVec,
@@ -79,6 +81,7 @@ impl Metrics {
                 .buckets(valid(exponential_buckets(0.0001, 2.0, 16)));
         let metrics = Metrics {
             log_syncs: disk("etcd_disk_wal_fsync_duration_seconds", "Duration of fsync calls of the raft log"),
+            recent_syncs: Arc::default(),
             state_writes: disk(
                 "etcd_disk_backend_commit_duration_seconds",
                 "Duration of writing a batch of changes to the state; the log is already on disk then",
@@ -105,7 +108,12 @@ impl Metrics {
 
     /// Wraps a data directory to measure its writes.
     pub fn time_writes(&self, data_dir: Arc<dyn DataDir>) -> Arc<dyn DataDir> {
-        Arc::new(disk::TimedDataDir::new(data_dir, self.log_syncs.clone(), self.state_writes.clone()))
+        Arc::new(disk::TimedDataDir::new(
+            data_dir,
+            self.log_syncs.clone(),
+            self.recent_syncs.clone(),
+            self.state_writes.clone(),
+        ))
     }
 
     /// The counters of a gRPC service, by its full name.

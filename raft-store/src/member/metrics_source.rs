@@ -26,6 +26,11 @@ impl Member {
         [0.5, 0.99].map(|share| self.metrics().log_sync_quantile(share))
     }
 
+    /// The 90th percentile of the log's last fsync calls, within five minutes; zero if there were too few.
+    pub fn recent_sync_p90(&self) -> Duration {
+        self.metrics().recent_syncs.p90(std::time::Instant::now())
+    }
+
     /// All metrics in Prometheus' text format.
     pub(crate) async fn metrics_text(&self) -> String {
         self.metrics().text(self.current_values().await, |_| true)

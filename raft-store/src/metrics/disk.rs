@@ -1,11 +1,17 @@
 //! Disk latency: wraps a data directory and measures its writes.
 
-use std::{io, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    io,
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use prometheus::Histogram;
 use proto::forestay::raft::v1::SnapshotMeta;
 
+use super::recent_syncs::RecentSyncs;
 use crate::engine::{
     Batch, Checkpoint, DataDir, Durability, Engine, PartialSnapshot, SnapshotTarget, View, Visit, WithView,
 };
@@ -14,22 +20,32 @@ use crate::engine::{
 pub struct TimedDataDir {
     data_dir: Arc<dyn DataDir>,
     log_syncs: Histogram,
+    recent_syncs: Arc<RecentSyncs>,
     state_writes: Histogram,
 }
 
 impl TimedDataDir {
-    pub fn new(data_dir: Arc<dyn DataDir>, log_syncs: Histogram, state_writes: Histogram) -> TimedDataDir {
-        TimedDataDir { data_dir, log_syncs, state_writes }
+    pub fn new(
+        data_dir: Arc<dyn DataDir>,
+        log_syncs: Histogram,
+        recent_syncs: Arc<RecentSyncs>,
+        state_writes: Histogram,
+    ) -> TimedDataDir {
+        TimedDataDir { data_dir, log_syncs, recent_syncs, state_writes }
     }
 
     fn state_of(&self, engine: Arc<dyn Engine>) -> Arc<dyn Engine> {
-        Arc::new(TimedEngine { engine, times: self.state_writes.clone(), only_synced: false })
+        Arc::new(TimedEngine { engine, times: self.state_writes.clone(), syncs: None })
     }
 }
 
 impl DataDir for TimedDataDir {
     fn log(&self) -> Arc<dyn Engine> {
-        Arc::new(TimedEngine { engine: self.data_dir.log(), times: self.log_syncs.clone(), only_synced: true })
+        Arc::new(TimedEngine {
+            engine: self.data_dir.log(),
+            times: self.log_syncs.clone(),
+            syncs: Some(self.recent_syncs.clone()),
+        })
     }
 
     fn state(&self) -> Arc<dyn Engine> {
@@ -89,8 +105,8 @@ impl DataDir for TimedDataDir {
 struct TimedEngine {
     engine: Arc<dyn Engine>,
     times: Histogram,
-    /// Measure only synced writes: buffered ones do not wait for the disk.
-    only_synced: bool,
+    /// Set for the log, of which only synced writes are measured: buffered ones do not wait for the disk.
+    syncs: Option<Arc<RecentSyncs>>,
 }
 
 impl View for TimedEngine {
@@ -105,10 +121,17 @@ impl View for TimedEngine {
 
 impl Engine for TimedEngine {
     fn write(&self, batch: Batch, durability: Durability) -> io::Result<()> {
-        if self.only_synced && durability != Durability::Synced {
+        if self.syncs.is_some() && durability != Durability::Synced {
             return self.engine.write(batch, durability);
         }
-        self.times.observe_closure_duration(|| self.engine.write(batch, durability))
+        let began = Instant::now();
+        let written = self.engine.write(batch, durability);
+        let took = began.elapsed();
+        self.times.observe(took.as_secs_f64());
+        if let Some(syncs) = &self.syncs {
+            syncs.observe(began + took, took);
+        }
+        written
     }
 
     fn try_write(&self, batch: &Batch) -> io::Result<bool> {

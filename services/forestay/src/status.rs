@@ -66,6 +66,8 @@ async fn store_status(store: &raft_store::Member, peering: Option<Peering>) -> R
         errors: status.errors,
         sync_seconds_p50,
         sync_seconds_p99,
+        recent_sync_seconds_p90: store.recent_sync_p90().as_secs_f64(),
+        cluster_id: store.cluster_id(),
         members: join_all(members).await,
     })
 }

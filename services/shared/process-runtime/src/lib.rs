@@ -13,6 +13,7 @@ pub mod message_size;
 pub mod name_service;
 pub mod permissions;
 pub mod ports_and_paths;
+pub mod recent_log;
 pub mod reflection;
 pub mod sd_notify;
 pub mod shutdown;

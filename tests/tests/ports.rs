@@ -30,8 +30,10 @@ use tonic::{Code, Status, body::Body, codegen::Service, transport::Channel};
 
 const HEALTH: &str = "/grpc.health.v1.Health/Check";
 const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-const PATHS: [&str; 15] = [
+const PATHS: [&str; 17] = [
     "/configz",
+    "/debug/log",
+    "/debug/machine",
     "/debug/pprof/",
     "/health",
     "/healthz",

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::{ETCD_VERSION, Member};
 use crate::{
-    consensus::{ConnectionKind, Peers, RaftStatus},
+    consensus::{ConnectionKind, DiskSpace, Peers, RaftStatus},
     metrics::{MetricValue, Metrics},
     watch::KeyCount,
 };
@@ -29,6 +29,11 @@ impl Member {
     /// The 90th percentile of the log's last fsync calls, within five minutes; zero if there were too few.
     pub fn recent_sync_p90(&self) -> Duration {
         self.metrics().recent_syncs.p90(std::time::Instant::now())
+    }
+
+    /// Whether there is too little space for puts. Unlike an exceeded quota, this raises no alarm.
+    pub fn is_disk_full(&self) -> bool {
+        self.raft_node().disk_space() != DiskSpace::Ample
     }
 
     /// All metrics in Prometheus' text format.

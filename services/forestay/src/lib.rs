@@ -11,6 +11,7 @@ pub mod certificates;
 pub mod cluster_flags;
 pub mod command_flags;
 mod console_routes;
+mod diagnostics;
 pub mod help;
 mod hollow;
 pub mod host;

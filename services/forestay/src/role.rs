@@ -15,7 +15,9 @@ use process_runtime::{
     shutdown::Shutdown,
     tls::{self, ClientAuth, ClientTls, Identity, Servers},
 };
-use proto::forestay::cluster::v1::{cluster_server::ClusterServer, revocations_server::RevocationsServer};
+use proto::forestay::cluster::v1::{
+    cluster_server::ClusterServer, diagnostics_server::DiagnosticsServer, revocations_server::RevocationsServer,
+};
 use rustls::ServerConfig;
 use tokio::{
     net::TcpListener,
@@ -25,7 +27,9 @@ use tonic::{service::Routes, transport::Channel};
 
 use crate::{
     certificates::{Certificates, Holder},
-    console_routes, host, join,
+    console_routes,
+    diagnostics::DiagnosticsService,
+    host, join,
     revocations::{self, RevocationsService},
     settings::{ProxyChoice, RuntimeChoice, Settings},
     store::InProcessStore,
@@ -254,9 +258,11 @@ impl ProcessContext {
         let api = server.api().clone();
         let cluster = ClusterServer::new(join::ClusterService::new(self.clone(), signing_keys, api.clone()))
             .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX);
+        let diagnostics = DiagnosticsServer::new(DiagnosticsService(self.clone()))
+            .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX);
         let revoking = RevocationsServer::new(RevocationsService(api.clone()))
             .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX);
-        let server = server.with_services(Routes::new(cluster).add_service(revoking));
+        let server = server.with_services(Routes::new(cluster).add_service(revoking).add_service(diagnostics));
         let routes = console_routes::routes(self.clone(), server.downgrade());
         let server = server.with_routes(routes);
         tokio::select! {

@@ -48,7 +48,10 @@ fn build() -> String {
 }
 
 async fn store_status(store: &raft_store::Member, peering: Option<Peering>) -> Result<Store, Status> {
-    let status = store.status().await?;
+    let mut status = store.status().await?;
+    if store.is_disk_full() {
+        status.errors.push("its disk is full".to_owned());
+    }
     let header = status.header.unwrap_or_default();
     let members = store.members()?.into_iter().map(|member| {
         let leads = member.id == status.leader;

@@ -27,6 +27,7 @@ mod executor;
 pub mod file_tree;
 mod grpc;
 pub mod image;
+pub mod inspection;
 mod machine_info;
 pub mod network;
 pub mod node;

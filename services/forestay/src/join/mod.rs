@@ -10,6 +10,7 @@ mod token_hmac;
 pub use renewal::keep_certificates;
 pub use request::{as_master, as_node, master_url, retry_until_accepted, status_text};
 pub use service::ClusterService;
+pub(crate) use service::require_administrator;
 pub use token_command::{create, join_commands, run};
 
 /// The metadata of a renewal by a node that runs a proxy only, and so has no Node object.

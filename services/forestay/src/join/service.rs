@@ -218,7 +218,7 @@ fn api_unavailable(error: Error) -> Status {
 
 /// # Errors
 /// Where the caller is no administrator.
-fn require_administrator<T>(request: &Request<T>) -> Result<(), Status> {
+pub(crate) fn require_administrator<T>(request: &Request<T>) -> Result<(), Status> {
     let info = request.extensions().get::<ConnectInfo>();
     let groups = info.and_then(|info| info.peer.as_ref()).map(|peer| peer.organizations.as_slice()).unwrap_or_default();
     if groups.iter().any(|group| group == process_runtime::grpc::SYSTEM_MASTERS) {

@@ -44,6 +44,7 @@ use super::{
 };
 use crate::{
     grpc::server::{is_grpc, tls_client},
+    inspection,
     machine_info::{DiskSpace, MachineInfo, boot_time},
     pod::terminations::Terminations,
     probe::ProbeCounts,
@@ -128,6 +129,10 @@ impl HttpApi {
                 None => (StatusCode::METHOD_NOT_ALLOWED, "logs endpoint is disabled.\n").into_response(),
             },
             ["configz"] => json(self.details.config.to_string().into_bytes()),
+            ["debug", "machine"] => {
+                inspection::machine(&self.details.directories).await.encode_to_vec().into_response()
+            }
+            ["debug", "log"] => inspection::log().encode_to_vec().into_response(),
             ["metrics"] => text(self.own_metrics().await),
             ["metrics", "resource"] => text(metrics::resource(&*self.measure().await)),
             ["metrics", "cadvisor"] => text(metrics::cadvisor(&*self.measure().await, &self.details.machine)),

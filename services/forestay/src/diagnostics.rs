@@ -1,0 +1,135 @@
+//! `forestay.cluster.v1.Diagnostics`: what `stay doctor` and `stay support-bundle` ask a master about its machine.
+
+use std::{
+    fs::{self, File},
+    io,
+    os::unix::fs::FileExt as _,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, ensure};
+use jiff::Timestamp;
+use kubelet::inspection::{self, TIMEOUT};
+use process_runtime::tls::{self, ClientTls};
+use proto::{
+    forestay::cluster::v1::{
+        Disk, ElectedComponent, InspectRequest, Machine, ReadLogRequest, RecentLog, StatusRequest,
+        cluster_client::ClusterClient, diagnostics_server::Diagnostics,
+    },
+    k8s::coordination::v1::Lease,
+};
+use raft_store::consensus::PUTS_MIN_BYTES;
+use tokio::{sync::Mutex, time::timeout};
+use tonic::{Code, Request, Response, Status};
+
+use crate::{certificates::Holder, join::require_administrator, role::ProcessContext};
+
+/// Unlinked as soon as it is open. The next probe takes over one that a crash left.
+const PROBE_FILE: &str = ".sync-probe";
+/// One slow sync says little.
+const PROBE_SYNCS: usize = 3;
+
+/// A disk that hangs blocks one thread, however often it is asked.
+static PROBE_TURN: Mutex<()> = Mutex::const_new(());
+
+pub struct DiagnosticsService(pub ProcessContext);
+
+#[tonic::async_trait]
+impl Diagnostics for DiagnosticsService {
+    async fn inspect(&self, request: Request<InspectRequest>) -> Result<Response<Machine>, Status> {
+        require_administrator(&request)?;
+        let (machine, disk, scheduler, controllers) = tokio::join!(
+            inspection::machine(&[]),
+            store_disk(&self.0),
+            elected(&self.0, "kube-scheduler"),
+            elected(&self.0, "kube-controller-manager"),
+        );
+        let (disks, components) = (disk.into_iter().collect(), vec![scheduler, controllers]);
+        Ok(Response::new(Machine { disks, components, answered_millis: Timestamp::now().as_millisecond(), ..machine }))
+    }
+
+    async fn read_log(&self, request: Request<ReadLogRequest>) -> Result<Response<RecentLog>, Status> {
+        require_administrator(&request)?;
+        Ok(Response::new(inspection::log()))
+    }
+}
+
+/// The disk of the store, if that runs in this process. An idle store makes no syncs to go by, so this makes some.
+async fn store_disk(context: &ProcessContext) -> Option<Disk> {
+    context.store.as_ref()?;
+    let directory = context.settings.directories().store();
+    let mut disk = Disk { required_bytes: PUTS_MIN_BYTES, ..inspection::disk(&directory)? };
+    match timeout(TIMEOUT, probe(directory)).await.unwrap_or(Ok(TIMEOUT)) {
+        Ok(took) => disk.sync_seconds = took.as_secs_f64(),
+        Err(error) => disk.error = error.to_string(),
+    }
+    Some(disk)
+}
+
+async fn probe(directory: PathBuf) -> io::Result<Duration> {
+    let turn = PROBE_TURN.lock().await;
+    let probing = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        fastest_sync(&directory.join(PROBE_FILE))
+    });
+    probing.await?
+}
+
+fn fastest_sync(path: &Path) -> io::Result<Duration> {
+    let file = File::create(path)?;
+    fs::remove_file(path)?;
+    let (first, mut fastest) = (Instant::now(), Duration::MAX);
+    for _ in (0..PROBE_SYNCS).take_while(|done| *done == 0 || first.elapsed() < TIMEOUT / 2) {
+        let began = Instant::now();
+        file.write_all_at(&[1; 4096], 0)?;
+        file.sync_data()?;
+        fastest = fastest.min(began.elapsed());
+    }
+    Ok(fastest)
+}
+
+/// Looks for the leader of a component. The age of its Lease says nothing: clocks differ, and an idle cluster writes none.
+async fn elected(context: &ProcessContext, lease: &str) -> ElectedComponent {
+    let mut holder = String::new();
+    let error = match timeout(TIMEOUT, find_leader(context, lease, &mut holder)).await {
+        Ok(Ok(())) => String::new(),
+        Ok(Err(error)) => format!("{error:#}"),
+        Err(_) => format!("no answer within {} s", TIMEOUT.as_secs()),
+    };
+    ElectedComponent { lease: lease.to_owned(), holder, error }
+}
+
+async fn find_leader(context: &ProcessContext, lease: &str, holder: &mut String) -> Result<()> {
+    let (own, leads) = (context.settings.node_name(), leads_here(lease));
+    if leads == Some(true) {
+        *holder = own;
+        return Ok(());
+    }
+    let lease =
+        context.client_as(&Holder::Admin)?.get::<Lease>("kube-system", lease).await.context("read its lease")?;
+    let identity = lease.spec.and_then(|spec| spec.holder_identity).unwrap_or_default();
+    // As `ProcessContext::candidate` writes it.
+    let mut parts = identity.split('_');
+    let (name, address) = parts.next().zip(parts.next()).context("nobody holds its lease")?;
+    name.clone_into(holder);
+    let members = context.store.as_ref().and_then(|store| store.members().ok()).unwrap_or_default();
+    // Another master speaks for itself: this port need not be open between masters.
+    let is_master = name == own || members.iter().any(|member| member.name == name);
+    ensure!(leads.is_none() || !is_master, "{name} holds its lease, and does not lead");
+    let address: std::net::SocketAddr = address.parse().with_context(|| format!("{identity:?} holds its lease"))?;
+    let certificates = context.certificates();
+    let tls = ClientTls { ca_pem: certificates.cluster_ca()?, identity: Some(certificates.identity(&Holder::Admin)?) };
+    // A process of its own. That it refuses a method shows that it runs.
+    let answer =
+        ClusterClient::new(tls::channel(&[format!("https://{address}")], &tls)?).status(StatusRequest {}).await;
+    let runs = answer.is_err_and(|status| status.code() == Code::Unimplemented);
+    ensure!(runs, "{name} holds its lease, and does not answer at {address}");
+    Ok(())
+}
+
+/// `None` if this process is no candidate.
+fn leads_here(lease: &str) -> Option<bool> {
+    let gauge = format!("leader_election_master_status{{name=\"{lease}\"}} ");
+    controllers::metrics_text().lines().find_map(|line| Some(line.strip_prefix(&gauge)? == "1"))
+}

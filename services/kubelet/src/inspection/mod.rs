@@ -1,0 +1,48 @@
+//! What `stay doctor` and `stay support-bundle` learn about a machine. Nothing here runs unless it is asked for.
+
+mod firewalls;
+
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use jiff::Timestamp;
+use process_runtime::recent_log::{self, Record};
+use proto::forestay::cluster::v1::{Disk, LogRecord, Machine, RecentLog};
+
+use crate::machine_info::DiskSpace;
+
+/// For each part of an inspection. Well below the time for which `stay` waits.
+pub const TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The clock, the disks of these directories, and the firewalls of other programs.
+pub async fn machine(directories: &[PathBuf]) -> Machine {
+    let received_millis = Timestamp::now().as_millisecond();
+    let disks = directories.iter().filter_map(|directory| disk(directory)).collect();
+    let mut machine = Machine { received_millis, disks, ..Machine::default() };
+    match tokio::time::timeout(TIMEOUT, firewalls::find()).await {
+        Ok(firewalls) => machine.firewalls = firewalls,
+        Err(_) => machine.unchecked.push(format!("its firewall rules were not listed within {TIMEOUT:?}")),
+    }
+    machine.answered_millis = Timestamp::now().as_millisecond();
+    machine
+}
+
+/// The file system of a directory; `None` if it has no size.
+pub fn disk(directory: &Path) -> Option<Disk> {
+    let DiskSpace { capacity_bytes, available_bytes, inodes, inodes_free, .. } = DiskSpace::of(directory)?;
+    let path = directory.display().to_string();
+    (capacity_bytes > 0).then(|| Disk { path, capacity_bytes, available_bytes, inodes, inodes_free, ..Disk::default() })
+}
+
+/// The last records of this process' log.
+pub fn log() -> RecentLog {
+    let to_message = |record: Record| LogRecord {
+        time_millis: record.time.as_millisecond(),
+        level: record.level.to_string(),
+        target: record.target.to_owned(),
+        fields: record.fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
+    };
+    RecentLog { records: recent_log::records().into_iter().map(to_message).collect() }
+}

@@ -3,13 +3,25 @@
 mod backups;
 mod builds;
 mod certificates;
+mod clocks;
+mod components;
+mod credentials;
+mod disks;
+mod examination;
+mod firewalls;
+pub mod machines;
 mod masters;
 mod nodes;
+mod pod_network;
 mod quorum;
 pub mod reachability;
 mod store;
+mod unchecked;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use api_client::{Config, Selection};
 use futures::future::join_all;
@@ -18,6 +30,7 @@ use objects::{
     condition::{self, KERNEL_LACKS},
     label::NODE_ROLE_PREFIX,
 };
+use process_runtime::tls::Validity;
 use prost::Message as _;
 use proto::{
     Kind as _,
@@ -26,7 +39,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use self::reachability::NodePath;
+use self::{examination::Examination, reachability::NodePath};
 use crate::session::Session;
 
 /// A check is a pure function in a file of its own.
@@ -36,15 +49,23 @@ type Check = fn(&Cluster, Timestamp) -> Vec<Problem>;
 const CHECKS: &[Check] = &[
     // Causes.
     masters::check,
+    disks::check_space,
+    clocks::check,
+    credentials::check,
     certificates::check,
+    firewalls::check,
+    disks::check_speed,
     store::check,
     // Symptoms.
     quorum::check,
+    components::check,
     nodes::check,
     |cluster, _| reachability::problems(&cluster.paths),
+    pod_network::check,
     // What breaks nothing else.
     builds::check,
     backups::check,
+    unchecked::check,
 ];
 
 /// Timeout of a status request.
@@ -64,6 +85,17 @@ pub struct Cluster {
     pub last_backup: Option<Timestamp>,
     /// Between the nodes, if they were tried.
     pub paths: Vec<NodePath>,
+    /// The URL of each master that answered.
+    pub servers: BTreeMap<String, String>,
+    /// The masters that answered, as "NAME at URL", by the id of their store's cluster.
+    pub stores_by_id: BTreeMap<u64, BTreeSet<String>>,
+    /// One of the addresses that gave no status while the API answered, and why.
+    pub unanswered: Option<String>,
+    /// Of the kubeconfig's certificate.
+    pub credentials: Option<Validity>,
+    /// Whether the API answered with 401 or 403.
+    pub is_refused: bool,
+    pub examined: Examination,
 }
 
 impl Cluster {
@@ -73,7 +105,8 @@ impl Cluster {
     /// Where the kubeconfig is missing or unusable.
     pub async fn observe(session: &Session) -> anyhow::Result<Self> {
         let (client, config) = (session.client()?, session.config()?);
-        let mut cluster = Self::default();
+        let credentials = config.identity.as_ref().and_then(|identity| identity.validity().ok());
+        let mut cluster = Self { credentials, ..Self::default() };
         let asked = async {
             let endpoints = client.get::<Endpoints>("default", "kubernetes").await;
             let (nodes, _) = client.list::<Node>("", Selection::default()).await?;
@@ -87,19 +120,31 @@ impl Cluster {
                 cluster.nodes = nodes;
                 cluster.last_backup = backup.and_then(|note| note.data.get("finished")?.parse().ok());
             }
-            Ok(Err(error)) => cluster.api = Some(error.to_string()),
+            Ok(Err(error)) => {
+                (cluster.api, cluster.is_refused) = (Some(error.to_string()), matches!(error.status().code, 401 | 403))
+            }
             Err(_) => cluster.api = Some(format!("no answer within {} s", ANSWER_WITHIN.as_secs())),
         }
         for (server, answer) in join_all(servers.into_iter().map(|server| status_of(&config, server))).await {
             match answer {
-                Ok(status) => _ = cluster.masters.insert(status.name.clone(), Ok(status)),
+                Ok(status) => cluster.add(server, status),
                 // An address may be an alias of a master that answered; `add_others` reports real members by name.
                 Err(error) if cluster.api.is_some() => _ = cluster.masters.insert(server, Err(error)),
-                Err(_) => {}
+                Err(error) => cluster.unanswered = Some(format!("{server}: {error}")),
             }
         }
         cluster.add_others();
         Ok(cluster)
+    }
+
+    fn add(&mut self, server: String, status: StatusResponse) {
+        // Older builds tell no id.
+        if let Some(store) = status.store.as_ref().filter(|store| store.cluster_id != 0) {
+            self.stores_by_id.entry(store.cluster_id).or_default().insert(format!("{} at {server}", status.name));
+        }
+        // The last address wins: a node's API proxy, which may lead to another master next time, comes first.
+        self.servers.insert(status.name.clone(), server);
+        self.masters.insert(status.name.clone(), Ok(status));
     }
 
     /// Adds members known only through other masters.
@@ -213,7 +258,7 @@ fn addresses(endpoints: &Endpoints) -> Vec<String> {
 
 async fn status_of(config: &Config, server: String) -> (String, Result<StatusResponse, String>) {
     let asking = async {
-        let channel = Config { servers: vec![server.clone()], ..config.clone() }.channel();
+        let channel = machines::channel_to(config, &server);
         let mut master = ClusterClient::new(channel.map_err(|error| error.to_string())?);
         let answer = master.status(StatusRequest {}).await;
         answer.map(tonic::Response::into_inner).or_else(|status| {
@@ -274,6 +319,11 @@ impl Cluster {
     pub fn problems(&self, now: Timestamp) -> Vec<Problem> {
         if self.has_only_replaced_masters() {
             return self.of_old_masters();
+        }
+        let locked_out = credentials::check(self, now);
+        if self.api.is_some() && self.answering().next().is_none() && !locked_out.is_empty() {
+            // The masters may be well, and must not be recovered.
+            return locked_out;
         }
         let mut problems: Vec<Problem> = CHECKS.iter().flat_map(|check| check(self, now)).collect();
         problems.sort_by_key(|problem| problem.severity);
@@ -385,7 +435,7 @@ pub mod tests {
         slow.version = "0.2.0".into();
         slow.certificates[0].ends = 105 * DAY;
         let store = slow.store.as_mut().unwrap();
-        (store.applied_index, store.sync_seconds_p99) = (1_000, 0.25);
+        (store.applied_index, store.recent_sync_seconds_p90) = (1_000, 0.25);
         (store.size_bytes, store.quota_bytes) = (90, 100);
         store.errors = vec!["memberID:1 alarm:NOSPACE ".into()];
         store.members[0].silence = "connection refused".into();
@@ -405,9 +455,9 @@ pub mod tests {
             error: node w2 is not ready
             warning: the certificate of the apiserver on m2 ends in 5 days
             warning: w1: its certificate ends
+            warning: the disk of m2 is slow: one in ten recent syncs took 250 ms or more
             warning: m2 is 8000 entries behind
             warning: the store of m2 holds 90 of 100 bytes
-            warning: one write of 100 waits 250 ms and more for the disk of m2
             warning: the kernel of w1 lacks Vxlan
             warning: the masters are of several builds: 0.1.0, 0.2.0
             warning: there is no backup

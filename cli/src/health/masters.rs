@@ -12,7 +12,20 @@ const RESET: &str =
     "stop it and run `forestay reset` there (before that, `forestay backup` saves what it has), then let it join again";
 
 pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
-    cluster.of_old_masters()
+    let mut problems = cluster.of_old_masters();
+    if cluster.stores_by_id.len() > 1 {
+        let sides: Vec<String> =
+            cluster.stores_by_id.values().map(|side| Vec::from_iter(side.clone()).join(", ")).collect();
+        problems.push(error(
+            format!(
+                "the masters form {} clusters, each with its own leader and data: {}",
+                sides.len(),
+                sides.join("; ")
+            ),
+            format!("choose the one to keep; for each master of another, {RESET}"),
+        ));
+    }
+    problems
 }
 
 impl Cluster {

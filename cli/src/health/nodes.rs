@@ -3,14 +3,36 @@
 use jiff::Timestamp;
 use proto::{Kind as _, k8s::core::v1::Node};
 
-use super::{Cluster, Problem, conditions, error, is_ready, lacks, warning};
+use super::{
+    Cluster, Problem, conditions, error, is_ready, lacks,
+    machines::{Failure, kubelet_port},
+    warning,
+};
 
 pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     if cluster.api.is_none() && cluster.nodes.is_empty() {
         let remedy = "join one: `forestay token create --print-join-command` on a master says how";
         return vec![warning("no node is there to run pods", remedy)];
     }
-    cluster.nodes.iter().flat_map(of_node).collect()
+    let of_kubelet = |(name, port, why): (&str, i32, &str)| {
+        let remedy = match why.to_lowercase().contains("certificate") {
+            true => "compare its clock with the masters', and read in its log why its certificate was not renewed"
+                .to_owned(),
+            false => format!("if it runs, a firewall or NAT is in the way: open its TCP port {port} to the masters"),
+        };
+        error(format!("the kubelet of {name} is not reached at port {port}, so logs and exec fail: {why}"), remedy)
+    };
+    unreachable(cluster).map(of_kubelet).chain(cluster.nodes.iter().flat_map(of_node)).collect()
+}
+
+/// Kubelets that the API server does not reach though they seem to run: node, port and reason.
+pub fn unreachable(cluster: &Cluster) -> impl Iterator<Item = (&str, i32, &str)> {
+    cluster.nodes.iter().filter_map(|node| {
+        let name = node.meta().name.as_str();
+        let Err(Failure::Unreachable(why)) = cluster.examined.nodes.get(name)? else { return None };
+        let runs = is_ready(node) || why.to_lowercase().contains("certificate");
+        runs.then_some((name, kubelet_port(node)?, why.as_str()))
+    })
 }
 
 fn of_node(node: &Node) -> Vec<Problem> {

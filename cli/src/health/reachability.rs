@@ -1,8 +1,7 @@
 //! Whether pods on each node get to pods on the others, and with packets of which size.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
-use api_client::{Client, Selection};
 use futures::{StreamExt as _, stream};
 use objects::{
     pod::{is_live, is_ready, spec, status},
@@ -11,7 +10,7 @@ use objects::{
 use proto::{
     Kind as _,
     forestay::node::v1::{
-        Echo, Endpoint, Probe, ProbeRequest, ProbeResult, network_client::NetworkClient, probe::Target,
+        Container, Echo, Endpoint, Probe, ProbeRequest, ProbeResult, network_client::NetworkClient, probe::Target,
     },
     k8s::{
         core::v1::{Node, Pod},
@@ -25,7 +24,7 @@ use super::{Problem, error, is_ready as is_node_ready};
 
 /// Nodes that each node tries: in large clusters not all of them.
 const PEERS_MAX: usize = 16;
-const REQUESTS_MAX: usize = 16;
+pub const REQUESTS_MAX: usize = 16;
 const ANSWER_WITHIN: Duration = Duration::from_secs(6);
 /// The size of `ping`'s packets.
 const SMALL_BYTES: u32 = 84;
@@ -33,12 +32,14 @@ const SMALL_BYTES: u32 = 84;
 const SIZES: [u32; 12] = [8_900, 4_000, 1_500, 1_480, 1_450, 1_430, 1_400, 1_380, 1_350, 1_300, 1_280, 576];
 
 /// A node that can be tried: the address of its kubelet and, if it runs one, of a pod.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Peer {
-    name: String,
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Peer {
+    pub name: String,
     address: String,
     port: u32,
     pod: String,
+    /// That pod, to probe from.
+    pub source: Option<Container>,
 }
 
 /// What came of the path from one node to another.
@@ -55,25 +56,21 @@ pub struct NodePath {
     passes_bytes: u32,
 }
 
-/// Tries the paths between the nodes. Those that are not known, or that the user may not try, are left out.
-pub async fn observe(client: &Client, network: &NetworkClient<Channel>, nodes: &[Node]) -> Vec<NodePath> {
-    let pods = client.list::<Pod>("", Selection::default()).await.map(|(pods, _)| pods).unwrap_or_default();
-    let policies = client.list::<NetworkPolicy>("", Selection::default()).await;
-    let peers = peers(nodes, &pods, &policies.map(|(policies, _)| policies).unwrap_or_default());
-    if peers.len() < 2 {
-        return Vec::new();
-    }
-    let peers = Arc::new(peers);
+/// Tries the paths between the nodes. By node: those from it, or why they were not tried.
+pub async fn observe(network: &NetworkClient<Channel>, peers: &[Peer]) -> Vec<(String, Result<Vec<NodePath>, String>)> {
+    let peers: Vec<&Peer> = peers.iter().filter(|peer| !peer.address.starts_with("127.")).collect();
     let tried = (0..peers.len()).map(|at| {
         // Those that follow, so that each is tried by as many.
-        let others = peers.iter().cycle().skip(at + 1).take((peers.len() - 1).min(PEERS_MAX)).cloned().collect();
-        try_from(network.clone(), peers[at].name.clone(), others)
+        let others =
+            peers.iter().copied().cycle().skip(at + 1).take((peers.len() - 1).min(PEERS_MAX)).cloned().collect();
+        let name = peers[at].name.clone();
+        async move { (name.clone(), try_from(network.clone(), name, others).await) }
     });
-    stream::iter(tried).buffer_unordered(REQUESTS_MAX).collect::<Vec<_>>().await.concat()
+    stream::iter(tried).buffer_unordered(REQUESTS_MAX).collect().await
 }
 
 /// Nodes with a network of their own, each with a pod that everybody may reach.
-fn peers(nodes: &[Node], pods: &[Pod], policies: &[NetworkPolicy]) -> Vec<Peer> {
+pub fn peers(nodes: &[Node], pods: &[Pod], policies: &[NetworkPolicy]) -> Vec<Peer> {
     let is_restricted = |pod: &Pod| {
         let is_meant = |policy: &&NetworkPolicy| policy.meta().namespace == pod.meta().namespace;
         let selectors = policies.iter().filter(is_meant).filter_map(|policy| policy.spec.as_ref());
@@ -89,46 +86,60 @@ fn peers(nodes: &[Node], pods: &[Pod], policies: &[NetworkPolicy]) -> Vec<Peer> 
         let info = status.node_info.as_ref()?;
         let port = status.daemon_endpoints.as_ref()?.kubelet_endpoint.as_ref()?.port;
         let address = status.addresses.iter().find(|address| address.r#type == "InternalIP")?.address.clone();
-        let is_own_network = !info.container_runtime_version.starts_with("fake:") && !address.starts_with("127.");
+        let is_own_network = !info.container_runtime_version.starts_with("fake:");
         let is_reachable =
             |pod: &&Pod| spec(pod).node_name == name && is_ready(pod) && is_live(pod) && !spec(pod).host_network;
         let pod = pods.iter().filter(is_reachable).find(|pod| !is_restricted(pod));
+        let source = pod.map(Pod::meta).map(|meta| Container {
+            namespace: meta.namespace.clone(),
+            pod: meta.name.clone(),
+            ..Container::default()
+        });
         let pod = pod.map(|pod| self::status(pod).pod_ip.clone()).unwrap_or_default();
-        let peer = Peer { name: name.clone(), address, port: u32::try_from(port).ok()?, pod };
+        let peer = Peer { name: name.clone(), address, port: u32::try_from(port).ok()?, pod, source };
         (is_own_network && is_node_ready(node)).then_some(peer)
     };
     nodes.iter().filter_map(peer).collect()
 }
 
-async fn try_from(network: NetworkClient<Channel>, from: String, others: Vec<Peer>) -> Vec<NodePath> {
+async fn try_from(network: NetworkClient<Channel>, from: String, others: Vec<Peer>) -> Result<Vec<NodePath>, String> {
     let ask = async |probes: Vec<Target>| {
         let probes = probes.into_iter().map(|target| Probe { target: Some(target) }).collect();
         let request = ProbeRequest { node: from.clone(), probes, ..ProbeRequest::default() };
         let answer = timeout(ANSWER_WITHIN, network.clone().probe(request)).await;
-        answer.ok().and_then(Result::ok).map(|answer| answer.into_inner().results).unwrap_or_default()
+        let answer = answer.map_err(|_| format!("no answer within {} s", ANSWER_WITHIN.as_secs()))?;
+        answer.map(|answer| answer.into_inner().results).map_err(|status| status.message().to_owned())
     };
     let echo = |to: &Peer, packet_bytes| Target::Echo(Echo { address: to.pod.clone(), packet_bytes });
     let with_pods: Vec<Peer> = others.into_iter().filter(|to| !to.pod.is_empty()).collect();
+    if with_pods.is_empty() {
+        return Ok(Vec::new());
+    }
     let probes = with_pods.iter().flat_map(|to| {
         [Target::Tcp(Endpoint { address: to.address.clone(), port: to.port }), echo(to, SMALL_BYTES), echo(to, 0)]
     });
-    let results = ask(probes.collect()).await;
+    let results = ask(probes.collect()).await?;
     let mut paths = Vec::new();
     for (to, results) in with_pods.into_iter().zip(results.chunks_exact(3)) {
         let [node, small, large] = [0, 1, 2].map(|at| results[at].clone());
         let mut path = NodePath { from: from.clone(), to, node, small, large, passes_bytes: 0 };
         if path.loses_long_packets() {
             let sizes: Vec<u32> = SIZES.into_iter().filter(|size| *size < path.large.packet_bytes).collect();
-            let found = ask(sizes.iter().map(|size| echo(&path.to, *size)).collect()).await;
+            let found = ask(sizes.iter().map(|size| echo(&path.to, *size)).collect()).await.unwrap_or_default();
             let passed = found.iter().filter(|result| result.is_answered).map(|result| result.packet_bytes);
             path.passes_bytes = passed.max().unwrap_or(SMALL_BYTES);
         }
         paths.push(path);
     }
-    paths
+    Ok(paths)
 }
 
 impl NodePath {
+    /// Whether nothing passes, and this node is one of its ends.
+    pub fn is_lost_at(&self, node: &str) -> bool {
+        !self.small.is_answered && (self.from == node || self.to.name == node)
+    }
+
     /// Routers tell of packets that are too long. Some firewalls keep that to themselves.
     fn loses_long_packets(&self) -> bool {
         self.small.is_answered && !self.large.is_answered && self.large.packet_bytes > SMALL_BYTES
@@ -187,7 +198,8 @@ mod tests {
     }
 
     fn path(from: &str, to: &str, node: &str, small: &str, large: &str) -> NodePath {
-        let peer = Peer { name: to.into(), address: "10.0.0.9".into(), port: 10250, pod: "10.244.1.7".into() };
+        let peer =
+            Peer { name: to.into(), address: "10.0.0.9".into(), port: 10250, pod: "10.244.1.7".into(), source: None };
         let (node, small, large) = (result(node, 0), result(small, SMALL_BYTES), result(large, 1450));
         NodePath { from: from.into(), to: peer, node, small, large, passes_bytes: 1380 }
     }
@@ -235,7 +247,9 @@ mod tests {
         let policy = crate::resource::decode_part::<NetworkPolicy>(NetworkPolicy::MESSAGE, &policy).unwrap();
         let nodes = [node("n1", "docker://20.10"), node("hollow", "fake://1.0")];
         let found = peers(&nodes, &[pod("db", "10.244.0.2"), pod("web", "10.244.0.3")], &[policy]);
-        let expected = Peer { name: "n1".into(), address: "10.0.0.1".into(), port: 10250, pod: "10.244.0.3".into() };
+        let source = Some(Container { namespace: "shop".into(), pod: "web".into(), ..Container::default() });
+        let expected =
+            Peer { name: "n1".into(), address: "10.0.0.1".into(), port: 10250, pod: "10.244.0.3".into(), source };
         assert_eq!(found, [expected]);
     }
 }

@@ -7,8 +7,6 @@ use super::{Cluster, Problem, error, warning};
 
 /// Log entries that a master may be behind before it counts as lagging.
 const LAG_MAX: u64 = 5_000;
-/// Above this p99 of fsync, writes are slow and leaders may miss heartbeats.
-const SYNC_SECONDS_MAX: f64 = 0.1;
 
 pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     cluster.stores().flat_map(|(name, store)| of_store(cluster, name, store)).collect()
@@ -30,8 +28,10 @@ fn of_store(cluster: &Cluster, name: &str, store: &Store) -> Vec<Problem> {
             ));
         }
     }
-    for alarm in &store.errors {
-        let remedy = match alarm.contains("NOSPACE") {
+    // `quorum` tells of a missing leader, after the masters whose loss is its cause.
+    let has_leader = cluster.stores().any(|(_, store)| store.members.iter().any(|member| member.leads));
+    for alarm in store.errors.iter().filter(|alarm| has_leader || !alarm.contains("no leader")) {
+        let remedy = match alarm.contains("NOSPACE") || alarm.contains("disk is full") {
             true => "delete what is not needed, or make room on the disk: writes are taken again by themselves",
             false => "docs/running-a-store.md says what each alarm means and how it clears",
         };
@@ -45,11 +45,6 @@ fn of_store(cluster: &Cluster, name: &str, store: &Store) -> Vec<Problem> {
     if store.quota_bytes > 0 && store.size_bytes > store.quota_bytes / 5 * 4 {
         let what = format!("the store of {name} holds {} of {} bytes", store.size_bytes, store.quota_bytes);
         problems.push(warning(what, "delete what is not needed before writes are refused"));
-    }
-    if store.sync_seconds_p99 > SYNC_SECONDS_MAX {
-        let what =
-            format!("one write of 100 waits {:.0} ms and more for the disk of {name}", store.sync_seconds_p99 * 1e3);
-        problems.push(warning(what, "put --data-dir on a faster disk, or on one that nothing else writes to"));
     }
     problems
 }

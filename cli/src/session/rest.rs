@@ -10,7 +10,7 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use proto::k8s::meta::v1::Status;
 use serde_json::Value;
-use tonic::body::Body;
+use tonic::{body::Body, transport::Channel};
 use tower::ServiceExt as _;
 
 use crate::{resource::decode_part, session::Session};
@@ -43,6 +43,14 @@ impl Call {
     /// # Errors
     /// [`Error`], if the server refuses it or does not answer.
     pub async fn send(self, session: &Session) -> anyhow::Result<Body> {
+        self.send_on(session, session.rest_channel()?.clone()).await
+    }
+
+    /// As [`Self::send`], on a connection to one server.
+    ///
+    /// # Errors
+    /// As [`Self::send`].
+    pub async fn send_on(self, session: &Session, channel: Channel) -> anyhow::Result<Body> {
         let Self { method, path, accept, content_type, body } = self;
         let mut request = Request::builder().method(&method).uri(&path).header(header::ACCEPT, accept);
         if !body.is_empty() {
@@ -51,7 +59,7 @@ impl Call {
         let request = request.body(Body::new(Full::new(Bytes::from(body))));
         let request = request.with_context(|| format!("{path:?} is no valid URL path"))?;
         let began = Instant::now();
-        let answer = session.rest_channel()?.clone().oneshot(request).await;
+        let answer = channel.oneshot(request).await;
         let answer = answer.map_err(|error| Error::from(tonic::Status::from_error(error.into())))?;
         session.log(method.as_str(), &path, answer.status().as_u16().into(), began);
         for warning in answer.headers().get_all(header::WARNING) {
@@ -71,13 +79,21 @@ impl Call {
         Err(Error::from_status(status.unwrap_or_else(of_text)).into())
     }
 
+    /// As [`Self::send`], for the whole answer.
+    ///
+    /// # Errors
+    /// As [`Self::send`].
+    pub async fn bytes(self, session: &Session) -> anyhow::Result<Bytes> {
+        whole(self.send(session).await?).await
+    }
+
     /// As [`Self::send`], for an answer in JSON.
     ///
     /// # Errors
     /// As [`Self::send`], and if the answer is no JSON.
     pub async fn json(self, session: &Session) -> anyhow::Result<Value> {
         let path = self.path.clone();
-        let body = whole(self.send(session).await?).await?;
+        let body = self.bytes(session).await?;
         serde_json::from_slice(&body).with_context(|| format!("read the answer to {path}"))
     }
 }

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use super::status::exit_code;
 use crate::{
-    health::{Cluster, reachability},
+    health::{Cluster, Problem},
     output::{self, Format, Streams},
     session::Session,
 };
@@ -19,18 +19,16 @@ pub struct Doctor {
 
 impl Doctor {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
-        let (mut cluster, now) = (Cluster::observe(session).await?, Timestamp::now());
-        cluster.paths = reachability::observe(&session.client()?, &session.network_client()?, &cluster.nodes).await;
-        let problems = cluster.problems(now);
+        let (cluster, now) = (Box::pin(Cluster::examine(session)).await?, Timestamp::now());
         match &self.output {
             Some(format) => output::print_value(streams.out, format, &cluster.to_value(now)["troubles"])?,
-            None if problems.is_empty() => writeln!(streams.out, "No trouble found.")?,
-            None => {
-                for problem in &problems {
-                    writeln!(streams.out, "{}: {}\n    {}", problem.severity.name(), problem.what, problem.remedy)?;
-                }
-            }
+            None => write!(streams.out, "{}", report(&cluster.problems(now)))?,
         }
         Ok(exit_code(&cluster, now))
     }
+}
+
+pub fn report(problems: &[Problem]) -> String {
+    let lines = |Problem { severity, what, remedy }: &Problem| format!("{}: {what}\n    {remedy}\n", severity.name());
+    if problems.is_empty() { "No trouble found.\n".to_owned() } else { problems.iter().map(lines).collect() }
 }

@@ -1,0 +1,114 @@
+//! What `stay doctor` looks at beyond `stay status`: the machines, the network, and work that is left undone.
+
+use std::time::Duration;
+
+use api_client::{Client, Selection};
+use proto::{
+    Resource,
+    k8s::{apps::v1::Deployment, core::v1::Pod, networking::v1::NetworkPolicy},
+};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{
+    Cluster, components, disks,
+    machines::{self, Inspection, Inspections, PATIENCE},
+    pod_network::{self, LostProbe},
+    reachability,
+};
+use crate::session::{Session, rest::Call};
+
+/// A component without a leader is given this long for an election.
+const ELECTION_WITHIN: Duration = Duration::from_secs(8);
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+const READINESS_ATTEMPTS: usize = 3;
+
+/// Empty unless [`Cluster::examine`] has filled it.
+#[derive(Clone, Debug, Default)]
+pub struct Examination {
+    pub is_done: bool,
+    pub masters: Inspections,
+    pub nodes: Inspections,
+    pub pods: Vec<Pod>,
+    pub deployments: Vec<Deployment>,
+    pub lost_probes: Vec<LostProbe>,
+    /// The checks of `/readyz` that fail.
+    pub unready: Vec<String>,
+    /// What could not be checked, and why.
+    pub unchecked: Vec<(String, String)>,
+}
+
+impl Examination {
+    /// A machine that is master and node appears twice, as master first.
+    pub fn machines(&self) -> impl Iterator<Item = (&str, &Inspection)> {
+        self.masters.iter().chain(&self.nodes).filter_map(|(name, found)| Some((name.as_str(), found.as_ref().ok()?)))
+    }
+
+    fn or_unchecked<T: Default>(&mut self, what: &str, found: Result<T, String>) -> T {
+        found.map_err(|why| self.unchecked.push((what.to_owned(), why))).unwrap_or_default()
+    }
+}
+
+impl Cluster {
+    /// [`Cluster::observe`], and all that takes longer.
+    ///
+    /// # Errors
+    /// Where the kubeconfig is missing or unusable.
+    pub async fn examine(session: &Session) -> anyhow::Result<Self> {
+        let (mut cluster, config) = (Self::observe(session).await?, session.config()?);
+        let began = Instant::now();
+        let (masters, nodes) =
+            tokio::join!(machines::of_masters(&config, &cluster.servers), machines::of_nodes(session, &cluster.nodes));
+        cluster.examined = Examination { is_done: true, masters, nodes, ..Examination::default() };
+        if cluster.api.is_some() {
+            return Ok(cluster);
+        }
+        Box::pin(cluster.examine_workloads(session)).await?;
+        cluster.examined.unready = unready(session).await;
+        while !components::leaderless(&cluster).is_empty() && !disks::is_any_full(&cluster) {
+            sleep(RETRY_AFTER).await;
+            cluster.examined.masters = machines::of_masters(&config, &cluster.servers).await;
+            if began.elapsed() > ELECTION_WITHIN {
+                break;
+            }
+        }
+        Ok(cluster)
+    }
+
+    async fn examine_workloads(&mut self, session: &Session) -> anyhow::Result<()> {
+        let (client, network, found) = (session.client()?, session.network_client()?, &mut self.examined);
+        let (pods, deployments, policies) =
+            tokio::join!(list::<Pod>(&client), list::<Deployment>(&client), list::<NetworkPolicy>(&client));
+        found.pods = found.or_unchecked("pods", pods);
+        found.deployments = found.or_unchecked("Deployments", deployments);
+        // Without the policies, a pod that one of them isolates would look broken.
+        let peers = policies.map(|policies| reachability::peers(&self.nodes, &found.pods, &policies));
+        let peers = found.or_unchecked("the network", peers);
+        let (paths, probes) =
+            tokio::join!(reachability::observe(&network, &peers), pod_network::observe(&client, &network, &peers));
+        for (node, paths) in paths {
+            self.paths.extend(found.or_unchecked(&format!("the network of {node}"), paths));
+        }
+        for (node, lost) in probes {
+            let lost = found.or_unchecked(&format!("the pods' network on {node}"), lost);
+            found.lost_probes.extend(lost);
+        }
+        Ok(())
+    }
+}
+
+async fn list<K: Resource>(client: &Client) -> Result<Vec<K>, String> {
+    match timeout(2 * PATIENCE, client.list::<K>("", Selection::default())).await {
+        Ok(listed) => listed.map(|(objects, _)| objects).map_err(|error| error.to_string()),
+        Err(_) => Err(format!("no answer within {} s", 2 * PATIENCE.as_secs())),
+    }
+}
+
+/// The checks that still fail at the last attempt. A server that does not answer at all is found by the other requests.
+async fn unready(session: &Session) -> Vec<String> {
+    let mut report = String::new();
+    for _ in 0..READINESS_ATTEMPTS {
+        let Ok(Err(error)) = timeout(PATIENCE, Call::get("/readyz").bytes(session)).await else { return Vec::new() };
+        report = error.to_string();
+    }
+    report.lines().filter_map(|line| Some(line.split_once("[-]")?.1.to_owned())).collect()
+}

@@ -115,6 +115,7 @@ pub enum Verb {
     Ui(verb::ui::Ui),
     Status(verb::status::Status),
     Doctor(verb::doctor::Doctor),
+    SupportBundle(verb::support_bundle::SupportBundle),
     Completion(verb::completion::Completion),
     Options(verb::options::Options),
 }

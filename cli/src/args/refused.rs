@@ -32,7 +32,7 @@ const REFUSED: &[(&str, &str, &str)] = &[
     ("apply", "--openapi-patch", "stay has the merge keys of all built-in kinds: leave it out"),
     ("apply", "--applyset", "use --prune with -l"),
     ("attach, run", "--detach-keys", "end stay from another terminal to detach: the container goes on"),
-    ("cluster-info", "dump", "use `stay get all -A -o yaml`, `stay logs` and `stay doctor`"),
+    ("cluster-info", "dump", "use `stay support-bundle`"),
     ("config", "set unset set-cluster set-credentials", "edit the kubeconfig file"),
     ("config", "delete-cluster delete-user rename-context", "edit the kubeconfig file"),
     ("config view", "--merge", "give --kubeconfig to see one file alone"),

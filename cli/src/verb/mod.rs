@@ -40,6 +40,7 @@ pub mod run;
 pub mod scale;
 pub mod set;
 pub mod status;
+pub mod support_bundle;
 pub mod taint;
 pub mod top;
 pub mod ui;

@@ -81,6 +81,9 @@ fn method(path: &str) -> Option<(Messages, Describe)> {
             one(|_, sent| Ok(of_node(Verb::Delete, "proxy", decode::<node::RemoveImageRequest>(sent)?.node)))
         }
         "node.v1.Network/Probe" => one(probe),
+        "cluster.v1.Configuration/ListSettings" => one(|_, _| Ok(of_settings(Verb::List, String::new()))),
+        "cluster.v1.Configuration/WatchSettings" => one(|_, _| Ok(of_settings(Verb::Watch, String::new()))),
+        "cluster.v1.Configuration/ChangeSettings" => one(change_settings),
         "cluster.v1.Revocations/List" => one(|_, _| Ok(of_revocation(Verb::List, String::new()))),
         "cluster.v1.Revocations/Create" => {
             one(|_, sent| Ok(of_revocation(Verb::Create, decode::<cluster::CreateRevocationRequest>(sent)?.name)))
@@ -175,6 +178,17 @@ fn of_pod(verb: Verb, subresource: &str, container: Option<node::Container>) -> 
 
 fn of_node(verb: Verb, subresource: &str, name: String) -> Vec<RequestInfo> {
     vec![info(verb, core("nodes", String::new(), name, subresource))]
+}
+
+/// Named by the settings that it changes, separated by commas.
+fn change_settings(_: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
+    let names: Vec<String> = decode::<cluster::ChangeSettingsRequest>(sent)?.values.into_keys().collect();
+    Ok(of_settings(Verb::Patch, names.join(",")))
+}
+
+fn of_settings(verb: Verb, name: String) -> Vec<RequestInfo> {
+    let target = core("settings", String::new(), name, "");
+    vec![info(verb, wire::Target { group: revocation::GROUP.to_owned(), ..target })]
 }
 
 fn of_revocation(verb: Verb, name: String) -> Vec<RequestInfo> {

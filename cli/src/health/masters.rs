@@ -12,7 +12,7 @@ const RESET: &str =
     "stop it and run `forestay reset` there (before that, `forestay backup` saves what it has), then let it join again";
 
 pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
-    let mut problems = cluster.of_old_masters();
+    let mut problems = Vec::new();
     if cluster.stores_by_id.len() > 1 {
         let sides: Vec<String> =
             cluster.stores_by_id.values().map(|side| Vec::from_iter(side.clone()).join(", ")).collect();
@@ -25,6 +25,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
             format!("choose the one to keep; for each master of another, {RESET}"),
         ));
     }
+    problems.extend(cluster.of_old_masters());
     problems
 }
 

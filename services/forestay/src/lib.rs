@@ -17,7 +17,7 @@ mod hollow;
 pub mod host;
 pub mod join;
 mod known_masters;
-mod kubeconfig;
+pub mod kubeconfig;
 mod kubelet_flags;
 pub mod local_cluster;
 pub mod master;

@@ -16,7 +16,7 @@ use super::{service, until_routes};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until the command's answer has all of these texts: nodes take a while to know what has changed.
-pub async fn until_stay_says(cluster: &Cluster<'_>, line: &str, expected: &[&str]) {
+pub async fn until_stay_says(cluster: &Cluster<'_>, line: &str, expected: &[&str]) -> String {
     let words = ["--kubeconfig", "/var/lib/forestay/admin.kubeconfig"].into_iter().chain(line.split(' '));
     let words: Vec<&str> = words.collect();
     let mut said = String::new();
@@ -26,6 +26,7 @@ pub async fn until_stay_says(cluster: &Cluster<'_>, line: &str, expected: &[&str
         std::future::ready(expected.iter().all(|text| said.contains(text)).then_some(()))
     });
     assert!(is_said.await.is_some(), "not {expected:?}, but\n{said}");
+    said
 }
 
 /// Drops packets that come to a machine, until [`open`].
@@ -60,11 +61,21 @@ fn what_is_in_the_way_between_nodes_is_named() {
         let why = "why service/web -n default --from client";
         until_stay_says(&cluster, why, &["pod/client", "finds the name, and connects to port 80"]).await;
 
+        // A firewall between a node and its own pods.
+        let rules = "add table inet cut; add chain inet cut in { type filter hook input priority 0; }; \
+                     add rule inet cut in iifname \"fsp*\" meta l4proto udp drop";
+        cluster.testbed.machine("w1").run("nft", &[rules]);
+        let told = ["a firewall on w1 (nftables table inet cut)", "pods on w1 do not reach the cluster's DNS"];
+        let said = until_stay_says(&cluster, "doctor", &told).await;
+        assert!(!said.contains("pods on w2 do not") && !said.contains("the API's Service"), "{said}");
+        open(&cluster, "w1");
+
         // A firewall that lets nothing of the tunnel pass.
         close(&cluster, "w2", "udp dport 8472");
         let lost = "pod/client on w1 does not get to pod/web, which accepts connections on w2";
         until_stay_says(&cluster, why, &[lost, "stay doctor"]).await;
-        let told = ["from w1: pods on w2 are not reached, though the node is", "open UDP port 8472"];
+        let told =
+            ["from w1: pods on w2 are not reached, though the node is", "open UDP port 8472", "a firewall on w2"];
         until_stay_says(&cluster, "doctor", &told).await;
         open(&cluster, "w2");
 

@@ -1,0 +1,239 @@
+//! Breaks a cluster in one way after the other, and holds the first line of `stay doctor` to the cause.
+
+use std::{
+    fs,
+    future::ready,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+use api_client::Config;
+use forestay::{
+    certificates::{Certificates, Holder},
+    kubeconfig,
+    settings::Settings,
+    up,
+};
+use nix::{
+    mount::{MntFlags, umount2},
+    sched::{CloneFlags, unshare},
+};
+use process_runtime::tls::{Identity, Subject};
+use tempfile::TempDir;
+use tests::{
+    TIMEOUT,
+    cluster::{Process, binary, fake_node_settings, role_arguments},
+    masters::{Master, signal},
+    within,
+};
+
+/// A network and a disk for the test's thread and its processes: no other firewall, and no disk that others make slow.
+struct Sandbox(TempDir);
+
+impl Sandbox {
+    fn enter() -> Option<Self> {
+        if let Err(error) = unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS) {
+            skips::skip("namespaces", error);
+            return None;
+        }
+        let folder = tempfile::tempdir().unwrap();
+        // libfaketime leaves files in /dev/shm.
+        shell("ip link set lo up; mount --make-rprivate /; mount -t tmpfs none /dev/shm");
+        shell(&format!("mount -t tmpfs -o size=2g none {}", folder.path().display()));
+        Some(Self(folder))
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn settings(&self, name: &str) -> Settings {
+        let mut settings = fake_node_settings(&self.path(name), &[]);
+        settings.node_name = Some(name.to_owned());
+        settings
+    }
+
+    /// Starts `forestay COMMAND` with these variables.
+    fn start(&self, variables: &[String], command: &str, settings: Settings, flags: &[String]) -> Master {
+        let log = self.path(&format!("{}-{command}.log", settings.node_name()));
+        let program = [binary("forestay").display().to_string()];
+        let words = [variables, &program, &role_arguments(command, &settings, &[]), flags].concat();
+        Master { process: Process::start(Path::new("env"), &words, &log), settings, log }
+    }
+
+    async fn one_node(&self) -> Master {
+        let up = self.start(&[], "up", self.settings("a"), &[]);
+        until_well(&up).await;
+        up
+    }
+
+    /// Makes the disk so small that this much is free.
+    fn leave_free(&self, mebibytes: u64) {
+        let disk = nix::sys::statvfs::statvfs(self.0.path()).unwrap();
+        let size = (disk.blocks() - disk.blocks_free()) * disk.fragment_size() + (mebibytes << 20);
+        shell(&format!("mount -o remount,size={size} {}", self.0.path().display()));
+    }
+
+    /// A kubeconfig of these masters, as a variable. Without an identity it has the administrator's.
+    fn kubeconfig(&self, masters: &[&Master], identity: Option<Identity>) -> String {
+        let admin = Config::from_kubeconfig(masters[0].settings.directories().admin_kubeconfig()).unwrap();
+        let servers: Vec<String> = masters.iter().map(|master| master.server()).collect();
+        let text = kubeconfig::render(&servers[0], &servers, &admin.ca_pem, &identity.or(admin.identity).unwrap());
+        fs::write(self.path("kubeconfig"), text).unwrap();
+        format!("KUBECONFIG={}", self.path("kubeconfig").display())
+    }
+}
+
+impl Drop for Sandbox {
+    fn drop(&mut self) {
+        let _ = umount2(self.0.path(), MntFlags::MNT_DETACH);
+    }
+}
+
+fn shell(script: &str) {
+    let output = Command::new("sh").args(["-ec", script]).output().unwrap();
+    assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
+}
+
+/// Variables that shift the clock of a process.
+fn clock(shift: &str) -> Vec<String> {
+    let library = "LD_PRELOAD=/usr/$LIB/faketime/libfaketimeMT.so.1";
+    vec![library.to_owned(), "FAKETIME_DONT_FAKE_MONOTONIC=1".to_owned(), format!("FAKETIME={shift}")]
+}
+
+fn admin(master: &Master) -> String {
+    format!("KUBECONFIG={}", master.settings.directories().admin_kubeconfig().display())
+}
+
+/// Runs doctor with these variables until its output and exit code are as expected. Returns the output.
+async fn until(variables: &[String], what: &str, is_expected: impl Fn(&str, Option<i32>) -> bool) -> String {
+    let mut said = String::new();
+    let found = within(TIMEOUT, || {
+        let output = Command::new("env").args(variables).arg(binary("stay")).arg("doctor").output().unwrap();
+        said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        ready(is_expected(&said, output.status.code()).then_some(()))
+    });
+    assert!(found.await.is_some(), "not {what:?}, but\n{said}");
+    said
+}
+
+async fn until_first_line(variables: &[String], line: &str) -> String {
+    let expected = Some(i32::from(line.starts_with("error")));
+    until(variables, line, |said, code| said.starts_with(line) && code == expected).await
+}
+
+/// A new cluster may lack a backup.
+async fn until_well(master: &Master) {
+    let is_well = |said: &str| said.lines().all(|line| !line.starts_with("warning") || line.contains("backup"));
+    until(&[admin(master)], "no trouble", |said, code| code == Some(0) && is_well(said)).await;
+}
+
+#[tokio::test]
+async fn a_full_disk_is_named_to_doctor_clients_and_log_and_heals_by_itself() {
+    let Some(sandbox) = Sandbox::enter() else { return };
+    let up = sandbox.one_node().await;
+    sandbox.leave_free(250);
+    until_first_line(&[admin(&up)], "warning: the disk of a is nearly full").await;
+    sandbox.leave_free(19);
+    until_first_line(&[admin(&up)], "error: the disk of a is full").await;
+    assert_eq!(up.stay(&["status"]).1, Some(1));
+    let (refusal, _) = up.stay(&["create", "configmap", "new"]);
+    assert!(refusal.contains("InternalError") && refusal.contains("disk is full"), "{refusal}");
+    let log = up.log_text();
+    assert!(log.contains("refused until there is space") && !log.contains("start this member again"), "{log}");
+    sandbox.leave_free(2000);
+    until_well(&up).await;
+    assert_eq!(up.stay(&["create", "configmap", "new"]).1, Some(0));
+}
+
+#[tokio::test]
+async fn a_disk_that_has_become_slow_is_named() {
+    let Some(sandbox) = Sandbox::enter() else { return };
+    let up = sandbox.one_node().await;
+    let words = format!("-f -e trace=fdatasync -e inject=fdatasync:delay_exit=300000 -p {}", up.process.id());
+    let words: Vec<String> = words.split(' ').map(str::to_owned).collect();
+    let _strace = Process::start(Path::new("strace"), &words, &sandbox.path("strace.log"));
+    until_first_line(&[admin(&up)], "warning: the disk of a is slow: a sync takes").await;
+}
+
+#[tokio::test]
+async fn a_foreign_firewall_is_named_if_it_is_in_the_way() {
+    let Some(sandbox) = Sandbox::enter() else { return };
+    shell("nft 'add table inet site; add chain inet site in { type filter hook input priority 0; }'");
+    shell("nft add rule inet site in tcp dport 23 drop");
+    let up = sandbox.one_node().await;
+    let named = "error: a firewall on a (nftables table inet site)";
+    shell(&format!("nft add rule inet site in tcp dport {} reject with tcp reset", up.settings.ports.kubelet_port));
+    until_first_line(&[admin(&up)], &format!("{named} may be what blocks the port of its kubelet")).await;
+    shell(
+        "nft 'flush table inet site; add chain inet site through { type filter hook forward priority 0; policy drop; }'",
+    );
+    until_first_line(&[admin(&up)], &format!("{named} forwards no connections of pods")).await;
+    shell("nft delete table inet site");
+    until_well(&up).await;
+}
+
+#[tokio::test]
+async fn a_wrong_clock_of_a_node_or_a_master_is_named() {
+    let Some(sandbox) = Sandbox::enter() else { return };
+    let a = Master::create_cluster(sandbox.0.path(), "a", &[]).await;
+    let _node = sandbox.start(&clock("-200"), "node", sandbox.settings("w"), &a.join_flags("node"));
+    until_first_line(&[admin(&a)], "error: the clock of w is behind that of a by 3m").await;
+    let b = sandbox.start(&clock("+90"), "master", sandbox.settings("b"), &a.join_flags("master"));
+    until_first_line(&[sandbox.kubeconfig(&[&a, &b], None)], "error: the clock of b is ahead of that of a by 1m").await;
+}
+
+#[tokio::test]
+async fn two_leaders_after_a_restore_beside_the_running_cluster_are_named() {
+    let Some(sandbox) = Sandbox::enter() else { return };
+    let a = Master::create_cluster(sandbox.0.path(), "a", &[]).await;
+    let (backup, settings) = (sandbox.path("backup"), sandbox.settings("b"));
+    a.run(&["backup", &format!("--to={}", backup.display())]);
+    let restore = role_arguments("restore", &settings, &[&format!("--from={}", backup.display())]);
+    assert!(Command::new(binary("forestay")).args(restore).status().unwrap().success());
+    let b = sandbox.start(&[], "master", settings, &[]);
+    until_first_line(&[admin(&b)], "error: old master a belongs to another cluster than b").await;
+    until_first_line(
+        &[sandbox.kubeconfig(&[&a, &b], None)],
+        "error: the masters form 2 clusters, each with its own leader",
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn certificates_are_named_and_no_recovery_is_advised() {
+    let Some(sandbox) = Sandbox::enter() else { return };
+    let up = sandbox.one_node().await;
+    for (shift, line) in [
+        ("+100d", "error: the certificate of the API server has ended"),
+        ("-1d", "error: the clock of this machine is behind that of the master"),
+    ] {
+        let said = until_first_line(&[clock(shift), vec![admin(&up)]].concat(), line).await;
+        assert!(!said.contains("recover"), "{said}");
+    }
+    let certificates = Certificates::of(&up.settings.directories());
+    let proxy = certificates.identity(&Holder::Proxy).unwrap();
+    let few_rights = [sandbox.kubeconfig(&[&up], Some(proxy))];
+    until(&few_rights, "unchecked", |said, _| said.contains("warning: could not check the masters")).await;
+
+    let authority = certificates.cluster_authority().unwrap().unwrap();
+    let short = authority.issue(&Subject::client("admin", &["system:masters"]), Duration::from_secs(1)).unwrap();
+    until_first_line(&[sandbox.kubeconfig(&[&up], Some(short))], "error: the certificate of this kubeconfig ended")
+        .await;
+}
+
+#[tokio::test]
+async fn a_scheduler_that_has_died_is_named() {
+    let Some(sandbox) = Sandbox::enter() else { return };
+    let settings = sandbox.settings("a");
+    up::init(&settings).unwrap();
+    let store = format!("--store=https://127.0.0.1:{}", settings.ports.store_port);
+    let api = sandbox.start(&[], "apiserver", settings.clone(), &[store]);
+    let [_store, _controllers, scheduler] =
+        ["raft-store", "controllers", "scheduler"].map(|role| sandbox.start(&[], role, settings.clone(), &[]));
+    until(&[admin(&api)], "no error", |_, code| code == Some(0)).await;
+    signal("KILL", scheduler.process.id());
+    let said = until_first_line(&[admin(&api)], "error: the scheduler does not work").await;
+    assert!(said.contains("could not check the store of master a"), "{said}");
+}

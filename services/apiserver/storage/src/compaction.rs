@@ -14,22 +14,55 @@ use proto::etcdserverpb::{
     request_op::Request,
     response_op::Response,
 };
+use tonic::Code;
 use tracing::warn;
 
-use crate::{Store, keys, store_error};
+use crate::{Objects, Store, keys, store_error};
 
-/// Compacts at every interval to the revision of one interval before.
+/// What an interval leaves to the next.
+#[derive(Clone, Copy, Default)]
+struct Round {
+    /// Of the key that coordinates compaction.
+    version: i64,
+    /// The store's revision at its end.
+    revision: i64,
+    is_compacted: bool,
+}
+
+/// Compacts at every interval to the revision of one interval before. A store that has not changed is not written to.
 pub async fn run(store: Arc<dyn Store>, interval: Duration, shutdown: Shutdown) {
-    let (mut version, mut revision) = (0, 0);
+    let (objects, mut last) = (Objects::new(store), Round::default());
     loop {
         tokio::select! {
             () = shutdown.triggered() => return,
             () = tokio::time::sleep(interval) => {}
         }
-        match compact_once(&*store, version, revision).await {
-            Ok(next) => (version, revision) = next,
+        match next_round(&objects, last).await {
+            Ok(next) => last = next,
             Err(error) => warn!(%error, "compaction of the store failed, trying again at the next interval"),
         }
+    }
+}
+
+async fn next_round(objects: &Objects, last: Round) -> Result<Round> {
+    let (store, due) = (&**objects.store(), if last.is_compacted { 0 } else { last.revision });
+    if objects.revision().await? == last.revision {
+        // Without the key: writing it would make a revision for the next round to compact.
+        compact_to(store, due).await?;
+        return Ok(Round { is_compacted: true, ..last });
+    }
+    let (version, revision) = compact_once(store, last.version, due).await?;
+    Ok(Round { version, revision, is_compacted: false })
+}
+
+/// Does nothing for revision 0, or where another apiserver was faster.
+async fn compact_to(store: &dyn Store, revision: i64) -> Result<()> {
+    if revision == 0 {
+        return Ok(());
+    }
+    match store.compact(revision).await {
+        Err(status) if status.code() == Code::OutOfRange => Ok(()),
+        compacted => compacted.map_err(store_error),
     }
 }
 
@@ -38,6 +71,10 @@ pub async fn run(store: Arc<dyn Store>, interval: Duration, shutdown: Shutdown) 
 /// Returns the key's version, and the current revision: the one to compact to next time.
 pub async fn compact_once(store: &dyn Store, version: i64, revision: i64) -> Result<(i64, i64)> {
     let key = Bytes::from_static(keys::COMPACTION.as_bytes());
+    let put = |key| {
+        let put = PutRequest { key, value: revision.to_string().into(), ..PutRequest::default() };
+        RequestOp { request: Some(Request::RequestPut(put)) }
+    };
     let transaction = TxnRequest {
         compare: vec![Compare {
             result: CompareResult::Equal.into(),
@@ -46,13 +83,7 @@ pub async fn compact_once(store: &dyn Store, version: i64, revision: i64) -> Res
             target_union: Some(TargetUnion::Version(version)),
             range_end: Bytes::new(),
         }],
-        success: vec![RequestOp {
-            request: Some(Request::RequestPut(PutRequest {
-                key: key.clone(),
-                value: revision.to_string().into(),
-                ..PutRequest::default()
-            })),
-        }],
+        success: vec![put(key.clone()), put(Bytes::from_static(keys::COMPACTION_MARK.as_bytes()))],
         failure: vec![RequestOp {
             request: Some(Request::RequestRange(RangeRequest { key, ..RangeRequest::default() })),
         }],
@@ -67,8 +98,30 @@ pub async fn compact_once(store: &dyn Store, version: i64, revision: i64) -> Res
         };
         return Ok((version, current));
     }
-    if revision > 0 {
-        store.compact(revision).await.map_err(store_error)?;
-    }
+    compact_to(store, revision).await?;
     Ok((version + 1, current))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Write, testing::MemoryStore};
+
+    #[tokio::test]
+    async fn history_is_compacted_after_each_change_and_then_left_alone() {
+        let store = MemoryStore::new();
+        let (objects, mut round) = (Objects::new(Arc::new(store.clone())), Round::default());
+        for key in ["a", "b"] {
+            objects
+                .commit(&Write { key: key.to_owned(), value: Some(Bytes::new()), ..Write::default() })
+                .await
+                .unwrap();
+            let written = store.revision();
+            for is_kept in [true, false, false, false] {
+                round = next_round(&objects, round).await.unwrap();
+                assert_eq!(objects.get_at("other", written).await.is_ok(), is_kept);
+                assert_eq!(store.revision(), written + 1);
+            }
+        }
+    }
 }

@@ -19,6 +19,8 @@ pub const FRONT_PROXY: &str = "/registry/forestay/front-proxy";
 pub const REVOCATIONS: &str = "/registry/forestay/revocations/";
 /// Coordinates compaction; kube-apiserver uses the same key.
 pub(crate) const COMPACTION: &str = "compact_rev_key";
+/// Written with [`COMPACTION`], which watch caches do not see, so that they reach the newest revision of an idle store.
+pub(crate) const COMPACTION_MARK: &str = "/registry/forestay/compaction";
 
 /// All objects of a resource.
 pub fn resource_prefix(resource: &ResourceInfo) -> String {

@@ -1,9 +1,9 @@
 //! Configuration of an apiserver.
 
-use std::{net::IpAddr, ops::RangeInclusive, time::Duration};
+use std::{net::IpAddr, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use apiserver_auth::{authentication::AuthenticationOptions, authorization::Mode};
-use apiserver_verbs::ApiOptions;
+use apiserver_verbs::{ApiOptions, Heartbeats};
 use objects::ip_family::Cidrs;
 use process_runtime::tls::ClientTls;
 
@@ -23,6 +23,8 @@ pub struct Options {
     pub advertise: Option<(IpAddr, u16)>,
     /// How often the store is compacted. The history of one interval is kept.
     pub compaction_interval: Duration,
+    /// Heartbeats that are kept in memory; by default none are.
+    pub heartbeats: Arc<Heartbeats>,
     /// Whether a garbage collector runs. It removes the finalizers of foreground and orphan deletion; without one, all
     /// deletions are background deletions.
     pub garbage_collection: bool,
@@ -54,6 +56,7 @@ impl Default for Options {
             node_ports: api.node_ports,
             advertise: api.advertise,
             compaction_interval: api.compaction_interval,
+            heartbeats: api.heartbeats,
             garbage_collection: api.garbage_collection,
             lost_node_seconds: api.lost_node_seconds,
             kubelets: api.kubelets,
@@ -77,6 +80,7 @@ impl From<Options> for ApiOptions {
             node_ports: options.node_ports,
             advertise: options.advertise,
             compaction_interval: options.compaction_interval,
+            heartbeats: options.heartbeats.clone(),
             garbage_collection: options.garbage_collection,
             lost_node_seconds: options.lost_node_seconds,
             kubelets: options.kubelets,

@@ -27,7 +27,9 @@ use crate::{
     ServiceAccounts, ServiceCidrs, ServingBundle, StatefulSets, StorageMigrations, TokenSecrets, Volumes,
     catalog::Catalog,
     discovery::{self, ResourceChanges},
-    explain_service, podgc,
+    explain_service,
+    node::DeferredRenewals,
+    podgc,
     resourceclaim::taints::DeviceTaintEviction,
 };
 
@@ -47,6 +49,8 @@ pub struct Options {
     pub load_balancer_addresses: Vec<AddressRange>,
     /// A node that does not renew its lease for this long is not ready.
     pub node_monitor_grace: Duration,
+    /// Renewals that no watch shows.
+    pub deferred_renewals: DeferredRenewals,
     /// A pod on a node that is not ready is moved after this long, where it does not say itself how long it tolerates it.
     pub eviction_after: Duration,
     /// The content of a deleted namespace is left alone for this long, so that a client which deletes it one by one finds it.
@@ -72,6 +76,7 @@ impl Default for Options {
             node_prefix: 24,
             load_balancer_addresses: Vec::new(),
             node_monitor_grace: Duration::from_secs(40),
+            deferred_renewals: Arc::new(|_| None),
             eviction_after: Duration::from_secs(300),
             namespace_deletion_grace: Duration::from_secs(5),
             root_ca_pem: String::new(),
@@ -170,7 +175,10 @@ fn start(
             certificates.clone(),
             CertificateRequests::new(certificates, options.authority.clone(), options.certificate_lifetime),
         )
-        .with_client(account("node-controller")?, Nodes::new(options.node_monitor_grace, options.eviction_after))
+        .with_client(
+            account("node-controller")?,
+            Nodes::new(options.node_monitor_grace, options.eviction_after, options.deferred_renewals.clone()),
+        )
         .with_client(account("node-controller")?, PodCidrs { network: options.pod_cidr, prefix: options.node_prefix })
         .with_client(account("endpointslice-controller")?, EndpointsOfServices)
         .with_client(account("service-cidrs-controller")?, ServiceCidrs)

@@ -128,6 +128,8 @@ pub struct ProcessContext {
     pub pod_api_proxy: Option<SocketAddr>,
     /// Whether a parent process writes the kubeconfig and renews the certificates.
     pub is_supervised: bool,
+    /// What the API server keeps in memory, and the node controller reads there.
+    heartbeats: Arc<apiserver::Heartbeats>,
     hollow_starts: Arc<Semaphore>,
 }
 
@@ -141,6 +143,7 @@ impl ProcessContext {
             servers: None,
             pod_api_proxy: None,
             is_supervised: false,
+            heartbeats: Arc::default(),
             hollow_starts: crate::hollow::start_slots(),
         }
     }
@@ -232,11 +235,16 @@ impl ProcessContext {
         let store = settings.requests.encrypted(store)?;
         let cluster_ca = certificates.cluster_ca()?;
         let kubelets = certificates.identity(&Holder::ApiServerClient)?;
+        if let Some(member) = self.store.clone() {
+            // A store in this process has no client port: only its other members could read it.
+            self.heartbeats.defer_while(move || member.members().is_ok_and(|members| members.len() == 1));
+        }
         let options = apiserver::Options {
             service_cidr: settings.service_cidr,
             cluster_dns: settings.own_dns(),
             advertise: Some((settings.advertise_address(), settings.ports.api_port)),
             compaction_interval: settings.compaction_interval(),
+            heartbeats: self.heartbeats.clone(),
             garbage_collection: true,
             lost_node_seconds: i64::try_from(settings.eviction_seconds).unwrap_or(i64::MAX),
             kubelets: Some(ClientTls { ca_pem: cluster_ca.clone(), identity: Some(kubelets) }),
@@ -273,7 +281,9 @@ impl ProcessContext {
 
     async fn controllers(&self, shutdown: Shutdown) -> Result<()> {
         let settings = &self.settings;
+        let heartbeats = self.heartbeats.clone();
         let options = controllers::Options {
+            deferred_renewals: Arc::new(move |node| heartbeats.node_renewal(node)),
             pod_cidr: settings.pod_cidr,
             load_balancer_addresses: settings.load_balancer_addresses.clone(),
             node_monitor_grace: Duration::from_secs(settings.node_grace_seconds),

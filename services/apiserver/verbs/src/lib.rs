@@ -8,6 +8,7 @@ pub mod aggregation;
 pub mod caches;
 pub mod controllers;
 pub mod handlers;
+mod heartbeats;
 pub mod metrics;
 mod options;
 mod service_addresses;
@@ -16,4 +17,4 @@ pub mod testing;
 
 #[cfg(test)]
 mod tests;
-pub use self::{handlers::Api, options::ApiOptions};
+pub use self::{handlers::Api, heartbeats::Heartbeats, options::ApiOptions};

@@ -1,6 +1,6 @@
 //! What the verbs and their controllers need of the configuration.
 
-use std::{net::IpAddr, ops::RangeInclusive, time::Duration};
+use std::{net::IpAddr, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use apiserver_auth::{
     authentication::AuthenticationOptions,
@@ -11,6 +11,8 @@ use ipnet::Ipv4Net;
 use objects::ip_family::{Cidrs, nth_address};
 use process_runtime::tls::ClientTls;
 
+use crate::heartbeats::Heartbeats;
+
 /// Configuration of an `Api`. `Options` of the server describes each field.
 #[derive(Clone, Debug)]
 pub struct ApiOptions {
@@ -19,6 +21,7 @@ pub struct ApiOptions {
     pub node_ports: RangeInclusive<u16>,
     pub advertise: Option<(IpAddr, u16)>,
     pub compaction_interval: Duration,
+    pub heartbeats: Arc<Heartbeats>,
     pub garbage_collection: bool,
     pub lost_node_seconds: i64,
     pub kubelets: Option<ClientTls>,
@@ -37,6 +40,7 @@ impl Default for ApiOptions {
             node_ports: 30000..=32767,
             advertise: None,
             compaction_interval: Duration::from_secs(300),
+            heartbeats: Arc::default(),
             garbage_collection: false,
             lost_node_seconds: 300,
             kubelets: None,

@@ -21,6 +21,7 @@ use proto::{
     k8s::{
         coordination::v1::Lease,
         core::v1::{Node, Pod},
+        meta::v1::MicroTime,
     },
 };
 
@@ -74,6 +75,8 @@ impl Clocks {
 pub struct NodeObjects {
     pub node: Option<Arc<Node>>,
     pub lease: Option<Arc<Lease>>,
+    /// The last renewal that the API server kept in memory: its `renewTime`, and when it arrived.
+    pub deferred: Option<(MicroTime, Instant)>,
     /// The pods bound to it.
     pub pods: Vec<Arc<Pod>>,
 }
@@ -198,14 +201,15 @@ impl NodeHealthMap {
     pub fn snapshot(
         &mut self,
         name: &str,
-        NodeObjects { node, lease, pods }: NodeObjects,
+        NodeObjects { node, lease, deferred, pods }: NodeObjects,
         clocks: Clocks,
         timeouts: NodeTimeouts,
     ) -> Snapshot {
         let restarted_at = clocks.current_since.max(self.recovered_at.unwrap_or(clocks.current_since));
         let known = self.nodes.entry(name.to_owned()).or_insert_with(|| NodeHealth::new(clocks.instant));
         known.renewed(renewal(node.as_deref(), lease.as_deref()), clocks.instant);
-        let heard_at = clocks.on_wall_clock(known.renewed_at.max(restarted_at));
+        let renewed_at = last_renewal(lease.as_deref(), known.renewed_at, deferred.filter(|_| node.is_some()));
+        let heard_at = clocks.on_wall_clock(renewed_at.max(restarted_at));
         let taints = node.as_ref().and_then(|node| node.spec.as_ref()).map(|spec| spec.taints.as_slice());
         let taints = taints.unwrap_or_default().iter().filter(|taint| taint.effect == taint::NO_EXECUTE);
         let keys: Vec<&String> = taints.map(|taint| &taint.key).collect();
@@ -286,6 +290,14 @@ fn renewal(node: Option<&Node>, lease: Option<&Lease>) -> String {
     }
 }
 
+/// When a node last renewed `lease`, which was first seen at `seen_at`.
+fn last_renewal(lease: Option<&Lease>, seen_at: Instant, deferred: Option<(MicroTime, Instant)>) -> Instant {
+    let Some((renew_time, arrived_at)) = deferred else { return seen_at };
+    // A renewal that is stored long after it arrived is no new sign of life.
+    let is_stored = lease.and_then(|lease| lease.spec.as_ref()?.renew_time) == Some(renew_time);
+    if is_stored { arrived_at } else { seen_at.max(arrived_at) }
+}
+
 /// Region and zone, as the node's labels say; empty where they say nothing.
 fn zone_of(node: &Node) -> String {
     let labels = &node.meta().labels;
@@ -293,5 +305,22 @@ fn zone_of(node: &Node) -> String {
     match (first(REGION_LABELS), first(ZONE_LABELS)) {
         ("", zone) => zone.to_owned(),
         (region, zone) => format!("{region}/{zone}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deferred_renewal_counts_from_its_arrival() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let with_stored = |seconds, seen_at| {
+            let mut lease = Lease::default();
+            lease.spec.get_or_insert_default().renew_time = Some(MicroTime { seconds, nanos: 0 });
+            last_renewal(Some(&lease), at(seen_at), Some((MicroTime { seconds: 50, nanos: 0 }, at(50))))
+        };
+        assert_eq!([with_stored(10, 10), with_stored(50, 80), with_stored(60, 60)], [at(50), at(50), at(60)]);
     }
 }

@@ -18,6 +18,7 @@ use proto::{
     k8s::{
         coordination::v1::Lease,
         core::v1::{Node, Pod},
+        meta::v1::MicroTime,
     },
 };
 use tracing::info;
@@ -28,16 +29,20 @@ pub use plan::{NodeTimeouts, Snapshot, plan, ready_status};
 pub const BY_NODE: &str = "node";
 const LEASES: &str = "kube-node-lease";
 
+/// Finds a node's last renewal that an API server in this process kept in memory: its `renewTime`, and when it arrived.
+pub type DeferredRenewals = Arc<dyn Fn(&str) -> Option<(MicroTime, Instant)> + Send + Sync>;
+
 pub struct Nodes {
+    deferred_renewals: DeferredRenewals,
     timeouts: NodeTimeouts,
     health: Arc<Mutex<NodeHealthMap>>,
 }
 
 impl Nodes {
-    pub fn new(grace: Duration, eviction_after: Duration) -> Self {
+    pub fn new(grace: Duration, eviction_after: Duration, deferred_renewals: DeferredRenewals) -> Self {
         let signed = |duration: Duration| duration.try_into().unwrap_or(jiff::SignedDuration::MAX);
         let timeouts = NodeTimeouts { grace: signed(grace), eviction_after: signed(eviction_after) };
-        Self { timeouts, health: Arc::default() }
+        Self { deferred_renewals, timeouts, health: Arc::default() }
     }
 }
 
@@ -86,8 +91,9 @@ impl Controller for Nodes {
             return None;
         }
         let lease = caches.cache::<Lease>().get(LEASES, &key.name);
+        let deferred = (self.deferred_renewals)(&key.name);
         let clocks = Clocks { now, instant: Instant::now(), current_since: caches.current_since() };
-        Some(health.snapshot(&key.name, NodeObjects { node, lease, pods }, clocks, self.timeouts))
+        Some(health.snapshot(&key.name, NodeObjects { node, lease, deferred, pods }, clocks, self.timeouts))
     }
 
     fn plan(snapshot: &Snapshot) -> Vec<Action> {

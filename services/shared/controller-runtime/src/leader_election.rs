@@ -34,7 +34,7 @@ pub struct Options {
     pub lease_duration: Duration,
     /// A leader that cannot renew for this long steps down; less than `lease_duration`.
     pub renew_deadline: Duration,
-    /// Between two renewals of a leader. Each is a write to the disk of every member of the store.
+    /// Between two renewals of a leader. With several members of the store, each is a write to all their disks.
     pub renew_period: Duration,
     /// Between two attempts of a candidate, and of a leader whose renewal failed.
     pub retry_period: Duration,
@@ -208,8 +208,8 @@ impl Elector {
             self.seen = Some((present.clone(), Instant::now()));
         }
         let holder = holder(&present);
-        if holder == identity {
-            // An earlier term was lost, or the answer to a write.
+        if holder == identity && has_changed {
+            // An earlier term was lost, or the answer to a write. A deferred renewal that was stored changes only the version.
             self.late_at = Some(Instant::now());
         }
         let duration = lease_duration(&self.options, &present);

@@ -19,7 +19,7 @@ use proto::{
     },
 };
 
-use crate::handlers::Api;
+use crate::{handlers::Api, heartbeats::Carrier};
 
 /// Components with leader election: name in Kubernetes, and leader election lease.
 const ELECTED: [(&str, &str); 2] = [("controller-manager", "kube-controller-manager"), ("scheduler", "kube-scheduler")];
@@ -63,6 +63,7 @@ impl Api {
 
     /// Name and health of every component.
     async fn component_health(&self) -> Vec<(&'static str, Result<(), String>)> {
+        self.options.heartbeats.before_read(&self.objects, Carrier::Leases).await;
         let mut all = Vec::new();
         for (name, lease) in ELECTED {
             all.push((name, self.check_leader(lease).await));

@@ -159,7 +159,7 @@ impl Api {
 
                 // 7. Quota and the transaction.
                 if let Some(written) =
-                    self.store_updated(&request, &mut *new, &*old, &mut entry, &mut allocation).await?
+                    self.store_updated(&state.user, &request, &mut *new, &*old, &mut entry, &mut allocation).await?
                 {
                     return Ok(written);
                 }
@@ -171,6 +171,7 @@ impl Api {
     /// Stores an admitted object. `None` after a conflict: `entry` and `allocation` are then ready for the next attempt.
     async fn store_updated(
         &self,
+        user: &str,
         request: &UpdateRequest<'_>,
         new: &mut dyn AnyObject,
         old: &dyn AnyObject,
@@ -210,6 +211,9 @@ impl Api {
             lease: self.ttl_leases.lease(self.objects.store(), registered.strategy.ttl_seconds()).await?,
             ..Write::default()
         };
+        if self.options.heartbeats.defer(&self.objects, user, (&*new, old), &write).await? {
+            return written_object(registered.info, raw, entry.revision).map(Some);
+        }
         match self.objects.commit(&write).await? {
             Outcome::Written { revision } => {
                 self.admission.quotas.stored(charge, revision);

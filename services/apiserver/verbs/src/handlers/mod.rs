@@ -247,13 +247,19 @@ impl Api {
         Box::pin(async move { self.authorizer.authorize(context, attributes).await.map(drop) })
     }
 
+    /// Authorizes a request, and stores the deferred heartbeats that it could notice.
     pub fn authorize<'a>(
         &'a self,
         context: &'a RequestContext,
         verb: Verb,
         target: &'a Target<'a>,
     ) -> BoxFuture<'a, Result<Decision>> {
-        Box::pin(async move { self.authorizer.authorize(context, &Attributes::of(verb, target)).await })
+        Box::pin(async move {
+            let attributes = Attributes::of(verb, target);
+            let decision = self.authorizer.authorize(context, &attributes).await?;
+            self.options.heartbeats.before_request(&self.objects, &context.user, &attributes).await;
+            Ok(decision)
+        })
     }
 
     /// Authorizes a request for several objects. One that selects an object by name needs a right to that object alone.
@@ -271,7 +277,9 @@ impl Api {
         if attributes.name.is_empty() && verb != Verb::DeleteCollection {
             attributes.name = fields.required("metadata.name").unwrap_or_default();
         }
-        self.authorize_attributes(context, &attributes).await
+        self.authorize_attributes(context, &attributes).await?;
+        self.options.heartbeats.before_request(&self.objects, &context.user, &attributes).await;
+        Ok(())
     }
 
     /// Authorizes a request by its target alone, before its body is read. The verb itself checks the object, too.

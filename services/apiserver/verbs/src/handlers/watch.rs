@@ -6,6 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use apiserver_admission::versions::VersionConverter;
+use apiserver_auth::attributes::Attributes;
 use apiserver_kinds::{
     Filter, RegisteredResource,
     conversion::{self, Convert},
@@ -26,6 +27,7 @@ use tonic::Status;
 use tracing::Instrument;
 
 use super::{Api, node_pods::PodsOnNode, pod_view::PodView, read::effective_namespace};
+use crate::heartbeats::WatchGuard;
 
 /// Batches buffered for one client. Small: a slow client waits as a position in the watch cache, not as a queue.
 const BUFFERED_BATCHES: usize = 16;
@@ -67,6 +69,7 @@ struct Selector {
     from: u64,
     /// Counts the events that the client gets.
     events: IntCounter,
+    _heartbeats: Option<WatchGuard>,
 }
 
 impl Selector {
@@ -185,9 +188,12 @@ impl Api {
         self.authorize_selection(state, Verb::Watch, &target, &set.selection).await?;
         let view = PodView::of(state, set.resource, &set.selection)?;
         let namespace = effective_namespace(&target, &filter).to_owned();
-        let name = if set.name.is_empty() { filter.required_name().unwrap_or_default().to_owned() } else { set.name };
+        let name =
+            if set.name.is_empty() { filter.required_name().unwrap_or_default() } else { target.name }.to_owned();
+        let watched = Attributes { name: &name, ..Attributes::of(Verb::Watch, &target) };
+        let _heartbeats = self.options.heartbeats.watch_guard(&state.user, &watched);
         let events = self.metrics.watch_events(set.resource);
-        Ok(Selector { registered, replaced, namespace, name, filter, view, from: set.from, events })
+        Ok(Selector { registered, replaced, namespace, name, filter, view, from: set.from, events, _heartbeats })
     }
 }
 

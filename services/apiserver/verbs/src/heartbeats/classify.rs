@@ -1,0 +1,100 @@
+//! Which updates are heartbeats, and which requests could notice that one is not stored. Pure.
+
+use apiserver_auth::attributes::Attributes;
+use apiserver_kinds::AnyObject;
+use objects::annotation::{MEASURED_USE, RENEWED_BY};
+use proto::{
+    Resource,
+    k8s::{coordination::v1::Lease, core::v1::Node},
+};
+
+const NODE_LEASES: &str = "kube-node-lease";
+const LEADER_LEASES: &str = "kube-system";
+/// Each has a Lease of its name, and is the user `system:NAME`.
+const ELECTED: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
+const NODE_USER: &str = "system:node:";
+
+/// The kinds that carry heartbeats. A reader of one has no effect on the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Carrier {
+    Leases,
+    Nodes,
+}
+
+/// An update by the component that an object stands for.
+pub(super) struct OwnUpdate<'a> {
+    pub carrier: Carrier,
+    /// `None` for scheduler and controllers.
+    pub node: Option<&'a str>,
+}
+
+pub(super) fn own_update<'a>(user: &'a str, object: &dyn AnyObject) -> Option<OwnUpdate<'a>> {
+    let (namespace, name) = (object.meta().namespace.as_str(), object.meta().name.as_str());
+    let node = user.strip_prefix(NODE_USER);
+    if object.as_kind::<Node>().is_some() {
+        return (node == Some(name)).then_some(OwnUpdate { carrier: Carrier::Nodes, node });
+    }
+    let is_own = match namespace {
+        NODE_LEASES => node == Some(name),
+        LEADER_LEASES => elected(user) == Some(name),
+        _ => false,
+    };
+    (is_own && object.as_kind::<Lease>().is_some()).then_some(OwnUpdate { carrier: Carrier::Leases, node })
+}
+
+/// Whether an update changes only what the next heartbeat replaces.
+pub(super) fn is_heartbeat(new: &dyn AnyObject, old: &dyn AnyObject) -> bool {
+    fn is_same<K: Resource + PartialEq>(pair: Option<(&K, &K)>, clear_times: fn(&mut K)) -> bool {
+        let lasting = |object: &K| {
+            let mut object = object.clone();
+            K::meta_mut(&mut object).resource_version.clear();
+            K::meta_mut(&mut object).managed_fields.clear();
+            clear_times(&mut object);
+            object
+        };
+        pair.is_some_and(|(new, old)| lasting(new) == lasting(old))
+    }
+    is_same(new.as_kind::<Lease>().zip(old.as_kind::<Lease>()), |lease| {
+        lease.metadata.get_or_insert_default().annotations.retain(|key, _| key != MEASURED_USE && key != RENEWED_BY);
+        lease.spec.get_or_insert_default().renew_time = None;
+    }) || is_same(new.as_kind::<Node>().zip(old.as_kind::<Node>()), |node| {
+        for condition in &mut node.status.get_or_insert_default().conditions {
+            condition.last_heartbeat_time = None;
+        }
+    })
+}
+
+/// Whether an update gives the Lease of a component to another holder.
+pub(super) fn is_takeover(new: &dyn AnyObject, old: &dyn AnyObject) -> bool {
+    fn holder(object: &dyn AnyObject) -> Option<&str> {
+        object.as_kind::<Lease>()?.spec.as_ref()?.holder_identity.as_deref()
+    }
+    holder(new).is_some_and(|next| !next.is_empty() && Some(next) != holder(old))
+        && covers_leases(&old.meta().namespace, &old.meta().name)
+}
+
+/// The heartbeats that must be in the store before a request runs.
+pub(super) fn observed_by(user: &str, request: &Attributes<'_>) -> Option<Carrier> {
+    let resource = (request.group, request.resource);
+    let carrier = if resource == (Node::GROUP, Node::PLURAL) && matches!(request.subresource, "" | "status") {
+        Carrier::Nodes
+    } else if resource == (Lease::GROUP, Lease::PLURAL) && covers_leases(request.namespace, request.name) {
+        Carrier::Leases
+    } else {
+        return None;
+    };
+    let is_component = elected(user).is_some() || user.starts_with(NODE_USER) || user == "system:kube-proxy";
+    // A leader renews without reading.
+    let is_candidate = request.verb == "get" && request.namespace == LEADER_LEASES;
+    (!is_component || is_candidate).then_some(carrier)
+}
+
+/// Whether the Lease of a component is among those named; an empty part means all.
+fn covers_leases(namespace: &str, name: &str) -> bool {
+    matches!(namespace, "" | NODE_LEASES)
+        || (namespace == LEADER_LEASES && (name.is_empty() || ELECTED.contains(&name)))
+}
+
+fn elected(user: &str) -> Option<&str> {
+    user.strip_prefix("system:").filter(|name| ELECTED.contains(name))
+}

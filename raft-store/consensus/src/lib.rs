@@ -11,6 +11,7 @@ mod compaction;
 mod convert;
 mod disk_space;
 mod forwarding;
+mod heartbeat;
 mod leader_tracking;
 mod leadership;
 pub mod lease;

@@ -9,6 +9,7 @@ use std::{
     io,
     ops::{Bound, ControlFlow, RangeBounds},
     sync::{Arc, mpsc},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -20,7 +21,7 @@ use openraft::{
 use parking_lot::Mutex;
 use prost::Message;
 use proto::forestay::raft::v1 as wire;
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     TypeConfig, convert,
@@ -63,6 +64,8 @@ struct Tail {
     entries: BTreeMap<u64, (EntryOf<TypeConfig>, usize)>,
     bytes: usize,
     durable: u64,
+    /// Since when entries wait for the disk without any becoming durable.
+    syncing_since: Option<Instant>,
     last: Option<LogIdOf<TypeConfig>>,
     purged: Option<LogIdOf<TypeConfig>>,
     vote: Option<VoteOf<TypeConfig>>,
@@ -138,6 +141,19 @@ impl Log {
         self.shared.disk.disk_space()
     }
 
+    /// How long the running write of entries has taken so far.
+    pub(super) fn syncing_for(&self) -> Option<Duration> {
+        self.shared.tail.lock().syncing_since.map(|since| since.elapsed())
+    }
+
+    /// Whether `vote` is the stored one, and the entry is known to be durable.
+    pub(super) fn has_durably(&self, vote: &VoteOf<TypeConfig>, id: &LogIdOf<TypeConfig>) -> bool {
+        let tail = self.shared.tail.lock();
+        let has_entry = tail.entries.get(&id.index()).is_some_and(|(entry, _)| entry.log_id == *id);
+        // Index 0 also stands for "nothing is durable".
+        tail.vote.as_ref() == Some(vote) && has_entry && (1..=tail.durable).contains(&id.index())
+    }
+
     /// Size of the log in bytes.
     pub(super) fn size(&self) -> u64 {
         self.shared.engine.size().1
@@ -211,12 +227,14 @@ impl Log {
 impl Tail {
     fn push(&mut self, entry: EntryOf<TypeConfig>, size: usize) {
         self.last = Some(entry.log_id);
+        self.syncing_since.get_or_insert_with(Instant::now);
         self.bytes += size;
         self.entries.insert(entry.log_id.index(), (entry, size));
     }
 
     fn mark_durable(&mut self, durable: u64) {
         self.durable = self.durable.max(durable);
+        self.syncing_since = self.last.is_some_and(|last| last.index() > self.durable).then(Instant::now);
         while self.bytes > TAIL_BYTES_MAX
             && let Some(oldest) = self.entries.first_entry()
             && *oldest.key() <= self.durable

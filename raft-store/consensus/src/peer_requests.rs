@@ -42,7 +42,7 @@ impl RaftNode {
                 future::ready(request.ok())
             });
         let leader_contact = self.leader_contact().clone();
-        let answers = self.raft().stream_append(readable).map(move |appended| match appended {
+        let answers = self.stream_append(readable).map(move |appended| match appended {
             Ok(appended) => {
                 if !matches!(appended, Err(StreamAppendError::HigherVote(_))) {
                     leader_contact.record();

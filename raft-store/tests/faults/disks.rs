@@ -221,3 +221,43 @@ async fn a_wiped_disk_is_refused_and_loses_nothing() {
     cluster.leader().await;
     judge(&cluster, load).await;
 }
+
+/// Members whose syncs take 500 ms, longer than their election timeout, while the file `slow` is in the cluster's directory.
+fn start_on_slow_disks(cluster: &mut TestCluster) {
+    let shim = shim(cluster.dir.path());
+    for number in 1..=3 {
+        let mut command = cluster.command(number);
+        command.env("LD_PRELOAD", &shim).env("SLOW_WHILE", cluster.dir.path().join("slow"));
+        command.arg("--election-timeout=450");
+        cluster.start_command(number, command);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disks_that_become_slow_cause_no_election_and_fail_no_request() {
+    let mut cluster = TestCluster::new();
+    start_on_slow_disks(&mut cluster);
+    cluster.leader().await;
+    cluster.wait_until_published().await;
+    fs::write(cluster.dir.path().join("slow"), "").unwrap();
+    let term = cluster.status(1).await.unwrap().raft_term;
+    let client = async |number: usize| {
+        for round in 0..6 {
+            let (key, value) = (format!("k{number}"), round.to_string());
+            cluster.put(number, &key, &value).await.unwrap();
+            assert_eq!(cluster.get(number, &key).await.unwrap(), Some(value));
+            let status = cluster.status(number).await.unwrap();
+            assert_eq!((status.raft_term, status.errors), (term, Vec::new()), "n{number}");
+        }
+    };
+    tokio::join!(client(1), client(2), client(3));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_that_start_on_slow_disks_elect_a_leader() {
+    let mut cluster = TestCluster::new();
+    fs::write(cluster.dir.path().join("slow"), "").unwrap();
+    start_on_slow_disks(&mut cluster);
+    cluster.leader().await;
+    eventually("a put succeeds", async || cluster.put(1, "k", "1").await.is_ok()).await;
+}

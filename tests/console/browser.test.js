@@ -140,6 +140,22 @@ spec:
   assert.doesNotMatch(await cluster.stay("get", "deployments", "-n", "shop"), /small|huge/);
 });
 
+test("YAML that is refused shows the server's reason", async () => {
+  await go("apply");
+  await page.getByLabel("YAML", { exact: true }).fill("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: typo\ndata: {a b: c}\n");
+  await press("Show what changes");
+  await see(/Invalid value: "a b"/);
+});
+
+test("a page says so while the server is frozen", async () => {
+  await go("pods");
+  await heading("Pods");
+  const notice = page.getByText("No connection to the cluster");
+  cluster.server.kill("SIGSTOP");
+  await notice.waitFor().finally(() => cluster.server.kill("SIGCONT"));
+  await notice.waitFor({ state: "detached" });
+});
+
 test("a Deployment is scaled, and its pods appear by themselves", async () => {
   await go("workloads/deployments/shop/web");
   await heading("web");

@@ -14,7 +14,7 @@ import { route, schemeOf } from "./js/model/route.js";
 import { span } from "./js/model/time.js";
 import { changesOf, histogram, ofEvent } from "./js/model/timeline.js";
 import { deploymentRevisions, health, labelsOf, podsByWorkload, progress, undo } from "./js/model/workload.js";
-import { documents, fieldAt, podTemplateOf, withoutManagedFields } from "./js/model/yaml.js";
+import { documents, fieldAt, podTemplateOf, statusOf, withoutManagedFields } from "./js/model/yaml.js";
 
 const pod = (status, spec = {}, metadata = {}) => ({
   metadata: { name: "web", ...metadata },
@@ -262,4 +262,11 @@ test("amounts, ages and paths are written as Kubernetes does", () => {
   assert.deepEqual([5, 130, 7200, 3600 * 5 + 60, 86_400 * 3].map(span), ["5s", "2m10s", "120m", "5h1m", "3d"]);
   assert.equal(pathOf(PODS, "a b", "web", "log"), "api/v1/namespaces/a%20b/pods/web/log");
   assert.equal(pathOf(DEPLOYMENTS), "apis/apps/v1/deployments");
+});
+
+test("the message of a refusal is read in each form of YAML that the server writes", () => {
+  const forms = [["plain", "plain"], ["'a: ''b'''", "a: 'b'"], ['"a\\tb"', "a\tb"], ["|-\n  a\n\n    b", "a\n\n  b"]];
+  for (const [written, message] of forms) {
+    assert.deepEqual(statusOf(`details:\n  message: other\nmessage: ${written}\nreason: Invalid\n`), { message, reason: "Invalid" });
+  }
 });

@@ -1,5 +1,7 @@
 // The REST API, as the user who has logged in.
 
+import { statusOf } from "../model/yaml.js";
+
 /** The server that has sent this page: `/ui/` lies beside `/api/`. */
 const ROOT = new URL("..", document.baseURI);
 const TOKEN = "forestay.token";
@@ -59,7 +61,9 @@ export class Api {
       throw new ApiError(0, { message: "The server does not answer.", reason: "Unreachable" });
     }
     if (response.ok) return response;
-    const status = await response.json().catch(() => ({}));
+    // A refusal comes in the format that was asked for.
+    const isYaml = response.headers.get("Content-Type")?.includes("yaml");
+    const status = await (isYaml ? response.text().then(statusOf) : response.json()).catch(() => ({}));
     if (response.status === 401) this.onrefused();
     throw new ApiError(response.status, status);
   }

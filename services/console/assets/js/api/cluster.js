@@ -12,6 +12,8 @@ const METRICS_MS = 15_000;
 /** Each kubelet is asked for its disks, with a request of its own. */
 const DISKS_MS = 60_000;
 const KUBELET_TIMEOUT_MS = 5_000;
+/** How often the server is asked whether it is there, and how long it may take. */
+const HEARTBEAT_MS = 4_000;
 const WHY_MS = 15_000;
 /** How soon an explanation is asked for again when its object has changed. */
 const SOON_MS = 1_000;
@@ -128,6 +130,13 @@ export class Cluster {
     this.onchange();
   }
 
+  /** Whether the server has stopped answering. A watch cannot tell: it stays open and quiet when a machine loses power. */
+  isSilent() {
+    const read = () => this.api.text("version", { signal: AbortSignal.timeout(HEARTBEAT_MS) });
+    const { error } = this.document("heartbeat", HEARTBEAT_MS, read);
+    return error !== undefined && (error.code === 0 || error.code >= 500);
+  }
+
   /**
    * Whether the user may do something. False until the server has said so; it decides again when it is done.
    *
@@ -213,12 +222,13 @@ export class Cluster {
    *
    * @param {K8s.Resource} resource
    * @param {K8s.Any} object
+   * @param {string} [shown] What the page shows of those others. The explanation must not lag behind it.
    * @returns {Document<Why.Diagnosis>}
    */
-  why({ group, version, plural }, { metadata: { namespace, name, resourceVersion } }) {
+  why({ group, version, plural }, { metadata: { namespace, name, resourceVersion } }, shown = "") {
     const query = { group, version, resource: plural, namespace, name };
     const read = () => this.api.json("ui/api/why", { query });
-    return this.document(`why ${JSON.stringify(query)}`, WHY_MS, read, resourceVersion);
+    return this.document(`why ${JSON.stringify(query)}`, WHY_MS, read, `${resourceVersion} ${shown}`);
   }
 
   /**

@@ -132,3 +132,19 @@ export function documents(text) {
     };
   });
 }
+
+/**
+ * Message and reason of a Status as the server writes it: each on one line, or as a block.
+ *
+ * @param {string} text
+ * @returns {K8s.Status}
+ */
+export function statusOf(text) {
+  const field = (/** @type {string} */ name) => {
+    const [, value = "", block = ""] = new RegExp(`^${name}: (.*)\n((?:(?: .*)?\n)*)`, "m").exec(text) ?? [];
+    if (value.startsWith("|")) return block.replace(/^ {2}/gm, "").trimEnd();
+    if (value.startsWith("'")) return value.slice(1, -1).replaceAll("''", "'");
+    return value.startsWith('"') ? JSON.parse(value) : value;
+  };
+  return { message: field("message"), reason: field("reason") };
+}

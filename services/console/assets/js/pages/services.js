@@ -90,7 +90,7 @@ export function servicePage(app, namespace, name) {
       );
       return [
         h("div", { class: "actions" }, yamlLink(SERVICES, namespace, name), deleteButton(app, SERVICES, service)),
-        why(app.cluster.why(SERVICES, service)),
+        why(app.cluster.why(SERVICES, service, JSON.stringify([steps, backends]))),
         addresses(app, service, forwarded),
         section("The path of a request", state(...others), h("ol", { class: "path" }, pathSteps), h("ul", { class: "ends" }, ends)),
         facts([

@@ -288,6 +288,7 @@ export class App {
         { key: `page ${this.entry}` },
         this.trail(),
         h("h1", { tabindex: -1 }, this.page.title),
+        this.cluster.isSilent() && h("p", { class: "bad box", role: "alert" }, "No connection to the cluster: this may be out of date."),
         this.page.view(),
       ),
       this.noticeList(),

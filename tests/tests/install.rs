@@ -238,6 +238,10 @@ async fn a_cluster_without_masters_is_restored_from_its_backup() {
         (code == Some(1) && is_named).then_some(())
     })
     .await;
+    eventually("why names it too", || async {
+        first.stay(&["why", "-A"]).0.contains("master c does not answer").then_some(())
+    })
+    .await;
     // Reset, it leaves the others.
     others[1].run(&["reset"]);
     let at = format!("--at={}", first.peer());

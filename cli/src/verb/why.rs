@@ -1,9 +1,10 @@
 //! `stay why`: why objects do not work, and what helps.
 
-use diagnosis::{Diagnosis, diagnose, diagnose_from, diagnose_namespace};
+use diagnosis::{Diagnosis, ObjectRef, Remedy, Step, diagnose, diagnose_from, diagnose_namespace};
 
 use crate::{
     failure::Failures,
+    health::{Cluster, Severity},
     output::{self, Format, Streams},
     selection::Selection,
     session::Session,
@@ -38,12 +39,33 @@ fn pod_of<'a>(text: &'a str, own: &'a str) -> (&'a str, &'a str) {
     }
 }
 
+/// The first error of the masters, which no object shows. `None` too if the user may not ask them.
+async fn of_masters(session: &Session) -> Option<Diagnosis> {
+    let cluster = Cluster::observe(session).await.ok().filter(|cluster| !cluster.servers.is_empty())?;
+    // The survey has the nodes.
+    let problems = Cluster { nodes: Vec::new(), ..cluster }.problems(jiff::Timestamp::now());
+    let what = problems.into_iter().find(|problem| problem.severity == Severity::Error)?.what;
+    let object = ObjectRef { kind: "Cluster".to_owned(), name: "masters".to_owned(), ..ObjectRef::default() };
+    Some(Diagnosis {
+        object: object.clone(),
+        cause: format!("The control plane has an error: {what}."),
+        steps: vec![Step { object, finding: what, is_problem: true, ..Step::default() }],
+        remedies: vec![Remedy { text: "See all errors, and what helps".to_owned(), command: "stay doctor".to_owned() }],
+        ..Diagnosis::default()
+    })
+}
+
 impl Why {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
         let source = session.diagnosis_source()?;
         if self.words.is_empty() {
             let namespace = if self.all_namespaces { String::new() } else { session.namespace() };
-            let survey = diagnose_namespace(source, &namespace).await?;
+            let mut survey = diagnose_namespace(source, &namespace).await?;
+            if self.all_namespaces
+                && let Some(problem) = Box::pin(of_masters(session)).await
+            {
+                survey.problems.insert(0, problem);
+            }
             output::print_result(streams.out, self.output.as_ref(), &survey)?;
             return Ok(u8::from(survey.is_problem()));
         }

@@ -61,12 +61,23 @@ pub fn recent_failure(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Opti
         (ended.exit_code != 0 || ended.reason == reason::OOM_KILLED) && snapshot.now - ended_at(ended) < RECENT_SECONDS
     };
     let statuses = status(pod).container_statuses.iter();
-    let (status, ended) =
-        statuses.filter_map(|one| Some((one, last(one)?))).find(|(_, last)| is_recent_failure(last))?;
+    let (status, ended) = statuses
+        .filter_map(|one| Some((one, last(one)?)))
+        .find(|(_, last)| is_recent_failure(last) && !ended_with_sandbox(pod, last))?;
     let container = pod::container(pod, &status.name)?;
     let ago = span((snapshot.now - ended_at(&ended)).max(0));
     steps.problem(ObjectRef::of(pod), format!("is ready; its container {:?} failed {ago} ago", status.name));
     exit::explain(snapshot, pod, container, &ended, status.restart_count, steps)
+}
+
+/// After a power cut or a restart of the runtime, the pod gets a new sandbox. Its programs were ended, and did not fail.
+fn ended_with_sandbox(pod: &Pod, ended: &ContainerStateTerminated) -> bool {
+    let sandbox =
+        status(pod).conditions.iter().find(|it| it.r#type == objects::condition::POD_READY_TO_START_CONTAINERS);
+    let since = sandbox.and_then(|condition| condition.last_transition_time.as_ref());
+    let is_newer = since.zip(ended.finished_at.as_ref()).is_some_and(|(since, end)| since.seconds >= end.seconds);
+    // SIGKILL, SIGTERM, and Docker's code for a container that it finds dead.
+    is_newer && matches!(ended.exit_code, 137 | 143 | 255) && ended.reason != reason::OOM_KILLED
 }
 
 /// No container keeps the pod from being ready.

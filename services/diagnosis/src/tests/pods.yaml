@@ -342,6 +342,24 @@
           state: {running: {startedAt: "2026-01-05T11:58:00Z"}}
           lastState: {terminated: {exitCode: 101, reason: Error, startedAt: "2026-01-05T11:30:00Z", finishedAt: "2026-01-05T11:57:50Z"}}
 
+- case: a pod runs again after a power cut
+  why: Pod/tool
+  with: [node]
+  objects:
+    Pod/tool:
+      spec: {nodeName: n1, containers: [{name: tool, image: "tool:1"}]}
+      status:
+        phase: Running
+        conditions:
+        - {type: Ready, status: "True"}
+        - {type: PodReadyToStartContainers, status: "True", lastTransitionTime: "2026-01-05T11:57:59Z"}
+        containerStatuses:
+        - name: tool
+          ready: true
+          restartCount: 1
+          state: {running: {startedAt: "2026-01-05T11:58:00Z"}}
+          lastState: {terminated: {exitCode: 255, reason: Error, startedAt: "2026-01-05T11:30:00Z", finishedAt: "2026-01-05T11:57:50Z"}}
+
 - case: a pod is just starting
   why: Pod/tool
   with: [node]

@@ -148,6 +148,10 @@
           restartCount: 5
           state: {waiting: {reason: CrashLoopBackOff, message: "back-off 2m40s restarting failed container=db"}}
           lastState: {terminated: {exitCode: 1, reason: Error, startedAt: "2026-01-05T11:59:00Z", finishedAt: "2026-01-05T11:59:01Z"}}
+    Pod/db-1:
+      owner: StatefulSet/db
+      spec: {nodeName: n1, containers: [{name: db, image: "db:1"}]}
+      status: {phase: Running, conditions: [{type: Ready, status: "True"}]}
 
 - case: a DaemonSet is for no node
   why: DaemonSet/agent

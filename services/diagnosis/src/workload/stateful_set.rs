@@ -48,7 +48,9 @@ pub fn explain(snapshot: &Snapshot, set: &StatefulSet, steps: &mut Steps) -> Opt
         Some(found) => of_pod(snapshot, set, found, is_ordered, steps)?,
         None => missing(snapshot, set, &object, name, steps),
     };
-    Some(match &names[at + 1..] {
+    let later = names[at + 1..].iter().skip_while(|name| find(name).is_some());
+    let absent: Vec<&String> = later.take_while(|name| find(name).is_none()).collect();
+    Some(match &absent[..] {
         [next] if is_ordered => cause.followed_by(format!("{next} is created once {name} is ready.")),
         [next, .., last] if is_ordered => {
             cause.followed_by(format!("{next} to {last} are created once {name} is ready."))

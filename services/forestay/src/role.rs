@@ -314,12 +314,20 @@ impl ProcessContext {
         if settings.runtime == RuntimeChoice::None {
             return Ok(());
         }
-        let options = kubelet::Options {
+        let mut options = kubelet::Options {
             pause_binary: settings.pause_binary(),
             listen: Some(settings.listen(settings.ports.kubelet_port)),
             tls: Some(Arc::new(self.kubelet_tls(&Role::Kubelet)?)),
             ..kubelet_options(settings)
         };
+        // On a small disk the store would refuse writes before the kubelet makes room.
+        if self.store.is_some()
+            && settings.kubelet.eviction_hard.is_none()
+            && let Some(disk) = kubelet::inspection::disk(&options.root_dir)
+        {
+            let bytes = raft_store::consensus::PUTS_MIN_BYTES / 2 * 3;
+            kubelet::eviction::threshold::keep_free(&mut options.eviction.thresholds, disk.capacity_bytes, bytes);
+        }
         kubelet::run(options, self.client(&Role::Kubelet)?, shutdown).await
     }
 

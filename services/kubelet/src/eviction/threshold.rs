@@ -133,6 +133,12 @@ pub fn defaults() -> Vec<Threshold> {
     with_allocatable(hard.map(|(signal, level)| Threshold::hard(signal, level)).to_vec())
 }
 
+/// Raises the hard threshold of the node's disk, which has `capacity` bytes, to at least `bytes`.
+pub fn keep_free(thresholds: &mut [Threshold], capacity: u64, bytes: u64) {
+    let of_disk = thresholds.iter_mut().filter(|own| own.signal == Signal::NodeFsAvailable && own.is_hard());
+    of_disk.filter(|own| own.level.of(capacity) < bytes).for_each(|own| own.level = Level::Amount(bytes));
+}
+
 /// Thresholds as flags have them, each list separated by commas: `memory.available<100Mi` for `hard` and `soft`,
 /// `memory.available=1m30s` for the grace periods of `soft`, `nodefs.available=1Gi` for `reclaim`.
 #[derive(Clone, Debug, Default)]
@@ -201,6 +207,14 @@ mod tests {
         let text = str::to_owned;
         ThresholdFlags { hard: hard.map(text), soft: text(soft), soft_grace: text(soft_grace), reclaim: text(reclaim) }
             .parse()
+    }
+
+    #[test]
+    fn only_a_small_disk_needs_a_higher_threshold_to_keep_space_free() {
+        let (mut large, mut small) = (defaults(), defaults());
+        keep_free(&mut large, 10 << 30, 192 << 20);
+        keep_free(&mut small, 400 << 20, 192 << 20);
+        assert_eq!((large, small[1].level), (defaults(), Level::Amount(192 << 20)));
     }
 
     #[test]

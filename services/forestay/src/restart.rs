@@ -30,6 +30,7 @@ pub async fn run<F: Future<Output = Result<()>>>(
     signals: &Shutdown,
     command: impl FnOnce(Shutdown) -> F,
 ) -> Result<()> {
+    handover::inherit();
     let stop = signals.child();
     let overdue = async {
         REQUESTED.triggered().await;
@@ -61,5 +62,6 @@ pub(crate) fn same_command(program: &std::path::Path) -> Command {
     let mut arguments = env::args_os();
     let mut command = Command::new(program);
     command.arg0(arguments.next().unwrap_or_default()).args(arguments);
+    handover::pass_to(&mut command);
     command
 }

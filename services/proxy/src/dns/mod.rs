@@ -95,20 +95,33 @@ pub fn start(
         upstream: upstream::Upstream::new(options.resolv_conf.clone(), own, tasks, shutdown),
         forwards: server::Server::forward_limiter(),
     });
-    for (name, serving) in [
-        ("dns over udp", futures::future::Either::Left(server.clone().serve_udp(udp))),
-        ("dns over tcp", futures::future::Either::Right(server.serve_tcp(tcp))),
-    ] {
-        let shutdown = shutdown.clone();
-        tasks.spawn(name, async move {
-            tokio::select! {
-                () = shutdown.triggered() => {}
-                () = serving => {}
-            }
-        });
-    }
+    let (udp_server, synced, stop) = (server.clone(), reflector.clone(), shutdown.clone());
+    tasks.spawn("dns over udp", async move {
+        hold_queries(&synced, &stop).await;
+        udp_server.serve_udp(udp, stop).await;
+    });
+    let (synced, stop) = (reflector.clone(), shutdown.clone());
+    tasks.spawn("dns over tcp", async move {
+        hold_queries(&synced, &stop).await;
+        tokio::select! {
+            () = stop.triggered() => {}
+            () = server.serve_tcp(tcp) => {}
+        }
+    });
     info!(%address, listen = %udp_at, domain = options.domain, "serving cluster DNS");
     Ok(DnsServer { address, udp: udp_at, tcp: tcp_at })
+}
+
+/// After a restart in place, queries wait in the sockets until the cluster's names are known: these would fail before.
+async fn hold_queries(reflector: &Reflector, shutdown: &Shutdown) {
+    /// Less than resolvers wait. External names must not depend on the API server for longer.
+    const HOLD_MAX: std::time::Duration = std::time::Duration::from_secs(4);
+    if crate::handover::has_inherited() {
+        tokio::select! {
+            () = shutdown.triggered() => {}
+            _ = tokio::time::timeout(HOLD_MAX, reflector.synced()) => {}
+        }
+    }
 }
 
 /// Binds the port, or any free one if it is in use.

@@ -14,7 +14,7 @@ use std::{
 
 use hickory_proto::op::{Message, Query};
 use nix::sys::socket::{self, sockopt};
-use process_runtime::connection_limit::ClientLimiter;
+use process_runtime::{connection_limit::ClientLimiter, shutdown::Shutdown};
 use socket2::{Domain, Socket, Type};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -30,6 +30,7 @@ use super::{
     upstream::Upstream,
     zone::{Answer, Zone, answer},
 };
+use crate::handover;
 
 /// Concurrent forwarded queries of one client.
 const CLIENT_FORWARDS_MAX: usize = FORWARDS_MAX / 4;
@@ -42,6 +43,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const QUERY_BYTES_MAX: usize = 4096;
 /// Delay after an error that might repeat at once.
 const ERROR_DELAY: Duration = Duration::from_millis(50);
+/// How long forwarded queries may still take at shutdown.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 const BACKLOG: i32 = 128;
 /// Receive buffer: room for some thousand queries.
 const RECEIVE_BUFFER_BYTES: usize = 2 << 20;
@@ -104,13 +107,17 @@ impl Server {
         pending.into_reply(other)
     }
 
-    pub async fn serve_udp(self: Arc<Self>, socket: UdpSocket) {
+    pub async fn serve_udp(self: Arc<Self>, socket: UdpSocket, shutdown: Shutdown) {
         let socket = Arc::new(socket);
         let mut packet = [0_u8; QUERY_BYTES_MAX];
         let mut waiting = JoinSet::new();
         loop {
             while waiting.try_join_next().is_some() {}
-            let (length, client) = match socket.recv_from(&mut packet).await {
+            let received = tokio::select! {
+                () = shutdown.triggered() => break,
+                received = socket.recv_from(&mut packet) => received,
+            };
+            let (length, client) = match received {
                 Ok(received) => received,
                 Err(error) => {
                     debug!(%error, "cannot receive a query");
@@ -138,6 +145,7 @@ impl Server {
                 }
             }
         }
+        let _ = tokio::time::timeout(DRAIN_TIMEOUT, async { while waiting.join_next().await.is_some() {} }).await;
     }
 
     pub async fn serve_tcp(self: Arc<Self>, listener: TcpListener) {
@@ -208,7 +216,7 @@ async fn send(socket: &UdpSocket, client: SocketAddr, reply: Message, bytes_max:
 
 /// Binds a UDP socket. The address may become local later, with its route.
 pub fn bind_udp(address: SocketAddr) -> io::Result<UdpSocket> {
-    let socket = bind(address, Type::DGRAM)?;
+    let socket = handover::socket(address, Type::DGRAM, bind)?;
     // Avoids lost queries on a busy machine: a client repeats one only after five seconds. Without privileges the
     // kernel's default remains.
     let _ = socket::setsockopt(&socket, sockopt::RcvBufForce, &RECEIVE_BUFFER_BYTES);
@@ -220,7 +228,7 @@ pub fn bind_udp(address: SocketAddr) -> io::Result<UdpSocket> {
 /// # Errors
 /// Where the port is in use.
 pub fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = bind(address, Type::STREAM)?;
+    let socket = handover::socket(address, Type::STREAM, bind)?;
     socket.listen(BACKLOG)?;
     TcpListener::from_std(socket.into())
 }

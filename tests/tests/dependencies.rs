@@ -18,6 +18,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("fuzzing", &[]),
     ("skips", &[]),
     ("test-ports", &[]),
+    ("build-files", &[]),
     ("manual", &[]),
     ("pause", &[]),
     ("workspace-hack", &[]),
@@ -117,7 +118,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("controllers", &["api-client", "controller-runtime", "objects", "process-runtime", "proto"]),
     ("kubelet", &["api-client", "netfilter", "objects", "pause", "process-runtime", "proto"]),
     ("proxy", &["api-client", "ipvs-rs", "netfilter", "objects", "process-runtime", "proto"]),
-    ("stay", &["api-client", "diagnosis", "manual", "model", "objects", "process-runtime", "proto"]),
+    ("stay", &["api-client", "build-files", "diagnosis", "manual", "model", "objects", "process-runtime", "proto"]),
 ];
 /// Packages that may use all others.
 const UNRESTRICTED: &[&str] = &["forestay", "tests"];

@@ -84,6 +84,18 @@ fn method(path: &str) -> Option<(Messages, Describe)> {
         "cluster.v1.Configuration/ListSettings" => one(|_, _| Ok(of_settings(Verb::List, String::new()))),
         "cluster.v1.Configuration/WatchSettings" => one(|_, _| Ok(of_settings(Verb::Watch, String::new()))),
         "cluster.v1.Configuration/ChangeSettings" => one(change_settings),
+        "cluster.v1.Upgrades/Upload" => stream(|_, sent| {
+            let build = decode::<cluster::UploadBuildRequest>(sent)?.build.unwrap_or_default();
+            Ok(of_upgrade(Verb::Create, "builds", build.file_sha256))
+        }),
+        "cluster.v1.Upgrades/Download" => one(|_, sent| {
+            Ok(of_upgrade(Verb::Get, "builds", decode::<cluster::DownloadBuildRequest>(sent)?.file_sha256))
+        }),
+        "cluster.v1.Upgrades/Start" => one(start_upgrade),
+        "cluster.v1.Upgrades/Get" => one(|_, _| Ok(of_upgrade(Verb::Get, "upgrades", String::new()))),
+        "cluster.v1.Upgrades/Abort" => one(|_, _| Ok(of_upgrade(Verb::Delete, "upgrades", String::new()))),
+        "cluster.v1.Upgrades/Watch" => one(|_, _| Ok(of_upgrade(Verb::Watch, "upgrades", String::new()))),
+        "cluster.v1.Upgrades/Report" => one(|_, _| Ok(of_upgrade(Verb::Create, "upgradereports", String::new()))),
         "cluster.v1.Revocations/List" => one(|_, _| Ok(of_revocation(Verb::List, String::new()))),
         "cluster.v1.Revocations/Create" => {
             one(|_, sent| Ok(of_revocation(Verb::Create, decode::<cluster::CreateRevocationRequest>(sent)?.name)))
@@ -189,6 +201,17 @@ fn change_settings(_: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
 fn of_settings(verb: Verb, name: String) -> Vec<RequestInfo> {
     let target = core("settings", String::new(), name, "");
     vec![info(verb, wire::Target { group: revocation::GROUP.to_owned(), ..target })]
+}
+
+/// An upgrade is named by the digests of its builds.
+fn start_upgrade(_: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
+    let spec: cluster::UpgradeSpec = decode(sent)?;
+    let digests: Vec<_> = spec.builds.into_iter().map(|build| build.file_sha256).collect();
+    Ok(of_upgrade(Verb::Create, if spec.dry_run { "upgradechecks" } else { "upgrades" }, digests.join(",")))
+}
+
+fn of_upgrade(verb: Verb, resource: &str, name: String) -> Vec<RequestInfo> {
+    vec![info(verb, wire::Target { group: revocation::GROUP.to_owned(), ..core(resource, String::new(), name, "") })]
 }
 
 fn of_revocation(verb: Verb, name: String) -> Vec<RequestInfo> {

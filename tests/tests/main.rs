@@ -9,6 +9,7 @@ mod credentials;
 mod custom_objects;
 mod dependencies;
 mod doctor;
+mod idle;
 mod install;
 mod kubernetes_service;
 mod limits;

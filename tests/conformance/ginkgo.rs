@@ -9,19 +9,40 @@ use std::{
 use anyhow::Context;
 use serde_json::Value;
 
-use crate::cluster::NODES;
+use crate::{cluster::NODES, report::Results, verbose_log};
 
-/// Runs ginkgo with these flags, adds its output to `log.txt` in `folder`, and returns its report.
-pub fn run(programs: &Path, flags: &[String], kubeconfig: &Path, folder: &Path) -> anyhow::Result<Value> {
+/// What one call wrote, without the paths of this machine.
+pub struct Output {
+    pub report: Value,
+    log: String,
+}
+
+impl Output {
+    /// From the report, or from the log if a crash has lost that.
+    pub fn results(&self, planned: &Results) -> anyhow::Result<Results> {
+        Results::of_run(&self.report).or_else(|error| {
+            let logged = verbose_log::results(&self.log, planned);
+            if logged.0.is_empty() {
+                return Err(error);
+            }
+            println!("{error}; the results of {} specs are read from the log", logged.0.len());
+            Ok(logged)
+        })
+    }
+}
+
+/// Runs ginkgo with these flags, and adds its output to `log.txt` in `folder`.
+pub fn run(programs: &Path, flags: &[String], kubeconfig: &Path, folder: &Path) -> anyhow::Result<Output> {
     let (log_file, report_file) = (folder.join("log.txt"), folder.join("report.json"));
     // That of an earlier call must not pass for this one's.
     if report_file.exists() {
         fs::remove_file(&report_file)?;
     }
     let log = File::options().create(true).append(true).open(&log_file)?;
+    let logged_before = usize::try_from(log.metadata()?.len())?;
     // Failed specs are results: the exit code says nothing more.
     Command::new(programs.join("ginkgo"))
-        .args(["--no-color", "--silence-skips", "--json-report=report.json"])
+        .args(["--no-color", "--json-report=report.json"])
         .arg(format!("--output-dir={}", folder.display()))
         .args(flags)
         .arg(programs.join("e2e.test"))
@@ -38,5 +59,12 @@ pub fn run(programs: &Path, flags: &[String], kubeconfig: &Path, folder: &Path) 
         .stderr(log)
         .status()?;
     let text = fs::read(&report_file).with_context(|| format!("no report; {} says why", log_file.display()))?;
-    Ok(serde_json::from_slice(&text)?)
+    // Failure messages quote kubectl's command line.
+    let without_paths = |text: &[u8]| {
+        String::from_utf8_lossy(text)
+            .replace(&*kubeconfig.to_string_lossy(), "KUBECONFIG")
+            .replace(&*programs.join("kubectl").to_string_lossy(), "kubectl")
+    };
+    let log = without_paths(&fs::read(&log_file)?[logged_before..]);
+    Ok(Output { report: serde_json::from_str(&without_paths(&text))?, log })
 }

@@ -11,6 +11,7 @@ mod plan;
 mod registry;
 mod report;
 mod selection;
+mod verbose_log;
 
 use std::{
     fs,
@@ -80,7 +81,7 @@ fn main() -> anyhow::Result<()> {
     let excluded = flags.selection.excluded(&known)?;
     let listing = [flags.selection.ginkgo_flags(&[]), vec!["--dry-run".to_owned()]].concat();
     let mut results =
-        Results::of_dry_run(&ginkgo::run(&flags.programs, &listing, Path::new("/dev/null"), &flags.output)?);
+        Results::of_dry_run(&ginkgo::run(&flags.programs, &listing, Path::new("/dev/null"), &flags.output)?.report);
     let left_out = results.leave_out(&excluded);
     ensure!(!results.0.is_empty(), "no spec is selected");
     let names: Vec<&str> = results.0.keys().map(String::as_str).collect();
@@ -114,6 +115,7 @@ fn main() -> anyhow::Result<()> {
 /// Each cluster takes the next call until none is left or the time is over. Returns the version of the nodes' Docker.
 fn run_calls(flags: &Flags, calls: &[Vec<String>], results: &mut Results) -> Option<String> {
     let (docker, deadline, next) = (OnceLock::new(), OnceLock::new(), AtomicUsize::new(0));
+    let planned = results.clone();
     let take = || {
         let left = deadline.get_or_init(|| Instant::now() + flags.timeout).checked_duration_since(Instant::now())?;
         let call = calls.get(next.fetch_add(1, Ordering::Relaxed))?;
@@ -123,7 +125,7 @@ fn run_calls(flags: &Flags, calls: &[Vec<String>], results: &mut Results) -> Opt
         let folder = flags.output.join(format!("cluster-{number}"));
         cluster::run(flags, &folder, &docker, |kubeconfig| {
             while let Some(call) = take() {
-                match ginkgo::run(&flags.programs, &call, kubeconfig, &folder).and_then(|it| Results::of_run(&it)) {
+                match ginkgo::run(&flags.programs, &call, kubeconfig, &folder).and_then(|it| it.results(&planned)) {
                     Ok(results) => done.send(results).unwrap(),
                     // It would fail all further calls, too.
                     Err(error) => return println!("cluster {number} is given up: {error:#}"),

@@ -11,7 +11,8 @@ pub fn calls(names: &[&str], selecting: &[String], parallel: u8, serial_calls: u
         names.iter().partition(|name| SERIAL.iter().any(|tag| name.contains(tag)));
     let together = (!others.is_empty()).then(|| {
         let skips = SERIAL.map(|tag| format!(r"--skip=\Q{tag}\E"));
-        [selecting, &skips, &[format!("--procs={parallel}"), "--randomize-all".to_owned()]].concat()
+        // With -v the log has every result.
+        [selecting, &skips, &[format!("--procs={parallel}"), "--randomize-all".to_owned(), "-v".to_owned()]].concat()
     });
     // Dealt out in turn, since slow specs have similar names.
     let hand = |first: usize| {
@@ -31,7 +32,7 @@ mod tests {
         assert_eq!(
             all,
             [
-                r"--focus=. --skip=\Q[Serial]\E --skip=\Q[Disruptive]\E --skip=\Q[Feature:HPA]\E --procs=4 --randomize-all",
+                r"--focus=. --skip=\Q[Serial]\E --skip=\Q[Disruptive]\E --skip=\Q[Feature:HPA]\E --procs=4 --randomize-all -v",
                 r"--focus=\Q b [Serial]\E$ --focus=\Q d [Serial] [Slow]\E$",
                 r"--focus=\Q c [Disruptive]\E$",
             ]

@@ -13,7 +13,7 @@ const PASSED: &str = "passed";
 const FAILED: &str = "failed";
 /// The spec found that it lacks something, such as a cloud or SSH.
 const NOT_APPLICABLE: &str = "skipped";
-/// The time was over before its end, or its cluster broke.
+/// The time was over before its end, its process crashed, or its cluster broke.
 const NOT_REACHED: &str = "not reached";
 
 /// Failure messages are cut to this length in the table.
@@ -32,6 +32,19 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// Of a spec that ended in this one of ginkgo's states.
+    pub fn new(state: &str, file: &str, message: &str) -> Self {
+        let result = [PASSED, NOT_APPLICABLE].into_iter().find(|result| state == *result).unwrap_or(FAILED);
+        let message = message.split_whitespace().collect::<Vec<_>>().join(" ");
+        // Ginkgo has one state for the end of a spec's own time and of the run's.
+        let result = if message == "A suite timeout occurred" { NOT_REACHED } else { result };
+        Self {
+            result: result.to_owned(),
+            file: file.to_owned(),
+            message: if result == PASSED { String::new() } else { message.chars().take(MESSAGE_CHARS_MAX).collect() },
+        }
+    }
+
     /// The first folder of its file.
     fn group(&self) -> &str {
         self.file.split('/').next().unwrap_or_default()
@@ -42,11 +55,10 @@ impl Outcome {
 pub type LeftOut = BTreeMap<String, usize>;
 
 /// Outcomes by the spec's name.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Results(pub BTreeMap<String, Outcome>);
 
 impl Results {
-    /// Of specs that share a name, a failed one counts.
     fn of_report(report: &Value) -> Self {
         let mut outcomes: Vec<_> = specs(report).filter(|spec| was_tried(spec)).map(outcome).collect();
         // A spec on invariants only turns on the check of the same title, which runs after the suite.
@@ -58,6 +70,11 @@ impl Results {
                 found.clone_from(&failure);
             }
         }
+        Self::of_outcomes(outcomes)
+    }
+
+    /// Of specs that share a name, a failed one counts.
+    pub fn of_outcomes(mut outcomes: Vec<(String, Outcome)>) -> Self {
         outcomes.sort_by_key(|(_, outcome)| (outcome.result == FAILED, outcome.result == PASSED));
         Self(outcomes.into_iter().collect())
     }
@@ -73,7 +90,7 @@ impl Results {
 
     /// Fails if the suite could not start, or lost its report.
     pub fn of_run(report: &Value) -> anyhow::Result<Self> {
-        anyhow::ensure!(specs(report).next().is_some(), "a process of ginkgo crashed; only log.txt has the results");
+        anyhow::ensure!(specs(report).next().is_some(), "a process of ginkgo crashed: log.txt may say why");
         let results = Self::of_report(report);
         match specs(report).find(|spec| spec["State"] == FAILED) {
             Some(setup) if results.0.is_empty() => anyhow::bail!("{}", setup["Failure"]["Message"]),
@@ -207,16 +224,8 @@ fn outcome(spec: &Value) -> (String, Outcome) {
         containers.chain([&spec["LeafNodeText"]]).filter_map(Value::as_str).filter(|text| !text.is_empty()).collect();
     let place = spec["LeafNodeLocation"]["FileName"].as_str().unwrap_or_default();
     let file = place.split_once("test/e2e/").map_or(place, |(_, file)| file);
-    let result = [PASSED, NOT_APPLICABLE].into_iter().find(|result| spec["State"] == *result).unwrap_or(FAILED);
-    let message =
-        spec["Failure"]["Message"].as_str().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
-    // Ginkgo has one state for the end of a spec's own time and of the run's.
-    let result = if message == "A suite timeout occurred" { NOT_REACHED } else { result };
-    let outcome = Outcome {
-        result: result.to_owned(),
-        file: file.to_owned(),
-        message: if result == PASSED { String::new() } else { message.chars().take(MESSAGE_CHARS_MAX).collect() },
-    };
+    let message = spec["Failure"]["Message"].as_str().unwrap_or_default();
+    let outcome = Outcome::new(spec["State"].as_str().unwrap_or_default(), file, message);
     (words.join(" ").replace(['\t', '\n'], " "), outcome)
 }
 

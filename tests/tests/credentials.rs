@@ -199,7 +199,8 @@ async fn a_renewal_needs_a_node_and_a_right() {
     let renew = async |address: &str| {
         let [kubelet_request, proxy_request] = [(); 2].map(|()| Request::create().unwrap().request_pem);
         let (name, address) = ("w1".to_owned(), address.to_owned());
-        let request = cluster::JoinNodeRequest { token: None, name, address, kubelet_request, proxy_request };
+        let request =
+            cluster::JoinNodeRequest { token: None, name, address, kubelet_request, proxy_request, behind_nat: false };
         ClusterClient::new(node.clone()).join_node(request).await.err().map(|status| status.message().to_owned())
     };
     let until_refused_for = async |why: &str| {

@@ -233,7 +233,7 @@ impl Cluster for ClusterService {
         let info = request.extensions().get::<ConnectInfo>().cloned();
         let info = info.ok_or_else(|| Status::unimplemented("JoinNode is served only on the API server's TLS port"))?;
         let has_kubelet = !request.metadata().contains_key(WITHOUT_KUBELET);
-        let JoinNodeRequest { token, name, address, kubelet_request, proxy_request } = request.into_inner();
+        let JoinNodeRequest { token, name, address, kubelet_request, proxy_request, .. } = request.into_inner();
         let problems = objects::validate::dns_subdomain(&name);
         if !problems.is_empty() {
             return Err(Status::invalid_argument(format!("invalid node name {name:?}: {}", problems.join("; "))));

@@ -5,6 +5,7 @@ mod builds;
 mod certificates;
 mod clocks;
 mod components;
+mod configuration;
 mod credentials;
 mod disks;
 mod examination;
@@ -63,6 +64,7 @@ const CHECKS: &[Check] = &[
     |cluster, _| reachability::problems(&cluster.paths),
     pod_network::check,
     // What breaks nothing else.
+    configuration::check,
     builds::check,
     backups::check,
     unchecked::check,

@@ -3,6 +3,7 @@
 
 mod binaries;
 mod command_lines;
+mod configuration;
 mod contract;
 mod control_plane;
 mod credentials;

@@ -10,7 +10,7 @@ use proto::{
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    Cluster, components, disks,
+    Cluster, components, configuration, disks,
     machines::{self, Inspection, Inspections, PATIENCE},
     pod_network::{self, LostProbe},
     reachability,
@@ -31,6 +31,7 @@ pub struct Examination {
     pub pods: Vec<Pod>,
     pub deployments: Vec<Deployment>,
     pub lost_probes: Vec<LostProbe>,
+    pub configuration: configuration::Configuration,
     /// The checks of `/readyz` that fail.
     pub unready: Vec<String>,
     /// What could not be checked, and why.
@@ -64,6 +65,8 @@ impl Cluster {
         }
         Box::pin(cluster.examine_workloads(session)).await?;
         cluster.examined.unready = unready(session).await;
+        let configuration = configuration::observe(&config).await;
+        cluster.examined.configuration = cluster.examined.or_unchecked("settings and manifests", configuration);
         while !components::leaderless(&cluster).is_empty() && !disks::is_any_full(&cluster) {
             sleep(RETRY_AFTER).await;
             cluster.examined.masters = machines::of_masters(&config, &cluster.servers).await;

@@ -163,21 +163,21 @@ impl AuthenticationFlags {
         all.filter(|(_, value)| !value.is_empty()).map(|(name, value)| format!("{name}={value}")).collect()
     }
 
-    /// Sets one of these flags; others are ignored.
+    /// Sets one of these flags, or clears it by an empty value; others are ignored.
     pub fn set(&mut self, flag: &str, value: &str) {
         for (name, values) in self.lists() {
             if name == flag {
-                *values = value.split(',').map(str::to_owned).collect();
+                *values = value.split_terminator(',').map(str::to_owned).collect();
             }
         }
         for (name, text) in self.texts() {
             if name == flag {
-                *text = Some(value.to_owned());
+                *text = (!value.is_empty()).then(|| value.to_owned());
             }
         }
         for (name, path) in self.files() {
             if name == flag {
-                *path = Some(PathBuf::from(value));
+                *path = (!value.is_empty()).then(|| PathBuf::from(value));
             }
         }
     }

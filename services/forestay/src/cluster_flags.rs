@@ -41,7 +41,8 @@ impl Settings {
         self.cluster_flags().iter().map(|flag| format!("{flag}\n")).collect()
     }
 
-    /// Sets flags received from the cluster, which override those of the command line.
+    /// Sets flags received from the cluster, which override those of the command line. An empty value must clear a flag
+    /// that has no default: `forestay settings unset` relies on it.
     ///
     /// # Errors
     /// Names the flag with an unknown value.
@@ -55,11 +56,11 @@ impl Settings {
                 "--node-grace-seconds" => set(&mut self.node_grace_seconds, value.parse().ok()),
                 "--eviction-seconds" => set(&mut self.eviction_seconds, value.parse().ok()),
                 "--cluster-dns" => {
-                    let addresses: Result<Vec<IpAddr>, _> = value.split(',').map(str::parse).collect();
+                    let addresses: Result<Vec<IpAddr>, _> = value.split_terminator(',').map(str::parse).collect();
                     set(&mut self.cluster_dns, addresses.ok())
                 }
                 "--load-balancer-addresses" => {
-                    let ranges: Result<Vec<AddressRange>, _> = value.split(',').map(str::parse).collect();
+                    let ranges: Result<Vec<AddressRange>, _> = value.split_terminator(',').map(str::parse).collect();
                     set(&mut self.load_balancer_addresses, ranges.ok())
                 }
                 // A master of a later version may send flags that this build does not know.
@@ -94,7 +95,7 @@ impl Settings {
                 self.apply_cluster_flags(flags.lines()).with_context(|| format!("read {}", path.display()))?;
                 for (flag, used) in replaced(&given, &default_flags(), &self.cluster_flags()) {
                     let file = path.display();
-                    warn!(%file, flag, used, "a flag has no effect, since the cluster has another value: change it in this file on each master");
+                    warn!(%file, flag, used, "a flag has no effect, since the cluster has another value: change it with `forestay settings set`");
                 }
                 Ok(())
             }

@@ -35,7 +35,7 @@ fn show_only(command: Command, used: &[String], shared: &[String]) -> Command {
 }
 
 /// The shared flags that a command uses.
-fn used_by(command: &str) -> Vec<String> {
+pub(crate) fn used_by(command: &str) -> Vec<String> {
     let names = |names: &str| names.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
     let machine = names("data-dir node-name bind-address advertise-address");
     let client = names("data-dir server bind-address api-port");
@@ -50,6 +50,7 @@ fn used_by(command: &str) -> Vec<String> {
         "master" => vec![
             roles(&["raft-store", "apiserver", "controllers", "scheduler"], "server store store-port"),
             names("store-peer-port"),
+            names("manifests-dir"),
         ],
         "node" => vec![roles(&["kubelet", "proxy"], "api-port"), names("failover-port hollow-nodes")],
         "raft-store" => {
@@ -79,6 +80,8 @@ fn used_by(command: &str) -> Vec<String> {
             vec![machine, client, network, names("proxy-port proxy-health-port proxy-mode keep-rules network-policies")]
         }
         "init" => vec![machine, names("api-port service-cidr cluster-domain certificate-seconds hollow-nodes")],
+        "config" => vec![names("data-dir")],
+        "settings" => vec![client],
         "token" => vec![client, names("advertise-address")],
         "backup" | "revocations" | "signing-keys" => vec![client],
         "recover" | "restore" => vec![machine, names("store-peer-port")],

@@ -7,15 +7,18 @@ use forestay::{
     command_flags::{
         BackupFlags, MasterFlags, MembersFlags, NodeFlags, RecoverFlags, ResetFlags, RestoreFlags, TokenFlags, UpFlags,
     },
+    config_file::{self, CommandLine, ConfigFileFlag, ConfigFlags},
     help, join, local_cluster, master, membership, node, recovery,
     reset::reset,
     restart,
     revocations::{self, RevocationsFlags},
     role::{ProcessContext, Role},
     settings::Settings,
+    shared_settings::{self, SettingsFlags},
     signing_keys::{self, SigningKeysFlags},
     up,
 };
+use futures::FutureExt as _;
 use mimalloc::MiMalloc;
 use process_runtime::{
     file_descriptors, name_service, permissions, sd_notify,
@@ -34,6 +37,8 @@ struct Arguments {
     /// Log more: -v for debug messages, -vv for trace messages
     #[arg(short, long, global = true, action = clap::ArgAction::Count)]
     verbose: u8,
+    #[command(flatten)]
+    _file: ConfigFileFlag,
     #[command(subcommand)]
     command: Command,
 }
@@ -48,6 +53,10 @@ enum Command {
     Node(Box<NodeFlags>),
     /// Create, list and delete the tokens with which machines join this cluster
     Token(Box<TokenFlags>),
+    /// Show the values with which a command starts on this machine, and where each comes from
+    Config(Box<ConfigFlags>),
+    /// List and change the settings that all machines of the cluster share
+    Settings(Box<SettingsFlags>),
     /// Revoke client certificates, list the revocations, or take one back
     Revocations(Box<RevocationsFlags>),
     /// List, rotate and remove the keys that sign service-account tokens
@@ -92,15 +101,19 @@ async fn run() -> Result<()> {
     manual::exit_if_asked(grammar);
     name_service::configure(cfg!(target_feature = "crt-static"));
     permissions::keep_files_private();
-    let arguments = Arguments::from_arg_matches(&grammar().get_matches()).unwrap_or_else(|error| error.exit());
+    let line = config_file::command_line(grammar)?;
+    let arguments = Arguments::from_arg_matches(&line.matches).unwrap_or_else(|error| error.exit());
     telemetry::init(arguments.verbose);
     file_descriptors::raise_open_files();
     let shutdown = Shutdown::on_signals()?;
     tokio::spawn(sd_notify::keep_alive(shutdown.clone()));
-    restart::run(&shutdown, |shutdown| Box::pin(run_command(arguments.command, shutdown))).await
+    restart::run(&shutdown, |shutdown| {
+        Box::pin(run_command(arguments.command, &line, shutdown).inspect(shared_settings::end_trial))
+    })
+    .await
 }
 
-async fn run_command(command: Command, shutdown: Shutdown) -> Result<()> {
+async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -> Result<()> {
     let (role, settings) = match command {
         Command::Up(flags) if flags.masters == 1 && flags.nodes.is_none() => {
             return up::up(flags.settings, shutdown).await;
@@ -110,6 +123,14 @@ async fn run_command(command: Command, shutdown: Shutdown) -> Result<()> {
         Command::Node(flags) => return node::node(*flags, shutdown).await,
         Command::Token(flags) => {
             print!("{}", join::run(*flags).await?);
+            return Ok(());
+        }
+        Command::Config(flags) => {
+            print!("{}", flags.run(line)?);
+            return Ok(());
+        }
+        Command::Settings(flags) => {
+            print!("{}", shared_settings::run(*flags).await?);
             return Ok(());
         }
         Command::Revocations(flags) => {

@@ -21,6 +21,7 @@ use crate::{
     restart,
     role::{ProcessContext, Role, store_failed},
     settings::Settings,
+    shared_settings::{Machine, Saved},
     up,
 };
 
@@ -54,6 +55,8 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
             node_name::settle(&mut settings)?;
             settings.load_cluster_flags()?;
         }
+        let machine = if supervision.supervised { Machine::SupervisedMaster } else { Machine::Master };
+        let saved = Saved::start(&mut settings, machine)?;
         settings.check(&ports(&settings))?;
         if !supervision.supervised {
             settings.report_address();
@@ -72,6 +75,7 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
         }
 
         let mut context = ProcessContext::new(settings);
+        context.saved_settings = Some(saved.into());
         context.is_supervised = supervision.supervised;
         if let Some(successor) = replaced::recorded(&context.settings) {
             replaced::serve(&context, successor, &shutdown).await?;

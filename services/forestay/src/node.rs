@@ -28,6 +28,7 @@ use crate::{
     local_cluster, node_name, reset,
     role::{ProcessContext, Role},
     settings::{ProxyChoice, RuntimeChoice, Settings},
+    shared_settings::{Machine, Saved},
     up,
 };
 
@@ -75,6 +76,8 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
             joined = join::as_node(&mut settings, &joining) => joined?,
             () = shutdown.triggered() => return Ok(()),
         }
+        let machine = if supervision.supervised { Machine::SupervisedNode } else { Machine::Node };
+        let saved = Saved::start(&mut settings, machine)?;
         settings.check(&ports(&settings))?;
         if !supervision.supervised {
             settings.report_address();
@@ -85,6 +88,7 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
         let holder = roles.first().map(|role| role.holder(&settings));
         let holder = holder.context("this node has nothing to do: --runtime and --proxy-mode are both none")?;
         let mut context = ProcessContext::new(settings);
+        context.saved_settings = Some(saved.into());
         let (probing, prober) = (context.clone(), holder.clone());
         let connect = move |servers| {
             let mut context = probing.clone();

@@ -80,12 +80,16 @@ pub struct Caller {
 
 impl Caller {
     fn client(self) -> Result<RevocationsClient<Channel>> {
-        Ok(RevocationsClient::new(match self.kubeconfig {
+        self.channel().map(RevocationsClient::new)
+    }
+
+    pub(crate) fn channel(self) -> Result<Channel> {
+        Ok(match self.kubeconfig {
             Some(path) => api_client::Config::from_kubeconfig(path)?.channel()?,
             None => ProcessContext::new(self.settings)
                 .channel_as(&Holder::Admin)
                 .context("run this on a master, or pass --kubeconfig")?,
-        }))
+        })
     }
 }
 

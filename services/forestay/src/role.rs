@@ -32,6 +32,7 @@ use crate::{
     host, join,
     revocations::{self, RevocationsService},
     settings::{ProxyChoice, RuntimeChoice, Settings},
+    shared_settings::{self, Saved},
     store::InProcessStore,
 };
 
@@ -120,6 +121,8 @@ pub struct ProcessContext {
     pub settings: Arc<Settings>,
     /// With the changes since then. What follows a change without a restart subscribes here.
     pub current: watch::Sender<Arc<Settings>>,
+    /// What it has started with of the settings that were changed through the API, if it follows them.
+    pub saved_settings: Option<Arc<Saved>>,
     /// The store member, if it runs in this process.
     pub store: Option<raft_store::Member>,
     /// The masters, updated as they join and leave; absent: those of `--server`.
@@ -139,6 +142,7 @@ impl ProcessContext {
         Self {
             current: watch::Sender::new(settings.clone()),
             settings,
+            saved_settings: None,
             store: None,
             servers: None,
             pod_api_proxy: None,
@@ -270,7 +274,12 @@ impl ProcessContext {
             .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX);
         let revoking = RevocationsServer::new(RevocationsService(api.clone()))
             .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX);
-        let server = server.with_services(Routes::new(cluster).add_service(revoking).add_service(diagnostics));
+        let server = server.with_services(
+            Routes::new(cluster)
+                .add_service(revoking)
+                .add_service(shared_settings::server(self))
+                .add_service(diagnostics),
+        );
         let routes = console_routes::routes(self.clone(), server.downgrade());
         let server = server.with_routes(routes);
         tokio::select! {

@@ -129,6 +129,10 @@ pub struct Settings {
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub scheduler_config: Option<PathBuf>,
 
+    /// Folder whose YAML and JSON files are kept applied, with an administrator's rights. Removing a file deletes no object
+    #[arg(long, value_name = "FOLDER", value_parser = absolute())]
+    pub manifests_dir: Option<PathBuf>,
+
     /// Lifetime of certificates; they are renewed when a third of it is left
     #[arg(long, value_name = "SECONDS", default_value_t = 90 * 24 * 3600)]
     pub certificate_seconds: u64,

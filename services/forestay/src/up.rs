@@ -18,15 +18,17 @@ use process_runtime::{
     tls::{ClientTls, Servers, write_private},
 };
 use proto::k8s::core::v1::Namespace;
+use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
 use crate::{
     certificate_rotation,
     certificates::{Certificates, Holder},
     hollow::HollowThreads,
-    kubeconfig, node, node_name, reset,
+    kubeconfig, manifests, node, node_name, reset,
     role::{ProcessContext, Role, store_failed},
     settings::Settings,
+    shared_settings::{self, Machine, Saved},
 };
 
 /// How long a single master's API server may take to become ready.
@@ -76,6 +78,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
     Box::pin(async move {
         node_name::settle(&mut settings)?;
         let _lock = reset::lock_to_run(&settings)?;
+        let saved = Saved::start(&mut settings, Machine::Up)?;
         let roles = roles(&settings);
         let ports: Vec<_> = roles.iter().flat_map(|role| role.ports(&settings)).collect();
         settings.check(&ports)?;
@@ -85,6 +88,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         node_name::remember(&settings)?;
         settings.save_cluster_flags()?;
         let mut context = ProcessContext::new(settings);
+        context.saved_settings = Some(saved.into());
         let store = context.open_store().await?;
         let members = store.members()?;
         if members.len() > 1 {
@@ -219,6 +223,9 @@ pub(crate) async fn run_until_first_exit(
             async move { (role, run.await) }
         })
         .collect();
+    // They end with the first role that fails: new settings must not count as working then.
+    let mut following = JoinSet::new();
+    following.spawn(follow_configuration(context.clone(), stop.clone()));
     let mut failure = None;
     while let Some((role, ended)) = running.next().await {
         let ended = ended.context("a role panicked").and_then(|ended| ended);
@@ -236,6 +243,15 @@ pub(crate) async fn run_until_first_exit(
         }
     }
     failure.map_or(Ok(()), Err)
+}
+
+async fn follow_configuration(context: ProcessContext, shutdown: Shutdown) {
+    tokio::select! {
+        biased;
+        () = shutdown.triggered() => {}
+        never = shared_settings::follow(&context) => match never {},
+        never = manifests::keep_applied(&context, &shutdown) => match never {},
+    }
 }
 
 /// Waits until the API server is ready and has created the initial namespaces, of which this is the last.

@@ -131,7 +131,7 @@ impl ClusterService {
                 .iter()
                 .map(|(host, port)| format!("https://{}", process_runtime::tls::authority(host, *port)))
                 .collect(),
-            flags: settings.cluster_flags(),
+            flags: self.context.current.borrow().cluster_flags(),
         })
     }
 

@@ -1,0 +1,158 @@
+//! Turns the text of a configuration file into arguments. Pure.
+
+use std::path::Path;
+
+use clap::{Arg, ArgAction, Args as _, Command};
+use objects::yaml::{self, Document, Error};
+use serde_json::Value;
+
+use crate::{
+    command_flags::{MasterFlags, NodeFlags, UpFlags},
+    flag_values,
+    settings::Settings,
+};
+
+/// One key of a file.
+#[derive(Debug)]
+pub(super) struct Entry {
+    pub key: String,
+    /// Empty if the key takes back what an earlier file says.
+    pub arguments: Vec<String>,
+    /// "FILE:LINE"
+    pub place: String,
+}
+
+/// The keys that a file can have.
+pub(super) struct Keys {
+    /// The commands that run a machine. Each can have a section.
+    services: [Command; 3],
+    /// All that other commands take from a file: their own flags say what to do this once, as `--force` does.
+    common: Command,
+}
+
+struct File<'file> {
+    path: &'file Path,
+    text: &'file str,
+    document: &'file Document,
+}
+
+impl Keys {
+    pub fn new() -> Self {
+        let command = |name: &'static str| Command::new(name).disable_help_flag(true);
+        let mut services = [
+            UpFlags::augment_args(command("up")),
+            MasterFlags::augment_args(command("master")),
+            NodeFlags::augment_args(command("node")),
+        ];
+        services.iter_mut().for_each(Command::build);
+        Self { services, common: Settings::augment_args(command("")) }
+    }
+
+    pub fn service(&self, name: &str) -> Option<&Command> {
+        self.services.iter().find(|service| service.get_name() == name)
+    }
+
+    /// The entries for a command; of two with the same key the later one counts. All others are checked too.
+    ///
+    /// # Errors
+    /// The first wrong key or value, with its position.
+    pub fn entries(&self, text: &str, path: &Path, command: &str) -> Result<Vec<Entry>, Error> {
+        let (mut general, mut specific) = (Vec::new(), Vec::new());
+        for document in &yaml::parse(text, &path.display().to_string())? {
+            let file = File { path, text, document };
+            for (key, value) in file.pairs("", &document.value)? {
+                let Some(service) = self.service(key) else {
+                    general.push(file.entry(&self.services, key, key, value)?);
+                    continue;
+                };
+                for (inner, value) in file.pairs(key, value)? {
+                    let entry = file.entry(std::slice::from_ref(service), &format!("{key}.{inner}"), inner, value)?;
+                    specific.extend((key == command).then_some(entry));
+                }
+            }
+        }
+        let taken = self.service(command).unwrap_or(&self.common);
+        general.retain(|entry| flag_values::find(taken, &entry.key).is_some());
+        general.extend(specific);
+        Ok(general)
+    }
+}
+
+impl File<'_> {
+    fn pairs<'value>(&self, field: &str, value: &'value Value) -> Result<Vec<(&'value String, &'value Value)>, Error> {
+        match value {
+            Value::Null => Ok(Vec::new()),
+            Value::Object(pairs) => Ok(pairs.iter().collect()),
+            _ => Err(self.document.error(self.document.value_position_of(field), "write lines of `FLAG: VALUE` here")),
+        }
+    }
+
+    fn entry(&self, commands: &[Command], field: &str, key: &str, value: &Value) -> Result<Entry, Error> {
+        let position = self.document.position_of(field);
+        let found = commands.iter().find_map(|command| flag_values::find(command, key));
+        let Some(flag) = found.filter(|flag| !flag.is_hide_set()) else {
+            let flags = commands.iter().flat_map(Command::get_arguments).filter(|flag| !flag.is_hide_set());
+            let nearest = flag_values::nearest(key, flags.filter_map(Arg::get_long));
+            return Err(self.document.error(position, format!("unknown key {field:?}: the nearest is {nearest:?}")));
+        };
+        let key = flag.get_long().unwrap_or(key).to_owned();
+        let values = self.values(flag, field, value).map_err(|why| {
+            self.document.error(self.document.value_position_of(field), format!("wrong value of {field:?}: {why}"))
+        })?;
+        let arguments = match flag.get_action().takes_values() {
+            true => values.iter().map(|value| format!("--{key}={value}")).collect(),
+            false => values.iter().filter(|value| *value == "true").map(|_| format!("--{key}")).collect(),
+        };
+        Ok(Entry { key, arguments, place: format!("{}:{}", self.path.display(), position.line) })
+    }
+
+    /// A value for each time that the flag is passed.
+    fn values(&self, flag: &Arg, field: &str, value: &Value) -> Result<Vec<String>, String> {
+        let mut values = match value {
+            Value::Null => Vec::new(),
+            Value::Array(list) => {
+                let elements = list.iter().enumerate();
+                elements
+                    .map(|(at, value)| self.scalar(flag, &format!("{field}[{at}]"), value))
+                    .collect::<Result<_, _>>()?
+            }
+            _ => vec![self.scalar(flag, field, value)?],
+        };
+        if values.len() > 1 && !matches!(flag.get_action(), ArgAction::Append) {
+            // As in CIDR[,CIDR].
+            if !flag.get_value_names().unwrap_or_default().iter().any(|name| name.contains(',')) {
+                return Err("write one value, not a list".to_owned());
+            }
+            values = vec![values.join(",")];
+        }
+        for value in &values {
+            flag_values::check(flag, value).map_err(|why| match flag_values::is_secret(flag) {
+                true => "copy the whole secret".to_owned(),
+                false => format!("{value:?}: {why}"),
+            })?;
+        }
+        Ok(values)
+    }
+
+    fn scalar(&self, flag: &Arg, field: &str, value: &Value) -> Result<String, String> {
+        let text = match value {
+            Value::String(text) => text.clone(),
+            Value::Bool(truth) if flag_values::is_boolean(flag) => truth.to_string(),
+            Value::Bool(_) | Value::Number(_) => self.as_written(field).unwrap_or_else(|| value.to_string()),
+            _ => return Err("write it as on the command line, or as a list of such values".to_owned()),
+        };
+        // Commands are run in any directory, and must all mean the same file. `-` is standard output.
+        let is_path = flag_values::is_path(flag) && !matches!(text.as_str(), "" | "-");
+        Ok(if is_path { self.path.with_file_name("").join(text).display().to_string() } else { text })
+    }
+
+    /// YAML reads `off` as false and `010` as 8, but a flag gets what the file says. `None` for an alias.
+    fn as_written(&self, field: &str) -> Option<String> {
+        let position = self.document.value_position_of(field);
+        let line = self.text.trim_start_matches('\u{feff}').lines().nth(position.line.checked_sub(1)?)?;
+        let rest = line.chars().skip(position.column.checked_sub(1)?);
+        let word: String =
+            rest.take_while(|letter| letter.is_ascii_alphanumeric() || "+-._".contains(*letter)).collect();
+        (!word.is_empty()).then_some(word)
+    }
+}

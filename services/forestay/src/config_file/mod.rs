@@ -1,0 +1,142 @@
+//! The configuration file and its drop-ins. Their keys are the flags of `up`, `master` and `node`.
+//!
+//! Entries become arguments that the command line lacks, so a flag needs no code of its own here.
+
+mod entries;
+mod show;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::BTreeMap,
+    env,
+    ffi::OsString,
+    fs,
+    path::{Path, PathBuf},
+    sync::OnceLock,
+};
+
+use anyhow::{Context, Result, bail};
+use clap::{Arg, ArgMatches, Args, Command, parser::ValueSource};
+
+use self::entries::{Entry, Keys};
+pub use self::show::ConfigFlags;
+use crate::flag_values;
+
+const DEFAULT_PATH: &str = "/etc/forestay/config.yaml";
+
+/// The grammar with which this process was started.
+static GRAMMAR: OnceLock<fn() -> Command> = OnceLock::new();
+
+#[derive(Clone, Debug, Args)]
+pub struct ConfigFileFlag {
+    /// YAML file whose keys are flags; the files of the folder FILE.d follow it. Flags and environment variables win over
+    /// both [default: /etc/forestay/config.yaml, if it exists]
+    #[arg(short, long, global = true, value_name = "FILE", env = "FORESTAY_CONFIG")]
+    pub config: Option<PathBuf>,
+}
+
+/// A command line, completed from the files.
+#[derive(Debug)]
+pub struct CommandLine {
+    pub matches: ArgMatches,
+    /// The file and line of each flag that came from one.
+    places: BTreeMap<String, String>,
+}
+
+/// Parses the arguments of this process. Exits for `--help`, and if the arguments themselves are wrong.
+///
+/// # Errors
+/// Where a file cannot be read, or has a wrong key or value.
+pub fn command_line(grammar: fn() -> Command) -> Result<CommandLine> {
+    GRAMMAR.get_or_init(|| grammar);
+    parse(grammar(), env::args_os().collect()).map_err(|error| match error.downcast::<clap::Error>() {
+        Ok(usage) => usage.exit(),
+        Err(error) => error,
+    })
+}
+
+/// Checks that this process could read its files if it restarted now.
+///
+/// # Errors
+/// As [`command_line`].
+pub fn check_again() -> Result<()> {
+    GRAMMAR.get().map_or(Ok(()), |grammar| parse(grammar(), env::args_os().collect()).map(drop))
+}
+
+fn parse(grammar: Command, mut arguments: Vec<OsString>) -> Result<CommandLine> {
+    // A flag may require another one that only a file has.
+    let given = grammar.clone().ignore_errors(true).try_get_matches_from(&arguments).ok();
+    let entries = given.map(|given| missing_entries(&grammar, &given)).transpose()?.unwrap_or_default();
+    let end = arguments.iter().position(|argument| argument == "--").unwrap_or(arguments.len());
+    let as_typed = arguments.clone();
+    arguments.splice(end..end, entries.iter().flat_map(|entry| &entry.arguments).map(OsString::from));
+    let places: BTreeMap<String, String> = entries.into_iter().map(|entry| (entry.key, entry.place)).collect();
+    match grammar.clone().try_get_matches_from(arguments) {
+        Ok(matches) => Ok(CommandLine { matches, places }),
+        Err(error) => {
+            grammar.try_get_matches_from(as_typed)?;
+            let keys: Vec<String> = places.iter().map(|(key, place)| format!("\n  {place}: {key}")).collect();
+            bail!("{}; the configuration has these keys:{}", flag_values::summary(&error), keys.concat())
+        }
+    }
+}
+
+/// The entries for the command that was given, without those that a flag or a variable overrides.
+fn missing_entries(grammar: &Command, given: &ArgMatches) -> Result<Vec<Entry>> {
+    let (mut command, mut matches, mut words) = (grammar, given, Vec::new());
+    while let Some((name, inner)) = matches.subcommand() {
+        let Some(found) = command.find_subcommand(name) else { break };
+        (command, matches) = (found, inner);
+        words.push(name);
+    }
+    let is_given = |flag: &&Arg| {
+        matches!(
+            matches.value_source(flag.get_id().as_str()),
+            Some(ValueSource::CommandLine | ValueSource::EnvVariable)
+        )
+    };
+    let given_flags: Vec<&Arg> = command.get_arguments().filter(is_given).collect();
+    // `up --masters` has read the files, and tells its children all that they need.
+    if words.is_empty() || given_flags.iter().any(|flag| flag.get_long() == Some("supervised")) {
+        return Ok(Vec::new());
+    }
+    let paths = files(given.get_one::<PathBuf>("config").map(PathBuf::as_path))?;
+    if paths.is_empty() {
+        return Ok(Vec::new());
+    }
+    let name = if let ["config", shown] = words[..] { shown } else { words[0] };
+    let (keys, mut latest) = (Keys::new(), BTreeMap::new());
+    for path in paths {
+        let text = fs::read_to_string(&path)
+            .with_context(|| format!("read the configuration {}; --config names another one", path.display()))?;
+        latest.extend(keys.entries(&text, &path, name)?.into_iter().map(|entry| (entry.key.clone(), entry)));
+    }
+    let excludes = |one: &Arg, other: &Arg| command.get_arg_conflicts_with(one).contains(&other);
+    let is_open =
+        |flag: &Arg| !given_flags.iter().any(|given| *given == flag || excludes(given, flag) || excludes(flag, given));
+    let is_missing = |entry: &Entry| flag_values::find(command, &entry.key).is_some_and(is_open);
+    Ok(latest.into_values().filter(|entry| !entry.arguments.is_empty()).filter(is_missing).collect())
+}
+
+/// The file, then its drop-ins by name. One that was named must exist, unless it has drop-ins.
+fn files(named: Option<&Path>) -> Result<Vec<PathBuf>> {
+    let file = std::path::absolute(named.unwrap_or(Path::new(DEFAULT_PATH))).context("find --config")?;
+    let folder = file.with_added_extension("d");
+    let mut paths = Vec::new();
+    if folder.exists() {
+        let failed = || format!("read the drop-ins in {}", folder.display());
+        for entry in fs::read_dir(&folder).with_context(failed)? {
+            let entry = entry.with_context(failed)?;
+            let is_yaml = entry.path().extension().is_some_and(|ending| ending == "yaml" || ending == "yml");
+            if is_yaml && !entry.file_name().as_encoded_bytes().starts_with(b".") {
+                paths.push(entry.path());
+            }
+        }
+        paths.sort();
+    }
+    if file.symlink_metadata().is_ok() || (named.is_some() && paths.is_empty()) {
+        paths.insert(0, file);
+    }
+    Ok(paths)
+}

@@ -1,0 +1,137 @@
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use tempfile::TempDir;
+
+use super::*;
+use crate::command_flags::{MasterFlags, NodeFlags, ResetFlags, TokenFlags};
+
+#[derive(Parser)]
+struct Program {
+    #[command(flatten)]
+    file: ConfigFileFlag,
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Subcommand)]
+enum Verb {
+    Master(Box<MasterFlags>),
+    Node(Box<NodeFlags>),
+    Reset(Box<ResetFlags>),
+    Token(Box<TokenFlags>),
+}
+
+struct Fixture(TempDir);
+
+impl Fixture {
+    fn new(text: &str) -> Self {
+        let fixture = Self(tempfile::tempdir().unwrap());
+        fs::write(fixture.0.path().join("c.yaml"), text).unwrap();
+        fs::create_dir(fixture.0.path().join("c.yaml.d")).unwrap();
+        fixture
+    }
+
+    fn drop_in(self, name: &str, text: &str) -> Self {
+        fs::write(self.0.path().join("c.yaml.d").join(name), text).unwrap();
+        self
+    }
+
+    fn parse(&self, words: &str) -> Result<CommandLine, String> {
+        let folder = format!("{}/", self.0.path().display());
+        let line = format!("forestay --config={folder}c.yaml {words}");
+        let parsed = parse(Program::command(), line.split(' ').map(OsString::from).collect());
+        parsed.map_err(|error| format!("{error:#}").replace(&folder, ""))
+    }
+
+    fn master(&self, words: &str) -> MasterFlags {
+        MasterFlags::from_arg_matches(self.parse(words).unwrap().matches.subcommand().unwrap().1).unwrap()
+    }
+
+    fn keys(&self, words: &str) -> Vec<String> {
+        self.parse(words).unwrap().places.into_keys().collect()
+    }
+}
+
+#[test]
+fn flags_win_over_drop_ins_and_those_over_the_file() {
+    let files =
+        Fixture::new("max-pods: 1\napi-port: 1\nstore-port: 1\nnode-name: a\nalways-tunnel: yes\nserver: [a, b]")
+            .drop_in("20.yaml", "api-port: 3\nnode-name:\nalways-tunnel: false")
+            .drop_in("10.yml", "api-port: 2\nstore-port: 2\nserver: [c]")
+            .drop_in("30.yaml.bak", "nonsense")
+            .drop_in("40.yaml", "# nothing yet");
+    let settings = files.master("master --store-port 4").settings;
+    assert_eq!((settings.kubelet.max_pods, settings.ports.api_port, settings.ports.store_port), (1, 3, 4));
+    assert_eq!((settings.node_name, settings.always_tunnel), (None, false));
+    assert_eq!(settings.servers, ["c"]);
+    assert_eq!(files.master("master --server=d").settings.servers, ["d"]);
+}
+
+#[test]
+fn values_mean_what_they_mean_on_the_command_line() {
+    let files = Fixture::new(
+        "node-name: 010\napi-audiences: [no, 1.10]\nkeep-rules: no\npod-cidr: [10.1.0.0/16, 'fd00::/56']\nresolv-conf: dns",
+    );
+    let settings = files.master("master").settings;
+    assert_eq!((settings.node_name.as_deref(), settings.keep_rules), (Some("010"), false));
+    assert_eq!(settings.authentication.api_audiences, ["no", "1.10"]);
+    assert_eq!(settings.pod_cidr.to_string(), "10.1.0.0/16,fd00::/56");
+    assert_eq!(settings.resolv_conf, Some(files.0.path().join("dns")));
+}
+
+#[test]
+fn each_command_takes_its_part_of_one_file() {
+    let files = Fixture::new("master: {api-port: 2}\napi-port: 1\ninit: true\nmasters: 3\nnode: {join: m1}");
+    assert_eq!(files.keys("master"), ["api-port", "init"]);
+    assert_eq!(files.master("master").settings.ports.api_port, 2);
+    assert_eq!(files.keys("node"), ["api-port", "join"]);
+    for words in ["reset", "token delete -- abc", "master --join=m2"] {
+        assert_eq!(files.keys(words), ["api-port"], "{words}");
+    }
+    assert!(files.keys("master --supervised").is_empty());
+}
+
+#[test]
+fn a_flag_may_need_one_that_the_file_has() {
+    let flags = Fixture::new("oidc-client-id: a").master("master --oidc-issuer-url=https://localhost");
+    assert_eq!(flags.settings.authentication.oidc_client_id.as_deref(), Some("a"));
+}
+
+#[test]
+fn errors_name_the_file_the_key_and_the_remedy() {
+    for (text, expected) in [
+        ("\nmaxPod: 1", r#"c.yaml:2:1: unknown key "maxPod": the nearest is "max-pods""#),
+        ("force: true", r#"unknown key "force""#),
+        ("reset: {force: true}", r#"unknown key "reset""#),
+        ("supervised: true", r#"unknown key "supervised""#),
+        ("node: {init: true}", r#"unknown key "node.init""#),
+        ("runtime: rkt", r#"c.yaml:1:10: wrong value of "runtime": "rkt": write one of docker, fake, none"#),
+        ("init: 1", "write one of true, false"),
+        ("api-port: 70000", "is not in 0..=65535"),
+        ("node-name: [a, b]", "not a list"),
+        ("token: hunter2", r#"wrong value of "token": copy the whole secret"#),
+        ("- a", "FLAG: VALUE"),
+        ("init: true\njoin: m1", "c.yaml:2: join"),
+    ] {
+        let error = Fixture::new(text).parse("master").unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+    let files = Fixture::new("");
+    fs::remove_file(files.0.path().join("c.yaml")).unwrap();
+    assert!(files.parse("master").unwrap_err().contains("read the configuration c.yaml"));
+    assert!(files.parse("master --help").unwrap_err().contains("Usage"));
+}
+
+#[test]
+fn every_flag_is_a_key_that_takes_its_default() {
+    let keys = Keys::new();
+    for command in ["up", "master", "node"] {
+        for flag in keys.service(command).unwrap().get_arguments().filter(|flag| !flag.is_hide_set()) {
+            let key = flag.get_long().unwrap();
+            let text = format!("{key}: {:?}", flag.get_default_values());
+            assert_eq!(keys.entries(&text, Path::new("/c.yaml"), command).unwrap().len(), 1, "{text}");
+            let sounds_secret =
+                ["token", "secret", "password", "passphrase", "-key"].iter().any(|end| key.ends_with(end));
+            assert!(!sounds_secret || flag_values::is_secret(flag) || flag_values::is_path(flag), "hide --{key}");
+        }
+    }
+}

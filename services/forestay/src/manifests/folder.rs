@@ -1,0 +1,228 @@
+//! Reads the files of the manifests folder.
+
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use objects::yaml::{self, Document};
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+
+/// Marks the objects, so that one watch for each resource sees them and no others.
+pub(super) const LABEL: &str = "forestay.dev/from-manifests-dir";
+
+const FILE_BYTES_MAX: u64 = 16 << 20;
+const FILE_VALUES_MAX: usize = 1_000_000;
+/// The claims of all objects are one record of the store.
+const OBJECTS_MAX: usize = 2000;
+/// Bound the cost of each look, also with a link to a parent folder.
+const ENTRIES_MAX: usize = 5000;
+const DEPTH_MAX: usize = 8;
+const NAME_BYTES_MAX: usize = 253;
+
+/// The files by path within the folder, each with what changes when its content does, or why it cannot be read.
+pub(super) type Listing = BTreeMap<PathBuf, Result<Stamp, String>>;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Stamp {
+    inode: u64,
+    bytes: u64,
+    changed: (i64, i64),
+}
+
+/// One object of a file.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Manifest {
+    /// "FILE:LINE"
+    pub place: String,
+    pub group: String,
+    pub version: String,
+    pub kind: String,
+    pub namespace: String,
+    pub name: String,
+    pub json: String,
+    pub digest: String,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Content {
+    pub manifests: Vec<Manifest>,
+    /// One for each file of which nothing is applied.
+    pub problems: Vec<String>,
+}
+
+pub(super) fn list(root: &Path) -> Listing {
+    let (mut listing, mut folders, mut entries_left) = (Listing::new(), vec![PathBuf::new()], ENTRIES_MAX);
+    while let Some(folder) = folders.pop() {
+        match list_one(root, &folder, &mut listing, &mut entries_left) {
+            Ok(inner) => folders.extend(inner),
+            Err(error) => _ = listing.insert(folder, Err(error.to_string())),
+        }
+    }
+    listing
+}
+
+/// Adds the files of one folder, and returns its folders.
+fn list_one(root: &Path, folder: &Path, listing: &mut Listing, entries_left: &mut usize) -> io::Result<Vec<PathBuf>> {
+    let mut inner = Vec::new();
+    for entry in fs::read_dir(root.join(folder))? {
+        if *entries_left == 0 || folder.components().count() > DEPTH_MAX {
+            return Err(io::Error::other(format!("the folder has over {ENTRIES_MAX} entries or {DEPTH_MAX} levels")));
+        }
+        *entries_left -= 1;
+        let name = entry?.file_name();
+        if name.as_encoded_bytes().starts_with(b".") {
+            continue;
+        }
+        let path = folder.join(name);
+        let is_manifest =
+            path.extension().is_some_and(|ending| ending == "yaml" || ending == "yml" || ending == "json");
+        let stamp = match fs::metadata(root.join(&path)) {
+            Ok(found) if found.is_dir() => {
+                inner.push(path);
+                continue;
+            }
+            _ if !is_manifest => continue,
+            Ok(found) if !found.is_file() => Err("it is no regular file".to_owned()),
+            Ok(found) if found.len() > FILE_BYTES_MAX => {
+                Err(format!("it has over {} MiB: split it", FILE_BYTES_MAX >> 20))
+            }
+            Ok(found) => {
+                Ok(Stamp { inode: found.ino(), bytes: found.len(), changed: (found.ctime(), found.ctime_nsec()) })
+            }
+            Err(error) => Err(error.to_string()),
+        };
+        listing.insert(path, stamp);
+    }
+    Ok(inner)
+}
+
+pub(super) fn read(root: &Path, listing: &Listing) -> Content {
+    let mut content = Content::default();
+    for (path, stamp) in listing {
+        let path = root.join(path);
+        let file = path.display().to_string();
+        let text = stamp.clone().and_then(|_| fs::read_to_string(&path).map_err(|error| error.to_string()));
+        let text = text.map_err(|why| format!("{file}: {why}"));
+        match text.and_then(|text| parse(&text, &file).map_err(|error| error.to_string())) {
+            Ok(found) if content.manifests.len() + found.len() > OBJECTS_MAX => {
+                content.problems.push(format!("{file}: with it the folder has over {OBJECTS_MAX} objects"));
+            }
+            Ok(found) => content.manifests.extend(found),
+            Err(problem) => content.problems.push(problem),
+        }
+    }
+    content
+}
+
+pub(super) fn parse(text: &str, file: &str) -> Result<Vec<Manifest>, yaml::Error> {
+    let mut manifests = Vec::new();
+    for document in yaml::parse_within(text, file, FILE_VALUES_MAX)? {
+        let is_list = document.value["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
+        let Some(items) = document.value["items"].as_array().filter(|_| is_list) else {
+            manifests.push(manifest(&document)?);
+            continue;
+        };
+        for (at, item) in items.iter().enumerate() {
+            manifests.push(manifest(&document.element(&format!("items[{at}]"), item.clone()))?);
+        }
+    }
+    Ok(manifests)
+}
+
+fn manifest(document: &Document) -> Result<Manifest, yaml::Error> {
+    let wrong =
+        |field: &str, what: &str| document.error(document.position_of(field), format!("{field} must be {what}"));
+    let text = |field: &str| {
+        let found = field.split('.').fold(&document.value, |value, name| &value[name]).as_str();
+        let found = found.filter(|text| (1..=NAME_BYTES_MAX).contains(&text.len()));
+        found.map(str::to_owned).ok_or_else(|| wrong(field, &format!("a text of 1 to {NAME_BYTES_MAX} bytes")))
+    };
+    let (api_version, kind, name) = (text("apiVersion")?, text("kind")?, text("metadata.name")?);
+    let (group, version) = api_version.split_once('/').unwrap_or(("", &api_version));
+    let namespace = text("metadata.namespace").unwrap_or_else(|_| "default".to_owned());
+
+    // Both the object and its metadata are maps, since they have fields.
+    let mut object = document.value.clone();
+    if let Some(metadata) = object["metadata"].as_object_mut() {
+        // An exported object has them, and could be applied once at most.
+        metadata.retain(|field, _| !matches!(field.as_str(), "resourceVersion" | "uid" | "managedFields"));
+    }
+    insert(&mut object["metadata"]["labels"], LABEL, "true").ok_or_else(|| wrong("metadata.labels", "a map"))?;
+    if group.is_empty() && kind == "Secret" {
+        encode_string_data(&mut object).ok_or_else(|| wrong("stringData", "a map of texts, and data too"))?;
+    }
+    object.sort_all_objects();
+    let json = object.to_string();
+    Ok(Manifest {
+        place: format!("{}:{}", document.source(), document.start().line),
+        group: group.to_owned(),
+        version: version.to_owned(),
+        kind,
+        namespace,
+        name,
+        digest: hex::encode(&Sha256::digest(&json)[..8]),
+        json,
+    })
+}
+
+/// `stringData` is never stored, so server-side apply could not remove a key that leaves it.
+fn encode_string_data(secret: &mut Value) -> Option<()> {
+    let Some(texts) = secret.as_object_mut()?.remove("stringData").filter(|texts| !texts.is_null()) else {
+        return Some(());
+    };
+    for (key, text) in texts.as_object()? {
+        insert(&mut secret["data"], key, &STANDARD.encode(text.as_str()?))?;
+    }
+    Some(())
+}
+
+/// `None` if `map` is neither a map nor absent.
+fn insert(map: &mut Value, key: &str, text: &str) -> Option<()> {
+    (map.is_object() || map.is_null()).then(|| map[key] = text.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MAP: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n";
+
+    #[test]
+    fn a_broken_file_is_left_out_whole_and_others_are_read() {
+        let folder = tempfile::tempdir().unwrap();
+        let root = folder.path();
+        fs::create_dir(root.join("inner")).unwrap();
+        for (name, text) in [
+            ("inner/good.yml", MAP.to_owned()),
+            ("half.yaml", format!("{MAP}---\nkind: Pod\n")),
+            (".swap.yaml", "[".to_owned()),
+            ("README.md", "[".to_owned()),
+        ] {
+            fs::write(root.join(name), text).unwrap();
+        }
+        let Content { manifests, problems } = read(root, &list(root));
+        assert_eq!((manifests.len(), problems.len()), (1, 1));
+        assert!(manifests[0].place.ends_with("inner/good.yml:1") && manifests[0].json.contains(LABEL));
+        assert!(problems[0].contains("half.yaml:5:1: apiVersion must be"), "{problems:?}");
+        assert_eq!(read(&root.join("none"), &list(&root.join("none"))).problems.len(), 1);
+    }
+
+    #[test]
+    fn the_form_of_a_file_does_not_change_the_digest() {
+        let list = "kind: List\nitems:\n- {metadata: {name: a, uid: b}, kind: ConfigMap, apiVersion: v1} # exported";
+        assert_eq!(parse(list, "").unwrap()[0].digest, parse(MAP, "").unwrap()[0].digest);
+    }
+
+    #[test]
+    fn fields_of_the_wrong_type_are_errors() {
+        let secret = "apiVersion: v1\nkind: Secret\nmetadata: {name: a}\ndata: 1\nstringData: {a: b}";
+        for text in ["7", "[a]", &MAP.replace("{name: a}", "a"), &MAP.replace("a}", "a, labels: [b]}"), secret] {
+            assert!(parse(text, "").is_err(), "{text}");
+        }
+    }
+}

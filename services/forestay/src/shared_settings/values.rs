@@ -1,0 +1,204 @@
+//! The cluster-wide flags as names and values: which there are, and which values they can have.
+
+use std::{collections::BTreeMap, fs, path::Path, sync::LazyLock};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use clap::{Arg, Args as _, Command};
+use proto::forestay::cluster::v1::shared_setting::Effect;
+
+use super::Machine;
+use crate::{cluster_flags::LIVE_FLAGS, flag_values, settings::Settings};
+
+/// By the flag's name without dashes in front. An empty value is the flag's default.
+pub(super) type Values = BTreeMap<String, String>;
+
+/// What cannot change, and why.
+const FIXED: [(&str, &str); 3] = [
+    ("service-cidr", "Services have their addresses from it"),
+    ("pod-cidr", "nodes and pods have their addresses from it"),
+    ("cluster-domain", "running pods and their tokens have it"),
+];
+const VALUE_BYTES_MAX: usize = 8 << 10;
+/// Until they have restarted, nodes renew their leases every 10 s by default. With less, all of them would seem lost.
+const NODE_GRACE_SECONDS_MIN: u64 = 12;
+
+static GRAMMAR: LazyLock<Command> = LazyLock::new(|| {
+    let mut command = Settings::augment_args(Command::new("forestay").no_binary_name(true));
+    command.build();
+    command
+});
+
+pub(super) fn of(settings: &Settings) -> Values {
+    let pair = |flag: &String| {
+        let flag = flag.trim_start_matches('-');
+        let (name, value) = flag.split_once('=').unwrap_or((flag, "true"));
+        (name.to_owned(), value.to_owned())
+    };
+    settings.cluster_flags().iter().map(pair).collect()
+}
+
+/// The names of all cluster-wide flags, set or not: those that [`Settings::apply_cluster_flags`] does not skip.
+pub(super) fn names(settings: &Settings) -> Vec<&'static str> {
+    let present = settings.cluster_flags();
+    let is_read = |name: &str, value: &str| {
+        let mut changed = settings.clone();
+        changed.apply_cluster_flags([format!("--{name}={value}").as_str()].into_iter()).is_err()
+            || changed.cluster_flags() != present
+    };
+    let all = GRAMMAR.get_arguments().filter_map(Arg::get_long);
+    let mut names: Vec<_> = all.filter(|name| is_read(name, "true") || is_read(name, "false")).collect();
+    names.sort_unstable();
+    names
+}
+
+pub(super) fn effect(name: &str) -> Effect {
+    if FIXED.iter().any(|(fixed, _)| *fixed == name) {
+        Effect::Fixed
+    } else if LIVE_FLAGS.iter().any(|live| live.trim_start_matches('-') == name) {
+        Effect::Live
+    } else {
+        Effect::Restart
+    }
+}
+
+/// The value of a flag that is not given; empty if it has none.
+pub(super) fn default_of(name: &str) -> String {
+    let defaults = flag_values::find(&GRAMMAR, name).map(Arg::get_default_values).unwrap_or_default();
+    defaults.iter().map(|value| value.to_string_lossy()).collect::<Vec<_>>().join(",")
+}
+
+/// `settings` with these values. Names that this build does not know are skipped.
+///
+/// # Errors
+/// Names the value that this build cannot read.
+pub(super) fn applied(settings: &Settings, values: &Values) -> Result<Settings> {
+    let flag = |(name, value): (&String, &String)| {
+        format!("--{name}={}", if value.is_empty() { default_of(name) } else { value.clone() })
+    };
+    let (mut changed, flags) = (settings.clone(), values.iter().map(flag).collect::<Vec<_>>());
+    changed.apply_cluster_flags(flags.iter().map(String::as_str))?;
+    Ok(changed)
+}
+
+/// The values of `new` that `old` does not have.
+pub(super) fn difference(old: &Values, new: &Values) -> Values {
+    let differing = old.keys().chain(new.keys()).filter(|name| old.get(*name) != new.get(*name));
+    differing.map(|name| (name.clone(), new.get(name).cloned().unwrap_or_default())).collect()
+}
+
+/// Checks each value of a request by itself.
+///
+/// # Errors
+/// Names the setting, and what to write instead.
+pub(super) fn check_request(settings: &Settings, values: &Values) -> Result<()> {
+    ensure!(!values.is_empty(), "name a setting to change");
+    let shared = names(settings);
+    for (name, value) in values {
+        let Some(flag) = flag_values::find(&GRAMMAR, name) else {
+            bail!("unknown setting {name:?}: the nearest is {:?}", flag_values::nearest(name, shared.iter().copied()));
+        };
+        ensure!(
+            shared.contains(&name.as_str()),
+            "{name} is a setting of each machine: write it into its configuration file"
+        );
+        if let Some((_, why)) = FIXED.iter().find(|(fixed, _)| *fixed == name.as_str()) {
+            bail!("{name} cannot change, since {why}: another value takes a new cluster");
+        }
+        ensure!(
+            value.len() <= VALUE_BYTES_MAX && !value.contains(char::is_control),
+            "{name}: write one line of {VALUE_BYTES_MAX} bytes at most"
+        );
+        if !value.is_empty() {
+            check_value(flag, value).with_context(|| format!("{name}={value}"))?;
+        }
+    }
+    Ok(())
+}
+
+fn check_value(flag: &Arg, value: &str) -> Result<()> {
+    flag_values::check(flag, value).map_err(anyhow::Error::msg)?;
+    if flag_values::is_path(flag) {
+        ensure!(Path::new(value).is_absolute(), "write the absolute path that it has on the machines");
+        let is_special = fs::metadata(value).is_ok_and(|found| !found.is_file() && !found.is_dir());
+        ensure!(!is_special, "it is no regular file or folder");
+    }
+    if flag.get_long() == Some("node-grace-seconds") {
+        ensure!(
+            value.parse::<u64>().is_ok_and(|seconds| (NODE_GRACE_SECONDS_MIN..=86_400).contains(&seconds)),
+            "write {NODE_GRACE_SECONDS_MIN} to 86400: with less, healthy nodes would seem lost"
+        );
+    }
+    Ok(())
+}
+
+/// Checks what a start of this machine would check, and reads the files that it would read.
+///
+/// # Errors
+/// Names the flag.
+pub(super) fn check_start(settings: &Settings, machine: Machine) -> Result<()> {
+    GRAMMAR.clone().try_get_matches_from(settings.cluster_flags()).map_err(|error| {
+        anyhow!("{}; change settings that need each other in one command", flag_values::summary(&error))
+    })?;
+    settings.check(&[])?;
+    if !machine.is_node() {
+        settings.authentication.options(&settings.cluster_domain, "")?;
+        settings.authentication.authorization_modes()?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use crate::settings::tests::settings;
+
+    pub fn values(pairs: &str) -> Values {
+        let pairs = pairs.split(' ').filter_map(|pair| pair.split_once('='));
+        pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    }
+
+    #[test]
+    fn every_setting_can_be_set_and_unset() {
+        let plain = settings(&[]);
+        let all = names(&plain);
+        assert!(all.contains(&"oidc-ca-file") && all.contains(&"cluster-dns") && !all.contains(&"max-pods"));
+        assert!(LIVE_FLAGS.iter().all(|live| all.contains(&live.trim_start_matches('-'))));
+        for name in all.into_iter().filter(|name| effect(name) != Effect::Fixed) {
+            let choices = flag_values::find(&GRAMMAR, name).unwrap().get_possible_values();
+            let samples =
+                ["true", "false", "77", "7h", "192.0.2.7", "192.0.2.0/28", "s3://bucket/a", "https://localhost"];
+            let samples = samples.into_iter().chain(choices.iter().map(|choice| choice.get_name()));
+            let mut set = samples.filter_map(|value| applied(&plain, &values(&format!("{name}={value}"))).ok());
+            let set = set.find(|set| of(set) != of(&plain)).unwrap_or_else(|| panic!("add a sample for {name}"));
+            let unset = applied(&set, &values(&format!("{name}="))).unwrap();
+            assert_eq!(format!("{unset:?}"), format!("{plain:?}"), "apply_cluster_flags must clear an empty --{name}");
+        }
+    }
+
+    #[test]
+    fn what_cannot_work_is_refused_by_its_name() {
+        let plain = settings(&[]);
+        let check = |pairs: &str| {
+            check_request(&plain, &values(pairs))?;
+            check_start(&applied(&plain, &values(pairs))?, Machine::Master)
+        };
+        check("eviction-seconds=9 oidc-issuer-url=https://localhost oidc-client-id=a cluster-dns=").unwrap();
+        for (pairs, expected) in [
+            ("evictionseconds=9", r#"the nearest is "eviction-seconds""#),
+            ("max-pods=9", "a setting of each machine"),
+            ("pod-cidr=10.1.0.0/16", "pod-cidr cannot change"),
+            ("service-cidr=", "service-cidr cannot change"),
+            ("eviction-seconds=soon", "eviction-seconds=soon: invalid digit"),
+            ("node-grace-seconds=0", "would seem lost"),
+            ("api-audiences=a\n--pod-cidr=10.1.0.0/16", "one line"),
+            ("token-auth-file=tokens", "absolute path"),
+            ("token-auth-file=/none/tokens", "every master needs"),
+            ("oidc-client-id=a", "--oidc-issuer-url"),
+            ("authorization-mode=RBAC", "need Node and RBAC"),
+            ("load-balancer-addresses=10.96.0.0/28", "overlap"),
+        ] {
+            let error = format!("{:#}", check(pairs).unwrap_err());
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}

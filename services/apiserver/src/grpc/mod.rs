@@ -11,6 +11,7 @@ mod objects;
 mod request;
 mod response;
 mod target;
+mod volumes;
 
 use std::sync::Arc;
 
@@ -18,7 +19,10 @@ use apiserver_request::BODY_BYTES_MAX;
 use apiserver_verbs::Api;
 use proto::forestay::{
     api::v1::objects_server::ObjectsServer,
-    node::v1::{images_server::ImagesServer, network_server::NetworkServer, node_server::NodeServer},
+    node::v1::{
+        images_server::ImagesServer, network_server::NetworkServer, node_server::NodeServer,
+        volumes_server::VolumesServer,
+    },
 };
 use tonic::service::Routes;
 
@@ -37,6 +41,7 @@ pub async fn routes(api: Arc<Api>, routes: Routes, is_audited: bool) -> Routes {
         .max_decoding_message_size(BODY_BYTES_MAX)
         .max_encoding_message_size(RESPONSE_BYTES_MAX);
     let images = ImagesServer::new(images::ImagesService::new(api.clone())).max_decoding_message_size(BODY_BYTES_MAX);
+    let volumes = VolumesServer::new(volumes::VolumesService(api.clone())).max_decoding_message_size(BODY_BYTES_MAX);
     let network =
         NetworkServer::new(network::NetworkService::new(api.clone())).max_decoding_message_size(OPEN_REQUEST_BYTES_MAX);
     let node = NodeServer::new(node::NodeService::new(api)).max_decoding_message_size(BODY_BYTES_MAX);
@@ -44,7 +49,8 @@ pub async fn routes(api: Arc<Api>, routes: Routes, is_audited: bool) -> Routes {
     health.set_serving::<NodeServer<node::NodeService>>().await;
     health.set_serving::<ImagesServer<images::ImagesService>>().await;
     health.set_serving::<NetworkServer<network::NetworkService>>().await;
-    let routes = routes.add_service(objects).add_service(node).add_service(images).add_service(network);
+    let routes =
+        routes.add_service(objects).add_service(node).add_service(images).add_service(volumes).add_service(network);
     routes.add_service(health_service).add_service(process_runtime::reflection::Reflection::new(proto::DESCRIPTORS))
 }
 

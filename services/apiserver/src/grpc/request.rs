@@ -80,6 +80,12 @@ fn method(path: &str) -> Option<(Messages, Describe)> {
         "node.v1.Images/Remove" => {
             one(|_, sent| Ok(of_node(Verb::Delete, "proxy", decode::<node::RemoveImageRequest>(sent)?.node)))
         }
+        "node.v1.Volumes/Export" => {
+            one(|_, sent| Ok(of_node(Verb::Create, "proxy", decode::<node::ExportVolumeRequest>(sent)?.node)))
+        }
+        "node.v1.Volumes/Import" => {
+            stream(|_, sent| Ok(of_node(Verb::Create, "proxy", decode::<node::ImportVolumeRequest>(sent)?.node)))
+        }
         "node.v1.Network/Probe" => one(probe),
         "cluster.v1.Configuration/ListSettings" => one(|_, _| Ok(of_settings(Verb::List, String::new()))),
         "cluster.v1.Configuration/WatchSettings" => one(|_, _| Ok(of_settings(Verb::Watch, String::new()))),

@@ -12,9 +12,11 @@ pub mod network;
 pub mod stats;
 mod streaming;
 mod summary;
+mod volumes;
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    path::PathBuf,
     pin::Pin,
     sync::Arc,
     time::Duration,
@@ -36,6 +38,7 @@ use proto::{
         images_server::ImagesServer,
         network_server::NetworkServer,
         node_server::{Node, NodeServer},
+        volumes_server::VolumesServer,
     },
     k8s::core::v1::Pod,
 };
@@ -82,6 +85,7 @@ pub struct NodeService {
     pods: NodePods,
     stats: Arc<StatsProvider>,
     dns: ClusterDns,
+    volume_folders: Option<PathBuf>,
     /// False only in tests without TLS.
     requires_administrator: bool,
 }
@@ -94,7 +98,13 @@ impl NodeService {
         requires_administrator: bool,
     ) -> Self {
         let stats = Arc::new(StatsProvider::new(runtime.clone(), node_config));
-        Self { stats, runtime, pods, dns: ClusterDns::default(), requires_administrator }
+        Self { stats, runtime, pods, dns: ClusterDns::default(), volume_folders: None, requires_administrator }
+    }
+
+    /// Serves the data of the built-in volumes, which are below `folders`.
+    #[must_use]
+    pub fn with_volumes(self, folders: PathBuf) -> Self {
+        Self { volume_folders: Some(folders), ..self }
     }
 
     /// With the DNS that pods ask.
@@ -123,6 +133,9 @@ impl NodeService {
         let reflection = process_runtime::reflection::Reflection::new(proto::DESCRIPTORS);
         routes.add_service(health_server).add_service(reflection);
         routes.add_service(ImagesServer::new(self.clone())).add_service(NetworkServer::new(self.clone()));
+        if let Some(folders) = self.volume_folders.clone() {
+            routes.add_service(VolumesServer::new(volumes::VolumesService::new(self.clone(), folders)));
+        }
         routes.add_service(NodeServer::new(self));
         let routes = Routes::from(http.add_to(routes.routes().into_axum_router()));
         let server = Server::builder()

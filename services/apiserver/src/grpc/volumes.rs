@@ -1,0 +1,57 @@
+//! `forestay.node.v1.Volumes` for the whole cluster: forwards each call to the kubelet of the node that it names.
+
+use std::sync::Arc;
+
+use apiserver_request::{
+    Target,
+    state::RequestState,
+    status_error::{Result, StatusError},
+    verbs::Verb,
+};
+use apiserver_verbs::Api;
+use futures::StreamExt;
+use proto::forestay::node::{v1 as wire, v1::volumes_client::VolumesClient};
+use tonic::{Request, Response, Status, Streaming, transport::Channel};
+
+use super::{node::until_end, response::status};
+
+pub struct VolumesService(pub Arc<Api>);
+
+type RpcResult<T> = std::result::Result<Response<T>, Status>;
+
+impl VolumesService {
+    /// Connects to the kubelet of a node. Reading needs `create` on `nodes/proxy` too: monitoring often has `get`.
+    async fn kubelet(&self, state: &RequestState, node: &str) -> Result<VolumesClient<Channel>> {
+        if node.is_empty() {
+            return Err(StatusError::bad_request("node is required: the name of a node"));
+        }
+        let resource = self.0.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
+        let target = Target { resource, namespace: "", name: node, subresource: "proxy" };
+        self.0.authorize(state, Verb::Create, &target).await?;
+        self.0.kubelet_channel(node).await.map(VolumesClient::new)
+    }
+}
+
+#[tonic::async_trait]
+impl wire::volumes_server::Volumes for VolumesService {
+    type ExportStream = Streaming<wire::ExportVolumeResponse>;
+
+    async fn export(&self, request: Request<wire::ExportVolumeRequest>) -> RpcResult<Self::ExportStream> {
+        let state = RequestState::of_extensions(request.extensions());
+        let request = request.into_inner();
+        let mut kubelet = self.kubelet(&state, &request.node).await.map_err(status)?;
+        Ok(Response::new(kubelet.export(request).await?.into_inner()))
+    }
+
+    async fn import(
+        &self,
+        request: Request<Streaming<wire::ImportVolumeRequest>>,
+    ) -> RpcResult<wire::ImportVolumeResponse> {
+        let state = RequestState::of_extensions(request.extensions());
+        let mut requests = request.into_inner();
+        let first = requests.message().await?.unwrap_or_default();
+        let mut kubelet = self.kubelet(&state, &first.node).await.map_err(status)?;
+        let requests = futures::stream::iter([first]).chain(until_end(requests, self.0.shutdown.clone()));
+        kubelet.import(requests).await
+    }
+}

@@ -1,0 +1,212 @@
+//! The data of this node's built-in volumes: `forestay.node.v1.Volumes`.
+
+use std::{
+    fs::{self, DirBuilder, File},
+    io::{self, BufWriter, Read, Write},
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use objects::{pod::is_terminal, volume::claims_of};
+use proto::{
+    Kind,
+    forestay::node::v1::{
+        ExportVolumeRequest, ExportVolumeResponse, ImportVolumeRequest, ImportVolumeResponse, volumes_server::Volumes,
+    },
+};
+use rustix::fs::{CWD, RenameFlags, renameat_with, statvfs, syncfs};
+use sha2::{Digest, Sha256};
+use tokio::{
+    runtime::Handle,
+    sync::{Semaphore, mpsc},
+    time::timeout,
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+use tracing::{info, warn};
+
+use super::NodeService;
+use crate::{
+    file_tree::{self, archive},
+    tasks,
+};
+
+const CHUNK_BYTES: usize = 256 << 10;
+/// How long the client may take to send or receive a chunk.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
+/// Each takes a thread. Every master may ask at the same time.
+const EXPORTS_MAX: usize = 8;
+/// Where an import is unpacked, beside the volumes. The next import removes what a crash left.
+const STAGING: &str = ".importing";
+/// What an import leaves free: a store may be on the same disk.
+const FREE_BYTES_MIN: u64 = 256 << 20;
+
+#[derive(Clone)]
+pub struct VolumesService {
+    node: NodeService,
+    folders: PathBuf,
+    exports: Arc<Semaphore>,
+    imports: Arc<Semaphore>,
+}
+
+#[tonic::async_trait]
+impl Volumes for VolumesService {
+    type ExportStream = ReceiverStream<Result<ExportVolumeResponse, Status>>;
+
+    async fn export(&self, request: Request<ExportVolumeRequest>) -> Result<Response<Self::ExportStream>, Status> {
+        self.node.authorize(request.extensions())?;
+        let folder = self.folder(&request.get_ref().folder)?;
+        let busy = |_| Status::resource_exhausted(format!("this node sends {EXPORTS_MAX} volumes already: try again"));
+        let permit = self.exports.clone().try_acquire_owned().map_err(busy)?;
+        // The rest stays on disk until the client reads.
+        let (responses, queue) = mpsc::channel(2);
+        tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            Outgoing { responses, hasher: Sha256::new() }.send_folder(&folder);
+        });
+        Ok(Response::new(ReceiverStream::new(queue)))
+    }
+
+    async fn import(
+        &self,
+        request: Request<Streaming<ImportVolumeRequest>>,
+    ) -> Result<Response<ImportVolumeResponse>, Status> {
+        self.node.authorize(request.extensions())?;
+        let mut requests = request.into_inner();
+        let first = requests.message().await?.unwrap_or_default();
+        let folder = self.folder(&first.folder)?;
+        let busy = |_| Status::resource_exhausted("this node restores another volume: try again");
+        let permit = self.imports.clone().try_acquire_owned().map_err(busy)?;
+        let service = self.clone();
+        let imported = tasks::blocking(move || {
+            let _permit = permit;
+            let replaced = service.replace(&folder, &first, requests);
+            if let Err(error) = file_tree::remove(&service.folders.join(STAGING)) {
+                warn!(%error, "cannot remove what is left of the import of a volume");
+            }
+            // With its causes: tar's own message only names the file.
+            replaced.map_err(|error| Status::failed_precondition(format!("{}: {error:#}", folder.display())))
+        });
+        imported.await.map_err(|error| Status::internal(error.to_string()))??;
+        Ok(Response::new(ImportVolumeResponse {}))
+    }
+}
+
+impl VolumesService {
+    pub fn new(node: NodeService, folders: PathBuf) -> Self {
+        Self { node, folders, exports: Arc::new(Semaphore::new(EXPORTS_MAX)), imports: Arc::new(Semaphore::new(1)) }
+    }
+
+    fn folder(&self, name: &str) -> Result<PathBuf, Status> {
+        if name.is_empty() || name.starts_with('.') || name.contains('/') {
+            return Err(Status::invalid_argument(format!("folder {name:?}: give the last part of the volume's path")));
+        }
+        Ok(self.folders.join(name))
+    }
+
+    /// Unpacks the archive beside the folder, and exchanges the two in one step. Blocks the thread.
+    fn replace(
+        &self,
+        folder: &Path,
+        first: &ImportVolumeRequest,
+        requests: Streaming<ImportVolumeRequest>,
+    ) -> anyhow::Result<()> {
+        self.check_replaceable(folder, first)?;
+        let staging = self.folders.join(STAGING);
+        fs::create_dir_all(&self.folders)?;
+        file_tree::remove(&staging)?;
+        DirBuilder::new().mode(0o700).create(&staging)?;
+        let mut incoming = Incoming { requests, chunk: first.chunk.clone(), hasher: Sha256::new(), disk: &staging };
+        let unpacked = archive::unpack(&mut incoming, &staging)?;
+        io::copy(&mut incoming, &mut io::sink())?;
+        anyhow::ensure!(incoming.hasher.finalize()[..] == first.sha256[..], "the archive is incomplete or damaged");
+        syncfs(File::open(&staging)?)?;
+        // A pod may have come meanwhile.
+        self.check_replaceable(folder, first)?;
+        let how = if folder.exists() { RenameFlags::EXCHANGE } else { RenameFlags::NOREPLACE };
+        renameat_with(CWD, &unpacked, CWD, folder, how)?;
+        File::open(&self.folders)?.sync_all()?;
+        info!(folder = %folder.display(), "volume restored");
+        Ok(())
+    }
+
+    fn check_replaceable(&self, folder: &Path, request: &ImportVolumeRequest) -> anyhow::Result<()> {
+        let is_empty = match fs::read_dir(folder) {
+            // Its pods wait for it.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            entries => entries?.next().is_none(),
+        };
+        anyhow::ensure!(is_empty || request.overwrite, "it has files: --overwrite replaces them");
+        for pod in self.node.pods.list() {
+            let (namespace, name) = (&pod.meta().namespace, &pod.meta().name);
+            let has_claim = *namespace == request.claim_namespace
+                && claims_of(&pod).iter().any(|used| used.claim == request.claim_name);
+            anyhow::ensure!(!has_claim || is_terminal(&pod), "pod {namespace}/{name} uses it: stop that pod first");
+        }
+        Ok(())
+    }
+}
+
+/// An archive on its way to the client. Blocks the thread.
+struct Outgoing {
+    responses: mpsc::Sender<Result<ExportVolumeResponse, Status>>,
+    hasher: Sha256,
+}
+
+impl Outgoing {
+    fn send_folder(mut self, folder: &Path) {
+        let mut buffered = BufWriter::with_capacity(CHUNK_BYTES, &mut self);
+        let packed = archive::pack(folder, &mut buffered).and_then(|()| buffered.flush());
+        drop(buffered);
+        let last = ExportVolumeResponse { chunk: Bytes::new(), sha256: self.hasher.finalize_reset().to_vec().into() };
+        let failed = |error: io::Error| Status::failed_precondition(format!("read {}: {error}", folder.display()));
+        // The client may be gone.
+        let _ = self.send(packed.map(|()| last).map_err(failed));
+    }
+
+    fn send(&self, response: Result<ExportVolumeResponse, Status>) -> io::Result<()> {
+        let sent = Handle::current().block_on(self.responses.send_timeout(response, CHUNK_TIMEOUT));
+        sent.map_err(|_| io::Error::other("the client does not read"))
+    }
+}
+
+impl Write for Outgoing {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.send(Ok(ExportVolumeResponse { chunk: Bytes::copy_from_slice(bytes), sha256: Bytes::new() }))?;
+        self.hasher.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// An archive that comes from the client, for as long as `disk` has room. Blocks the thread.
+struct Incoming<'path> {
+    requests: Streaming<ImportVolumeRequest>,
+    chunk: Bytes,
+    hasher: Sha256,
+    disk: &'path Path,
+}
+
+impl Read for Incoming<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.chunk.is_empty() {
+            let disk = statvfs(self.disk)?;
+            if disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN {
+                return Err(io::Error::other("the node's disk has no room for it: free some space"));
+            }
+            let next = Handle::current().block_on(timeout(CHUNK_TIMEOUT, self.requests.message()))?;
+            let Some(request) = next.map_err(io::Error::other)? else { return Ok(0) };
+            self.chunk = request.chunk;
+        }
+        let part = self.chunk.split_to(buffer.len().min(self.chunk.len()));
+        buffer[..part.len()].copy_from_slice(&part);
+        self.hasher.update(&part);
+        Ok(part.len())
+    }
+}

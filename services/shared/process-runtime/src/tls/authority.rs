@@ -23,7 +23,7 @@ use super::{
 
 /// Ten years.
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-/// 2025-01-01, which is in the past whatever the clock says. An authority cannot be renewed, so one that is created under a wrong
+/// 2025-01-01, which is in the past whatever the clock says. Nothing renews an authority, so one that is created under a wrong
 /// clock must be valid under the right one: it begins at this time, and its lifetime counts from it at the earliest.
 const AUTHORITY_BEGINS: Timestamp = Timestamp::constant(1_735_689_600, 0);
 /// Certificates are valid from this long ago, since clocks of machines differ.
@@ -128,6 +128,8 @@ impl Subject {
 pub struct Ca {
     cert_pem: String,
     pub(super) issuer: Issuer<'static, KeyPair>,
+    /// Its distinguished name in DER.
+    pub(super) subject: Vec<u8>,
 }
 
 impl Ca {
@@ -179,7 +181,7 @@ impl Ca {
         let failed = |source| Error::Issue { subject: subject.common_name.clone(), source };
         let key = KeyPair::generate().map_err(failed)?;
         let params = leaf(subject, lifetime, now)?;
-        let cert_pem = sign(&params, &distinguished_name(subject), &key, &self.issuer).map_err(failed)?;
+        let cert_pem = sign(&params, &distinguished_name(subject), &key, self).map_err(failed)?;
         Ok(Identity::new(cert_pem, key.serialize_pem()))
     }
 
@@ -218,8 +220,7 @@ impl Ca {
         let failed = |source| Error::Issue { subject: subject.common_name.clone(), source };
         let request = CertificateRequest::parse(request_pem.as_bytes())?;
         let params = leaf(subject, lifetime, Timestamp::now())?;
-        sign(&params, &distinguished_name(subject), &public_key(&request).map_err(failed)?, &self.issuer)
-            .map_err(failed)
+        sign(&params, &distinguished_name(subject), &public_key(&request).map_err(failed)?, self).map_err(failed)
     }
 
     /// A CA from its certificate and private key.
@@ -230,7 +231,9 @@ impl Ca {
         let bad = |error: rcgen::Error| Error::Pem { what: "a certificate authority", reason: error.to_string() };
         let key = KeyPair::from_pem(key_pem).map_err(bad)?;
         let issuer = Issuer::from_ca_cert_pem(cert_pem, key).map_err(bad)?;
-        Ok(Self { cert_pem: cert_pem.to_owned(), issuer })
+        let encoded = certificates(cert_pem)?;
+        let subject = super::succession::parse(&encoded[0])?.subject().as_raw().to_vec();
+        Ok(Self { cert_pem: cert_pem.to_owned(), issuer, subject })
     }
 
     /// The certificate and private key of a new CA, for [`Ca::from_pem`].
@@ -242,7 +245,8 @@ impl Ca {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, common_name);
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        // Without a path length, so that it can cross-sign its successors.
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.not_before = date_time(AUTHORITY_BEGINS);
         params.not_after = date_time(Timestamp::now().max(AUTHORITY_BEGINS)) + AUTHORITY_LIFETIME;

@@ -9,8 +9,10 @@ mod pinned;
 mod reload;
 mod request;
 mod signing;
+mod succession;
 mod transport;
 mod trust;
+mod trust_file;
 mod unverified;
 mod verifier;
 
@@ -25,14 +27,16 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
     server::{ParsedCertificate, WebPkiClientVerifier, danger::ClientCertVerifier},
 };
+use trust_file::{ClientVerifier, ServerVerifier, TrustFile};
 
 pub use authority::{Ca, Request, Subject, Usage, Validity, write_private};
 pub use channel::{
     ClientTls, ConnectError, Connector, Servers, authority, channel, channel_pinned, channel_to, endpoints,
 };
 pub use credentials::{CredentialSource, RequestCredentials};
-pub use pinned::{Fingerprint, Pinned, fingerprint};
+pub use pinned::{Fingerprint, Pinned, fingerprint, fingerprints};
 pub use request::{AlternativeName, CertificateRequest, RequestError};
+pub use succession::{Imported, Unfit, is_signed_by};
 pub use transport::{Proxy, ProxyProtocol, Transport};
 pub use trust::Trust;
 pub use unverified::connect_unverified;
@@ -68,6 +72,7 @@ pub struct Identity {
     pub key_pem: String,
     /// The files it was read from, which certificate rotation replaces.
     files: Option<Files>,
+    trust_file: Option<Arc<TrustFile>>,
     credentials: Option<RequestCredentials>,
     transport: Option<Arc<Transport>>,
 }
@@ -80,7 +85,7 @@ impl std::fmt::Debug for Identity {
 
 impl Identity {
     pub fn new(cert_pem: String, key_pem: String) -> Self {
-        Self { cert_pem, key_pem, files: None, credentials: None, transport: None }
+        Self { cert_pem, key_pem, files: None, trust_file: None, credentials: None, transport: None }
     }
 
     /// A client without a certificate, which sends credentials with each request.
@@ -132,14 +137,25 @@ impl Identity {
             Some(at) => cert_pem.split_off(at),
             None => text(key)?,
         };
-        Ok(Self { cert_pem, key_pem, files, credentials: None, transport: None })
+        Ok(Self { cert_pem, key_pem, files, trust_file: None, credentials: None, transport: None })
+    }
+
+    /// Names the file of the authorities that its holder trusts. Servers and clients that are configured with this identity
+    /// and with authorities of that file follow the file when it is replaced. They resume no sessions, which are not verified.
+    #[must_use]
+    pub fn with_trust_file(self, path: &Path) -> Self {
+        Self { trust_file: TrustFile::read(path.to_owned()).map(Arc::new), ..self }
+    }
+
+    fn trust_file_of(&self, ca_pem: &str) -> Option<&TrustFile> {
+        self.trust_file.as_deref().filter(|file| file.is_source_of(ca_pem))
     }
 
     /// The present content of its files, or itself if it has no files or they cannot be read.
     #[must_use]
     pub fn renewed(&self) -> Self {
         let read = self.files.as_ref().and_then(|files| Self::read(&files.certificate, &files.key).ok());
-        read.unwrap_or_else(|| self.clone())
+        read.map_or_else(|| self.clone(), |read| Self { trust_file: self.trust_file.clone(), ..read })
     }
 
     /// The validity period of the certificate.
@@ -189,7 +205,7 @@ pub fn server_config(
     client_auth: ClientAuth,
     alpn: &[&str],
 ) -> Result<Arc<ServerConfig>, Error> {
-    server_config_of(identity, client_verifier(client_ca_pem, client_auth)?, alpn)
+    server_config_of(identity, client_verifier_of(identity, client_ca_pem, client_auth)?, alpn)
 }
 
 /// Like [`server_config`] with [`ClientAuth::Optional`], but the handshake also accepts certificates whose validity has not
@@ -202,8 +218,19 @@ pub fn server_config_for_renewals(
     client_ca_pem: &str,
     alpn: &[&str],
 ) -> Result<Arc<ServerConfig>, Error> {
-    let verifier = early_clients::EarlyClients(client_verifier(client_ca_pem, ClientAuth::Optional)?);
+    let verifier = early_clients::EarlyClients(client_verifier_of(identity, client_ca_pem, ClientAuth::Optional)?);
     server_config_of(identity, Arc::new(verifier), alpn)
+}
+
+fn client_verifier_of(
+    identity: &Identity,
+    client_ca_pem: &str,
+    client_auth: ClientAuth,
+) -> Result<Arc<dyn ClientCertVerifier>, Error> {
+    match identity.trust_file_of(client_ca_pem) {
+        Some(file) => Ok(Arc::new(ClientVerifier::new(file, client_ca_pem, client_auth)?)),
+        None => client_verifier(client_ca_pem, client_auth),
+    }
 }
 
 fn client_verifier(client_ca_pem: &str, client_auth: ClientAuth) -> Result<Arc<dyn ClientCertVerifier>, Error> {
@@ -224,6 +251,10 @@ fn server_config_of(
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(ReloadingCertificate::new(identity)?));
+    if identity.trust_file.is_some() {
+        config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+    }
     config.alpn_protocols = alpn.iter().map(|name| name.as_bytes().to_vec()).collect();
     Ok(Arc::new(config))
 }
@@ -233,13 +264,20 @@ fn server_config_of(
 /// # Errors
 /// A certificate or key is invalid.
 pub fn client_config(ca_pem: &str, identity: Option<&Identity>) -> Result<Arc<ClientConfig>, Error> {
-    let builder = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots(ca_pem)?);
+    let trust_file = identity.and_then(|identity| identity.trust_file_of(ca_pem));
+    let builder = match trust_file {
+        Some(file) => verifier::client_builder(Box::new(ServerVerifier::new(file, ca_pem)?))?,
+        None => ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots(ca_pem)?),
+    };
     let mut config = match identity.filter(|identity| !identity.cert_pem.is_empty()) {
         Some(identity) => builder.with_client_cert_resolver(Arc::new(ReloadingCertificate::new(identity)?)),
         None => builder.with_no_client_auth(),
     };
+    if trust_file.is_some() {
+        config.resumption = rustls::client::Resumption::disabled();
+    }
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Arc::new(config))
 }

@@ -27,6 +27,14 @@ pub fn fingerprint(cert_pem: &str) -> Result<Fingerprint, super::Error> {
     Ok(Sha256::digest(&certificates(cert_pem)?[0]).into())
 }
 
+/// The fingerprints of all certificates in a PEM text.
+///
+/// # Errors
+/// There is no valid certificate.
+pub fn fingerprints(pem: &str) -> Result<Vec<Fingerprint>, super::Error> {
+    Ok(certificates(pem)?.iter().map(|certificate| Sha256::digest(certificate).into()).collect())
+}
+
 /// The server to trust, whatever address it is reached at.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pinned {
@@ -59,7 +67,7 @@ impl CertificateCheck for Pinned {
         roots.add(authority.clone().into_owned())?;
         let algorithms = provider().signature_verification_algorithms.all;
         let certificate = ParsedCertificate::try_from(end_entity)?;
-        verify_server_cert_signed_by_trust_anchor(&certificate, &roots, &[], now, algorithms)?;
+        verify_server_cert_signed_by_trust_anchor(&certificate, &roots, intermediates, now, algorithms)?;
         match peer_subject(end_entity) {
             Some(subject) if subject.common_name == self.common_name => Ok(ServerCertVerified::assertion()),
             _ => Err(CertificateError::ApplicationVerificationFailure.into()),

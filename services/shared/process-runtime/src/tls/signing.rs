@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use pem::{EncodeConfig, LineEnding, Pem};
 use rcgen::{
-    CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SanType,
-    SerialNumber, SigningKey, SubjectPublicKeyInfo,
+    CertificateParams, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, PublicKeyData, SanType, SerialNumber,
+    SigningKey, SubjectPublicKeyInfo,
 };
 use time::OffsetDateTime;
 use yasna::models::ObjectIdentifier;
@@ -18,8 +18,9 @@ use super::{
 
 const COMMON_NAME: [u64; 4] = [2, 5, 4, 3];
 const ORGANIZATION: [u64; 4] = [2, 5, 4, 10];
-/// The fields of a certificate (RFC 5280, 4.1) that has extensions, and which of them is the subject.
+/// The fields of a certificate (RFC 5280, 4.1) that has extensions, and which of them are issuer and subject.
 const FIELDS: usize = 8;
+const ISSUER: usize = 3;
 const SUBJECT: usize = 5;
 /// A certificate that lives shorter than this keeps its whole lifetime, although it begins before now.
 const SHORT_LIFETIME: Duration = Duration::from_secs(8 * 3600);
@@ -68,20 +69,21 @@ impl Ca {
         let start = if lifetime < SHORT_LIFETIME { now } else { params.not_before };
         params.not_after = (start + lifetime).min(ends);
 
-        sign(&params, &request.subject, &public_key(request).map_err(failed)?, &self.issuer).map_err(failed)
+        sign(&params, &request.subject, &public_key(request).map_err(failed)?, self).map_err(failed)
     }
 }
 
 /// Signs a certificate for a subject in DER, and gives it as PEM.
 ///
-/// rcgen keeps one value of each attribute, but a user may be in several groups: the certificate that it makes gets the subject
-/// afterwards, and is signed again.
+/// rcgen keeps one value of each attribute, but a user may be in several groups: the certificate that it makes gets subject and
+/// issuer afterwards, and is signed again.
 pub(super) fn sign(
     params: &CertificateParams,
     subject: &[u8],
     key: &impl PublicKeyData,
-    issuer: &Issuer<'_, KeyPair>,
+    authority: &Ca,
 ) -> Result<String, rcgen::Error> {
+    let issuer = &authority.issuer;
     let unsubjected = params.signed_by(key, issuer)?;
     let parts = yasna::parse_der(unsubjected.der(), |reader| {
         reader.read_sequence(|reader| {
@@ -94,6 +96,7 @@ pub(super) fn sign(
         })
     });
     let (mut fields, algorithm) = parts.map_err(|_| rcgen::Error::CouldNotParseCertificate)?;
+    fields[ISSUER].clone_from(&authority.subject);
     fields[SUBJECT] = subject.to_vec();
     let content = sequence(&fields);
     let signature = issuer.key().sign(&content)?;

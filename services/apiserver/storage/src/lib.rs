@@ -28,7 +28,7 @@ use proto::etcdserverpb::{
 use tonic::{Code, Status};
 
 pub use self::{
-    encryption::{EncryptedStore, kms_testing},
+    encryption::{EncryptedStore, SecretsKeys, kms_testing},
     etcd::EtcdStore,
     event::{Event, ResourceLookup, Revision},
     objects::{AllocationChanges, AllocationKey, Entry, Objects, Outcome, Page, RelatedUpdate, Write, store_error},

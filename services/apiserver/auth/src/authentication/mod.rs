@@ -17,6 +17,7 @@ use apiserver_request::{
 };
 use apiserver_storage::Objects;
 use http::HeaderMap;
+use parking_lot::RwLock;
 use process_runtime::{clock::Clock, tls::Peer};
 
 use self::impersonation::Impersonation;
@@ -74,6 +75,8 @@ pub struct Authentication {
     pub keys: SigningKeys,
     pub revocations: Revocations,
     pub verified: VerifiedTokens,
+    /// The cluster's authorities, if they have changed since the options were made.
+    pub rotated_ca_pem: RwLock<Option<String>>,
     oidc: Option<OidcIssuer>,
     objects: Objects,
     clock: Arc<dyn Clock>,
@@ -85,6 +88,7 @@ impl Authentication {
             keys: SigningKeys::new(objects.store().clone()),
             revocations: Revocations::new(objects.store().clone()),
             verified: VerifiedTokens::default(),
+            rotated_ca_pem: RwLock::default(),
             oidc: options.oidc.clone().map(OidcIssuer::new),
             options,
             objects,

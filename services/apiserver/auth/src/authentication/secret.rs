@@ -30,7 +30,8 @@ impl Authentication {
         let Some(account) = self.objects.read::<ServiceAccount>(&namespace, &account).await? else { return Ok(()) };
         let keys = self.keys.current();
         let key = keys.signing().ok_or_else(|| StatusError::unavailable("the signing keys are not read yet"))?;
-        fill(secret, &account, key, &self.options.root_ca_pem)
+        let rotated = self.rotated_ca_pem.read().clone();
+        fill(secret, &account, key, rotated.as_ref().unwrap_or(&self.options.root_ca_pem))
     }
 }
 

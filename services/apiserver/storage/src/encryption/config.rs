@@ -222,7 +222,7 @@ fn providers(element: &Map<String, Value>, place: &str, plugins: &mut Plugins<'_
         let length = secret.len();
         let cipher = open(&secret)
             .ok_or_else(|| format!("the secret of key {key:?} has {length} bytes: {name} takes {lengths}"))?;
-        Ok(Provider::Cipher(format!("k8s:enc:{name}:v1:{key}:"), cipher))
+        Ok(Provider::Cipher(format!("k8s:enc:{name}:v1:{key}:"), cipher.into()))
     };
     keys.into_iter().map(key).collect()
 }

@@ -26,19 +26,29 @@ const ENCRYPTED: &[u8] = b"k8s:enc:";
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// One key of the configuration, or `identity`.
+#[derive(Clone)]
 enum Provider {
     Identity,
     /// The cipher, and the prefix of its values: `k8s:enc:aescbc:v1:key1:`.
-    Cipher(String, Box<dyn Cipher>),
+    Cipher(String, Arc<dyn Cipher>),
     Kms(Arc<KmsPlugin>),
 }
 
 /// The providers of each resource, by group and plural; `*` stands for all. The first one encrypts, all decrypt.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Providers {
     rules: HashMap<(String, String), Vec<Provider>>,
     /// All that the rules name.
     plugins: Vec<Arc<KmsPlugin>>,
+}
+
+/// Keys for Secrets that the cluster has made itself, for AES-GCM. All of them decrypt.
+#[derive(Clone, Default)]
+pub struct SecretsKeys {
+    /// By name.
+    pub keys: Vec<(String, [u8; 32])>,
+    /// The name of the one that encrypts, in place of the configuration's first provider.
+    pub active: Option<String>,
 }
 
 /// A value as it was before encryption.
@@ -54,6 +64,22 @@ impl Providers {
     fn of(&self, group: &str, plural: &str) -> Option<&[Provider]> {
         let find = |group: &str, plural: &str| self.rules.get(&(group.to_owned(), plural.to_owned()));
         find(group, plural).or_else(|| find(group, "*")).or_else(|| find("*", "*")).map(Vec::as_slice)
+    }
+
+    /// These providers and the cluster's own keys. What could be read before stays readable.
+    fn with(&self, own: &SecretsKeys) -> Self {
+        let mut all = self.clone();
+        if own.keys.is_empty() {
+            return all;
+        }
+        let mut of_secrets = self.of("", "secrets").map_or_else(|| vec![Provider::Identity], <[Provider]>::to_vec);
+        for (name, secret) in &own.keys {
+            let cipher = cipher::aes_gcm(secret).expect("AES takes a key of 32 bytes");
+            let place = if own.active.as_ref() == Some(name) { 0 } else { of_secrets.len() };
+            of_secrets.insert(place, Provider::Cipher(format!("k8s:enc:aesgcm:v1:{name}:"), cipher.into()));
+        }
+        all.rules.insert((String::new(), "secrets".to_owned()), of_secrets);
+        all
     }
 }
 
@@ -126,28 +152,44 @@ async fn decrypt(providers: Option<&[Provider]>, key: &[u8], value: Bytes) -> Re
 
 /// The configuration file and its providers. A changed file is read again within seconds.
 struct Configuration {
-    path: PathBuf,
+    path: Option<PathBuf>,
     metrics: Arc<EncryptionMetrics>,
     current: RwLock<Current>,
 }
 
 struct Current {
+    /// Those of the file with the own keys.
     providers: Arc<Providers>,
+    of_file: Providers,
+    own: SecretsKeys,
     text: String,
     checked: Instant,
 }
 
 impl Configuration {
-    fn open(path: PathBuf) -> Result<Self> {
-        let (text, providers) = config::read(&path, &[])?;
+    fn open(path: Option<PathBuf>) -> Result<Self> {
+        let (text, providers) = path.as_deref().map(|path| config::read(path, &[])).transpose()?.unwrap_or_default();
         let metrics = Arc::default();
         providers.start(&metrics);
-        let current = Current { providers: providers.into(), text, checked: Instant::now() };
+        let current = Current {
+            providers: providers.clone().into(),
+            of_file: providers,
+            own: SecretsKeys::default(),
+            text,
+            checked: Instant::now(),
+        };
         Ok(Self { path, metrics, current: RwLock::new(current) })
+    }
+
+    fn set_keys(&self, own: SecretsKeys) {
+        let mut current = self.current.write();
+        current.providers = current.of_file.with(&own).into();
+        current.own = own;
     }
 
     fn providers(&self) -> Arc<Providers> {
         let current = self.current.read();
+        let Some(path) = &self.path else { return current.providers.clone() };
         if current.checked.elapsed() < RELOAD_INTERVAL {
             return current.providers.clone();
         }
@@ -155,12 +197,13 @@ impl Configuration {
         let mut current = self.current.write();
         if current.checked.elapsed() >= RELOAD_INTERVAL {
             current.checked = Instant::now();
-            match config::read(&self.path, &current.providers.plugins) {
+            match config::read(path, &current.providers.plugins) {
                 Ok((text, _)) if text == current.text => {}
                 Ok((text, providers)) => {
                     providers.start(&self.metrics);
-                    info!(file = %self.path.display(), "read the changed encryption configuration");
-                    (current.text, current.providers) = (text, providers.into());
+                    info!(file = %path.display(), "read the changed encryption configuration");
+                    current.providers = providers.with(&current.own).into();
+                    (current.text, current.of_file) = (text, providers);
                 }
                 Err(error) => warn!(
                     error = format!("{error:#}"),

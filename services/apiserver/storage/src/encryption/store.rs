@@ -17,10 +17,10 @@ use proto::{
 use tonic::Status;
 use tracing::error;
 
-use super::{Configuration, Provider, Providers, decrypt, encrypt};
+use super::{Configuration, Provider, Providers, SecretsKeys, decrypt, encrypt};
 use crate::{Store, keys};
 
-/// A store whose values are encrypted as a configuration file says.
+/// A store whose values are encrypted as a configuration file says, and with the cluster's own keys.
 pub struct EncryptedStore {
     store: Arc<dyn Store>,
     configuration: Arc<Configuration>,
@@ -30,7 +30,20 @@ impl EncryptedStore {
     /// # Errors
     /// If the file cannot be read, or has a mistake.
     pub fn open(store: Arc<dyn Store>, configuration: PathBuf) -> Result<Self> {
+        Self::new(store, Some(configuration))
+    }
+
+    /// Without a file it passes everything through until it gets keys.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn new(store: Arc<dyn Store>, configuration: Option<PathBuf>) -> Result<Self> {
         Ok(Self { store, configuration: Arc::new(Configuration::open(configuration)?) })
+    }
+
+    /// Replaces the cluster's own keys, for all requests and events from now on.
+    pub fn set_keys(&self, keys: SecretsKeys) {
+        self.configuration.set_keys(keys);
     }
 }
 
@@ -87,6 +100,9 @@ impl<'a> ProviderLookup<'a> {
 }
 
 async fn decrypt_all(providers: &Providers, response: &mut RangeResponse) -> Result<(), Status> {
+    if providers.rules.is_empty() {
+        return Ok(());
+    }
     let mut lookup = ProviderLookup::new(providers);
     for pair in &mut response.kvs {
         lookup.decrypt(pair).await?;
@@ -97,6 +113,9 @@ async fn decrypt_all(providers: &Providers, response: &mut RangeResponse) -> Res
 /// A value that cannot be decrypted is emptied, which [`Event`](crate::Event) takes for unreadable: one object must
 /// not end the watch of all others.
 async fn decrypt_events(providers: &Providers, response: &mut WatchResponse) {
+    if providers.rules.is_empty() {
+        return;
+    }
     let mut lookup = ProviderLookup::new(providers);
     for event in &mut response.events {
         for pair in event.kv.iter_mut().chain(&mut event.prev_kv) {
@@ -118,6 +137,9 @@ impl Store for EncryptedStore {
 
     async fn txn(&self, mut request: TxnRequest) -> Result<TxnResponse, Status> {
         let providers = self.configuration.providers();
+        if providers.rules.is_empty() {
+            return self.store.txn(request).await;
+        }
         for op in request.success.iter_mut().chain(&mut request.failure) {
             match &mut op.request {
                 Some(Request::RequestPut(put)) => {
@@ -176,10 +198,14 @@ impl Store for EncryptedStore {
     }
 
     async fn metrics_text(&self) -> String {
-        self.store.metrics_text().await + &self.configuration.metrics.text()
+        let own = self.configuration.path.as_ref().map(|_| self.configuration.metrics.text());
+        self.store.metrics_text().await + &own.unwrap_or_default()
     }
 
     async fn is_stale(&self, key: &str) -> Result<bool, Status> {
+        if self.configuration.providers().rules.is_empty() {
+            return Ok(false);
+        }
         let key = Bytes::copy_from_slice(key.as_bytes());
         let response = self.store.range(RangeRequest { key, ..RangeRequest::default() }).await?;
         let (providers, stored) = (self.configuration.providers(), response.kvs.into_iter().next());

@@ -67,6 +67,17 @@ pub(crate) async fn run(api: Arc<Api>) {
     }
 }
 
+impl Api {
+    /// Publishes these authorities of the cluster from now on: to aggregated API servers, and in new Secrets with tokens.
+    ///
+    /// # Errors
+    /// If the store does not answer.
+    pub async fn publish_authorities(&self, ca_pem: String) -> Result<()> {
+        *self.authentication.rotated_ca_pem.write() = Some(ca_pem);
+        publish(self).await
+    }
+}
+
 /// Writes the authorities of clients and of the front proxy, with the names of its headers, into the ConfigMap
 /// `kube-system/extension-apiserver-authentication`.
 ///
@@ -79,7 +90,8 @@ async fn publish(api: &Api) -> Result<()> {
         aggregation.front_proxy.get_or_init(|| loaded);
     }
     let Some(front_proxy) = aggregation.front_proxy.get() else { return Ok(()) };
-    let data = published(api.options.client_ca_pem.as_deref(), front_proxy);
+    let rotated = api.authentication.rotated_ca_pem.read().clone();
+    let data = published(rotated.as_deref().or(api.options.client_ca_pem.as_deref()), front_proxy);
     let mut desired = ConfigMap { data, ..ConfigMap::default() };
     let meta = desired.meta_mut();
     (meta.namespace, meta.name) = ("kube-system".to_owned(), "extension-apiserver-authentication".to_owned());

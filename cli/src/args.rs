@@ -116,6 +116,7 @@ pub enum Verb {
     Status(verb::status::Status),
     Doctor(verb::doctor::Doctor),
     SupportBundle(verb::support_bundle::SupportBundle),
+    Upgrade(verb::upgrade::Upgrade),
     Completion(verb::completion::Completion),
     Options(verb::options::Options),
 }

@@ -18,6 +18,7 @@ mod quorum;
 pub mod reachability;
 mod store;
 mod unchecked;
+mod upgrades;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -65,6 +66,7 @@ const CHECKS: &[Check] = &[
     pod_network::check,
     // What breaks nothing else.
     configuration::check,
+    upgrades::check,
     builds::check,
     backups::check,
     unchecked::check,

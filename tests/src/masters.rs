@@ -38,6 +38,11 @@ impl LocalCluster {
 
     pub async fn start_in(folder: TempDir, settings: Settings, log: PathBuf, flags: &[&str]) -> Self {
         let up = Process::forestay(&arguments("up", &settings, &[&FAKE_NODE, flags].concat()), &log);
+        Self::of_process(up, folder, settings, log).await
+    }
+
+    /// Waits for the cluster that `up` starts.
+    pub async fn of_process(up: Process, folder: TempDir, settings: Settings, log: PathBuf) -> Self {
         let cluster = Self { settings, up, log, folder };
         eventually("three masters vote and the node is there", || async {
             let is_whole = cluster.members().iter().filter(|(_, part)| part != "learns").count() == 3;

@@ -23,4 +23,5 @@ mod recovery;
 mod released;
 mod store_contract;
 mod support_bundle;
+mod upgrades;
 mod why;

@@ -28,6 +28,7 @@ pub struct Examination {
     pub is_done: bool,
     pub masters: Inspections,
     pub nodes: Inspections,
+    pub upgrade: Option<proto::forestay::cluster::v1::Upgrade>,
     pub pods: Vec<Pod>,
     pub deployments: Vec<Deployment>,
     pub lost_probes: Vec<LostProbe>,
@@ -64,6 +65,7 @@ impl Cluster {
             return Ok(cluster);
         }
         Box::pin(cluster.examine_workloads(session)).await?;
+        cluster.examined.upgrade = super::upgrades::observe(session).await;
         cluster.examined.unready = unready(session).await;
         let configuration = configuration::observe(&config).await;
         cluster.examined.configuration = cluster.examined.or_unchecked("settings and manifests", configuration);

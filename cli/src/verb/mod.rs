@@ -44,6 +44,7 @@ pub mod support_bundle;
 pub mod taint;
 pub mod top;
 pub mod ui;
+pub mod upgrade;
 pub mod version;
 pub mod wait;
 pub mod why;

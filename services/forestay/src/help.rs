@@ -49,10 +49,13 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
         "up" => vec![roles(&["master", "node"], "server")],
         "master" => vec![
             roles(&["raft-store", "apiserver", "controllers", "scheduler"], "server store store-port"),
-            names("store-peer-port"),
+            names("store-peer-port allow-upgrades upgrade-public-key"),
             names("manifests-dir"),
         ],
-        "node" => vec![roles(&["kubelet", "proxy"], "api-port"), names("failover-port hollow-nodes")],
+        "node" => vec![
+            roles(&["kubelet", "proxy"], "api-port"),
+            names("failover-port hollow-nodes allow-upgrades upgrade-public-key"),
+        ],
         "raft-store" => {
             vec![names("data-dir node-name bind-address store-port machine-version-max finalize-upgrade-after")]
         }

@@ -41,4 +41,6 @@ mod status;
 pub mod store;
 mod store_records;
 pub mod up;
+pub mod upgrade;
+mod upgrade_flags;
 mod webhook_file;

@@ -17,6 +17,7 @@ use forestay::{
     shared_settings::{self, SettingsFlags},
     signing_keys::{self, SigningKeysFlags},
     up,
+    upgrade::launcher::{self, Purpose},
 };
 use futures::FutureExt as _;
 use mimalloc::MiMalloc;
@@ -99,18 +100,37 @@ async fn main() {
 
 async fn run() -> Result<()> {
     manual::exit_if_asked(grammar);
+    launcher::exit_if_probed();
     name_service::configure(cfg!(target_feature = "crt-static"));
     permissions::keep_files_private();
-    let line = config_file::command_line(grammar)?;
+    let line = config_file::command_line(grammar).inspect_err(|error| {
+        launcher::retry_with_current_build();
+        if let Some(usage) = error.downcast_ref::<clap::Error>() {
+            usage.exit();
+        }
+    })?;
     let arguments = Arguments::from_arg_matches(&line.matches).unwrap_or_else(|error| error.exit());
     telemetry::init(arguments.verbose);
     file_descriptors::raise_open_files();
     let shutdown = Shutdown::on_signals()?;
     tokio::spawn(sd_notify::keep_alive(shutdown.clone()));
+    if let Some((purpose, data_dir)) = purpose(&arguments.command).zip(launcher::data_dir(&line.matches)) {
+        launcher::launch(purpose, data_dir, &shutdown).await?;
+    }
     restart::run(&shutdown, |shutdown| {
         Box::pin(run_command(arguments.command, &line, shutdown).inspect(shared_settings::end_trial))
     })
     .await
+}
+
+/// The parent process of `up --masters` has none: each of its children picks its own build.
+fn purpose(command: &Command) -> Option<Purpose> {
+    match command {
+        Command::Up(flags) => (flags.masters == 1 && flags.nodes.is_none()).then_some(Purpose::Master),
+        Command::Master(_) => Some(Purpose::Master),
+        Command::Node(_) => Some(Purpose::Node),
+        _ => Some(Purpose::Tool),
+    }
 }
 
 async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -> Result<()> {

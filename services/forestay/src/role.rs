@@ -272,11 +272,13 @@ impl ProcessContext {
             .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX);
         let diagnostics = DiagnosticsServer::new(DiagnosticsService(self.clone()))
             .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX);
+        let upgrades = crate::upgrade::UpgradesService::new(self.clone(), api.shutdown.clone());
         let revoking = RevocationsServer::new(RevocationsService(api.clone()))
             .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX);
         let server = server.with_services(
             Routes::new(cluster)
                 .add_service(revoking)
+                .add_service(upgrades.server())
                 .add_service(shared_settings::server(self))
                 .add_service(diagnostics),
         );
@@ -284,6 +286,7 @@ impl ProcessContext {
         let server = server.with_routes(routes);
         tokio::select! {
             served = server.serve(listener, tls, shutdown) => served,
+            never = upgrades.run() => match never {},
             never = revocations::replace_revoked(self, &api) => match never {},
         }
     }

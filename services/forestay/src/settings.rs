@@ -20,7 +20,7 @@ use tracing::{info, warn};
 
 use crate::{
     authentication_flags::AuthenticationFlags, certificates::ServerNames, host, kubelet_flags::KubeletFlags, node_name,
-    request_flags::RequestFlags,
+    request_flags::RequestFlags, upgrade_flags::UpgradeFlags,
 };
 
 #[derive(Clone, Debug, Args)]
@@ -158,6 +158,9 @@ pub struct Settings {
 
     #[command(flatten)]
     pub kubelet: KubeletFlags,
+
+    #[command(flatten)]
+    pub upgrades: UpgradeFlags,
 }
 
 /// Ports. With 0 the kernel assigns a free one, where no other process needs to know it.
@@ -351,6 +354,7 @@ impl Settings {
     /// Names the flag to change.
     pub fn check(&self, ports: &[(Port, u16)]) -> Result<()> {
         ports_and_paths::check_distinct(ports)?;
+        self.upgrades.public_keys()?;
         for &(port, number) in ports.iter().filter(|(_, number)| *number != 0) {
             ports_and_paths::check_free(port, self.listen(number).ip(), number)?;
         }

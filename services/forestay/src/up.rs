@@ -206,6 +206,9 @@ pub(crate) async fn run_until_first_exit(
     shutdown: &Shutdown,
 ) -> Result<()> {
     let stop = shutdown.child();
+    // Aborted when it is dropped.
+    let mut upgrades = tokio::task::JoinSet::new();
+    upgrades.spawn(crate::upgrade::follow(context, &roles));
     let is_hollow = |role: &Role| matches!(role, Role::HollowKubelet(_));
     let hollow = roles.iter().any(is_hollow).then(HollowThreads::start).transpose();
     let hollow = hollow.context("start the threads of hollow nodes")?;

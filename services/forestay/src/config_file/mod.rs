@@ -44,16 +44,13 @@ pub struct CommandLine {
     places: BTreeMap<String, String>,
 }
 
-/// Parses the arguments of this process. Exits for `--help`, and if the arguments themselves are wrong.
+/// Parses the arguments of this process.
 ///
 /// # Errors
-/// Where a file cannot be read, or has a wrong key or value.
+/// Where a file cannot be read, or has a wrong key or value. A [`clap::Error`] for `--help`, and for wrong arguments.
 pub fn command_line(grammar: fn() -> Command) -> Result<CommandLine> {
     GRAMMAR.get_or_init(|| grammar);
-    parse(grammar(), env::args_os().collect()).map_err(|error| match error.downcast::<clap::Error>() {
-        Ok(usage) => usage.exit(),
-        Err(error) => error,
-    })
+    parse(grammar(), env::args_os().collect())
 }
 
 /// Checks that this process could read its files if it restarted now.

@@ -215,6 +215,7 @@ fn shared_flags(own: &Settings) -> Vec<String> {
         format!("--compaction-seconds={}", own.compaction_seconds),
         format!("--finalize-upgrade-after={}s", own.finalize_upgrade_after.as_secs()),
     ]);
+    flags.extend(own.upgrades.arguments());
     flags.extend(own.machine_version_max.iter().map(|version| format!("--machine-version-max={version}")));
     flags.extend(own.resolv_conf.iter().map(|path| format!("--resolv-conf={}", path.display())));
     flags.extend(own.pause_binary.iter().map(|path| format!("--pause-binary={}", path.display())));

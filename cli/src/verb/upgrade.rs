@@ -1,0 +1,203 @@
+//! `stay upgrade`: sends a build to the cluster, and shows how the cluster rolls it out. The cluster needs `stay` no further.
+
+mod files;
+mod progress;
+
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::{Context as _, anyhow, ensure};
+use futures::{StreamExt as _, stream};
+use proto::forestay::cluster::v1::{self as wire, upgrade::Phase, upgrades_client::UpgradesClient};
+use tokio::{
+    io::AsyncReadExt as _,
+    time::{Instant, sleep, timeout},
+};
+use tonic::{Code, Status, transport::Channel};
+
+use crate::{duration, output::Streams, session::Session};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Beyond the upgrade's timeout, after which a single master is back with its previous build.
+const OUTAGE_ALLOWANCE: Duration = Duration::from_secs(120);
+/// How long machines may take to confirm the end.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(20);
+const ATTACH_TIMEOUT: Duration = Duration::from_secs(60);
+
+type Masters = UpgradesClient<Channel>;
+
+/// Roll a build over the masters, then the nodes, one at a time; all go back if one is not healthy with it
+#[derive(Debug, clap::Args)]
+pub struct Upgrade {
+    /// A release's .tar.gz, or the program `forestay`; one for each architecture
+    #[arg(value_name = "BUILD", required_unless_present_any = ["resume", "abort"])]
+    builds: Vec<PathBuf>,
+    #[command(flatten)]
+    trust: files::Trust,
+    /// Only check the builds, the cluster's health, and that every machine would take its build
+    #[arg(long, conflicts_with_all = ["resume", "abort"])]
+    #[arg(num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    dry_run: bool,
+    /// Leave this node out; repeat for several
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["resume", "abort"])]
+    skip_node: Vec<String>,
+    /// How long a machine may take to become healthy with the new build
+    #[arg(long, value_name = "SPAN", default_value = "3m", value_parser = seconds, conflicts_with_all = ["resume", "abort"])]
+    timeout: u32,
+    /// How long a machine has to stay healthy before the next one restarts
+    #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = seconds, conflicts_with_all = ["resume", "abort"])]
+    min_ready: u32,
+    /// Follow the upgrade in progress, or show how the last one ended
+    #[arg(long, conflicts_with_all = ["builds", "abort", "Trust"])]
+    #[arg(num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    resume: bool,
+    /// Make the upgrade in progress go back
+    #[arg(long, conflicts_with_all = ["builds", "Trust"])]
+    #[arg(num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    abort: bool,
+}
+
+fn seconds(text: &str) -> anyhow::Result<u32> {
+    let seconds = u32::try_from(duration::seconds(text)?).ok();
+    seconds.filter(|seconds| *seconds <= 3600).context("expected a span between 0s and 1h")
+}
+
+impl Upgrade {
+    pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
+        let mut masters = Masters::new(session.channel()?.clone());
+        let upgrade = if self.resume || self.abort {
+            attach(&mut masters, self.abort).await.map_err(refused)?
+        } else {
+            self.start(&mut masters, streams).await?
+        };
+        let ended = follow(&mut masters, upgrade, streams).await?;
+        for error in &ended.errors {
+            writeln!(streams.err, "error: {error}")?;
+        }
+        writeln!(streams.out, "{}", progress::outcome(&ended))?;
+        let is_as_asked = (ended.phase() == Phase::Succeeded || self.abort) && progress::unconfirmed(&ended).is_empty();
+        Ok(u8::from(!is_as_asked))
+    }
+
+    async fn start(&self, masters: &mut Masters, streams: &mut Streams<'_>) -> anyhow::Result<wire::Upgrade> {
+        ensure!(
+            self.min_ready < self.timeout,
+            "--min-ready {}s must be less than --timeout {}s",
+            self.min_ready,
+            self.timeout
+        );
+        ensure!(!self.builds.is_empty(), "name a build: a release's .tar.gz, or the program forestay");
+        let mut spec = wire::UpgradeSpec {
+            timeout_seconds: self.timeout,
+            min_ready_seconds: self.min_ready,
+            dry_run: self.dry_run,
+            skip: self.skip_node.iter().map(|name| format!("node/{name}")).collect(),
+            ..self.trust.verify(&self.builds)?
+        };
+        for (path, build) in self.builds.iter().zip(&mut spec.builds) {
+            writeln!(streams.out, "{}: for {}, sha256 {}", path.display(), build.architecture, build.file_sha256)?;
+            streams.out.flush()?;
+            if !self.dry_run {
+                build.source = upload(masters, path, build.clone()).await?;
+            }
+        }
+        Ok(masters.start(spec).await.map_err(refused)?.into_inner())
+    }
+}
+
+/// Returns where the other masters find the file.
+async fn upload(masters: &mut Masters, path: &Path, build: wire::Build) -> anyhow::Result<String> {
+    let file = tokio::fs::File::open(path).await.with_context(|| format!("open {}", path.display()))?;
+    // A read that fails ends the stream, and the master refuses the digest.
+    let pieces = stream::unfold(file, |mut file| async move {
+        let mut piece = Vec::with_capacity(build_files::PIECE_BYTES);
+        let count = file.read_buf(&mut piece).await.ok()?;
+        (count > 0).then(|| (wire::UploadBuildRequest { build: None, piece: piece.into() }, file))
+    });
+    let first = wire::UploadBuildRequest { build: Some(build), ..Default::default() };
+    Ok(masters.upload(stream::iter([first]).chain(pieces.fuse())).await.map_err(refused)?.into_inner().source)
+}
+
+async fn get(masters: &mut Masters) -> Result<wire::Upgrade, Status> {
+    let answer = timeout(ANSWER_TIMEOUT, masters.get(wire::GetUpgradeRequest {})).await;
+    Ok(answer.map_err(|_| Status::deadline_exceeded("the master does not answer"))??.into_inner())
+}
+
+/// Finds the last upgrade, or aborts it. It may just take a step, or restart the master that is asked.
+async fn attach(masters: &mut Masters, aborts: bool) -> Result<wire::Upgrade, Status> {
+    let began = Instant::now();
+    loop {
+        let answer = match aborts {
+            true => masters.abort(wire::AbortUpgradeRequest {}).await.map(tonic::Response::into_inner),
+            false => get(masters).await,
+        };
+        let lasting = [
+            Code::NotFound,
+            Code::FailedPrecondition,
+            Code::PermissionDenied,
+            Code::Unauthenticated,
+            Code::Unimplemented,
+        ];
+        match answer {
+            Err(status) if !lasting.contains(&status.code()) && began.elapsed() < ATTACH_TIMEOUT => {
+                sleep(POLL_INTERVAL).await
+            }
+            answer => return answer,
+        }
+    }
+}
+
+/// Prints each line of progress once, and returns the upgrade as it has ended.
+async fn follow(
+    masters: &mut Masters,
+    mut upgrade: wire::Upgrade,
+    streams: &mut Streams<'_>,
+) -> anyhow::Result<wire::Upgrade> {
+    let patience =
+        Duration::from_secs(upgrade.spec.as_ref().map_or(0, |it| it.timeout_seconds.into())) + OUTAGE_ALLOWANCE;
+    let (mut printed, mut answered, mut ended) = (BTreeSet::new(), Instant::now(), None);
+    loop {
+        for line in progress::lines(&upgrade) {
+            if printed.insert(line.clone()) {
+                writeln!(streams.out, "{line}")?;
+            }
+        }
+        streams.out.flush()?;
+        if matches!(upgrade.phase(), Phase::Succeeded | Phase::Failed) {
+            let waited = ended.get_or_insert_with(Instant::now).elapsed();
+            if progress::unconfirmed(&upgrade).is_empty() || waited > CONFIRMATION_TIMEOUT {
+                return Ok(upgrade);
+            }
+        }
+        sleep(POLL_INTERVAL).await;
+        match get(masters).await {
+            Ok(newer) => {
+                ensure!(
+                    newer.id == upgrade.id,
+                    "upgrade {} has ended, and {} has started another",
+                    upgrade.id,
+                    newer.user
+                );
+                (upgrade, answered) = (newer, Instant::now());
+            }
+            Err(status) => ensure!(
+                answered.elapsed() < patience,
+                "{}: the upgrade goes on without stay; see `stay upgrade --resume`",
+                status.message()
+            ),
+        }
+    }
+}
+
+fn refused(status: Status) -> anyhow::Error {
+    match status.code() {
+        Code::Unimplemented => anyhow!(
+            "the build of the master that answers does not know `stay upgrade`: upgrade it by package (`stay status` lists the versions)"
+        ),
+        _ => api_client::Error::from(status).into(),
+    }
+}

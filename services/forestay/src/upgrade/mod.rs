@@ -1,0 +1,21 @@
+//! Rolling upgrades (docs/upgrading.md, design 0029).
+//!
+//! The cluster's side: [`record`] keeps the upgrade in the store, [`plan`] decides its next step, [`coordinator`] takes it on
+//! the store's leader, and [`service`] is the API. A machine's side: [`agent`] does what its task says, with [`staging`] and
+//! [`health`]; [`builds`] has its files, [`launcher`] picks the program at each start, and [`guard`] watches a new one.
+
+mod agent;
+mod builds;
+mod coordinator;
+mod guard;
+mod health;
+pub mod launcher;
+mod plan;
+#[cfg(test)]
+mod plan_tests;
+mod record;
+mod service;
+mod staging;
+mod transfer;
+
+pub(crate) use self::{agent::follow, service::UpgradesService};

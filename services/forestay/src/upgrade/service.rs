@@ -1,0 +1,323 @@
+//! The gRPC service `forestay.cluster.v1.Upgrades` of one master.
+//!
+//! An upgrade runs code as root on every machine, which is more than any role grants. So callers are known by their
+//! certificates alone.
+
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    sync::{Arc, Weak},
+};
+
+use api_client::{Client, Selection};
+use apiserver::{api::RequestContext, auth::revocation::NODE_USER};
+use futures::{
+    StreamExt, TryStreamExt,
+    future::BoxFuture,
+    stream::{self, BoxStream},
+};
+use jiff::Timestamp;
+use process_runtime::{
+    grpc::{ConnectInfo, SYSTEM_MASTERS},
+    shutdown::Shutdown,
+    tls,
+};
+use proto::{
+    Kind,
+    forestay::cluster::v1::{
+        self as wire, Upgrade, UpgradeReport, UpgradeSpec, UpgradeTask,
+        upgrade::Phase,
+        upgrades_server::{Upgrades, UpgradesServer},
+    },
+    k8s::core::v1::Node,
+};
+use raft_store::Member;
+use tokio::sync::{Mutex, watch};
+use tonic::{Request, Response, Status, Streaming};
+use tracing::info;
+
+use super::{
+    builds::Builds,
+    coordinator,
+    plan::{self, MASTER, NODE},
+    record::{self, Record},
+    transfer,
+};
+use crate::{
+    certificates::{Holder, NODES},
+    role::ProcessContext,
+};
+
+const MESSAGE_BYTES_MAX: usize = (1 << 20) + 1024;
+const ERROR_CHARS_MAX: usize = 600;
+const VERSION_CHARS_MAX: usize = 64;
+/// Open watches and downloads of one machine. Those of a lost connection take a while to end.
+const STREAMS_MAX: usize = 8;
+
+#[derive(Clone)]
+pub struct UpgradesService {
+    context: ProcessContext,
+    view: watch::Sender<Option<Record>>,
+    /// Ends the streams.
+    shutdown: Shutdown,
+    uploading: Arc<Mutex<()>>,
+    /// By machine; each of its streams holds a reference.
+    streams: Arc<Mutex<BTreeMap<String, Weak<()>>>>,
+}
+
+impl UpgradesService {
+    pub fn new(context: ProcessContext, shutdown: Shutdown) -> Self {
+        Self { context, view: watch::Sender::new(None), shutdown, uploading: Arc::default(), streams: Arc::default() }
+    }
+
+    pub fn server(&self) -> UpgradesServer<Self> {
+        UpgradesServer::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    /// Follows the store, and drives an upgrade while this master leads.
+    pub fn run(&self) -> BoxFuture<'_, Infallible> {
+        Box::pin(async move {
+            // Without them, `Start` says why it cannot.
+            let (Ok(store), Ok(client)) = (self.store(), self.client()) else { return std::future::pending().await };
+            tokio::select! {
+                never = record::follow(store, &self.view) => never,
+                never = coordinator::run(&self.context, store, &client, &self.view) => never,
+            }
+        })
+    }
+
+    fn store(&self) -> Result<&Member, Status> {
+        let text = "roles that run as separate processes are upgraded by package";
+        self.context.store.as_ref().ok_or_else(|| Status::failed_precondition(text))
+    }
+
+    fn client(&self) -> Result<Client, Status> {
+        self.context.client_as(&Holder::Admin).map_err(refused)
+    }
+
+    fn builds(&self) -> Builds {
+        Builds::of_master(&self.context.settings.data_dir)
+    }
+
+    /// The last upgrade, which must have ended.
+    async fn ended(&self) -> Result<Record, Status> {
+        let last = record::read(self.store()?).await?;
+        if plan::is_in_progress(&last.upgrade) {
+            let Upgrade { id, user, .. } = &last.upgrade;
+            return Err(Status::already_exists(format!(
+                "upgrade {id} of {user} is in progress: follow it with `stay upgrade --resume`, or end it with --abort"
+            )));
+        }
+        Ok(last)
+    }
+
+    async fn machines(&self, skip: &[String]) -> Result<Vec<String>, Status> {
+        let (store, own) = (self.store()?, self.context.settings.node_name());
+        let listed = self.client()?.list::<Node>("", Selection::default()).await;
+        let (nodes, _) = listed.map_err(|error| Status::unavailable(format!("list the nodes: {error}")))?;
+        // The node of `forestay up` is the same process as its master.
+        let is_up = store.options().peering.is_none();
+        let nodes = nodes.iter().filter(|node| has_kubelet(node) && !(is_up && node.meta().name == own));
+        let mut machines: Vec<String> = nodes.map(|node| format!("{NODE}{}", node.meta().name)).collect();
+        if let Some(unknown) = skip.iter().find(|name| !machines.contains(name)) {
+            return Err(Status::invalid_argument(format!("skip: {unknown} is no node with a process of its own")));
+        }
+        machines.retain(|name| !skip.contains(name));
+        let (leader_id, mut leader) = (store.status().await?.leader, String::new());
+        for member in store.members()? {
+            let name = format!("{MASTER}{}", if member.id == store.member_id() { &own } else { &member.name });
+            if member.id == leader_id {
+                leader.clone_from(&name);
+            }
+            machines.push(name);
+        }
+        machines.sort();
+        plan::order(&mut machines, &leader);
+        Ok(machines)
+    }
+
+    /// The last upgrade, in which `machine` must take part.
+    fn upgrade_of(&self, machine: &String) -> Result<Upgrade, Status> {
+        let upgrade = self.view.borrow().as_ref().map(|record| record.upgrade.clone());
+        let upgrade = upgrade.filter(|upgrade| upgrade.machines.contains(machine));
+        upgrade.ok_or_else(|| Status::failed_precondition("this master knows no upgrade of this machine"))
+    }
+
+    /// Counts a stream against its machine's limit, and ends it with the server.
+    async fn respond<T: 'static>(
+        &self,
+        machine: String,
+        stream: BoxStream<'static, T>,
+    ) -> Result<Response<BoxStream<'static, T>>, Status> {
+        let mut streams = self.streams.lock().await;
+        let open = streams.entry(machine).or_default();
+        if open.strong_count() >= STREAMS_MAX {
+            return Err(Status::resource_exhausted(format!("this machine has {STREAMS_MAX} streams open")));
+        }
+        let (held, shutdown) = (open.upgrade().unwrap_or_default(), self.shutdown.clone());
+        *open = Arc::downgrade(&held);
+        let ended = async move {
+            shutdown.triggered().await;
+            drop(held);
+        };
+        Ok(Response::new(stream.take_until(ended).boxed()))
+    }
+}
+
+/// Hollow nodes have none.
+fn has_kubelet(node: &Node) -> bool {
+    let endpoints = node.status.as_ref().and_then(|status| status.daemon_endpoints.as_ref());
+    endpoints.and_then(|endpoints| endpoints.kubelet_endpoint).is_some_and(|kubelet| kubelet.port > 0)
+}
+
+/// The user, if that is the one of the connection's certificate, and both are in `group`.
+fn certified<T>(request: &Request<T>, group: &str) -> Option<String> {
+    let peer = request.extensions().get::<ConnectInfo>()?.peer.as_ref()?;
+    let user = request.extensions().get::<Arc<RequestContext>>()?;
+    let is_in = |groups: &[String]| groups.iter().any(|name| name == group);
+    (peer.common_name == user.user && is_in(&peer.organizations) && is_in(&user.groups)).then(|| user.user.clone())
+}
+
+fn administrator<T>(request: &Request<T>) -> Result<String, Status> {
+    certified(request, SYSTEM_MASTERS).ok_or_else(|| {
+        Status::permission_denied(format!(
+            "upgrades need a client certificate of the group {SYSTEM_MASTERS}, as in admin.kubeconfig"
+        ))
+    })
+}
+
+fn require_machine<T>(request: &Request<T>, machine: &str) -> Result<(), Status> {
+    let user = machine.strip_prefix(NODE).map(|node| format!("{NODE_USER}{node}"));
+    if user.is_some() && user == certified(request, NODES) { Ok(()) } else { administrator(request).map(drop) }
+}
+
+fn invalid(error: anyhow::Error) -> Status {
+    Status::invalid_argument(format!("{error:#}"))
+}
+
+fn refused(error: anyhow::Error) -> Status {
+    Status::failed_precondition(format!("{error:#}"))
+}
+
+/// A node's words end on an administrator's terminal.
+fn printable(text: &str, chars_max: usize) -> String {
+    text.chars().take(chars_max).map(|char| if char.is_control() { ' ' } else { char }).collect()
+}
+
+#[tonic::async_trait]
+impl Upgrades for UpgradesService {
+    type WatchStream = BoxStream<'static, Result<UpgradeTask, Status>>;
+    type DownloadStream = BoxStream<'static, Result<wire::DownloadBuildResponse, Status>>;
+
+    async fn upload(
+        &self,
+        request: Request<Streaming<wire::UploadBuildRequest>>,
+    ) -> Result<Response<wire::UploadBuildResponse>, Status> {
+        administrator(&request)?;
+        let (mut messages, settings) = (request.into_inner(), self.context.current.borrow().clone());
+        let first = messages.message().await?.unwrap_or_default();
+        let (build, builds) = (first.build.unwrap_or_default(), self.builds());
+        plan::validate_file(&build.file_sha256, build.file_bytes).map_err(invalid)?;
+        if !settings.upgrades.allow_upgrades {
+            return Err(Status::failed_precondition(format!(
+                "{MASTER}{} has --allow-upgrades=false",
+                settings.node_name()
+            )));
+        }
+        let _only = self.uploading.try_lock().map_err(|_| Status::already_exists("another upload is in progress"))?;
+        self.ended().await?;
+        builds.keep_newest_files(plan::BUILDS_MAX - 1);
+        builds.check_room(build.file_bytes).map_err(refused)?;
+        let pieces = stream::iter([Ok(first.piece)]).chain(messages.map_ok(|message| message.piece)).boxed();
+        transfer::receive(&builds, &build, pieces).await.map_err(refused)?;
+        let own = tls::authority(&settings.advertise_address().to_string(), settings.ports.api_port);
+        Ok(Response::new(wire::UploadBuildResponse { source: format!("https://{own}") }))
+    }
+
+    async fn start(&self, request: Request<UpgradeSpec>) -> Result<Response<Upgrade>, Status> {
+        let (user, spec) = (administrator(&request)?, request.into_inner());
+        plan::validate(&spec).map_err(invalid)?;
+        let (store, last) = (self.store()?, self.ended().await?);
+        let upgrade = Upgrade {
+            id: format!("{:08x}", rand::random::<u32>()),
+            machines: self.machines(&spec.skip).await?,
+            spec: Some(spec.clone()),
+            user,
+            started: Timestamp::now().as_second(),
+            phase: Phase::Checking.into(),
+            cluster_id: store.cluster_id(),
+            ..Upgrade::default()
+        };
+        record::write(store, &last, &upgrade).await?;
+        let builds: Vec<_> = spec.builds.iter().map(|build| &build.file_sha256).collect();
+        info!(id = upgrade.id, user = upgrade.user, ?builds, dry_run = spec.dry_run, "upgrade started");
+        Ok(Response::new(upgrade))
+    }
+
+    async fn get(&self, request: Request<wire::GetUpgradeRequest>) -> Result<Response<Upgrade>, Status> {
+        administrator(&request)?;
+        let upgrade = record::read(self.store()?).await?.upgrade;
+        if upgrade.id.is_empty() {
+            Err(Status::not_found("this cluster has had no upgrade"))
+        } else {
+            Ok(Response::new(upgrade))
+        }
+    }
+
+    async fn abort(&self, request: Request<wire::AbortUpgradeRequest>) -> Result<Response<Upgrade>, Status> {
+        let (user, store) = (administrator(&request)?, self.store()?);
+        let last = record::read(store).await?;
+        if !plan::is_in_progress(&last.upgrade) {
+            return Err(Status::failed_precondition(
+                "no upgrade is in progress: to go back, upgrade to the previous build",
+            ));
+        }
+        let mut upgrade = last.upgrade.clone();
+        if upgrade.phase() != Phase::RollingBack {
+            plan::fail(&mut upgrade, vec![format!("aborted by {user}")]);
+            record::write(store, &last, &upgrade).await?;
+        }
+        Ok(Response::new(upgrade))
+    }
+
+    async fn watch(&self, request: Request<wire::WatchUpgradeRequest>) -> Result<Response<Self::WatchStream>, Status> {
+        require_machine(&request, &request.get_ref().machine)?;
+        let machine = request.into_inner().machine;
+        let tasks =
+            stream::unfold((self.view.subscribe(), machine.clone(), None), |(mut view, machine, sent)| async move {
+                loop {
+                    let task = view.borrow_and_update().as_ref().map(|record| plan::task(&record.upgrade, &machine));
+                    if task.is_some() && task != sent {
+                        return Some((Ok(task.clone()?), (view, machine, task)));
+                    }
+                    view.changed().await.ok()?;
+                }
+            });
+        self.respond(machine, tasks.boxed()).await
+    }
+
+    async fn report(&self, request: Request<UpgradeReport>) -> Result<Response<wire::UpgradeReportResponse>, Status> {
+        require_machine(&request, &request.get_ref().machine)?;
+        let mut report = request.into_inner();
+        self.upgrade_of(&report.machine)?;
+        report.error = printable(&report.error, ERROR_CHARS_MAX);
+        report.version = printable(&report.version, VERSION_CHARS_MAX);
+        report.id = printable(&report.id, VERSION_CHARS_MAX);
+        record::report(self.store()?, &report).await?;
+        Ok(Response::new(wire::UpgradeReportResponse {}))
+    }
+
+    async fn download(
+        &self,
+        request: Request<wire::DownloadBuildRequest>,
+    ) -> Result<Response<Self::DownloadStream>, Status> {
+        require_machine(&request, &request.get_ref().machine)?;
+        let wire::DownloadBuildRequest { file_sha256, machine } = request.into_inner();
+        let builds = self.upgrade_of(&machine)?.spec.unwrap_or_default().builds;
+        if !builds.iter().any(|build| build.file_sha256 == file_sha256) {
+            return Err(Status::not_found("the upgrade has no such build"));
+        }
+        let pieces = transfer::send(&self.builds().file(&file_sha256)).await?;
+        self.respond(machine, pieces.map_ok(|piece| wire::DownloadBuildResponse { piece }).boxed()).await
+    }
+}

@@ -1,0 +1,288 @@
+//! `stay upgrade`. The builds are small programs that run the one under test, or fail as a test needs it.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+};
+
+use forestay::{certificates::Holder, role::ProcessContext, settings::Settings};
+use proto::{
+    forestay::cluster::v1::{self as wire, upgrades_client::UpgradesClient},
+    k8s::core::v1::Node,
+};
+use rcgen::{KeyPair, PKCS_ED25519, SigningKey};
+use tempfile::TempDir;
+use tests::{
+    cluster::{Process, admin_client, binary, fake_node_settings, up_arguments},
+    eventually,
+    masters::{ChildProcess, LocalCluster, children, is_alive, kill},
+};
+use tonic::Code;
+
+const AT_ONCE: &str = "--min-ready=0s";
+
+/// An archive as `deploy/package` makes it, with SHA256SUMS beside it.
+struct Build {
+    folder: TempDir,
+    archive: String,
+    program_sha256: String,
+}
+
+impl Build {
+    fn sound(name: &str) -> Self {
+        Self::faulty(name, "return 1")
+    }
+
+    /// It runs the C statement `fault` if it gets the argument `when`.
+    fn faulty(when: &str, fault: &str) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        fs::create_dir_all(folder.path().join("forestay-9/bin")).unwrap();
+        let mut compile = Command::new("cc");
+        compile.args([
+            format!("-DWHEN={when:?}"),
+            format!("-DFAULT={fault}"),
+            format!("-DPROGRAM={:?}", binary("forestay")),
+        ]);
+        compile.arg(tests::package().join("tests/data/stand-in-build.c")).args(["-o", "forestay-9/bin/forestay"]);
+        assert!(compile.current_dir(folder.path()).status().unwrap().success());
+        Self::pack(folder)
+    }
+
+    fn pack(folder: TempDir) -> Self {
+        let script =
+            "tar czf build.tar.gz forestay-9 && sha256sum build.tar.gz >SHA256SUMS && sha256sum forestay-9/bin/*";
+        let output = Command::new("sh").args(["-c", script]).current_dir(folder.path()).output().unwrap();
+        let program_sha256 = String::from_utf8(output.stdout).unwrap()[..64].to_owned();
+        Self { archive: folder.path().join("build.tar.gz").display().to_string(), program_sha256, folder }
+    }
+
+    fn program(&self) -> PathBuf {
+        self.folder.path().join("forestay-9/bin/forestay")
+    }
+
+    fn sign(&self, key: &KeyPair) {
+        let list = self.folder.path().join("SHA256SUMS");
+        fs::write(list.with_extension("sig"), key.sign(&fs::read(&list).unwrap()).unwrap()).unwrap();
+    }
+}
+
+fn stay(settings: &Settings) -> Command {
+    let mut command = Command::new(binary("stay"));
+    command.arg("--kubeconfig").arg(settings.directories().admin_kubeconfig());
+    command
+}
+
+/// Runs `stay upgrade`, which must exit with `code` and say `text`.
+#[track_caller]
+fn upgrade(settings: &Settings, arguments: &[&str], code: i32, text: &str) {
+    let output = stay(settings).arg("upgrade").args(arguments).output().unwrap();
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(output.status.code() == Some(code) && said.contains(text), "{arguments:?}: {}\n{said}", output.status);
+}
+
+fn in_background(settings: &Settings, arguments: &[&str]) -> ChildProcess {
+    ChildProcess(stay(settings).arg("upgrade").args(arguments).stdout(Stdio::null()).spawn().unwrap())
+}
+
+/// The process that has the roles: this one, or the child that it guards.
+fn serving(process: u32) -> u32 {
+    children(process).into_iter().find(|(_, line)| line.contains("--node-name")).map_or(process, |(child, _)| child)
+}
+
+/// `None` is the installed program.
+fn build_of(process: u32) -> Option<String> {
+    let variables = fs::read(format!("/proc/{}/environ", serving(process))).unwrap();
+    String::from_utf8_lossy(&variables).split('\0').find_map(|it| it.strip_prefix("FORESTAY_BUILD=")).map(str::to_owned)
+}
+
+async fn until_started(settings: &Settings) {
+    let client = admin_client(settings).await;
+    eventually("the node is there", || async { client.get::<Node>("", "n1").await.ok() }).await;
+}
+
+/// A small file stands for the installed program: it is quickly read, and a test can replace it.
+fn install() -> (TempDir, Settings) {
+    let folder = tempfile::tempdir().unwrap();
+    let settings = fake_node_settings(folder.path(), &[]);
+    fs::write(folder.path().join("installed"), "first").unwrap();
+    (folder, settings)
+}
+
+fn up(folder: &Path, settings: &Settings, flags: &[&str]) -> Process {
+    let program =
+        vec![format!("FORESTAY_INSTALLED={}/installed", folder.display()), binary("forestay").display().to_string()];
+    Process::start(Path::new("env"), &[program, up_arguments(settings, flags)].concat(), &folder.join("log"))
+}
+
+/// `forestay up` in one process.
+struct Machine {
+    process: Process,
+    settings: Settings,
+    folder: TempDir,
+}
+
+impl Machine {
+    async fn start(flags: &[&str]) -> Self {
+        let (folder, settings) = install();
+        Self { process: Self::run(folder.path(), &settings, flags).await, settings, folder }
+    }
+
+    async fn run(folder: &Path, settings: &Settings, flags: &[&str]) -> Process {
+        let process = up(folder, settings, flags);
+        until_started(settings).await;
+        process
+    }
+
+    async fn kill_and_start(&mut self, flags: &[&str]) {
+        let serving = serving(self.process.id());
+        self.process.kill();
+        // Its files are open until its last thread has ended.
+        let threads = || fs::read_dir(format!("/proc/{serving}/task")).map_or(0, Iterator::count);
+        eventually("a build ends with its guard", || async { (!is_alive(serving) && threads() <= 1).then_some(()) })
+            .await;
+        self.process = Self::run(self.folder.path(), &self.settings, flags).await;
+    }
+
+    /// Starts an upgrade that stays on trial, and kills `stay`.
+    async fn begin_trial(&self, build: &Build) {
+        let _stay = in_background(&self.settings, &[&build.archive, "--min-ready=50m", "--timeout=1h"]);
+        let id = self.process.id();
+        eventually("the new build runs", || async { build_of(id).filter(|it| *it == build.program_sha256) }).await;
+        until_started(&self.settings).await;
+    }
+
+    fn stored_programs(&self) -> usize {
+        fs::read_dir(self.settings.data_dir.join("builds/master/programs")).map_or(0, Iterator::count)
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("--- log\n{}", fs::read_to_string(self.folder.path().join("log")).unwrap_or_default());
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_machines_take_a_build_and_all_go_back_from_one_that_fails_on_the_last() {
+    let (folder, settings) = install();
+    let (process, log) = (up(folder.path(), &settings, &["--masters=3"]), folder.path().join("log"));
+    let cluster = LocalCluster::of_process(process, folder, settings, log).await;
+    eventually("all masters serve", || async {
+        (cluster.log_text().matches("forestay::up: the API answers").count() >= 3).then_some(())
+    })
+    .await;
+    let (settings, processes) = (&cluster.settings, ["m1", "m2", "m3", "n1"].map(|name| cluster.process_of(name)));
+    let (sound, faulty) = (Build::sound("one"), Build::faulty("node", "return 7"));
+    upgrade(settings, &[&sound.archive, "--dry-run"], 0, "node/n1 would be upgraded");
+    upgrade(settings, &[&sound.archive, "--dry-run", "--skip-node=n9"], 1, "node/n9 is no node");
+    assert!(!settings.data_dir.join("builds").exists());
+
+    upgrade(settings, &[&sound.archive, AT_ONCE], 0, "The upgrade succeeded\n");
+    let upgraded = processes.map(|_| Some(sound.program_sha256.clone()));
+    assert_eq!(processes.map(build_of), upgraded);
+
+    let leaving = in_background(settings, &[&faulty.archive, AT_ONCE]);
+    let trials = || cluster.log_text().matches("trying the new build").count();
+    eventually("a master restarts", || async { (trials() > 4).then_some(()) }).await;
+    drop(leaving);
+    eventually("the second one does so without stay", || async { (trials() > 5).then_some(()) }).await;
+    upgrade(settings, &["--resume"], 1, "node/n1: the new build exited (exit status: 7)");
+    assert_eq!((processes.map(build_of), trials()), (upgraded, 8));
+    assert_eq!(processes.map(serving), processes, "no guard is left");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_master_goes_back_however_the_new_build_fails() {
+    let mut machine = Machine::start(&[]).await;
+    let (settings, sound) = (&machine.settings.clone(), Build::sound("one"));
+    upgrade(settings, &[&Build::faulty("--upgrade-probe", "return 127").archive], 1, "the new build does not start");
+    upgrade(settings, &[&Build::faulty("up", "pause()").archive, AT_ONCE, "--timeout=1s"], 1, "not healthy within 1s");
+
+    machine.begin_trial(&sound).await;
+    upgrade(settings, &[&sound.archive], 1, "is in progress");
+    upgrade(settings, &[&sound.archive, "--dry-run"], 1, "is in progress");
+    upgrade(settings, &["--abort"], 0, "the machines run their previous builds\n");
+    assert_eq!(build_of(machine.process.id()), None);
+
+    machine.begin_trial(&sound).await;
+    kill(serving(machine.process.id()));
+    upgrade(settings, &["--resume"], 1, "the new build exited (signal: 9");
+
+    machine.begin_trial(&sound).await;
+    machine.kill_and_start(&[]).await;
+    upgrade(settings, &["--resume"], 1, "stopped before the new build was healthy");
+    assert_eq!((build_of(machine.process.id()), machine.stored_programs()), (None, 0));
+    let diagnosis = String::from_utf8(stay(settings).arg("doctor").output().unwrap().stdout).unwrap();
+    assert!(diagnosis.contains("the last upgrade failed: master/n1"), "{diagnosis}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_build_runs_until_another_program_is_installed() {
+    let mut machine = Machine::start(&[]).await;
+    let (settings, build) = (&machine.settings.clone(), Build::faulty("--of-the-new-build", "return 42"));
+    upgrade(
+        settings,
+        &[build.program().to_str().unwrap(), "--sha256", &build.program_sha256, AT_ONCE],
+        0,
+        "succeeded\n",
+    );
+    upgrade(settings, &[&build.archive], 0, "master/n1 runs this build already");
+
+    let installed = machine.folder.path().join("installed");
+    let mut tool = Command::new(binary("forestay"));
+    tool.args(["members", "--of-the-new-build", "--data-dir"])
+        .arg(&settings.data_dir)
+        .env("FORESTAY_INSTALLED", &installed);
+    assert_eq!(tool.status().unwrap().code(), Some(42));
+
+    assert_eq!(machine.process.terminate(), Some(0));
+    machine.process = Machine::run(machine.folder.path(), settings, &[]).await;
+    assert_eq!(build_of(machine.process.id()), Some(build.program_sha256));
+
+    fs::write(installed, "second").unwrap();
+    machine.kill_and_start(&[]).await;
+    assert_eq!(build_of(machine.process.id()), None);
+    eventually("the build is removed", || async { (machine.stored_programs() == 0).then_some(()) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_machine_takes_only_what_its_flags_allow_and_only_from_administrators() {
+    let [ours, theirs] = [(); 2].map(|()| KeyPair::generate_for(&PKCS_ED25519).unwrap());
+    let build = Build::sound("one");
+    let key = build.folder.path().join("key.pem").display().to_string();
+    fs::write(&key, ours.public_key_pem()).unwrap();
+    let mut machine = Machine::start(&["--upgrade-public-key", &key]).await;
+    let (settings, archive) = (&machine.settings.clone(), build.archive.as_str());
+
+    upgrade(settings, &[archive, "--sha256", &build.program_sha256], 1, "is not in --sha256");
+    upgrade(settings, &[archive], 1, "master/n1: it has --upgrade-public-key, and the build is not signed");
+    build.sign(&theirs);
+    upgrade(settings, &[archive, "--public-key", &key], 1, "is no signature of");
+    upgrade(settings, &[archive], 1, "no key of its --upgrade-public-key");
+    build.sign(&ours);
+    upgrade(settings, &[archive, "--public-key", &key, "--dry-run"], 0, "can start");
+    upgrade(settings, &[archive, "--as=eve", "--as-group=system:masters"], 1, "need a client certificate");
+
+    let foreign = Build::sound("two");
+    let mut program = fs::read(foreign.program()).unwrap();
+    // The ELF machines x86_64 and aarch64.
+    program[18] ^= 62 ^ 183;
+    fs::write(foreign.program(), program).unwrap();
+    upgrade(settings, &[&Build::pack(foreign.folder).archive], 1, "master/n1: it needs a build for");
+
+    let channel = ProcessContext::new(settings.clone()).channel_as(&Holder::Node("n1".into())).unwrap();
+    let mut node = UpgradesClient::new(channel);
+    assert_eq!(node.start(wire::UpgradeSpec::default()).await.unwrap_err().code(), Code::PermissionDenied);
+    for other in ["master/n1", "node/n2"] {
+        let report = wire::UpgradeReport { machine: other.into(), ..Default::default() };
+        assert_eq!(node.report(report).await.unwrap_err().code(), Code::PermissionDenied);
+    }
+
+    machine.kill_and_start(&["--allow-upgrades=false"]).await;
+    upgrade(settings, &[archive], 1, "master/n1 has --allow-upgrades=false");
+    upgrade(settings, &[archive, "--dry-run"], 1, "master/n1: it has --allow-upgrades=false");
+    assert_eq!(machine.stored_programs(), 0);
+}

@@ -26,7 +26,7 @@ mod server;
 mod tests;
 
 pub use apiserver_auth as auth;
-pub use apiserver_outbound::webhook::WebhookServer;
+pub use apiserver_outbound::{tunnels, webhook::WebhookServer};
 pub use apiserver_request as api;
 pub use apiserver_request::status_error::StatusError;
 pub use apiserver_storage as storage;

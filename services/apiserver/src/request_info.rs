@@ -11,6 +11,8 @@ use crate::query::Query;
 const NAMESPACE_SUBRESOURCES: [&str; 2] = ["status", "finalize"];
 /// `/apis/GROUP/VERSION/watch/namespaces/NAMESPACE/RESOURCE/NAME/SUBRESOURCE`
 const SEGMENTS_MAX: usize = 9;
+/// The subresource of a node as which its tunnels are audited.
+pub const TUNNEL: &str = "tunnel";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestInfo {
@@ -105,7 +107,8 @@ impl RequestInfo {
 
     /// Whether the request may last: it has no place among those that are limited in number.
     pub fn is_long_running(&self) -> bool {
-        self.is_watch() || (self.is_resource && CONNECTIONS.contains(&self.subresource.as_str()))
+        let is_tunnel = self.group.is_empty() && self.resource == "nodes" && self.subresource == TUNNEL;
+        self.is_watch() || is_tunnel || (self.is_resource && CONNECTIONS.contains(&self.subresource.as_str()))
     }
 
     pub fn is_watch(&self) -> bool {

@@ -105,11 +105,11 @@ fn both(common_name: &str, organizations: &[&str], names: Vec<String>) -> Subjec
 
 /// The subjects of a joined node's kubelet and proxy. They name its address alone, so that it cannot answer as another
 /// machine or on a loopback address, and both name the node, so that they are revoked with it.
-pub(crate) fn node_subjects(node: &str, address: IpAddr, has_kubelet: bool) -> [Subject; 2] {
+pub(crate) fn node_subjects(node: &str, host: &str, has_kubelet: bool) -> [Subject; 2] {
     let group = if has_kubelet { NODES } else { NODES_WITHOUT_KUBELET };
     [
-        both(&format!("{NODE_USER}{node}"), &[group], vec![address.to_string()]),
-        both(PROXY_USER, &[format!("{NODE_GROUP}{node}").as_str()], vec![address.to_string()]),
+        both(&format!("{NODE_USER}{node}"), &[group], vec![host.to_owned()]),
+        both(PROXY_USER, &[format!("{NODE_GROUP}{node}").as_str()], vec![host.to_owned()]),
     ]
 }
 

@@ -142,7 +142,7 @@ fn one_certificate_that_begins_in_the_future_is_replaced() {
 
 #[test]
 fn the_certificates_of_a_joined_node_name_its_address_alone() {
-    for subject in node_subjects("w1", "10.0.0.7".parse().unwrap(), true) {
+    for subject in node_subjects("w1", "10.0.0.7", true) {
         assert_eq!(subject.names, ["10.0.0.7"]);
     }
 }

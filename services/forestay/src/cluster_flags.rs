@@ -32,6 +32,7 @@ impl Settings {
             let ranges: Vec<String> = self.load_balancer_addresses.iter().map(AddressRange::to_string).collect();
             flags.push(format!("--load-balancer-addresses={}", ranges.join(",")));
         }
+        flags.extend(self.remote.wireguard.then(|| "--wireguard=true".to_owned()));
         flags.extend(self.authentication.to_flags());
         flags
     }
@@ -55,6 +56,7 @@ impl Settings {
                 "--cluster-domain" => set(&mut self.cluster_domain, Some(value.to_owned())),
                 "--node-grace-seconds" => set(&mut self.node_grace_seconds, value.parse().ok()),
                 "--eviction-seconds" => set(&mut self.eviction_seconds, value.parse().ok()),
+                "--wireguard" => set(&mut self.remote.wireguard, value.parse().ok()),
                 "--cluster-dns" => {
                     let addresses: Result<Vec<IpAddr>, _> = value.split_terminator(',').map(str::parse).collect();
                     set(&mut self.cluster_dns, addresses.ok())

@@ -46,15 +46,15 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
         roles.iter().flat_map(|role| used_by(role)).filter(|flag| !unused.contains(flag)).collect::<Vec<_>>()
     };
     let groups = match command {
-        "up" => vec![roles(&["master", "node"], "server")],
+        "up" => vec![roles(&["master", "node"], "server behind-nat")],
         "master" => vec![
             roles(&["raft-store", "apiserver", "controllers", "scheduler"], "server store store-port"),
-            names("store-peer-port allow-upgrades upgrade-public-key"),
+            names("store-peer-port wireguard allow-upgrades upgrade-public-key"),
             names("manifests-dir"),
         ],
         "node" => vec![
             roles(&["kubelet", "proxy"], "api-port"),
-            names("failover-port hollow-nodes allow-upgrades upgrade-public-key"),
+            names("failover-port hollow-nodes behind-nat allow-upgrades upgrade-public-key"),
         ],
         "raft-store" => {
             vec![names("data-dir node-name bind-address store-port machine-version-max finalize-upgrade-after")]
@@ -76,7 +76,7 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
             machine,
             client,
             network,
-            names("kubelet-port runtime docker-socket pause-binary always-tunnel node-grace-seconds"),
+            names("kubelet-port runtime docker-socket pause-binary always-tunnel wireguard node-grace-seconds"),
             flags_of(KubeletFlags::augment_args),
         ],
         "proxy" => {

@@ -134,6 +134,13 @@ fn purpose(command: &Command) -> Option<Purpose> {
 }
 
 async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -> Result<()> {
+    let is_misplaced = match &command {
+        Command::Up(flags) => flags.settings.remote.behind_nat,
+        Command::Master(flags) => flags.settings.remote.behind_nat,
+        Command::Kubelet(settings) => settings.remote.behind_nat,
+        _ => false,
+    };
+    anyhow::ensure!(!is_misplaced, "--behind-nat works only with `forestay node`: leave it out here");
     let (role, settings) = match command {
         Command::Up(flags) if flags.masters == 1 && flags.nodes.is_none() => {
             return up::up(flags.settings, shutdown).await;

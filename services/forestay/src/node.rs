@@ -29,6 +29,7 @@ use crate::{
     role::{ProcessContext, Role},
     settings::{ProxyChoice, RuntimeChoice, Settings},
     shared_settings::{Machine, Saved},
+    tunnels::client::TunnelClient,
     up,
 };
 
@@ -66,6 +67,10 @@ pub fn ports(settings: &Settings) -> Vec<(Port, u16)> {
 pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
         let NodeFlags { mut settings, joining, supervision } = flags;
+        ensure!(
+            !settings.remote.behind_nat || settings.ports.kubelet_port != 0,
+            "--behind-nat cannot find a kubelet with --kubelet-port 0: choose a port"
+        );
         let _lock = if supervision.supervised { None } else { Some(reset::lock_to_run(&settings)?) };
         if supervision.supervised {
             local_cluster::stop_when_parent_exits(&shutdown);
@@ -125,6 +130,9 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
         let stop = shutdown.child();
         let tasks = Tasks::of(&stop);
         tasks.spawn("masters", masters.follow(context.client_as(&holder)?, stop.clone()));
+        if context.settings.remote.behind_nat && roles.contains(&Role::Kubelet) {
+            tasks.spawn("tunnels", tunnel_client(context.clone()).run(servers.clone(), stop.clone()));
+        }
         let own = Holder::Node(context.settings.node_name());
         // The parent process renews them, if there is one.
         if !supervision.supervised && certificates.identity(&own).is_ok() {
@@ -149,6 +157,17 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
         info!("stopped");
         ran.and(proxied)
     })
+}
+
+fn tunnel_client(context: ProcessContext) -> TunnelClient {
+    let (node, kubelet) = (context.settings.node_name(), context.settings.listen(context.settings.ports.kubelet_port));
+    let holder = Holder::Node(node.clone());
+    let connect = move |master| {
+        let mut context = context.clone();
+        context.servers = Some(master);
+        context.channel_as(&holder)
+    };
+    TunnelClient { node, kubelet, connect: Box::new(connect) }
 }
 
 /// Binds the API proxy's second listener, for pods. They cannot reach the node's loopback, so it uses the address of

@@ -278,6 +278,7 @@ impl ProcessContext {
         let server = server.with_services(
             Routes::new(cluster)
                 .add_service(revoking)
+                .add_service(crate::tunnels::service::server(api.clone()))
                 .add_service(upgrades.server())
                 .add_service(shared_settings::server(self))
                 .add_service(diagnostics),
@@ -493,6 +494,8 @@ pub fn kubelet_options(settings: &Settings) -> kubelet::Options {
         resolv_conf: settings.resolv_conf.clone().unwrap_or_else(host::resolv_conf_for_pods),
         service_cidr: Some(settings.service_cidr),
         always_tunnel: settings.always_tunnel,
+        wireguard: settings.remote.wireguard,
+        behind_nat: settings.remote.behind_nat,
         lease_duration: lease,
         lease_interval: lease / LEASE_RENEWALS,
         plugin_root: (settings.runtime == RuntimeChoice::Docker).then(|| PLUGIN_ROOT.into()),

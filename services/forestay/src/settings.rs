@@ -20,7 +20,7 @@ use tracing::{info, warn};
 
 use crate::{
     authentication_flags::AuthenticationFlags, certificates::ServerNames, host, kubelet_flags::KubeletFlags, node_name,
-    request_flags::RequestFlags, upgrade_flags::UpgradeFlags,
+    remote_node_flags::RemoteNodeFlags, request_flags::RequestFlags, upgrade_flags::UpgradeFlags,
 };
 
 #[derive(Clone, Debug, Args)]
@@ -160,6 +160,9 @@ pub struct Settings {
     pub kubelet: KubeletFlags,
 
     #[command(flatten)]
+    pub remote: RemoteNodeFlags,
+
+    #[command(flatten)]
     pub upgrades: UpgradeFlags,
 }
 
@@ -277,6 +280,14 @@ impl Settings {
         }
         addresses.sort_by_key(|address| Family::of(*address) != default);
         addresses
+    }
+
+    /// What the certificates of this machine name, if it has joined as a node.
+    pub fn certified_host(&self) -> String {
+        match self.remote.behind_nat {
+            true => apiserver::tunnels::SERVER_NAME.to_owned(),
+            false => self.advertise_address().to_string(),
+        }
     }
 
     /// The source address of this machine's own connections to Services. Pods cannot answer to loopback.

@@ -51,6 +51,10 @@ pub struct Options {
     /// Always use the VXLAN tunnel to other nodes' pods, also within one subnet: some clouds drop packets from
     /// addresses they did not assign. Must be the same on all nodes.
     pub always_tunnel: bool,
+    /// Reach other nodes' pods through WireGuard, and in no other way. Must be the same on all nodes.
+    pub wireguard: bool,
+    /// Other machines cannot connect to this node.
+    pub behind_nat: bool,
     /// The pods' MTU. None: the node's own, less the VXLAN overhead if there is a tunnel.
     pub pod_mtu: Option<u32>,
     /// The cluster's DNS servers. Empty: pods use the node's.
@@ -129,6 +133,8 @@ impl Default for Options {
             cluster_cidr: Ipv4Net::new_assert([10, 244, 0, 0].into(), 16).into(),
             service_cidr: None,
             always_tunnel: false,
+            wireguard: false,
+            behind_nat: false,
             pod_mtu: None,
             cluster_dns: Vec::new(),
             cluster_domain: process_runtime::ports_and_paths::CLUSTER_DOMAIN.to_owned(),

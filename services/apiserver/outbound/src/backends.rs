@@ -22,13 +22,14 @@ use proto::{
 };
 use rand::seq::SliceRandom;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream},
+    io::{AsyncReadExt, AsyncWriteExt, DuplexStream},
     net::TcpStream,
     sync::mpsc,
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
+pub use crate::stream::Stream;
 use crate::{
     address::{is_global, not_allowed, reachable},
     kubelet_client::KubeletClients,
@@ -40,9 +41,6 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const BUFFER_BYTES: usize = 64 << 10;
 /// Messages buffered for the kubelet.
 const REQUEST_QUEUE: usize = 8;
-
-pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// A port of a pod, or another address.
 pub struct Endpoint {

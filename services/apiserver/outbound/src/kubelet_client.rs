@@ -6,6 +6,7 @@ use std::{
     collections::HashMap,
     io,
     net::{IpAddr, SocketAddr},
+    sync::Arc,
     time::Duration,
 };
 
@@ -13,35 +14,54 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     user::NODE_USER,
 };
+use hyper_util::rt::TokioIo;
+use objects::label;
 use parking_lot::Mutex;
 use process_runtime::tls::{self, ClientTls, Connector, peer_subject};
-use proto::{forestay::node::v1::node_client::NodeClient, k8s::core::v1::Node};
+use proto::{Kind, forestay::node::v1::node_client::NodeClient, k8s::core::v1::Node};
+use rustls::pki_types::ServerName;
+use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
-use crate::address::{not_allowed, reachable};
+use crate::{
+    address::{not_allowed, reachable},
+    stream::Stream,
+    tunnels::{self, Tunnels},
+};
 
 /// Largest message of a kubelet's streams.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// Interval and timeout of HTTP/2 pings.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// Of TLS through a tunnel.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// What this server holds for a client that does not read. The other streams of a node go on until 256 clients do so.
+const STREAM_WINDOW_BYTES: u32 = 512 << 10;
+const CONNECTION_WINDOW_BYTES: u32 = 256 * STREAM_WINDOW_BYTES;
 
 /// Open channels to kubelets.
 pub struct KubeletClients {
     tls: Option<ClientTls>,
     /// The address that this API server advertises.
     own: Option<SocketAddr>,
-    /// By the name of the node.
-    channels: Mutex<HashMap<String, (SocketAddr, Channel)>>,
+    /// By the name of the node, with the address that they connect to; `None`: they use tunnels.
+    channels: Mutex<HashMap<String, (Option<SocketAddr>, Channel)>>,
+    tunnels: Arc<Tunnels>,
 }
 
 impl KubeletClients {
     /// Without a client certificate no kubelet can be reached.
     pub fn new(tls: Option<ClientTls>, own: Option<(IpAddr, u16)>) -> Self {
-        Self { tls, own: own.map(SocketAddr::from), channels: Mutex::default() }
+        Self { tls, own: own.map(SocketAddr::from), channels: Mutex::default(), tunnels: Arc::default() }
     }
 
-    /// The client for the kubelet of a node, at the address in the node's status.
+    /// Where nodes behind NAT offer their connections.
+    pub fn tunnels(&self) -> Arc<Tunnels> {
+        self.tunnels.clone()
+    }
+
+    /// The client for the kubelet of a node, at the address in the node's status or through its tunnel.
     ///
     /// # Errors
     /// As [`KubeletClients::address`], and 503 if this server has no client certificate.
@@ -58,13 +78,15 @@ impl KubeletClients {
         let tls = self.tls.as_ref().ok_or_else(|| {
             StatusError::unavailable("this apiserver was started without a client certificate for kubelets")
         })?;
+        let tunnels = is_behind_nat(node).then(|| self.tunnels());
+        let direct = tunnels.is_none().then_some(address);
         let mut channels = self.channels.lock();
-        if let Some((_, channel)) = channels.get(name).filter(|(known, _)| *known == address) {
+        if let Some((_, channel)) = channels.get(name).filter(|(known, _)| *known == direct) {
             return Ok(channel.clone());
         }
-        let channel = channel_to(name, address, tls)
+        let channel = channel_to(name, address, tunnels, tls)
             .map_err(|error| StatusError::unavailable(format!("reach node {name:?} at {address}: {error}")))?;
-        channels.insert(name.to_owned(), (address, channel.clone()));
+        channels.insert(name.to_owned(), (direct, channel.clone()));
         Ok(channel)
     }
 
@@ -75,7 +97,7 @@ impl KubeletClients {
     pub fn address(&self, name: &str, node: &Node) -> Result<SocketAddr> {
         let (host, port) = endpoint(name, node)?;
         let address = SocketAddr::new(host.parse::<IpAddr>().map_err(|_| not_allowed())?.to_canonical(), port);
-        is_allowed(address, self.own).then_some(address).ok_or_else(not_allowed)
+        (is_behind_nat(node) || is_allowed(address, self.own)).then_some(address).ok_or_else(not_allowed)
     }
 }
 
@@ -87,29 +109,67 @@ fn is_allowed(kubelet: SocketAddr, own: Option<SocketAddr>) -> bool {
     own != Some(kubelet) && reachable(&kubelet.ip().to_string()).is_ok()
 }
 
-/// A channel that sends nothing to a server without the certificate of this node.
-fn channel_to(node: &str, address: SocketAddr, tls: &ClientTls) -> Result<Channel, tls::Error> {
-    let url = format!("https://{address}");
-    let (connector, user) = (Connector::new(std::slice::from_ref(&url), tls)?, format!("{NODE_USER}{node}"));
-    let connect = tower::service_fn(move |uri: http::Uri| {
-        let (connecting, user) = (connector.clone().oneshot(uri), user.clone());
-        async move {
-            let stream = connecting.await?;
-            let certificate = stream.inner().get_ref().1.peer_certificates().and_then(<[_]>::first);
-            let peer = certificate.and_then(|certificate| peer_subject(certificate)).unwrap_or_default().common_name;
-            if peer != user {
-                return Err(io::Error::other(format!("the server at {address} is {peer:?}, not {user:?}")));
+/// Whether a node accepts no connections. Its address means nothing outside its own network.
+pub fn is_behind_nat(node: &Node) -> bool {
+    node.meta().labels.contains_key(label::BEHIND_NAT)
+}
+
+/// Opens connections to the kubelet of one node.
+#[derive(Clone)]
+enum Dialer {
+    Direct(Connector),
+    Tunnel(Arc<Tunnels>, TlsConnector),
+}
+
+impl Dialer {
+    async fn connect(self, node: String, address: SocketAddr, uri: http::Uri) -> io::Result<TokioIo<Box<dyn Stream>>> {
+        match self {
+            Self::Direct(connector) => verified(connector.oneshot(uri).await?.into_inner(), &node, address),
+            Self::Tunnel(tunnels, tls) => {
+                let name = ServerName::try_from(tunnels::SERVER_NAME).map_err(io::Error::other)?;
+                let tunnel = tunnels.connect(&node).await?;
+                let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.connect(name, tunnel)).await??;
+                verified(stream, &node, address)
             }
-            Ok(stream)
         }
-    });
+    }
+}
+
+/// Nothing is sent to a server without the certificate of this node.
+fn verified<S: Stream + 'static>(
+    stream: TlsStream<S>,
+    node: &str,
+    address: SocketAddr,
+) -> io::Result<TokioIo<Box<dyn Stream>>> {
+    let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    let peer = certificate.and_then(|certificate| peer_subject(certificate)).unwrap_or_default().common_name;
+    let user = format!("{NODE_USER}{node}");
+    if peer != user {
+        return Err(io::Error::other(format!("the server at {address} is {peer:?}, not {user:?}")));
+    }
+    Ok(TokioIo::new(Box::new(stream)))
+}
+
+/// With `tunnels`, the address only names the server.
+fn channel_to(
+    node: &str,
+    address: SocketAddr,
+    tunnels: Option<Arc<Tunnels>>,
+    tls: &ClientTls,
+) -> Result<Channel, tls::Error> {
+    let (url, node) = (format!("https://{address}"), node.to_owned());
+    let dialer = match tunnels {
+        Some(tunnels) => Dialer::Tunnel(tunnels, tls::client_config(&tls.ca_pem, tls.identity.as_ref())?.into()),
+        None => Dialer::Direct(Connector::new(std::slice::from_ref(&url), tls)?),
+    };
+    let connect = tower::service_fn(move |uri: http::Uri| dialer.clone().connect(node.clone(), address, uri));
     let endpoint = Endpoint::from_shared(url.clone()).map_err(|_| tls::Error::Address { address: url })?;
     let endpoint = endpoint
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE)
         .keep_alive_while_idle(true)
-        .initial_stream_window_size(1 << 20)
-        .initial_connection_window_size(4 << 20);
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
     Ok(endpoint.connect_with_connector_lazy(connect))
 }
 

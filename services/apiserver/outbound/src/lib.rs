@@ -7,4 +7,6 @@ pub mod backends;
 pub mod kubelet_client;
 pub mod kubelet_stats;
 pub mod service_client;
+mod stream;
+pub mod tunnels;
 pub mod webhook;

@@ -23,7 +23,7 @@ use super::{
     framing::{Messages, first_message},
     target::{OwnedTarget, with_subresource},
 };
-use crate::request_info::RequestInfo;
+use crate::request_info::{RequestInfo, TUNNEL};
 
 /// Largest first message of an anonymous request. It is held in memory before the request is authorized.
 const ANONYMOUS_BYTES_MAX: usize = 64 << 10;
@@ -102,6 +102,9 @@ fn method(path: &str) -> Option<(Messages, Describe)> {
         "cluster.v1.Upgrades/Abort" => one(|_, _| Ok(of_upgrade(Verb::Delete, "upgrades", String::new()))),
         "cluster.v1.Upgrades/Watch" => one(|_, _| Ok(of_upgrade(Verb::Watch, "upgrades", String::new()))),
         "cluster.v1.Upgrades/Report" => one(|_, _| Ok(of_upgrade(Verb::Create, "upgradereports", String::new()))),
+        "cluster.v1.Tunnels/Open" => {
+            stream(|_, sent| Ok(of_node(Verb::Create, TUNNEL, decode::<cluster::TunnelMessage>(sent)?.node)))
+        }
         "cluster.v1.Revocations/List" => one(|_, _| Ok(of_revocation(Verb::List, String::new()))),
         "cluster.v1.Revocations/Create" => {
             one(|_, sent| Ok(of_revocation(Verb::Create, decode::<cluster::CreateRevocationRequest>(sent)?.name)))

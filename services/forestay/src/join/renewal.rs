@@ -31,7 +31,7 @@ pub async fn keep_certificates(context: &ProcessContext, joining: &JoinFlags) ->
     let (certificates, holder) = (context.certificates(), Holder::Node(context.settings.node_name()));
     // Flags without a token have been refused before.
     let target = joining.target().ok().flatten();
-    let address = context.settings.advertise_address().to_string();
+    let address = context.settings.certified_host();
     let fits = |own: &Identity| {
         let groups = own.certificate().ok().and_then(|own| own.subject()).unwrap_or_default().organizations;
         own.is_valid_for(&address) && (!has_kubelet(context) || groups.iter().any(|group| group == NODES))
@@ -94,7 +94,12 @@ async fn renew_or_join(context: &ProcessContext, target: Option<(&str, &Token)>)
 
 async fn renew(context: &ProcessContext) -> Result<()> {
     ask(context, None).await?.map_err(|status| anyhow!("{}", status_text(&status)))?;
-    let validity = context.certificates().identity(&Holder::Node(context.settings.node_name()))?.validity()?;
+    let own = context.certificates().identity(&Holder::Node(context.settings.node_name()))?;
+    ensure!(
+        !context.settings.remote.behind_nat || own.is_valid_for(&context.settings.certified_host()),
+        "the master's build does not know --behind-nat: upgrade the masters"
+    );
+    let validity = own.validity()?;
     ensure!(
         !validity.is_due(Timestamp::now()),
         "the master has dated the new certificate {}: correct its clock, or this machine's",

@@ -97,7 +97,7 @@ pub(super) fn request_of(settings: &Settings, token: Option<api::Token>) -> Resu
         address: settings.advertise_address().to_string(),
         kubelet_request: kubelet.request_pem.clone(),
         proxy_request: proxy.request_pem.clone(),
-        behind_nat: false,
+        behind_nat: settings.remote.behind_nat,
     };
     Ok((request, NodeKeys([kubelet, proxy])))
 }

@@ -141,7 +141,10 @@ impl ClusterService {
         let (nodes, _) = client.list::<Node>("", api_client::Selection::default()).await.map_err(api_unavailable)?;
         let is_other = |node: &&Node| {
             let addresses = node.status.iter().flat_map(|status| &status.addresses);
-            proto::Kind::meta(*node).name != name && addresses.into_iter().any(|known| known.address == text)
+            let meta = proto::Kind::meta(*node);
+            meta.name != name
+                && !meta.labels.contains_key(objects::label::BEHIND_NAT)
+                && addresses.into_iter().any(|known| known.address == text)
         };
         let masters = node::merge_masters(
             &process_runtime::tls::endpoints(&self.store_peer_urls()?).unwrap_or_default(),
@@ -233,7 +236,7 @@ impl Cluster for ClusterService {
         let info = request.extensions().get::<ConnectInfo>().cloned();
         let info = info.ok_or_else(|| Status::unimplemented("JoinNode is served only on the API server's TLS port"))?;
         let has_kubelet = !request.metadata().contains_key(WITHOUT_KUBELET);
-        let JoinNodeRequest { token, name, address, kubelet_request, proxy_request, .. } = request.into_inner();
+        let JoinNodeRequest { token, name, address, kubelet_request, proxy_request, behind_nat } = request.into_inner();
         let problems = objects::validate::dns_subdomain(&name);
         if !problems.is_empty() {
             return Err(Status::invalid_argument(format!("invalid node name {name:?}: {}", problems.join("; "))));
@@ -262,14 +265,16 @@ impl Cluster for ClusterService {
             }
         };
         let source = info.address.ip().to_canonical();
-        if !is_own_address(address, source, renewed)? {
+        if !behind_nat && !is_own_address(address, source, renewed)? {
             self.check_address(&client, &name, address, source).await?;
         }
         let authority = self.context.certificates().cluster_authority().map_err(internal)?;
         let authority =
             authority.ok_or_else(|| Status::unimplemented("this API server has no CA key: ask a master"))?;
         let (lifetime, renewed) = (self.context.settings.certificate_lifetime(), renewed.map(Certificate::of));
-        let [kubelet, proxy] = node_subjects(&name, address, is_registered);
+        // Other machines, masters too, may have the address of a node behind NAT.
+        let host = if behind_nat { apiserver::tunnels::SERVER_NAME.to_owned() } else { address.to_string() };
+        let [kubelet, proxy] = node_subjects(&name, &host, is_registered);
         let invalid = |error: process_runtime::tls::Error| Status::invalid_argument(error.to_string());
         let kubelet_certificate = authority.certify(&kubelet_request, &kubelet, lifetime).map_err(invalid)?;
         let proxy_certificate = authority.certify(&proxy_request, &proxy, lifetime).map_err(invalid)?;

@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use api_client::{Client, Selection};
 use jiff::Timestamp;
-use objects::{label, volume::local};
+use objects::{annotation, label, volume::local};
 use proto::{
     Kind, codec,
     k8s::{
@@ -43,6 +43,7 @@ pub const KUBELET_VERSION: &str = concat!("v1.36.0+forestay.", env!("CARGO_PKG_V
 pub struct Profile {
     pub name: String,
     pub labels: BTreeMap<String, String>,
+    pub has_wireguard: bool,
     pub machine: MachineInfo,
     pub version: Version,
     pub port: u16,
@@ -91,9 +92,12 @@ impl Profile {
         }
         // Huge pages are taken from the memory at boot, whether they are used or not.
         reserve("memory", &quantity(machine.huge_pages.values().sum::<u64>().to_string()));
+        let mut labels = options.labels.clone();
+        labels.extend(options.behind_nat.then(|| (label::BEHIND_NAT.to_owned(), "true".to_owned())));
         Self {
             name: options.node_name.clone(),
-            labels: options.labels.clone(),
+            labels,
+            has_wireguard: options.wireguard,
             machine,
             version,
             port,
@@ -218,10 +222,14 @@ impl Profile {
         self.register(client, health, spec).await
     }
 
-    /// Adds the node's own labels and annotations to those in the API.
+    /// Adds the node's own labels and annotations to those in the API, and removes those of flags that it no longer has.
     async fn update_metadata(&self, client: &Client) -> Result<(), api_client::Error> {
         let mut known = client.get::<Node>("", &self.name).await?;
         let before = known.meta().clone();
+        known.meta_mut().labels.remove(label::BEHIND_NAT);
+        if !self.has_wireguard {
+            known.meta_mut().annotations.remove(annotation::WIREGUARD_KEY);
+        }
         known.meta_mut().labels.extend(self.labels());
         known.meta_mut().annotations.extend(self.annotations());
         if *known.meta() == before {

@@ -75,8 +75,9 @@ const STREAMS_MAX: u32 = 4096;
 /// Connections without a client certificate, such as those of Prometheus: of all addresses, and of one.
 const ANONYMOUS_CONNECTIONS_MAX: usize = 1024;
 const CLIENT_ANONYMOUS_CONNECTIONS_MAX: usize = 128;
-const STREAM_WINDOW_BYTES: u32 = 1 << 20;
-const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
+/// What is held for a pod that does not read its input. The other streams go on until 64 pods do so.
+const STREAM_WINDOW_BYTES: u32 = 256 << 10;
+const CONNECTION_WINDOW_BYTES: u32 = 64 * STREAM_WINDOW_BYTES;
 
 /// Implements `forestay.node.v1`.
 #[derive(Clone)]

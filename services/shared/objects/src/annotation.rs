@@ -67,6 +67,10 @@ pub const EXTENDED_RESOURCE_CLAIM: &str = "resource.kubernetes.io/extended-resou
 /// Required for a definition in one of Kubernetes' own groups.
 pub const API_APPROVED: &str = "api-approved.kubernetes.io";
 
+// Remote nodes
+/// On a node: the public key of its WireGuard interface, in base64.
+pub const WIREGUARD_KEY: &str = "forestay.dev/wireguard-public-key";
+
 // Leases
 /// On a node's Lease: `cpu=<milli>m,memory=<bytes>`. The scheduler considers it beside the pods' requests.
 pub const MEASURED_USE: &str = "forestay.dev/measured-use";

@@ -57,6 +57,10 @@ pub const ENDPOINT_SLICE_MANAGED_BY: &str = "endpointslice.kubernetes.io/managed
 /// On Endpoints that are not to be copied to EndpointSlices.
 pub const SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";
 
+// Remote nodes
+/// On a node that accepts no connections, whatever the value. Its kubelet sets and removes it.
+pub const BEHIND_NAT: &str = "forestay.dev/behind-nat";
+
 // Volumes and containers
 /// The node that has a local volume's folder, or whose kubelet created a container.
 pub const NODE: &str = "forestay.dev/node";

@@ -47,6 +47,8 @@ pub fn dns(is_ipv6: bool) -> SocketAddr {
 
 /// UDP port of VXLAN between nodes: Linux's default, which other pod networks use as well, not IANA's 4789.
 pub const POD_TUNNEL: u16 = 8472;
+/// UDP port of WireGuard between nodes. Not the usual 51820, which a VPN of the machine may have.
+pub const WIREGUARD: u16 = 51845;
 /// Default of `--cluster-domain`.
 pub const CLUSTER_DOMAIN: &str = "cluster.local";
 /// The cluster's DNS address is the tenth of the service range, as with kubeadm: 10.96.0.10.

@@ -144,6 +144,12 @@ impl Api {
             let route = Route::Kubelet(self.connections.backends.kubelets.channel(requested.name, &node)?);
             return Ok(Backend { is_https: true, address, route });
         }
+        if kubelet_client::is_behind_nat(&node) {
+            return Err(StatusError::bad_request(format!(
+                "node {:?} is behind NAT, where only its kubelet and its pods are reached: use the proxy of a pod for port {}",
+                requested.name, requested.port
+            )));
+        }
         let address = SocketAddr::new(reachable(host)?, requested.port_number()?);
         Ok(Backend::at(requested.is_https, Endpoint { address, pod: None }))
     }

@@ -1,0 +1,17 @@
+//! Flags for nodes in other networks than the masters'.
+
+use clap::{ArgAction, Args};
+
+#[derive(Clone, Debug, Args)]
+#[command(next_help_heading = "Remote nodes")]
+pub struct RemoteNodeFlags {
+    /// Other machines cannot connect to this node: masters reach its kubelet through connections that it opens. Its pods
+    /// reach those of other nodes only with --wireguard
+    #[arg(long)]
+    pub behind_nat: bool,
+
+    /// Encrypt traffic between pods of different nodes with the kernel's WireGuard, on UDP port 51845. On the first master;
+    /// the other machines inherit it
+    #[arg(long, value_name = "BOOL", default_value_t = false, action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
+    pub wireguard: bool,
+}

@@ -327,7 +327,7 @@ async fn delete(handle: &Handle, route: RouteMessage) -> Result<(), Error> {
     }
 }
 
-async fn delete_link(handle: &Handle, link: &LinkMessage) -> Result<(), Error> {
+pub async fn delete_link(handle: &Handle, link: &LinkMessage) -> Result<(), Error> {
     match handle.link().del(link.header.index).execute().await {
         Err(error) if !is_missing(&error) => {
             Err(netlink_error(format!("remove {}", name(link).unwrap_or("the tunnel")))(error))

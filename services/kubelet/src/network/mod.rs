@@ -15,6 +15,7 @@ mod netlink;
 pub mod route_controller;
 pub mod routes;
 pub mod veth;
+pub mod wireguard;
 
 use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
@@ -290,6 +291,7 @@ impl Network {
 /// # Errors
 /// The kernel refuses.
 pub async fn clean_up(config: &Config) -> Result<(), Error> {
+    wireguard::clean_up().await?;
     veth::clean_up(config).await?;
     for pods in config.cluster_cidr.iter() {
         firewall::remove(pods).await?;

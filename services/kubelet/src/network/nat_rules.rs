@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use netfilter::{Chains, SERVICE_MARK, address_type, header, iptables::ChainPrefixes, loopback};
 use objects::ip_family::Family;
 
-use super::{host_ports::HostPorts, kernel_routes::tunnel_name};
+use super::{host_ports::HostPorts, kernel_routes::tunnel_name, wireguard::INTERFACE as WIREGUARD};
 
 pub const TABLE: &str = "forestay_pods";
 pub const CHAIN_PREFIXES: ChainPrefixes = &["FPOD-"];
@@ -81,6 +81,7 @@ table {ip} {TABLE} {{
   {ip} saddr {loopback} {ip} daddr {pods} masquerade
   {ip} saddr {pods} {ip} daddr != {pods} {ip} daddr != {multicast} masquerade
   oifname \"{tunnel}\" {ip} saddr != {pods} masquerade
+  oifname \"{WIREGUARD}\" {ip} saddr != {pods} masquerade
  }}
 }}
 "
@@ -129,6 +130,7 @@ table {ip} {TABLE} {{
         leave(format!("-s {pods} -d {} -j RETURN", multicast(family)));
         leave(format!("-s {pods} ! -d {pods} -j MASQUERADE"));
         leave(format!("! -s {pods} -o {tunnel} -j MASQUERADE"));
+        leave(format!("! -s {pods} -o {WIREGUARD} -j MASQUERADE"));
         chains
     }
 
@@ -200,6 +202,7 @@ mod tests {
             -A FPOD-LEAVE -s 10.244.0.0/16 -d 224.0.0.0/4 -j RETURN
             -A FPOD-LEAVE -s 10.244.0.0/16 ! -d 10.244.0.0/16 -j MASQUERADE
             -A FPOD-LEAVE ! -s 10.244.0.0/16 -o fstunnel -j MASQUERADE
+            -A FPOD-LEAVE ! -s 10.244.0.0/16 -o fswireguard -j MASQUERADE
             -I OUTPUT -j FPOD-ENTER
             -I POSTROUTING -j FPOD-LEAVE
             -I PREROUTING -j FPOD-ENTER

@@ -116,7 +116,7 @@ impl RouteController {
 }
 
 /// Waits for a change of any node; false if the watch has ended.
-async fn next_node_change(changes: &mut NodeChanges) -> bool {
+pub(super) async fn next_node_change(changes: &mut NodeChanges) -> bool {
     while let Some(change) = changes.recv().await {
         if change.is::<Node>() {
             return true;

@@ -10,7 +10,11 @@ use std::{
 };
 
 use ipnet::IpNet;
-use objects::ip_family::{Cidrs, Family};
+use objects::{
+    annotation,
+    ip_family::{Cidrs, Family},
+    label,
+};
 use proto::{Kind, k8s::core::v1::Node};
 
 /// Bytes that VXLAN adds to a packet: the Ethernet, IP, UDP and VXLAN headers.
@@ -55,8 +59,14 @@ pub type Routes = BTreeMap<IpNet, NextHop>;
 /// The routes that the `local` node needs.
 ///
 /// A node keeps its route as long as its Node object exists, also while it is not ready: its pods may still run.
+/// There are none from or to a node behind NAT, and none to a node that expects WireGuard.
 pub fn routes(nodes: &[Arc<Node>], local: &LocalNode) -> Routes {
+    if nodes.iter().any(|node| node.meta().name == local.name && is_behind_nat(node)) {
+        return Routes::new();
+    }
     let others = nodes.iter().filter(|node| node.meta().name != local.name);
+    let others =
+        others.filter(|node| !is_behind_nat(node) && !node.meta().annotations.contains_key(annotation::WIREGUARD_KEY));
     let family = local.family();
     let found = others.filter_map(|node| Some((pod_cidrs(node)?.of(family)?, address(node, family)?)));
     // Hollow nodes have the address of the machine they run on.
@@ -74,7 +84,12 @@ pub fn pod_cidrs(node: &Node) -> Option<Cidrs> {
     Cidrs::of_texts(if spec.pod_cidrs.is_empty() { std::slice::from_ref(&spec.pod_cidr) } else { &spec.pod_cidrs })
 }
 
-fn address(node: &Node, family: Family) -> Option<IpAddr> {
+/// Whether a node accepts no connections. Its address means nothing outside its own network.
+pub(super) fn is_behind_nat(node: &Node) -> bool {
+    node.meta().labels.contains_key(label::BEHIND_NAT)
+}
+
+pub(super) fn address(node: &Node, family: Family) -> Option<IpAddr> {
     let internal = node.status.as_ref()?.addresses.iter().filter(|address| address.r#type == "InternalIP");
     let mut usable = internal.filter_map(|address| address.address.parse::<IpAddr>().ok());
     usable.find(|address| Family::of(*address) == family && !address.is_loopback() && !address.is_unspecified())
@@ -176,6 +191,17 @@ mod tests {
             node("greedy", "10.0.0.3", "0.0.0.0/0"),
         ];
         assert!(of(&nodes).is_empty(), "{:?}", of(&nodes));
+    }
+
+    #[test]
+    fn nothing_unencrypted_crosses_nat_or_goes_to_a_node_with_wireguard() {
+        let other = node("b", "10.0.0.2", "10.244.1.0/24");
+        let (mut hidden, mut encrypted) = (Node::clone(&other), Node::clone(&other));
+        hidden.meta_mut().labels.insert(label::BEHIND_NAT.into(), "true".into());
+        encrypted.meta_mut().annotations.insert(annotation::WIREGUARD_KEY.into(), String::new());
+        assert!(of(&[hidden.clone().into(), encrypted.into()]).is_empty());
+        hidden.meta_mut().name = "a".into();
+        assert!(of(&[hidden.into(), other]).is_empty());
     }
 
     #[test]

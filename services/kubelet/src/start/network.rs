@@ -11,6 +11,7 @@ use crate::{
     network::{
         Network,
         host_ports::{self, PodPorts},
+        wireguard::{LocalNode, WireguardController},
     },
     pod::snapshot::spec,
     runtime::ContainerSummary,
@@ -19,7 +20,11 @@ use crate::{
 
 pub async fn start(host: &dyn Host, context: &Context<'_>, node: &RegisteredNode) -> anyhow::Result<Network> {
     let network = host.open_network(context.options, node.pod_cidr).await?;
-    start_route_controllers(context, &network, node.has_api).await?;
+    if context.options.wireguard {
+        start_wireguard(context, &network, node).await?;
+    } else {
+        start_route_controllers(context, &network, node.has_api).await?;
+    }
     let summaries = context.runtime.pods().await.context("list the runtime's containers")?;
     network.restore_addresses(&summaries);
     let uids: Vec<String> = summaries.iter().map(|summary| summary.pod.uid.clone()).collect();
@@ -37,6 +42,21 @@ pub fn start_firewall_monitor(context: &Context, executor: Arc<PodExecutor>) {
             () = executor.network.monitor_firewall() => {}
         }
     });
+}
+
+async fn start_wireguard(context: &Context<'_>, network: &Network, node: &RegisteredNode) -> anyhow::Result<()> {
+    let Context { options, client, profile, reflector, tasks, shutdown, .. } = context;
+    let local = LocalNode {
+        name: options.node_name.clone(),
+        addresses: profile.machine.ips.clone(),
+        cluster_cidr: options.cluster_cidr,
+        is_behind_nat: options.behind_nat,
+    };
+    let installed = WireguardController::install(network, local, node.pod_cidr, &options.network()).await;
+    if let Some(controller) = installed.context("set up WireGuard")? {
+        tasks.spawn("wireguard", controller.run(client.clone(), reflector.clone(), shutdown.clone()));
+    }
+    Ok(())
 }
 
 /// Sets the routes to other nodes' pods before the first pod starts, then keeps them up to date. While no API server

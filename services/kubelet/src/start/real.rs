@@ -21,7 +21,7 @@ use crate::{
     executor::PodExecutor,
     image::{collector::ImageCollector, pull_records::PullRecords},
     machine_info,
-    network::Network,
+    network::{Network, wireguard},
     node::{
         missing_features::{KernelCheck, missing_features},
         usage::Meter,
@@ -45,6 +45,10 @@ pub struct RealHost {
 #[async_trait]
 impl Host for RealHost {
     async fn open_runtime(&self, options: &Options) -> anyhow::Result<Arc<dyn Runtime>> {
+        // Before the node registers, and gets pods.
+        if options.wireguard {
+            wireguard::check_kernel().await?;
+        }
         let docker = Docker::connect(&self.docker_socket, &options.node_name, &options.pause_image).await;
         let docker = docker.context("connect to Docker")?.with_log_driver(options.log_driver);
         docker.ensure_pause_image(options.pause_binary.as_ref()).await.context("create the pause image")?;
@@ -52,6 +56,9 @@ impl Host for RealHost {
     }
 
     async fn open_network(&self, options: &Options, pod_cidr: Cidrs) -> anyhow::Result<Network> {
+        if !options.wireguard {
+            wireguard::clean_up().await.context("turn WireGuard off")?;
+        }
         Network::install(pod_cidr, &options.network()).await.context("set up the pod network")
     }
 

@@ -16,6 +16,7 @@ mod nodes;
 mod pod_network;
 mod quorum;
 pub mod reachability;
+mod remote_nodes;
 mod store;
 mod unchecked;
 mod upgrades;
@@ -62,6 +63,7 @@ const CHECKS: &[Check] = &[
     quorum::check,
     components::check,
     nodes::check,
+    |cluster, _| remote_nodes::problems(&cluster.nodes),
     |cluster, _| reachability::problems(&cluster.paths),
     pod_network::check,
     // What breaks nothing else.

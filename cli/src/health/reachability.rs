@@ -7,6 +7,7 @@ use objects::{
     pod::{is_live, is_ready, spec, status},
     selector::Labels,
 };
+use process_runtime::ports_and_paths::WIREGUARD;
 use proto::{
     Kind as _,
     forestay::node::v1::{
@@ -20,7 +21,10 @@ use proto::{
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
-use super::{Problem, error, is_ready as is_node_ready};
+use super::{
+    Problem, error, is_ready as is_node_ready,
+    remote_nodes::{has_wireguard, is_behind_nat},
+};
 
 /// Nodes that each node tries: in large clusters not all of them.
 const PEERS_MAX: usize = 16;
@@ -37,9 +41,19 @@ pub struct Peer {
     pub name: String,
     address: String,
     port: u32,
+    is_behind_nat: bool,
+    has_wireguard: bool,
     pod: String,
     /// That pod, to probe from.
     pub source: Option<Container>,
+}
+
+impl Peer {
+    /// Whether their settings allow a path between their pods. [`super::remote_nodes`] reports those that do not.
+    fn has_path_to(&self, other: &Self) -> bool {
+        self.has_wireguard == other.has_wireguard
+            && (self.has_wireguard || !(self.is_behind_nat || other.is_behind_nat))
+    }
 }
 
 /// What came of the path from one node to another.
@@ -61,8 +75,8 @@ pub async fn observe(network: &NetworkClient<Channel>, peers: &[Peer]) -> Vec<(S
     let peers: Vec<&Peer> = peers.iter().filter(|peer| !peer.address.starts_with("127.")).collect();
     let tried = (0..peers.len()).map(|at| {
         // Those that follow, so that each is tried by as many.
-        let others =
-            peers.iter().copied().cycle().skip(at + 1).take((peers.len() - 1).min(PEERS_MAX)).cloned().collect();
+        let others = peers.iter().copied().cycle().skip(at + 1).take((peers.len() - 1).min(PEERS_MAX));
+        let others = others.filter(|other| peers[at].has_path_to(other)).cloned().collect();
         let name = peers[at].name.clone();
         async move { (name.clone(), try_from(network.clone(), name, others).await) }
     });
@@ -96,7 +110,15 @@ pub fn peers(nodes: &[Node], pods: &[Pod], policies: &[NetworkPolicy]) -> Vec<Pe
             ..Container::default()
         });
         let pod = pod.map(|pod| self::status(pod).pod_ip.clone()).unwrap_or_default();
-        let peer = Peer { name: name.clone(), address, port: u32::try_from(port).ok()?, pod, source };
+        let peer = Peer {
+            name: name.clone(),
+            address,
+            port: u32::try_from(port).ok()?,
+            is_behind_nat: is_behind_nat(node),
+            has_wireguard: has_wireguard(node),
+            pod,
+            source,
+        };
         (is_own_network && is_node_ready(node)).then_some(peer)
     };
     nodes.iter().filter_map(peer).collect()
@@ -116,7 +138,9 @@ async fn try_from(network: NetworkClient<Channel>, from: String, others: Vec<Pee
         return Ok(Vec::new());
     }
     let probes = with_pods.iter().flat_map(|to| {
-        [Target::Tcp(Endpoint { address: to.address.clone(), port: to.port }), echo(to, SMALL_BYTES), echo(to, 0)]
+        // From elsewhere, the address of a node behind NAT leads to another machine.
+        let kubelet = Target::Tcp(Endpoint { address: to.address.clone(), port: to.port });
+        [if to.is_behind_nat { echo(to, SMALL_BYTES) } else { kubelet }, echo(to, SMALL_BYTES), echo(to, 0)]
     });
     let results = ask(probes.collect()).await?;
     let mut paths = Vec::new();
@@ -163,6 +187,13 @@ pub fn problems(paths: &[NodePath]) -> Vec<Problem> {
             )
         } else if small.is_answered {
             continue;
+        } else if path.to.has_wireguard {
+            (
+                format!("pods on {name} are not reached through WireGuard: {}", small.error),
+                format!(
+                    "open UDP port {WIREGUARD} of all nodes that are not behind NAT, and start those that are with --behind-nat"
+                ),
+            )
         } else if node.is_answered {
             (
                 format!("pods on {name} are not reached, though the node is: {}", small.error),
@@ -198,8 +229,13 @@ mod tests {
     }
 
     fn path(from: &str, to: &str, node: &str, small: &str, large: &str) -> NodePath {
-        let peer =
-            Peer { name: to.into(), address: "10.0.0.9".into(), port: 10250, pod: "10.244.1.7".into(), source: None };
+        let peer = Peer {
+            name: to.into(),
+            address: "10.0.0.9".into(),
+            port: 10250,
+            pod: "10.244.1.7".into(),
+            ..Peer::default()
+        };
         let (node, small, large) = (result(node, 0), result(small, SMALL_BYTES), result(large, 1450));
         NodePath { from: from.into(), to: peer, node, small, large, passes_bytes: 1380 }
     }
@@ -248,8 +284,14 @@ mod tests {
         let nodes = [node("n1", "docker://20.10"), node("hollow", "fake://1.0")];
         let found = peers(&nodes, &[pod("db", "10.244.0.2"), pod("web", "10.244.0.3")], &[policy]);
         let source = Some(Container { namespace: "shop".into(), pod: "web".into(), ..Container::default() });
-        let expected =
-            Peer { name: "n1".into(), address: "10.0.0.1".into(), port: 10250, pod: "10.244.0.3".into(), source };
+        let expected = Peer {
+            name: "n1".into(),
+            address: "10.0.0.1".into(),
+            port: 10250,
+            pod: "10.244.0.3".into(),
+            source,
+            ..Peer::default()
+        };
         assert_eq!(found, [expected]);
     }
 }

@@ -37,6 +37,9 @@ const TOOLS: [&str; 9] = ["unshare", "nsenter", "setsid", "ip", "nft", "iptables
 /// Printed lines of each log after a failed test.
 const LOG_LINES: usize = 25;
 
+/// Of every machine behind NAT.
+pub const PRIVATE_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 168, 7, 2);
+
 /// The machines of one test, and their network.
 pub struct Testbed {
     name: String,
@@ -171,6 +174,24 @@ impl Testbed {
 
     pub fn machine_mut(&mut self, name: &str) -> &mut Machine {
         self.machines.get_mut(name).unwrap()
+    }
+
+    /// Moves a machine from its switch to a private network behind `router`, which lets connections out and none in.
+    pub fn put_behind_nat(&mut self, name: &str, router: &str) {
+        let (port, router) = (self.machine(name).port(), self.machine(router));
+        ip(&format!("link set {port} netns {}", router.init));
+        let script = format!(
+            "ip address add 192.168.7.1/24 dev {port}; ip link set {port} up; echo 1 >/proc/sys/net/ipv4/ip_forward; \
+             nft 'add table ip nat; add chain ip nat out {{ type nat hook postrouting priority 100; }}; \
+             add rule ip nat out oifname eth0 masquerade random; \
+             add chain ip nat in {{ type filter hook forward priority 0; }}; add rule ip nat in iifname eth0 ct state new drop'"
+        );
+        router.run("sh", &["-ec", &script]);
+        let script = format!(
+            "ip address flush dev eth0; ip address add {PRIVATE_ADDRESS}/24 dev eth0; ip route add default via 192.168.7.1"
+        );
+        self.machine(name).run("sh", &["-ec", &script]);
+        self.machine_mut(name).address = PRIVATE_ADDRESS;
     }
 
     /// Simulates a power failure: the machine disappears without closing connections.

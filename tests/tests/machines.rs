@@ -5,6 +5,7 @@
 mod many_machines {
     mod crashes;
     mod ip_families;
+    mod nat;
     mod ways;
     mod why;
     mod workloads;

@@ -3,3 +3,4 @@
 
 mod fuzz;
 mod hollow;
+mod wireguard;

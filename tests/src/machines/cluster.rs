@@ -105,6 +105,14 @@ impl<'testbed> Cluster<'testbed> {
         self.node.push(flag.to_owned());
     }
 
+    /// Starts Docker on a further machine, and waits until that is a ready node.
+    pub async fn add_node(&mut self, name: &str) {
+        self.testbed.machine_mut(name).start("dockerd", &[]);
+        import_image(self.testbed, &[name]).await;
+        self.start_node(name);
+        self.until_node(name, true).await;
+    }
+
     /// Starts a machine as a node.
     pub fn start_node(&mut self, name: &str) {
         let words: Vec<&str> = self.node.iter().map(String::as_str).collect();
@@ -263,7 +271,9 @@ pub fn ip_of(pod: &Pod) -> &str {
 /// Imports the image into every node's Docker, once that is ready.
 async fn import_image(testbed: &Testbed, nodes: &[&str]) {
     let archive = testbed.folder().join("image.tar");
-    pack_image(&testbed.folder().join("image"), &archive);
+    if !archive.exists() {
+        pack_image(&testbed.folder().join("image"), &archive);
+    }
     let mut importing = Vec::new();
     for node in nodes {
         let machine = testbed.machine(node);

@@ -15,6 +15,7 @@ mod metrics_source;
 mod options;
 mod peer_listener;
 mod read;
+mod relocation;
 mod restore;
 mod snapshot;
 mod startup_recovery;
@@ -44,6 +45,7 @@ pub use log_repair::Repair;
 pub use options::{Bootstrap, Engine, Options, QUOTA_BYTES, REQUEST_BYTES_MAX};
 pub(crate) use peer_listener::Listener;
 pub use peer_listener::{PeerTls, Peering};
+pub(crate) use relocation::Relocation;
 pub use restore::{Restore, Restored};
 
 use crate::{
@@ -83,6 +85,8 @@ struct Inner {
     hub: Arc<WatchHub>,
     lessor: Arc<Lessor>,
     identity: Identity,
+    /// None without a peer listener.
+    relocation: Option<Relocation>,
     page_cache: Mutex<list_pagination::PageCache>,
     limits: limits::RequestLimits,
     /// Bounds concurrent reads of key ranges.
@@ -165,18 +169,24 @@ impl Member {
                     metrics.peers.clone(),
                 )
             });
-            let raft_node = match options.peering.as_ref().zip(peers.clone()) {
+            let relocation = peers.clone().map(|peers| Relocation::new(peers, options.advertise_peer_urls.clone()));
+            let raft_node = match relocation.clone().zip(peers.clone()) {
                 None => {
                     let peer = membership::own_attributes(&options);
                     RaftNode::start_single_member(identity.member_id, data_dir, peer, &options.timing, apply_hook)
                         .await?
                 }
-                Some((_, peers)) => {
+                Some((relocation, peers)) => {
                     let bootstrap = membership::bootstrap(&options);
                     let raft_node =
                         RaftNode::start_with_peers(peers, data_dir, bootstrap, &options.timing, apply_hook).await?;
-                    let service =
-                        PeerService::new(raft_node.clone(), lessor.clone(), identity.cluster_id, metrics.peers.clone());
+                    let service = PeerService::new(
+                        raft_node.clone(),
+                        lessor.clone(),
+                        identity.cluster_id,
+                        metrics.peers.clone(),
+                        relocation,
+                    );
                     for (listener, tls) in listeners {
                         service.clone().open(listener, tls, shutdown.clone());
                     }
@@ -216,6 +226,7 @@ impl Member {
                     hub,
                     lessor,
                     identity,
+                    relocation,
                     page_cache,
                     limits: limits::RequestLimits::new(),
                     wide_reads,

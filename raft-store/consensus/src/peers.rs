@@ -65,6 +65,13 @@ struct Inner {
     answering: Mutex<BTreeMap<u64, bool>>,
     snapshot_transfers: SnapshotTransfers,
     lookup: OnceLock<PeerLookup>,
+    moves: Mutex<BTreeMap<u64, Move>>,
+}
+
+/// A member that was found at other URLs than the membership has.
+struct Move {
+    from: Vec<String>,
+    to: Vec<String>,
 }
 
 struct Connection {
@@ -80,9 +87,19 @@ impl Peers {
     /// Like [`Peers::new`], with byte counters for all connections.
     pub fn with_traffic(cluster_id: u64, id: u64, tls: Option<ClientTls>, traffic: Traffic) -> Peers {
         let (connections, answering, lookup) = (Mutex::default(), Mutex::default(), OnceLock::new());
-        let snapshot_transfers = SnapshotTransfers::default();
+        let (snapshot_transfers, moves) = (SnapshotTransfers::default(), Mutex::default());
         Peers {
-            inner: Arc::new(Inner { cluster_id, id, tls, traffic, connections, answering, snapshot_transfers, lookup }),
+            inner: Arc::new(Inner {
+                cluster_id,
+                id,
+                tls,
+                traffic,
+                connections,
+                answering,
+                snapshot_transfers,
+                lookup,
+                moves,
+            }),
         }
     }
 
@@ -96,6 +113,16 @@ impl Peers {
     /// A member's current addresses.
     pub fn current(&self, id: u64) -> Option<Peer> {
         self.inner.lookup.get()?(id)
+    }
+
+    /// Reaches a member at `urls` for as long as the membership has the URLs of `agreed`.
+    pub fn set_moved(&self, id: u64, agreed: &Peer, urls: Vec<String>) {
+        self.inner.moves.lock().insert(id, Move { from: agreed.peer_urls.clone(), to: urls });
+    }
+
+    /// Where a member is reached, if not at the URLs of `agreed`.
+    pub fn moved_urls(&self, id: u64, agreed: &Peer) -> Option<Vec<String>> {
+        self.inner.moves.lock().get(&id).filter(|found| found.from == agreed.peer_urls).map(|found| found.to.clone())
     }
 
     /// Snapshot transfers from this member to others.
@@ -128,19 +155,21 @@ impl Peers {
     /// # Errors
     /// The member has no usable address.
     pub fn client(&self, to: u64, peer: &Peer, kind: ConnectionKind) -> Result<RaftClient<Channel>, String> {
+        let moved = self.moved_urls(to, peer);
+        let urls = moved.as_ref().unwrap_or(&peer.peer_urls);
         let mut connections = self.inner.connections.lock();
         if let Some(known) = connections.get(&(to, kind))
-            && known.urls == peer.peer_urls
+            && known.urls == *urls
         {
             return Ok(known.client.clone());
         }
-        let channel = connect(&peer.peer_urls, self.inner.tls.as_ref(), &self.inner.traffic)
+        let channel = connect(urls, self.inner.tls.as_ref(), &self.inner.traffic)
             .map_err(|error| format!("connect to member {to:x} ({}): {error}", peer.name))?;
         let client = RaftClient::new(channel)
             // The request was carried out, so its response must be accepted at any size.
             .max_decoding_message_size(usize::MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        connections.insert((to, kind), Connection { urls: peer.peer_urls.clone(), client: client.clone() });
+        connections.insert((to, kind), Connection { urls: urls.clone(), client: client.clone() });
         Ok(client)
     }
 }

@@ -26,7 +26,7 @@ use super::{ResponseStream, peer_auth::PeerIdentity, snapshot_receiver::Snapshot
 use crate::{
     consensus::{MESSAGE_BYTES_MAX, RaftNode},
     lease::Lessor,
-    member::membership_requests,
+    member::{Relocation, membership_requests},
     metrics::Traffic,
     state_machine::{self, EtcdError},
 };
@@ -39,11 +39,25 @@ pub struct PeerService {
     pub cluster_id: u64,
     pub(super) snapshot_receiver: Arc<SnapshotReceiver>,
     traffic: Traffic,
+    relocation: Relocation,
 }
 
 impl PeerService {
-    pub fn new(raft_node: RaftNode, lessor: Arc<Lessor>, cluster_id: u64, traffic: Traffic) -> PeerService {
-        PeerService { snapshot_receiver: SnapshotReceiver::of(&raft_node), raft_node, lessor, cluster_id, traffic }
+    pub fn new(
+        raft_node: RaftNode,
+        lessor: Arc<Lessor>,
+        cluster_id: u64,
+        traffic: Traffic,
+        relocation: Relocation,
+    ) -> PeerService {
+        PeerService {
+            snapshot_receiver: SnapshotReceiver::of(&raft_node),
+            raft_node,
+            lessor,
+            cluster_id,
+            traffic,
+            relocation,
+        }
     }
 
     /// Serves until `shutdown`, on the consensus threads.
@@ -96,7 +110,7 @@ impl PeerService {
                 route.to_member
             )));
         }
-        caller.check(route.from_member, || self.raft_node.members(), false)?;
+        caller.check(route.from_member, || self.relocation.members(&self.raft_node), false)?;
         Ok(route.from_member)
     }
 
@@ -106,7 +120,7 @@ impl PeerService {
         let from = self.check(caller, route)?;
         self.raft_node.check_requester(from).await?;
         if self.raft_node.is_leader() {
-            caller.check(from, || self.raft_node.members(), true)?;
+            caller.check(from, || self.relocation.members(&self.raft_node), true)?;
         }
         Ok(())
     }
@@ -243,10 +257,12 @@ impl Raft for PeerService {
 
     async fn members(&self, request: Request<MembersRequest>) -> Result<Response<MembersResponse>, Status> {
         PeerIdentity::of(&request).check_kind()?;
-        if request.into_inner().caught_up {
+        if request.get_ref().caught_up {
             self.raft_node.read_barrier().await?;
         }
-        Ok(Response::new(self.members_response()?))
+        let mut response = Response::new(self.members_response()?);
+        self.relocation.exchange(&self.raft_node, request.metadata(), response.metadata_mut());
+        Ok(response)
     }
 
     async fn reform(&self, request: Request<ReformRequest>) -> Result<Response<MembersResponse>, Status> {

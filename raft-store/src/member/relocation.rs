@@ -1,0 +1,250 @@
+//! Members that change their addresses, even all at once. Off unless [`Member::follow_moves`] runs.
+//!
+//! The membership changes only with a quorum, which members that cannot reach each other lack. So they first find each
+//! other, in memory: a member says where it is when it asks for the members, and the other one calls back. Then each commits
+//! its own new URLs. Ids, votes and logs stay as they are. See docs/design/0026.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use prost::Message;
+use proto::forestay::raft::v1::{Joiner, MembersRequest, Membership, Peer, change_members_request::Change};
+use tokio::time::{Instant, timeout};
+use tonic::{
+    Request,
+    metadata::{MetadataMap, MetadataValue},
+};
+use tracing::{debug, info};
+
+use super::{Member, Peering};
+use crate::consensus::{ConnectionKind, Peers, RaftNode};
+
+/// Metadata of `Members`, in both directions: a `Joiner` with the id and the present URLs of the sender.
+const SENDER: &str = "forestay-sender-bin";
+/// Metadata of its response: a `Membership` with the URLs at which the sender reaches each member.
+const REACHED: &str = "forestay-reached-bin";
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Between two reads that show whether this member is in touch with a leader.
+const READ_INTERVAL: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Each costs one connection in the next search.
+const HINTS_MAX: usize = 16;
+
+/// What the peer service and the search share.
+#[derive(Clone)]
+pub struct Relocation {
+    peers: Peers,
+    own_urls: Vec<String>,
+    /// URLs at which members are said to be; `None` while moves are not followed.
+    hints: Arc<Mutex<Option<BTreeSet<String>>>>,
+}
+
+/// A member that has answered at a URL that it calls its own.
+struct Answer {
+    id: u64,
+    urls: Vec<String>,
+    reached: BTreeMap<u64, Peer>,
+}
+
+impl Relocation {
+    pub(super) fn new(peers: Peers, own_urls: Vec<String>) -> Relocation {
+        Relocation { peers, own_urls, hints: Arc::default() }
+    }
+
+    /// The members, with the URLs at which they are reached.
+    pub(crate) fn members(&self, raft_node: &RaftNode) -> Vec<(u64, Peer, bool)> {
+        let mut members = raft_node.members();
+        for (id, peer, _) in &mut members {
+            if let Some(urls) = self.peers.moved_urls(*id, peer) {
+                peer.peer_urls = urls;
+            }
+        }
+        members
+    }
+
+    /// Notes where the sender of a request says it is, and says the same in the response.
+    pub(crate) fn exchange(&self, raft_node: &RaftNode, request: &MetadataMap, response: &mut MetadataMap) {
+        let Some(sender) = read::<Joiner>(request, SENDER).filter(|_| self.hints.lock().is_some()) else { return };
+        let (members, urls) = (self.members(raft_node), sender.peer.unwrap_or_default().peer_urls);
+        if members.iter().any(|(id, known, _)| *id == sender.member_id && !is_same(&known.peer_urls, &urls)) {
+            self.add_hints(urls);
+        }
+        let peers = members.into_iter().map(|(id, peer, _)| (id, peer)).collect();
+        write(response, SENDER, &self.itself_at(self.own_urls.clone()));
+        write(response, REACHED, &Membership { peers, ..Membership::default() });
+    }
+
+    fn itself_at(&self, peer_urls: Vec<String>) -> Joiner {
+        Joiner { member_id: self.peers.id(), peer: Some(Peer { peer_urls, ..Peer::default() }) }
+    }
+
+    fn add_hints(&self, urls: Vec<String>) {
+        if let Some(hints) = self.hints.lock().as_mut() {
+            let room = HINTS_MAX.saturating_sub(hints.len());
+            hints.extend(urls.into_iter().take(room));
+        }
+    }
+}
+
+impl Member {
+    /// Follows members to new addresses, and commits this one's. `suggested` gives further peer URLs to look at.
+    ///
+    /// Only for members that trust each other fully: whoever has a member's certificate can take the place of one that is down.
+    pub async fn follow_moves(&self, suggested: impl Fn() -> Vec<String>) -> Infallible {
+        let Some(relocation) = &self.inner.relocation else { return std::future::pending().await };
+        let mut read_at = Instant::now() + READ_INTERVAL;
+        loop {
+            let hints = relocation.hints.lock().replace(BTreeSet::new()).unwrap_or_default();
+            let has_moved = self.outdated_peer_urls().is_some();
+            let mut must_search = has_moved || !hints.is_empty();
+            if !must_search && read_at <= Instant::now() {
+                must_search = !matches!(timeout(ANSWER_TIMEOUT, self.raft_node().read_barrier()).await, Ok(Ok(())));
+                read_at = Instant::now() + READ_INTERVAL;
+            }
+            if must_search {
+                let answers = self.search(relocation, hints.into_iter().chain(suggested()).collect()).await;
+                if has_moved && is_reached(self.member_id(), &relocation.own_urls, &answers) {
+                    self.commit_own_urls(relocation).await;
+                }
+            }
+            if !has_moved && self.can_drop_slash(relocation) {
+                self.commit_own_urls(relocation).await;
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// This member's peer URLs in the membership, if it has others now.
+    pub fn outdated_peer_urls(&self) -> Option<Vec<String>> {
+        let own = &self.inner.relocation.as_ref()?.own_urls;
+        let (_, agreed, _) = self.raft_node().members().into_iter().find(|(id, ..)| *id == self.member_id())?;
+        (!is_same(&agreed.peer_urls, own)).then_some(agreed.peer_urls)
+    }
+
+    /// Asks who is at the members' URLs and at `urls`, and from now on reaches each member where it has answered.
+    async fn search(&self, relocation: &Relocation, mut urls: BTreeSet<String>) -> Vec<Answer> {
+        let known = relocation.members(self.raft_node());
+        urls.extend(known.iter().flat_map(|(_, peer, _)| peer.peer_urls.clone()));
+        urls.extend(self.raft_node().members().into_iter().flat_map(|(_, peer, _)| peer.peer_urls));
+        let answers = join_all(urls.iter().map(|url| self.ask_who(relocation, url))).await;
+        let mut answers: Vec<Answer> = answers.into_iter().flatten().collect();
+        answers.retain(|answer| answer.id != self.member_id() && known.iter().any(|(id, ..)| *id == answer.id));
+        for (id, agreed, _) in self.raft_node().members() {
+            let present = relocation.peers.moved_urls(id, &agreed).unwrap_or_else(|| agreed.peer_urls.clone());
+            if id == self.member_id() {
+                // Another member may have this one's old address, and a certificate for it.
+                relocation.peers.set_moved(id, &agreed, relocation.own_urls.clone());
+            } else if let Some(found) = new_urls(id, &present, &answers) {
+                info!(member = agreed.name, before = ?present, now = ?found, "member found at a new address");
+                relocation.peers.set_moved(id, &agreed, found);
+            } else if !answers.iter().any(|answer| answer.id == id) {
+                let told = answers.iter().filter_map(|answer| answer.reached.get(&id)).flat_map(|peer| &peer.peer_urls);
+                relocation.add_hints(told.filter(|url| !urls.contains(*url)).cloned().collect());
+            }
+        }
+        answers
+    }
+
+    async fn ask_who(&self, relocation: &Relocation, url: &str) -> Option<Answer> {
+        // Without TLS anybody could answer.
+        let tls = self.options().peering.as_ref().and_then(Peering::client_tls);
+        let tls = tls.filter(|_| url.starts_with("https://"))?;
+        let peer = Peer { peer_urls: vec![url.to_owned()], ..Peer::default() };
+        let mut client = Peers::new(0, 0, Some(tls)).client(0, &peer, ConnectionKind::Requests).ok()?;
+        let mut request = Request::new(MembersRequest::default());
+        write(request.metadata_mut(), SENDER, &relocation.itself_at(relocation.own_urls.clone()));
+        let response = timeout(ANSWER_TIMEOUT, client.members(request)).await.ok()?.ok()?;
+        if response.get_ref().cluster_id != self.cluster_id() {
+            return None;
+        }
+        let sender: Joiner = read(response.metadata(), SENDER)?;
+        let urls = sender.peer?.peer_urls;
+        if !is_same(&urls, &peer.peer_urls) {
+            relocation.add_hints(urls);
+            return None;
+        }
+        let reached = read::<Membership>(response.metadata(), REACHED)?.peers.into_iter().collect();
+        Some(Answer { id: sender.member_id, urls, reached })
+    }
+
+    /// Whether this member's URLs are marked as taken by another member, which has given them up since.
+    fn can_drop_slash(&self, relocation: &Relocation) -> bool {
+        let members = self.raft_node().members();
+        members.iter().any(|(id, ..)| *id == self.member_id())
+            && members.iter().all(|(_, peer, _)| peer.peer_urls != relocation.own_urls)
+    }
+
+    async fn commit_own_urls(&self, relocation: &Relocation) {
+        let taken: Vec<String> =
+            self.raft_node().members().into_iter().flat_map(|(_, peer, _)| peer.peer_urls).collect();
+        // No two members may have the same URL, so two that swap addresses would wait for each other. With a slash it is
+        // another URL for the same address.
+        let free = |url: &String| if taken.contains(url) { format!("{url}/") } else { url.clone() };
+        let change = Change::Update(relocation.itself_at(relocation.own_urls.iter().map(free).collect()));
+        match timeout(ANSWER_TIMEOUT, self.change_members(change)).await {
+            Ok(Ok(())) => info!(urls = ?relocation.own_urls, "the membership has this member's new address"),
+            outcome => debug!(?outcome, "cannot commit this member's new address yet"),
+        }
+    }
+}
+
+/// Where a member has moved. One that still answers at its `present` URLs has not: the other one is a copy of its disk.
+fn new_urls(id: u64, present: &[String], answers: &[Answer]) -> Option<Vec<String>> {
+    let mut places = answers.iter().filter(|answer| answer.id == id).map(|answer| &answer.urls);
+    let first = places.next()?;
+    (!is_same(first, present) && places.all(|other| other == first)).then(|| first.clone())
+}
+
+/// Whether all members that answer have reached this one at `own`. An address that they cannot reach is never committed.
+fn is_reached(id: u64, own: &[String], answers: &[Answer]) -> bool {
+    let reaches = |answer: &Answer| answer.reached.get(&id).is_some_and(|peer| is_same(&peer.peer_urls, own));
+    !answers.is_empty() && answers.iter().all(reaches)
+}
+
+fn is_same(one: &[String], other: &[String]) -> bool {
+    one.iter().map(|url| url.trim_end_matches('/')).eq(other.iter().map(|url| url.trim_end_matches('/')))
+}
+
+fn read<M: Message + Default>(metadata: &MetadataMap, key: &'static str) -> Option<M> {
+    M::decode(metadata.get_bin(key)?.to_bytes().ok()?).ok()
+}
+
+fn write(metadata: &mut MetadataMap, key: &'static str, message: &impl Message) {
+    metadata.insert_bin(key, MetadataValue::from_bytes(&message.encode_to_vec()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn urls(host: &str) -> Vec<String> {
+        vec![format!("https://{host}:2380")]
+    }
+
+    /// Of a member that reaches member 1 at `first`.
+    fn answer(id: u64, host: &str, first: &str) -> Answer {
+        Answer { id, urls: urls(host), reached: [(1, Peer { peer_urls: urls(first), ..Peer::default() })].into() }
+    }
+
+    #[test]
+    fn a_copy_of_a_running_member_does_not_take_its_place() {
+        assert_eq!(new_urls(2, &urls("b"), &[answer(2, "x", "a"), answer(3, "b", "a")]), Some(urls("x")));
+        assert_eq!(new_urls(2, &urls("b"), &[answer(2, "x", "a"), answer(2, "b", "a")]), None);
+        assert_eq!(new_urls(2, &urls("b"), &[answer(2, "x", "a"), answer(2, "y", "a")]), None);
+        assert_eq!(new_urls(2, &urls("b"), &[answer(3, "x", "a")]), None);
+    }
+
+    #[test]
+    fn an_address_that_a_member_does_not_reach_is_not_committed() {
+        assert!(is_reached(1, &urls("x"), &[answer(2, "b", "x"), answer(3, "c", "x")]));
+        assert!(!is_reached(1, &urls("x"), &[answer(2, "b", "x"), answer(3, "c", "a")]));
+        assert!(!is_reached(1, &urls("x"), &[]));
+    }
+}

@@ -33,6 +33,7 @@ mod sysctl;
 mod testing;
 mod topology;
 
+pub use announce::virtual_address;
 pub use options::{Mode, Options};
 pub use recording::Recording;
 pub use run::{cleanup, run};

@@ -151,6 +151,7 @@ pub async fn cleanup(state_dir: &Path) -> anyhow::Result<()> {
     iptables::remove().await?;
     policy::remove(state_dir).await?;
     announce::remove().await?;
+    announce::virtual_address::release().await?;
     Routes::open()?.remove(|_| false).await?;
     sysctl::restore(state_dir)
 }

@@ -10,6 +10,7 @@ mod election;
 mod filter;
 mod packet;
 mod segment;
+pub mod virtual_address;
 
 pub use announcer::{ANNOUNCED, Announcer, announced};
 pub use filter::{Rules, remove};

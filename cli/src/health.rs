@@ -1,5 +1,6 @@
 //! Cluster health: `observe` queries masters, nodes and backups; `problems` diagnoses them, a pure function.
 
+mod addresses;
 mod backups;
 mod builds;
 mod certificates;
@@ -52,6 +53,7 @@ type Check = fn(&Cluster, Timestamp) -> Vec<Problem>;
 const CHECKS: &[Check] = &[
     // Causes.
     masters::check,
+    addresses::check,
     disks::check_space,
     clocks::check,
     credentials::check,
@@ -101,6 +103,8 @@ pub struct Cluster {
     pub credentials: Option<Validity>,
     /// Whether the API answered with 401 or 403.
     pub is_refused: bool,
+    /// What masters say about their addresses.
+    pub address_problems: Vec<Problem>,
     pub examined: Examination,
 }
 
@@ -131,7 +135,8 @@ impl Cluster {
             }
             Err(_) => cluster.api = Some(format!("no answer within {} s", ANSWER_WITHIN.as_secs())),
         }
-        for (server, answer) in join_all(servers.into_iter().map(|server| status_of(&config, server))).await {
+        for (server, answer, problem) in join_all(servers.into_iter().map(|server| status_of(&config, server))).await {
+            cluster.address_problems.extend(problem);
             match answer {
                 Ok(status) => cluster.add(server, status),
                 // An address may be an alias of a master that answered; `add_others` reports real members by name.
@@ -262,11 +267,13 @@ fn addresses(endpoints: &Endpoints) -> Vec<String> {
     endpoints.subsets.iter().flat_map(of_subset).collect()
 }
 
-async fn status_of(config: &Config, server: String) -> (String, Result<StatusResponse, String>) {
+async fn status_of(config: &Config, server: String) -> (String, Result<StatusResponse, String>, Option<Problem>) {
+    let mut problem = None;
     let asking = async {
         let channel = machines::channel_to(config, &server);
         let mut master = ClusterClient::new(channel.map_err(|error| error.to_string())?);
         let answer = master.status(StatusRequest {}).await;
+        problem = addresses::attached(answer.as_ref().map_or_else(tonic::Status::metadata, tonic::Response::metadata));
         answer.map(tonic::Response::into_inner).or_else(|status| {
             // An old master refuses every request, and attaches its status.
             let attached = StatusResponse::decode(status.details()).ok();
@@ -275,7 +282,7 @@ async fn status_of(config: &Config, server: String) -> (String, Result<StatusRes
     };
     let answer = tokio::time::timeout(ANSWER_WITHIN, asking).await;
     let silence = Err(format!("no answer within {} s", ANSWER_WITHIN.as_secs()));
-    (server, answer.unwrap_or(silence))
+    (server, answer.unwrap_or(silence), problem)
 }
 
 pub fn is_ready(node: &Node) -> bool {
@@ -325,6 +332,10 @@ impl Cluster {
     pub fn problems(&self, now: Timestamp) -> Vec<Problem> {
         if self.has_only_replaced_masters() {
             return self.of_old_masters();
+        }
+        if self.answering().next().is_none() && !self.address_problems.is_empty() {
+            // The masters only have to find each other, and must not be recovered.
+            return addresses::check(self, now);
         }
         let locked_out = credentials::check(self, now);
         if self.api.is_some() && self.answering().next().is_none() && !locked_out.is_empty() {

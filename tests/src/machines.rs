@@ -257,6 +257,17 @@ impl Machine {
         self.run("sh", &["-ec", &words]);
     }
 
+    /// Replaces its IPv4 address by another one of its switch, and announces that, as a DHCP client does.
+    pub fn renumber(&mut self, address: Ipv4Addr) {
+        let switch = address.octets()[2];
+        let words = format!(
+            "ip -4 address flush dev eth0; ip address add {address}/24 dev eth0; ip route add default via 10.88.{switch}.254; \
+             busybox arping -U -c 1 -I eth0 {address} >/dev/null 2>&1 &"
+        );
+        self.run("sh", &["-ec", &words]);
+        self.address = address;
+    }
+
     /// Disconnects the machine from its switch.
     pub fn unplug(&self) {
         ip(&format!("link set {} down", self.port()));

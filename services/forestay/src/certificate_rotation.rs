@@ -1,7 +1,7 @@
 //! Certificate rotation: certificates are renewed well before they expire, when they begin in the future, and when the machine
 //! gets an address they do not contain. No restart is needed: new connections use the new certificates.
 
-use std::{convert::Infallible, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use jiff::Timestamp;
@@ -22,7 +22,12 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// Calls `renew` whenever the certificates that this machine issues to itself and to these nodes need it. `renew` also makes
 /// their copies, such as the kubeconfig, so it is called too when the API server has replaced a revoked one.
-pub async fn keep_issued(settings: &Settings, nodes: &[String], renew: impl Fn() -> Result<()>) -> Infallible {
+pub async fn keep_issued(
+    latest: impl Fn() -> Arc<Settings>,
+    nodes: &[String],
+    renew: impl Fn() -> Result<()>,
+) -> Infallible {
+    let settings = latest();
     let certificates = Certificates::of(&settings.directories());
     let copied = || -> Vec<Option<String>> {
         let holders = [Holder::Admin, Holder::Proxy].into_iter().chain(nodes.iter().cloned().map(Holder::Node));
@@ -31,7 +36,10 @@ pub async fn keep_issued(settings: &Settings, nodes: &[String], renew: impl Fn()
     let mut known = copied();
     loop {
         let changed = async {
-            while !certificates.is_any_due(nodes, Timestamp::now()) && copied() == known {
+            while !certificates.is_any_due(nodes, Timestamp::now())
+                && copied() == known
+                && certificates.additional_names() == latest().addresses.api_names()
+            {
                 tokio::time::sleep(CLOCK_INTERVAL).await;
             }
         };
@@ -93,6 +101,7 @@ mod tests {
             addresses: vec!["127.0.0.1".parse().unwrap()],
             service: "10.96.0.1".parse().unwrap(),
             domain: "cluster.local".into(),
+            additional: Vec::new(),
         };
         let issue = |names: &ServerNames| certificates.issue_all(names, &[], Duration::from_secs(3600)).unwrap();
         let is_due = |names: &ServerNames| {

@@ -18,6 +18,8 @@ use process_runtime::{
 pub(crate) const NODES: &str = "system:nodes";
 /// The group of nodes that run a proxy only. It may renew its certificates, and nothing else.
 const NODES_WITHOUT_KUBELET: &str = "forestay:nodes-without-kubelet";
+/// With the cluster domain. The names after it in the API's certificate come from flags.
+const LAST_BUILT_IN_NAME: &str = "kubernetes.default.svc.";
 const PROXY_USER: &str = "system:kube-proxy";
 /// The holders on a master that are clients of the API, but for nodes.
 const CLIENTS: [Holder; 4] = [Holder::Admin, Holder::Scheduler, Holder::Controllers, Holder::Proxy];
@@ -122,6 +124,8 @@ pub struct ServerNames {
     pub service: IpAddr,
     /// The cluster domain: "cluster.local".
     pub domain: String,
+    /// Further names and addresses of the API alone, from flags.
+    pub additional: Vec<String>,
 }
 
 impl ServerNames {
@@ -135,7 +139,8 @@ impl ServerNames {
         let mut names = self.local();
         names.push(self.service.to_string());
         names.extend(["kubernetes", "kubernetes.default", "kubernetes.default.svc"].map(str::to_owned));
-        names.push(format!("kubernetes.default.svc.{}", self.domain));
+        names.push(format!("{LAST_BUILT_IN_NAME}{}", self.domain));
+        names.extend(self.additional.iter().cloned());
         names
     }
 
@@ -179,6 +184,9 @@ impl Certificates {
             Ca::from_pem(&read("crt")?, &read("key")?).ok()
         };
         let (Some(cluster), Some(store)) = (authority("ca"), authority("store-ca")) else { return false };
+        if self.additional_names() != servers.additional {
+            return false;
+        }
         let servers = ServerNames { addresses: servers.reachable().collect(), ..servers.clone() };
         Holder::all(nodes).all(|holder| {
             let mut subject = holder.subject(&servers);
@@ -192,6 +200,12 @@ impl Certificates {
                     && own.validity().is_ok_and(|validity| !validity.is_due(now))
             })
         })
+    }
+
+    /// The [`ServerNames::additional`] that the API's certificate was issued with.
+    pub(crate) fn additional_names(&self) -> Vec<String> {
+        let names = self.identity(&Holder::ApiServer).ok().and_then(|own| own.certificate().ok()?.names());
+        names.into_iter().flatten().skip_while(|name| !name.starts_with(LAST_BUILT_IN_NAME)).skip(1).collect()
     }
 
     /// Whether a certificate of a master's roles, or of one of these nodes, is missing or due at `now`.

@@ -8,6 +8,7 @@ fn servers() -> ServerNames {
         addresses: vec!["127.0.0.1".parse().unwrap()],
         service: "10.96.0.1".parse().unwrap(),
         domain: "example.org".into(),
+        additional: Vec::new(),
     }
 }
 

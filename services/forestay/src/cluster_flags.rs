@@ -8,11 +8,14 @@ use controllers::AddressRange;
 use process_runtime::tls::write_private;
 use tracing::warn;
 
-use crate::settings::Settings;
+use crate::{
+    address_flags::{alternative_name, unicast_address},
+    settings::Settings,
+};
 
 /// The cluster-wide flags that roles follow through `ProcessContext::current`, as in `"--name"`. A change of any other
 /// restarts the process.
-pub const LIVE_FLAGS: &[&str] = &[];
+pub const LIVE_FLAGS: &[&str] = &["--tls-san", "--virtual-address"];
 
 impl Settings {
     /// The cluster-wide flags.
@@ -33,6 +36,7 @@ impl Settings {
             flags.push(format!("--load-balancer-addresses={}", ranges.join(",")));
         }
         flags.extend(self.remote.wireguard.then(|| "--wireguard=true".to_owned()));
+        flags.extend(self.addresses.to_flags());
         flags.extend(self.authentication.to_flags());
         flags
     }
@@ -64,6 +68,14 @@ impl Settings {
                 "--load-balancer-addresses" => {
                     let ranges: Result<Vec<AddressRange>, _> = value.split_terminator(',').map(str::parse).collect();
                     set(&mut self.load_balancer_addresses, ranges.ok())
+                }
+                "--tls-san" => {
+                    let names: Result<Vec<String>, _> = value.split_terminator(',').map(alternative_name).collect();
+                    set(&mut self.addresses.tls_san, names.ok())
+                }
+                "--virtual-address" => {
+                    let address = (!value.is_empty()).then(|| unicast_address(value)).transpose();
+                    set(&mut self.addresses.virtual_address, address.ok())
                 }
                 // A master of a later version may send flags that this build does not know.
                 _ => {

@@ -49,6 +49,7 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
         "up" => vec![roles(&["master", "node"], "server behind-nat")],
         "master" => vec![
             roles(&["raft-store", "apiserver", "controllers", "scheduler"], "server store store-port"),
+            names("tls-san virtual-address"),
             names("store-peer-port wireguard allow-upgrades upgrade-public-key"),
             names("manifests-dir"),
         ],
@@ -82,12 +83,13 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
         "proxy" => {
             vec![machine, client, network, names("proxy-port proxy-health-port proxy-mode keep-rules network-policies")]
         }
-        "init" => vec![machine, names("api-port service-cidr cluster-domain certificate-seconds hollow-nodes")],
+        "init" => vec![machine, names("api-port service-cidr cluster-domain certificate-seconds hollow-nodes tls-san")],
         "config" => vec![names("data-dir")],
         "settings" => vec![client],
         "token" => vec![client, names("advertise-address")],
         "backup" | "revocations" | "signing-keys" => vec![client],
         "recover" | "restore" => vec![machine, names("store-peer-port")],
+        "reconnect" => vec![names("data-dir api-port")],
         "members" => vec![names("data-dir bind-address advertise-address store-peer-port")],
         "reset" => vec![names("data-dir node-name runtime docker-socket proxy-mode")],
         _ => Vec::new(),

@@ -57,6 +57,15 @@ pub fn hears_both_families() -> bool {
 /// address, else one of the other IP family, else loopback.
 pub fn advertised_address(preferred: Family) -> IpAddr {
     let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    let of_family = |family: Family| {
+        let is_usable = |address: &IpAddr| Family::of(*address) == family && !address.is_loopback();
+        routed_address(family).or_else(|| addresses().into_iter().find(is_usable))
+    };
+    of_family(preferred).or_else(|| of_family(preferred.other())).unwrap_or(loopback)
+}
+
+/// The source address of the default route.
+pub fn routed_address(family: Family) -> Option<IpAddr> {
     // Connecting a datagram socket chooses a source address and sends nothing; the targets are for documentation (RFC 5737
     // and 3849).
     let by_route = |any: IpAddr, target: IpAddr| {
@@ -65,15 +74,10 @@ pub fn advertised_address(preferred: Family) -> IpAddr {
         let address = socket.local_addr().ok()?.ip();
         (!address.is_unspecified() && !address.is_loopback()).then_some(address)
     };
-    let of_family = |family: Family| {
-        let routed = match family {
-            Family::IPv4 => by_route(Ipv4Addr::UNSPECIFIED.into(), [192, 0, 2, 1].into()),
-            Family::IPv6 => by_route(Ipv6Addr::UNSPECIFIED.into(), [0x2001, 0xdb8, 0, 0, 0, 0, 0, 1].into()),
-        };
-        let is_usable = |address: &IpAddr| Family::of(*address) == family && !address.is_loopback();
-        routed.or_else(|| addresses().into_iter().find(is_usable))
-    };
-    of_family(preferred).or_else(|| of_family(preferred.other())).unwrap_or(loopback)
+    match family {
+        Family::IPv4 => by_route(Ipv4Addr::UNSPECIFIED.into(), [192, 0, 2, 1].into()),
+        Family::IPv6 => by_route(Ipv6Addr::UNSPECIFIED.into(), [0x2001, 0xdb8, 0, 0, 0, 0, 0, 1].into()),
+    }
 }
 
 /// "6.1.0-13-amd64"

@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::{
+    addresses::reconnect,
     node::{API_SERVICE, NAMESPACE, addresses_in, merge_masters},
     recovery::revisions,
 };
@@ -97,6 +98,7 @@ impl KnownMasters {
     /// Starts with what the last run has saved.
     pub fn load(directories: Directories, given: Vec<Master>, connect: Connect) -> Self {
         let listed = merge_masters(&given, masters_in(read(&directories.known_masters()).lines()));
+        let listed = merge_masters(&listed, reconnect::saved(&directories.root));
         let trusted = read(&directories.root.join(TRUSTED_MASTERS));
         let revision = trusted.lines().next().and_then(|line| line.parse().ok()).unwrap_or_default();
         let trust = Trust { revision, masters: masters_in(trusted.lines().skip(1)) };
@@ -130,7 +132,7 @@ impl KnownMasters {
                 // Until the watch delivers the endpoints, the saved list applies. An old master's list never does.
                 let listed = endpoints.get(NAMESPACE, API_SERVICE);
                 let listed = listed.filter(|_| !revisions::is_replaced(revision, self.trust.revision));
-                let has_changed = listed.is_some_and(|listed| self.set_listed(addresses_in(&listed)));
+                let has_changed = self.set_listed_and_moved(listed.map(|listed| addresses_in(&listed)));
                 let mut asked: Vec<_> = self.listed.iter().filter(|it| !self.trust.includes(it)).cloned().collect();
                 if has_changed || self.trust.is_contradicted_by(revision) {
                     asked = self.all();
@@ -153,6 +155,21 @@ impl KnownMasters {
 
     fn all(&self) -> Vec<Master> {
         merge_masters(&self.listed, self.unlisted.iter().chain(&self.trust.masters).cloned())
+    }
+
+    /// Adds the masters of `forestay reconnect`, until the cluster lists them. Returns whether the list has changed.
+    fn set_listed_and_moved(&mut self, discovered: Option<Vec<Master>>) -> bool {
+        let moved = reconnect::saved(&self.directories.root);
+        if moved.is_empty() {
+            return discovered.is_some_and(|discovered| self.set_listed(discovered));
+        }
+        let are_listed = discovered.as_ref().is_some_and(|listed| moved.iter().all(|master| listed.contains(master)));
+        let all = merge_masters(discovered.as_ref().unwrap_or(&self.listed), moved);
+        let has_changed = self.set_listed(all);
+        if are_listed {
+            reconnect::forget(&self.directories.root);
+        }
+        has_changed
     }
 
     /// Returns whether the list has changed.

@@ -4,6 +4,8 @@
 //! and [`node`] run on the machines of a larger cluster, and [`local_cluster`] runs several of both on one machine.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod address_flags;
+pub mod addresses;
 mod authentication_flags;
 pub mod backup;
 mod certificate_rotation;

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use forestay::{
+    addresses::reconnect::{self, ReconnectFlags},
     backup,
     command_flags::{
         BackupFlags, MasterFlags, MembersFlags, NodeFlags, RecoverFlags, ResetFlags, RestoreFlags, TokenFlags, UpFlags,
@@ -71,6 +72,8 @@ enum Command {
     Restore(Box<RestoreFlags>),
     /// List the masters, or remove one from the cluster
     Members(Box<MembersFlags>),
+    /// Tell the master or node of this machine, running or stopped, the new addresses of the masters
+    Reconnect(Box<ReconnectFlags>),
     /// Create this machine's certificates, for roles that run as separate processes
     Init(Box<Settings>),
     /// Run the store
@@ -182,6 +185,10 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
         }
         Command::Members(flags) => {
             print!("{}", membership::members(&flags).await?);
+            return Ok(());
+        }
+        Command::Reconnect(flags) => {
+            print!("{}", reconnect::run(&flags)?);
             return Ok(());
         }
         Command::Init(settings) => return up::init(&settings),

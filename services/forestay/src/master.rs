@@ -15,6 +15,7 @@ use tonic::Status;
 use tracing::{info, warn};
 
 use crate::{
+    addresses::{follow::OwnAddress, problems, reconnect},
     command_flags::{JoinFlags, MasterFlags},
     join, local_cluster, membership, node_name,
     recovery::{control::ControlSocket, maintenance, replaced},
@@ -57,9 +58,13 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
         }
         let machine = if supervision.supervised { Machine::SupervisedMaster } else { Machine::Master };
         let saved = Saved::start(&mut settings, machine)?;
+        let own_address = OwnAddress::settle(&mut settings);
         settings.check(&ports(&settings))?;
         if !supervision.supervised {
             settings.report_address();
+        }
+        if has_store(&settings) && !supervision.supervised {
+            join::ignored::on_master(&settings, init, &joining);
         }
         let start_mode = tokio::select! {
             start_mode = start_mode(&mut settings, init, &joining, peer_store) => start_mode?,
@@ -77,6 +82,7 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
         let mut context = ProcessContext::new(settings);
         context.saved_settings = Some(saved.into());
         context.is_supervised = supervision.supervised;
+        let _following = (!supervision.supervised).then(|| own_address.follow(context.current.subscribe(), None));
         if let Some(successor) = replaced::recorded(&context.settings) {
             replaced::serve(&context, successor, &shutdown).await?;
             if !shutdown.is_triggered() {
@@ -124,15 +130,20 @@ async fn run(context: &ProcessContext, store: &Member, control: &ControlSocket, 
         node_name::remember(settings)?;
     }
     let (peering, known_stores) = (membership::peering(settings)?, settings.directories().known_stores());
+    let serving = async {
+        problems::until_reconnected(context, store, shutdown).await?;
+        up::run_roles(context, ROLES.to_vec(), READY_TIMEOUT, shutdown).await
+    };
     // Before the API serves anybody.
     let successor = match replaced::find_successor(store, &peering).await {
         Some(successor) => successor,
         None => tokio::select! {
             successor = replaced::until_replaced(store, &peering) => successor,
             () = control.serve_until_restart(context) => return Ok(Ending::StartAgain),
-            ended = up::run_roles(context, ROLES.to_vec(), READY_TIMEOUT, shutdown) => return ended.map(|()| Ending::Exit),
+            ended = serving => return ended.map(|()| Ending::Exit),
             failure = store.stopped() => return Err(store_failed(failure)),
-            never = membership::follow_peers(store, &peering, &known_stores) => match never {},
+            never = membership::follow_peers(store, &known_stores) => match never {},
+            never = store.follow_moves(|| reconnect::peer_urls(settings, store)) => match never {},
             () = store.until_removed() => {
                 warn!(
                     master = settings.node_name(),

@@ -8,7 +8,6 @@ use process_runtime::{
     ports_and_paths,
     tls::{Identity, write_private},
 };
-use proto::etcdserverpb::RangeRequest;
 use raft_store::{Member, PeerTls, Peering, StoredMember, membership_requests};
 use tonic::Code;
 use tracing::{info, warn};
@@ -21,7 +20,7 @@ use crate::{
     settings::Settings,
 };
 
-/// How often to update the saved peer addresses, and to check whether peers know this master's address.
+/// How often to update the saved peer addresses.
 const PEER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How the store connects to its peers: mutual TLS with certificates of the store CA.
@@ -34,14 +33,13 @@ pub fn peering(settings: &Settings) -> Result<Peering> {
     })
 }
 
-/// Saves the peers' addresses, for `forestay reset`, which runs while the store is stopped. Warns if the peers have
-/// an outdated address of this master.
-pub async fn follow_peers(store: &Member, peering: &Peering, known_stores: &Path) -> Infallible {
-    let own = store.options().advertise_peer_urls.clone();
-    let (mut written, mut reported) = (String::new(), None);
+/// Saves the peers' addresses, for `forestay reset`, which runs while the store is stopped.
+pub async fn follow_peers(store: &Member, known_stores: &Path) -> Infallible {
+    let mut written = String::new();
     loop {
         let members = store.members().unwrap_or_default();
-        let others = members.iter().flat_map(|member| &member.peer_ur_ls).filter(|url| !own.contains(url));
+        let others =
+            members.iter().filter(|member| member.id != store.member_id()).flat_map(|member| &member.peer_ur_ls);
         let others = others.fold(format!("{}\n", store.options().name), |text, url| text + url + "\n");
         if others != written {
             if let Err(error) = write_private(known_stores, &others) {
@@ -50,35 +48,7 @@ pub async fn follow_peers(store: &Member, peering: &Peering, known_stores: &Path
             written = others;
         }
         tokio::time::sleep(PEER_CHECK_INTERVAL).await;
-        let read = RangeRequest { key: b"\0".to_vec().into(), ..RangeRequest::default() };
-        if store.range(read).await.is_ok() {
-            continue;
-        }
-        let known = outdated_peer_urls(store, peering, &own).await;
-        if let Some(known) = known.as_ref().filter(|_| known != reported) {
-            warn!(
-                known,
-                now = own.join(", "),
-                "the other masters have an old address of this one: restore that address; or run `forestay members --remove` on another master, `forestay reset` here, and join again"
-            );
-        }
-        // No answer changes nothing.
-        reported = known.or(reported);
     }
-}
-
-/// The addresses at which the leader expects this master, if they differ from its own.
-async fn outdated_peer_urls(store: &Member, peering: &Peering, own: &[String]) -> Option<String> {
-    let members = store.members().unwrap_or_default();
-    for url in members.into_iter().flat_map(|member| member.peer_ur_ls).filter(|url| !own.contains(url)) {
-        let Ok(members) = membership_requests::list(&url, peering).await else { continue };
-        // Followers may lag behind: only the leader's list counts.
-        if members.iter().any(|member| member.leads && member.peer_urls.contains(&url)) {
-            let this = members.into_iter().find(|member| member.id == store.member_id());
-            return this.filter(|this| this.peer_urls != own).map(|this| this.peer_urls.join(", "));
-        }
-    }
-    None
 }
 
 /// What becomes of the cluster's data if a stopped master's copy is deleted.

@@ -21,6 +21,7 @@ use tokio::net::TcpListener;
 use tracing::{info, warn};
 
 use crate::{
+    addresses::{follow::OwnAddress, reconnect},
     certificates::Holder,
     command_flags::{JoinFlags, NodeFlags},
     join,
@@ -83,6 +84,8 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
         }
         let machine = if supervision.supervised { Machine::SupervisedNode } else { Machine::Node };
         let saved = Saved::start(&mut settings, machine)?;
+        let own_address = OwnAddress::settle(&mut settings);
+        reconnect::follow_master_beside(&settings);
         settings.check(&ports(&settings))?;
         if !supervision.supervised {
             settings.report_address();
@@ -126,6 +129,8 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
         if !supervision.supervised {
             node_name::remember(&context.settings)?;
         }
+        let kubelet = roles.contains(&Role::Kubelet).then(|| context.client(&Role::Kubelet)).transpose()?;
+        let _following = (!supervision.supervised).then(|| own_address.follow(context.current.subscribe(), kubelet));
         masters.check().await;
         let stop = shutdown.child();
         let tasks = Tasks::of(&stop);

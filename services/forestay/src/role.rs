@@ -152,6 +152,11 @@ impl ProcessContext {
         }
     }
 
+    /// The settings as they are now.
+    pub fn latest(&self) -> Arc<Settings> {
+        self.current.borrow().clone()
+    }
+
     pub fn certificates(&self) -> Certificates {
         Certificates::of(&self.settings.directories())
     }

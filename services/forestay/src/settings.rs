@@ -19,8 +19,9 @@ use process_runtime::ports_and_paths::{self, Directories, Port};
 use tracing::{info, warn};
 
 use crate::{
-    authentication_flags::AuthenticationFlags, certificates::ServerNames, host, kubelet_flags::KubeletFlags, node_name,
-    remote_node_flags::RemoteNodeFlags, request_flags::RequestFlags, upgrade_flags::UpgradeFlags,
+    address_flags::AddressFlags, authentication_flags::AuthenticationFlags, certificates::ServerNames, host,
+    kubelet_flags::KubeletFlags, node_name, remote_node_flags::RemoteNodeFlags, request_flags::RequestFlags,
+    upgrade_flags::UpgradeFlags,
 };
 
 #[derive(Clone, Debug, Args)]
@@ -42,6 +43,13 @@ pub struct Settings {
     /// --bind-address, or the source address of the default route; that of the second family is looked up on its interface]
     #[arg(long, value_name = "ADDRESS[,ADDRESS]")]
     pub advertise_address: Option<NodeAddresses>,
+
+    /// What a process without that flag has found at its start.
+    #[arg(skip)]
+    pub detected_address: Option<IpAddr>,
+
+    #[command(flatten)]
+    pub addresses: AddressFlags,
 
     /// URL of the API server, if it is another process; repeat for several
     #[arg(long = "server", value_name = "URL")]
@@ -276,7 +284,7 @@ impl Settings {
         let mut addresses = self.advertise_address.clone().map(|given| given.0).unwrap_or_default();
         if addresses.is_empty() {
             let bound = (!self.bind_address.is_unspecified()).then_some(self.bind_address);
-            addresses.push(bound.unwrap_or_else(|| host::advertised_address(default)));
+            addresses.push(bound.or(self.detected_address).unwrap_or_else(|| host::advertised_address(default)));
         }
         addresses.sort_by_key(|address| Family::of(*address) != default);
         addresses
@@ -356,7 +364,13 @@ impl Settings {
         }
         let services = self.service_cidr.first();
         let service = nth_address(services, 1).unwrap_or(services.network());
-        ServerNames { host: self.node_name(), addresses, service, domain: self.cluster_domain.clone() }
+        ServerNames {
+            host: self.node_name(),
+            addresses,
+            service,
+            domain: self.cluster_domain.clone(),
+            additional: self.addresses.api_names(),
+        }
     }
 
     /// Checks the configuration before anything starts: ports that collide or are in use, and invalid address ranges.
@@ -413,6 +427,20 @@ impl Settings {
         for family in Family::ALL.into_iter().filter(|family| services.of(*family).is_none()) {
             if self.load_balancer_addresses.iter().any(|range| range.family() == family) {
                 warn!("no Service gets the {family} addresses of --load-balancer-addresses: --service-cidr has none");
+            }
+        }
+        if let Some(address) = self.addresses.virtual_address {
+            let owners = [
+                ("--service-cidr", services.contains(address)),
+                ("--pod-cidr", pods.contains(address)),
+                ("--load-balancer-addresses", self.load_balancer_addresses.iter().any(|range| range.contains(address))),
+                ("this machine", self.advertise_addresses().contains(&address)),
+            ];
+            for (owner, has_it) in owners {
+                ensure!(
+                    !has_it,
+                    "--virtual-address {address} belongs to {owner}: choose a free address of the masters' network"
+                );
             }
         }
         let problems = objects::validate::dns_subdomain(&self.cluster_domain);

@@ -22,6 +22,7 @@ use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
 use crate::{
+    addresses::{follow::OwnAddress, virtual_address},
     certificate_rotation,
     certificates::{Certificates, Holder},
     hollow::HollowThreads,
@@ -66,8 +67,8 @@ async fn renew_certificates(context: &ProcessContext) -> Infallible {
         // The parent process renews them.
         return std::future::pending().await;
     }
-    let renew = || make_certificates(&context.settings).and_then(|()| write_kubeconfig(context));
-    certificate_rotation::keep_issued(&context.settings, &[context.settings.node_name()], renew).await
+    let renew = || make_certificates(&context.latest()).and_then(|()| write_kubeconfig(context));
+    certificate_rotation::keep_issued(|| context.latest(), &[context.settings.node_name()], renew).await
 }
 
 /// Runs a one-node cluster until `shutdown`.
@@ -79,6 +80,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         node_name::settle(&mut settings)?;
         let _lock = reset::lock_to_run(&settings)?;
         let saved = Saved::start(&mut settings, Machine::Up)?;
+        let own_address = OwnAddress::settle(&mut settings);
         let roles = roles(&settings);
         let ports: Vec<_> = roles.iter().flat_map(|role| role.ports(&settings)).collect();
         settings.check(&ports)?;
@@ -88,6 +90,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         node_name::remember(&settings)?;
         settings.save_cluster_flags()?;
         let mut context = ProcessContext::new(settings);
+        let _following = own_address.follow(context.current.subscribe(), None);
         context.saved_settings = Some(saved.into());
         let store = context.open_store().await?;
         let members = store.members()?;
@@ -193,7 +196,13 @@ async fn run_others(
         sd_notify::ready();
     }
 
-    run_until_first_exit(context, roles, shutdown).await
+    let stop = shutdown.child();
+    let running = async {
+        let ended = run_until_first_exit(context, roles, shutdown).await;
+        stop.trigger();
+        ended
+    };
+    tokio::join!(running, virtual_address::hold(context, &stop)).0
 }
 
 /// Runs roles until `shutdown`. When one exits, all others are stopped too.

@@ -36,4 +36,5 @@ mod topology;
 pub use announce::virtual_address;
 pub use options::{Mode, Options};
 pub use recording::Recording;
+pub use route::AddressChanges;
 pub use run::{cleanup, run};

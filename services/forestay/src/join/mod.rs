@@ -1,5 +1,6 @@
 //! Joining a cluster: a new machine needs only a master's address and a token (docs/design/0006).
 
+pub(crate) mod ignored;
 mod renewal;
 mod request;
 mod service;

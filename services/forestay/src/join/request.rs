@@ -42,6 +42,8 @@ pub async fn as_node(settings: &mut Settings, flags: &JoinFlags) -> Result<()> {
         save_terms(settings, &terms)?;
         keys.save(&certificates, &settings.node_name(), [answer.kubelet_certificate, answer.proxy_certificate])?;
         info!(node = settings.node_name(), masters = ?terms.masters, "joined the cluster");
+    } else if certificates.identity(&holder).is_ok() {
+        super::ignored::on_node(flags);
     }
     settings.load_cluster_flags()
 }

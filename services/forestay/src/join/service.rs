@@ -36,6 +36,7 @@ use super::{
     token_hmac::HmacKey,
 };
 use crate::{
+    addresses::problems,
     certificates::{Holder, node_subjects},
     node,
     revocations::grpc_status,
@@ -133,6 +134,20 @@ impl ClusterService {
                 .collect(),
             flags: self.context.current.borrow().cluster_flags(),
         })
+    }
+
+    /// With a certificate for an address of the API a node could pose as the API. That it connects from there proves
+    /// nothing, except for a node on a master's own machine.
+    fn check_is_not_of_api(&self, address: IpAddr, source: IpAddr) -> Result<(), Status> {
+        let (settings, text) = (self.context.latest(), address.to_string());
+        let masters = process_runtime::tls::endpoints(&self.store_peer_urls()?).unwrap_or_default();
+        let is_of_master = address == settings.advertise_address() || masters.iter().any(|(host, _)| *host == text);
+        if !settings.addresses.api_names().contains(&text) || (is_of_master && address == source) {
+            return Ok(());
+        }
+        Err(Status::permission_denied(format!(
+            "{address} is an address of the API (--tls-san, --virtual-address), and no node gets a certificate for it: pass another one with --advertise-address"
+        )))
     }
 
     /// Checks that no other node, no master and no Service has `address`, which is not the one that the node connects from.
@@ -265,6 +280,9 @@ impl Cluster for ClusterService {
             }
         };
         let source = info.address.ip().to_canonical();
+        if !behind_nat {
+            self.check_is_not_of_api(address, source)?;
+        }
         if !behind_nat && !is_own_address(address, source, renewed)? {
             self.check_address(&client, &name, address, source).await?;
         }
@@ -307,7 +325,12 @@ impl Cluster for ClusterService {
 
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         require_administrator(&request)?;
-        Ok(Response::new(status::master_status(&self.context).await?))
+        let (status, problem) = tokio::join!(status::master_status(&self.context), problems::of_master(&self.context));
+        let mut response = Response::new(status?);
+        if let Some(problem) = problem {
+            problem.attach_to(response.metadata_mut());
+        }
+        Ok(response)
     }
 
     async fn signing_keys(

@@ -6,15 +6,17 @@
 mod plan;
 mod supervisor;
 
-use std::{convert::Infallible, fs, time::Duration};
+use std::{convert::Infallible, fs, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use process_runtime::{sd_notify, shutdown::Shutdown, tls::write_private};
+use tokio::sync::watch;
 use tracing::info;
 
 pub use self::supervisor::stop_when_parent_exits;
 use self::{plan::Plan, supervisor::Supervisor};
 use crate::{
+    addresses::follow::OwnAddress,
     certificate_rotation,
     certificates::{Certificates, Holder},
     command_flags::UpFlags,
@@ -22,6 +24,7 @@ use crate::{
     kubeconfig, node_name, reset,
     role::ProcessContext,
     settings::Settings,
+    shared_settings::{Machine, Saved},
     up,
 };
 
@@ -35,12 +38,15 @@ const READY_TIMEOUT: Duration = Duration::from_secs(120);
 pub async fn up(flags: UpFlags, shutdown: Shutdown) -> Result<()> {
     let UpFlags { mut settings, masters, nodes } = flags;
     node_name::settle(&mut settings)?;
+    let own_address = OwnAddress::settle(&mut settings);
     settings.report_address();
+    let (_, unresolved) = watch::channel(Arc::new(settings.clone()));
     let settings = settings.with_resolved_identity();
     let plan = Plan::new(&settings, masters, nodes.unwrap_or(1))?;
     let _lock = reset::lock_to_run(&settings)?;
     settings.check(&plan.ports())?;
-    make_certificates(&settings, &plan)?;
+    make_certificates(&latest(&settings), &plan)?;
+    let _following = own_address.follow(unresolved, None);
     node_name::remember(&settings)?;
 
     let mut supervisor = Supervisor::new()?;
@@ -60,7 +66,7 @@ async fn run(settings: &Settings, plan: &Plan, supervisor: &mut Supervisor, shut
         ready = tokio::time::timeout(READY_TIMEOUT, answering(settings, plan)) => ready.context("no master became ready")??,
     }
     // The first master may have replaced revoked certificates, of which the nodes have copies.
-    make_certificates(settings, plan)?;
+    make_certificates(&latest(settings), plan)?;
     write_kubeconfig(settings, plan)?;
     info!(masters = ?plan.servers(), kubeconfig = %settings.directories().admin_kubeconfig().display(), "the API answers");
     for process in plan.of_kind(MachineKind::Node) {
@@ -75,8 +81,16 @@ async fn run(settings: &Settings, plan: &Plan, supervisor: &mut Supervisor, shut
 }
 
 async fn renew_certificates(settings: &Settings, plan: &Plan) -> Infallible {
-    let renew = || make_certificates(settings, plan).and_then(|()| write_kubeconfig(settings, plan));
-    certificate_rotation::keep_issued(settings, &plan.node_names(), renew).await
+    let renew = || make_certificates(&latest(settings), plan).and_then(|()| write_kubeconfig(settings, plan));
+    certificate_rotation::keep_issued(|| latest(settings), &plan.node_names(), renew).await
+}
+
+/// With the changes that the first master, which shares this directory, has taken from the cluster.
+fn latest(settings: &Settings) -> Arc<Settings> {
+    let mut settings = settings.clone();
+    // That master reports a file that cannot be read.
+    let _ = Saved::preview(&mut settings, Machine::SupervisedMaster);
+    Arc::new(settings)
 }
 
 /// Waits until one master is ready.

@@ -127,7 +127,7 @@ async fn answer(mut stream: UnixStream, context: &ProcessContext) -> Result<Stri
     Ok(request)
 }
 
-async fn has_quorum(store: &Member) -> bool {
+pub(crate) async fn has_quorum(store: &Member) -> bool {
     let read = RangeRequest { key: b"\0".to_vec().into(), ..RangeRequest::default() };
     timeout(QUORUM_TIMEOUT, store.range(read)).await.is_ok_and(|read| read.is_ok())
 }

@@ -151,13 +151,14 @@ pub async fn serve(context: &ProcessContext, successor: Successor, shutdown: &Sh
     error!("{text}");
     let replaced_by = OtherMaster { name: successor.name.clone(), url: successor.peer_url.clone(), serves: true };
     let status = StatusResponse { name: settings.node_name(), replaced_by: Some(replaced_by), ..Default::default() };
+    let status = Status::with_details(Code::Unavailable, text, status.encode_to_vec().into());
     let cluster_id = StoredMember::read(&settings.directories().store())?.cluster_id;
     let (peering, control) = (membership::peering(settings)?, ControlSocket::bind(&settings.data_dir));
     // Otherwise `systemctl start` would wait for ever.
     sd_notify::ready();
     tokio::select! {
         ended = raft_store::serve_as_replaced(&peering, cluster_id, successor, shutdown.clone()) => ended,
-        ended = refuse_requests(context, text, &status, shutdown) => ended,
+        ended = refuse_requests(context, status, shutdown) => ended,
         () = control.serve_until_restart(context) => Ok(()),
         () = shutdown.triggered() => Ok(()),
     }
@@ -165,12 +166,7 @@ pub async fn serve(context: &ProcessContext, successor: Successor, shutdown: &Sh
 
 /// Tells administrators on the API port why there is no API. Other connections are closed, which makes nodes of any
 /// version try the next master.
-async fn refuse_requests(
-    context: &ProcessContext,
-    text: String,
-    status: &StatusResponse,
-    shutdown: &Shutdown,
-) -> Result<()> {
+pub(crate) async fn refuse_requests(context: &ProcessContext, status: Status, shutdown: &Shutdown) -> Result<()> {
     let (certificates, address) = (context.certificates(), context.settings.listen(context.settings.ports.api_port));
     let (identity, authority) = (certificates.identity(&Holder::ApiServer)?, certificates.cluster_ca()?);
     let tls = tls::server_config(&identity, &authority, ClientAuth::Optional, &["h2"])?;
@@ -179,7 +175,6 @@ async fn refuse_requests(
         let peer = accepted.as_ref().ok().and_then(|connection| connection.info().peer.as_ref());
         ready(peer.is_some_and(|peer| peer.organizations.iter().any(|group| group == SYSTEM_MASTERS)))
     });
-    let status = Status::with_details(Code::Unavailable, text, status.encode_to_vec().into());
     let router = Router::new().fallback(move |headers: HeaderMap| ready(refusal(&status, &headers)));
     let mut server = Server::builder().max_connection_age(CONNECTION_AGE_MAX);
     Ok(server.add_routes(Routes::from(router)).serve_with_incoming(administrators).await?)

@@ -76,3 +76,5 @@ pub const WIREGUARD_KEY: &str = "forestay.dev/wireguard-public-key";
 pub const MEASURED_USE: &str = "forestay.dev/measured-use";
 /// On a leader's Lease: `VERSION@SECONDS` of its last renewal. Leaders before version 0.3 leave it as it is.
 pub const RENEWED_BY: &str = "forestay.dev/renewed-by";
+/// On a Node: the address that it advertises, while its machine no longer has it.
+pub const LOST_ADDRESS: &str = "forestay.dev/lost-address";

@@ -331,6 +331,19 @@ impl PeerCertificate {
         Some(certificate.serial.to_str_radix(16).to_uppercase())
     }
 
+    /// Its DNS names and IP addresses, in their order; `None` if it has no such extension.
+    pub fn names(&self) -> Option<Vec<String>> {
+        let (_, certificate) = x509_parser::parse_x509_certificate(&self.0).ok()?;
+        let listed = certificate.subject_alternative_name().ok()??;
+        let names =
+            listed.value.general_names.iter().filter_map(|name| match request::alternative_name(name).ok()?? {
+                AlternativeName::Dns(name) => Some(name),
+                AlternativeName::Ip(address) => Some(address.to_string()),
+                AlternativeName::Email(_) | AlternativeName::Uri(_) => None,
+            });
+        Some(names.collect())
+    }
+
     /// Whether it is valid for `host`, a DNS name or an IP address.
     pub fn is_valid_for(&self, host: &str) -> bool {
         let (Ok(certificate), Ok(name)) = (ParsedCertificate::try_from(&*self.0), ServerName::try_from(host)) else {

@@ -1,0 +1,33 @@
+//! Machines whose addresses have changed, and the virtual address of the API.
+
+use std::net::IpAddr;
+
+use jiff::Timestamp;
+use objects::annotation::LOST_ADDRESS;
+use process_runtime::grpc::ADDRESS_PROBLEM;
+use proto::Kind as _;
+use tonic::metadata::MetadataMap;
+
+use super::{Cluster, Problem, error};
+
+pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
+    let of_nodes = cluster.nodes.iter().filter_map(|node| {
+        let address: IpAddr = node.meta().annotations.get(LOST_ADDRESS)?.parse().ok()?;
+        Some(error(
+            format!("node {} no longer has its address {address}", node.meta().name),
+            "give the machine that address back, or change or remove its --advertise-address and --bind-address and restart it",
+        ))
+    });
+    let mut of_masters = cluster.address_problems.clone();
+    // A master may have been asked at several addresses.
+    of_masters.sort_by(|one, other| one.what.cmp(&other.what));
+    of_masters.dedup();
+    of_masters.into_iter().chain(of_nodes).collect()
+}
+
+/// What a master has attached to its status, or to its refusal.
+pub fn attached(metadata: &MetadataMap) -> Option<Problem> {
+    let bytes = metadata.get_bin(ADDRESS_PROBLEM)?.to_bytes().ok()?;
+    let (what, remedy) = std::str::from_utf8(&bytes).ok()?.split_once('\n')?;
+    Some(error(what, remedy))
+}

@@ -1,0 +1,73 @@
+//! Flags for further names and addresses of the API. All machines share them, and they change while running.
+
+use std::net::IpAddr;
+
+use clap::Args;
+
+#[derive(Clone, Debug, Args)]
+pub struct AddressFlags {
+    /// Further DNS names and IP addresses for the API's certificate, separated by commas: those of a load balancer or
+    /// of NAT in front of the masters
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = alternative_name)]
+    pub tls_san: Vec<String>,
+
+    /// A free address of the masters' network segment, at which one running master serves the API. Masters need nft,
+    /// CAP_NET_RAW and CAP_NET_ADMIN for it
+    #[arg(long, value_name = "ADDRESS", value_parser = unicast_address)]
+    pub virtual_address: Option<IpAddr>,
+}
+
+impl AddressFlags {
+    pub fn to_flags(&self) -> Vec<String> {
+        let names = (!self.tls_san.is_empty()).then(|| format!("--tls-san={}", self.tls_san.join(",")));
+        names.into_iter().chain(self.virtual_address.map(|address| format!("--virtual-address={address}"))).collect()
+    }
+
+    /// What these flags add to the API's certificate.
+    pub fn api_names(&self) -> Vec<String> {
+        let mut names = self.tls_san.clone();
+        names.extend(self.virtual_address.map(|address| address.to_string()));
+        names.sort();
+        names.dedup();
+        names
+    }
+}
+
+/// An IP address or a DNS name, spelled as a certificate has it.
+pub(crate) fn alternative_name(text: &str) -> Result<String, String> {
+    if let Ok(address) = text.parse::<IpAddr>() {
+        return Ok(address.to_canonical().to_string());
+    }
+    let name = text.trim_end_matches('.').to_ascii_lowercase();
+    let domain = name.strip_prefix("*.").unwrap_or(&name);
+    let is_mistyped_address = domain.rsplit('.').next().is_some_and(|last| last.bytes().all(|c| c.is_ascii_digit()));
+    if is_mistyped_address || !objects::validate::dns_subdomain(domain).is_empty() {
+        return Err(format!(
+            "{text:?} is no DNS name or IP address: write k8s.example.com or 203.0.113.7, without a port"
+        ));
+    }
+    Ok(name)
+}
+
+pub(crate) fn unicast_address(text: &str) -> Result<IpAddr, String> {
+    let address = text.parse::<IpAddr>().ok().map(|address| address.to_canonical());
+    address
+        .filter(|address| !(address.is_unspecified() || address.is_loopback() || address.is_multicast()))
+        .ok_or_else(|| format!("{text:?} is no address of a network segment, such as 192.168.1.10"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_spelled_as_in_a_certificate_or_refused() {
+        for (given, read) in [("K8s.Example.", "k8s.example"), ("*.a.example", "*.a.example"), ("FD00:0::1", "fd00::1")]
+        {
+            assert_eq!(alternative_name(given).unwrap(), read);
+        }
+        for bad in ["", "*", "a b", "https://a", "a:6443", "10.0.0.256", "10.0.0.0/8", "ä.example"] {
+            assert!(alternative_name(bad).is_err(), "{bad}");
+        }
+    }
+}

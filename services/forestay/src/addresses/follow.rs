@@ -1,0 +1,146 @@
+//! A process has one address from its start to its end, and restarts in place when the machine's has changed.
+
+use std::{
+    fs,
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+    time::Duration,
+};
+
+use api_client::Client;
+use objects::annotation::LOST_ADDRESS;
+use process_runtime::tls::write_private;
+use proto::{Kind as _, k8s::core::v1::Node};
+use proxy::AddressChanges;
+use tokio::{sync::watch, task::JoinSet, time::timeout};
+use tracing::{debug, info, warn};
+
+use super::{
+    detect::{Address, Network, is_shared},
+    problems,
+};
+use crate::{restart, settings::Settings};
+
+/// File with the last advertised address that an interface had. It tells a lost address from one of NAT.
+const ADDRESS: &str = "address";
+/// How often to look while the address is lost or about to change: a new route causes no event.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often to look otherwise, in case an event was missed.
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+/// A new address must be there at so many looks in a row.
+const STEADY_LOOKS: usize = 4;
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Where the address of this process comes from.
+pub enum OwnAddress {
+    Flag,
+    /// `None` on a machine without a network.
+    Detected(Option<Address>),
+}
+
+impl OwnAddress {
+    /// Decides the address of this process.
+    pub fn settle(settings: &mut Settings) -> Self {
+        if pinning_flag(settings).is_some() {
+            return Self::Flag;
+        }
+        let best = Network::read().and_then(|network| network.best(settings).cloned());
+        let any = Some(settings.advertise_address()).filter(|ip| !is_shared(settings, *ip));
+        settings.detected_address = best.as_ref().map(|best| best.ip).or(any).or(Some(Ipv4Addr::LOCALHOST.into()));
+        Self::Detected(best)
+    }
+
+    /// Watches the machine's addresses until the result is dropped. With a kubelet's client, a loss is noted on its Node.
+    pub fn follow(self, current: watch::Receiver<Arc<Settings>>, kubelet: Option<Client>) -> JoinSet<()> {
+        let (mut tasks, lost) = (JoinSet::new(), watch::Sender::new(None));
+        if let Some(client) = kubelet {
+            tasks.spawn(annotate(client, current.borrow().node_name(), lost.subscribe()));
+        }
+        tasks.spawn(self.watch(current, lost));
+        tasks
+    }
+
+    async fn watch(self, current: watch::Receiver<Arc<Settings>>, lost: watch::Sender<Option<IpAddr>>) {
+        let (mut changes, mut candidate, mut looks) = (AddressChanges::open().ok(), None, 0);
+        loop {
+            let settings = current.borrow().clone();
+            let own = settings.advertise_address();
+            if let Some(network) = Network::read() {
+                record(&settings, &network);
+                let now_lost = is_lost(&settings, &network).then_some(own);
+                if lost.send_if_modified(|was| std::mem::replace(was, now_lost) != now_lost) {
+                    match now_lost {
+                        Some(_) => warn!("{}", problems::lost(&settings)),
+                        None => info!(address = %own, "this machine has its address again"),
+                    }
+                }
+                let next = match &self {
+                    Self::Flag => None,
+                    Self::Detected(best) => network.successor(&settings, best.as_ref()).filter(|next| *next != own),
+                };
+                (looks, candidate) = (if next == candidate { looks + 1 } else { 1 }, next);
+                if let Some(next) = next.filter(|_| looks >= STEADY_LOOKS) {
+                    return restart::request(&format!("this machine's address has changed from {own} to {next}"));
+                }
+            }
+            let is_settled = candidate.is_none() && lost.borrow().is_none();
+            match changes.as_mut().filter(|_| is_settled) {
+                Some(changes) => _ = timeout(IDLE_INTERVAL, changes.changed()).await,
+                None => tokio::time::sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+}
+
+/// The flag that fixes this machine's address.
+pub fn pinning_flag(settings: &Settings) -> Option<&'static str> {
+    let bound = (!settings.bind_address.is_unspecified()).then_some("--bind-address");
+    settings.advertise_address.as_ref().map(|_| "--advertise-address").or(bound)
+}
+
+/// Whether the machine had the address that it advertises, and has it no longer.
+pub fn is_lost(settings: &Settings, network: &Network) -> bool {
+    let own = settings.advertise_address();
+    !network.has(own) && (pinning_flag(settings).is_none() || recorded(settings) == Some(own))
+}
+
+pub fn recorded(settings: &Settings) -> Option<IpAddr> {
+    fs::read_to_string(settings.data_dir.join(ADDRESS)).ok()?.trim().parse().ok()
+}
+
+fn record(settings: &Settings, network: &Network) {
+    let own = settings.advertise_address();
+    if !own.is_loopback()
+        && network.has(own)
+        && recorded(settings) != Some(own)
+        && let Err(error) = write_private(&settings.data_dir.join(ADDRESS), &format!("{own}\n"))
+    {
+        warn!(%error, "cannot save this machine's address");
+    }
+}
+
+/// Keeps the annotation for `stay doctor`, which cannot ask a kubelet that has lost its address.
+async fn annotate(client: Client, name: String, mut lost: watch::Receiver<Option<IpAddr>>) {
+    loop {
+        let wanted = lost.borrow_and_update().map(|address| address.to_string());
+        let write = async {
+            let mut node = match client.get::<Node>("", &name).await {
+                Err(api_client::Error::NotFound(_)) if wanted.is_none() => return Ok(()),
+                node => node?,
+            };
+            let annotations = &mut node.meta_mut().annotations;
+            if annotations.remove(LOST_ADDRESS) == wanted {
+                return Ok(());
+            }
+            annotations.extend(wanted.clone().map(|address| (LOST_ADDRESS.to_owned(), address)));
+            client.update(&node).await.map(drop)
+        };
+        let outcome = timeout(REPORT_TIMEOUT, write).await;
+        if !matches!(outcome, Ok(Ok(()))) {
+            debug!(?outcome, "cannot note on the Node whether it has its address");
+            tokio::time::sleep(REPORT_TIMEOUT).await;
+        } else if lost.changed().await.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! Addresses that change: this machine's own, those of the masters, and the virtual address of the API.
+
+pub(crate) mod detect;
+pub(crate) mod follow;
+pub(crate) mod problems;
+pub mod reconnect;
+pub(crate) mod virtual_address;

@@ -1,0 +1,109 @@
+//! What a master tells `stay doctor` and its log about addresses.
+
+use std::{fmt, time::Duration};
+
+use anyhow::Result;
+use process_runtime::{grpc::ADDRESS_PROBLEM, ports_and_paths, shutdown::Shutdown};
+use raft_store::Member;
+use tonic::{
+    Status,
+    metadata::{MetadataMap, MetadataValue},
+};
+use tracing::warn;
+
+use super::{detect::Network, follow, virtual_address};
+use crate::{
+    recovery::{control::has_quorum, replaced},
+    role::ProcessContext,
+    settings::Settings,
+};
+
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// How long the others usually take to find a master that has moved.
+const SEARCH_TIME: Duration = Duration::from_secs(4);
+
+pub struct Problem {
+    pub what: String,
+    pub remedy: String,
+}
+
+impl Problem {
+    pub fn attach_to(&self, metadata: &mut MetadataMap) {
+        let lines = format!("{}\n{}", self.what.replace('\n', " "), self.remedy);
+        metadata.insert_bin(ADDRESS_PROBLEM, MetadataValue::from_bytes(lines.as_bytes()));
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.what, self.remedy)
+    }
+}
+
+/// The first problem of this master's addresses.
+pub async fn of_master(context: &ProcessContext) -> Option<Problem> {
+    match of_own_address(context) {
+        None => virtual_address::problem(context).await,
+        problem => problem,
+    }
+}
+
+fn of_own_address(context: &ProcessContext) -> Option<Problem> {
+    let settings = &context.settings;
+    if Network::read().is_some_and(|network| follow::is_lost(settings, &network)) {
+        return Some(lost(settings));
+    }
+    let (before, now) = (context.store.as_ref()?.outdated_peer_urls()?.join(", "), settings.peer_url());
+    Some(Problem {
+        what: format!("master {} has moved from {before} to {now}, where the others have not found it", settings.node_name()),
+        remedy: "if they have moved too, run `forestay reconnect` with their new addresses on it; otherwise they must run, have a build that follows addresses, and reach this one".to_owned(),
+    })
+}
+
+pub fn lost(settings: &Settings) -> Problem {
+    let remedy = match follow::pinning_flag(settings) {
+        Some(flag) => {
+            format!("{flag} pins it: give the machine that address back, or change or remove the flag and restart")
+        }
+        None => "it follows by itself once it has a new address with a default route".to_owned(),
+    };
+    Problem {
+        what: format!("{} no longer has its address {}", settings.node_name(), settings.advertise_address()),
+        remedy,
+    }
+}
+
+/// Waits while a changed address keeps this master from the others. Meanwhile the API's port tells administrators so.
+///
+/// # Errors
+/// Where the port is in use, or certificates are missing.
+pub async fn until_reconnected(context: &ProcessContext, store: &Member, shutdown: &Shutdown) -> Result<()> {
+    let Some(problem) = of_own_address(context) else { return Ok(()) };
+    let stop = shutdown.child();
+    let waiting = async {
+        while !has_quorum(store).await {
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    };
+    let refusing = async {
+        tokio::time::sleep(SEARCH_TIME).await;
+        warn!("{problem}");
+        let mut status = Status::unavailable(problem.to_string());
+        problem.attach_to(status.metadata_mut());
+        replaced::refuse_requests(context, status, &stop).await
+    };
+    tokio::select! {
+        () = waiting => stop.trigger(),
+        () = shutdown.triggered() => {}
+        ended = refusing => ended?,
+    }
+    // Another task closes the listener.
+    let api = context.settings.listen(context.settings.ports.api_port);
+    let closing = async {
+        while ports_and_paths::check_free(ports_and_paths::API, api.ip(), api.port()).is_err() {
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    };
+    _ = tokio::time::timeout(SEARCH_TIME, closing).await;
+    Ok(())
+}

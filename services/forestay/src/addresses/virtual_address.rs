@@ -1,0 +1,109 @@
+//! `--virtual-address`: of the masters that serve the API, one answers for it.
+
+use std::{
+    convert::Infallible,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+use process_runtime::{shutdown::Shutdown, tls::Servers};
+use proto::k8s::core::v1::Namespace;
+use proxy::virtual_address::{Candidate, release};
+use raft_store::Member;
+use tokio::sync::watch;
+use tracing::warn;
+
+use super::problems::Problem;
+use crate::{certificates::Holder, node::NAMESPACE, recovery::control::has_quorum, role::ProcessContext};
+
+/// How often a master checks that it can serve, and tries again after a fault.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Shorter than the time for which `stay` waits for the status.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Takes part in holding the address that the settings name, until `shutdown`. A fault does not stop the master.
+pub async fn hold(context: &ProcessContext, shutdown: &Shutdown) {
+    let Some(store) = &context.store else { return };
+    let mut current = context.current.subscribe();
+    while !shutdown.is_triggered() {
+        let address = current.borrow_and_update().addresses.virtual_address;
+        let changed = async { drop(current.wait_for(|now| now.addresses.virtual_address != address).await) };
+        tokio::select! {
+            () = shutdown.triggered() => {}
+            () = changed => {}
+            never = stand_by(context, store, address) => match never {},
+        }
+        if address.is_some() {
+            give_up().await;
+        }
+    }
+}
+
+async fn stand_by(context: &ProcessContext, store: &Member, address: Option<IpAddr>) -> Infallible {
+    let Some(address) = address else { return std::future::pending().await };
+    let mut logged = String::new();
+    loop {
+        let rank = watch::Sender::new(None);
+        let ended = tokio::select! {
+            ended = async { candidate(context, address).await?.run(rank.subscribe()).await } => ended,
+            never = follow_rank(store, &rank) => match never {},
+        };
+        let reason = ended.err().map(|error| format!("{error:#}")).unwrap_or_default();
+        if reason != logged {
+            warn!(%address, reason, "this master cannot hold the virtual address");
+            logged = reason;
+        }
+        give_up().await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+async fn candidate(context: &ProcessContext, address: IpAddr) -> Result<Candidate> {
+    let settings = &context.settings;
+    ensure!(!context.is_supervised, "the masters of `up --masters` share one machine");
+    let own = settings.advertise_addresses().into_iter().find(|own| own.is_ipv4() == address.is_ipv4());
+    let own = own.context("it advertises no address of this IP family")?;
+    Candidate::new(address, SocketAddr::new(own, settings.ports.api_port)).await
+}
+
+/// A master without a quorum is no candidate. The others stand by in the order of their ids.
+async fn follow_rank(store: &Member, rank: &watch::Sender<Option<usize>>) -> Infallible {
+    loop {
+        let place = store.members().unwrap_or_default().iter().position(|member| member.id == store.member_id());
+        let can_serve = has_quorum(store).await;
+        rank.send_replace(place.filter(|_| can_serve));
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+async fn give_up() {
+    if let Err(error) = release().await {
+        warn!(error = format!("{error:#}"), "cannot remove the rules for the virtual address");
+    }
+}
+
+/// Whether this master could hold the address, and whether the API answers there.
+pub async fn problem(context: &ProcessContext) -> Option<Problem> {
+    let (address, name) = (context.latest().addresses.virtual_address?, context.settings.node_name());
+    if let Err(error) = candidate(context, address).await {
+        return Some(Problem {
+            what: format!("master {name} cannot hold the virtual address {address}: {error:#}"),
+            remedy: "it needs an address on that network segment, the program nft, and the capabilities that docs/addresses.md names".to_owned(),
+        });
+    }
+    let (mut through, servers) = (context.clone(), Servers::default());
+    servers.set(vec![(address.to_string(), context.settings.ports.api_port)]);
+    through.servers = Some(servers);
+    // If the API answers nowhere, the address is not the cause.
+    let (there, here) = tokio::join!(answers(&through), answers(context));
+    (here && !there).then(|| Problem {
+        what: format!("master {name} does not reach the API at the virtual address {address}"),
+        remedy: "choose an address of the masters' network segment that no machine has: `forestay settings set virtual-address=ADDRESS`".to_owned(),
+    })
+}
+
+async fn answers(context: &ProcessContext) -> bool {
+    let Ok(client) = context.client_as(&Holder::Admin) else { return false };
+    matches!(tokio::time::timeout(ANSWER_TIMEOUT, client.get::<Namespace>("", NAMESPACE)).await, Ok(Ok(_)))
+}

@@ -1,0 +1,33 @@
+//! Says which flags have no effect because this machine belongs to a cluster already.
+
+use tracing::warn;
+
+use crate::{command_flags::JoinFlags, settings::Settings};
+
+const WAYS_ON: &str =
+    "if the masters have moved, run `forestay reconnect ADDRESS`; before it joins another cluster, `forestay reset`";
+
+/// For a master that has a store.
+pub fn on_master(settings: &Settings, init: bool, flags: &JoinFlags) {
+    let data = settings.data_dir.display();
+    if init {
+        warn!(%data, "ignoring --init: this master has a cluster already; `forestay reset` deletes it");
+    }
+    if let Some(given) = given(flags) {
+        warn!(%data, "ignoring {given}: this master has a cluster already; {WAYS_ON}");
+    }
+}
+
+/// For a node that has certificates.
+pub(super) fn on_node(flags: &JoinFlags) {
+    let unless = if flags.join.is_some() { " unless the masters refuse its certificate" } else { "" };
+    if let Some(given) = given(flags) {
+        warn!("ignoring {given}{unless}: this node has joined before; {WAYS_ON}");
+    }
+}
+
+fn given(flags: &JoinFlags) -> Option<String> {
+    let join = flags.join.iter().map(|address| format!("--join {address}"));
+    let given: Vec<String> = join.chain(flags.token.iter().map(|_| "--token".to_owned())).collect();
+    (!given.is_empty()).then(|| given.join(" and "))
+}

@@ -1,0 +1,262 @@
+//! Names and addresses that change, on machines that are network namespaces.
+
+use std::{fs, future::ready, net::Ipv4Addr};
+
+use api_client::{Client, Config, Selection};
+use process_runtime::{ports_and_paths::DATA_DIR, tls::PeerCertificate};
+use proto::{
+    Kind,
+    k8s::core::v1::{ConfigMap, Endpoints, Node},
+};
+use tests::{
+    TIMEOUT,
+    cluster::{FAKE_NODE, binary},
+    eventually,
+    machines::{Testbed, in_testbed, ip},
+    masters::kill,
+    within,
+};
+
+const MASTERS: [&str; 3] = ["m1", "m2", "m3"];
+const VIRTUAL: &str = "10.88.1.100";
+
+fn start(bed: &mut Testbed, machine: &str, line: &str) {
+    let words: Vec<&str> = line.split_whitespace().chain(FAKE_NODE).collect();
+    bed.machine_mut(machine).start(binary("forestay"), &words);
+}
+
+fn forestay(bed: &Testbed, machine: &str, line: &str) -> String {
+    bed.machine(machine).run(binary("forestay"), &line.split_whitespace().collect::<Vec<_>>())
+}
+
+/// What a command prints, whether it succeeds or not.
+fn output(bed: &Testbed, machine: &str, program: &str, line: &str) -> String {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let output = bed.machine(machine).command(&binary(program), &words).output().unwrap();
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+fn join_line(bed: &Testbed, kind: &str) -> String {
+    forestay(bed, "m1", &format!("token create --print-join-command --for {kind}")).replacen("forestay", "", 1)
+}
+
+fn renumber(bed: &mut Testbed, machine: &str, host: u8) {
+    bed.machine_mut(machine).renumber(Ipv4Addr::new(10, 88, 1, host));
+}
+
+fn log(bed: &Testbed, machine: &str) -> String {
+    fs::read_to_string(bed.folder().join(format!("{machine}.forestay.log"))).unwrap()
+}
+
+async fn until_logged(bed: &Testbed, machine: &str, text: &str) {
+    eventually(&format!("{machine} logs {text:?}"), || ready(log(bed, machine).contains(text).then_some(()))).await;
+}
+
+/// Waits until the API answers at `host`, with a certificate for it.
+async fn api_at(bed: &Testbed, host: &str) -> Client {
+    eventually(&format!("the API answers at {host}"), || async {
+        let config = Config::from_kubeconfig(&bed.machine("m1").path(DATA_DIR).join("admin.kubeconfig")).ok()?;
+        let client =
+            Client::from_channel(Config { servers: vec![format!("https://{host}:6443")], ..config }.channel().ok()?);
+        client.list::<Node>("", Selection::default()).await.ok()?;
+        Some(client)
+    })
+    .await
+}
+
+async fn until_node_at(client: &Client, name: &str, address: &str) {
+    eventually(&format!("node {name} is at {address}"), || async {
+        let addresses = client.get::<Node>("", name).await.ok()?.status?.addresses;
+        addresses.iter().any(|known| known.address == address).then_some(())
+    })
+    .await;
+}
+
+async fn until_endpoints(client: &Client, expected: &[&str]) {
+    eventually(&format!("the API's endpoints are {expected:?}"), || async {
+        let subsets = client.get::<Endpoints>("default", "kubernetes").await.ok()?.subsets;
+        let listed = subsets.iter().flat_map(|subset| &subset.addresses).map(|address| address.ip.as_str());
+        listed.eq(expected.iter().copied()).then_some(())
+    })
+    .await;
+}
+
+/// Waits until each master votes, and is a member at its present address.
+async fn until_members(bed: &Testbed) {
+    eventually("the membership has the masters' addresses", || {
+        let listed = output(bed, "m1", "forestay", "members").replace("leads", "votes");
+        let expected = MASTERS.map(|name| format!("{name}\tvotes\thttps://{}:2380\n", bed.machine(name).address));
+        ready((listed == expected.concat()).then_some(()))
+    })
+    .await;
+}
+
+fn doctor(bed: &Testbed) -> String {
+    output(bed, "m1", "stay", &format!("--kubeconfig {DATA_DIR}/admin.kubeconfig doctor"))
+}
+
+async fn until_doctor_names(bed: &Testbed, cause: &str) {
+    let named =
+        within(TIMEOUT, || ready(doctor(bed).lines().next().filter(|line| line.contains(cause)).map(drop))).await;
+    assert!(named.is_some(), "the first line lacks {cause:?}:\n{}", doctor(bed));
+}
+
+fn is_certified(bed: &Testbed, machine: &str, file: &str, name: &str) -> bool {
+    let pem = fs::read_to_string(bed.machine(machine).path(DATA_DIR).join(file)).unwrap();
+    PeerCertificate::from_pem(&pem).unwrap().is_valid_for(name)
+}
+
+/// Three masters at 10.88.1.1 to 3, and a machine w1. Returns the command line of those that joined.
+async fn three_masters(bed: &mut Testbed, flags: &str) -> String {
+    bed.start(&[("m1", 1), ("m2", 1), ("m3", 1), ("w1", 1)]);
+    start(bed, "m1", &format!("master --init {flags}"));
+    api_at(bed, "10.88.1.1").await;
+    let join = join_line(bed, "master");
+    start(bed, "m2", &join);
+    start(bed, "m3", &join);
+    until_members(bed).await;
+    join
+}
+
+#[test]
+fn one_machine_follows_its_names_and_its_address() {
+    in_testbed(async |bed| {
+        bed.start(&[("m1", 1), ("w1", 1)]);
+        start(bed, "m1", "up --tls-san=k8s.example");
+        api_at(bed, "10.88.1.1").await;
+        assert!(is_certified(bed, "m1", "pki/apiserver.crt", "k8s.example"));
+        assert!(!is_certified(bed, "m1", "pki/node-m1.crt", "k8s.example"));
+
+        // Like an address of NAT, it leads to the machine and is on none of its interfaces.
+        bed.machine("m1").run("ip", &["route", "add", "local", "10.88.9.9", "dev", "lo"]);
+        ip("route add 10.88.9.9 via 10.88.1.1");
+        forestay(bed, "m1", "settings set tls-san=k8s.example,10.88.9.9,10.88.1.2");
+        api_at(bed, "10.88.9.9").await;
+        start(bed, "w1", &join_line(bed, "node"));
+        until_logged(bed, "w1", "10.88.1.2 is an address of the API").await;
+        forestay(bed, "m1", "settings unset tls-san");
+        eventually("the name is gone", || {
+            ready((!is_certified(bed, "m1", "pki/apiserver.crt", "k8s.example")).then_some(()))
+        })
+        .await;
+        assert!(!log(bed, "m1").contains("restart requested"));
+
+        renumber(bed, "m1", 41);
+        let client = api_at(bed, "10.88.1.41").await;
+        until_node_at(&client, "m1", "10.88.1.41").await;
+        until_endpoints(&client, &["10.88.1.41"]).await;
+        assert!(is_certified(bed, "m1", "pki/node-m1.crt", "10.88.1.41"));
+    });
+}
+
+#[test]
+fn a_node_follows_the_master_on_its_machine() {
+    in_testbed(async |bed| {
+        bed.start(&[("m1", 1)]);
+        start(bed, "m1", "master --init --tls-san=10.88.1.1");
+        let client = api_at(bed, "10.88.1.1").await;
+        let line = format!("{} {} --data-dir={DATA_DIR}/node", binary("forestay").display(), join_line(bed, "node"));
+        bed.machine_mut("m1").start("env", &line.split_whitespace().chain(FAKE_NODE).collect::<Vec<_>>());
+        until_node_at(&client, "m1", "10.88.1.1").await;
+        renumber(bed, "m1", 41);
+        until_node_at(&api_at(bed, "10.88.1.41").await, "m1", "10.88.1.41").await;
+    });
+}
+
+#[test]
+fn doctor_names_a_pinned_address_that_is_gone() {
+    in_testbed(async |bed| {
+        bed.start(&[("m1", 1), ("w1", 1)]);
+        start(bed, "m1", "up --advertise-address=10.88.1.1");
+        let client = api_at(bed, "10.88.1.1").await;
+        let node = format!("{} --advertise-address=10.88.1.2", join_line(bed, "node"));
+        start(bed, "w1", &node);
+        until_node_at(&client, "w1", "10.88.1.2").await;
+        bed.machine_mut("w1").stop("forestay");
+        renumber(bed, "w1", 42);
+        start(bed, "w1", &node);
+        until_logged(bed, "w1", "ignoring --join 10.88.1.1:6443 and --token").await;
+        until_doctor_names(bed, "node w1 no longer has its address 10.88.1.2").await;
+        bed.machine("w1").run("ip", &["address", "add", "10.88.1.2/24", "dev", "eth0"]);
+        eventually("doctor sees it back", || ready((!doctor(bed).contains("no longer has")).then_some(()))).await;
+        renumber(bed, "m1", 41);
+        until_doctor_names(bed, "m1 no longer has its address 10.88.1.1").await;
+    });
+}
+
+#[test]
+fn all_masters_move_at_once_and_keep_every_write() {
+    in_testbed(async |bed| {
+        let join = three_masters(bed, "").await;
+        start(bed, "w1", &join_line(bed, "node"));
+        let client = api_at(bed, "10.88.1.1").await;
+        until_node_at(&client, "w1", "10.88.1.4").await;
+        let mut map = ConfigMap::default();
+        map.meta_mut().namespace = "default".into();
+        map.meta_mut().name = "before".into();
+        let written = client.create(&map).await.unwrap();
+
+        kill(bed.machine("m3").process("forestay"));
+        for (name, host) in [("m1", 11), ("m2", 12), ("m3", 13), ("w1", 14)] {
+            renumber(bed, name, host);
+        }
+        until_doctor_names(bed, "master m1 has moved from https://10.88.1.1:2380 to https://10.88.1.11:2380").await;
+        // One that runs and one that does not; the third is found.
+        forestay(bed, "m1", "reconnect 10.88.1.12");
+        forestay(bed, "m3", "reconnect 10.88.1.11");
+        start(bed, "m3", &join);
+        until_members(bed).await;
+        for host in ["10.88.1.11", "10.88.1.12", "10.88.1.13"] {
+            assert_eq!(api_at(bed, host).await.get::<ConfigMap>("default", "before").await.unwrap(), written);
+        }
+        until_logged(bed, "m1", "ignoring --init").await;
+        until_logged(bed, "m3", "ignoring --join 10.88.1.1:6443 and --token").await;
+
+        forestay(bed, "w1", "reconnect 10.88.1.13");
+        let client = api_at(bed, "10.88.1.11").await;
+        until_node_at(&client, "w1", "10.88.1.14").await;
+        eventually("w1 has a new certificate", || {
+            ready(is_certified(bed, "w1", "pki/node-w1.crt", "10.88.1.14").then_some(()))
+        })
+        .await;
+        until_endpoints(&client, &["10.88.1.11", "10.88.1.12", "10.88.1.13"]).await;
+    });
+}
+
+#[test]
+fn masters_that_swap_addresses_find_each_other_unaided() {
+    in_testbed(async |bed| {
+        three_masters(bed, "").await;
+        renumber(bed, "m1", 2);
+        renumber(bed, "m2", 1);
+        until_members(bed).await;
+        for host in ["10.88.1.1", "10.88.1.2"] {
+            api_at(bed, host).await;
+        }
+    });
+}
+
+#[test]
+fn the_virtual_address_leaves_a_master_whose_process_is_killed() {
+    in_testbed(async |bed| {
+        three_masters(bed, &format!("--virtual-address={VIRTUAL}")).await;
+        api_at(bed, VIRTUAL).await;
+        let holders = |bed: &Testbed| -> Vec<&'static str> {
+            let holds = |name: &&str| bed.machine(name).run("nft", &["list", "tables"]).contains("forestay_virtual");
+            MASTERS.into_iter().filter(holds).collect()
+        };
+        start(bed, "w1", &format!("{} --advertise-address={VIRTUAL}", join_line(bed, "node")));
+        until_logged(bed, "w1", "is an address of the API").await;
+        let [first] = eventually("one master holds it", || ready(<[&str; 1]>::try_from(holders(bed)).ok())).await;
+        kill(bed.machine(first).process("forestay"));
+        bed.machine_mut(first).wait("forestay");
+        api_at(bed, VIRTUAL).await;
+
+        // The address of another machine is left to it.
+        start(bed, first, "master");
+        api_at(bed, "10.88.1.1").await;
+        forestay(bed, "m1", "settings set virtual-address=10.88.1.4");
+        until_doctor_names(bed, "does not reach the API at the virtual address 10.88.1.4").await;
+        eventually("no master holds one", || ready(holders(bed).is_empty().then_some(()))).await;
+    });
+}

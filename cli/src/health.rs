@@ -91,6 +91,8 @@ pub struct Cluster {
     pub api: Option<String>,
     pub nodes: Vec<Node>,
     pub last_backup: Option<Timestamp>,
+    /// By master: "ok", or why its last scheduled backup failed.
+    pub backup_schedules: BTreeMap<String, String>,
     /// Between the nodes, if they were tried.
     pub paths: Vec<NodePath>,
     /// The URL of each master that answered.
@@ -128,6 +130,7 @@ impl Cluster {
             Ok(Ok((endpoints, nodes, backup))) => {
                 servers.extend(endpoints.iter().flat_map(addresses));
                 cluster.nodes = nodes;
+                cluster.backup_schedules = backup.as_ref().map(backups::schedules).unwrap_or_default();
                 cluster.last_backup = backup.and_then(|note| note.data.get("finished")?.parse().ok());
             }
             Ok(Err(error)) => {

@@ -127,7 +127,9 @@ impl Cluster {
     pub async fn start(more: &[&str]) -> Self {
         process_runtime::telemetry::init(0);
         let folder = tempfile::tempdir().unwrap();
-        let settings = fake_node_settings(folder.path(), more);
+        let mut settings = fake_node_settings(folder.path(), more);
+        // A trial restore starts the running program again, which is a test here.
+        settings.backups.backup_interval = std::time::Duration::ZERO;
         let shutdown = Shutdown::new();
         let mut running = tokio::spawn(up::up(settings.clone(), shutdown.clone()));
         let kubeconfig = settings.directories().admin_kubeconfig();

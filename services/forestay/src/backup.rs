@@ -1,38 +1,61 @@
-//! `forestay backup` and `forestay restore`: a cluster's store, certificate authorities and flags as a directory of
-//! plain files.
+//! Backups: a cluster's store, certificate authorities and flags as a directory of plain files. This file has what is in
+//! one, and `forestay backup`.
+
+mod catalog;
+mod changes;
+mod claims;
+mod encryption;
+pub mod flags;
+mod manifest;
+mod remote;
+mod report;
+mod restore;
+mod retention;
+mod s3;
+mod s3_access;
+pub(crate) mod schedule;
+mod scratch;
+mod series;
+mod space;
 
 use std::{
     fs::{self, DirBuilder, File, OpenOptions},
-    io::{self, Read, Write},
+    io::{self, Read},
     os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use anyhow::{Context, Result, bail, ensure};
-use api_client::{Client, Error};
-use jiff::{Timestamp, Unit};
+use anyhow::{Context, Result, ensure};
+use jiff::Timestamp;
 use process_runtime::tls::write_private;
 use proto::{
+    Kind,
     forestay::cluster::v1::{SnapshotRequest, cluster_client::ClusterClient},
-    k8s::{core::v1::ConfigMap, meta::v1::ObjectMeta},
+    k8s::core::v1::Namespace,
 };
 use raft_store::StoppedMember;
 use sha2::{Digest, Sha256};
+use tokio::io::AsyncWriteExt;
 use tracing::warn;
 
+pub use self::{catalog::list, report::metrics_text, restore::restore};
+use self::{
+    flags::{BackupFlags, Location, S3Path},
+    manifest::Manifest,
+    remote::Remote,
+    scratch::Scratch,
+    space::Reserve,
+};
 use crate::{
     certificates::{Certificates, Holder},
-    command_flags::{BackupFlags, RestoreFlags},
     master,
     recovery::{
-        self,
         control::{self, ExportAnswer},
         maintenance,
     },
     role::ProcessContext,
     settings::Settings,
-    up,
 };
 
 /// A snapshot of the store, in the format of `raft-store restore`.
@@ -45,11 +68,33 @@ const FLAGS: &str = "cluster-flags";
 const CHECKSUM_BYTES: u64 = 32;
 /// How long to wait for the next chunk of the snapshot.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
-/// Without a quorum the record of a backup cannot be written.
-const RECORD_TIMEOUT: Duration = Duration::from_secs(20);
+/// Without a quorum the API cannot read.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The ConfigMap that records the last backup: namespace and name.
-pub const LAST_BACKUP: (&str, &str) = ("kube-system", "last-backup");
+/// Names and contents.
+type Files = Vec<(&'static str, String)>;
+
+/// The files of every backup, besides the snapshot and the manifest. [`place_files`] puts them back.
+fn files(context: &ProcessContext) -> Result<Files> {
+    let mut settings = Settings::clone(&context.current.borrow());
+    settings.load_cluster_flags()?;
+    Ok(vec![(AUTHORITIES, context.certificates().export_bundle()?), (FLAGS, settings.cluster_flags_text())])
+}
+
+/// Puts the [`files`] of a backup into a data directory.
+fn place_files(settings: &mut Settings, backup: &Path) -> Result<()> {
+    let read = |name: &str| fs::read_to_string(backup.join(name)).with_context(|| format!("read {name}"));
+    let (authorities, cluster_flags, directories) = (read(AUTHORITIES)?, read(FLAGS)?, settings.directories());
+    Certificates::of(&directories).import_bundle(&authorities)?;
+    settings.apply_cluster_flags(cluster_flags.lines())?;
+    Ok(write_private(&directories.cluster_flags(), &cluster_flags)?)
+}
+
+/// Writes the files that were read before the snapshot, if they still fit it.
+fn write_files(context: &ProcessContext, folder: &Path, before: &Files) -> Result<()> {
+    ensure!(files(context)? == *before, "the cluster's keys or flags changed during the backup: try again");
+    Ok(before.iter().try_for_each(|(name, text)| write_private(&folder.join(name), text))?)
+}
 
 /// Where the copy of the store comes from.
 enum Source {
@@ -58,32 +103,35 @@ enum Source {
     StoppedMaster,
 }
 
-/// Writes a backup of the cluster into a new directory. Returns the message to print.
+/// A backup that `forestay backup` has written.
+struct Written {
+    source: Source,
+    manifest: Manifest,
+    bytes: u64,
+}
+
+/// Writes a backup of the cluster into a new directory, or to S3. Returns the message to print.
 ///
 /// # Errors
-/// Where this machine is no master, the running master does not answer, or the disk fails; an incomplete backup is removed.
-pub async fn backup(flags: BackupFlags) -> Result<String> {
-    let BackupFlags { settings, to } = flags;
-    let (context, partial) = (ProcessContext::new(settings), partial_path(&to)?);
-    ensure!(!to.exists(), "{} already exists: choose a new directory, so that no backup is overwritten", to.display());
-    let made = DirBuilder::new().mode(0o700).create(&partial);
-    made.with_context(|| format!("create {}", partial.display()))?;
-    let placed = match write_contents(&context, &partial).await {
-        Ok(size) => fs::rename(&partial, &to).map(|()| size).with_context(|| format!("create {}", to.display())),
-        Err(error) => Err(error),
+/// Where this machine is no master, the running master does not answer, or the disk or S3 fails; an unfinished backup is
+/// removed. Where a claim could not be copied; the backup remains then.
+pub async fn backup(BackupFlags { settings, to }: BackupFlags) -> Result<String> {
+    let context = ProcessContext::new(settings);
+    let (Written { source, manifest, bytes }, location, advice) = match &to {
+        Location::Folder(folder) => {
+            let advice = "keep it secret, it holds the keys of the cluster's certificate authorities";
+            (write_folder(&context, folder).await?, to.to_string(), advice)
+        }
+        Location::S3(prefix) => {
+            let (written, object) = write_object(&context, prefix).await.with_context(|| format!("back up to {to}"))?;
+            (written, object.to_string(), "keep a copy of its key elsewhere")
+        }
     };
-    if placed.is_err() {
-        let _ = kubelet::file_tree::remove(&partial);
-    }
-    let (source, revision, bytes) = placed?;
-    sync(to.parent())?;
     match source {
         Source::Api => {
-            let recording = async {
-                record_backup(&context.client_as(&Holder::Admin)?, &context.settings.node_name(), &to, revision).await
-            };
-            let recorded = tokio::time::timeout(RECORD_TIMEOUT, recording).await.context("no answer");
-            if let Err(error) = recorded.and_then(|recorded| recorded) {
+            let client = context.client_as(&Holder::Admin)?;
+            if let Err(error) = report::edit(&client, |record| report::note_backup(record, &manifest, &location)).await
+            {
                 warn!(
                     error = format!("{error:#}"),
                     "the backup can be restored, but is not recorded in the cluster; if the masters have no quorum, stop this one and back up again to get the writes that it has not applied yet"
@@ -97,10 +145,32 @@ pub async fn backup(flags: BackupFlags) -> Result<String> {
             "this master is stopped: the backup has every write that it has, none that other masters took since, and is not recorded in the cluster"
         ),
     }
-    Ok(format!(
-        "{}: revision {revision}, {bytes} bytes; keep it secret, it holds the keys of the cluster's certificate authorities\n",
-        to.display()
-    ))
+    manifest.check_complete().context(location.clone())?;
+    Ok(format!("{location}: revision {}, {bytes} bytes; {advice}\n", manifest.revision))
+}
+
+async fn write_folder(context: &ProcessContext, to: &Path) -> Result<Written> {
+    let partial = partial_path(to)?;
+    ensure!(!to.exists(), "{} already exists: choose a new directory, so that no backup is overwritten", to.display());
+    let made = DirBuilder::new().mode(0o700).create(&partial);
+    made.with_context(|| format!("create {}", partial.display()))?;
+    let placed = match write_contents(context, &partial).await {
+        Ok(written) => fs::rename(&partial, to).map(|()| written).with_context(|| format!("create {}", to.display())),
+        Err(error) => Err(error),
+    };
+    if placed.is_err() {
+        let _ = kubelet::file_tree::remove(&partial);
+    }
+    placed.and_then(|written| sync(to.parent()).map(|()| written))
+}
+
+async fn write_object(context: &ProcessContext, prefix: &S3Path) -> Result<(Written, S3Path)> {
+    let remote = Remote::open(prefix, &context.settings.backups.s3)?;
+    let scratch = Scratch::create(&context.settings.data_dir.join(".uploading"))?;
+    let written = write_contents(context, scratch.path()).await?;
+    // A series of its own, of which no master deletes anything.
+    let name = written.manifest.name(&format!("manual{:04x}", rand::random::<u16>()));
+    blocking(move || remote.upload(scratch.path(), &written.manifest, &name).map(|object| (written, object))).await
 }
 
 /// The temporary directory, on the same disk as the final one.
@@ -109,22 +179,43 @@ fn partial_path(to: &Path) -> Result<PathBuf> {
     Ok(to.with_file_name(format!(".{}.partial-{}", name.to_string_lossy(), std::process::id())))
 }
 
-async fn write_contents(context: &ProcessContext, folder: &Path) -> Result<(Source, i64, u64)> {
-    write_private(&folder.join(AUTHORITIES), &context.certificates().export_bundle()?)?;
-    let mut settings = Settings::clone(&context.settings);
-    settings.load_cluster_flags()?;
-    write_private(&folder.join(FLAGS), &settings.cluster_flags_text())?;
-    let path = folder.join(STORE);
+async fn write_contents(context: &ProcessContext, folder: &Path) -> Result<Written> {
+    let (settings, before, path) = (&context.settings, files(context)?, folder.join(STORE));
+    let reserve = Reserve::of(folder, &settings.directories().store(), 0)?;
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-    let (source, revision) = copy_store(context, &mut file).await.context("copy the store")?;
+    let (source, revision) = copy_store(context, &mut file, &reserve).await.context("copy the store")?;
+    let mut manifest = Manifest { time: copy_time(), master: settings.node_name(), revision, ..Manifest::default() };
     file.sync_all()?;
-    let bytes = verify_checksum(&path)?;
-    sync(Some(folder))?;
-    Ok((source, revision, bytes))
+    verify_checksum(&path)?;
+    write_files(context, folder, &before)?;
+    if matches!(source, Source::Api) {
+        manifest.cluster = cluster_id(context).await.unwrap_or_default();
+        if settings.backups.backup_claims {
+            claims::export(context, folder, &reserve, &mut manifest).await?;
+        }
+    } else if settings.backups.backup_claims {
+        warn!("--backup-claims has no effect while the API does not serve: the backup has no data of claims");
+    }
+    let manifest = manifest.write(folder)?;
+    Ok(Written { source, manifest, bytes: catalog::size(folder) })
+}
+
+/// See [`Manifest::time`].
+fn copy_time() -> Timestamp {
+    let now = Timestamp::now();
+    Timestamp::from_second(now.as_second() + 1).unwrap_or(now)
+}
+
+/// See [`Manifest::cluster`].
+async fn cluster_id(context: &ProcessContext) -> Result<String> {
+    let client = context.client_as(&Holder::Admin)?;
+    let answer = tokio::time::timeout(READ_TIMEOUT, client.get::<Namespace>("", "kube-system")).await;
+    let namespace = answer.context("the API does not answer")??;
+    Ok(namespace.meta().uid.chars().take(8).collect())
 }
 
 /// Writes a snapshot file, through the API if that can be expected to serve. Returns its revision.
-async fn copy_store(context: &ProcessContext, file: &mut File) -> Result<(Source, i64)> {
+async fn copy_store(context: &ProcessContext, file: &mut File, reserve: &Reserve) -> Result<(Source, i64)> {
     let settings = &context.settings;
     let store = settings.directories().store();
     if settings.servers.is_empty() && master::has_store(settings) {
@@ -144,12 +235,15 @@ async fn copy_store(context: &ProcessContext, file: &mut File) -> Result<(Source
             ExportAnswer::NoStore | ExportAnswer::Quorum => {}
         }
     }
-    let revision =
-        download(context, file).await.context("ask the API (if it does not serve, stop this master and try again)")?;
+    reserve.check(0)?;
+    let revision = download(context, file, reserve)
+        .await
+        .context("ask the API (if it does not serve, stop this master and try again)")?;
     Ok((Source::Api, revision))
 }
 
-async fn download(context: &ProcessContext, file: &mut File) -> Result<i64> {
+async fn download(context: &ProcessContext, file: &File, reserve: &Reserve) -> Result<i64> {
+    let mut file = tokio::fs::File::from_std(file.try_clone()?);
     let mut master = ClusterClient::new(context.channel_as(&Holder::Admin)?);
     let asked = tokio::time::timeout(CHUNK_TIMEOUT, master.snapshot(SnapshotRequest {})).await;
     let mut chunks = asked.context("the master did not answer in time")??.into_inner();
@@ -158,10 +252,13 @@ async fn download(context: &ProcessContext, file: &mut File) -> Result<i64> {
         .await
         .context("the master stopped sending the snapshot")??
     {
-        file.write_all(&chunk.piece)?;
+        reserve.check(chunk.remaining_bytes)?;
+        file.write_all(&chunk.piece).await?;
         (revision, remaining) = (chunk.revision, chunk.remaining_bytes);
     }
     ensure!(remaining == 0, "the snapshot ended {remaining} bytes too early");
+    file.flush().await?;
+    file.sync_all().await?;
     Ok(revision)
 }
 
@@ -182,61 +279,9 @@ fn sync(folder: Option<&Path>) -> Result<()> {
     File::open(folder).and_then(|folder| folder.sync_all()).with_context(|| format!("sync {}", folder.display()))
 }
 
-/// Records the backup in the cluster, for `stay status` and `stay doctor`.
-async fn record_backup(client: &Client, master: &str, folder: &Path, revision: i64) -> Result<()> {
-    let now = Timestamp::now();
-    let data = [
-        ("finished", now.round(Unit::Second).unwrap_or(now).to_string()),
-        ("master", master.to_owned()),
-        ("folder", folder.display().to_string()),
-        ("revision", revision.to_string()),
-    ];
-    let (namespace, name) = LAST_BACKUP;
-    let metadata = ObjectMeta { name: name.to_owned(), namespace: namespace.to_owned(), ..ObjectMeta::default() };
-    let note = ConfigMap {
-        metadata: Some(metadata),
-        data: data.map(|(key, value)| (key.to_owned(), value)).into(),
-        ..ConfigMap::default()
-    };
-    match client.create(&note).await {
-        Err(Error::AlreadyExists(_)) => client.update(&note).await?,
-        made => made?,
-    };
-    Ok(())
-}
-
-/// Makes this machine the first master of a restored cluster. Returns the message to print.
-///
-/// # Errors
-/// Where this machine is a master already, or the backup is damaged or incomplete.
-pub fn restore(flags: RestoreFlags) -> Result<String> {
-    let RestoreFlags { mut settings, from } = flags;
-    let read = |name: &str| {
-        let path = from.join(name);
-        fs::read_to_string(&path)
-            .with_context(|| format!("read {} (was it written by `forestay backup`?)", path.display()))
-    };
-    let (authorities, cluster_flags) = (read(AUTHORITIES)?, read(FLAGS)?);
-    let _lock = up::lock_data_dir(&settings)?;
-    if master::has_store(&settings) {
-        bail!(
-            "{} already holds a master, whose data may be newer than the backup: `forestay recover` continues the cluster with it; to go back to the backup, save it with `forestay backup`, then remove it with `forestay reset --force`",
-            settings.data_dir.display()
-        );
-    }
-    let directories = settings.directories();
-    Certificates::of(&directories).import_bundle(&authorities)?;
-    settings.apply_cluster_flags(cluster_flags.lines())?;
-    write_private(&directories.cluster_flags(), &cluster_flags)?;
-    let name = settings.node_name();
-    let restored = recovery::create_store(&settings, &name, &from.join(STORE), &directories.store(), 0);
-    let restored = restored.context("restore the store")?;
-    recovery::forget_other_masters(&settings, &name)?;
-    Ok(format!(
-        "Restored as revision {}. Start this master as before (`forestay master`), then let the others join it: \
-         `forestay token create --for master --print-join-command` says how.\n",
-        restored.revision
-    ))
+/// Runs `work` on a thread that may block.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    tokio::task::spawn_blocking(work).await?
 }
 
 #[cfg(test)]

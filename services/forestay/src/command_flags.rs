@@ -1,14 +1,12 @@
 //! The flags of single commands. [`Settings`] has those that all roles share.
 
-use std::path::PathBuf;
-
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use jiff::SignedDuration;
 
 use crate::{
     join::token::{MachineKind, Token},
-    settings::{Settings, absolute},
+    settings::Settings,
 };
 
 /// The flags of `forestay up`.
@@ -159,17 +157,6 @@ pub struct ResetFlags {
     pub keep_data: bool,
 }
 
-/// The flags of `forestay backup`.
-#[derive(Clone, Debug, Args)]
-pub struct BackupFlags {
-    #[command(flatten)]
-    pub settings: Settings,
-
-    /// The directory to create; it will hold secret keys
-    #[arg(long, value_name = "FOLDER", value_parser = absolute())]
-    pub to: PathBuf,
-}
-
 /// The flags of `forestay recover`.
 #[derive(Clone, Debug, Args)]
 pub struct RecoverFlags {
@@ -180,17 +167,6 @@ pub struct RecoverFlags {
     /// only they have are left out
     #[arg(long)]
     pub force: bool,
-}
-
-/// The flags of `forestay restore`.
-#[derive(Clone, Debug, Args)]
-pub struct RestoreFlags {
-    #[command(flatten)]
-    pub settings: Settings,
-
-    /// A directory written by `forestay backup`
-    #[arg(long, value_name = "FOLDER", value_parser = absolute())]
-    pub from: PathBuf,
 }
 
 /// The flags of `forestay members`.

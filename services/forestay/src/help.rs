@@ -6,7 +6,10 @@
 use clap::{Arg, Args as _, Command};
 
 use crate::{
-    authentication_flags::AuthenticationFlags, kubelet_flags::KubeletFlags, request_flags::RequestFlags,
+    authentication_flags::AuthenticationFlags,
+    backup::flags::{S3Flags, ScheduleFlags},
+    kubelet_flags::KubeletFlags,
+    request_flags::RequestFlags,
     settings::Settings,
 };
 
@@ -52,6 +55,7 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
             names("tls-san virtual-address"),
             names("store-peer-port wireguard allow-upgrades upgrade-public-key"),
             names("manifests-dir"),
+            flags_of(ScheduleFlags::augment_args),
         ],
         "node" => vec![
             roles(&["kubelet", "proxy"], "api-port"),
@@ -87,8 +91,11 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
         "config" => vec![names("data-dir")],
         "settings" => vec![client],
         "token" => vec![client, names("advertise-address")],
-        "backup" | "revocations" | "signing-keys" => vec![client],
-        "recover" | "restore" => vec![machine, names("store-peer-port")],
+        "backup" => vec![client, names("backup-claims"), flags_of(S3Flags::augment_args)],
+        "backups" => vec![names("data-dir backup-dir s3-endpoint s3-region s3-credentials-file s3-ca-file")],
+        "restore" => vec![machine, client, names("store-peer-port backup-dir"), flags_of(S3Flags::augment_args)],
+        "revocations" | "signing-keys" => vec![client],
+        "recover" => vec![machine, names("store-peer-port")],
         "reconnect" => vec![names("data-dir api-port")],
         "members" => vec![names("data-dir bind-address advertise-address store-peer-port")],
         "reset" => vec![names("data-dir node-name runtime docker-socket proxy-mode")],

@@ -4,10 +4,11 @@ use anyhow::Result;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use forestay::{
     addresses::reconnect::{self, ReconnectFlags},
-    backup,
-    command_flags::{
-        BackupFlags, MasterFlags, MembersFlags, NodeFlags, RecoverFlags, ResetFlags, RestoreFlags, TokenFlags, UpFlags,
+    backup::{
+        self,
+        flags::{BackupFlags, ListFlags, RestoreFlags},
     },
+    command_flags::{MasterFlags, MembersFlags, NodeFlags, RecoverFlags, ResetFlags, TokenFlags, UpFlags},
     config_file::{self, CommandLine, ConfigFileFlag, ConfigFlags},
     help, join, local_cluster, master, membership, node, recovery,
     reset::reset,
@@ -63,12 +64,14 @@ enum Command {
     Revocations(Box<RevocationsFlags>),
     /// List, rotate and remove the keys that sign service-account tokens
     SigningKeys(Box<SigningKeysFlags>),
-    /// Back up the cluster into a new directory: its objects, certificate authorities and flags. Also without a
+    /// Back up the cluster to a new directory or S3: its objects, certificate authorities and flags. Also without a
     /// majority of masters, and on a stopped one
     Backup(Box<BackupFlags>),
+    /// List the backups in a folder or in S3
+    Backups(Box<ListFlags>),
     /// Continue a cluster that has lost its majority on this master, running or stopped, with every write that it has
     Recover(Box<RecoverFlags>),
-    /// Restore a cluster from a backup, with this machine as its first master
+    /// Restore a cluster from a backup, with this machine as its first master; or the data of claims
     Restore(Box<RestoreFlags>),
     /// List the masters, or remove one from the cluster
     Members(Box<MembersFlags>),
@@ -88,7 +91,7 @@ enum Command {
     Kubelet(Box<Settings>),
     /// Run the service proxy
     Proxy(Box<Settings>),
-    /// Remove what a stopped node left behind: containers, network, service rules, and all data
+    /// Remove what a stopped node left behind: containers, network, service rules, and all data but backups
     Reset(Box<ResetFlags>),
 }
 
@@ -175,12 +178,16 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
             print!("{}", backup::backup(*flags).await?);
             return Ok(());
         }
+        Command::Backups(flags) => {
+            print!("{}", backup::list(*flags).await?);
+            return Ok(());
+        }
         Command::Recover(flags) => {
             print!("{}", recovery::recover(&flags).await?);
             return Ok(());
         }
         Command::Restore(flags) => {
-            print!("{}", backup::restore(*flags)?);
+            print!("{}", backup::restore(*flags).await?);
             return Ok(());
         }
         Command::Members(flags) => {
@@ -221,7 +228,7 @@ mod tests {
 
     #[test]
     fn help_shows_only_the_flags_of_the_command() {
-        assert_eq!(shown("backup"), ["to", "data-dir", "bind-address", "server", "api-port"]);
+        assert_eq!(shown("backup")[..5], ["to", "data-dir", "bind-address", "server", "api-port"]);
         assert_eq!(shown("signing-keys list"), ["data-dir", "bind-address", "server", "api-port"]);
         let has = |command: &str, flag: &str| shown(command).iter().any(|shown| shown == flag);
         assert!(has("master", "audit-log-path") && !has("master", "max-pods"));

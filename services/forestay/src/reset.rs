@@ -9,9 +9,10 @@ use std::{
 use anyhow::{Context, Result, bail};
 use kubelet::UnreachableDocker;
 use nix::fcntl::Flock;
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::{
+    backup::flags::DEFAULT_FOLDER,
     command_flags::ResetFlags,
     master,
     membership::{self, Copies},
@@ -108,6 +109,22 @@ pub async fn reset(ResetFlags { settings, force, keep_data }: &ResetFlags) -> Re
     }
     if *keep_data {
         info!(folder = %folder.display(), "removed what ran; the data remains");
+        return Ok(());
+    }
+    remove_data(folder)
+}
+
+/// Removes a data directory, but not its backups: a reset is the step before a restore.
+fn remove_data(folder: &Path) -> Result<()> {
+    let backups = folder.join(DEFAULT_FOLDER);
+    if backups.is_dir() && fs::remove_dir(&backups).is_err() {
+        for entry in fs::read_dir(folder)? {
+            let path = entry?.path();
+            if path != backups {
+                kubelet::file_tree::remove(&path).with_context(|| format!("remove {}", path.display()))?;
+            }
+        }
+        warn!(folder = %backups.display(), "removed all but the backups, which hold the cluster's keys and Secrets: delete them once they are not needed");
         return Ok(());
     }
     match kubelet::file_tree::remove(folder) {

@@ -264,7 +264,7 @@ impl ProcessContext {
             mutating_requests_max: settings.requests.max_mutating_requests_inflight,
             denies_external_ips: settings.requests.denies_external_ips(),
             audit: settings.requests.audit_log()?,
-            other_metrics: controllers::metrics_text,
+            other_metrics: || controllers::metrics_text() + &crate::backup::metrics_text(),
             ..apiserver::Options::default()
         };
         let identity = certificates.identity(&Holder::ApiServer)?;

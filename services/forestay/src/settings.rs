@@ -19,9 +19,9 @@ use process_runtime::ports_and_paths::{self, Directories, Port};
 use tracing::{info, warn};
 
 use crate::{
-    address_flags::AddressFlags, authentication_flags::AuthenticationFlags, certificates::ServerNames, host,
-    kubelet_flags::KubeletFlags, node_name, remote_node_flags::RemoteNodeFlags, request_flags::RequestFlags,
-    upgrade_flags::UpgradeFlags,
+    address_flags::AddressFlags, authentication_flags::AuthenticationFlags, backup::flags::ScheduleFlags,
+    certificates::ServerNames, host, kubelet_flags::KubeletFlags, node_name, remote_node_flags::RemoteNodeFlags,
+    request_flags::RequestFlags, upgrade_flags::UpgradeFlags,
 };
 
 #[derive(Clone, Debug, Args)]
@@ -166,6 +166,9 @@ pub struct Settings {
 
     #[command(flatten)]
     pub kubelet: KubeletFlags,
+
+    #[command(flatten)]
+    pub backups: ScheduleFlags,
 
     #[command(flatten)]
     pub remote: RemoteNodeFlags,
@@ -378,6 +381,7 @@ impl Settings {
     /// # Errors
     /// Names the flag to change.
     pub fn check(&self, ports: &[(Port, u16)]) -> Result<()> {
+        self.backups.check(&self.data_dir)?;
         ports_and_paths::check_distinct(ports)?;
         self.upgrades.public_keys()?;
         for &(port, number) in ports.iter().filter(|(_, number)| *number != 0) {

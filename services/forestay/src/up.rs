@@ -196,6 +196,9 @@ async fn run_others(
         sd_notify::ready();
     }
 
+    // Aborted when it is dropped.
+    let mut backups = JoinSet::new();
+    backups.spawn(crate::backup::schedule::run(context.clone(), shutdown.clone()));
     let stop = shutdown.child();
     let running = async {
         let ended = run_until_first_exit(context, roles, shutdown).await;

@@ -1,0 +1,270 @@
+//! The flags of backups. Each master has its own: none is cluster-wide.
+
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+    str::FromStr,
+    time::Duration,
+};
+
+use anyhow::{Result, ensure};
+use clap::Args;
+use jiff::Timestamp;
+
+use crate::settings::{Settings, absolute, duration};
+
+/// The folder of scheduled backups in the data directory, which `forestay reset` leaves.
+pub const DEFAULT_FOLDER: &str = "backups";
+
+#[derive(Clone, Debug, Args)]
+#[command(next_help_heading = "Backups")]
+pub struct ScheduleFlags {
+    /// How often this master backs up the cluster, unless nothing has changed; 0s: never
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = interval)]
+    pub backup_interval: Duration,
+
+    /// Folder of the scheduled backups, best on another disk [default: backups, in the data directory]
+    #[arg(long, value_name = "FOLDER", value_parser = absolute())]
+    pub backup_dir: Option<PathBuf>,
+
+    /// Keep so many of the newest scheduled backups
+    #[arg(long, value_name = "N", default_value_t = 6, value_parser = clap::value_parser!(u16).range(1..))]
+    pub backup_keep: u16,
+
+    /// Also keep the last scheduled backup of each of so many days that have one
+    #[arg(long, value_name = "N", default_value_t = 7)]
+    pub backup_keep_daily: u16,
+
+    /// A scheduled backup fails rather than leave less of the store's disk free
+    #[arg(long, value_name = "PERCENT", default_value_t = 15, value_parser = clap::value_parser!(u8).range(..=100))]
+    pub backup_free_percent: u8,
+
+    /// Back up the data of built-in claims too, from all nodes
+    #[arg(long)]
+    pub backup_claims: bool,
+
+    /// Copy each scheduled backup to S3, encrypted: s3://BUCKET or s3://BUCKET/PREFIX
+    #[arg(long, value_name = "URL")]
+    pub backup_s3: Option<S3Path>,
+
+    #[command(flatten)]
+    pub s3: S3Flags,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct S3Flags {
+    /// URL of the S3 server [default: $AWS_ENDPOINT_URL]
+    #[arg(long, value_name = "URL")]
+    pub s3_endpoint: Option<String>,
+
+    /// Region of the bucket [default: $AWS_REGION, or us-east-1]
+    #[arg(long, value_name = "NAME")]
+    pub s3_region: Option<String>,
+
+    /// File in the format of ~/.aws/credentials, whose default profile is used [default: $AWS_ACCESS_KEY_ID,
+    /// $AWS_SECRET_ACCESS_KEY and $AWS_SESSION_TOKEN]
+    #[arg(long, value_name = "PATH", value_parser = absolute())]
+    pub s3_credentials_file: Option<PathBuf>,
+
+    /// File with the certificate authorities of the S3 server [default: those that this machine trusts]
+    #[arg(long, value_name = "PATH", value_parser = absolute())]
+    pub s3_ca_file: Option<PathBuf>,
+
+    /// File with the key that encrypts backups in S3: 32 random bytes in base64. Keep a copy elsewhere [default: the key
+    /// in $FORESTAY_BACKUP_KEY]
+    #[arg(long, value_name = "PATH", value_parser = absolute())]
+    pub backup_key_file: Option<PathBuf>,
+}
+
+/// The flags of `forestay backup`.
+#[derive(Clone, Debug, Args)]
+pub struct BackupFlags {
+    #[command(flatten)]
+    pub settings: Settings,
+
+    /// The directory to create, which will hold secret keys; or s3://BUCKET/PREFIX
+    #[arg(long, value_name = "FOLDER")]
+    pub to: Location,
+}
+
+/// The flags of `forestay backups`.
+#[derive(Clone, Debug, Args)]
+pub struct ListFlags {
+    #[command(flatten)]
+    pub settings: Settings,
+
+    /// A folder of backups, or s3://BUCKET/PREFIX [default: --backup-dir]
+    #[arg(long, value_name = "FOLDER")]
+    pub from: Option<Location>,
+}
+
+/// The flags of `forestay restore`.
+#[derive(Clone, Debug, Args)]
+pub struct RestoreFlags {
+    #[command(flatten)]
+    pub settings: Settings,
+
+    /// A backup: its directory, or s3://BUCKET/PREFIX/NAME. With --to-time: the folder or prefix of the backups [default:
+    /// --backup-dir]
+    #[arg(long, value_name = "FOLDER", required_unless_present = "to_time")]
+    pub from: Option<Location>,
+
+    /// Take the newest backup that is not later than this: a time such as 2027-03-01T14:00Z, or `now`
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub to_time: Option<Timestamp>,
+
+    /// Only try it: restore into a temporary folder in --data-dir, start the store there, and read all of it
+    #[arg(long, conflicts_with = "claims")]
+    pub dry_run: bool,
+
+    /// Instead of the cluster, restore the data of these claims, or of `all`, into the running cluster
+    #[arg(long, value_name = "NAMESPACE/NAME,...", value_delimiter = ',')]
+    pub claims: Vec<String>,
+
+    /// With --claims: replace the files that a claim has now
+    #[arg(long, requires = "claims")]
+    pub overwrite: bool,
+}
+
+impl ScheduleFlags {
+    pub fn folder(&self, data_dir: &Path) -> PathBuf {
+        self.backup_dir.clone().unwrap_or_else(|| data_dir.join(DEFAULT_FOLDER))
+    }
+
+    /// # Errors
+    /// Where a reset would delete the backups.
+    pub fn check(&self, data_dir: &Path) -> Result<()> {
+        let folder = self.folder(data_dir);
+        ensure!(
+            !folder.starts_with(data_dir) || folder.starts_with(data_dir.join(DEFAULT_FOLDER)),
+            "--backup-dir {} is in the data directory, where `forestay reset` would delete it: choose a folder outside, or leave the flag out",
+            folder.display()
+        );
+        Ok(())
+    }
+
+    /// For the masters of `up --masters`, which share the folder of its `data_dir`.
+    pub fn to_flags(&self, data_dir: &Path) -> Vec<String> {
+        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
+        let values = [
+            ("backup-interval", Some(format!("{}s", self.backup_interval.as_secs()))),
+            ("backup-dir", path(&Some(self.folder(data_dir)))),
+            ("backup-keep", Some(self.backup_keep.to_string())),
+            ("backup-keep-daily", Some(self.backup_keep_daily.to_string())),
+            ("backup-free-percent", Some(self.backup_free_percent.to_string())),
+            ("backup-s3", self.backup_s3.as_ref().map(S3Path::to_string)),
+            ("s3-endpoint", self.s3.s3_endpoint.clone()),
+            ("s3-region", self.s3.s3_region.clone()),
+            ("s3-credentials-file", path(&self.s3.s3_credentials_file)),
+            ("s3-ca-file", path(&self.s3.s3_ca_file)),
+            ("backup-key-file", path(&self.s3.backup_key_file)),
+        ];
+        let flags = values.into_iter().filter_map(|(name, value)| Some(format!("--{name}={}", value?)));
+        flags.chain(self.backup_claims.then(|| "--backup-claims".to_owned())).collect()
+    }
+}
+
+/// Where a backup is, or several.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Location {
+    Folder(PathBuf),
+    S3(S3Path),
+}
+
+/// An object or a prefix in a bucket.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct S3Path {
+    pub bucket: String,
+    /// Without a slash at either end.
+    pub key: String,
+}
+
+impl S3Path {
+    #[must_use]
+    pub fn join(&self, name: &str) -> Self {
+        let key = if self.key.is_empty() { name.to_owned() } else { format!("{}/{name}", self.key) };
+        Self { bucket: self.bucket.clone(), key }
+    }
+}
+
+impl FromStr for S3Path {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let is_plain = |part: &str| {
+            !matches!(part, "" | "." | "..") && part.chars().all(|it| it.is_ascii_alphanumeric() || "-._".contains(it))
+        };
+        let path = text.trim_end_matches('/').strip_prefix("s3://").filter(|path| path.split('/').all(is_plain));
+        let path = path.ok_or("use s3://BUCKET or s3://BUCKET/PREFIX, with letters, digits, '-', '.' and '_'")?;
+        let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
+        Ok(Self { bucket: bucket.to_owned(), key: key.to_owned() })
+    }
+}
+
+impl FromStr for Location {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if text.contains("://") {
+            return text.parse().map(Self::S3);
+        }
+        std::path::absolute(text).map(Self::Folder).map_err(|error| error.to_string())
+    }
+}
+
+impl fmt::Display for S3Path {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "s3://{}/{}", self.bucket, self.key)
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Folder(path) => write!(out, "{}", path.display()),
+            Self::S3(path) => write!(out, "{path}"),
+        }
+    }
+}
+
+/// Backups are named by their second.
+fn interval(text: &str) -> Result<Duration, String> {
+    let length = duration(text)?;
+    if length.subsec_nanos() == 0 { Ok(length) } else { Err("use whole seconds".to_owned()) }
+}
+
+fn time(text: &str) -> Result<Timestamp, String> {
+    match text {
+        // An empty machine may not know the time yet.
+        "now" => Ok(Timestamp::MAX),
+        _ => text.parse().map_err(|_| "use a time with its offset, such as 2027-03-01T14:00Z, or `now`".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::tests::settings;
+
+    #[test]
+    fn supervised_masters_get_every_flag_and_nodes_none() {
+        let line = "--backup-interval=2h --backup-dir=/b --backup-keep=2 --backup-keep-daily=1 --backup-free-percent=3 \
+                    --backup-claims --backup-s3=s3://b --s3-endpoint=http://127.0.0.1:1 --s3-region=r \
+                    --s3-credentials-file=/c --s3-ca-file=/a --backup-key-file=/k";
+        let given = settings(&line.split(' ').collect::<Vec<_>>());
+        let flags = given.backups.to_flags(&given.data_dir);
+        let passed = settings(&flags.iter().map(String::as_str).collect::<Vec<_>>());
+        assert_eq!(format!("{:?}", passed.backups), format!("{:?}", given.backups));
+        assert_eq!(given.cluster_flags(), settings(&[]).cluster_flags());
+    }
+
+    #[test]
+    fn bad_places_and_times_are_refused() {
+        for text in ["s3://", "s3://b/../c", "s3://b//c", "s3://b/c?d", "ftp://b", ""] {
+            assert!(text.parse::<Location>().is_err(), "{text}");
+        }
+        assert!(time("2027-03-01T14:00Z").is_ok() && time("2027-03-01 14:00").is_err() && interval("5ms").is_err());
+        let is_safe = |flag: &str| settings(&[flag]).backups.check(Path::new("/d")).is_ok();
+        assert!(is_safe("--backup-dir=/d/backups") && is_safe("--backup-dir=/d2") && !is_safe("--backup-dir=/d/b"));
+    }
+}

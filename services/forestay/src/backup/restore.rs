@@ -1,0 +1,144 @@
+//! `forestay restore`: chooses a backup, fetches and verifies it, and only then changes this machine or a claim.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result, ensure};
+use proto::etcdserverpb::{HashKvRequest, RangeRequest};
+use raft_store::Member;
+
+use super::{
+    STORE, blocking, catalog, claims,
+    flags::{Location, RestoreFlags},
+    manifest::{MANIFEST, Manifest},
+    place_files,
+    remote::Remote,
+    retention::Name,
+    scratch::Scratch,
+    space::Reserve,
+    verify_checksum,
+};
+use crate::{master, recovery, role::ProcessContext, settings::Settings, up};
+
+/// Makes this machine the first master of a restored cluster, or restores claims. Returns the message to print.
+///
+/// # Errors
+/// Where this machine is a master already, or the backup is damaged, incomplete or out of reach.
+pub async fn restore(flags: RestoreFlags) -> Result<String> {
+    if !flags.dry_run && flags.claims.is_empty() {
+        check_is_no_master(&flags.settings)?;
+    }
+    let own = flags.clone();
+    let backup = blocking(move || choose(&own)).await?;
+    let message = restore_from(&backup, flags).await.with_context(|| format!("restore {backup}"))?;
+    Ok(format!("{message}The backup: {backup}\n"))
+}
+
+fn check_is_no_master(settings: &Settings) -> Result<()> {
+    ensure!(
+        !master::has_store(settings),
+        "{} already holds a master, whose data may be newer than the backup: `forestay recover` continues the cluster with it; to go back to the backup, save it with `forestay backup`, then remove it with `forestay reset --force`",
+        settings.data_dir.display()
+    );
+    Ok(())
+}
+
+fn choose(RestoreFlags { settings, from, to_time, .. }: &RestoreFlags) -> Result<Location> {
+    let place = from.clone().unwrap_or_else(|| Location::Folder(settings.backups.folder(&settings.data_dir)));
+    let Some(time) = to_time else { return Ok(place) };
+    let entries = catalog::entries(&place, &settings.backups.s3)?;
+    let chosen = catalog::choose(&entries, *time).with_context(|| format!("choose among the backups in {place}"))?;
+    Ok(chosen.location.clone())
+}
+
+async fn restore_from(backup: &Location, flags: RestoreFlags) -> Result<String> {
+    let scratch = Scratch::create(&flags.settings.data_dir.join(".restoring"))?;
+    let (location, own, download) = (backup.clone(), flags.clone(), scratch.path().join("download"));
+    let (folder, manifest) = blocking(move || fetch(&location, &own, download)).await?;
+    let RestoreFlags { mut settings, dry_run, claims, overwrite, .. } = flags;
+    if !claims.is_empty() {
+        return claims::import(&ProcessContext::new(settings), &folder, &claims, overwrite).await;
+    }
+    let bytes = verify_checksum(&folder.join(STORE))?;
+    Reserve::of(&settings.data_dir, &settings.directories().store(), 0)?.check(bytes)?;
+    // First into a folder of its own: what fails there has changed nothing.
+    let mut trial = Settings { data_dir: scratch.path().join("trial"), ..settings.clone() };
+    fs::create_dir(&trial.data_dir)?;
+    create_master(&mut trial, &folder)?;
+    if dry_run {
+        let keys = start_and_read(trial).await.context("start the restored store")?;
+        return Ok(format!("It can be restored: {keys} keys, and the data of {} claims.\n", manifest.claims.len()));
+    }
+    fs::remove_dir_all(&trial.data_dir)?;
+    let _lock = up::lock_data_dir(&settings)?;
+    check_is_no_master(&settings)?;
+    let revision = create_master(&mut settings, &folder)?;
+    let mut message = format!(
+        "Restored as revision {revision}. Start this master as before (`forestay master` or `up`), then let the others join \
+         it: `forestay token create --for master --print-join-command` says how.\n"
+    );
+    if !manifest.claims.is_empty() {
+        message += "Once the nodes run, `forestay restore --claims all --from` with this backup restores the data of claims.\n";
+    }
+    Ok(message)
+}
+
+/// Returns a folder in which the files that are needed are whole.
+fn fetch(backup: &Location, flags: &RestoreFlags, download: PathBuf) -> Result<(PathBuf, Manifest)> {
+    let settings = &flags.settings;
+    let needed = |manifest: &Manifest| -> Result<Vec<String>> {
+        if flags.claims.is_empty() {
+            return Ok(if flags.dry_run { manifest.all_files() } else { manifest.cluster_files() });
+        }
+        Ok(claims::chosen(manifest, &flags.claims)?.into_values().collect())
+    };
+    let folder = match backup {
+        Location::Folder(folder) => {
+            ensure!(
+                folder.join(STORE).exists(),
+                "it has no {STORE} (was it written by `forestay backup`? In a folder of backups, --to-time chooses one)"
+            );
+            let is_scheduled = folder.file_name().and_then(|name| Name::parse(name.to_str()?)).is_some();
+            ensure!(!is_scheduled || folder.join(MANIFEST).exists(), "it is damaged: {MANIFEST} is missing");
+            folder.clone()
+        }
+        Location::S3(object) => {
+            fs::create_dir(&download)?;
+            let reserve = Reserve::of(&settings.data_dir, &settings.directories().store(), 0)?;
+            Remote::open(object, &settings.backups.s3)?.download(&download, &reserve, needed)?;
+            download
+        }
+    };
+    let manifest = Manifest::read(&folder)?.unwrap_or_default();
+    manifest.verify(&folder, &needed(&manifest)?)?;
+    Ok((folder, manifest))
+}
+
+/// Fills a data directory. The store comes last: until it is there, a restore can be run again.
+fn create_master(settings: &mut Settings, backup: &Path) -> Result<i64> {
+    place_files(settings, backup)?;
+    let name = settings.node_name();
+    let restored = recovery::create_store(settings, &name, &backup.join(STORE), &settings.directories().store(), 0);
+    let revision = restored.context("restore the store")?.revision;
+    recovery::forget_other_masters(settings, &name)?;
+    Ok(revision)
+}
+
+/// Does what a master does at its start, but opens no port. Returns the number of keys.
+async fn start_and_read(settings: Settings) -> Result<i64> {
+    up::make_certificates(&settings)?;
+    let store = ProcessContext::new(settings).open_store().await?;
+    let keys = read_all(&store).await;
+    store.shutdown().await?;
+    keys
+}
+
+async fn read_all(store: &Member) -> Result<i64> {
+    store.hash_kv(HashKvRequest::default()).await?;
+    let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..RangeRequest::default() };
+    let keys = store.range(RangeRequest { count_only: true, serializable: true, ..all }).await?.count;
+    ensure!(keys > 0, "it is empty");
+    Ok(keys)
+}

@@ -1,0 +1,134 @@
+//! Scheduled backups. Each master backs up by itself, and deletes only its own: see docs/design/0025.
+//!
+//! A failure never stops the master, and a run that finds nothing changed writes nothing.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use api_client::events::{Recorder, WARNING};
+use jiff::Timestamp;
+use process_runtime::shutdown::{Shutdown, Tasks};
+use tracing::{error, warn};
+
+use super::{
+    blocking, changes, claims,
+    manifest::Manifest,
+    remote::Remote,
+    report::{self, Outcome},
+    series::Series,
+};
+use crate::{certificates::Holder, role::ProcessContext};
+
+/// No backup competes with the start.
+const START_DELAY: Duration = Duration::from_secs(300);
+/// The longest wait after a failure.
+const RETRY_DELAY: Duration = Duration::from_secs(3600);
+const MESSAGE_CHARS_MAX: usize = 900;
+
+/// Backs up for as long as it is polled. The API must serve.
+pub async fn run(context: ProcessContext, shutdown: Shutdown) {
+    if let Err(error) = Box::pin(keep_backed_up(&context, &shutdown)).await {
+        error!(error = format!("{error:#}"), "this master makes no backups");
+    }
+}
+
+async fn keep_backed_up(context: &ProcessContext, shutdown: &Shutdown) -> Result<()> {
+    let (flags, master) = (&context.settings.backups, context.settings.node_name());
+    let (interval, key) = (flags.backup_interval, report::schedule_key(&master));
+    if interval.is_zero() {
+        if flags.backup_s3.is_some() || flags.backup_claims {
+            warn!("--backup-s3 and --backup-claims have no effect on a master with --backup-interval 0s");
+        }
+        let client = context.client_as(&Holder::Admin)?;
+        return report::edit(&client, |record| drop(record.remove(&key))).await.map(drop);
+    }
+    if let Some(Err(error)) = flags.backup_s3.as_ref().map(|prefix| Remote::open(prefix, &flags.s3)) {
+        error!(error = format!("{error:#}"), "backups to S3 will fail");
+    }
+    tokio::time::sleep(interval.min(START_DELAY)).await;
+    let (client, tasks) = (context.client_as(&Holder::Admin)?, Tasks::new());
+    let events = Recorder::start(client.clone(), "backup", &master, &tasks, shutdown.clone());
+    // Restarts must not use up the backups that are kept.
+    let mut age_min = interval;
+    loop {
+        let mut run = Run::default();
+        let ended = run.back_up(context, std::mem::take(&mut age_min)).await;
+        let failure = ended.err().map(|error| format!("{error:#}").chars().take(MESSAGE_CHARS_MAX).collect::<String>());
+        let recorded = report::edit(&client, |record| {
+            record.insert(key.clone(), failure.clone().unwrap_or_else(|| "ok".to_owned()));
+            if let Some((manifest, folder)) = &run.backup
+                && (run.is_new || !report::has_backup_since(record, manifest.time))
+            {
+                report::note_backup(record, manifest, folder);
+            }
+        });
+        let record = recorded.await.unwrap_or_else(|error| {
+            warn!(error = format!("{error:#}"), "cannot record the state of backups in the cluster");
+            report::empty_record()
+        });
+        let mut delay = interval.saturating_sub(run.waited);
+        match failure {
+            Some(failure) => {
+                error!(error = failure, "backup failed");
+                events.event(&record, WARNING, "BackupFailed", format!("On {master}: {failure}"));
+                Outcome::Failed.count();
+                delay = delay.min(RETRY_DELAY);
+            }
+            None if run.is_new => Outcome::Made.count(),
+            None => Outcome::Unchanged.count(),
+        }
+        tokio::time::sleep(delay).await;
+    }
+}
+
+/// What a run has reached, also if a later step fails.
+#[derive(Default)]
+struct Run {
+    /// The newest good backup, and its folder.
+    backup: Option<(Manifest, String)>,
+    is_new: bool,
+    /// How much of the interval had passed, if no backup was due yet.
+    waited: Duration,
+}
+
+impl Run {
+    /// Makes a backup unless the last one is current or younger than `age_min`, and sees to it that S3 has it.
+    async fn back_up(&mut self, context: &ProcessContext, age_min: Duration) -> Result<()> {
+        let flags = context.settings.backups.clone();
+        let store = context.store.as_ref().context("the store runs in another process")?;
+        let series = Series::open(&context.settings)?;
+        let own = series.clone();
+        // Before the space is needed: `--backup-keep` may have been lowered to make room.
+        let last = blocking(move || own.verify_and_prune()).await?;
+        // Before the snapshot: a write between the two causes one backup too many, not one too few.
+        let fingerprint = changes::fingerprint(context, store).await?;
+        // The store does not show changes of their data.
+        let has_claims = flags.backup_claims && !claims::volumes(context).await?.is_empty();
+        let age = |last: &Manifest| Duration::try_from(Timestamp::now().duration_since(last.time)).unwrap_or_default();
+        let manifest = match last.filter(|last| last.missing_claims.is_empty()) {
+            Some(last) if age(&last) < age_min => {
+                self.waited = age(&last);
+                last
+            }
+            Some(last) if last.fingerprint == fingerprint && !has_claims => last,
+            _ => {
+                let made = series.add(context, fingerprint).await?;
+                self.is_new = true;
+                made
+            }
+        };
+        let name = series.name(&manifest);
+        let folder = series.path(&name);
+        self.backup = Some((manifest.clone(), folder.display().to_string()));
+        blocking(move || {
+            let pruned = series.prune(&name);
+            if let Some(prefix) = &flags.backup_s3 {
+                let copied = Remote::open(prefix, &flags.s3)
+                    .and_then(|remote| remote.mirror(&folder, &manifest, &name, series.retention));
+                copied.with_context(|| format!("the backup is in its folder, but the copy to {prefix} failed"))?;
+            }
+            pruned.and(manifest.check_complete())
+        })
+        .await
+    }
+}

@@ -1,0 +1,150 @@
+//! The scheduled backups of one data directory, in a folder that others may share.
+
+use std::{
+    env, fs, io,
+    path::{Path, PathBuf},
+    process::Stdio,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+use jiff::{SignedDuration, Timestamp};
+use process_runtime::tls::write_private;
+use tokio::{process::Command, time::timeout};
+use tracing::{info, warn};
+
+use super::{
+    STORE, blocking, claims, cluster_id, copy_time, download, files,
+    manifest::Manifest,
+    retention::{Name, Retention},
+    scratch::Scratch,
+    space::Reserve,
+    sync, write_files,
+};
+use crate::{restart, role::ProcessContext, settings::Settings};
+
+/// File in the data directory with the series' id. It is in no backup: a master that was reset or restored begins a new
+/// series, and deletes nothing from before.
+const ID: &str = "backup-series";
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(3600);
+/// What a store takes besides its data.
+const TRIAL_BYTES: u64 = 128 << 20;
+/// A backup that is further in the future is from a clock that was wrong.
+const AHEAD_MAX: SignedDuration = SignedDuration::from_secs(2);
+
+#[derive(Clone)]
+pub struct Series {
+    id: String,
+    folder: PathBuf,
+    pub retention: Retention,
+}
+
+impl Series {
+    pub fn open(Settings { data_dir, backups, .. }: &Settings) -> Result<Self> {
+        let file = data_dir.join(ID);
+        if !file.exists() {
+            write_private(&file, &format!("{:08x}\n", rand::random::<u32>()))?;
+        }
+        let id = fs::read_to_string(&file).with_context(|| format!("read {}", file.display()))?.trim().to_owned();
+        ensure!(u32::from_str_radix(&id, 16).is_ok(), "{} is damaged: delete it", file.display());
+        let retention = Retention { newest: backups.backup_keep.into(), days: backups.backup_keep_daily.into() };
+        Ok(Self { id, folder: backups.folder(data_dir), retention })
+    }
+
+    pub fn name(&self, manifest: &Manifest) -> Name {
+        manifest.name(&self.id)
+    }
+
+    pub fn path(&self, name: &Name) -> PathBuf {
+        self.folder.join(name.to_string())
+    }
+
+    fn names(&self) -> Result<Vec<Name>> {
+        let entries = match fs::read_dir(&self.folder) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => entries.with_context(|| format!("read --backup-dir {}", self.folder.display()))?,
+        };
+        let names = entries.flatten().filter_map(|entry| Name::parse(entry.file_name().to_str()?));
+        Ok(names.filter(|name| name.series == self.id).collect())
+    }
+
+    fn scratch(&self) -> Result<Scratch> {
+        Scratch::create(&self.folder.join(format!(".unfinished-{}", self.id)))
+    }
+
+    /// The newest backup, if it is still whole; the surplus is deleted then. Blocks.
+    pub fn verify_and_prune(&self) -> Result<Option<Manifest>> {
+        let past = self.names()?.into_iter().filter(|name| name.time.duration_since(Timestamp::now()) < AHEAD_MAX);
+        let Some(name) = past.max_by_key(|name| name.time) else { return Ok(None) };
+        let checked = self.verify(&name).and_then(|manifest| self.prune(&name).map(|()| manifest));
+        if let Err(error) = &checked {
+            warn!(backup = %name, error = format!("{error:#}"), "the check of the last backup failed; making a new one");
+        }
+        Ok(checked.ok())
+    }
+
+    fn verify(&self, name: &Name) -> Result<Manifest> {
+        let manifest = Manifest::read(&self.path(name))?.filter(|manifest| self.name(manifest) == *name);
+        let manifest = manifest.context("its manifest is missing, or of another backup")?;
+        manifest.verify(&self.path(name), &manifest.all_files())?;
+        Ok(manifest)
+    }
+
+    /// Blocks.
+    pub fn prune(&self, good: &Name) -> Result<()> {
+        for old in self.retention.surplus(self.names()?, good) {
+            // Moved first, so that a crash leaves no half backup.
+            let (scratch, path) = (self.scratch()?, self.path(&old));
+            fs::rename(&path, scratch.path().join("old")).with_context(|| format!("delete {}", path.display()))?;
+        }
+        Ok(())
+    }
+
+    /// Makes a backup. It gets its name once a trial restore has succeeded.
+    pub async fn add(&self, context: &ProcessContext, fingerprint: String) -> Result<Manifest> {
+        let (settings, own) = (&context.settings, self.clone());
+        let scratch = blocking(move || own.scratch()).await?;
+        let unfinished = scratch.path().join("backup");
+        process_runtime::permissions::create_private_dir(&unfinished)?;
+        let reserve = Reserve::of(&self.folder, &settings.directories().store(), settings.backups.backup_free_percent)?;
+        reserve.check(TRIAL_BYTES)?;
+
+        let (master, cluster) = (settings.node_name(), cluster_id(context).await?);
+        let (before, snapshot) = (files(context)?, unfinished.join(STORE));
+        let revision = download(context, &fs::File::create_new(&snapshot)?, &reserve).await;
+        let revision = revision.context("copy the store")?;
+        let mut manifest =
+            Manifest { time: copy_time(), master, cluster, revision, fingerprint, ..Manifest::default() };
+        write_files(context, &unfinished, &before)?;
+        reserve.check(fs::metadata(snapshot)?.len() + TRIAL_BYTES)?;
+        try_restore(&unfinished, &scratch.path().join("trial")).await.context("the trial restore failed")?;
+        if settings.backups.backup_claims {
+            claims::export(context, &unfinished, &reserve, &mut manifest).await?;
+        }
+        let folder = self.path(&self.name(&manifest));
+        blocking(move || {
+            let manifest = manifest.write(&unfinished)?;
+            manifest.verify(&unfinished, &manifest.all_files())?;
+            fs::rename(&unfinished, &folder).with_context(|| format!("create {}", folder.display()))?;
+            drop(scratch);
+            sync(folder.parent())?;
+            info!(folder = %folder.display(), revision, "backup made");
+            Ok(manifest)
+        })
+        .await
+    }
+}
+
+/// In a process of its own: RocksDB may abort on a bad disk, and its memory goes back to the machine.
+async fn try_restore(backup: &Path, data_dir: &Path) -> Result<()> {
+    let mut command = Command::new(restart::own_program());
+    command.args(["restore", "--dry-run", "--config=/dev/null", "--node-name=trial", "--advertise-address=127.0.0.1"]);
+    command.arg("--from").arg(backup).arg("--data-dir").arg(data_dir);
+    // Neither credentials, nor the sockets of a service manager.
+    command.env_clear().envs(env::vars_os().filter(|(name, _)| name == "LD_LIBRARY_PATH"));
+    let output = timeout(TRIAL_TIMEOUT, command.stdin(Stdio::null()).kill_on_drop(true).output()).await??;
+    let said = String::from_utf8_lossy(&output.stderr);
+    let error = said.split_once("Error: ").map_or(&*said, |(_, error)| error);
+    ensure!(output.status.success(), "{} ({})", error.split_whitespace().collect::<Vec<_>>().join(" "), output.status);
+    Ok(())
+}

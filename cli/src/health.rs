@@ -11,6 +11,7 @@ mod credentials;
 mod disks;
 mod examination;
 mod firewalls;
+mod keys;
 pub mod machines;
 mod masters;
 mod nodes;
@@ -69,6 +70,7 @@ const CHECKS: &[Check] = &[
     |cluster, _| reachability::problems(&cluster.paths),
     pod_network::check,
     // What breaks nothing else.
+    keys::check,
     configuration::check,
     upgrades::check,
     builds::check,

@@ -13,6 +13,7 @@ mod dependencies;
 mod doctor;
 mod idle;
 mod install;
+mod keys;
 mod kubernetes_service;
 mod limits;
 mod masters;

@@ -25,7 +25,7 @@ fn of_master(status: &StatusResponse, now: Timestamp) -> Vec<Problem> {
             let left = ends.as_second() - now.as_second();
             let what = if left > 0 { format!("ends in {} days", left / 86_400) } else { "has ended".to_owned() };
             let remedy = match certificate.name.ends_with("authority") {
-                true => "authorities are not renewed yet: plan a new cluster, and move to it",
+                true => "run `forestay keys rotate-authorities` on a master",
                 false => "restart the master, and read in its log why the certificate was not renewed",
             };
             let what = format!("the certificate of the {} on {name} {what}", certificate.name);

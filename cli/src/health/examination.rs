@@ -10,7 +10,7 @@ use proto::{
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    Cluster, components, configuration, disks,
+    Cluster, components, configuration, disks, keys,
     machines::{self, Inspection, Inspections, PATIENCE},
     pod_network::{self, LostProbe},
     reachability,
@@ -32,6 +32,7 @@ pub struct Examination {
     pub pods: Vec<Pod>,
     pub deployments: Vec<Deployment>,
     pub lost_probes: Vec<LostProbe>,
+    pub rotation: keys::Unfinished,
     pub configuration: configuration::Configuration,
     /// The checks of `/readyz` that fail.
     pub unready: Vec<String>,
@@ -67,6 +68,8 @@ impl Cluster {
         Box::pin(cluster.examine_workloads(session)).await?;
         cluster.examined.upgrade = super::upgrades::observe(session).await;
         cluster.examined.unready = unready(session).await;
+        let rotation = keys::observe(&session.client()?).await;
+        cluster.examined.rotation = cluster.examined.or_unchecked("the rotation of keys", rotation);
         let configuration = configuration::observe(&config).await;
         cluster.examined.configuration = cluster.examined.or_unchecked("settings and manifests", configuration);
         while !components::leaderless(&cluster).is_empty() && !disks::is_any_full(&cluster) {

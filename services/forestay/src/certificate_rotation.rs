@@ -33,11 +33,12 @@ pub async fn keep_issued(
         let holders = [Holder::Admin, Holder::Proxy].into_iter().chain(nodes.iter().cloned().map(Holder::Node));
         holders.map(|holder| certificates.identity(&holder).ok().map(|own| own.cert_pem)).collect()
     };
-    let mut known = copied();
+    let (mut known, mut trusted) = (copied(), certificates.cluster_ca().ok());
     loop {
         let changed = async {
             while !certificates.is_any_due(nodes, Timestamp::now())
                 && copied() == known
+                && certificates.cluster_ca().ok() == trusted
                 && certificates.additional_names() == latest().addresses.api_names()
             {
                 tokio::time::sleep(CLOCK_INTERVAL).await;
@@ -48,9 +49,11 @@ pub async fn keep_issued(
             () = changed => {}
             () = wait_until_due(&certificates, &Holder::ApiServer, is_covered) => {}
         }
+        // Before: a rotation may reach its next stage meanwhile.
+        let trusted_before = certificates.cluster_ca().ok();
         let renewed = renew();
         if renewed.is_ok() {
-            known = copied();
+            (known, trusted) = (copied(), trusted_before);
         }
         log_result(renewed).await;
     }

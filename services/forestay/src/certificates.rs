@@ -11,8 +11,10 @@ use apiserver::auth::revocation::{NODE_GROUP, NODE_USER};
 use jiff::Timestamp;
 use process_runtime::{
     ports_and_paths::Directories,
-    tls::{Ca, Identity, KUBELET_CLIENT, Subject, Usage, write_private},
+    tls::{Ca, Fingerprint, Identity, KUBELET_CLIENT, Subject, Usage, fingerprints, write_private},
 };
+
+use crate::keyring::{self, Authority, Keyring};
 
 /// The group of kubelets.
 pub(crate) const NODES: &str = "system:nodes";
@@ -28,8 +30,11 @@ const ADMIN_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The files of both CAs, which make a machine a master. Keys come first, as in [`Ca::load_or_create`].
 const AUTHORITIES: [&str; 4] = ["ca.key", "ca.crt", "store-ca.key", "store-ca.crt"];
+/// On a node: the authorities that it has trusted before. Its flags may still have a token of one.
+const FORMER_AUTHORITIES: &str = "former-ca.crt";
 const HOW_TO_MAKE: &str =
     "a certificate is missing: `forestay init` creates those of a master, joining a cluster those of a node";
+const END_OF_CERTIFICATE: &str = "-----END CERTIFICATE-----";
 const BUNDLE_HEAD: &str = "forestay master bundle 1";
 const BUNDLE_FILE: &str = "file: ";
 
@@ -93,6 +98,18 @@ impl Holder {
             Self::Node(name) => both(&format!("{NODE_USER}{name}"), &[NODES], servers.local()),
             Self::Store => both("raft-store", &[], servers.local()),
             Self::StoreClient => Subject::client("system:apiserver", &[]),
+        }
+    }
+
+    /// The authority that signs its certificate, and the certificates that are sent after that one.
+    fn issuer<'a>(&self, keyring: &'a Keyring) -> (&'a Authority, String) {
+        let (api, cluster, store) = (keyring.api_authority(), &keyring.cluster.signer, &keyring.store.signer);
+        match self {
+            // With the roots: machines that join know only the fingerprint of one.
+            Self::ApiServer => (api, api.intermediates() + &keyring.cluster.trusted_pem()),
+            Self::ApiServerClient => (cluster, cluster.intermediates()),
+            Self::Store | Self::StoreClient => (store, store.intermediates()),
+            _ => (cluster, String::new()),
         }
     }
 
@@ -172,6 +189,10 @@ impl Certificates {
     /// # Errors
     /// As [`Certificates::issue_all`].
     pub fn keep_or_issue_all(&self, servers: &ServerNames, nodes: &[String], lifetime: Duration) -> Result<()> {
+        if self.folder.join(keyring::FILE).exists() {
+            let _lock = keyring::lock(&self.folder)?;
+            Keyring::load_or_create(&self.folder)?;
+        }
         if self.fit(servers, nodes, lifetime, Timestamp::now()) {
             return Ok(());
         }
@@ -179,11 +200,7 @@ impl Certificates {
     }
 
     fn fit(&self, servers: &ServerNames, nodes: &[String], lifetime: Duration, now: Timestamp) -> bool {
-        let authority = |name: &str| {
-            let read = |extension: &str| fs::read_to_string(self.folder.join(format!("{name}.{extension}"))).ok();
-            Ca::from_pem(&read("crt")?, &read("key")?).ok()
-        };
-        let (Some(cluster), Some(store)) = (authority("ca"), authority("store-ca")) else { return false };
+        let Ok(keyring) = self.keyring() else { return false };
         if self.additional_names() != servers.additional {
             return false;
         }
@@ -194,9 +211,10 @@ impl Certificates {
                 // They are reached by address, and processes that share the directory differ in their host names.
                 subject.names.retain(|name| *name != servers.host);
             }
-            let authority = if holder.is_store_identity() { &store } else { &cluster };
+            let (authority, chain) = holder.issuer(&keyring);
             self.identity(&holder).is_ok_and(|own| {
-                authority.has_issued(&own, &subject, holder.lifetime(lifetime))
+                authority.open().is_ok_and(|authority| authority.has_issued(&own, &subject, holder.lifetime(lifetime)))
+                    && own.cert_pem.split_once(END_OF_CERTIFICATE).is_some_and(|(_, sent)| sent.trim() == chain.trim())
                     && own.validity().is_ok_and(|validity| !validity.is_due(now))
             })
         })
@@ -231,15 +249,12 @@ impl Certificates {
     /// # Errors
     /// Where the directory cannot be read or written.
     pub fn issue_all(&self, servers: &ServerNames, nodes: &[String], lifetime: Duration) -> Result<()> {
-        let cluster = Ca::load_or_create(&self.folder, "ca", "forestay").context("open the cluster CA")?;
-        let store = Ca::load_or_create(&self.folder, "store-ca", "forestay-store").context("open the store CA")?;
+        let _lock = keyring::lock(&self.folder)?;
+        let keyring = Keyring::load_or_create(&self.folder)?;
         for holder in Holder::all(nodes) {
-            let authority = if holder.is_store_identity() { &store } else { &cluster };
-            let mut identity = authority.issue(&holder.subject(servers), holder.lifetime(lifetime))?;
-            if holder == Holder::ApiServer {
-                // The whole chain: machines that join know only the CA's fingerprint.
-                identity.cert_pem.push_str(authority.cert_pem());
-            }
+            let (authority, chain) = holder.issuer(&keyring);
+            let mut identity = authority.open()?.issue(&holder.subject(servers), holder.lifetime(lifetime))?;
+            identity.cert_pem.push_str(&chain);
             self.write_identity(&holder, &identity.cert_pem, &identity.key_pem)?;
         }
         Ok(())
@@ -261,7 +276,30 @@ impl Certificates {
     /// As [`Certificates::write_identity`].
     pub fn write_cluster_ca(&self, cert_pem: &str) -> Result<()> {
         fs::create_dir_all(&self.folder).with_context(|| format!("create {}", self.folder.display()))?;
+        match self.cluster_ca() {
+            Ok(present) if present == cert_pem => return Ok(()),
+            Ok(present) => {
+                write_private(&self.folder.join(FORMER_AUTHORITIES), &(self.former_authorities() + &present))?
+            }
+            Err(_) => {}
+        }
         Ok(write_private(&self.folder.join("ca.crt"), cert_pem)?)
+    }
+
+    fn former_authorities(&self) -> String {
+        fs::read_to_string(self.folder.join(FORMER_AUTHORITIES)).unwrap_or_default()
+    }
+
+    /// Whether this is the cluster's authority, or was before a rotation.
+    pub(crate) fn has_trusted(&self, authority: &Fingerprint) -> Result<bool> {
+        let dropped = self.keyring().map(|keyring| keyring.cluster.dropped.concat()).unwrap_or_default();
+        Ok(fingerprints(&[dropped, self.former_authorities(), self.cluster_ca()?].concat())?.contains(authority))
+    }
+
+    /// # Errors
+    /// Where this machine is no master.
+    pub(crate) fn keyring(&self) -> Result<Keyring> {
+        Keyring::load(&self.folder)
     }
 
     /// The private key of the cluster CA, in PEM format.
@@ -273,16 +311,13 @@ impl Certificates {
         fs::read_to_string(&path).with_context(|| format!("read {} (only masters have the CA keys)", path.display()))
     }
 
-    /// Both CAs with their keys as one text: what a machine needs to become a master of this cluster.
+    /// The CAs with their keys, and the keys of Secrets, as one text: what a machine needs to become a master of this cluster.
     ///
     /// # Errors
     /// Where one is missing: this machine is no master.
     pub fn export_bundle(&self) -> Result<String> {
         let mut bundle = format!("{BUNDLE_HEAD}\n");
-        for name in AUTHORITIES {
-            let text = fs::read_to_string(self.folder.join(name)).with_context(|| {
-                format!("read {} (only masters have the CA keys)", self.folder.join(name).display())
-            })?;
+        for (name, text) in self.keyring()?.files() {
             bundle.push_str(&format!("{BUNDLE_FILE}{name}\n{}\n", text.trim_end()));
         }
         Ok(bundle)
@@ -294,7 +329,9 @@ impl Certificates {
     /// Where the text is no bundle, or this machine belongs to another cluster.
     pub fn import_bundle(&self, bundle: &str) -> Result<()> {
         let files = parse_bundle(bundle)?;
-        for (name, text) in &files {
+        let sent = files.iter().find(|(name, _)| *name == keyring::FILE);
+        let sent = sent.map(|(_, text)| Keyring::from_json(text)).transpose()?;
+        for (name, text) in files.iter().filter(|(name, _)| *name != keyring::FILE) {
             let path = self.folder.join(name);
             let present = fs::read_to_string(&path).ok();
             ensure!(
@@ -303,7 +340,11 @@ impl Certificates {
                 path.display()
             );
         }
-        fs::create_dir_all(&self.folder).with_context(|| format!("create {}", self.folder.display()))?;
+        let _lock = keyring::lock(&self.folder)?;
+        // The later one has all keys of the other.
+        if let Some(latest) = Keyring::saved(&self.folder)?.into_iter().chain(sent).max_by_key(|one| one.generation) {
+            return latest.save(&self.folder);
+        }
         for (name, text) in &files {
             write_private(&self.folder.join(name), text)?;
         }
@@ -315,6 +356,7 @@ impl Certificates {
     /// # Errors
     /// Where a certificate is missing, or the directory cannot be written.
     pub fn copy_to_node(&self, node: &str, other: &Self) -> Result<()> {
+        let _lock = keyring::lock(&self.folder)?;
         other.write_cluster_ca(&self.cluster_ca()?)?;
         for holder in [Holder::Node(node.to_owned()), Holder::Proxy] {
             let identity = self.identity(&holder)?;
@@ -328,10 +370,15 @@ impl Certificates {
     /// # Errors
     /// Where it is missing or unreadable; says how to create it.
     pub fn identity(&self, holder: &Holder) -> Result<Identity> {
-        Identity::read(&self.path(holder, "crt"), &self.path(holder, "key")).context(HOW_TO_MAKE)
+        let identity = Identity::read(&self.path(holder, "crt"), &self.path(holder, "key")).context(HOW_TO_MAKE)?;
+        Ok(identity.with_trust_file(&self.folder.join(if holder.is_store_identity() {
+            "store-ca.crt"
+        } else {
+            "ca.crt"
+        })))
     }
 
-    /// The CA that signs for API servers, components, nodes and users.
+    /// The CA that signs for API servers, components, nodes and users. During a rotation the other trusted one follows.
     ///
     /// # Errors
     /// As [`Certificates::identity`].
@@ -344,6 +391,9 @@ impl Certificates {
     /// # Errors
     /// Where the files cannot be read, or do not hold a certificate and its key.
     pub fn cluster_authority(&self) -> Result<Option<Ca>> {
+        if let Some(keyring) = Keyring::saved(&self.folder)? {
+            return keyring.cluster.signer.open().map(Some);
+        }
         // `load_or_create` would create what is missing.
         if !["ca.key", "ca.crt"].iter().all(|name| self.folder.join(name).exists()) {
             return Ok(None);
@@ -386,7 +436,8 @@ fn parse_bundle(bundle: &str) -> Result<Vec<(&'static str, String)>> {
         }
     }
     let files = AUTHORITIES.map(|name| texts.remove(name).map(|text| (name, text)).with_context(|| name.to_owned()));
-    files.into_iter().collect::<Result<_>>().context("the bundle lacks a file")
+    let saved = texts.remove(keyring::FILE).map(|text| Ok((keyring::FILE, text)));
+    saved.into_iter().chain(files).collect::<Result<_>>().context("the bundle lacks a file")
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use clap::{Arg, Args as _, Command};
 use crate::{
     authentication_flags::AuthenticationFlags,
     backup::flags::{S3Flags, ScheduleFlags},
+    key_flags::AUTHORITY_FLAGS,
     kubelet_flags::KubeletFlags,
     request_flags::RequestFlags,
     settings::Settings,
@@ -24,7 +25,11 @@ pub fn hide_unused_flags(program: Command) -> Command {
 
 fn show_only(command: Command, used: &[String], shared: &[String]) -> Command {
     let is_in = |flag: &Arg, names: &[String]| names.iter().any(|name| flag.get_long() == Some(name.as_str()));
-    command.mut_subcommands(|action| show_only(action, used, shared)).mut_args(|flag| {
+    let of_action = |action: Command| {
+        let own = if action.get_name() == "rotate-authorities" { used_by(action.get_name()) } else { Vec::new() };
+        show_only(action, &[used, &own[..]].concat(), shared)
+    };
+    command.mut_subcommands(of_action).mut_args(|flag| {
         if !is_in(&flag, shared) {
             // It has inherited the heading of the last shared flag.
             flag.help_heading(None).display_order(0)
@@ -55,6 +60,8 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
             names("tls-san virtual-address"),
             names("store-peer-port wireguard allow-upgrades upgrade-public-key"),
             names("manifests-dir"),
+            names("secrets-encryption"),
+            names(AUTHORITY_FLAGS),
             flags_of(ScheduleFlags::augment_args),
         ],
         "node" => vec![
@@ -87,9 +94,15 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
         "proxy" => {
             vec![machine, client, network, names("proxy-port proxy-health-port proxy-mode keep-rules network-policies")]
         }
-        "init" => vec![machine, names("api-port service-cidr cluster-domain certificate-seconds hollow-nodes tls-san")],
+        "init" => vec![
+            machine,
+            names(AUTHORITY_FLAGS),
+            names("api-port service-cidr cluster-domain certificate-seconds hollow-nodes tls-san"),
+        ],
         "config" => vec![names("data-dir")],
         "settings" => vec![client],
+        "keys" => vec![names("data-dir bind-address api-port")],
+        "rotate-authorities" => vec![names(AUTHORITY_FLAGS)],
         "token" => vec![client, names("advertise-address")],
         "backup" => vec![client, names("backup-claims"), flags_of(S3Flags::augment_args)],
         "backups" => vec![names("data-dir backup-dir s3-endpoint s3-region s3-credentials-file s3-ca-file")],

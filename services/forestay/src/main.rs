@@ -10,7 +10,9 @@ use forestay::{
     },
     command_flags::{MasterFlags, MembersFlags, NodeFlags, RecoverFlags, ResetFlags, TokenFlags, UpFlags},
     config_file::{self, CommandLine, ConfigFileFlag, ConfigFlags},
-    help, join, local_cluster, master, membership, node, recovery,
+    help, join,
+    keys::{self, KeysFlags},
+    local_cluster, master, membership, node, recovery,
     reset::reset,
     restart,
     revocations::{self, RevocationsFlags},
@@ -60,6 +62,8 @@ enum Command {
     Config(Box<ConfigFlags>),
     /// List and change the settings that all machines of the cluster share
     Settings(Box<SettingsFlags>),
+    /// Show and rotate the certificate authorities and the key that encrypts Secrets
+    Keys(Box<KeysFlags>),
     /// Revoke client certificates, list the revocations, or take one back
     Revocations(Box<RevocationsFlags>),
     /// List, rotate and remove the keys that sign service-account tokens
@@ -164,6 +168,10 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
         }
         Command::Settings(flags) => {
             print!("{}", shared_settings::run(*flags).await?);
+            return Ok(());
+        }
+        Command::Keys(flags) => {
+            print!("{}", keys::run(*flags).await?);
             return Ok(());
         }
         Command::Revocations(flags) => {

@@ -73,6 +73,7 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
         if supervision.supervised {
             local_cluster::stop_when_parent_exits(&shutdown);
         } else {
+            settings.keys.create_keyring(&settings.directories().pki())?;
             up::make_certificates(&settings)?;
         }
         if supervision.supervised || !settings.directories().cluster_flags().exists() {

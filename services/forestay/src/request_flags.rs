@@ -1,13 +1,10 @@
 //! Flags of what every request passes: limits, admission, audit log, encryption of what is stored. Names and meanings are those of
 //! kube-apiserver. The files are read on each master.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Result, ensure};
-use apiserver::{
-    audit::{AuditLog, AuditWebhookOptions, LogOptions, SinkOptions},
-    storage::{EncryptedStore, Store},
-};
+use apiserver::audit::{AuditLog, AuditWebhookOptions, LogOptions, SinkOptions};
 use clap::Args;
 
 use crate::{
@@ -163,17 +160,6 @@ impl RequestFlags {
             return Ok(None);
         }
         AuditLog::open(self.audit_policy_file.as_deref(), sinks).map(Some)
-    }
-
-    /// Encrypts what is written to a store, as the configuration file says.
-    ///
-    /// # Errors
-    /// Where the file cannot be read, or has a mistake.
-    pub fn encrypted(&self, store: Arc<dyn Store>) -> Result<Arc<dyn Store>> {
-        match &self.encryption_provider_config {
-            Some(configuration) => Ok(Arc::new(EncryptedStore::open(store, configuration.clone())?)),
-            None => Ok(store),
-        }
     }
 }
 

@@ -29,7 +29,7 @@ use crate::{
     certificates::{Certificates, Holder},
     console_routes,
     diagnostics::DiagnosticsService,
-    host, join,
+    host, join, keys,
     revocations::{self, RevocationsService},
     settings::{ProxyChoice, RuntimeChoice, Settings},
     shared_settings::{self, Saved},
@@ -133,6 +133,8 @@ pub struct ProcessContext {
     pub is_supervised: bool,
     /// What the API server keeps in memory, and the node controller reads there.
     heartbeats: Arc<apiserver::Heartbeats>,
+    /// Notifies once this master has applied a new keyring.
+    pub(crate) keyring_changes: watch::Sender<()>,
     hollow_starts: Arc<Semaphore>,
 }
 
@@ -148,6 +150,7 @@ impl ProcessContext {
             pod_api_proxy: None,
             is_supervised: false,
             heartbeats: Arc::default(),
+            keyring_changes: watch::Sender::new(()),
             hollow_starts: crate::hollow::start_slots(),
         }
     }
@@ -241,7 +244,8 @@ impl ProcessContext {
                 Arc::new(EtcdStore::new(members?))
             }
         };
-        let store = settings.requests.encrypted(store)?;
+        let encrypted = keys::master::encrypted(self, store)?;
+        let store: Arc<dyn Store> = encrypted.clone();
         let cluster_ca = certificates.cluster_ca()?;
         let kubelets = certificates.identity(&Holder::ApiServerClient)?;
         if let Some(member) = self.store.clone() {
@@ -293,11 +297,33 @@ impl ProcessContext {
         tokio::select! {
             served = server.serve(listener, tls, shutdown) => served,
             never = upgrades.run() => match never {},
+            never = Box::pin(keys::master::follow(self, &api, &encrypted)) => match never {},
             never = revocations::replace_revoked(self, &api) => match never {},
         }
     }
 
+    /// They publish the authorities and sign with one, so they start anew when those change.
     async fn controllers(&self, shutdown: Shutdown) -> Result<()> {
+        let mut changes = self.keyring_changes.subscribe();
+        while !shutdown.is_triggered() {
+            let (trusted, stop) = (self.certificates().cluster_ca()?, shutdown.child());
+            let rotated = async {
+                while self.certificates().cluster_ca().ok().is_none_or(|now| now == trusted) {
+                    // It cannot fail: this context has the sender.
+                    let _ = changes.changed().await;
+                }
+            };
+            let mut running = Box::pin(self.run_controllers(stop.clone()));
+            tokio::select! {
+                ended = &mut running => return ended,
+                () = rotated => stop.trigger(),
+            }
+            running.await?;
+        }
+        Ok(())
+    }
+
+    async fn run_controllers(&self, shutdown: Shutdown) -> Result<()> {
         let settings = &self.settings;
         let heartbeats = self.heartbeats.clone();
         let options = controllers::Options {

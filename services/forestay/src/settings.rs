@@ -20,8 +20,8 @@ use tracing::{info, warn};
 
 use crate::{
     address_flags::AddressFlags, authentication_flags::AuthenticationFlags, backup::flags::ScheduleFlags,
-    certificates::ServerNames, host, kubelet_flags::KubeletFlags, node_name, remote_node_flags::RemoteNodeFlags,
-    request_flags::RequestFlags, upgrade_flags::UpgradeFlags,
+    certificates::ServerNames, host, key_flags::KeyFlags, kubelet_flags::KubeletFlags, node_name,
+    remote_node_flags::RemoteNodeFlags, request_flags::RequestFlags, upgrade_flags::UpgradeFlags,
 };
 
 #[derive(Clone, Debug, Args)]
@@ -163,6 +163,9 @@ pub struct Settings {
 
     #[command(flatten)]
     pub requests: RequestFlags,
+
+    #[command(flatten)]
+    pub keys: KeyFlags,
 
     #[command(flatten)]
     pub kubelet: KubeletFlags,

@@ -26,7 +26,7 @@ use crate::{
     certificate_rotation,
     certificates::{Certificates, Holder},
     hollow::HollowThreads,
-    kubeconfig, manifests, node, node_name, reset,
+    keyring, keys, kubeconfig, manifests, node, node_name, reset,
     role::{ProcessContext, Role, store_failed},
     settings::Settings,
     shared_settings::{self, Machine, Saved},
@@ -44,6 +44,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 pub fn init(settings: &Settings) -> Result<()> {
     let context = ProcessContext::new(settings.clone());
     let certificates = context.certificates();
+    settings.keys.create_keyring(&settings.directories().pki())?;
     certificates.issue_all(&settings.server_names(), &node_names(settings), settings.certificate_lifetime())?;
     write_kubeconfig(&context)
 }
@@ -55,6 +56,22 @@ pub fn init(settings: &Settings) -> Result<()> {
 pub(crate) fn make_certificates(settings: &Settings) -> Result<()> {
     let certificates = Certificates::of(&settings.directories());
     certificates.keep_or_issue_all(&settings.server_names(), &node_names(settings), settings.certificate_lifetime())
+}
+
+/// Replaces the certificates of this master that do not fit its keyring any more.
+pub(crate) fn follow_keyring(context: &ProcessContext) -> Result<()> {
+    let settings = context.latest();
+    if context.is_supervised {
+        // The parent process follows with the nodes and the kubeconfig.
+        return context.certificates().keep_or_issue_all(
+            &settings.server_names(),
+            &[],
+            settings.certificate_lifetime(),
+        );
+    }
+    make_certificates(&settings)?;
+    // The first one says that the API is ready.
+    if settings.directories().admin_kubeconfig().exists() { write_kubeconfig(context) } else { Ok(()) }
 }
 
 fn node_names(settings: &Settings) -> Vec<String> {
@@ -86,6 +103,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         settings.check(&ports)?;
         settings.report_address();
 
+        settings.keys.create_keyring(&settings.directories().pki())?;
         make_certificates(&settings)?;
         node_name::remember(&settings)?;
         settings.save_cluster_flags()?;
@@ -221,6 +239,7 @@ pub(crate) async fn run_until_first_exit(
     // Aborted when it is dropped.
     let mut upgrades = tokio::task::JoinSet::new();
     upgrades.spawn(crate::upgrade::follow(context, &roles));
+    let is_node = roles.iter().any(|role| matches!(role, Role::Kubelet | Role::Proxy));
     let is_hollow = |role: &Role| matches!(role, Role::HollowKubelet(_));
     let hollow = roles.iter().any(is_hollow).then(HollowThreads::start).transpose();
     let hollow = hollow.context("start the threads of hollow nodes")?;
@@ -241,6 +260,10 @@ pub(crate) async fn run_until_first_exit(
     // They end with the first role that fails: new settings must not count as working then.
     let mut following = JoinSet::new();
     following.spawn(follow_configuration(context.clone(), stop.clone()));
+    if is_node {
+        let (context, stop) = (context.clone(), stop.clone());
+        following.spawn(async move { keys::node::follow(&context, &stop).await });
+    }
     let mut failure = None;
     while let Some((role, ended)) = running.next().await {
         let ended = ended.context("a role panicked").and_then(|ended| ended);
@@ -279,6 +302,7 @@ pub(crate) async fn apiserver_ready(context: &ProcessContext) -> Result<()> {
 }
 
 fn write_kubeconfig(context: &ProcessContext) -> Result<()> {
+    let _lock = keyring::lock(&context.settings.directories().pki())?;
     let certificates = context.certificates();
     let admin = certificates.identity(&Holder::Admin)?;
     let text = kubeconfig::render(&context.settings.local_server(), &[], &certificates.cluster_ca()?, &admin);

@@ -9,6 +9,7 @@ mod token_command;
 mod token_hmac;
 
 pub use renewal::keep_certificates;
+pub(crate) use renewal::renew;
 pub use request::{as_master, as_node, master_url, retry_until_accepted, status_text};
 pub use service::ClusterService;
 pub(crate) use service::require_administrator;

@@ -5,7 +5,7 @@ use std::{convert::Infallible, time::Duration};
 use anyhow::{Context, Result, anyhow, ensure};
 use api_client::Error;
 use jiff::Timestamp;
-use process_runtime::tls::Identity;
+use process_runtime::tls::{Identity, fingerprints};
 use proto::{forestay::cluster::v1::cluster_client::ClusterClient, k8s::core::v1::Node};
 use tonic::{Code, Request, Status, metadata::MetadataValue};
 use tracing::{error, info};
@@ -92,7 +92,7 @@ async fn renew_or_join(context: &ProcessContext, target: Option<(&str, &Token)>)
     Ok(())
 }
 
-async fn renew(context: &ProcessContext) -> Result<()> {
+pub(crate) async fn renew(context: &ProcessContext) -> Result<()> {
     ask(context, None).await?.map_err(|status| anyhow!("{}", status_text(&status)))?;
     let own = context.certificates().identity(&Holder::Node(context.settings.node_name()))?;
     ensure!(
@@ -110,6 +110,9 @@ async fn renew(context: &ProcessContext) -> Result<()> {
 
 /// Asks for new certificates over a connection with the present one, and saves them. The inner error is the master's.
 async fn ask(context: &ProcessContext, token: Option<&Token>) -> Result<Result<(), Status>> {
+    // A rotation of the authorities renews too, and an older answer must not be saved last.
+    static ASKING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let _alone = ASKING.lock().await;
     let name = context.settings.node_name();
     let (request, keys) = request_of(&context.settings, token.map(token_message))?;
     let mut request = Request::new(request);
@@ -122,5 +125,10 @@ async fn ask(context: &ProcessContext, token: Option<&Token>) -> Result<Result<(
         Ok(answer) => answer.into_inner(),
         Err(status) => return Ok(Err(status)),
     };
+    // A master that shares this directory keeps the authorities itself.
+    if let Some(terms) = answer.terms.filter(|_| context.certificates().cluster_key().is_err()) {
+        fingerprints(&terms.authority).context("read the authorities that the master sent")?;
+        context.certificates().write_cluster_ca(&terms.authority)?;
+    }
     keys.save(&context.certificates(), &name, [answer.kubelet_certificate, answer.proxy_certificate]).map(Ok)
 }

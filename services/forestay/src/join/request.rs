@@ -6,7 +6,7 @@ use std::{error::Error, future::Future, io, time::Duration};
 use anyhow::{Context, Result, bail, ensure};
 use process_runtime::{
     ports_and_paths::API,
-    tls::{Pinned, Request, channel_pinned, fingerprint, write_private},
+    tls::{Pinned, Request, channel_pinned, fingerprints, write_private},
 };
 use proto::forestay::cluster::v1::{
     self as api, JoinMasterRequest, JoinNodeRequest, JoinNodeResponse, Terms, cluster_client::ClusterClient,
@@ -78,10 +78,12 @@ pub async fn as_master(settings: &mut Settings, address: &str, token: &Token) ->
 
 /// Whether the machine has a valid certificate of the token's cluster.
 fn has_joined(certificates: &Certificates, holder: &Holder, token: &Token) -> Result<bool> {
-    let Ok(authority) = certificates.cluster_ca() else { return Ok(false) };
+    if certificates.cluster_ca().is_err() {
+        return Ok(false);
+    }
     ensure!(
-        fingerprint(&authority)? == token.authority,
-        "this machine belongs to another cluster than the token: `forestay reset` takes it out of that one"
+        certificates.has_trusted(&token.authority)?,
+        "this machine belongs to another cluster than the token: `forestay reset` takes it out of that one; if it has only missed a rotation of the authorities, delete pki/ca.crt in its data directory instead"
     );
     let has_expired =
         |identity: process_runtime::tls::Identity| identity.validity().is_ok_and(|time| time.has_expired());
@@ -122,7 +124,7 @@ pub(super) fn token_message(token: &Token) -> api::Token {
 fn verified_terms(answered: Option<Terms>, token: &Token) -> Result<Terms> {
     let terms = answered.unwrap_or_default();
     ensure!(
-        fingerprint(&terms.authority)? == token.authority,
+        fingerprints(&terms.authority)?.contains(&token.authority),
         "the master sent another CA certificate than the token's"
     );
     Ok(terms)
@@ -162,7 +164,7 @@ pub async fn retry_until_accepted<T, F: Future<Output = Result<T, Status>>>(ask:
                 Ok(answer) => return Ok(answer),
                 Err(status) if is_untrusted_server(&status) => {
                     bail!(
-                        "the server at this address is no master of the token's cluster: check the address, and copy the whole token"
+                        "the server at this address is no master of the token's cluster: check the address, and copy the whole token; after a rotation of the authorities, create a new one"
                     )
                 }
                 Err(status) if is_final(&status) => bail!("{}", status.message()),

@@ -38,6 +38,7 @@ use super::{
 use crate::{
     addresses::problems,
     certificates::{Holder, node_subjects},
+    keys::master::KEYRING_TOKEN,
     node,
     revocations::grpc_status,
     role::ProcessContext,
@@ -114,6 +115,14 @@ impl ClusterService {
             ))),
             Err(error) => Err(api_unavailable(error)),
         }
+    }
+
+    /// For a master that has joined before, and shows that by the key of the store's authority.
+    fn send_keyring(&self, credential: &str) -> Result<JoinMasterResponse, Status> {
+        let keyring = self.context.certificates().keyring().ok().filter(|keyring| keyring.accepts(credential));
+        let keyring = keyring.ok_or_else(|| Status::unauthenticated("only masters of this cluster get its keyring"))?;
+        info!(generation = keyring.generation, "sent the keyring to another master");
+        Ok(JoinMasterResponse { authorities: keyring.to_json(), ..JoinMasterResponse::default() })
     }
 
     /// The peer URLs of all masters' stores, including masters that are down.
@@ -307,6 +316,9 @@ impl Cluster for ClusterService {
     }
 
     async fn join_master(&self, request: Request<JoinMasterRequest>) -> Result<Response<JoinMasterResponse>, Status> {
+        if let Some(token) = request.get_ref().token.as_ref().filter(|token| token.id == KEYRING_TOKEN) {
+            return self.send_keyring(&token.secret).map(Response::new);
+        }
         let client = self.admin_client()?;
         self.check_token(&client, &request.into_inner().token.unwrap_or_default(), MachineKind::Master).await?;
         let store = self.context.store.as_ref().filter(|store| store.options().peering.is_some());

@@ -111,7 +111,7 @@ pub enum TokenError {
     #[error("the token {id} is for a {expected}, and this machine joins as a {kind}: `forestay token create{}` on a master creates one for that", flag(.kind))]
     WrongKind { id: String, expected: MachineKind, kind: MachineKind },
     #[error(
-        "the token {0} was changed, or not created by a master of version 0.3 or later: `forestay token create --for master` on such a master creates one"
+        "the token {0} was changed, or not created by a master of version 0.3 or later with the present authority: `forestay token create --for master` on such a master creates one"
     )]
     Unsealed(String),
 }

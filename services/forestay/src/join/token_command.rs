@@ -15,6 +15,7 @@ use super::{
 use crate::{
     certificates::Holder,
     command_flags::{TokenAction, TokenFlags},
+    keyring::Keyring,
     role::ProcessContext,
     settings::Settings,
 };
@@ -70,7 +71,11 @@ pub async fn create(
     let ttl = ttl.unwrap_or(SignedDuration::from_hours(hours));
     ensure!(!ttl.is_negative(), "--ttl {ttl:#} is in the past: give the token's lifetime, as in 24h, or 0s for ever");
     let expires = if ttl.is_zero() { None } else { Some(now.checked_add(ttl).context("--ttl is too long")?) };
-    let token = Token::create(fingerprint(&context.certificates().cluster_ca()?)?);
+    let authority = match Keyring::saved(&context.settings.directories().pki())? {
+        Some(keyring) => keyring.api_authority().certificate.clone(),
+        None => context.certificates().cluster_ca()?,
+    };
+    let token = Token::create(fingerprint(&authority)?);
     let record = TokenRecord::of(&token, kind, expires, description);
     let key = (kind == MachineKind::Master).then(|| context.certificates().cluster_key()).transpose()?;
     let created = client.create(&record.to_secret()).await.context("store the token")?;

@@ -45,6 +45,7 @@ pub async fn up(flags: UpFlags, shutdown: Shutdown) -> Result<()> {
     let plan = Plan::new(&settings, masters, nodes.unwrap_or(1))?;
     let _lock = reset::lock_to_run(&settings)?;
     settings.check(&plan.ports())?;
+    settings.keys.create_keyring(&settings.directories().pki())?;
     make_certificates(&latest(&settings), &plan)?;
     let _following = own_address.follow(unresolved, None);
     node_name::remember(&settings)?;
@@ -111,7 +112,10 @@ fn make_certificates(settings: &Settings, plan: &Plan) -> Result<()> {
         fs::create_dir_all(&process.directories.root).with_context(|| format!("create {}", process.directories))?;
         match process.kind {
             MachineKind::Master => {
-                theirs.import_bundle(&own.export_bundle()?)?;
+                // Once it has joined, it follows rotations by itself.
+                if !process.directories.joined().exists() || theirs.keyring().is_err() {
+                    theirs.import_bundle(&own.export_bundle()?)?;
+                }
                 theirs.keep_or_issue_all(&servers, &[], lifetime)?;
             }
             MachineKind::Node => own.copy_to_node(&process.name, &theirs)?,

@@ -197,6 +197,7 @@ fn add_usage(params: &mut CertificateParams, usage: &str) -> Result<(), String> 
 
 #[cfg(test)]
 mod tests {
+    use rcgen::KeyPair;
     use rustls::pki_types::{CertificateDer, pem::PemObject};
     use x509_parser::{extensions::GeneralName, parse_x509_certificate};
 

@@ -1,0 +1,121 @@
+//! What depends on the authorities besides the masters: nodes, pods, and the copies of `ca.crt` in the API.
+
+use anyhow::{Context, Result};
+use api_client::{Client, PatchKind, Selection};
+use objects::{condition, pod, secret_type};
+use proto::{
+    Kind,
+    k8s::core::v1::{ConfigMap, Namespace, Node, Pod, Secret},
+};
+
+use super::{
+    node::{AUTHORITIES, annotation_patch, digest},
+    progress::NAMESPACE,
+};
+use crate::keyring::{Keyring, Stage};
+
+const ROOT_CA: &str = "kube-root-ca.crt";
+const CA: &str = "ca.crt";
+/// Such nodes use the files of the machine that runs them.
+const HOLLOW: &str = "forestay.dev/hollow";
+
+/// Something that the next stage waits for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pending {
+    /// "node w1"
+    pub name: String,
+    pub reason: String,
+    /// Whether `--force` may go on without it.
+    pub is_optional: bool,
+}
+
+impl Pending {
+    pub fn required(name: impl Into<String>, reason: impl Into<String>) -> Self {
+        Self { name: name.into(), reason: reason.into(), is_optional: false }
+    }
+
+    pub fn optional(name: impl Into<String>, reason: impl Into<String>) -> Self {
+        Self { is_optional: true, ..Self::required(name, reason) }
+    }
+}
+
+fn with_field(fields: String) -> Selection {
+    Selection { fields, ..Selection::default() }
+}
+
+fn name_of(object: &impl Kind) -> String {
+    format!("{}/{}", object.meta().namespace, object.meta().name)
+}
+
+/// Tells nodes to renew, and updates the Secrets with tokens. Returns those that cannot be written.
+pub async fn announce(client: &Client, keyring: &Keyring) -> Result<Vec<Pending>> {
+    let trusted = keyring.cluster.trusted_pem();
+    // Nodes skip the first stage: cross-signing makes them accept the masters' new certificates.
+    if keyring.stage != Stage::BothTrusted {
+        let patch = annotation_patch(&digest(&trusted));
+        let announced = client.patch::<Namespace>("", NAMESPACE, "", PatchKind::Merge, patch.as_bytes()).await;
+        announced.context("announce the authorities to the nodes")?;
+    }
+    let mut pending = Vec::new();
+    let tokens = with_field(format!("type={}", secret_type::SERVICE_ACCOUNT_TOKEN));
+    for mut secret in client.list::<Secret>("", tokens).await?.0 {
+        if secret.data.get(CA).is_some_and(|present| present != trusted.as_bytes()) {
+            secret.data.insert(CA.to_owned(), trusted.clone().into_bytes());
+            if let Err(error) = client.update(&secret).await {
+                let reason = format!("cannot get the new {CA}: {error}");
+                pending.push(Pending::optional(format!("Secret {}", name_of(&secret)), reason));
+            }
+        }
+    }
+    Ok(pending)
+}
+
+/// What has not followed the present stage yet.
+pub async fn pending(client: &Client, keyring: &Keyring) -> Result<Vec<Pending>> {
+    let trusted = keyring.cluster.trusted_pem();
+    let (nodes, _) = client.list::<Node>("", Selection::default()).await?;
+    let wanted = digest(&trusted);
+    let mut pending: Vec<Pending> = nodes.iter().filter_map(|node| of_node(node, keyring.stage, &wanted)).collect();
+    for map in client.list::<ConfigMap>("", with_field(format!("metadata.name={ROOT_CA}"))).await?.0 {
+        if map.data.get(CA) != Some(&trusted) && map.meta().deletion_timestamp.is_none() {
+            pending.push(Pending::optional(
+                format!("ConfigMap {}", name_of(&map)),
+                "is not updated by the controllers yet",
+            ));
+        }
+    }
+    Ok(pending)
+}
+
+fn of_node(node: &Node, stage: Stage, wanted: &str) -> Option<Pending> {
+    let meta = node.meta();
+    if meta.labels.contains_key(HOLLOW) || meta.annotations.get(AUTHORITIES).is_some_and(|has| has == wanted) {
+        return None;
+    }
+    let is_ready = node.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, condition::READY));
+    let reason = match stage {
+        Stage::NewSigns => "still needs the old authority: start it, upgrade it, or delete its Node",
+        // One that is away has its certificates, and drops the old authority when it returns.
+        Stage::OldDropped if is_ready => "still trusts the old authority",
+        _ => return None,
+    };
+    Some(Pending::optional(format!("node {}", meta.name), reason))
+}
+
+/// Pods that may know only an old authority which cannot vouch for the new one.
+pub async fn old_pods(client: &Client, keyring: &Keyring) -> Result<Vec<Pending>> {
+    if keyring.old_api_authority().is_none() {
+        return Ok(Vec::new());
+    }
+    let (pods, _) = client.list::<Pod>("", Selection::default()).await?;
+    let reason = "may have read only the old authority, whose path length forbids cross-signing: replace the pod";
+    let old = pods.iter().filter(|pod| has_read_before(pod, keyring.since));
+    Ok(old.map(|pod| Pending::optional(format!("pod {}", name_of(pod)), reason)).collect())
+}
+
+fn has_read_before(pod: &Pod, seconds: i64) -> bool {
+    let volumes = pod::spec(pod).volumes.iter().filter_map(|volume| volume.volume_source.as_ref()?.projected.as_ref());
+    let has_token = volumes.flat_map(|volume| &volume.sources).any(|source| source.service_account_token.is_some());
+    let started = pod::status(pod).start_time.as_ref();
+    has_token && !pod::is_terminal(pod) && started.is_some_and(|started| started.seconds <= seconds)
+}

@@ -1,0 +1,230 @@
+//! A master adopts each new keyring, and reports it once it is on disk and in use.
+
+use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use api_client::PatchKind;
+use apiserver::{
+    Api,
+    storage::{EncryptedStore, Store, keys},
+};
+use futures::StreamExt;
+use process_runtime::tls::{Pinned, channel_pinned, fingerprints};
+use proto::{
+    etcdserverpb::WatchCreateRequest,
+    forestay::cluster::v1::{JoinMasterRequest, Token, cluster_client::ClusterClient},
+    k8s::core::v1::ConfigMap,
+};
+use raft_store::Member;
+use serde_json::json;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
+
+use super::{
+    progress::{NAME, NAMESPACE, Progress, Report},
+    rotation::{self, Goal},
+};
+use crate::{
+    certificates::Holder,
+    join,
+    keyring::{self, Keyring, Rotation, Stage},
+    restart,
+    role::ProcessContext,
+    up,
+};
+
+/// The token id with which a master that has joined asks for the keyring. No join token has this length.
+pub const KEYRING_TOKEN: &str = "keyring";
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Failures are logged once they last this long, and then so often.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// Secrets that are rewritten at once, and share a sync of the store.
+const REWRITES_MAX: usize = 32;
+
+/// Encrypts what is written to `store` with the keyring's keys, and as `--encryption-provider-config` says.
+///
+/// # Errors
+/// Where either cannot be read.
+pub fn encrypted(context: &ProcessContext, store: Arc<dyn Store>) -> Result<Arc<EncryptedStore>> {
+    let settings = &context.settings;
+    let own = Keyring::saved(&settings.directories().pki())?.map(|saved| saved.storage_keys()).unwrap_or_default();
+    ensure!(
+        !settings.keys.secrets_encryption || context.store.is_some() || own.active.is_some(),
+        "--secrets-encryption needs `forestay up` or `forestay master`: give a separate API server --encryption-provider-config"
+    );
+    let file = settings.requests.encryption_provider_config.clone();
+    if file.is_some() && (settings.keys.secrets_encryption || own.active.is_some()) {
+        warn!(
+            "Secrets are written with the cluster's own key: the providers of --encryption-provider-config only read them"
+        );
+    }
+    let store = EncryptedStore::new(store, file)?;
+    store.set_keys(own);
+    Ok(Arc::new(store))
+}
+
+/// Follows the cluster's keyring. It reads the store directly: the API is not ready while it lacks a key.
+pub async fn follow(context: &ProcessContext, api: &Api, store: &EncryptedStore) -> Infallible {
+    let Some(member) = &context.store else { return std::future::pending().await };
+    let follower = Follower { context, api, store, member };
+    let following = async {
+        let mut quiet_since = Instant::now();
+        loop {
+            let began = Instant::now();
+            let Err(error) = follower.watch().await;
+            if began.elapsed() > WARNING_INTERVAL {
+                quiet_since = Instant::now();
+            } else if quiet_since.elapsed() > WARNING_INTERVAL {
+                warn!(error = format!("{error:#}"), "cannot follow the cluster's keyring; retrying");
+                quiet_since = Instant::now();
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    };
+    let turning_on = async {
+        Box::pin(turn_encryption_on(context)).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        never = following => never,
+        never = turning_on => never,
+    }
+}
+
+/// For `--secrets-encryption` on a cluster that exists.
+async fn turn_encryption_on(context: &ProcessContext) {
+    let is_on = |keyring: Keyring| match keyring.secrets_keys.len() {
+        0 => false,
+        1 => keyring.stage.rotation() != Some(Rotation::Encryption),
+        _ => true,
+    };
+    while context.settings.keys.secrets_encryption && !context.certificates().keyring().is_ok_and(is_on) {
+        let log = |step: &str| info!(step, "turning on the encryption of Secrets");
+        if let Err(error) = rotation::run(context, &Goal::FirstKey, WARNING_INTERVAL, &log).await {
+            warn!(error = format!("{error:#}"), "--secrets-encryption has not taken effect yet; retrying");
+            sleep(WARNING_INTERVAL).await;
+        }
+    }
+}
+
+struct Follower<'a> {
+    context: &'a ProcessContext,
+    api: &'a Api,
+    store: &'a EncryptedStore,
+    member: &'a Member,
+}
+
+impl Follower<'_> {
+    async fn watch(&self) -> Result<Infallible> {
+        let key = format!("{}configmaps/{NAMESPACE}/{NAME}", keys::ROOT).into();
+        let mut changes = self.store.watch(WatchCreateRequest { key, ..WatchCreateRequest::default() }).await?;
+        // The first response says that the watch was created.
+        while changes.next().await.transpose()?.is_some_and(|response| !response.canceled) {
+            if let Some(map) = self.api.objects.read::<ConfigMap>(NAMESPACE, NAME).await? {
+                Box::pin(self.reconcile(&Progress(map))).await?;
+            }
+        }
+        bail!("the store has ended the watch")
+    }
+
+    async fn reconcile(&self, progress: &Progress) -> Result<()> {
+        let mut others = self.member.members()?;
+        let own = others.iter().position(|member| member.id == self.member.member_id());
+        let name = others.remove(own.context("this master is no member of the store yet")?).name;
+        let reports = others.iter().filter_map(|other| progress.report(&other.name)).collect();
+        let mut keyring = self.context.certificates().keyring()?;
+        if let Some(newer) = self.newer(&keyring, progress, reports).await? {
+            self.adopt(&keyring, &newer)?;
+            keyring = newer;
+        }
+        let settings = self.context.latest();
+        let server = format!("https://{}", SocketAddr::new(settings.advertise_address(), settings.ports.api_port));
+        let report = Report::new(&keyring, &name, server);
+        if progress.report(&name).as_ref() == Some(&report) {
+            return Ok(());
+        }
+        self.apply(&keyring).await?;
+        let patch = json!({"data": {Report::key(&name): serde_json::to_string(&report)?}}).to_string();
+        let client = self.context.client_as(&Holder::Admin)?;
+        client.patch::<ConfigMap>(NAMESPACE, NAME, "", PatchKind::Merge, patch.as_bytes()).await?;
+        Ok(())
+    }
+
+    /// The keyring that this machine has proposed with success, or a later one of another master.
+    async fn newer(&self, own: &Keyring, progress: &Progress, reports: Vec<Report>) -> Result<Option<Keyring>> {
+        if let Some(proposal) = progress.proposal_after(own)
+            && let Some(proposed) = Keyring::proposed(&self.context.settings.directories().pki())
+            && proposal.is_of(&proposed)
+        {
+            return Ok(Some(proposed));
+        }
+        let mut failure = None;
+        for report in reports {
+            if report.generation <= own.generation {
+                continue;
+            }
+            match fetch(own, &report.server).await {
+                Ok(fetched) if fetched.generation > own.generation => return Ok(Some(fetched)),
+                Ok(_) => {}
+                Err(error) => failure = Some(error.context(format!("fetch the keyring from {}", report.server))),
+            }
+        }
+        failure.map_or(Ok(None), Err)
+    }
+
+    fn adopt(&self, own: &Keyring, newer: &Keyring) -> Result<()> {
+        ensure!(
+            own.active_key().is_none_or(|key| newer.secrets_keys.contains(key)),
+            "the keyring of another master lacks the key with which this one encrypts"
+        );
+        let folder = self.context.settings.directories().pki();
+        let _lock = keyring::lock(&folder)?;
+        newer.save(&folder)?;
+        info!(generation = newer.generation, stage = newer.stage.describe(), "adopted a new keyring");
+        // It was no member yet when the others began to use the key. Its caches may lack Secrets.
+        if newer.active_key().is_some_and(|key| !own.secrets_keys.contains(key)) {
+            restart::request("the key of Secrets was rotated while this master joined");
+        }
+        Ok(())
+    }
+
+    async fn apply(&self, keyring: &Keyring) -> Result<()> {
+        self.store.set_keys(keyring.storage_keys());
+        up::follow_keyring(self.context)?;
+        self.context.keyring_changes.send_replace(());
+        self.api.publish_authorities(keyring.cluster.trusted_pem()).await?;
+        if keyring.stage == Stage::Rewriting {
+            self.rewrite_secrets().await.context("rewrite the Secrets")?;
+        }
+        Ok(())
+    }
+
+    /// Each is written only if it has not changed since it was read.
+    async fn rewrite_secrets(&self) -> Result<()> {
+        let objects = &self.api.objects;
+        let mut all = objects.keys(&format!("{}secrets/", keys::ROOT)).await?;
+        all.extend([keys::SIGNING_KEYS, keys::FRONT_PROXY].map(str::to_owned));
+        for some in all.chunks(REWRITES_MAX) {
+            let rewrites: Vec<_> = some.iter().map(|key| objects.rewrite_if_stale(key)).collect();
+            futures::future::try_join_all(rewrites).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The credential is sent only to a server with the certificate of a master, whatever the URL.
+async fn fetch(own: &Keyring, server: &str) -> Result<Keyring> {
+    let mut failure = String::new();
+    for authority in fingerprints(&own.cluster.trusted_pem())? {
+        let pin = Pinned { authority, common_name: join::MASTER.to_owned() };
+        let mut master = ClusterClient::new(channel_pinned(&[server.to_owned()], pin)?);
+        let token = Some(Token { id: KEYRING_TOKEN.to_owned(), secret: own.credential() });
+        match timeout(FETCH_TIMEOUT, master.join_master(JoinMasterRequest { token })).await.context("no answer")? {
+            Ok(answer) => return Keyring::from_json(&answer.into_inner().authorities),
+            Err(status) => failure = join::status_text(&status),
+        }
+    }
+    Err(anyhow!(failure))
+}

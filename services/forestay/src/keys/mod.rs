@@ -1,0 +1,13 @@
+//! Rotation of the authorities and of the key that encrypts Secrets (docs/design/0028).
+//!
+//! `rotation` proposes one generation of the keyring after the other. Each `master` adopts it and reports that in `progress`;
+//! each `node` renews its certificates. `dependents` finds who else must follow before the next stage.
+
+mod command;
+mod dependents;
+pub(crate) mod master;
+pub(crate) mod node;
+mod progress;
+mod rotation;
+
+pub use command::{KeysFlags, run};

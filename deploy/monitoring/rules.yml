@@ -178,3 +178,13 @@ groups:
         annotations:
           summary: The store is almost full.
           description: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its quota. Beyond it only reads and deletes succeed."
+
+  - name: backups
+    rules:
+      - alert: ForestayBackupFailing
+        expr: forestay_backup_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Scheduled backups fail.
+          description: "The last backup of {{ $labels.instance }} failed. `stay doctor` and its log say why."

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod addresses;
+mod backups;
 mod binaries;
 mod command_lines;
 mod configuration;

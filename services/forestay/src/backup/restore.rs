@@ -71,7 +71,7 @@ async fn restore_from(backup: &Location, flags: RestoreFlags) -> Result<String> 
         let keys = start_and_read(trial).await.context("start the restored store")?;
         return Ok(format!("It can be restored: {keys} keys, and the data of {} claims.\n", manifest.claims.len()));
     }
-    fs::remove_dir_all(&trial.data_dir)?;
+    kubelet::file_tree::remove(&trial.data_dir)?;
     let _lock = up::lock_data_dir(&settings)?;
     check_is_no_master(&settings)?;
     let revision = create_master(&mut settings, &folder)?;

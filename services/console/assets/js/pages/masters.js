@@ -83,8 +83,8 @@ function backup(app) {
   const { value, error } = app.cluster.document("backup", LIFETIME_MS, async () => {
     /** @type {K8s.ConfigMap} */
     const { data } = await app.api.json(pathOf(CONFIG_MAPS, "kube-system", "last-backup"));
-    return data?.finished;
+    return data?.finished ?? "";
   });
-  const none = error?.code === 404 ? badge("busy", "There is none. forestay backup --to FOLDER makes one.") : problem(error);
+  const none = error?.code === 404 || value === "" ? badge("busy", "There is none. forestay backup --to FOLDER makes one.") : problem(error);
   return section("Last backup", value ? h("p", null, since(value), " ago") : none);
 }

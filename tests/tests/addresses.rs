@@ -55,7 +55,7 @@ async fn until_logged(bed: &Testbed, machine: &str, text: &str) {
 /// Waits until the API answers at `host`, with a certificate for it.
 async fn api_at(bed: &Testbed, host: &str) -> Client {
     eventually(&format!("the API answers at {host}"), || async {
-        let config = Config::from_kubeconfig(&bed.machine("m1").path(DATA_DIR).join("admin.kubeconfig")).ok()?;
+        let config = Config::from_kubeconfig(bed.machine("m1").path(DATA_DIR).join("admin.kubeconfig")).ok()?;
         let client =
             Client::from_channel(Config { servers: vec![format!("https://{host}:6443")], ..config }.channel().ok()?);
         client.list::<Node>("", Selection::default()).await.ok()?;

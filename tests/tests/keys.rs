@@ -211,7 +211,9 @@ async fn authorities_are_replaced_under_running_pods_and_dropped_once_no_node_ne
     secret.meta_mut().annotations.insert("kubernetes.io/service-account.name".into(), "default".into());
     client.create(&secret).await.unwrap();
     let old_admin = Config::from_kubeconfig(m1.settings.directories().admin_kubeconfig()).unwrap();
-    let is_old_admin_accepted = async || Client::connect(&old_admin).await.unwrap().get::<Node>("", "w1").await.is_ok();
+    // It keeps its connection open.
+    let old_admin = Client::connect(&old_admin).await.unwrap();
+    let is_old_admin_accepted = async || old_admin.get::<Node>("", "w1").await.is_ok();
     let old_store = pki(&m1.settings, "store-ca.crt");
     fs::write(folder.path().join("first.crt"), pki(&m1.settings, "ca.crt")).unwrap();
 

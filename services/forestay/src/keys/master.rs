@@ -195,6 +195,10 @@ impl Follower<'_> {
         up::follow_keyring(self.context)?;
         self.context.keyring_changes.send_replace(());
         self.api.publish_authorities(keyring.cluster.trusted_pem()).await?;
+        // Twice, for a handshake that was under way.
+        if matches!(keyring.stage, Stage::OldDropped | Stage::Idle) && !keyring.cluster.dropped.is_empty() {
+            self.api.revocations().disconnect_other_authorities(keyring.cluster.trusted_pem());
+        }
         if keyring.stage == Stage::Rewriting {
             self.rewrite_secrets().await.context("rewrite the Secrets")?;
         }

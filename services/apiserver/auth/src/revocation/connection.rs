@@ -32,6 +32,7 @@ pub struct CertificateCheck(Option<Arc<Checked>>);
 struct Checked {
     revocations: Revocations,
     certificate: Certificate,
+    sent: PeerCertificate,
     fault: Option<Fault>,
 }
 
@@ -58,6 +59,7 @@ impl CertificateCheck {
             Arc::new(Checked {
                 revocations: revocations.clone(),
                 certificate: Certificate::of(certificate),
+                sent: certificate.clone(),
                 fault: Fault::of(certificate, now),
             })
         }))
@@ -86,13 +88,27 @@ impl CertificateCheck {
 
     fn cut(&self) -> Cut {
         let Some(checked) = self.0.clone() else { return Cut::Never };
-        Cut::When(Box::pin(async move {
+        let (sent, mut remaining) = (checked.sent.clone(), checked.revocations.remaining_ca_pem.subscribe());
+        let untrusted = async move {
+            while remaining.changed().await.is_ok() {
+                if !sent.is_signed_by(&remaining.borrow_and_update()) {
+                    break;
+                }
+            }
+        };
+        let refused = async move {
             if checked.fault.is_none() {
                 let mut list = checked.revocations.list.subscribe();
                 // It cannot fail: `checked` has a sender.
                 let _ = list.wait_for(|list| list.refusal(&checked.certificate).is_some()).await.is_ok();
             }
             tokio::time::sleep(CUT_AFTER).await;
+        };
+        Cut::When(Box::pin(async move {
+            tokio::select! {
+                () = untrusted => {}
+                () = refused => {}
+            }
         }))
     }
 }

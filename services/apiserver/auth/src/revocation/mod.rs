@@ -45,6 +45,8 @@ const CATCH_UP: Duration = Duration::from_secs(2);
 pub struct Revocations {
     store: Arc<dyn Store>,
     list: watch::Sender<List>,
+    /// The authority that is left when another is dropped.
+    remaining_ca_pem: watch::Sender<String>,
 }
 
 /// The key and value that the transaction which removes an object also stores: a node's certificates end with its Node.
@@ -56,7 +58,12 @@ pub fn on_removal(object: &dyn AnyObject, now_seconds: i64) -> Option<(String, B
 
 impl Revocations {
     pub fn new(store: Arc<dyn Store>) -> Self {
-        Self { store, list: watch::Sender::default() }
+        Self { store, list: watch::Sender::default(), remaining_ca_pem: watch::Sender::default() }
+    }
+
+    /// Cuts the open connections with a certificate of another authority. The handshake decides about new ones.
+    pub fn disconnect_other_authorities(&self, ca_pem: String) {
+        self.remaining_ca_pem.send_replace(ca_pem);
     }
 
     /// Why a certificate is refused, if it is.

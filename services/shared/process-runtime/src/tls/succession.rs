@@ -7,7 +7,7 @@ use rustls::pki_types::{PrivateKeyDer, pem::PemObject};
 use x509_parser::{certificate::X509Certificate, extensions::ParsedExtension};
 
 use super::{
-    Ca, Error, certificates,
+    Ca, Error, PeerCertificate, certificates,
     signing::{random_serial, sign},
 };
 
@@ -136,9 +136,16 @@ impl Ca {
 
 /// Whether the first certificate of `cert_pem` is signed by the first authority of `ca_pem`.
 pub fn is_signed_by(cert_pem: &str, ca_pem: &str) -> bool {
-    let (Ok(leaf), Ok(authority)) = (certificates(cert_pem), certificates(ca_pem)) else { return false };
-    let (Ok(leaf), Ok(authority)) = (parse(&leaf[0]), parse(&authority[0])) else { return false };
-    leaf.verify_signature(Some(authority.public_key())).is_ok()
+    PeerCertificate::from_pem(cert_pem).is_ok_and(|certificate| certificate.is_signed_by(ca_pem))
+}
+
+impl PeerCertificate {
+    /// Whether the first authority of `ca_pem` has signed it.
+    pub fn is_signed_by(&self, ca_pem: &str) -> bool {
+        let Ok(encoded) = certificates(ca_pem) else { return false };
+        let (Ok(leaf), Ok(authority)) = (parse(&self.0), parse(&encoded[0])) else { return false };
+        leaf.verify_signature(Some(authority.public_key())).is_ok()
+    }
 }
 
 pub(super) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {

@@ -1,6 +1,7 @@
 //! Test support for whole clusters: starting them, waiting for conditions, load, and resource usage.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+pub mod builds;
 pub mod cluster;
 pub mod load;
 pub mod machines;

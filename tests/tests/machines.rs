@@ -7,6 +7,7 @@ mod many_machines {
     mod crashes;
     mod ip_families;
     mod nat;
+    mod upgrades;
     mod ways;
     mod why;
     mod workloads;

@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    path::{Path, PathBuf},
+    path::Path,
     process::{Command, Stdio},
 };
 
@@ -11,9 +11,10 @@ use proto::{
     forestay::cluster::v1::{self as wire, upgrades_client::UpgradesClient},
     k8s::core::v1::Node,
 };
-use rcgen::{KeyPair, PKCS_ED25519, SigningKey};
+use rcgen::{KeyPair, PKCS_ED25519};
 use tempfile::TempDir;
 use tests::{
+    builds::Build,
     cluster::{Process, admin_client, binary, fake_node_settings, up_arguments},
     eventually,
     masters::{ChildProcess, LocalCluster, children, is_alive, kill},
@@ -21,51 +22,6 @@ use tests::{
 use tonic::Code;
 
 const AT_ONCE: &str = "--min-ready=0s";
-
-/// An archive as `deploy/package` makes it, with SHA256SUMS beside it.
-struct Build {
-    folder: TempDir,
-    archive: String,
-    program_sha256: String,
-}
-
-impl Build {
-    fn sound(name: &str) -> Self {
-        Self::faulty(name, "return 1")
-    }
-
-    /// It runs the C statement `fault` if it gets the argument `when`.
-    fn faulty(when: &str, fault: &str) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        fs::create_dir_all(folder.path().join("forestay-9/bin")).unwrap();
-        let mut compile = Command::new("cc");
-        compile.args([
-            format!("-DWHEN={when:?}"),
-            format!("-DFAULT={fault}"),
-            format!("-DPROGRAM={:?}", binary("forestay")),
-        ]);
-        compile.arg(tests::package().join("tests/data/stand-in-build.c")).args(["-o", "forestay-9/bin/forestay"]);
-        assert!(compile.current_dir(folder.path()).status().unwrap().success());
-        Self::pack(folder)
-    }
-
-    fn pack(folder: TempDir) -> Self {
-        let script =
-            "tar czf build.tar.gz forestay-9 && sha256sum build.tar.gz >SHA256SUMS && sha256sum forestay-9/bin/*";
-        let output = Command::new("sh").args(["-c", script]).current_dir(folder.path()).output().unwrap();
-        let program_sha256 = String::from_utf8(output.stdout).unwrap()[..64].to_owned();
-        Self { archive: folder.path().join("build.tar.gz").display().to_string(), program_sha256, folder }
-    }
-
-    fn program(&self) -> PathBuf {
-        self.folder.path().join("forestay-9/bin/forestay")
-    }
-
-    fn sign(&self, key: &KeyPair) {
-        let list = self.folder.path().join("SHA256SUMS");
-        fs::write(list.with_extension("sig"), key.sign(&fs::read(&list).unwrap()).unwrap()).unwrap();
-    }
-}
 
 fn stay(settings: &Settings) -> Command {
     let mut command = Command::new(binary("stay"));

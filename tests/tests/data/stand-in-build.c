@@ -1,4 +1,4 @@
-// A build of a few kilobytes for tests/tests/upgrades.rs: it does FAULT if one of its arguments is WHEN, and runs PROGRAM.
+// A build of a few kilobytes for tests/src/builds.rs: it does FAULT if one of its arguments is WHEN, and runs PROGRAM.
 #include <string.h>
 #include <unistd.h>
 

@@ -139,7 +139,7 @@ impl Member {
     ///
     /// # Errors
     /// The data is corrupt or has an unsupported format.
-    pub fn start_in(data_dir: Arc<dyn DataDir>, mut options: Options) -> BoxFuture<'static, anyhow::Result<Member>> {
+    pub fn start_in(data_dir: Arc<dyn DataDir>, options: Options) -> BoxFuture<'static, anyhow::Result<Member>> {
         Box::pin(async move {
             ensure!(
                 options.peering.is_some() || options.bootstrap == Bootstrap::SingleMember,
@@ -147,11 +147,6 @@ impl Member {
             );
             let listeners = options.peering.as_ref().map(Peering::listen).transpose()?.unwrap_or_default();
             let identity = identity::identify(&*data_dir, &options, &listeners).await?;
-            if options.peering.is_some() && options.engine == Engine::RocksDb {
-                let (timing, log) = (options.timing.clone(), data_dir.log());
-                let fitted = tokio::task::spawn_blocking(move || timing.fitted_to(&*log)).await?;
-                options.timing = fitted.context("sync the raft log")?;
-            }
             let upgrade = upgrade::UpgradeTracker::read(data_dir.upgrade_file());
             let metrics = Arc::new(Metrics::new());
             let data_dir = metrics.time_writes(data_dir);

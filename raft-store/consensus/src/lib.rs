@@ -28,6 +28,7 @@ mod raft_node;
 mod read;
 mod replication;
 mod single_member;
+mod slow_election;
 mod state_rebuild;
 mod status;
 mod threads;

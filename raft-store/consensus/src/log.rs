@@ -21,7 +21,10 @@ use openraft::{
 use parking_lot::Mutex;
 use prost::Message;
 use proto::forestay::raft::v1 as wire;
-use tokio::{sync::oneshot, time::Instant};
+use tokio::{
+    sync::{oneshot, watch},
+    time::Instant,
+};
 
 use super::{
     TypeConfig, convert,
@@ -56,6 +59,7 @@ struct Shared {
     /// The committed index, not written yet.
     committed: PendingCommitted,
     disk: Arc<DiskMonitor>,
+    is_saving_vote: watch::Sender<bool>,
 }
 
 #[derive(Default)]
@@ -114,6 +118,7 @@ impl Log {
             tail: Mutex::new(tail),
             committed: committed.clone(),
             disk: disk.clone(),
+            is_saving_vote: watch::Sender::new(false),
         });
         let notified = shared.clone();
         let queue = log_writer::start(name, engine, disk, committed, move |durable| {
@@ -139,6 +144,10 @@ impl Log {
 
     pub(super) fn disk_space(&self) -> DiskSpace {
         self.shared.disk.disk_space()
+    }
+
+    pub(super) fn is_saving_vote(&self) -> watch::Receiver<bool> {
+        self.shared.is_saving_vote.subscribe()
     }
 
     /// How long the running write of entries has taken so far.
@@ -343,8 +352,10 @@ impl RaftLogStorage<TypeConfig> for Log {
 
     async fn save_vote(&mut self, vote: &VoteOf<TypeConfig>) -> io::Result<()> {
         let row = convert::vote_to_proto(vote).encode_to_vec();
+        self.shared.is_saving_vote.send_replace(true);
         self.write_durably(vec![Op::Put(Bytes::from_static(VOTE), row.into())]).await?;
         self.shared.tail.lock().vote = Some(*vote);
+        self.shared.is_saving_vote.send_replace(false);
         Ok(())
     }
 

@@ -33,6 +33,7 @@ use super::{
     peers::PeerClient,
     peers::Peers,
     single_member::NoNetwork,
+    slow_election,
     threads::{self, Threads},
     timing::{Timing, config},
 };
@@ -99,6 +100,11 @@ impl RaftNode {
         let networks = (peers.clone(), peer_client);
         let raft_node =
             RaftNode::start_with_network(peers.id(), data_dir, bootstrap, timing, apply_hook, networks).await?;
+        raft_node.spawn(slow_election::pause_campaigns(
+            raft_node.raft().clone(),
+            peers.id(),
+            raft_node.log().is_saving_vote(),
+        ));
         let metrics = raft_node.raft().metrics();
         peers.set_lookup(move |id| metrics.borrow_watched().membership_config.membership().get_node(&id).cloned());
         raft_node.state().set_log_retention(LogRetention {

@@ -27,6 +27,7 @@ use tonic::{Code, Status, Streaming, transport::Channel};
 use super::{
     TypeConfig, convert,
     peers::{ConnectionKind, Peers},
+    slow_election::{self, VOTE_TIMEOUT},
 };
 use engine::{self, Checkpoint};
 
@@ -473,15 +474,17 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let (client, request) =
             (self.client(ConnectionKind::Urgent)?, convert::vote_request_to_proto(self.route(), &request));
-        let ask = || {
+        let ask = move || {
             let mut client = client.clone();
             async move { client.vote(request).await }
         };
-        let response = self.answered(RPCTypes::Vote, option.soft_ttl(), retry_once(ask)).await?;
+        let answer = slow_election::wait_for_vote(retry_once(ask)).await;
+        let answer = answer.ok_or_else(|| self.timeout_error(RPCTypes::Vote, VOTE_TIMEOUT))?;
+        let response = self.answered(RPCTypes::Vote, VOTE_TIMEOUT, std::future::ready(answer)).await?;
         convert::vote_response_from_proto(&response).map_err(decode_error)
     }
 

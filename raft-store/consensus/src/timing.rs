@@ -1,18 +1,8 @@
 //! Heartbeat interval, election timeout and log retention.
 
-use std::{
-    io,
-    time::{Duration, Instant},
-};
+use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy};
-
-use engine::{Batch, Durability, Engine};
-
-/// A disk counts as slow if this many syncs in a row are.
-const PROBES: usize = 3;
-/// Election timeouts do not grow for syncs that take longer.
-const SYNC_MAX: Duration = Duration::from_secs(2);
 
 /// Timing of leader election and log retention. All members need the same election settings.
 ///
@@ -42,29 +32,6 @@ impl Default for Timing {
             log_kept: 5_000,
             log_bytes_max: 512 << 20,
         }
-    }
-}
-
-impl Timing {
-    /// Measures the syncs of a raft log, and lengthens the election timeouts if they need it. Blocks.
-    ///
-    /// A vote counts only if it is synced within `election_min`, and the voter must not campaign while the winner syncs its own.
-    ///
-    /// # Errors
-    /// The log cannot be written.
-    pub fn fitted_to(self, log: &dyn Engine) -> io::Result<Timing> {
-        let mut sync = SYNC_MAX;
-        for _ in 0..PROBES {
-            let began = Instant::now();
-            log.write(Batch::default(), Durability::Synced)?;
-            sync = sync.min(began.elapsed());
-            if 2 * sync <= self.election_min {
-                return Ok(self);
-            }
-        }
-        let election_max = self.election_max.max(6 * sync);
-        tracing::warn!(?sync, election_timeout = ?election_max, "the disk is slow: a lost leader is replaced later");
-        Ok(Timing { election_min: 3 * sync, election_max, ..self })
     }
 }
 

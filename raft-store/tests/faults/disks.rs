@@ -254,10 +254,12 @@ async fn disks_that_become_slow_cause_no_election_and_fail_no_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_that_start_on_slow_disks_elect_a_leader() {
+async fn members_with_slow_disks_replace_their_leader() {
     let mut cluster = TestCluster::new();
-    fs::write(cluster.dir.path().join("slow"), "").unwrap();
     start_on_slow_disks(&mut cluster);
-    cluster.leader().await;
-    eventually("a put succeeds", async || cluster.put(1, "k", "1").await.is_ok()).await;
+    let leader = cluster.leader().await;
+    cluster.wait_until_published().await;
+    fs::write(cluster.dir.path().join("slow"), "").unwrap();
+    cluster.kill(leader);
+    eventually("a put succeeds", async || cluster.put(leader % 3 + 1, "k", "1").await.is_ok()).await;
 }

@@ -26,11 +26,12 @@ fn bundle(master: &Master, path: &Path) -> impl Fn(&str) -> String + use<> {
 async fn a_bundle_has_what_can_be_had_and_no_secret() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name);
-    let mut master = Master::create_cluster(folder.path(), "a", &[]).await;
-    // The kubelet logs what is wrong with it.
+    // Master and kubelet say what is wrong with it.
     fs::create_dir(path("static")).unwrap();
     fs::write(path("static/pod.yaml"), "{apiVersion: v1, kind: Pod, metadata: {name: s}, spec: {priority: hush}}")
         .unwrap();
+    let mut master =
+        Master::create_cluster(folder.path(), "a", &[&format!("--manifests-dir={}", path("static").display())]).await;
     let ([join, token], manifests) =
         (master.join_flags("node"), format!("--pod-manifest-path={}", path("static").display()));
     let arguments = role_arguments("node", &fake_node_settings(&path("n1"), &[]), &[&join, &token, &manifests]);
@@ -44,8 +45,11 @@ async fn a_bundle_has_what_can_be_had_and_no_secret() {
     })
     .await;
 
+    eventually("doctor has the manifest", || ready(master.stay(&["doctor"]).0.contains("pod.yaml").then_some(())))
+        .await;
     let read = bundle(&master, &path("whole.tar.gz"));
     for (file, text) in [
+        ("doctor.txt", "pod.yaml"),
         ("status.json", "\"version\""),
         ("machines.txt", "available_bytes"),
         ("objects/nodes.jsonl", "kubeletVersion"),

@@ -19,6 +19,15 @@ pub struct Configuration {
     folders: Vec<ManifestFolder>,
 }
 
+impl Configuration {
+    /// Drops why manifests are refused, which may repeat their values.
+    pub fn keep_only_places(&mut self) {
+        for problem in self.folders.iter_mut().flat_map(|folder| &mut folder.problems) {
+            problem.truncate(problem.find(": ").unwrap_or(problem.len()));
+        }
+    }
+}
+
 /// # Errors
 /// Why no master has told.
 pub async fn observe(config: &Config) -> Result<Configuration, String> {

@@ -69,9 +69,10 @@ impl SupportBundle {
         let by_time = || format!("forestay-support-{}.tar.gz", Timestamp::now().strftime("%Y%m%dT%H%M%SZ")).into();
         let path = self.to.unwrap_or_else(by_time);
         let mut archive = Archive::create(&path)?;
-        let cluster = Box::pin(Cluster::examine(session)).await?;
+        let mut cluster = Box::pin(Cluster::examine(session)).await?;
+        cluster.examined.configuration.keep_only_places();
         let (lists, masters, nodes) =
-            tokio::join!(lists(session, &cluster), masters(session, &cluster), nodes(session, &cluster));
+            tokio::join!(lists(session), masters(session, &cluster), nodes(session, &cluster));
         let names = allowed::names(lists.iter().flat_map(|(_, list)| list).flat_map(items));
 
         let mut files = summaries(&cluster, &names);
@@ -136,13 +137,11 @@ fn summaries(cluster: &Cluster, names: &Names) -> Vec<(String, Result<String>)> 
     files.map(|(file, content)| (file.to_owned(), Ok(content))).into()
 }
 
-async fn lists(session: &Session, cluster: &Cluster) -> Vec<(&'static str, Result<Value>)> {
-    // Without a quorum, only the server's cache can answer.
-    let stale = if cluster.api.is_some() { "&resourceVersion=0" } else { "" };
+async fn lists(session: &Session) -> Vec<(&'static str, Result<Value>)> {
     let resources =
         RESOURCES.into_iter().flat_map(|(group, all)| all.split(' ').map(move |resource| (group, resource)));
     let asked = resources.map(|(group, resource)| async move {
-        (resource, in_time(Call::get(format!("/{group}/{resource}?limit={OBJECTS_MAX}{stale}")).json(session)).await)
+        (resource, in_time(Call::get(format!("/{group}/{resource}?limit={OBJECTS_MAX}")).json(session)).await)
     });
     join_all(asked).await
 }

@@ -51,9 +51,9 @@ static REASONS: Words = LazyLock::new(|| {
 /// Fields and spans of log records that are names or addresses. Numbers and booleans need not be named.
 static LOG_NAMES: Words = LazyLock::new(|| {
     words(
-        "address bind claim container controller domain driver family flag holder identity image interface ip kind lease listen
+        "address backup bind claim container controller domain driver family file flag folder holder identity image interface ip kind lease listen
         machine master masters member mode name namespace next_hop node nodes plural pod pod_cidr pods reconcile resource role
-        runtime schedule server servers services signal slice task uid verb version victim volume webhook",
+        runtime schedule server servers services signal slice step stage task uid urls verb version victim volume webhook",
     )
 });
 

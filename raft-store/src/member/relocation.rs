@@ -133,7 +133,7 @@ impl Member {
         let known = relocation.members(self.raft_node());
         urls.extend(known.iter().flat_map(|(_, peer, _)| peer.peer_urls.clone()));
         urls.extend(self.raft_node().members().into_iter().flat_map(|(_, peer, _)| peer.peer_urls));
-        let answers = join_all(urls.iter().map(|url| self.ask_who(relocation, url))).await;
+        let answers = join_all(urls.iter().map(|url| self.ask_who(relocation, url, &urls))).await;
         let mut answers: Vec<Answer> = answers.into_iter().flatten().collect();
         answers.retain(|answer| answer.id != self.member_id() && known.iter().any(|(id, ..)| *id == answer.id));
         for (id, agreed, _) in self.raft_node().members() {
@@ -152,7 +152,7 @@ impl Member {
         answers
     }
 
-    async fn ask_who(&self, relocation: &Relocation, url: &str) -> Option<Answer> {
+    async fn ask_who(&self, relocation: &Relocation, url: &str, asked: &BTreeSet<String>) -> Option<Answer> {
         // Without TLS anybody could answer.
         let tls = self.options().peering.as_ref().and_then(Peering::client_tls);
         let tls = tls.filter(|_| url.starts_with("https://"))?;
@@ -167,7 +167,8 @@ impl Member {
         let sender: Joiner = read(response.metadata(), SENDER)?;
         let urls = sender.peer?.peer_urls;
         if !is_same(&urls, &peer.peer_urls) {
-            relocation.add_hints(urls);
+            // As for a DNS name of the member. A URL that this search has tried must not cause the next one.
+            relocation.add_hints(urls.into_iter().filter(|url| !asked.contains(url)).collect());
             return None;
         }
         let reached = read::<Membership>(response.metadata(), REACHED)?.peers.into_iter().collect();

@@ -25,8 +25,15 @@ fn start(bed: &mut Testbed, machine: &str, line: &str) {
     bed.machine_mut(machine).start(binary("forestay"), &words);
 }
 
-fn forestay(bed: &Testbed, machine: &str, line: &str) -> String {
-    bed.machine(machine).run(binary("forestay"), &line.split_whitespace().collect::<Vec<_>>())
+/// Repeats the command until it succeeds: an election may fail it.
+async fn forestay(bed: &Testbed, machine: &str, line: &str) -> String {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    eventually(&format!("`forestay {line}` succeeds on {machine}"), || {
+        let output = bed.machine(machine).command(&binary("forestay"), &words).output().unwrap();
+        eprint!("{}", String::from_utf8_lossy(&output.stderr));
+        ready(output.status.success().then(|| String::from_utf8(output.stdout).unwrap()))
+    })
+    .await
 }
 
 /// What a command prints, whether it succeeds or not.
@@ -36,8 +43,8 @@ fn output(bed: &Testbed, machine: &str, program: &str, line: &str) -> String {
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
 
-fn join_line(bed: &Testbed, kind: &str) -> String {
-    forestay(bed, "m1", &format!("token create --print-join-command --for {kind}")).replacen("forestay", "", 1)
+async fn join_line(bed: &Testbed, kind: &str) -> String {
+    forestay(bed, "m1", &format!("token create --print-join-command --for {kind}")).await.replacen("forestay", "", 1)
 }
 
 fn renumber(bed: &mut Testbed, machine: &str, host: u8) {
@@ -111,7 +118,7 @@ async fn three_masters(bed: &mut Testbed, flags: &str) -> String {
     bed.start(&[("m1", 1), ("m2", 1), ("m3", 1), ("w1", 1)]);
     start(bed, "m1", &format!("master --init {flags}"));
     api_at(bed, "10.88.1.1").await;
-    let join = join_line(bed, "master");
+    let join = join_line(bed, "master").await;
     start(bed, "m2", &join);
     start(bed, "m3", &join);
     until_members(bed).await;
@@ -130,11 +137,12 @@ fn one_machine_follows_its_names_and_its_address() {
         // Like an address of NAT, it leads to the machine and is on none of its interfaces.
         bed.machine("m1").run("ip", &["route", "add", "local", "10.88.9.9", "dev", "lo"]);
         ip("route add 10.88.9.9 via 10.88.1.1");
-        forestay(bed, "m1", "settings set tls-san=k8s.example,10.88.9.9,10.88.1.2");
+        forestay(bed, "m1", "settings set tls-san=k8s.example,10.88.9.9,10.88.1.2").await;
         api_at(bed, "10.88.9.9").await;
-        start(bed, "w1", &join_line(bed, "node"));
+        let node = join_line(bed, "node").await;
+        start(bed, "w1", &node);
         until_logged(bed, "w1", "10.88.1.2 is an address of the API").await;
-        forestay(bed, "m1", "settings unset tls-san");
+        forestay(bed, "m1", "settings unset tls-san").await;
         eventually("the name is gone", || {
             ready((!is_certified(bed, "m1", "pki/apiserver.crt", "k8s.example")).then_some(()))
         })
@@ -155,7 +163,8 @@ fn a_node_follows_the_master_on_its_machine() {
         bed.start(&[("m1", 1)]);
         start(bed, "m1", "master --init --tls-san=10.88.1.1");
         let client = api_at(bed, "10.88.1.1").await;
-        let line = format!("{} {} --data-dir={DATA_DIR}/node", binary("forestay").display(), join_line(bed, "node"));
+        let line =
+            format!("{} {} --data-dir={DATA_DIR}/node", binary("forestay").display(), join_line(bed, "node").await);
         bed.machine_mut("m1").start("env", &line.split_whitespace().chain(FAKE_NODE).collect::<Vec<_>>());
         until_node_at(&client, "m1", "10.88.1.1").await;
         renumber(bed, "m1", 41);
@@ -169,7 +178,7 @@ fn doctor_names_a_pinned_address_that_is_gone() {
         bed.start(&[("m1", 1), ("w1", 1)]);
         start(bed, "m1", "up --advertise-address=10.88.1.1");
         let client = api_at(bed, "10.88.1.1").await;
-        let node = format!("{} --advertise-address=10.88.1.2", join_line(bed, "node"));
+        let node = format!("{} --advertise-address=10.88.1.2", join_line(bed, "node").await);
         start(bed, "w1", &node);
         until_node_at(&client, "w1", "10.88.1.2").await;
         bed.machine_mut("w1").stop("forestay");
@@ -188,13 +197,14 @@ fn doctor_names_a_pinned_address_that_is_gone() {
 fn all_masters_move_at_once_and_keep_every_write() {
     in_testbed(async |bed| {
         let join = three_masters(bed, "").await;
-        start(bed, "w1", &join_line(bed, "node"));
+        let node = join_line(bed, "node").await;
+        start(bed, "w1", &node);
         let client = api_at(bed, "10.88.1.1").await;
         until_node_at(&client, "w1", "10.88.1.4").await;
         let mut map = ConfigMap::default();
         map.meta_mut().namespace = "default".into();
-        map.meta_mut().name = "before".into();
-        let written = client.create(&map).await.unwrap();
+        map.meta_mut().generate_name = "before".into();
+        let written = eventually("a write succeeds", || async { client.create(&map).await.ok() }).await;
 
         kill(bed.machine("m3").process("forestay"));
         for (name, host) in [("m1", 11), ("m2", 12), ("m3", 13), ("w1", 14)] {
@@ -202,17 +212,19 @@ fn all_masters_move_at_once_and_keep_every_write() {
         }
         until_doctor_names(bed, "master m1 has moved from https://10.88.1.1:2380 to https://10.88.1.11:2380").await;
         // One that runs and one that does not; the third is found.
-        forestay(bed, "m1", "reconnect 10.88.1.12");
-        forestay(bed, "m3", "reconnect 10.88.1.11");
+        forestay(bed, "m1", "reconnect 10.88.1.12").await;
+        forestay(bed, "m3", "reconnect 10.88.1.11").await;
         start(bed, "m3", &join);
         until_members(bed).await;
         for host in ["10.88.1.11", "10.88.1.12", "10.88.1.13"] {
-            assert_eq!(api_at(bed, host).await.get::<ConfigMap>("default", "before").await.unwrap(), written);
+            let client = api_at(bed, host).await;
+            let read = || async { client.get::<ConfigMap>("default", &written.meta().name).await.ok() };
+            assert_eq!(eventually("the write is read", read).await, written);
         }
         until_logged(bed, "m1", "ignoring --init").await;
         until_logged(bed, "m3", "ignoring --join 10.88.1.1:6443 and --token").await;
 
-        forestay(bed, "w1", "reconnect 10.88.1.13");
+        forestay(bed, "w1", "reconnect 10.88.1.13").await;
         let client = api_at(bed, "10.88.1.11").await;
         until_node_at(&client, "w1", "10.88.1.14").await;
         eventually("w1 has a new certificate", || {
@@ -245,7 +257,8 @@ fn the_virtual_address_leaves_a_master_whose_process_is_killed() {
             let holds = |name: &&str| bed.machine(name).run("nft", &["list", "tables"]).contains("forestay_virtual");
             MASTERS.into_iter().filter(holds).collect()
         };
-        start(bed, "w1", &format!("{} --advertise-address={VIRTUAL}", join_line(bed, "node")));
+        let node = join_line(bed, "node").await;
+        start(bed, "w1", &format!("{node} --advertise-address={VIRTUAL}"));
         until_logged(bed, "w1", "is an address of the API").await;
         let [first] = eventually("one master holds it", || ready(<[&str; 1]>::try_from(holders(bed)).ok())).await;
         kill(bed.machine(first).process("forestay"));
@@ -255,7 +268,7 @@ fn the_virtual_address_leaves_a_master_whose_process_is_killed() {
         // The address of another machine is left to it.
         start(bed, first, "master");
         api_at(bed, "10.88.1.1").await;
-        forestay(bed, "m1", "settings set virtual-address=10.88.1.4");
+        forestay(bed, "m1", "settings set virtual-address=10.88.1.4").await;
         until_doctor_names(bed, "does not reach the API at the virtual address 10.88.1.4").await;
         eventually("no master holds one", || ready(holders(bed).is_empty().then_some(()))).await;
     });

@@ -301,9 +301,11 @@ async fn an_operator_gives_authorities_and_unfit_ones_are_refused_by_name() {
     m1.run(&["keys", "rotate-authorities", &last[0], &last[1]]);
     assert!(verifies(&m1, folder, "last.crt") && verifies(&m1, folder, "first.crt"));
     let (client, [join, token]) = (admin_client(&m1.settings).await, m1.join_flags("node"));
-    let _node = start("node", &node_settings(folder, "w1"), &[&join, &token]);
+    let w1 = node_settings(folder, "w1");
+    let mut node = start("node", &w1, &[&join, &token]);
     running_pod(&m1, &client).await;
     assert!(m1.run(&["keys", "rotate-authorities", "--keep-old"]).contains("also trusted"));
+    node.kill();
     stops_for(&m1, "rotate-authorities", "pod default/web may have read only the old authority").await;
     assert!(verifies(&m1, folder, "last.crt"));
     let force = || m1.command(&["keys", "rotate-authorities", "--force", "--timeout=2s"]).output().unwrap();
@@ -312,4 +314,7 @@ async fn an_operator_gives_authorities_and_unfit_ones_are_refused_by_name() {
         (!verifies(&m1, folder, "last.crt")).then_some(())
     })
     .await;
+    let _returned = start("node", &w1, &[]);
+    eventually("the node drops it too", || async { (pki(&w1, "ca.crt") == pki(&m1.settings, "ca.crt")).then_some(()) })
+        .await;
 }

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use api_client::PatchKind;
 use apiserver::{
     Api,
@@ -17,7 +17,10 @@ use proto::{
 };
 use raft_store::Member;
 use serde_json::json;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
 use tracing::{info, warn};
 
 use super::{
@@ -37,7 +40,9 @@ use crate::{
 pub const KEYRING_TOKEN: &str = "keyring";
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Failures are logged once they last this long, and then so often.
+/// Some are normal while the API starts.
+const FAILURES_PER_WARNING: u32 = 20;
+/// How long turning encryption on waits for a stage before it warns, and then before it tries again.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Secrets that are rewritten at once, and share a sync of the store.
@@ -70,15 +75,13 @@ pub async fn follow(context: &ProcessContext, api: &Api, store: &EncryptedStore)
     let Some(member) = &context.store else { return std::future::pending().await };
     let follower = Follower { context, api, store, member };
     let following = async {
-        let mut quiet_since = Instant::now();
+        let mut failures = 0_u32;
         loop {
-            let began = Instant::now();
-            let Err(error) = follower.watch().await;
-            if began.elapsed() > WARNING_INTERVAL {
-                quiet_since = Instant::now();
-            } else if quiet_since.elapsed() > WARNING_INTERVAL {
-                warn!(error = format!("{error:#}"), "cannot follow the cluster's keyring; retrying");
-                quiet_since = Instant::now();
+            if let Err(error) = follower.watch().await {
+                failures = (failures + 1) % FAILURES_PER_WARNING;
+                if failures == 0 {
+                    warn!(error = format!("{error:#}"), "cannot follow the cluster's keyring; retrying");
+                }
             }
             sleep(RETRY_DELAY).await;
         }
@@ -117,16 +120,19 @@ struct Follower<'a> {
 }
 
 impl Follower<'_> {
-    async fn watch(&self) -> Result<Infallible> {
+    /// Returns without an error when the store does not answer, which the API server logs.
+    async fn watch(&self) -> Result<()> {
         let key = format!("{}configmaps/{NAMESPACE}/{NAME}", keys::ROOT).into();
-        let mut changes = self.store.watch(WatchCreateRequest { key, ..WatchCreateRequest::default() }).await?;
+        let create = WatchCreateRequest { key, ..WatchCreateRequest::default() };
+        let Ok(mut changes) = self.store.watch(create).await else { return Ok(()) };
         // The first response says that the watch was created.
-        while changes.next().await.transpose()?.is_some_and(|response| !response.canceled) {
-            if let Some(map) = self.api.objects.read::<ConfigMap>(NAMESPACE, NAME).await? {
+        while changes.next().await.and_then(Result::ok).is_some_and(|response| !response.canceled) {
+            let Ok(found) = self.api.objects.read::<ConfigMap>(NAMESPACE, NAME).await else { break };
+            if let Some(map) = found {
                 Box::pin(self.reconcile(&Progress(map))).await?;
             }
         }
-        bail!("the store has ended the watch")
+        Ok(())
     }
 
     async fn reconcile(&self, progress: &Progress) -> Result<()> {
@@ -136,7 +142,7 @@ impl Follower<'_> {
         let reports = others.iter().filter_map(|other| progress.report(&other.name)).collect();
         let mut keyring = self.context.certificates().keyring()?;
         if let Some(newer) = self.newer(&keyring, progress, reports).await? {
-            self.adopt(&keyring, &newer)?;
+            self.adopt(&keyring, &newer).await?;
             keyring = newer;
         }
         let settings = self.context.latest();
@@ -174,14 +180,13 @@ impl Follower<'_> {
         failure.map_or(Ok(None), Err)
     }
 
-    fn adopt(&self, own: &Keyring, newer: &Keyring) -> Result<()> {
+    async fn adopt(&self, own: &Keyring, newer: &Keyring) -> Result<()> {
         ensure!(
             own.active_key().is_none_or(|key| newer.secrets_keys.contains(key)),
             "the keyring of another master lacks the key with which this one encrypts"
         );
-        let folder = self.context.settings.directories().pki();
-        let _lock = keyring::lock(&folder)?;
-        newer.save(&folder)?;
+        let (folder, saved) = (self.context.settings.directories().pki(), newer.clone());
+        spawn_blocking(move || keyring::lock(&folder).and_then(|_lock| saved.save(&folder))).await??;
         info!(generation = newer.generation, stage = newer.stage.describe(), "adopted a new keyring");
         // It was no member yet when the others began to use the key. Its caches may lack Secrets.
         if newer.active_key().is_some_and(|key| !own.secrets_keys.contains(key)) {
@@ -192,7 +197,9 @@ impl Follower<'_> {
 
     async fn apply(&self, keyring: &Keyring) -> Result<()> {
         self.store.set_keys(keyring.storage_keys());
-        up::follow_keyring(self.context)?;
+        // It syncs many files, and this task also accepts the API's connections.
+        let context = self.context.clone();
+        spawn_blocking(move || up::follow_keyring(&context)).await??;
         self.context.keyring_changes.send_replace(());
         self.api.publish_authorities(keyring.cluster.trusted_pem()).await?;
         // Twice, for a handshake that was under way.

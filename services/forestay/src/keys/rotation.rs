@@ -109,9 +109,10 @@ impl Masters {
     pub fn pending(&self, progress: &Progress, keyring: &Keyring) -> Vec<Pending> {
         let behind = self.members.iter().filter(|member| !progress.has_reported(&member.name, keyring));
         let pending = behind.map(|Member { name, silence, .. }| match silence.is_empty() {
-            true => {
-                Pending::required(format!("master {name}"), "has not reached this stage: see its log, or upgrade it")
-            }
+            true => Pending::required(
+                format!("master {name}"),
+                "has not followed yet: if that lasts, see its log, or upgrade it",
+            ),
             false => Pending::required(
                 format!("master {name}"),
                 format!("does not answer: start it, or remove it with `forestay members --remove {name}`"),

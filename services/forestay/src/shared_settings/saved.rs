@@ -69,8 +69,10 @@ impl Saved {
         changes.extend(saved.newer_flags.clone());
         let given = values::of(settings);
         *settings = values::applied(settings, &changes).with_context(|| unreadable(&saved.path))?;
+        // The masters of `up` may be about to send a changed flag to its nodes.
+        let is_final = !saved.is_trial && machine != Machine::SupervisedNode;
         for (setting, used) in values::difference(&given, &values::of(settings)) {
-            let given = given.get(&setting).filter(|given| !saved.is_trial && **given != values::default_of(&setting));
+            let given = given.get(&setting).filter(|given| is_final && **given != values::default_of(&setting));
             if let Some(given) = given {
                 warn!(setting, given, used, "a flag has no effect, since `forestay settings` has changed it");
             }

@@ -19,8 +19,13 @@ const FIXED: [(&str, &str); 3] = [
     ("cluster-domain", "running pods and their tokens have it"),
 ];
 const VALUE_BYTES_MAX: usize = 8 << 10;
-/// Until they have restarted, nodes renew their leases every 10 s by default. With less, all of them would seem lost.
-const NODE_GRACE_SECONDS_MIN: u64 = 12;
+/// Beyond these a machine starts, and does harm later.
+const RANGES: [(&str, u64, u64); 2] = [
+    // Until they have restarted, nodes renew their leases every 10 s by default. With less, all would seem lost.
+    ("node-grace-seconds", 12, 86_400),
+    // It is added to times.
+    ("eviction-seconds", 0, 1_000_000_000),
+];
 
 static GRAMMAR: LazyLock<Command> = LazyLock::new(|| {
     let mut command = Settings::augment_args(Command::new("forestay").no_binary_name(true));
@@ -122,11 +127,8 @@ fn check_value(flag: &Arg, value: &str) -> Result<()> {
         let is_special = fs::metadata(value).is_ok_and(|found| !found.is_file() && !found.is_dir());
         ensure!(!is_special, "it is no regular file or folder");
     }
-    if flag.get_long() == Some("node-grace-seconds") {
-        ensure!(
-            value.parse::<u64>().is_ok_and(|seconds| (NODE_GRACE_SECONDS_MIN..=86_400).contains(&seconds)),
-            "write {NODE_GRACE_SECONDS_MIN} to 86400: with less, healthy nodes would seem lost"
-        );
+    if let Some((_, least, most)) = RANGES.iter().find(|(name, ..)| flag.get_long() == Some(*name)) {
+        ensure!(value.parse::<u64>().is_ok_and(|number| (*least..=*most).contains(&number)), "write {least} to {most}");
     }
     Ok(())
 }
@@ -189,7 +191,8 @@ pub(super) mod tests {
             ("pod-cidr=10.1.0.0/16", "pod-cidr cannot change"),
             ("service-cidr=", "service-cidr cannot change"),
             ("eviction-seconds=soon", "eviction-seconds=soon: invalid digit"),
-            ("node-grace-seconds=0", "would seem lost"),
+            ("node-grace-seconds=0", "write 12 to"),
+            ("eviction-seconds=18446744073709551615", "write 0 to"),
             ("api-audiences=a\n--pod-cidr=10.1.0.0/16", "one line"),
             ("token-auth-file=tokens", "absolute path"),
             ("token-auth-file=/none/tokens", "every master needs"),

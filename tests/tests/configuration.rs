@@ -206,6 +206,8 @@ async fn manifests_are_kept_applied_by_masters_that_do_not_fight() {
         write_map(&first, name, "one");
     }
     fs::write(first.join("widget.yaml"), WIDGET).unwrap();
+    let secret = "{apiVersion: v1, kind: Secret, metadata: {name: s}, data: {password: not-base64!}}";
+    fs::write(first.join("secret.yaml"), secret).unwrap();
     let m1 = Master::create_cluster(folder.path(), "m1", &[&flag(&first)]).await;
     let client = admin_client(&m1.settings).await;
     let widget = || async { client.get_json("/apis/example.com/v1/namespaces/shop/widgets/w").await.ok() };
@@ -229,6 +231,8 @@ async fn manifests_are_kept_applied_by_masters_that_do_not_fight() {
     fs::remove_file(first.join("widget.yaml")).unwrap();
     write_map(&first, "deleted", "[");
     until_event(&client, "deleted.yaml:4").await;
+    until_event(&client, "secret.yaml:1: Secret s").await;
+    assert!(!m1.stay(&["get", "events", "-A"]).0.contains("not-base64") && !m1.log_text().contains("not-base64"));
     until_has("deleted.yaml:4", || m1.stay(&["doctor"]).0).await;
     assert!(widget().await.is_some() && client.get::<ConfigMap>("shop", "deleted").await.is_ok());
     assert_eq!((until_map(&client, "edited", "two").await, until_map(&client, "same", "one").await), (edited, same));

@@ -75,7 +75,7 @@ impl Applier {
     }
 
     async fn attempt(&mut self, target: &Target, manifest: &Manifest, last: Option<Attempt>) -> Attempt {
-        let outcome = self.watch_and_apply(target, manifest).await.map_err(|error| error.to_string());
+        let outcome = self.watch_and_apply(target, manifest).await.map_err(|error| explain(&error, manifest));
         if outcome.is_ok() && last.as_ref().is_none_or(|last| last.outcome.is_err()) {
             info!(file = manifest.place, kind = manifest.kind, name = manifest.name, "applied a manifest");
         }
@@ -137,6 +137,14 @@ impl Applier {
                 attempt.due = Some(Instant::now());
             }
         }
+    }
+}
+
+/// The server's errors quote values, and many more may read Events than Secrets.
+fn explain(error: &Error, manifest: &Manifest) -> String {
+    match manifest.group.is_empty() && manifest.kind == "Secret" && !error.is_not_found() {
+        true => format!("refused with the code {}; `stay apply --server-side -f FILE` says why", error.status().code),
+        false => error.to_string(),
     }
 }
 

@@ -156,6 +156,13 @@ fn manifest(document: &Document) -> Result<Manifest, yaml::Error> {
     if group.is_empty() && kind == "Secret" {
         encode_string_data(&mut object).ok_or_else(|| wrong("stringData", "a map of texts, and data too"))?;
     }
+    // Manifests often have `rules: []` there, which would take the rules away again each time that they are aggregated.
+    if kind == "ClusterRole"
+        && object["aggregationRule"].is_object()
+        && let Some(role) = object.as_object_mut()
+    {
+        role.remove("rules");
+    }
     object.sort_all_objects();
     let json = object.to_string();
     Ok(Manifest {
@@ -216,6 +223,13 @@ mod tests {
     fn the_form_of_a_file_does_not_change_the_digest() {
         let list = "kind: List\nitems:\n- {metadata: {name: a, uid: b}, kind: ConfigMap, apiVersion: v1} # exported";
         assert_eq!(parse(list, "").unwrap()[0].digest, parse(MAP, "").unwrap()[0].digest);
+    }
+
+    #[test]
+    fn aggregated_rules_are_left_to_their_controller() {
+        let role = "apiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {name: a}\nrules: []\n";
+        let has_rules = |text: &str| parse(text, "").unwrap()[0].json.contains("rules");
+        assert!(has_rules(role) && !has_rules(&format!("{role}aggregationRule: {{}}")));
     }
 
     #[test]

@@ -96,7 +96,8 @@ impl Run {
     async fn back_up(&mut self, context: &ProcessContext, age_min: Duration) -> Result<()> {
         let flags = context.settings.backups.clone();
         let store = context.store.as_ref().context("the store runs in another process")?;
-        let series = Series::open(&context.settings)?;
+        let settings = context.settings.clone();
+        let series = blocking(move || Series::open(&settings)).await?;
         let own = series.clone();
         // Before the space is needed: `--backup-keep` may have been lowered to make room.
         let last = blocking(move || own.verify_and_prune()).await?;

@@ -115,7 +115,8 @@ impl Series {
         let revision = revision.context("copy the store")?;
         let mut manifest =
             Manifest { time: copy_time(), master, cluster, revision, fingerprint, ..Manifest::default() };
-        write_files(context, &unfinished, &before)?;
+        let (own, to) = (context.clone(), unfinished.clone());
+        blocking(move || write_files(&own, &to, &before)).await?;
         reserve.check(fs::metadata(snapshot)?.len() + TRIAL_BYTES)?;
         try_restore(&unfinished, &scratch.path().join("trial")).await.context("the trial restore failed")?;
         if settings.backups.backup_claims {

@@ -62,7 +62,7 @@ async fn claim(master: &Machine, client: &Client, node: &Machine) -> PathBuf {
     local_folder::ensure(client, volume, &node.settings.directories().kubelet().join("volumes")).await.unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_are_backed_up_and_a_reset_machine_goes_back_to_a_time() {
     let mut machine = Machine::new("m1");
     machine.start(&format!("up {OFTEN} --backup-keep=99")).await;
@@ -93,7 +93,7 @@ async fn changes_are_backed_up_and_a_reset_machine_goes_back_to_a_time() {
     assert!(!Path::new(&rotten).exists() && machine.backups("").starts_with(&before));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failure_is_an_event_a_metric_and_a_line_of_doctor_and_deletes_nothing() {
     let mut machine = Machine::new("m1");
     let client = machine.start(&format!("master --init {OFTEN} --backup-keep=1 --compaction-seconds=1")).await;
@@ -140,7 +140,7 @@ async fn a_failure_is_an_event_a_metric_and_a_line_of_doctor_and_deletes_nothing
     assert!(!machine.stay("doctor").contains("last backup"));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_of_three_masters_keeps_its_own_backups_and_all_come_to_rest() {
     let mut machine = Machine::new("n1");
     machine.start(&format!("up --masters=3 --nodes=0 {OFTEN} --backup-keep=1")).await;
@@ -158,7 +158,7 @@ async fn each_of_three_masters_keeps_its_own_backups_and_all_come_to_rest() {
     machine.stop();
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_claim_of_another_node_is_backed_up_and_comes_back() {
     let (mut master, mut node) = (Machine::new("m1"), Machine::new("w1"));
     let client = master.start(&format!("master --init {OFTEN} --backup-keep=1 --backup-claims")).await;
@@ -195,9 +195,9 @@ async fn the_claim_of_another_node_is_backed_up_and_comes_back() {
     assert_eq!(fs::read_dir(folder.parent().unwrap()).unwrap().count(), 1, "the old files are deleted");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_empty_machine_is_restored_from_s3_with_the_right_key_only() {
-    let Some(s3) = Seaweed::start().await else { return skips::skip("s3", "SeaweedFS (weed) is not installed") };
+    let Some(mut s3) = Seaweed::start().await else { return skips::skip("s3", "SeaweedFS (weed) is not installed") };
     let (mut old, mut new) = (Machine::new("m1"), Machine::new("m1"));
     let profile = format!("[default]\naws_access_key_id = {ID}\naws_secret_access_key = {SECRET}\n");
     let server = format!("--s3-endpoint={} --s3-ca-file={}", s3.endpoint(), s3.ca_file().display());
@@ -243,7 +243,7 @@ async fn an_empty_machine_is_restored_from_s3_with_the_right_key_only() {
     assert!(fs::read(folder.join("rows")).unwrap() == rows);
 
     let away = format!("cannot reach S3 at {}", s3.endpoint());
-    drop(s3);
+    s3.stop();
     let mut empty = Machine::new("m1");
     empty.variables = new.variables.clone();
     empty.refuses(&restore, &away);

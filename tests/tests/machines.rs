@@ -4,6 +4,7 @@
 /// By this name `tests/run` knows them: they want the machine for themselves.
 mod many_machines {
     mod addresses;
+    mod backups;
     mod crashes;
     mod ip_families;
     mod nat;

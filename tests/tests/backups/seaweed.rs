@@ -52,6 +52,10 @@ impl Seaweed {
         Some(server)
     }
 
+    pub fn stop(&mut self) {
+        self.process.kill();
+    }
+
     pub fn endpoint(&self) -> String {
         format!("https://127.0.0.1:{}", self.ports[0])
     }
@@ -92,7 +96,7 @@ impl Seaweed {
 
 impl Drop for Seaweed {
     fn drop(&mut self) {
-        self.process.kill();
+        self.stop();
         // No flag moves these.
         for (server, ports) in SERVERS.iter().zip(self.ports.chunks(2)) {
             let _ = fs::remove_file(format!("/tmp/seaweedfs-{server}-grpc-{}.sock", ports[1]));

@@ -199,7 +199,8 @@ impl RaftNode {
             .filter(|(id, peer)| peer.votes_once_ready && !view.voters.contains(id) && view.is_ready(**id));
         for (id, peer) in ready {
             match self.change_members_as_leader(Change::Promote(*id)).await {
-                Ok(_) => {
+                Ok(None) => return,
+                Ok(Some(_)) => {
                     tracing::info!(member = format!("{id:x}"), urls = ?peer.peer_urls, "learner promoted to voter")
                 }
                 Err(error) => tracing::debug!(%error, member = format!("{id:x}"), "learner not ready for promotion"),

@@ -11,7 +11,10 @@ use std::{
     ops::ControlFlow,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 use bytes::Bytes;
@@ -48,7 +51,10 @@ const RECORD_BYTES_KEPT: usize = 1 << 20;
 pub struct Journal {
     dir: PathBuf,
     index: RwLock<Index>,
+    /// Held during syncs: only writers may wait for it.
     end: Mutex<WritePosition>,
+    /// The number of free segments in `end`.
+    free_segments: AtomicUsize,
 }
 
 /// The location of each row.
@@ -141,7 +147,12 @@ impl Journal {
             free_segments: VecDeque::new(),
             record: Vec::new(),
         };
-        Ok(Journal { dir: dir.to_owned(), index: RwLock::new(index), end: Mutex::new(end) })
+        Ok(Journal {
+            dir: dir.to_owned(),
+            index: RwLock::new(index),
+            end: Mutex::new(end),
+            free_segments: AtomicUsize::new(0),
+        })
     }
 
     /// The live rows of the oldest segment, if they are few enough to be moved.
@@ -182,6 +193,7 @@ impl Journal {
         {
             segment.remove()?;
         }
+        self.free_segments.store(end.free_segments.len(), Ordering::Relaxed);
         Ok(())
     }
 
@@ -433,7 +445,7 @@ impl Engine for Journal {
     }
 
     fn size(&self) -> (u64, u64) {
-        let free_segments = self.end.lock().free_segments.len() as u64;
+        let free_segments = self.free_segments.load(Ordering::Relaxed) as u64;
         let index = self.index.read();
         (
             (index.segments.len() as u64 + free_segments) * SEGMENT_BYTES,
@@ -545,6 +557,14 @@ mod tests {
         };
         journal.view(&mut look).unwrap();
         assert_eq!(rows(&journal).len(), 1);
+    }
+
+    #[test]
+    fn its_size_is_known_during_a_sync() {
+        let dir = tempfile::tempdir().unwrap();
+        let journal = Journal::open(dir.path()).unwrap();
+        let _syncing = journal.end.lock();
+        assert_eq!(journal.size(), (SEGMENT_BYTES, 0));
     }
 
     #[test]

@@ -238,10 +238,10 @@ impl Member {
             };
             if let Some(peers) = peers {
                 member.inner.tasks.spawn("corruption check", corruption_check::run_periodically(member.clone()));
-                member
-                    .inner
-                    .tasks
-                    .spawn("round-trip time measurement", metrics_source::measure_round_trips(member.clone(), peers));
+                // It may open the connections for heartbeats, which then run on its threads.
+                let round_trips =
+                    member.raft_node().clone().run(metrics_source::measure_round_trips(member.clone(), peers));
+                member.inner.tasks.spawn("round-trip time measurement", round_trips);
             }
             member.inner.tasks.spawn("leader change counter", metrics_source::count_leader_changes(member.clone()));
             member.inner.tasks.spawn("state rebuild", corruption_check::rebuild_when_corrupt(member.clone()));

@@ -388,7 +388,10 @@ impl Settings {
         ports_and_paths::check_distinct(ports)?;
         self.upgrades.public_keys()?;
         for &(port, number) in ports.iter().filter(|(_, number)| *number != 0) {
-            ports_and_paths::check_free(port, self.listen(number).ip(), number)?;
+            // The API proxy listens on loopback. After a restart in place this process has its port for pods already.
+            let is_api_proxy = port.flag == ports_and_paths::API_PROXY.flag;
+            let address = if is_api_proxy { Ipv4Addr::LOCALHOST.into() } else { self.listen(number).ip() };
+            ports_and_paths::check_free(port, address, number)?;
         }
         let (services, pods) = (self.service_cidr, self.pod_cidr);
         ensure!(

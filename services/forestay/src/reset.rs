@@ -116,6 +116,12 @@ pub async fn reset(ResetFlags { settings, force, keep_data }: &ResetFlags) -> Re
 
 /// Removes a data directory, but not its backups: a reset is the step before a restore.
 fn remove_data(folder: &Path) -> Result<()> {
+    if crate::upgrade::running_build().is_some() {
+        warn!(
+            version = env!("CARGO_PKG_VERSION"),
+            "removing the build of `stay upgrade`: install this version before you restore or join, or the installed one runs"
+        );
+    }
     let backups = folder.join(DEFAULT_FOLDER);
     if backups.is_dir() && fs::remove_dir(&backups).is_err() {
         for entry in fs::read_dir(folder)? {

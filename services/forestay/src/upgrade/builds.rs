@@ -189,8 +189,9 @@ impl Builds {
     /// Where programs of so many bytes cannot be stored here, or not be run.
     pub fn check_room(&self, bytes: u64) -> Result<()> {
         let folder = self.root.ancestors().find(|path| path.exists()).unwrap_or(&self.root);
+        let is_safe = is_in_safe_place(folder) && self.is_own();
         let (disk, folder) = (statvfs(folder)?, folder.display());
-        ensure!(self.is_own(), "other users can write to {folder} or the data directory: restrict them to this one");
+        ensure!(is_safe, "other users can write to {folder} or a directory above it: restrict them to this one");
         ensure!(!disk.flags().contains(FsFlags::ST_NOEXEC), "{folder} is mounted with noexec: upgrade by package");
         let (free, needed) = (disk.blocks_available().saturating_mul(disk.fragment_size()), bytes + RESERVE_BYTES);
         ensure!(free >= needed, "{folder} has {} MiB free, and needs {}", free >> 20, needed >> 20);
@@ -218,11 +219,38 @@ impl Builds {
     }
 }
 
+/// Whether it exists, and no other user can put something else in its place.
+pub(super) fn is_in_safe_place(path: &Path) -> bool {
+    const STICKY: u32 = 0o1000;
+    let is_safe = |it: fs::Metadata| {
+        [0, geteuid().as_raw()].contains(&it.uid())
+            && (it.is_symlink() || it.mode() & 0o022 == 0 || it.mode() & STICKY != 0)
+    };
+    let all_are_safe = |path: PathBuf| {
+        let ancestors: Vec<&Path> = path.ancestors().collect();
+        // From the top, so that what is checked stays as it is.
+        ancestors.into_iter().rev().all(|it| fs::symlink_metadata(it).is_ok_and(is_safe))
+    };
+    std::path::absolute(path).is_ok_and(all_are_safe) && fs::canonicalize(path).is_ok_and(all_are_safe)
+}
+
 #[cfg(test)]
 mod tests {
     use std::{os::unix::fs::PermissionsExt, time::SystemTime};
 
     use super::*;
+
+    #[test]
+    fn builds_that_another_user_could_swap_are_not_trusted() {
+        let parent = tempfile::tempdir().unwrap();
+        let builds = Builds::of_node(&parent.path().join("data"));
+        assert!(!is_in_safe_place(&builds.root));
+        builds.create().unwrap();
+        for (mode, is_safe) in [(0o755, true), (0o777, false), (0o1777, true)] {
+            fs::set_permissions(parent.path(), fs::Permissions::from_mode(mode)).unwrap();
+            assert_eq!(is_in_safe_place(&builds.root), is_safe, "{mode:o}");
+        }
+    }
 
     #[test]
     fn an_installed_program_is_known_by_its_content() {

@@ -137,7 +137,7 @@ fn selected(builds: &Builds) -> Result<Selection> {
     if !builds.root.exists() {
         return Ok(Selection::default());
     }
-    if !builds.is_own() {
+    if !(builds::is_in_safe_place(&builds.root) && builds.is_own()) {
         warn!(folder = %builds.root.display(), "ignoring builds that another user can write");
         return Ok(Selection::default());
     }

@@ -18,4 +18,4 @@ mod service;
 mod staging;
 mod transfer;
 
-pub(crate) use self::{agent::follow, service::UpgradesService};
+pub(crate) use self::{agent::follow, builds::running as running_build, service::UpgradesService};

@@ -211,7 +211,8 @@ async fn an_empty_machine_is_restored_from_s3_with_the_right_key_only() {
     let folder = claim(&old, &client, &old).await;
     fs::write(folder.join("rows"), &rows).unwrap();
     old.change("early").await;
-    let made = old.run(&format!("backup --backup-claims --to=s3://backups/prod {access}")).unwrap();
+    let made =
+        old.run(&format!("backup --backup-claims --backup-free-percent=0 --to=s3://backups/prod {access}")).unwrap();
     let manual = made.split(": ").next().unwrap();
     old.change("late").await;
     old.stop();

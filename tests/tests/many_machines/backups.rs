@@ -33,7 +33,7 @@ fn a_pod_that_waits_for_its_lost_folder_gets_its_files_with_their_owner() {
         let apply = "apply -n default -f /run/db.json";
         until_stay_says(&cluster, apply, &["pod/db"]).await;
         cluster.run_in_pod(&cluster.ready("db", 1).await[0], "umask 077; echo saved > /db/rows").await;
-        master.run(binary("forestay"), &["backup", "--backup-claims", "--to=/run/backup"]);
+        master.run(binary("forestay"), &["backup", "--backup-claims", "--backup-free-percent=0", "--to=/run/backup"]);
 
         until_stay_says(&cluster, "delete pod db -n default", &["deleted"]).await;
         let volume = cluster.client.list::<PersistentVolume>("", Default::default()).await.unwrap().0.remove(0);

@@ -14,8 +14,9 @@ use super::{
     encryption::{Decryptor, Encryptor, Key},
     flags::{Location, S3Flags, S3Path},
     manifest::{MANIFEST, Manifest},
-    retention::{Name, Retention},
+    retention::Name,
     s3::Bucket,
+    series::Series,
     space::Reserve,
 };
 
@@ -68,11 +69,11 @@ impl Remote {
     }
 
     /// Uploads a backup unless it is there, and deletes those that it makes surplus.
-    pub fn mirror(&self, folder: &Path, manifest: &Manifest, name: &Name, retention: Retention) -> Result<()> {
+    pub fn mirror(&self, folder: &Path, manifest: &Manifest, name: &Name, series: &Series) -> Result<()> {
         let mut names: Vec<Name> = list(&self.bucket, &self.path)?.into_iter().map(|entry| entry.name).collect();
         let is_there = names.contains(name);
         names.extend((!is_there).then(|| name.clone()));
-        let surplus = retention.surplus(names, name);
+        let surplus = series.surplus(names, name);
         // With both, an earlier run may have ended before it read its upload back.
         if !is_there || !surplus.is_empty() {
             let object = self.upload(folder, manifest, name)?;

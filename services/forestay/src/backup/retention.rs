@@ -67,9 +67,32 @@ impl Retention {
     }
 }
 
+/// For each claim that can no longer be copied, the newest backup that has it.
+pub fn last_copies(
+    mut names: Vec<Name>,
+    mut missing: Vec<String>,
+    claims_of: impl Fn(&Name) -> Vec<String>,
+) -> Vec<Name> {
+    names.sort_by_key(|name| Reverse(name.time));
+    names.retain(|name| {
+        let (before, claims) = (missing.len(), claims_of(name));
+        missing.retain(|claim| !claims.contains(claim));
+        missing.len() < before
+    });
+    names
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_lost_claim_has_a_last_copy_even_if_no_backup_is_complete() {
+        let names = [1, 2, 3].map(|day| Name::parse(&format!("2027-03-0{day}T000000Z_m1_c_s{INCOMPLETE}")).unwrap());
+        let claims_of = |name: &Name| if *name == names[2] { Vec::new() } else { vec!["shop/db".to_owned()] };
+        let missing = vec!["shop/db".to_owned(), "shop/never-copied".to_owned()];
+        assert_eq!(last_copies(names.to_vec(), missing, claims_of), names[1..2]);
+    }
 
     /// Of "DAYTHOUR SERIES", of which the first is the good one.
     fn surplus(newest: usize, days: usize, backups: &[&str]) -> Vec<String> {

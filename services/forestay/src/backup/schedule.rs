@@ -125,7 +125,7 @@ impl Run {
             let pruned = series.prune(&name);
             if let Some(prefix) = &flags.backup_s3 {
                 let copied = Remote::open(prefix, &flags.s3)
-                    .and_then(|remote| remote.mirror(&folder, &manifest, &name, series.retention));
+                    .and_then(|remote| remote.mirror(&folder, &manifest, &name, &series));
                 copied.with_context(|| format!("the backup is in its folder, but the copy to {prefix} failed"))?;
             }
             pruned.and(manifest.check_complete())

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use super::{
     STORE, blocking, claims, cluster_id, copy_time, download, files,
     manifest::Manifest,
-    retention::{Name, Retention},
+    retention::{Name, Retention, last_copies},
     scratch::Scratch,
     space::Reserve,
     sync, write_files,
@@ -36,7 +36,7 @@ const AHEAD_MAX: SignedDuration = SignedDuration::from_secs(2);
 pub struct Series {
     id: String,
     folder: PathBuf,
-    pub retention: Retention,
+    retention: Retention,
 }
 
 impl Series {
@@ -90,9 +90,18 @@ impl Series {
         Ok(manifest)
     }
 
+    /// Which of these backups, here or in S3, to delete now that `good` is verified. Blocks.
+    pub fn surplus(&self, names: Vec<Name>, good: &Name) -> Vec<Name> {
+        let read = |name: &Name| Manifest::read(&self.path(name)).ok().flatten().unwrap_or_default();
+        let last = last_copies(names.clone(), read(good).missing_claims.into_keys().collect(), |name| {
+            read(name).claims.into_keys().collect()
+        });
+        self.retention.surplus(names, good).into_iter().filter(|name| !last.contains(name)).collect()
+    }
+
     /// Blocks.
     pub fn prune(&self, good: &Name) -> Result<()> {
-        for old in self.retention.surplus(self.names()?, good) {
+        for old in self.surplus(self.names()?, good) {
             // Moved first, so that a crash leaves no half backup.
             let (scratch, path) = (self.scratch()?, self.path(&old));
             fs::rename(&path, scratch.path().join("old")).with_context(|| format!("delete {}", path.display()))?;

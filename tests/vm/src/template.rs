@@ -169,7 +169,9 @@ async fn create(folder: &Path, spec: &MachineSpec, image: &Image, testbed: &Path
     switch.attach(machine.address, &machine.network_socket())?;
     let qmp_socket = work.path().join("control");
     let qmp = format!("unix:{},server=on,wait=off", qmp_socket.display());
-    let mut process = machine.command().args(["-qmp", &qmp]).spawn().context("start QEMU")?;
+    // Its copies run, although it is saved while paused.
+    let flags = ["-qmp", &qmp, "-global", "migration.store-global-state=off"];
+    let mut process = machine.command().args(flags).spawn().context("start QEMU")?;
     let saving = async {
         while !machine.console_tail().contains(READY) {
             sleep(POLL_INTERVAL).await;
@@ -184,10 +186,11 @@ async fn create(folder: &Path, spec: &MachineSpec, image: &Image, testbed: &Path
     fs::rename(&incomplete, folder).context("rename a template")
 }
 
-/// Has QEMU save a machine's memory to a file. It then stops the machine, so that disk and memory stay consistent.
+/// Has QEMU pause a machine and save its memory to a file, so that all of memory and disk are of one moment.
 async fn save_memory(qmp_socket: &Path, memory: &Path) -> anyhow::Result<()> {
     let mut qmp = BufReader::new(UnixStream::connect(qmp_socket).await.context("connect to QEMU's monitor")?);
     execute(&mut qmp, json!({"execute": "qmp_capabilities"})).await?;
+    execute(&mut qmp, json!({"execute": "stop"})).await?;
     // QEMU may report completion before the file is complete, so it is renamed then.
     let target = format!("exec:cat >'{0}.part' && mv '{0}.part' '{0}'", memory.display());
     execute(&mut qmp, json!({"execute": "migrate", "arguments": {"uri": target}})).await?;

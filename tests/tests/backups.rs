@@ -20,7 +20,7 @@ use tests::{eventually, load::config_map};
 
 use self::{
     machine::{Machine, OFTEN},
-    seaweed::{ID, SECRET, Seaweed},
+    seaweed::{ID, S3Server, SECRET},
 };
 
 const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
@@ -197,7 +197,7 @@ async fn the_claim_of_another_node_is_backed_up_and_comes_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_empty_machine_is_restored_from_s3_with_the_right_key_only() {
-    let Some(mut s3) = Seaweed::start().await else { return skips::skip("s3", "SeaweedFS (weed) is not installed") };
+    let Some(mut s3) = S3Server::start().await else { return skips::skip("s3", "SeaweedFS (weed) is not installed") };
     let (mut old, mut new) = (Machine::new("m1"), Machine::new("m1"));
     let profile = format!("[default]\naws_access_key_id = {ID}\naws_secret_access_key = {SECRET}\n");
     let server = format!("--s3-endpoint={} --s3-ca-file={}", s3.endpoint(), s3.ca_file().display());

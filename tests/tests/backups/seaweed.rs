@@ -16,14 +16,14 @@ pub const ID: &str = "tester";
 pub const SECRET: &str = "a/secret+of-the-test";
 const SERVERS: [&str; 4] = ["s3", "filer", "master", "volume"];
 
-pub struct Seaweed {
+pub struct S3Server {
     process: Process,
     /// For each of [`SERVERS`]: HTTP, then gRPC.
     ports: Vec<u16>,
     folder: TempDir,
 }
 
-impl Seaweed {
+impl S3Server {
     /// With the bucket `backups`. None if the program is not installed.
     pub async fn start() -> Option<Self> {
         let weed = env::split_paths(&env::var_os("PATH")?).map(|folder| folder.join("weed")).find(|it| it.exists())?;
@@ -94,7 +94,7 @@ impl Seaweed {
     }
 }
 
-impl Drop for Seaweed {
+impl Drop for S3Server {
     fn drop(&mut self) {
         self.stop();
         // No flag moves these.

@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_warning_outlasts_a_flood_of_long_records() {
+    fn a_warning_outlasts_many_long_records() {
         let log = tracing_subscriber::fmt().with_max_level(Level::DEBUG).with_ansi(true).with_writer(std::io::sink);
         tracing::subscriber::with_default(log.finish().with(Recorder), || {
             tracing::info_span!("pod", uid = 7).in_scope(|| tracing::warn!(error = "full", "cannot write"));

@@ -4,6 +4,7 @@
 mod compaction;
 mod corruption;
 mod differential;
+mod distant_members;
 mod etcd_bugs;
 mod etcdctl;
 mod faults;

@@ -12,6 +12,7 @@ mod convert;
 mod disk_space;
 mod forwarding;
 mod heartbeat;
+mod late_answer;
 mod leader_tracking;
 mod leadership;
 pub mod lease;

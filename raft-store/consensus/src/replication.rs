@@ -25,9 +25,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming, transport::Channel};
 
 use super::{
-    TypeConfig, convert,
+    TypeConfig, convert, late_answer,
     peers::{ConnectionKind, Peers},
-    slow_election::{self, VOTE_TIMEOUT},
+    slow_election::VOTE_TIMEOUT,
 };
 use engine::{self, Checkpoint};
 
@@ -37,6 +37,10 @@ const WINDOW_BYTES: usize = 16 << 20;
 
 /// A follower that is connected but does not respond for this long has a disk that hangs.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// For how many heartbeat intervals a late answer is waited for. The next heartbeat waits too, so they must be fewer than those
+/// after which a follower campaigns.
+const LATE_INTERVALS: u32 = 4;
 
 /// Size of a snapshot chunk, and how many are buffered for sending.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -94,16 +98,49 @@ impl PeerNetwork {
         self.peers.route(self.to)
     }
 
-    /// Opens a stream of appends if there is none.
-    async fn open(&mut self, within: Duration) -> Result<(), RPCError<TypeConfig>> {
-        if self.session.as_ref().is_some_and(|session| !session.requests.is_closed()) {
-            return Ok(());
-        }
+    /// Opens a stream of appends. The first one leaves at once, a round trip before the peer's headers arrive.
+    async fn open(&mut self, first: wire::AppendRequest, within: Duration) -> Result<(), RPCError<TypeConfig>> {
         let mut client = self.client(self.appends)?;
         let (requests, queue) = mpsc::channel(WINDOW);
-        let answers = self.answered(RPCTypes::AppendEntries, within, client.append(ReceiverStream::new(queue))).await?;
+        let all = stream::iter([first]).chain(ReceiverStream::new(queue));
+        let answers = self.answered(RPCTypes::AppendEntries, within, client.append(all)).await?;
         self.session = Some(Session { requests, answers });
         Ok(())
+    }
+
+    fn append_stream<S>(&mut self, input: S, option: &RPCOption) -> AppendStream<'_, S> {
+        AppendStream {
+            network: self,
+            input: Some(input),
+            sent: InFlight::default(),
+            deadline: Instant::now() + APPEND_TIMEOUT,
+            is_open: false,
+            // openraft's limit for appends is the heartbeat interval.
+            open_within: option.hard_ttl() * LATE_INTERVALS,
+        }
+    }
+
+    /// Sends the one request of `input`. A late answer counts too: openraft dates it by when the heartbeat was sent.
+    async fn heartbeat<S>(&mut self, input: S, option: RPCOption) -> Option<Appended>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+    {
+        let (on_time, late) = (option.soft_ttl(), option.hard_ttl() * LATE_INTERVALS);
+        let mut network = PeerNetwork::new(self.peers.clone(), self.to, &self.peer, self.appends);
+        network.session = self.session.take();
+        let mut exchange = Box::pin(async move {
+            let answer = network.append_stream(input, &option).next().await;
+            (answer, network.session)
+        });
+        let answered = match tokio::time::timeout(on_time, &mut exchange).await {
+            Ok(answered) => Some(answered),
+            Err(_) => late_answer::wait(exchange, late).await,
+        };
+        let Some((answer, session)) = answered else {
+            return Some(Err(self.timeout_error(RPCTypes::AppendEntries, on_time + late)));
+        };
+        self.session = session;
+        answer
     }
 
     /// Awaits a response with a timeout, and records whether the peer answered.
@@ -360,23 +397,29 @@ where
     }
 
     async fn begin(&mut self, first: &AppendEntriesRequest<TypeConfig>) -> Result<(), RPCError<TypeConfig>> {
-        self.network.open(self.open_within).await?;
         self.is_open = true;
-        self.send(first)
+        if self.network.session.as_ref().is_some_and(|session| !session.requests.is_closed()) {
+            return self.send(first);
+        }
+        let message = self.prepare(first);
+        self.network.open(message, self.open_within).await
     }
 
     fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), RPCError<TypeConfig>> {
-        let message = convert::append_to_proto(self.network.route(), request);
-        let end = end_of(request);
-        let sent = InFlightRequest { bytes: message.encoded_len(), end };
+        let message = self.prepare(request);
         let gone = || RPCError::Network(NetworkError::from_string("the append stream is broken"));
         // The window limits the requests in flight, so a full queue means that the stream is broken.
-        self.network.session.as_ref().ok_or_else(gone)?.requests.try_send(message).map_err(|_| gone())?;
+        self.network.session.as_ref().ok_or_else(gone)?.requests.try_send(message).map_err(|_| gone())
+    }
+
+    /// The message of a request, which counts as in flight from now on.
+    fn prepare(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> wire::AppendRequest {
+        let message = convert::append_to_proto(self.network.route(), request);
         if self.sent.is_empty() {
             self.deadline = Instant::now() + APPEND_TIMEOUT;
         }
-        self.sent.push(sent);
-        Ok(())
+        self.sent.push(InFlightRequest { bytes: message.encoded_len(), end: end_of(request) });
+        message
     }
 
     /// The result to pass on to openraft, if any.
@@ -455,14 +498,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
-            let append_stream = AppendStream {
-                network: self,
-                input: Some(input),
-                sent: InFlight::default(),
-                deadline: Instant::now() + APPEND_TIMEOUT,
-                is_open: false,
-                open_within: option.soft_ttl(),
-            };
+            if self.appends == ConnectionKind::Urgent {
+                let answer: BoxStream<'s, Appended> = Box::pin(stream::iter(self.heartbeat(input, option).await));
+                return Ok(answer);
+            }
+            let append_stream = self.append_stream(input, &option);
             let answers: BoxStream<'s, Appended> =
                 Box::pin(stream::unfold(append_stream, |mut append_stream| async move {
                     append_stream.next().await.map(|answer| (answer, append_stream))
@@ -482,7 +522,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let mut client = client.clone();
             async move { client.vote(request).await }
         };
-        let answer = slow_election::wait_for_vote(retry_once(ask)).await;
+        let answer = late_answer::wait(retry_once(ask), VOTE_TIMEOUT).await;
         let answer = answer.ok_or_else(|| self.timeout_error(RPCTypes::Vote, VOTE_TIMEOUT))?;
         let response = self.answered(RPCTypes::Vote, VOTE_TIMEOUT, std::future::ready(answer)).await?;
         convert::vote_response_from_proto(&response).map_err(decode_error)

@@ -1,6 +1,6 @@
 //! `proto::Object` against the typed message that every other language sees.
 
-use std::fmt::Write;
+use std::{fmt::Write, sync::LazyLock};
 
 use bytes::Bytes;
 use expect_test::expect_file;
@@ -15,8 +15,10 @@ use proto::{
     },
 };
 
+static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| DescriptorPool::decode(proto::DESCRIPTORS).unwrap());
+
 fn descriptor() -> MessageDescriptor {
-    DescriptorPool::decode(proto::DESCRIPTORS).unwrap().get_message_by_name("forestay.api.v1.Object").unwrap()
+    POOL.get_message_by_name("forestay.api.v1.Object").unwrap()
 }
 
 fn pod() -> Pod {

@@ -135,8 +135,20 @@ impl Model {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_page_shows_what_stood_at_the_revision_of_its_list() {
+    let pages = check_pages(8).await;
+    assert!(pages > 400, "{pages} pages only");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_proof_pages_hold_for_more_seeds() {
+    let pages = check_pages(40).await;
+    assert!(pages > 3_000, "{pages} pages only");
+}
+
+/// Returns how many pages were checked.
+async fn check_pages(seeds: u64) -> usize {
     let mut pages = 0;
-    for seed in 0..40 {
+    for seed in 0..seeds {
         let mut model = Model::start(seed).await;
         for _ in 0..40 {
             model.change().await;
@@ -144,7 +156,7 @@ async fn every_page_shows_what_stood_at_the_revision_of_its_list() {
         }
         model.member.shutdown().await.unwrap();
     }
-    assert!(pages > 3_000, "{pages} pages only");
+    pages
 }
 
 /// Puts or deletes these keys in large transactions.

@@ -38,8 +38,8 @@ const WINDOW_BYTES: usize = 16 << 20;
 /// A follower that is connected but does not respond for this long has a disk that hangs.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// For how many heartbeat intervals a late answer is waited for. The next heartbeat waits too, so they must be fewer than those
-/// after which a follower campaigns.
+/// For how many heartbeat intervals a late answer is waited for. The next heartbeat waits too; by default a follower campaigns
+/// after eight or more.
 const LATE_INTERVALS: u32 = 4;
 
 /// Size of a snapshot chunk, and how many are buffered for sending.

@@ -55,7 +55,6 @@ pub struct Attachments {
 impl Controller for Attachments {
     type Snapshot = Snapshot;
     const NAME: &'static str = "attachdetach";
-    const GIVES_OUT: bool = true;
 
     fn watches(&self, watches: Watches) -> Watches {
         let volume_of = |claim: &PersistentVolumeClaim| claim.spec.as_ref().map(|spec| spec.volume_name.clone());

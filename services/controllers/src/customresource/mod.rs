@@ -39,8 +39,6 @@ const PLURAL: &str = CustomResourceDefinition::PLURAL;
 impl Controller for CustomResources {
     type Snapshot = Snapshot;
     const NAME: &'static str = "customresourcedefinition";
-    /// Two definitions must not get the same name.
-    const GIVES_OUT: bool = true;
 
     fn watches(&self, watches: Watches) -> Watches {
         let changes = self.changes.clone();

@@ -38,7 +38,6 @@ pub struct Snapshot {
 impl Controller for LoadBalancers {
     type Snapshot = Snapshot;
     const NAME: &'static str = "loadbalancer";
-    const GIVES_OUT: bool = true;
 
     fn watches(&self, watches: Watches) -> Watches {
         // One key for all Services: two plans at once could give the same address twice.

@@ -179,6 +179,16 @@ impl Action {
         matches!(self, Self::Create(write) if write.target.name.is_empty())
     }
 
+    pub(crate) fn target(&self) -> Option<&Target> {
+        match self {
+            Self::Create(write) | Self::Update(write) | Self::UpdateStatus(write) => Some(&write.target),
+            Self::Patch(Patch { target, .. }) | Self::Delete(Deletion { target, .. }) | Self::Clear(target) => {
+                Some(target)
+            }
+            Self::Event(_) | Self::WakeAt(_) => None,
+        }
+    }
+
     /// Whether it changes the cluster; events and wake-ups do not count.
     pub fn is_write(&self) -> bool {
         !matches!(self, Self::Event(_) | Self::WakeAt(_))

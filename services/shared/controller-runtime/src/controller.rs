@@ -45,8 +45,8 @@ pub trait Controller: Send + Sync + 'static {
     /// "replicationcontroller": in logs and for Explain.
     const NAME: &'static str;
 
-    /// Whether its plans allocate unique values, such as pod CIDRs. Then it writes nothing while the caches lag behind
-    /// its own writes, since it could allocate a value twice.
+    /// Has no effect.
+    #[deprecated(note = "no controller plans while the caches lag behind its own writes")]
     const GIVES_OUT: bool = false;
 
     /// Which kinds are watched, and which keys their changes enqueue.

@@ -12,6 +12,7 @@ mod executor;
 pub mod leader_election;
 mod manager;
 pub mod metrics;
+mod own_writes;
 mod reconciler;
 mod work_queue;
 

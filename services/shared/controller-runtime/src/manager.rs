@@ -83,9 +83,11 @@ impl Manager {
             let (controller, queue) = &of_each;
             controller.watches_of(Watches { builder, queue: queue.clone() }, resource).builder
         }));
+        let reader = self.client.clone();
         let start: Start = Box::new(move |caches, executor, tasks, shutdown| {
             let stop = shutdown.clone();
-            let reconciler = Arc::new(Reconciler::new(controller, queue.clone(), caches, executor, clock, stop));
+            let reconciler =
+                Arc::new(Reconciler::new(controller, queue.clone(), reader, caches, executor, clock, stop));
             for _ in 0..WORKERS {
                 tasks.spawn(C::NAME, reconciler.clone().work());
             }

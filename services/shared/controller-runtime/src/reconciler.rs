@@ -8,7 +8,7 @@ use std::{
 };
 
 use api_client::{
-    Error, Reflector,
+    Client, Error, Reflector,
     panics::{self, Panic},
 };
 use jiff::Timestamp;
@@ -16,13 +16,7 @@ use parking_lot::Mutex;
 use process_runtime::{clock::Clock, shutdown::Shutdown};
 use tracing::{Instrument, Span, debug, error_span, warn};
 
-use crate::{Controller, Executor, Key, Queue, controller::Explanation};
-
-/// How long a key waits for its own writes to reach the caches before it is reconciled again regardless.
-const VISIBLE_MAX: Duration = Duration::from_secs(2);
-/// How long actions that are not idempotent are postponed while the caches lag behind the controller's own writes. The
-/// limit is needed after the store was restored from a backup: the awaited revision may never come.
-const LAG_MAX: Duration = Duration::from_secs(60);
+use crate::{Controller, Executor, Key, Queue, controller::Explanation, own_writes::OwnWrites};
 
 /// Explains the plans of a controller of any type.
 pub(crate) trait Explain: Send + Sync {
@@ -39,21 +33,21 @@ pub(crate) struct Reconciler<C> {
     shutdown: Shutdown,
     /// The error of each key whose last attempt failed.
     failures: Mutex<HashMap<Key, String>>,
-    /// The newest write for a key that did not reach the caches in time, and since when.
-    unseen: Mutex<HashMap<Key, (u64, Instant)>>,
+    own_writes: OwnWrites,
 }
 
 impl<C: Controller> Reconciler<C> {
     pub(crate) fn new(
         controller: Arc<C>,
         queue: Queue<Key>,
+        client: Client,
         caches: Reflector,
         executor: Executor,
         clock: Arc<dyn Clock>,
         shutdown: Shutdown,
     ) -> Self {
-        let (failures, unseen) = (Mutex::default(), Mutex::default());
-        Self { controller, queue, caches, executor, clock, shutdown, failures, unseen }
+        let (failures, own_writes) = (Mutex::default(), OwnWrites::new(client, caches.clone()));
+        Self { controller, queue, caches, executor, clock, shutdown, failures, own_writes }
     }
 
     /// One worker: runs until the queue is closed.
@@ -80,24 +74,27 @@ impl<C: Controller> Reconciler<C> {
     }
 
     async fn reconcile(&self, key: &Key) {
+        if !self.wait_until_visible(key).await {
+            debug!("the caches lag behind this controller's writes; waiting");
+            return self.queue.add(key.clone());
+        }
         tokio::select! {
             biased;
             () = self.controller.fetch(&self.caches, key, self.clock.now()) => {}
             () = self.shutdown.triggered() => return,
         }
-        // Checked before the snapshot is taken: writes that arrive in between are in the snapshot.
-        let is_lagging = self.is_lagging(key);
         let (now, looked_at) = (self.clock.now(), Instant::now());
         let snapshot = self.observe(key, now);
-        let mut actions = snapshot.as_ref().map(C::plan).unwrap_or_default();
-        if is_lagging {
-            actions.retain(|action| !(action.would_double() || C::GIVES_OUT && action.is_write()));
-        } else if actions.is_empty() {
+        let actions = snapshot.as_ref().map(C::plan).unwrap_or_default();
+        if actions.is_empty() {
             return self.succeeded(key);
         }
+        let collection = self.own_writes.watched_collection(&actions);
         let outcome = self.executor.execute(actions).await;
+        if let Some(collection) = collection {
+            self.own_writes.record(key, collection, &outcome);
+        }
         let result = outcome.error.as_ref().map_or(Ok(()), Err);
-        // By itself, since the retry has to wait for the writes too.
         let reported = panics::contain(C::NAME, key, || {
             self.controller.executed(key, result);
             if let Some(snapshot) = snapshot {
@@ -113,48 +110,25 @@ impl<C: Controller> Reconciler<C> {
                 self.queue.add_after(key.clone(), wait);
             }
         }
-        let is_visible = self.wait_until_visible(key, &outcome.written).await;
         if let Err(panic) = reported {
             return self.panicked(key, &panic);
         }
-        match outcome.error {
-            None if is_visible => self.succeeded(key),
-            // Reconcile again regardless: actions that a stale plan must not repeat are held back.
-            None => self.queue.add(key.clone()),
-            Some(error) => self.failed(key, &error),
+        if let Some(error) = outcome.error {
+            return self.failed(key, &error);
+        }
+        self.succeeded(key);
+        if !self.wait_until_visible(key).await {
+            self.queue.add(key.clone());
         }
     }
 
-    /// Waits until the writes are in the caches, so that the next plan takes them into account. Returns false on
-    /// timeout.
-    async fn wait_until_visible(&self, key: &Key, written: &[(String, String, u64)]) -> bool {
-        let watched = written.iter().filter(|(group, plural, _)| self.caches.is_watched(group, plural));
-        let before = self.unseen.lock().get(key).copied();
-        let newest = watched.map(|(_, _, revision)| *revision).chain(before.map(|(revision, _)| revision)).max();
-        let Some(revision) = newest else { return true };
+    async fn wait_until_visible(&self, key: &Key) -> bool {
         tokio::select! {
-            () = self.caches.reached(revision) => {
-                self.unseen.lock().remove(key);
-                true
-            }
+            biased;
+            is_visible = self.own_writes.wait_until_visible(key) => is_visible,
+            // The executor sends nothing any more.
             () = self.shutdown.triggered() => true,
-            () = tokio::time::sleep(VISIBLE_MAX) => {
-                let since = before.map_or_else(Instant::now, |(_, since)| since);
-                self.unseen.lock().insert(key.clone(), (revision, since));
-                false
-            }
         }
-    }
-
-    /// Whether the caches lag behind this controller's own writes for the key.
-    fn is_lagging(&self, key: &Key) -> bool {
-        let mut unseen = self.unseen.lock();
-        let Some((revision, since)) = unseen.get(key) else { return false };
-        let is_lagging = self.caches.revision() < *revision && since.elapsed() < LAG_MAX;
-        if !is_lagging {
-            unseen.remove(key);
-        }
-        is_lagging
     }
 
     fn succeeded(&self, key: &Key) {

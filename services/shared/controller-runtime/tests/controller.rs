@@ -19,9 +19,10 @@ use proto::{
     k8s::core::v1::{ConfigMap, Secret},
 };
 
-/// Creates as many secrets as a config map's data asks for; counts how often it observes.
-#[derive(Default)]
-struct Copies(Arc<AtomicUsize>);
+const LAGGING: &str = "the caches lag behind";
+
+/// Creates as many secrets as a config map's data asks for.
+struct Copies;
 
 #[derive(Debug)]
 struct Snapshot {
@@ -45,7 +46,6 @@ impl Controller for Copies {
     }
 
     fn observe(&self, caches: &Reflector, key: &Key, _: Timestamp) -> Option<Snapshot> {
-        self.0.fetch_add(1, Ordering::SeqCst);
         let map = caches.cache::<ConfigMap>().get(&key.namespace, &key.name)?;
         Some(Snapshot { map, secrets: caches.cache::<Secret>().list_in(&key.namespace) })
     }
@@ -68,11 +68,7 @@ fn copies(count: usize) -> ConfigMap {
 }
 
 fn start(client: Client, tasks: &Tasks, shutdown: &Shutdown) -> Running {
-    Manager::new(client, process_runtime::clock::system()).with(Copies::default()).start(
-        "test",
-        tasks,
-        shutdown.clone(),
-    )
+    Manager::new(client, process_runtime::clock::system()).with(Copies).start("test", tasks, shutdown.clone())
 }
 
 #[tokio::test]
@@ -241,10 +237,10 @@ async fn a_plan_has_what_was_fetched_before_it_and_what_earlier_plans_left() {
 
 #[tokio::test]
 async fn nothing_is_created_twice_while_the_watch_is_held_up() {
+    let logs = Logs::capture("controller_runtime=debug");
     let (client, fake) = FakeApi::start().await;
     let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
-    let looks = Arc::new(AtomicUsize::new(0));
-    let running = Manager::new(client.clone(), process_runtime::clock::system()).with(Copies(looks.clone()));
+    let running = Manager::new(client.clone(), process_runtime::clock::system()).with(Copies);
     let running = running.start("test", &tasks, shutdown.clone());
     running.caches().synced().await;
     client.create(&copies(0)).await.unwrap();
@@ -262,14 +258,7 @@ async fn nothing_is_created_twice_while_the_watch_is_held_up() {
     map.data.insert("copies".into(), "20".into());
     client.update(&map).await.unwrap();
     fake.until("20 secrets are there", |fake| fake.list::<Secret>().len() == 20).await;
-    // The wait for its own writes is bounded: it looks again, on caches that lack them.
-    let before = looks.load(Ordering::SeqCst);
-    let looking = async {
-        while looks.load(Ordering::SeqCst) < before + 2 {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), looking).await.unwrap();
+    logs.until(LAGGING).await;
     let plan = running.explain("copies", &Key::new("default", "m")).unwrap().plan;
     assert!(!plan.is_empty(), "the caches were to lack what was made");
     fake.hold_watches(false);
@@ -280,20 +269,44 @@ async fn nothing_is_created_twice_while_the_watch_is_held_up() {
     shutdown.trigger();
 }
 
-/// Gives each config map without a number the lowest free one; counts how often it observes.
-struct Numbers(Arc<AtomicUsize>);
+/// A Job got two pods for one index.
+#[tokio::test]
+async fn a_creation_whose_answer_is_lost_is_not_repeated() {
+    let logs = Logs::capture("controller_runtime=debug");
+    let (client, fake) = FakeApi::start().await;
+    let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
+    fake.put(&copies(1));
+    let server = fake.clone();
+    fake.refuse(move |_, _, object| {
+        server.hold_watches(true);
+        let mut secret: Secret = object.unwrap().decode_as().unwrap();
+        secret.meta_mut().name = "stored".into();
+        server.put(&secret);
+        Err(failure(504, "Timeout", "the store did not answer in time"))
+    });
+    let _running = start(client, &tasks, &shutdown);
+    logs.until(LAGGING).await;
+
+    fake.refuse_nothing();
+    fake.put(&copies(2));
+    fake.hold_watches(false);
+    fake.until("the controller goes on", |fake| fake.list::<Secret>().len() == 2).await;
+    assert_eq!(fake.writes().len(), 2);
+    shutdown.trigger();
+}
+
+/// Gives each config map without a number the lowest free one.
+struct Numbers;
 
 impl Controller for Numbers {
     type Snapshot = Vec<Arc<ConfigMap>>;
     const NAME: &'static str = "numbers";
-    const GIVES_OUT: bool = true;
 
     fn watches(&self, watches: Watches) -> Watches {
         watches.map::<ConfigMap>(|_, _| vec![Key::default()])
     }
 
     fn observe(&self, caches: &Reflector, _: &Key, _: Timestamp) -> Option<Self::Snapshot> {
-        self.0.fetch_add(1, Ordering::SeqCst);
         Some(caches.cache().list())
     }
 
@@ -315,8 +328,8 @@ impl Controller for Numbers {
 #[tokio::test]
 async fn nothing_is_allocated_while_the_cache_lags_behind_own_writes() {
     let (client, fake) = FakeApi::start().await;
-    let (tasks, shutdown, looks) = (Tasks::new(), Shutdown::new(), Arc::new(AtomicUsize::new(0)));
-    let running = Manager::new(client.clone(), process_runtime::clock::system()).with(Numbers(looks.clone()));
+    let (tasks, shutdown, logs) = (Tasks::new(), Shutdown::new(), Logs::capture("controller_runtime=debug"));
+    let running = Manager::new(client.clone(), process_runtime::clock::system()).with(Numbers);
     let running = running.start("test", &tasks, shutdown.clone());
     running.caches().synced().await;
     let map = |name: &str| {
@@ -336,13 +349,7 @@ async fn nothing_is_allocated_while_the_cache_lags_behind_own_writes() {
         fake.list::<ConfigMap>().into_iter().filter_map(|map| map.data.get("number").cloned()).collect::<Vec<_>>()
     };
     fake.until("b has its number", |fake| numbers(fake) == ["0"]).await;
-    let before = looks.load(Ordering::SeqCst);
-    let looking = async {
-        while looks.load(Ordering::SeqCst) < before + 2 {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), looking).await.unwrap();
+    logs.until(LAGGING).await;
     let updates = || fake.writes().iter().filter(|write| write.starts_with("update")).count();
     assert_eq!(updates(), 1, "allocated again from a stale cache");
 

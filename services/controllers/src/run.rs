@@ -179,7 +179,7 @@ fn start(
             account("node-controller")?,
             Nodes::new(options.node_monitor_grace, options.eviction_after, options.deferred_renewals.clone()),
         )
-        .with_client(account("node-controller")?, PodCidrs { network: options.pod_cidr, prefix: options.node_prefix })
+        .with_client(account("node-controller")?, PodCidrs::new(options.pod_cidr, options.node_prefix))
         .with_client(account("endpointslice-controller")?, EndpointsOfServices)
         .with_client(account("service-cidrs-controller")?, ServiceCidrs)
         .with_client(

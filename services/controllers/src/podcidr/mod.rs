@@ -1,12 +1,16 @@
 //! Node IP address management (IPAM): allocates a pod CIDR of each IP family to each node.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
-use api_client::{Reflector, events::WARNING};
+use api_client::{Error, Reflector, denied_by::DeniedBy, events::WARNING};
 use controller_runtime::{Action, Controller, Key, Watches};
 use ipnet::IpNet;
 use jiff::Timestamp;
 use objects::ip_family::{Cidrs, Family};
+use parking_lot::Mutex;
 use proto::{Kind, k8s::core::v1::Node};
 
 /// The length of a node's IPv6 network, as in Kubernetes.
@@ -14,9 +18,16 @@ const IPV6_PREFIX: u8 = 64;
 
 /// Gives out networks of one length from a larger one.
 pub struct PodCidrs {
-    pub network: Cidrs,
+    network: Cidrs,
     /// The length of those of IPv4.
-    pub prefix: u8,
+    prefix: u8,
+    refusals: Mutex<HashMap<String, usize>>,
+}
+
+impl PodCidrs {
+    pub fn new(network: Cidrs, prefix: u8) -> Self {
+        Self { network, prefix, refusals: Mutex::default() }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -25,24 +36,38 @@ pub struct Snapshot {
     pub prefix: u8,
     /// All nodes, by name: what one gets depends on what the others have.
     pub nodes: Vec<Arc<Node>>,
+    /// How often the update of a node was refused, by name.
+    pub refusals: HashMap<String, usize>,
 }
 
 impl Controller for PodCidrs {
     type Snapshot = Snapshot;
     const NAME: &'static str = "podcidr";
-    const GIVES_OUT: bool = true;
 
     fn watches(&self, watches: Watches) -> Watches {
         // One key for all nodes: two plans at once could give the same network twice.
         let network = self.network;
-        watches.map::<Node>(move |_, node| {
-            let needs = missing(node, network).next().is_some();
-            needs.then(|| Key::new("", "")).into_iter().collect()
+        watches.map::<Node>(move |caches, node| {
+            // Another node may wait for the network of a deleted one.
+            let is_deleted = caches.cache::<Node>().get("", &node.meta().name).is_none();
+            let matters = is_deleted || missing(node, network).next().is_some();
+            matters.then(|| Key::new("", "")).into_iter().collect()
         })
     }
 
     fn observe(&self, caches: &Reflector, _: &Key, _: Timestamp) -> Option<Snapshot> {
-        Some(Snapshot { network: self.network, prefix: self.prefix, nodes: caches.cache().list() })
+        let (nodes, mut refusals) = (caches.cache::<Node>(), self.refusals.lock());
+        refusals.retain(|name, _| nodes.get("", name).is_some());
+        Some(Snapshot { network: self.network, prefix: self.prefix, nodes: nodes.list(), refusals: refusals.clone() })
+    }
+
+    fn remember(&self, _: &Key, snapshot: &Snapshot, result: Result<(), &Error>) {
+        if result
+            .is_err_and(|error| error.is_invalid() || error.is_forbidden() || DeniedBy::of(error.status()).is_some())
+            && let Some(Action::Update(write)) = plan(snapshot).pop()
+        {
+            *self.refusals.lock().entry(write.target.name).or_default() += 1;
+        }
     }
 
     fn plan(snapshot: &Snapshot) -> Vec<Action> {
@@ -62,26 +87,28 @@ fn missing(node: &Node, network: Cidrs) -> impl Iterator<Item = IpNet> {
     network.iter().filter(move |all| !cidrs(node).any(|own| Family::of_network(own) == Family::of_network(*all)))
 }
 
-/// The lowest free networks for the nodes that lack some, by name.
-pub fn plan(Snapshot { network, prefix, nodes }: &Snapshot) -> Vec<Action> {
+/// The lowest free networks for one node that lacks some: the one that has been unchanged for longest.
+///
+/// An update may arrive late, even from an earlier leader. Its node stays the next one until it changes, and then the update
+/// fails. So no other node gets the same network meanwhile. Only a node whose update is refused lets others go first.
+pub fn plan(Snapshot { network, prefix, nodes, refusals }: &Snapshot) -> Vec<Action> {
     let exact: HashSet<IpNet> = nodes.iter().flat_map(|node| cidrs(node)).collect();
     let length = |all: IpNet| if all.addr().is_ipv4() { *prefix } else { IPV6_PREFIX };
     let odd: Vec<IpNet> = exact.iter().filter(|net| net.prefix_len() != length(**net)).copied().collect();
     let overlaps = |net: &IpNet| odd.iter().any(|odd| odd.contains(net) || net.contains(odd));
     let is_free = |net: &IpNet| !exact.contains(net) && !overlaps(net);
-    let free = network.iter().map(|all| (all, all.subnets(length(all)).into_iter().flatten().filter(is_free)));
-    let mut free: Vec<_> = free.collect();
-    let needy = nodes.iter().filter(|node| !objects::meta::is_deleting(node.meta()));
+    let lowest_free = |all: IpNet| all.subnets(length(all)).into_iter().flatten().find(is_free).ok_or(all);
+    let free: HashMap<IpNet, Result<IpNet, IpNet>> = network.iter().map(|all| (all, lowest_free(all))).collect();
+    let mut needy: Vec<&Arc<Node>> = nodes.iter().filter(|node| !objects::meta::is_deleting(node.meta())).collect();
+    needy.retain(|node| missing(node, *network).next().is_some());
+    needy.sort_by_cached_key(|node| (refusals.get(&node.meta().name).copied(), objects::meta::revision(node.meta())));
     let mut actions = Vec::new();
     for node in needy {
-        let missing: Vec<IpNet> = missing(node, *network).collect();
-        let given: Result<Vec<IpNet>, IpNet> = missing
-            .into_iter()
-            .map(|all| free.iter_mut().find(|(of, _)| *of == all).and_then(|(_, free)| free.next()).ok_or(all))
-            .collect();
-        match given {
-            Ok(given) if given.is_empty() => {}
-            Ok(given) => actions.push(give(node, &given)),
+        match missing(node, *network).map(|all| free[&all]).collect::<Result<Vec<IpNet>, IpNet>>() {
+            Ok(given) => {
+                actions.push(give(node, &given));
+                break;
+            }
             Err(all) => {
                 let message = format!("Node {} cannot get a pod network: all of {all} is given out", node.meta().name);
                 actions.push(Action::event(node.as_ref(), WARNING, "CIDRNotAvailable", message));
@@ -121,19 +148,31 @@ mod tests {
     }
 
     fn snapshot(network: &str, nodes: impl IntoIterator<Item = Node>) -> Snapshot {
-        Snapshot { network: network.parse().unwrap(), prefix: 24, nodes: nodes.into_iter().map(Arc::new).collect() }
+        Snapshot {
+            network: network.parse().unwrap(),
+            prefix: 24,
+            nodes: nodes.into_iter().map(Arc::new).collect(),
+            refusals: HashMap::new(),
+        }
     }
 
     #[test]
-    fn nodes_get_the_lowest_free_networks_in_order_of_their_names() {
-        let nodes = [node("a", "10.244.1.0/24"), node("b", ""), node("c", "10.244.0.0/24"), node("d", "")];
-        check(
-            plan(&snapshot("10.244.0.0/16", nodes)),
-            expect![[r#"
-            update node/b 10.244.2.0/24
-            update node/d 10.244.3.0/24
-        "#]],
-        );
+    fn the_node_that_is_unchanged_for_longest_gets_the_lowest_free_network() {
+        let mut nodes = [node("a", "10.244.1.0/24"), node("b", ""), node("c", "10.244.0.0/24"), node("d", "")];
+        nodes[1].meta_mut().resource_version = "8".into();
+        check(plan(&snapshot("10.244.0.0/16", nodes)), expect!["update node/d 10.244.2.0/24\n"]);
+    }
+
+    #[test]
+    fn a_node_whose_update_is_refused_lets_others_go_first() {
+        let mut snapshot = snapshot("10.244.0.0/16", [node("a", ""), node("b", "")]);
+        let controller = PodCidrs::new(snapshot.network, snapshot.prefix);
+        for (code, next) in [(504, "a"), (403, "b"), (403, "a")] {
+            let error = Error::from_status(api_client::error::failure(code, "", ""));
+            controller.remember(&Key::default(), &snapshot, Err(&error));
+            snapshot.refusals = controller.refusals.lock().clone();
+            assert_eq!(plan(&snapshot)[0].to_string(), format!("update node/{next} 10.244.0.0/24"));
+        }
     }
 
     #[test]
@@ -144,7 +183,6 @@ mod tests {
             plan(&both),
             expect![[r#"
             update node/a fd00:10:244::/64
-            update node/b 10.244.0.0/24,fd00:10:244:1::/64
         "#]],
         );
         settles(
@@ -153,6 +191,8 @@ mod tests {
             |fake_objects| plan(&Snapshot { nodes: fake_objects.list(), ..both.clone() }),
             &[acting::<Node>],
         );
+        let second = fake_objects.get::<Node>("b").unwrap().spec.clone().unwrap();
+        assert_eq!(second.pod_cidrs, ["10.244.0.0/24", "fd00:10:244:1::/64"]);
         let spec = fake_objects.get::<Node>("a").unwrap().spec.clone().unwrap();
         assert_eq!(
             (spec.pod_cidr.as_str(), spec.pod_cidrs.join(" ")),
@@ -197,7 +237,7 @@ mod tests {
             };
             let given: HashSet<String> = distinct(&fake_objects).into_iter().filter(|cidr| !cidr.is_empty()).collect();
             let observe = |fake_objects: &FakeObjects| Snapshot { nodes: fake_objects.list(), ..snapshot("10.244.0.0/16", []) };
-            settles(&mut fake_objects, 2, |fake_objects| plan(&observe(fake_objects)), &[acting::<Node>]);
+            settles(&mut fake_objects, 40, |fake_objects| plan(&observe(fake_objects)), &[acting::<Node>]);
             let count = fake_objects.list::<Node>().len();
             prop_assert_eq!(distinct(&fake_objects).len(), given.len() + count - before);
         }

@@ -159,8 +159,8 @@ fn manage(snapshot: &Snapshot, pod_counts: &PodCounts<'_>, pods: &[&Pod]) -> Vec
         return actions;
     }
     // Those that still hold a place.
-    let ending: Vec<&Pod> = pods.iter().copied().filter(|pod| is_terminating(pod)).chain(taken_back).collect();
-    let ending = if awaits_the_end(spec) { ending } else { Vec::new() };
+    let terminating = pods.iter().copied().filter(|pod| awaits_the_end(spec) && is_terminating(pod));
+    let ending: Vec<&Pod> = terminating.chain(taken_back).collect();
     let missing = wanted.saturating_sub(active.len() + ending.len()).min(BURST);
     if missing == 0 {
         return actions;

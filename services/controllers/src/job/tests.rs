@@ -101,6 +101,14 @@ fn a_new_job_starts_as_many_pods_as_may_run_at_once() {
     );
 }
 
+/// The Job was resumed between the two writes that take a pod back. The deletion may fail.
+#[test]
+fn an_index_gets_no_second_pod_before_the_first_is_deleted() {
+    let mut taken_back = of_index(member("a"), 0);
+    taken_back.meta_mut().finalizers.clear();
+    acts(with_status(indexed(1, |_| ()), |status| status.active = 1), vec![taken_back], expect!["delete pod/a\n"]);
+}
+
 /// The steps by which a pod is counted: a crash between any two of them changes nothing.
 #[test]
 fn a_pod_is_noted_then_released_then_counted() {

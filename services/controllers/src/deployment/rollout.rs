@@ -99,7 +99,7 @@ impl<'a> Rollout<'a> {
             let owner = objects::meta::controller_of(pod.meta());
             owner.is_some_and(|owner| self.old.iter().any(|set| set.meta().uid == owner.uid))
         };
-        if total(self.old.iter().copied(), present) > 0
+        if !self.old.iter().all(|set| is_empty(set))
             || pods.iter().filter(is_of_old).any(|pod| !objects::pod::is_terminal(pod))
         {
             return Step::Wait;
@@ -137,13 +137,15 @@ impl<'a> Rollout<'a> {
             self.old.iter().copied().filter(|set| !objects::meta::is_deleting(set.meta())).collect();
         let surplus = old.len().saturating_sub(limit);
         old.sort_by_key(|set| revision(set));
-        let is_over = |set: &&ReplicaSet| {
-            let observed = set.status.as_ref().map_or(0, |status| status.observed_generation);
-            size(set) == 0 && present(set) == 0 && set.meta().generation <= observed
-        };
-        let gone: Vec<&ReplicaSet> = old.into_iter().take(surplus).filter(is_over).collect();
+        let gone: Vec<&ReplicaSet> = old.into_iter().take(surplus).filter(|set| is_empty(set)).collect();
         if gone.is_empty() { Step::Wait } else { Step::Clean(gone) }
     }
+}
+
+/// Whether a ReplicaSet has no pods and creates none: its controller has seen that it should have none.
+fn is_empty(set: &ReplicaSet) -> bool {
+    let observed = set.status.as_ref().map_or(0, |status| status.observed_generation);
+    size(set) == 0 && present(set) == 0 && set.meta().generation <= observed
 }
 
 fn resize_or_wait(sizes: Vec<Resized<'_>>) -> Step<'_> {

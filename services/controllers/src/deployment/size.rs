@@ -91,7 +91,9 @@ pub fn is_recreate(deployment: &Deployment) -> bool {
 pub fn of_old_sets<'a>(deployment: &Deployment, new: &ReplicaSet, old: &[&'a ReplicaSet]) -> Vec<Resized<'a>> {
     let min_available = wanted(deployment) - RollingUpdateLimits::of(deployment).unavailable;
     let size_of_all = total(old.iter().copied(), size).saturating_add(size(new));
-    let unavailable_new = size(new) - available(new);
+    // The status of a ReplicaSet that was scaled down may still count the pods that it is about to delete.
+    let staying = |set: &ReplicaSet| available(set).min(size(set));
+    let unavailable_new = size(new) - staying(new);
     let mut removable = size_of_all - min_available - unavailable_new;
     if removable <= 0 {
         return Vec::new();
@@ -102,7 +104,7 @@ pub fn of_old_sets<'a>(deployment: &Deployment, new: &ReplicaSet, old: &[&'a Rep
         *size -= broken;
         removable -= broken;
     }
-    let mut spare = total(old.iter().copied(), available).saturating_add(available(new)) - min_available;
+    let mut spare = total(old.iter().copied(), staying).saturating_add(staying(new)) - min_available;
     for (_, size) in &mut sizes {
         let taken = (*size).clamp(0, spare.max(0));
         *size -= taken;

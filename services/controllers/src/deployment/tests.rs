@@ -130,6 +130,15 @@ fn a_new_template_replaces_pods_within_surge_and_unavailability() {
 }
 
 #[test]
+fn pods_that_are_about_to_be_deleted_do_not_count_as_available() {
+    let deployment = web(3, "b");
+    let mut old = made(&web(3, "a"), 3, 1);
+    old.spec.as_mut().unwrap().replicas = Some(2);
+    let actions = steps(&snapshot(&deployment, vec![old, made(&deployment, 2, 2)]));
+    check(actions, expect!["update replicaset/web-c5cffd86 from 2 to 1\n"]);
+}
+
+#[test]
 fn recreate_waits_for_the_last_old_pod() {
     let mut deployment = web(2, "b");
     deployment.spec.as_mut().unwrap().strategy =
@@ -149,6 +158,9 @@ fn recreate_waits_for_the_last_old_pod() {
     waiting.pods = vec![Arc::new(ending)];
     check(steps(&waiting), expect![[r#""#]]);
     waiting.pods.clear();
+    let mut creating = waiting.clone();
+    Arc::make_mut(&mut creating.replica_sets[0]).meta_mut().generation += 1;
+    assert_eq!(steps(&creating), [], "the controller of the old ReplicaSet may still be creating pods");
     check(
         steps(&waiting),
         expect![[r#"

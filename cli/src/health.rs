@@ -277,13 +277,16 @@ async fn status_of(config: &Config, server: String) -> (String, Result<StatusRes
     let asking = async {
         let channel = machines::channel_to(config, &server);
         let mut master = ClusterClient::new(channel.map_err(|error| error.to_string())?);
-        let answer = master.status(StatusRequest {}).await;
-        problem = addresses::attached(answer.as_ref().map_or_else(tonic::Status::metadata, tonic::Response::metadata));
-        answer.map(tonic::Response::into_inner).or_else(|status| {
-            // An old master refuses every request, and attaches its status.
-            let attached = StatusResponse::decode(status.details()).ok();
-            attached.filter(|attached| attached.replaced_by.is_some()).ok_or_else(|| status.message().to_owned())
-        })
+        let (status, refusal) = match master.status(StatusRequest {}).await {
+            Ok(response) => (response.into_inner(), None),
+            // An old master, and one that has moved away from the others, refuse every request and attach their status.
+            Err(refusal) => (StatusResponse::decode(refusal.details()).unwrap_or_default(), Some(refusal)),
+        };
+        problem = status.address_problem.as_ref().map(|problem| error(&problem.what, &problem.remedy));
+        match refusal {
+            Some(refusal) if status.replaced_by.is_none() => Err(refusal.message().to_owned()),
+            _ => Ok(status),
+        }
     };
     let answer = tokio::time::timeout(ANSWER_WITHIN, asking).await;
     let silence = Err(format!("no answer within {} s", ANSWER_WITHIN.as_secs()));

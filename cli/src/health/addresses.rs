@@ -4,9 +4,7 @@ use std::net::IpAddr;
 
 use jiff::Timestamp;
 use objects::annotation::LOST_ADDRESS;
-use process_runtime::grpc::ADDRESS_PROBLEM;
 use proto::Kind as _;
-use tonic::metadata::MetadataMap;
 
 use super::{Cluster, Problem, error};
 
@@ -23,11 +21,4 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     of_masters.sort_by(|one, other| one.what.cmp(&other.what));
     of_masters.dedup();
     of_masters.into_iter().chain(of_nodes).collect()
-}
-
-/// What a master has attached to its status, or to its refusal.
-pub fn attached(metadata: &MetadataMap) -> Option<Problem> {
-    let bytes = metadata.get_bin(ADDRESS_PROBLEM)?.to_bytes().ok()?;
-    let (what, remedy) = std::str::from_utf8(&bytes).ok()?.split_once('\n')?;
-    Some(error(what, remedy))
 }

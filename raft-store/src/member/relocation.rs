@@ -1,7 +1,7 @@
 //! Members that change their addresses, even all at once. Off unless [`Member::follow_moves`] runs.
 //!
 //! The membership changes only with a quorum, which members that cannot reach each other lack. So they first find each
-//! other, in memory: a member says where it is when it asks for the members, and the other one calls back. Then each commits
+//! other, in memory: a member says where it is, and the other one calls back. Then each commits
 //! its own new URLs. Ids, votes and logs stay as they are. See docs/design/0026.
 
 use std::{
@@ -13,22 +13,16 @@ use std::{
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use prost::Message;
-use proto::forestay::raft::v1::{Joiner, MembersRequest, Membership, Peer, change_members_request::Change};
-use tokio::time::{Instant, timeout};
-use tonic::{
-    Request,
-    metadata::{MetadataMap, MetadataValue},
+use process_runtime::tls;
+use proto::forestay::raft::v1::{
+    Joiner, LocateRequest, LocateResponse, Location, Peer, change_members_request::Change,
+    discovery_client::DiscoveryClient,
 };
+use tokio::time::{Instant, timeout};
 use tracing::{debug, info};
 
 use super::{Member, Peering};
-use crate::consensus::{ConnectionKind, Peers, RaftNode};
-
-/// Metadata of `Members`, in both directions: a `Joiner` with the id and the present URLs of the sender.
-const SENDER: &str = "forestay-sender-bin";
-/// Metadata of its response: a `Membership` with the URLs at which the sender reaches each member.
-const REACHED: &str = "forestay-reached-bin";
+use crate::consensus::{Peers, RaftNode};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Between two reads that show whether this member is in touch with a leader.
@@ -50,7 +44,7 @@ pub struct Relocation {
 struct Answer {
     id: u64,
     urls: Vec<String>,
-    reached: BTreeMap<u64, Peer>,
+    reached: BTreeMap<u64, Vec<String>>,
 }
 
 impl Relocation {
@@ -69,16 +63,20 @@ impl Relocation {
         members
     }
 
-    /// Notes where the sender of a request says it is, and says the same in the response.
-    pub(crate) fn exchange(&self, raft_node: &RaftNode, request: &MetadataMap, response: &mut MetadataMap) {
-        let Some(sender) = read::<Joiner>(request, SENDER).filter(|_| self.hints.lock().is_some()) else { return };
-        let (members, urls) = (self.members(raft_node), sender.peer.unwrap_or_default().peer_urls);
-        if members.iter().any(|(id, known, _)| *id == sender.member_id && !is_same(&known.peer_urls, &urls)) {
-            self.add_hints(urls);
+    /// Notes where `sender` says it is, and says the same of all members. `None` while moves are not followed.
+    pub(crate) fn locate(&self, raft_node: &RaftNode, sender: Location) -> Option<LocateResponse> {
+        self.hints.lock().as_ref()?;
+        let members = self.members(raft_node);
+        if members.iter().any(|(id, known, _)| *id == sender.member_id && !is_same(&known.peer_urls, &sender.peer_urls))
+        {
+            self.add_hints(sender.peer_urls);
         }
-        let peers = members.into_iter().map(|(id, peer, _)| (id, peer)).collect();
-        write(response, SENDER, &self.itself_at(self.own_urls.clone()));
-        write(response, REACHED, &Membership { peers, ..Membership::default() });
+        let members = members.into_iter().map(|(member_id, peer, _)| Location { member_id, peer_urls: peer.peer_urls });
+        Some(LocateResponse { responder: Some(self.own_location()), members: members.collect() })
+    }
+
+    fn own_location(&self) -> Location {
+        Location { member_id: self.peers.id(), peer_urls: self.own_urls.clone() }
     }
 
     fn itself_at(&self, peer_urls: Vec<String>) -> Joiner {
@@ -145,7 +143,7 @@ impl Member {
                 info!(member = agreed.name, before = ?present, now = ?found, "member found at a new address");
                 relocation.peers.set_moved(id, &agreed, found);
             } else if !answers.iter().any(|answer| answer.id == id) {
-                let told = answers.iter().filter_map(|answer| answer.reached.get(&id)).flat_map(|peer| &peer.peer_urls);
+                let told = answers.iter().filter_map(|answer| answer.reached.get(&id)).flatten();
                 relocation.add_hints(told.filter(|url| !urls.contains(*url)).cloned().collect());
             }
         }
@@ -156,23 +154,18 @@ impl Member {
         // Without TLS anybody could answer.
         let tls = self.options().peering.as_ref().and_then(Peering::client_tls);
         let tls = tls.filter(|_| url.starts_with("https://"))?;
-        let peer = Peer { peer_urls: vec![url.to_owned()], ..Peer::default() };
-        let mut client = Peers::new(0, 0, Some(tls)).client(0, &peer, ConnectionKind::Requests).ok()?;
-        let mut request = Request::new(MembersRequest::default());
-        write(request.metadata_mut(), SENDER, &relocation.itself_at(relocation.own_urls.clone()));
-        let response = timeout(ANSWER_TIMEOUT, client.members(request)).await.ok()?.ok()?;
-        if response.get_ref().cluster_id != self.cluster_id() {
-            return None;
-        }
-        let sender: Joiner = read(response.metadata(), SENDER)?;
-        let urls = sender.peer?.peer_urls;
-        if !is_same(&urls, &peer.peer_urls) {
+        let tried = [url.trim_end_matches('/').to_owned()];
+        let mut client = DiscoveryClient::new(tls::channel(&tried, &tls).ok()?);
+        let request = LocateRequest { cluster_id: self.cluster_id(), sender: Some(relocation.own_location()) };
+        let response = timeout(ANSWER_TIMEOUT, client.locate(request)).await.ok()?.ok()?.into_inner();
+        let Location { member_id: id, peer_urls: urls } = response.responder?;
+        if !is_same(&urls, &tried) {
             // As for a DNS name of the member. A URL that this search has tried must not cause the next one.
             relocation.add_hints(urls.into_iter().filter(|url| !asked.contains(url)).collect());
             return None;
         }
-        let reached = read::<Membership>(response.metadata(), REACHED)?.peers.into_iter().collect();
-        Some(Answer { id: sender.member_id, urls, reached })
+        let reached = response.members.into_iter().map(|member| (member.member_id, member.peer_urls)).collect();
+        Some(Answer { id, urls, reached })
     }
 
     /// Whether this member's URLs are marked as taken by another member, which has given them up since.
@@ -205,20 +198,12 @@ fn new_urls(id: u64, present: &[String], answers: &[Answer]) -> Option<Vec<Strin
 
 /// Whether all members that answer have reached this one at `own`. An address that they cannot reach is never committed.
 fn is_reached(id: u64, own: &[String], answers: &[Answer]) -> bool {
-    let reaches = |answer: &Answer| answer.reached.get(&id).is_some_and(|peer| is_same(&peer.peer_urls, own));
+    let reaches = |answer: &Answer| answer.reached.get(&id).is_some_and(|urls| is_same(urls, own));
     !answers.is_empty() && answers.iter().all(reaches)
 }
 
 fn is_same(one: &[String], other: &[String]) -> bool {
     one.iter().map(|url| url.trim_end_matches('/')).eq(other.iter().map(|url| url.trim_end_matches('/')))
-}
-
-fn read<M: Message + Default>(metadata: &MetadataMap, key: &'static str) -> Option<M> {
-    M::decode(metadata.get_bin(key)?.to_bytes().ok()?).ok()
-}
-
-fn write(metadata: &mut MetadataMap, key: &'static str, message: &impl Message) {
-    metadata.insert_bin(key, MetadataValue::from_bytes(&message.encode_to_vec()));
 }
 
 #[cfg(test)]
@@ -231,7 +216,7 @@ mod tests {
 
     /// Of a member that reaches member 1 at `first`.
     fn answer(id: u64, host: &str, first: &str) -> Answer {
-        Answer { id, urls: urls(host), reached: [(1, Peer { peer_urls: urls(first), ..Peer::default() })].into() }
+        Answer { id, urls: urls(host), reached: [(1, urls(first))].into() }
     }
 
     #[test]

@@ -10,10 +10,11 @@ use futures::{StreamExt, TryStreamExt};
 use process_runtime::{file_descriptors::Share, shutdown::Shutdown};
 use proto::forestay::raft::v1::{
     AppendRequest, AppendResponse, ChangeMembersRequest, ChangeMembersResponse, FingerprintRequest,
-    FingerprintResponse, LeaseRequest, LeaseResponse, MembersRequest, MembersResponse, ProposeRequest, ProposeResponse,
-    ReadIndexRequest, ReadIndexResponse, RecognizeRequest, RecognizeResponse, RefillRequest, ReformRequest, Route,
-    SnapshotChunk, SnapshotHeader, SnapshotProgressResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    FingerprintResponse, LeaseRequest, LeaseResponse, LocateRequest, LocateResponse, MembersRequest, MembersResponse,
+    ProposeRequest, ProposeResponse, ReadIndexRequest, ReadIndexResponse, RecognizeRequest, RecognizeResponse,
+    RefillRequest, ReformRequest, Route, SnapshotChunk, SnapshotHeader, SnapshotProgressResponse, SnapshotResponse,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    discovery_server::{Discovery, DiscoveryServer},
     raft_server::{Raft, RaftServer},
     reform_request::Change as RequestedChange,
 };
@@ -81,6 +82,7 @@ impl PeerService {
     ) -> anyhow::Result<()> {
         let listener = TcpListener::from_std(listener).context("listen for the other members")?;
         let traffic = self.traffic.clone();
+        let discovery = DiscoveryServer::new(self.clone());
         let service = RaftServer::new(self)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             // The request was carried out, so its response must be sent at any size.
@@ -89,7 +91,8 @@ impl PeerService {
             .initial_stream_window_size(4 << 20)
             .initial_connection_window_size(8 << 20)
             .tcp_nodelay(true)
-            .add_service(service);
+            .add_service(service)
+            .add_service(discovery);
         super::until_stopped(server, listener, tls, Share::Peers, &traffic, shutdown)
             .await
             .context("serve the other members")
@@ -150,6 +153,24 @@ pub(super) fn refused(error: io::Error) -> Status {
         Ok(status) => status,
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Status::data_loss(error.to_string()),
         Err(error) => Status::unavailable(error.to_string()),
+    }
+}
+
+#[tonic::async_trait]
+impl Discovery for PeerService {
+    async fn locate(&self, request: Request<LocateRequest>) -> Result<Response<LocateResponse>, Status> {
+        PeerIdentity::of(&request).check_kind()?;
+        let LocateRequest { cluster_id, sender } = request.into_inner();
+        if cluster_id != self.cluster_id {
+            return Err(Status::failed_precondition(format!(
+                "this member belongs to cluster {:x}, the request is for cluster {cluster_id:x}",
+                self.cluster_id
+            )));
+        }
+        let response = self.relocation.locate(&self.raft_node, sender.unwrap_or_default());
+        response
+            .map(Response::new)
+            .ok_or_else(|| Status::failed_precondition("this member follows no changes of addresses"))
     }
 }
 
@@ -260,9 +281,7 @@ impl Raft for PeerService {
         if request.get_ref().caught_up {
             self.raft_node.read_barrier().await?;
         }
-        let mut response = Response::new(self.members_response()?);
-        self.relocation.exchange(&self.raft_node, request.metadata(), response.metadata_mut());
-        Ok(response)
+        Ok(Response::new(self.members_response()?))
     }
 
     async fn reform(&self, request: Request<ReformRequest>) -> Result<Response<MembersResponse>, Status> {

@@ -3,12 +3,11 @@
 use std::{fmt, time::Duration};
 
 use anyhow::Result;
-use process_runtime::{grpc::ADDRESS_PROBLEM, ports_and_paths, shutdown::Shutdown};
+use process_runtime::{ports_and_paths, shutdown::Shutdown};
+use prost::Message;
+use proto::forestay::cluster::v1::{AddressProblem, StatusResponse};
 use raft_store::Member;
-use tonic::{
-    Status,
-    metadata::{MetadataMap, MetadataValue},
-};
+use tonic::{Code, Status};
 use tracing::warn;
 
 use super::{detect::Network, follow, virtual_address};
@@ -27,10 +26,9 @@ pub struct Problem {
     pub remedy: String,
 }
 
-impl Problem {
-    pub fn attach_to(&self, metadata: &mut MetadataMap) {
-        let lines = format!("{}\n{}", self.what.replace('\n', " "), self.remedy);
-        metadata.insert_bin(ADDRESS_PROBLEM, MetadataValue::from_bytes(lines.as_bytes()));
+impl From<Problem> for AddressProblem {
+    fn from(Problem { what, remedy }: Problem) -> Self {
+        Self { what: what.replace('\n', " "), remedy }
     }
 }
 
@@ -88,8 +86,9 @@ pub async fn until_reconnected(context: &ProcessContext, store: &Member, shutdow
     let refusing = async {
         tokio::time::sleep(SEARCH_TIME).await;
         warn!("{problem}");
-        let mut status = Status::unavailable(problem.to_string());
-        problem.attach_to(status.metadata_mut());
+        let (text, name) = (problem.to_string(), context.settings.node_name());
+        let status = StatusResponse { name, address_problem: Some(problem.into()), ..StatusResponse::default() };
+        let status = Status::with_details(Code::Unavailable, text, status.encode_to_vec().into());
         replaced::refuse_requests(context, status, &stop).await
     };
     tokio::select! {

@@ -338,11 +338,7 @@ impl Cluster for ClusterService {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         require_administrator(&request)?;
         let (status, problem) = tokio::join!(status::master_status(&self.context), problems::of_master(&self.context));
-        let mut response = Response::new(status?);
-        if let Some(problem) = problem {
-            problem.attach_to(response.metadata_mut());
-        }
-        Ok(response)
+        Ok(Response::new(StatusResponse { address_problem: problem.map(Into::into), ..status? }))
     }
 
     async fn signing_keys(

@@ -226,8 +226,6 @@ async fn handshake(
 
 /// The group of administrators, which has all permissions.
 pub const SYSTEM_MASTERS: &str = "system:masters";
-/// Metadata of a master's status, or of its refusal: a line with a problem of its addresses, and one with the remedy.
-pub const ADDRESS_PROBLEM: &str = "forestay-address-problem-bin";
 
 /// An interceptor that admits only members of `system:masters`, for services that have no authorization of their own.
 ///

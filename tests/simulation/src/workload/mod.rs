@@ -1,20 +1,68 @@
-//! Users whose actions are chosen by the seed.
+//! Users whose actions are chosen by the seed. Each scenario has a namespace of its name.
 
+mod apps;
+mod batch;
+mod cluster;
+pub(crate) mod manifests;
+mod user;
+
+use anyhow::Result;
 use api_client::Client;
+use futures::future::{BoxFuture, try_join_all};
+use proto::k8s::core::v1::Namespace;
+use rand::{SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use serde_json::json;
 
+pub use self::user::{Outcome, Verb, WRITE_ID, Write};
+use self::{manifests::object, user::User};
 use crate::history::Users;
 
-/// The writes that the API acknowledged.
-#[derive(Default)]
-pub struct Acknowledged {}
+type Scenario = (&'static str, fn(&mut User) -> BoxFuture<'_, Result<()>>);
 
-/// Creates what all seeds share, without faults.
-pub async fn prepare(_client: Client) -> anyhow::Result<()> {
-    Ok(())
+const SCENARIOS: [Scenario; 11] = [
+    ("deployment", |user| Box::pin(apps::deployment(user))),
+    ("statefulset", |user| Box::pin(apps::stateful_set(user))),
+    ("daemonset", |user| Box::pin(apps::daemon_set(user))),
+    ("disruption", |user| Box::pin(apps::disruption(user))),
+    ("job", |user| Box::pin(batch::job(user))),
+    ("cronjob", |user| Box::pin(batch::cron_job(user))),
+    ("capacity", |user| Box::pin(batch::capacity(user))),
+    ("services", |user| Box::pin(cluster::services(user))),
+    ("quota", |user| Box::pin(cluster::quota(user))),
+    ("namespace", |user| Box::pin(cluster::namespace(user))),
+    ("nodes", |user| Box::pin(cluster::nodes(user))),
+];
+/// More would make a seed slow, and its failure hard to read.
+const SCENARIOS_PER_SEED: usize = 2;
+/// Every seed has two users who change one object.
+const EDITOR: Scenario = ("default", |user| Box::pin(cluster::shared_object(user)));
+
+/// All writes of the users, and how the API answered.
+#[derive(Default)]
+pub struct Acknowledged {
+    pub writes: Vec<Write>,
 }
 
-/// Acts for [`Users::duration`]. The future must be `Send`.
-pub async fn run(users: Users) -> anyhow::Result<Acknowledged> {
-    tokio::time::sleep(users.duration).await;
-    Ok(Acknowledged::default())
+/// Creates what all seeds share, without faults.
+pub async fn prepare(client: Client) -> Result<()> {
+    for (name, _) in SCENARIOS {
+        client.create(&object::<Namespace>("", name, json!({}))).await?;
+    }
+    apps::prepare_volumes(&client).await?;
+    cluster::prepare_quota(&client).await
+}
+
+/// Acts for [`Users::duration`], and leaves objects that can converge.
+///
+/// # Errors
+/// The API calls a request invalid, or still fails long after the faults have ended.
+pub async fn run(Users { client, mut rng, duration, .. }: Users) -> Result<Acknowledged> {
+    let mut scenarios: Vec<Scenario> = SCENARIOS.choose_multiple(&mut rng, SCENARIOS_PER_SEED).copied().collect();
+    scenarios.extend([EDITOR; 2]);
+    let mut users = Vec::new();
+    for (number, (namespace, act)) in scenarios.into_iter().enumerate() {
+        let mut user = User::new(number, namespace, client.clone(), StdRng::from_rng(&mut rng), duration);
+        users.push(async move { act(&mut user).await.map(|()| user.writes) });
+    }
+    Ok(Acknowledged { writes: try_join_all(users).await?.concat() })
 }

@@ -39,6 +39,9 @@ struct State {
     revision: i64,
     compacted: i64,
     keys: BTreeMap<Bytes, KeyValue>,
+    /// All versions of each key. A deletion has the version 0.
+    versions: BTreeMap<Bytes, Vec<KeyValue>>,
+    /// The events of each revision, from revision 2 on.
     history: Vec<Vec<Event>>,
     forgets_previous: bool,
 }
@@ -87,23 +90,12 @@ impl State {
         }
     }
 
-    /// The keys as they stood at a revision.
-    fn at(&self, revision: i64) -> BTreeMap<Bytes, KeyValue> {
-        if revision == 0 || revision == self.revision {
-            return self.keys.clone();
-        }
-        let mut keys = BTreeMap::new();
-        for event in self.history.iter().flatten() {
-            let pair = event.kv.clone().unwrap_or_default();
-            if pair.mod_revision > revision {
-                break;
-            }
-            match event.r#type() {
-                EventType::Put => drop(keys.insert(pair.key.clone(), pair)),
-                EventType::Delete => drop(keys.remove(&pair.key)),
-            }
-        }
-        keys
+    /// The keys of a range as they stood at its revision.
+    fn at(&self, RangeRequest { key: from, range_end, revision, .. }: &RangeRequest) -> Vec<KeyValue> {
+        let revision = if *revision <= 0 { i64::MAX } else { *revision };
+        let covered = self.versions.range(from.clone()..).take_while(|(key, _)| covers(from, range_end, key));
+        let versions = covered.filter_map(|(_, versions)| versions.iter().rfind(|pair| pair.mod_revision <= revision));
+        versions.filter(|pair| pair.version > 0).cloned().collect()
     }
 
     fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Status> {
@@ -113,9 +105,7 @@ impl State {
         if request.revision > 0 && request.revision < self.compacted {
             return Err(Status::out_of_range("etcdserver: mvcc: required revision has been compacted"));
         }
-        let keys = self.at(request.revision);
-        let mut found: Vec<KeyValue> =
-            keys.into_values().filter(|pair| covers(&request.key, &request.range_end, &pair.key)).collect();
+        let mut found = self.at(request);
         let count = found.len() as i64;
         let more = request.limit > 0 && count > request.limit;
         if more {
@@ -143,6 +133,7 @@ impl State {
                     mod_revision: next,
                     lease: put.lease,
                 };
+                self.versions.entry(put.key.clone()).or_default().push(pair.clone());
                 self.keys.insert(put.key, pair.clone());
                 events.push(Event { r#type: EventType::Put.into(), kv: Some(pair), prev_kv: previous });
                 Ok(Response::ResponsePut(PutResponse::default()))
@@ -150,6 +141,7 @@ impl State {
             Request::RequestDeleteRange(delete) => {
                 if let Some(previous) = self.keys.remove(&delete.key) {
                     let pair = KeyValue { key: delete.key, mod_revision: next, ..KeyValue::default() };
+                    self.versions.entry(pair.key.clone()).or_default().push(pair.clone());
                     let prev_kv = (!self.forgets_previous).then_some(previous);
                     events.push(Event { r#type: EventType::Delete.into(), kv: Some(pair), prev_kv });
                 }
@@ -208,8 +200,9 @@ impl Store for MemoryStore {
             return Ok(futures::stream::iter([Ok(created), Ok(canceled)]).boxed());
         }
         let (store, heads) = (self.clone(), self.0.head.subscribe());
+        let first = usize::try_from(create.start_revision - 2).unwrap_or(0);
         let follow =
-            futures::stream::unfold((store, heads, 0, create), |(store, mut heads, mut at, create)| async move {
+            futures::stream::unfold((store, heads, first, create), |(store, mut heads, mut at, create)| async move {
                 loop {
                     heads.borrow_and_update();
                     let batch = store.0.state.lock().history.get(at).cloned();

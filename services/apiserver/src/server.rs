@@ -85,7 +85,7 @@ impl Server {
         Self::with_clock(options, store, clock::system())
     }
 
-    fn with_clock(options: Options, store: Arc<dyn Store>, clock: Arc<dyn Clock>) -> Self {
+    pub fn with_clock(options: Options, store: Arc<dyn Store>, clock: Arc<dyn Clock>) -> Self {
         let api = Api::new(options.clone().into(), store, clock);
         let middleware = Middleware::new(&api, &options);
         let tasks = Tasks::of(&api.shutdown);
@@ -239,10 +239,13 @@ impl Server {
     }
 
     /// Answers a request as a connection of this user would, without the cost of HTTP's framing.
-    #[cfg(test)]
-    pub(crate) async fn answer_as(&self, context: RequestContext, request: Request<Body>) -> Response<Body> {
-        let service = self.service(context, None, AnonymousPermit::default(), false).unwrap();
-        hyper::service::Service::call(&service, request).await.unwrap()
+    ///
+    /// # Panics
+    /// Before [`Server::start`] has returned.
+    pub async fn answer_as(&self, context: RequestContext, request: Request<Body>) -> Response<Body> {
+        let service = self.service(context, None, AnonymousPermit::default(), false).expect("the server has started");
+        let Ok(response) = hyper::service::Service::call(&service, request).await;
+        response
     }
 
     /// `None` before the server has started.

@@ -24,6 +24,7 @@ use tonic::{metadata::MetadataMap, transport::Channel};
 use crate::{
     Config, Error, Partial,
     acting::{self, ActingAs},
+    transport::{Handler, Transport},
 };
 
 pub use proto::forestay::api::v1::{
@@ -40,7 +41,7 @@ const CALL_SECONDS_MAX: u64 = 60;
 /// A client of the API. Clones share a connection, which fails over to another server.
 #[derive(Clone)]
 pub struct Client {
-    server: ObjectsClient<Channel>,
+    server: ObjectsClient<Transport>,
     channel: Channel,
     field_manager: Arc<str>,
     observer: Option<Observer>,
@@ -70,10 +71,16 @@ impl Client {
 
     /// A client on an existing channel.
     pub fn from_channel(channel: Channel) -> Self {
-        let server = ObjectsClient::new(channel.clone())
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX);
+        let server = objects_client(Transport::Channel(channel.clone()));
         Self { server, channel, field_manager: Arc::from(""), observer: None, acting_as: None }
+    }
+
+    /// For simulations: gives the calls of the API's verbs to `handler`, without the cost of HTTP/2. [`Client::raw`],
+    /// [`Client::nodes`], [`Client::network`] and [`Client::get_json`] still use the connection.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_handler(self, handler: Handler) -> Self {
+        Self { server: objects_client(Transport::Handler(handler)), ..self }
     }
 
     /// Names the writer in managed fields and in the server's audit.
@@ -116,7 +123,9 @@ impl Client {
 
     /// The generated gRPC client.
     pub fn raw(&self) -> ObjectsClient<Channel> {
-        self.server.clone()
+        ObjectsClient::new(self.channel())
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// # Errors
@@ -155,7 +164,7 @@ impl Client {
                 view: view.into(),
                 ..Default::default()
             };
-            let list = |mut server: ObjectsClient<Channel>, request| async move {
+            let list = |mut server: ObjectsClient<Transport>, request| async move {
                 let mut chunks = server.list(request).await?.into_inner();
                 let (mut objects, mut revision) = (Vec::new(), 0);
                 while let Some(chunk) = chunks.message().await? {
@@ -312,7 +321,7 @@ impl Client {
     /// Binds pods to nodes. Returns one Status per binding, in order.
     pub async fn bind(&self, bindings: Vec<PodBinding>) -> Result<Vec<Status>, Error> {
         let request = api::BindRequest { bindings };
-        let bind = |mut server: ObjectsClient<Channel>, request| async move { server.bind(request).await };
+        let bind = |mut server: ObjectsClient<Transport>, request| async move { server.bind(request).await };
         Ok(self.call("POST", Retry::Never, request, bind).await?.results)
     }
 
@@ -322,19 +331,19 @@ impl Client {
         &self,
         request: WatchRequest,
     ) -> Result<impl Stream<Item = Result<WatchResponse, Error>> + Send + Unpin + use<>, Error> {
-        let watch = |mut server: ObjectsClient<Channel>, request| async move { server.watch(request).await };
+        let watch = |mut server: ObjectsClient<Transport>, request| async move { server.watch(request).await };
         let stream = self.call("GET", Retry::Once, request, watch).await?;
         Ok(stream.map(|message| message.map_err(Error::from)))
     }
 
     /// All resources that the server has.
     pub async fn resources(&self) -> Result<Vec<proto::schema::Resource>, Error> {
-        let resources = |mut server: ObjectsClient<Channel>, request| async move { server.resources(request).await };
+        let resources = |mut server: ObjectsClient<Transport>, request| async move { server.resources(request).await };
         Ok(self.call("GET", Retry::Once, api::ResourcesRequest {}, resources).await?.resources)
     }
 
     pub async fn version(&self) -> Result<api::VersionResponse, Error> {
-        let version = |mut server: ObjectsClient<Channel>, request| async move { server.version(request).await };
+        let version = |mut server: ObjectsClient<Transport>, request| async move { server.version(request).await };
         self.call("GET", Retry::Once, api::VersionRequest {}, version).await
     }
 
@@ -357,7 +366,7 @@ impl Client {
     ) -> Result<Answer, Error>
     where
         Request: Clone,
-        Call: Fn(ObjectsClient<Channel>, tonic::Request<Request>) -> Pending,
+        Call: Fn(ObjectsClient<Transport>, tonic::Request<Request>) -> Pending,
         Pending: Future<Output = Result<tonic::Response<Answer>, tonic::Status>>,
     {
         let began = tokio::time::Instant::now();
@@ -385,7 +394,7 @@ impl Client {
     ) -> Result<Answer, Error>
     where
         Request: Clone,
-        Call: Fn(ObjectsClient<Channel>, tonic::Request<Request>) -> Pending,
+        Call: Fn(ObjectsClient<Transport>, tonic::Request<Request>) -> Pending,
         Pending: Future<Output = Result<tonic::Response<Answer>, tonic::Status>>,
     {
         let mut retry = retry;
@@ -416,6 +425,12 @@ pub fn target<K: Resource>(namespace: &str, name: &str) -> Target {
         subresource: String::new(),
         version: K::VERSION.to_owned(),
     }
+}
+
+fn objects_client(transport: Transport) -> ObjectsClient<Transport> {
+    ObjectsClient::new(transport)
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 /// Whether the connection failed, and not the call: only then does the status have a local cause.

@@ -21,6 +21,7 @@ pub mod panics;
 mod partial;
 mod reflector;
 mod rest;
+mod transport;
 
 pub use backoff::Backoff;
 pub use client::{

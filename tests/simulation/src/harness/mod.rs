@@ -1,0 +1,15 @@
+//! Runs the control plane's components on one thread, and makes them suffer.
+
+mod cluster;
+mod faults;
+mod host;
+mod network;
+mod recorder;
+mod report;
+mod run;
+mod seeds;
+mod store;
+mod system;
+
+pub use faults::Fault;
+pub use seeds::run_seeds;

@@ -1,0 +1,47 @@
+//! Runs the simulation's program, which needs a process with one thread.
+
+use std::process::Command;
+
+use clap::ValueEnum;
+use simulation::harness::Fault;
+
+/// Seeds per test run.
+const SEEDS: u64 = 10;
+
+/// The output of a run in which all seeds hold.
+fn simulate(arguments: &str) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_simulation"));
+    let output = command.args(arguments.split(' ')).output().expect("cargo has built it");
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+    text
+}
+
+fn number(name: &str) -> Option<u64> {
+    Some(std::env::var(name).ok()?.parse().unwrap_or_else(|_| panic!("{name} is no number")))
+}
+
+/// `SIM_FROM=1000 SIM_COUNT=5000` runs other seeds, `SIM_SEED=7` one.
+#[test]
+fn the_first_seeds_hold() {
+    let range = (number("SIM_FROM").unwrap_or(0), number("SIM_COUNT").unwrap_or(SEEDS));
+    let (first, count) = number("SIM_SEED").map_or(range, |seed| (seed, 1));
+    let jobs = std::thread::available_parallelism().map_or(1, usize::from);
+    let output = simulate(&format!("--seed {first} --count {count} --jobs {jobs}"));
+    println!("{output}");
+    if count >= SEEDS {
+        for fault in Fault::value_variants() {
+            assert!(output.contains(&format!("{fault:?}: ")), "{fault:?} never struck");
+        }
+    }
+}
+
+#[test]
+fn a_seed_has_the_same_history_alone_and_after_another() {
+    let digests = |arguments: &str| -> Vec<String> {
+        simulate(arguments).lines().filter_map(|line| Some(line.split_once("digest ")?.1.to_owned())).collect()
+    };
+    let (both, alone) = (digests("--seconds 10 --seed 0 --count 2"), digests("--seconds 10 --seed 1"));
+    assert_eq!(both[1], alone[0]);
+    assert_ne!(both[0], both[1]);
+}

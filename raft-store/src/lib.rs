@@ -11,6 +11,7 @@
 mod member;
 mod metrics;
 mod server;
+pub mod witness;
 
 use consensus::lease;
 pub use consensus::watch;

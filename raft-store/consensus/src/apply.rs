@@ -30,6 +30,7 @@ use super::{
     log::Log,
     log_compaction::LogRetention,
     threads::{block_in_place, run_blocking},
+    witness::is_witness,
 };
 use engine::{Checkpoint, DataDir, Durability, Engine, Overlay, View};
 use state_machine::{self, EtcdError, LeaseChange, Response, layout};
@@ -129,7 +130,7 @@ impl AppliedState {
     fn is_single_member(&self) -> bool {
         let position = self.position.read();
         let membership = position.membership.as_ref().and_then(|stored| stored.membership.as_ref());
-        membership.is_some_and(|membership| membership.peers.len() == 1)
+        membership.is_some_and(|membership| membership.peers.values().filter(|peer| !is_witness(peer)).count() == 1)
     }
 
     /// Records that other members exist, so that a corrupt state can be rebuilt.

@@ -23,6 +23,7 @@ use super::{
     convert,
     leadership::REQUEST_TIMEOUT,
     peers::{Chunks, PeerClient},
+    witness::is_witness,
 };
 use state_machine::{EtcdError, Response};
 
@@ -193,7 +194,7 @@ impl Forwarder {
     /// the new one.
     pub async fn is_removed(&self) -> bool {
         let members = self.leader_client.raft.metrics().borrow_watched().membership_config.membership().clone();
-        let others = members.nodes().filter(|(id, _)| **id != self.leader_client.id);
+        let others = members.nodes().filter(|(id, peer)| **id != self.leader_client.id && !is_witness(peer));
         let asking = others
             .map(|(id, peer)| tokio::time::timeout(READ_TIMEOUT, self.leader_client.peer_client.read_index(*id, peer)));
         let is_removal = |status: &Status| EtcdError::from_text(status.message()) == Some(EtcdError::MemberRemoved);

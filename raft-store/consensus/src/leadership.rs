@@ -67,7 +67,7 @@ impl RaftNode {
         }
         let to = match to {
             Some(to) if to == self.id() => return Ok(()),
-            Some(to) => self.raft().voter_ids().find(|id| *id == to),
+            Some(to) => self.electable().take(&to),
             None => self.successors().into_iter().max_by_key(|member| member.matched_index).map(|member| member.id),
         };
         let to = to.ok_or(EtcdError::BadTransferee)?;
@@ -100,9 +100,14 @@ impl RaftNode {
         self.transfer_leadership(Some(next.ok_or(EtcdError::BadTransferee)?), within).await
     }
 
+    /// The voters with data.
+    fn electable(&self) -> BTreeSet<u64> {
+        self.members().into_iter().filter(|(.., is_learner)| !is_learner).map(|(id, ..)| id).collect()
+    }
+
     /// Voters that could take over. Only those that answered recently: a member that is stopping would not take over.
     fn successors(&self) -> Vec<PeerProgress> {
-        let (metrics, voters) = (self.raft().metrics(), self.raft().voter_ids().collect::<BTreeSet<_>>());
+        let (metrics, voters) = (self.raft().metrics(), self.electable());
         let metrics = metrics.borrow_watched();
         let may_lead = |member: &PeerProgress| member.id != self.id() && voters.contains(&member.id);
         peer_progress(&metrics).filter(|member| may_lead(member) && member.silence < self.inner.silence_max).collect()

@@ -36,6 +36,7 @@ mod threads;
 mod timing;
 mod traffic;
 pub mod watch;
+pub mod witness;
 
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,9 @@ use openraft::{
 };
 use proto::forestay::raft::v1::{Membership, Peer, change_members_request::Change};
 
-use super::{RaftNode, TypeConfig, convert, forwarding::Reply, leadership::LeaderRetry, status::peer_progress};
+use super::{
+    RaftNode, TypeConfig, convert, forwarding::Reply, leadership::LeaderRetry, status::peer_progress, witness,
+};
 use state_machine::EtcdError;
 
 /// The cluster as the leader sees it.
@@ -174,7 +176,14 @@ impl RaftNode {
         if waited.is_err() {
             return Err(EtcdError::Unhealthy);
         }
-        match self.raft().change_membership(decide(&view, change)?, false).await {
+        let decided = decide(&view, change.clone())?;
+        let stored = self.raft().metrics().borrow_watched().membership_config.clone();
+        let membership = convert::membership_to_proto(stored.membership());
+        witness::check_change(&membership, &change)?;
+        // Two changes at once could each pass that check.
+        let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *stored.log_id() };
+        let precondition = witness::is_involved(&membership, &change).then_some(unchanged);
+        match self.raft().change_membership_if(decided, false, precondition).await {
             Ok(changed) => Ok(Some(changed.log_id.index())),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Ok(None),
             Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error))) => {

@@ -15,8 +15,8 @@ use parking_lot::Mutex;
 use process_runtime::tls::{ClientTls, Connector};
 use proto::forestay::raft::v1::{
     ChangeMembersRequest, FingerprintRequest, FingerprintResponse, LeaseRequest, LeaseResponse, Peer, ProposeRequest,
-    Proposed, ReadIndexRequest, RefillRequest, Route, SnapshotChunk, change_members_request::Change,
-    raft_client::RaftClient,
+    Proposed, ReadIndexRequest, RefillRequest, Route, SnapshotChunk, VoteResponse, WitnessRequest,
+    change_members_request::Change, raft_client::RaftClient, witness_client::WitnessClient,
 };
 use tonic::{
     Status,
@@ -24,7 +24,7 @@ use tonic::{
 };
 
 use super::log_compaction::SnapshotTransfers;
-use crate::traffic::Traffic;
+use crate::{traffic::Traffic, witness};
 
 /// Size limit of a message between members: log entries plus overhead.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
@@ -76,7 +76,7 @@ struct Move {
 
 struct Connection {
     urls: Vec<String>,
-    client: RaftClient<Channel>,
+    channel: Channel,
 }
 
 impl Peers {
@@ -156,21 +156,23 @@ impl Peers {
     /// The member has no usable address.
     pub fn client(&self, to: u64, peer: &Peer, kind: ConnectionKind) -> Result<RaftClient<Channel>, String> {
         let moved = self.moved_urls(to, peer);
-        let urls = moved.as_ref().unwrap_or(&peer.peer_urls);
+        Ok(RaftClient::new(self.channel(to, peer, moved.as_ref().unwrap_or(&peer.peer_urls), kind)?)
+            // The request was carried out, so its response must be accepted at any size.
+            .max_decoding_message_size(usize::MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX))
+    }
+
+    fn channel(&self, to: u64, peer: &Peer, urls: &[String], kind: ConnectionKind) -> Result<Channel, String> {
         let mut connections = self.inner.connections.lock();
         if let Some(known) = connections.get(&(to, kind))
-            && known.urls == *urls
+            && known.urls == urls
         {
-            return Ok(known.client.clone());
+            return Ok(known.channel.clone());
         }
         let channel = connect(urls, self.inner.tls.as_ref(), &self.inner.traffic)
             .map_err(|error| format!("connect to member {to:x} ({}): {error}", peer.name))?;
-        let client = RaftClient::new(channel)
-            // The request was carried out, so its response must be accepted at any size.
-            .max_decoding_message_size(usize::MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        connections.insert((to, kind), Connection { urls: urls.clone(), client: client.clone() });
-        Ok(client)
+        connections.insert((to, kind), Connection { urls: urls.to_vec(), channel: channel.clone() });
+        Ok(channel)
     }
 }
 
@@ -218,6 +220,8 @@ pub trait PeerClient: Send + Sync + 'static {
     async fn fingerprint(&self, to: u64, peer: &Peer, revision: i64) -> Result<FingerprintResponse, Status>;
 
     async fn refill(&self, to: u64, peer: &Peer) -> Result<Chunks, Status>;
+
+    async fn ask_witness(&self, to: u64, peer: &Peer, request: WitnessRequest) -> Result<VoteResponse, Status>;
 }
 
 fn reached(peers: &Peers, to: u64, peer: &Peer, kind: ConnectionKind) -> Result<RaftClient<Channel>, Status> {
@@ -257,5 +261,16 @@ impl PeerClient for Peers {
     async fn refill(&self, to: u64, peer: &Peer) -> Result<Chunks, Status> {
         let request = RefillRequest { route: Some(self.route(to)) };
         Ok(reached(self, to, peer, ConnectionKind::Snapshot)?.refill(request).await?.into_inner().boxed())
+    }
+
+    async fn ask_witness(&self, to: u64, peer: &Peer, request: WitnessRequest) -> Result<VoteResponse, Status> {
+        let urls = Vec::from_iter(witness::url_of(peer).map(str::to_owned));
+        let channel = self.channel(to, peer, &urls, ConnectionKind::Urgent).map_err(Status::failed_precondition)?;
+        let answer = WitnessClient::new(channel).ask(WitnessRequest { route: Some(self.route(to)), ..request }).await;
+        match &answer {
+            Ok(_) => self.answered(to, peer, None),
+            Err(status) => self.answered(to, peer, Some(&status.message())),
+        }
+        Ok(answer?.into_inner())
     }
 }

@@ -6,7 +6,7 @@ use std::{
     future::Future,
     io,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -14,7 +14,7 @@ use std::{
 
 use anyhow::Context;
 use openraft::{
-    Raft, RaftNetworkFactory,
+    Raft, RaftNetworkFactory, RaftNetworkV2,
     async_runtime::watch::WatchReceiver,
     errors::{InitializeError, RaftError},
     network::NetSnapshot,
@@ -36,6 +36,7 @@ use super::{
     slow_election,
     threads::{self, Threads},
     timing::{Timing, config},
+    witness::WithWitness,
 };
 use engine::{Checkpoint, DataDir};
 
@@ -130,9 +131,13 @@ impl RaftNode {
     ) -> anyhow::Result<RaftNode>
     where
         N: RaftNetworkFactory<TypeConfig>,
-        N::Network: NetSnapshot<TypeConfig, SnapshotData = Checkpoint>,
+        N::Network: RaftNetworkV2<TypeConfig, SnapshotData = Checkpoint>,
     {
+        let metrics = Arc::new(OnceLock::new());
+        let network =
+            WithWitness { network, client: peer_client.clone(), metrics: metrics.clone(), timing: timing.clone() };
         let mut inner = RaftNode::build(id, data_dir, timing, apply_hook, network).await?;
+        metrics.get_or_init(|| inner.raft.metrics());
         let applied_state = inner.state.applied_state.clone();
         applied_state.set_has_peers();
         inner.forwarder =

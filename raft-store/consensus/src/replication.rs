@@ -40,7 +40,7 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// For how many heartbeat intervals a late answer is waited for. The next heartbeat waits too; by default a follower campaigns
 /// after eight or more.
-const LATE_INTERVALS: u32 = 4;
+pub(super) const LATE_INTERVALS: u32 = 4;
 
 /// Size of a snapshot chunk, and how many are buffered for sending.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -249,7 +249,7 @@ pub(super) fn chunks(
 
 /// Retries once if the peer was unavailable: a channel reports an old failed connection attempt to the next request,
 /// however long ago it was. This must not cost an election.
-async fn retry_once<T, F>(ask: impl Fn() -> F) -> Result<T, Status>
+pub(super) async fn retry_once<T, F>(ask: impl Fn() -> F) -> Result<T, Status>
 where
     F: Future<Output = Result<T, Status>>,
 {

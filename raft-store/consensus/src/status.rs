@@ -5,7 +5,7 @@ use std::time::Duration;
 use openraft::{Instant as _, RaftMetrics, async_runtime::watch::WatchReceiver};
 use proto::forestay::raft::v1::Peer;
 
-use super::{RaftNode, TypeConfig};
+use super::{RaftNode, TypeConfig, witness::is_witness};
 
 /// Raft status of this member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -65,11 +65,15 @@ impl RaftNode {
         self.raft().metrics().borrow_watched().membership_config.membership().get_node(&id).is_some()
     }
 
-    /// All members: id, attributes, and whether it is a learner.
+    /// The members with data: id, attributes, and whether it is a learner.
     pub fn members(&self) -> Vec<(u64, Peer, bool)> {
         let metrics = self.raft().metrics().borrow_watched().clone();
         let membership = metrics.membership_config.membership();
         let voters: Vec<u64> = membership.voter_ids().collect();
-        membership.nodes().map(|(id, peer)| (*id, peer.clone(), !voters.contains(id))).collect()
+        membership
+            .nodes()
+            .filter(|(_, peer)| !is_witness(peer))
+            .map(|(id, peer)| (*id, peer.clone(), !voters.contains(id)))
+            .collect()
     }
 }

@@ -115,7 +115,7 @@ pub struct StoredMember {
     pub member_id: u64,
     /// Of the state as it was last flushed; 0 if it cannot be read.
     pub revision: i64,
-    /// The members of that state, by id.
+    /// The members of that state, by id, without a witness.
     pub members: Vec<(u64, Peer)>,
 }
 
@@ -136,5 +136,5 @@ impl StoredMember {
 
 pub(super) fn members_at(position: &Position) -> Vec<(u64, Peer)> {
     let membership = position.membership.as_ref().and_then(|stored| stored.membership.clone());
-    membership.unwrap_or_default().peers.into_iter().collect()
+    membership.unwrap_or_default().peers.into_iter().filter(|(_, peer)| !consensus::witness::is_witness(peer)).collect()
 }

@@ -142,7 +142,7 @@ impl Member {
         Ok(())
     }
 
-    /// All members. Peer URLs come from the committed membership, the rest from each member's published attributes.
+    /// All members with data. Peer URLs come from the committed membership, the rest from each member's published attributes.
     ///
     /// # Errors
     /// The rows cannot be read.

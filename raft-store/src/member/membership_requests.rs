@@ -75,7 +75,7 @@ pub async fn describe(address: &str, peering: &Peering) -> Result<MembersRespons
 }
 
 /// Sends a change, or a query without one. Returns the membership after it.
-pub(super) async fn request_members(
+pub(crate) async fn request_members(
     address: &str,
     peering: Option<&Peering>,
     change: Option<RequestedChange>,

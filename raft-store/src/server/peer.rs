@@ -144,6 +144,7 @@ impl PeerService {
             leader: self.raft_node.status().leader.unwrap_or_default(),
             revision: self.raft_node.applied_state().revision(),
             successor: None,
+            supports_witness: true,
         })
     }
 }
@@ -294,7 +295,8 @@ impl Raft for PeerService {
         }
         // With outdated membership this member could refuse or repeat a change.
         self.raft_node.read_barrier().await?;
-        if let Some(change) = membership_requests::decide(&self.raft_node.members(), requested)? {
+        let members: Vec<_> = self.raft_node.members().into_iter().chain(self.raft_node.witness()).collect();
+        if let Some(change) = membership_requests::decide(&members, requested)? {
             self.raft_node.change_members(change).await?;
         }
         Ok(Response::new(self.members_response()?))

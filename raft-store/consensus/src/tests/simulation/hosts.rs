@@ -11,13 +11,15 @@ use super::{
     disks::Disk,
     invariants::CheckedHook,
     lease_clock::LeaseClock,
-    network::{Due, Member, SimulatedNetwork},
+    network::{Call, Due, Member, SimulatedNetwork},
+    witness::{WITNESS, WitnessHost},
 };
 use crate::{
     apply_hook::MemberHook,
     compaction::CompactionWorker,
     lease::{self, Lessor},
     watch::{BufferLimits, WatchHub},
+    witness::URL_PREFIX,
 };
 use engine::{Memory, MemoryDataDir};
 
@@ -30,6 +32,8 @@ pub struct Host {
     pub data_dir: MemoryDataDir,
     disk: Disk,
     pub life: Option<Life>,
+    /// Set if the host runs a witness in place of a member.
+    pub witness: Option<WitnessHost>,
     /// Ticks the host stays suspended.
     pub paused: u64,
     /// Clock speed in thousandths.
@@ -59,11 +63,23 @@ impl Life {
 
 impl Host {
     pub fn new(id: u64, timing: Timing) -> Host {
-        Host { id, data_dir: MemoryDataDir::new(), disk: Disk::new(), life: None, paused: 0, rate: 1_000, timing }
+        Host {
+            id,
+            data_dir: MemoryDataDir::new(),
+            disk: Disk::new(),
+            life: None,
+            witness: None,
+            paused: 0,
+            rate: 1_000,
+            timing,
+        }
     }
 
     pub fn start(&mut self, net: &SimulatedNetwork, lease_clock: &LeaseClock, founders: Option<BTreeMap<u64, Peer>>) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        if let Some(witness) = &mut self.witness {
+            return witness.start(runtime, &self.timing);
+        }
         let hub = Arc::new(WatchHub::new(RING));
         let lessor = Arc::new(Lessor::default());
         let (inner, compactions) = MemberHook::new(hub.clone(), lessor.clone(), state_machine::MACHINE_VERSION);
@@ -97,6 +113,9 @@ impl Host {
             return;
         }
         let tick = tick * u32::try_from(self.rate).unwrap_or(1_000) / 1_000;
+        if let Some(witness) = &self.witness {
+            witness.run(tick);
+        }
         if let Some(life) = &mut self.life {
             life.gone += tick;
             let until = life.begun + life.gone;
@@ -106,6 +125,9 @@ impl Host {
 
     /// The clock jumps ahead; timers that became due fire at once.
     pub fn jump(&mut self, by: Duration) {
+        if let Some(witness) = &self.witness {
+            witness.run(by);
+        }
         if let Some(life) = &mut self.life {
             life.gone += by;
             life.runtime.block_on(async { tokio::time::advance(by).await });
@@ -125,12 +147,18 @@ impl Host {
     pub fn crash(&mut self, power: Option<u32>) {
         self.life = None;
         self.paused = 0;
-        if let Some(part) = power {
+        if let Some(witness) = &mut self.witness {
+            witness.life = None;
+        } else if let Some(part) = power {
             self.disk.tear_last_batch(&self.data_dir.log, part);
             let state = self.state();
             state.cut_power_after(state.unsynced() * part as usize / 1_000);
         }
         self.data_dir.log.set_fault(None);
+    }
+
+    pub fn is_up(&self) -> bool {
+        self.life.is_some() || self.witness.as_ref().is_some_and(|witness| witness.life.is_some())
     }
 
     pub fn raft_node(&self) -> Option<&RaftNode> {
@@ -152,6 +180,10 @@ pub fn deliver(due: Due, hosts: &[Host], net: &SimulatedNetwork) {
     match due {
         Due::Request { to, call, way } => {
             let host = hosts.iter().find(|host| host.id == to);
+            if let Some(witness) = host.and_then(|host| host.witness.as_ref()) {
+                let Call::Witness(request) = call else { panic!("the witness got a request that can carry data") };
+                return witness.deliver(request, way, net);
+            }
             let Some(life) = host.and_then(|host| host.life.as_ref()) else { return };
             let (member, net) = (life.member.clone(), net.clone());
             life.spawn(async move {
@@ -164,10 +196,23 @@ pub fn deliver(due: Due, hosts: &[Host], net: &SimulatedNetwork) {
     }
 }
 
-/// The initial members.
-pub fn founders() -> BTreeMap<u64, Peer> {
-    let peer = |id: u64| Peer { name: format!("m{id}"), peer_urls: vec![format!("http://m{id}")], ..Peer::default() };
-    (1..=3).map(|id| (id, peer(id))).collect()
+/// Starts the three initial members.
+pub fn start_founders(
+    net: &SimulatedNetwork,
+    lease_clock: &LeaseClock,
+    timing: &Timing,
+    has_witness: bool,
+) -> Vec<Host> {
+    let is_witness = |id: u64| has_witness && id == WITNESS;
+    let url = |id: u64| format!("{}http://m{id}", if is_witness(id) { URL_PREFIX } else { "" });
+    let peer = |id: u64| Peer { name: format!("m{id}"), peer_urls: vec![url(id)], ..Peer::default() };
+    let start = |id: u64| {
+        let mut host = Host::new(id, timing.clone());
+        host.witness = is_witness(id).then(|| WitnessHost::new(host.data_dir.clone()));
+        host.start(net, lease_clock, Some((1..=3).map(|id| (id, peer(id))).collect()));
+        host
+    };
+    (1..=3).map(start).collect()
 }
 
 async fn complete_changes(raft_node: RaftNode) {

@@ -24,6 +24,7 @@ mod lease_clock;
 mod network;
 mod run;
 mod scenarios;
+mod witness;
 
 use std::{
     fs::File,
@@ -36,7 +37,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use run::{Outcome, Simulation};
+use run::{FIRST_WITH_WITNESS, Outcome, Simulation};
 
 /// Seeds per test run.
 const SEEDS: u64 = 20;
@@ -130,8 +131,14 @@ fn the_first_seeds_hold() {
 }
 
 #[test]
+fn the_first_seeds_hold_with_a_witness() {
+    let from = FIRST_WITH_WITNESS + number("SIM_FROM").unwrap_or_default();
+    run_all(from..from + number("SIM_COUNT").unwrap_or(SEEDS) / 2);
+}
+
+#[test]
 fn a_seed_decides_everything() {
-    for seed in 0..4 {
+    for seed in (0..4).chain([FIRST_WITH_WITNESS]) {
         assert_eq!(run(seed), run(seed), "seed {seed} told two stories");
     }
 }

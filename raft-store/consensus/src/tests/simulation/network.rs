@@ -18,7 +18,9 @@ use openraft::{
     },
 };
 use parking_lot::Mutex;
-use proto::forestay::raft::v1::{FingerprintResponse, LeaseResponse, Peer, Proposed, change_members_request::Change};
+use proto::forestay::raft::v1::{
+    self as wire, FingerprintResponse, LeaseResponse, Peer, Proposed, WitnessRequest, change_members_request::Change,
+};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::sync::oneshot;
 use tonic::Status;
@@ -54,6 +56,7 @@ pub enum Call {
     Propose(Vec<bytes::Bytes>),
     Lease(i64, bool),
     Members(Change),
+    Witness(WitnessRequest),
 }
 
 pub enum Answer {
@@ -64,6 +67,7 @@ pub enum Answer {
     Index(u64),
     Proposed(Vec<Proposed>),
     Lease(LeaseResponse),
+    Witness(wire::VoteResponse),
     Refused(EtcdError),
     /// The receiver has stopped.
     Failed(String),
@@ -308,6 +312,13 @@ impl PeerClient for Links {
     async fn change_members(&self, to: u64, _: &Peer, change: Change) -> Result<u64, Status> {
         match self.question(to, Call::Members(change)).await? {
             Answer::Index(index) => Ok(index),
+            _ => Err(Status::internal(ASTRAY)),
+        }
+    }
+
+    async fn ask_witness(&self, to: u64, _: &Peer, request: WitnessRequest) -> Result<wire::VoteResponse, Status> {
+        match self.question(to, Call::Witness(request)).await? {
+            Answer::Witness(answer) => Ok(answer),
             _ => Err(Status::internal(ASTRAY)),
         }
     }

@@ -10,7 +10,7 @@ use super::{
     super::{super::Timing, seeded_runtime},
     clients::{Client, Known, Listener},
     faults::{self, Fault},
-    hosts::{Host, deliver, founders},
+    hosts::{Host, deliver, start_founders},
     invariants::{self, Invariant},
     lease_client::LeaseClient,
     lease_clock::LeaseClock,
@@ -30,6 +30,9 @@ const CHANGES: u64 = 1_000;
 const CALM: u32 = 60;
 
 const CLIENTS: usize = 4;
+
+/// From this seed on, one of the three members is a witness.
+pub const FIRST_WITH_WITNESS: u64 = 1_000_000;
 
 /// Statistics of a run. They are equal for equal seeds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -151,14 +154,15 @@ impl Simulation {
         let mut rng = StdRng::seed_from_u64(seed);
         let net = SimulatedNetwork::new(rng.random());
         let lease_clock = LeaseClock::default();
-        let mut world = Simulation {
+        let hosts = start_founders(&net, &lease_clock, &timing(), seed >= FIRST_WITH_WITNESS);
+        Simulation {
             seed,
             now: 0,
             net,
-            hosts: (1..=3).map(|id| Host::new(id, timing())).collect(),
+            lives: hosts.iter().map(|host| (host.id, 1)).collect(),
+            hosts,
             restarts: BTreeMap::new(),
             torn: BTreeMap::new(),
-            lives: BTreeMap::new(),
             clients: (0..CLIENTS).map(Client::new).collect(),
             // Two that watch everything from the start. Others, which watch past revisions, come and go.
             listeners: (20..22).map(|id| Listener::new(id, WatchOptions::all(2), u64::MAX)).collect(),
@@ -169,12 +173,7 @@ impl Simulation {
             lease_clock,
             outcome: Outcome::default(),
             rng,
-        };
-        for host in &mut world.hosts {
-            host.start(&world.net, &world.lease_clock, Some(founders()));
-            world.lives.insert(host.id, 1);
         }
-        world
     }
 
     pub fn run(mut self) -> Outcome {
@@ -190,6 +189,9 @@ impl Simulation {
         }
         self.heal();
         self.come_back();
+        if self.seed >= FIRST_WITH_WITNESS {
+            self.lose_any_one();
+        }
         self.judge()
     }
 
@@ -348,7 +350,7 @@ impl Simulation {
             }
             Fault::Fill(id, ticks) => {
                 let until = self.now + ticks;
-                if let Some(host) = self.host(id).filter(|host| host.life.is_some()) {
+                if let Some(host) = self.host(id).filter(|host| host.is_up()) {
                     host.data_dir.log.set_fault(Some(engine::Fault::Full));
                     self.restarts.insert(id, until);
                 }
@@ -360,7 +362,7 @@ impl Simulation {
 
     fn crash(&mut self, id: u64, ticks: u64, part: Option<u32>) {
         let until = self.now + ticks;
-        let Some(host) = self.host(id).filter(|host| host.life.is_some()) else { return };
+        let Some(host) = self.host(id).filter(|host| host.is_up()) else { return };
         host.crash(part);
         self.restarts.insert(id, until);
         self.outcome.crashes += 1;
@@ -451,14 +453,35 @@ impl Simulation {
         self.restart();
     }
 
-    /// Waits until writes succeed and all members have the same state.
-    fn come_back(&mut self) {
-        let (healed, until) = (self.now, self.now + COME_BACK);
-        let written = self.known.written;
-        while self.known.written < written + 10 {
+    /// Cuts the power of one host under load. Writes must go on without it.
+    fn lose_any_one(&mut self) {
+        for _ in 0..100 {
+            self.tick(true);
+        }
+        // Faults may have left a replacement half done.
+        if self.voters().len() >= 2 {
+            let lost = self.hosts[self.rng.random_range(0..self.hosts.len())].id;
+            self.tell(&format!("{lost} is lost"));
+            self.crash(lost, 0, Some(0));
+            // So many that it needs a snapshot afterwards.
+            self.write(timing().snapshot_entries + timing().log_kept, self.now + COME_BACK);
+            self.restart();
+        }
+        self.come_back();
+    }
+
+    fn write(&mut self, count: u64, until: u64) {
+        let before = self.known.written;
+        while self.known.written < before + count {
             assert!(self.now < until, "the store does not come back: no writes within {COME_BACK} ticks");
             self.tick(true);
         }
+    }
+
+    /// Waits until writes succeed and all members have the same state.
+    fn come_back(&mut self) {
+        let (healed, until) = (self.now, self.now + COME_BACK);
+        self.write(10, until);
         while !self.is_settled() {
             assert!(self.now < until, "members do not agree within {COME_BACK} ticks: {:?}", self.leaders());
             self.tick(false);
@@ -499,7 +522,7 @@ impl Simulation {
         }
     }
 
-    /// The voters, as the leader knows them.
+    /// The voters with data, as the leader knows them.
     fn voters(&self) -> Vec<u64> {
         let raft_nodes = self.hosts.iter().filter_map(Host::raft_node);
         let leaders = raft_nodes.filter(|raft_node| raft_node.is_leader());

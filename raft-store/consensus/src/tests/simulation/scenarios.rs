@@ -1,5 +1,7 @@
 //! Small scenarios with one event each.
 
+mod with_witness;
+
 use std::{
     sync::{
         Arc,
@@ -10,7 +12,7 @@ use std::{
 
 use super::{
     super::seeded_runtime,
-    hosts::{Host, deliver, founders},
+    hosts::{Host, deliver, start_founders},
     lease_clock::LeaseClock,
     network::{Call, Due, SimulatedNetwork},
     run::{TICK, timing},
@@ -29,13 +31,10 @@ struct Scene {
 
 impl Scene {
     /// Three members with an elected leader.
-    fn led() -> Scene {
+    fn led(has_witness: bool) -> Scene {
         seeded_runtime::set_seed(7);
         let (net, lease_clock) = (SimulatedNetwork::new(7), LeaseClock::default());
-        let mut hosts: Vec<Host> = (1..=3).map(|id| Host::new(id, timing())).collect();
-        for host in &mut hosts {
-            host.start(&net, &lease_clock, Some(founders()));
-        }
+        let hosts = start_founders(&net, &lease_clock, &timing(), has_witness);
         let mut scene = Scene { net, hosts, now: 0, calls: Vec::new() };
         scene.until("one of them leads", |scene| scene.leaders().iter().all(|(_, leader)| leader.is_some()));
         scene
@@ -96,7 +95,7 @@ impl Scene {
 
 /// Runs a scenario on a new thread, on which no random number was drawn yet.
 fn play(scene: impl FnOnce(Scene) + Send + 'static) {
-    thread::spawn(move || scene(Scene::led())).join().unwrap();
+    thread::spawn(move || scene(Scene::led(false))).join().unwrap();
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! I1: an applied entry, which may have been acknowledged, is on the disks of at least two members.
+//! I1: an applied entry, which may have been acknowledged, is on the disks of at least two members. For a witness, its id is.
 
 use prost::Message;
 use proto::forestay::raft::v1 as wire;
@@ -25,6 +25,9 @@ impl Invariant for Acknowledged {
 }
 
 fn has(host: &Host, index: u64) -> bool {
+    if let Some(witness) = &host.witness {
+        return witness.stored().required.is_some_and(|required| required.index >= index);
+    }
     let durable = host.data_dir.log.durable();
     let purged = View::get(&*durable, b"m/purged").unwrap().map(|row| wire::LogId::decode(row).unwrap().index);
     purged.is_some_and(|purged| purged >= index) || View::get(&*durable, &entry_key(index)).unwrap().is_some()

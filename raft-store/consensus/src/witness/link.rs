@@ -1,0 +1,127 @@
+//! Translates openraft's requests for a witness. Entries and snapshots end here.
+
+use std::{future::Future, sync::Arc, time::Duration};
+
+use openraft::{
+    alias::{LogIdOf, VoteOf},
+    errors::{RPCError, Unreachable},
+    network::RPCOption,
+    raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse},
+};
+use proto::forestay::raft::v1::{self as wire, Peer, WitnessRequest, witness_request::Kind};
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::holdback::{Holdback, Release};
+use crate::{
+    TypeConfig, convert, late_answer,
+    peers::PeerClient,
+    replication::{LATE_INTERVALS, retry_once},
+    slow_election::VOTE_TIMEOUT,
+};
+
+type Answer = Result<wire::VoteResponse, Status>;
+
+pub struct WitnessLink {
+    pub client: Arc<dyn PeerClient>,
+    pub to: u64,
+    pub peer: Peer,
+    /// None for heartbeats, whose answers commit nothing.
+    pub holdback: Option<Holdback>,
+}
+
+impl WitnessLink {
+    pub async fn append(
+        &mut self,
+        request: AppendEntriesRequest<TypeConfig>,
+        option: &RPCOption,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        // Also without entries, openraft takes success to mean that the follower has the log up to there.
+        let (vote, end) = (request.vote, request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id));
+        drop(request);
+        let seen = match (&mut self.holdback, end) {
+            (None, _) => {
+                let call = self.call(message(Kind::Confirm, &vote, None));
+                confirmed(vote, even_if_late(call, option, option.hard_ttl() * LATE_INTERVALS).await)?
+            }
+            (Some(_), None) => self.confirm(vote, None).await?,
+            (Some(holdback), Some(end)) => match holdback.release(vote.leader_id().term, end.index()).await {
+                Some(Release::Committed) => self.confirm(vote, None).await?,
+                Some(Release::NeedsWitness) => self.confirm(vote, Some(end)).await?,
+                None => return Err(Unreachable::<TypeConfig>::from_string("this member does not lead").into()),
+            },
+        };
+        Ok(if seen == vote { AppendEntriesResponse::Success } else { AppendEntriesResponse::HigherVote(seen) })
+    }
+
+    /// Returns `vote` if the witness follows this leader and has stored `required`, otherwise its later vote.
+    pub async fn confirm(
+        &self,
+        vote: VoteOf<TypeConfig>,
+        required: Option<LogIdOf<TypeConfig>>,
+    ) -> Result<VoteOf<TypeConfig>, Unreachable<TypeConfig>> {
+        confirmed(vote, timeout(VOTE_TIMEOUT, self.call(message(Kind::Confirm, &vote, required))).await.ok())
+    }
+
+    pub async fn vote(
+        &self,
+        kind: Kind,
+        request: VoteRequest<TypeConfig>,
+        option: &RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let asked = message(kind, &request.vote, request.last_log_id);
+        let call = self.call(WitnessRequest { leadership_transfer: request.leadership_transfer, ..asked });
+        let answer = received(match kind {
+            Kind::Vote => late_answer::wait(call, VOTE_TIMEOUT).await,
+            _ => timeout(option.hard_ttl(), call).await.ok(),
+        })?;
+        Ok(VoteResponse {
+            vote: if answer.granted { request.vote } else { vote_in(&answer) },
+            vote_granted: answer.granted,
+            last_log_id: answer.last_log_id.as_ref().map(convert::log_id_from_proto),
+        })
+    }
+
+    fn call(&self, request: WitnessRequest) -> impl Future<Output = Answer> + Send + use<> {
+        let (client, to, peer) = (self.client.clone(), self.to, self.peer.clone());
+        retry_once(move || {
+            let (client, peer) = (client.clone(), peer.clone());
+            async move { client.ask_witness(to, &peer, request).await }
+        })
+    }
+}
+
+fn message(kind: Kind, vote: &VoteOf<TypeConfig>, log_id: Option<LogIdOf<TypeConfig>>) -> WitnessRequest {
+    let (vote, log_id) = (Some(convert::vote_to_proto(vote)), log_id.as_ref().map(convert::log_id_to_proto));
+    WitnessRequest { kind: kind as i32, vote, log_id, ..WitnessRequest::default() }
+}
+
+async fn even_if_late(
+    call: impl Future<Output = Answer> + Send + 'static,
+    option: &RPCOption,
+    late: Duration,
+) -> Option<Answer> {
+    let mut call = Box::pin(call);
+    match timeout(option.soft_ttl(), &mut call).await {
+        Ok(answer) => Some(answer),
+        Err(_) => late_answer::wait(call, late).await,
+    }
+}
+
+fn received(answer: Option<Answer>) -> Result<wire::VoteResponse, Unreachable<TypeConfig>> {
+    let answer = answer.unwrap_or_else(|| Err(Status::deadline_exceeded("the witness does not answer")));
+    answer.map_err(|status| Unreachable::from_string(status.message()))
+}
+
+fn confirmed(vote: VoteOf<TypeConfig>, answer: Option<Answer>) -> Result<VoteOf<TypeConfig>, Unreachable<TypeConfig>> {
+    match received(answer)? {
+        answer if answer.granted => Ok(vote),
+        answer if vote_in(&answer) > vote => Ok(vote_in(&answer)),
+        _ => Err(Unreachable::from_string("the witness refuses the leader, but knows no later term")),
+    }
+}
+
+/// A witness does not know who has won an election.
+fn vote_in(answer: &wire::VoteResponse) -> VoteOf<TypeConfig> {
+    convert::vote_from_proto(&wire::Vote { committed: false, ..answer.vote.unwrap_or_default() })
+}

@@ -22,6 +22,7 @@ mod remote_nodes;
 mod store;
 mod unchecked;
 mod upgrades;
+mod witness;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -62,6 +63,7 @@ const CHECKS: &[Check] = &[
     firewalls::check,
     disks::check_speed,
     store::check,
+    witness::check,
     // Symptoms.
     quorum::check,
     components::check,
@@ -246,6 +248,7 @@ impl Cluster {
         );
         json!({
             "masters": masters.collect::<Vec<_>>(),
+            "witness": self.witness().map(witness::to_value),
             "oldMasters": self.old_masters().keys().map(|(name, _)| name).collect::<Vec<_>>(),
             "nodes": nodes.collect::<Vec<_>>(),
             "lastBackup": self.last_backup.map(|time| time.to_string()),

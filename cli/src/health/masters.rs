@@ -34,7 +34,10 @@ impl Cluster {
     pub(super) fn remedy_for_lost(&self, name: &str) -> String {
         let has_majority = self.stores().any(|(_, store)| {
             let voters = || store.members.iter().filter(|member| member.votes);
-            voters().filter(|member| member.silence.is_empty()).count() * 2 > voters().count()
+            let witness = store.witness.as_ref().filter(|witness| witness.votes);
+            let has_its_vote = witness.is_some_and(|witness| witness.silence.is_empty() && !witness.is_ahead);
+            let votes = voters().filter(|member| member.silence.is_empty()).count() + usize::from(has_its_vote);
+            votes * 2 > voters().count() + usize::from(witness.is_some())
         });
         match has_majority {
             true => format!(

@@ -26,11 +26,11 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
             format!("start more than half of the masters: the log of each says why one does not run; {RECOVER}");
         problems.push(error(format!("the API does not answer: {reason}"), remedy));
     }
-    if cluster.masters.len() > 1 && cluster.masters.len().is_multiple_of(2) {
+    if cluster.masters.len() > 1 && cluster.masters.len().is_multiple_of(2) && cluster.witness().is_none() {
         let (count, less) = (cluster.masters.len(), cluster.masters.len() - 1);
         problems.push(warning(
             format!("{count} masters survive no more losses than {less}"),
-            "join one more: `forestay token create --for master --print-join-command` on a master says how",
+            "join one more: `forestay token create --for master --print-join-command` on a master says how; with `--for witness`, a small machine without data will do",
         ));
     }
     problems

@@ -59,6 +59,15 @@ fn print(cluster: &Cluster, now: Timestamp, streams: &mut Streams<'_>) -> anyhow
         }
         rows.push(row);
     }
+    if let Some(witness) = cluster.witness() {
+        let days = witness.certificate.as_ref().map(|own| format!("{}d", (own.ends - now.as_second()).max(0) / 86_400));
+        let mut row = vec![witness.name.as_str(), "witness"];
+        match &days {
+            Some(days) => row.extend(["-", "-", "-", "-", days.as_str(), witness.version.as_str()]),
+            None => row.push("does not answer"),
+        }
+        rows.push(row.into_iter().map(str::to_owned).collect());
+    }
     columns::print(streams.out, &rows)?;
     for problem in cluster.of_old_masters() {
         writeln!(streams.out, "{}: {}", problem.severity.name(), problem.what)?;

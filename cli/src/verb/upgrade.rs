@@ -78,6 +78,11 @@ impl Upgrade {
         for error in &ended.errors {
             writeln!(streams.err, "error: {error}")?;
         }
+        if ended.phase() == Phase::Succeeded
+            && let Some(wire::WitnessStatus { name, version, .. }) = witness(session).await
+        {
+            writeln!(streams.out, "witness {name} is left out, and keeps version {version}: upgrade it by package")?;
+        }
         writeln!(streams.out, "{}", progress::outcome(&ended))?;
         let is_as_asked = (ended.phase() == Phase::Succeeded || self.abort) && progress::unconfirmed(&ended).is_empty();
         Ok(u8::from(!is_as_asked))
@@ -107,6 +112,11 @@ impl Upgrade {
         }
         Ok(masters.start(spec).await.map_err(refused)?.into_inner())
     }
+}
+
+async fn witness(session: &Session) -> Option<wire::WitnessStatus> {
+    let mut master = wire::cluster_client::ClusterClient::new(session.channel().ok()?.clone());
+    timeout(ANSWER_TIMEOUT, master.status(wire::StatusRequest {})).await.ok()?.ok()?.into_inner().store?.witness
 }
 
 /// Returns where the other masters find the file.

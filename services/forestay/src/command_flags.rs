@@ -85,6 +85,15 @@ pub struct NodeFlags {
     pub supervision: SupervisionFlags,
 }
 
+/// The flags of `forestay witness`.
+#[derive(Clone, Debug, Args)]
+pub struct WitnessFlags {
+    #[command(flatten)]
+    pub settings: Settings,
+    #[command(flatten)]
+    pub joining: JoinFlags,
+}
+
 /// Whether a parent process supervises this one.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct SupervisionFlags {
@@ -112,7 +121,7 @@ pub enum TokenAction {
         #[arg(long = "for", value_enum, value_name = "PART", default_value_t = MachineKind::Node)]
         kind: MachineKind,
 
-        /// How long the token is valid, as in 90m; 0s: for ever [default: 24h for a node, 2h for a master]
+        /// How long the token is valid, as in 90m; 0s: for ever [default: 24h for a node, 2h for a master or witness]
         #[arg(long, value_name = "DURATION")]
         ttl: Option<SignedDuration>,
 
@@ -155,6 +164,9 @@ pub struct ResetFlags {
     /// it is started again
     #[arg(long)]
     pub keep_data: bool,
+    /// Only remove the witness of this machine; a node beside it may keep running
+    #[arg(long, conflicts_with = "keep_data")]
+    pub witness: bool,
 }
 
 /// The flags of `forestay recover`.
@@ -179,7 +191,7 @@ pub struct MembersFlags {
     #[arg(long, value_name = "ADDRESS")]
     pub at: Option<String>,
 
-    /// Remove the master with this name from the cluster permanently
+    /// Remove the master or witness with this name from the cluster permanently
     #[arg(long, value_name = "NAME")]
     pub remove: Option<String>,
 }

@@ -108,7 +108,7 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
         "backups" => vec![names("data-dir backup-dir s3-endpoint s3-region s3-credentials-file s3-ca-file")],
         "restore" => vec![machine, client, names("store-peer-port backup-dir"), flags_of(S3Flags::augment_args)],
         "revocations" | "signing-keys" => vec![client],
-        "recover" => vec![machine, names("store-peer-port")],
+        "recover" | "witness" => vec![machine, names("store-peer-port")],
         "reconnect" => vec![names("data-dir api-port")],
         "members" => vec![names("data-dir bind-address advertise-address store-peer-port")],
         "reset" => vec![names("data-dir node-name runtime docker-socket proxy-mode")],

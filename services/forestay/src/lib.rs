@@ -51,3 +51,4 @@ pub mod up;
 pub mod upgrade;
 mod upgrade_flags;
 mod webhook_file;
+pub mod witness;

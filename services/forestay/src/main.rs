@@ -8,7 +8,9 @@ use forestay::{
         self,
         flags::{BackupFlags, ListFlags, RestoreFlags},
     },
-    command_flags::{MasterFlags, MembersFlags, NodeFlags, RecoverFlags, ResetFlags, TokenFlags, UpFlags},
+    command_flags::{
+        MasterFlags, MembersFlags, NodeFlags, RecoverFlags, ResetFlags, TokenFlags, UpFlags, WitnessFlags,
+    },
     config_file::{self, CommandLine, ConfigFileFlag, ConfigFlags},
     help, join,
     keys::{self, KeysFlags},
@@ -22,6 +24,7 @@ use forestay::{
     signing_keys::{self, SigningKeysFlags},
     up,
     upgrade::launcher::{self, Purpose},
+    witness,
 };
 use futures::FutureExt as _;
 use mimalloc::MiMalloc;
@@ -56,6 +59,8 @@ enum Command {
     Master(Box<MasterFlags>),
     /// Run a node: kubelet, service proxy, and a local API proxy with failover between the masters
     Node(Box<NodeFlags>),
+    /// Run a witness: a third vote beside two masters, without their data
+    Witness(Box<WitnessFlags>),
     /// Create, list and delete the tokens with which machines join this cluster
     Token(Box<TokenFlags>),
     /// Show the values with which a command starts on this machine, and where each comes from
@@ -77,7 +82,7 @@ enum Command {
     Recover(Box<RecoverFlags>),
     /// Restore a cluster from a backup, with this machine as its first master; or the data of claims
     Restore(Box<RestoreFlags>),
-    /// List the masters, or remove one from the cluster
+    /// List the masters and the witness, or remove one from the cluster
     Members(Box<MembersFlags>),
     /// Tell the master or node of this machine, running or stopped, the new addresses of the masters
     Reconnect(Box<ReconnectFlags>),
@@ -139,6 +144,7 @@ fn purpose(command: &Command) -> Option<Purpose> {
         Command::Up(flags) => (flags.masters == 1 && flags.nodes.is_none()).then_some(Purpose::Master),
         Command::Master(_) => Some(Purpose::Master),
         Command::Node(_) => Some(Purpose::Node),
+        Command::Witness(_) => None,
         _ => Some(Purpose::Tool),
     }
 }
@@ -147,6 +153,7 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
     let is_misplaced = match &command {
         Command::Up(flags) => flags.settings.remote.behind_nat,
         Command::Master(flags) => flags.settings.remote.behind_nat,
+        Command::Witness(flags) => flags.settings.remote.behind_nat,
         Command::Kubelet(settings) => settings.remote.behind_nat,
         _ => false,
     };
@@ -158,6 +165,7 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
         Command::Up(flags) => return local_cluster::up(*flags, shutdown).await,
         Command::Master(flags) => return master::master(*flags, shutdown).await,
         Command::Node(flags) => return node::node(*flags, shutdown).await,
+        Command::Witness(flags) => return witness::witness(*flags, shutdown).await,
         Command::Token(flags) => {
             print!("{}", join::run(*flags).await?);
             return Ok(());

@@ -23,7 +23,7 @@ use crate::{
     role::{ProcessContext, Role, store_failed},
     settings::Settings,
     shared_settings::{Machine, Saved},
-    up,
+    up, witness,
 };
 
 /// A master may wait long for the others to form a quorum.
@@ -47,6 +47,7 @@ pub fn ports(settings: &Settings) -> Vec<(Port, u16)> {
 pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
         let MasterFlags { mut settings, init, joining, peer_store, supervision } = flags;
+        witness::Files::of(&settings).check_not_joined()?;
         tokio::select! {
             () = maintenance::until_unlocked(&settings.data_dir) => {}
             () = shutdown.triggered() => return Ok(()),
@@ -143,6 +144,7 @@ async fn run(context: &ProcessContext, store: &Member, control: &ControlSocket, 
             () = control.serve_until_restart(context) => return Ok(Ending::StartAgain),
             ended = serving => return ended.map(|()| Ending::Exit),
             failure = store.stopped() => return Err(store_failed(failure)),
+            never = witness::on_master::maintain(context, store) => match never {},
             never = membership::follow_peers(store, &known_stores) => match never {},
             never = store.follow_moves(|| reconnect::peer_urls(settings, store)) => match never {},
             () = store.until_removed() => {

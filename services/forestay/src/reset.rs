@@ -20,6 +20,7 @@ use crate::{
     role::kubelet_options,
     settings::{ProxyChoice, RuntimeChoice, Settings},
     up,
+    witness::Files,
 };
 
 /// File in a data directory whose processes have never had containers or service rules on this machine. Those that are
@@ -67,12 +68,18 @@ fn is_isolated(data_dir: &Path) -> bool {
 /// # Errors
 /// Where Forestay still runs here, this may be the last copy of the data of several masters, or pods may still run
 /// because Docker does not answer. Where a step fails; earlier steps are done then.
-pub async fn reset(ResetFlags { settings, force, keep_data }: &ResetFlags) -> Result<()> {
+pub async fn reset(ResetFlags { settings, force, keep_data, witness }: &ResetFlags) -> Result<()> {
     let folder = &settings.data_dir;
     if !folder.exists() {
         info!(folder = %folder.display(), "nothing to remove");
         return Ok(());
     }
+    let of_witness = Files::of(settings);
+    if *witness || (of_witness.exist() && fs::read_dir(folder)?.count() == 1) {
+        anyhow::ensure!(of_witness.exist(), "{} holds no witness", folder.display());
+        return if *keep_data { Ok(()) } else { of_witness.remove(settings) };
+    }
+    let witness_lock = (of_witness.exist() && !keep_data).then(|| of_witness.lock(settings)).transpose()?;
     let _locks = (maintenance::lock(folder).await?, up::lock_data_dir(settings)?);
     // Routes and rules are found by the address ranges of the cluster.
     let mut settings = settings.clone();
@@ -83,7 +90,7 @@ pub async fn reset(ResetFlags { settings, force, keep_data }: &ResetFlags) -> Re
     let data_dir = settings.directories().node_beside_master().root;
     if data_dir.exists() {
         let settings = Settings { data_dir, ..settings.clone() };
-        let beside = ResetFlags { settings, force: *force, keep_data: *keep_data };
+        let beside = ResetFlags { settings, force: *force, keep_data: *keep_data, witness: false };
         Box::pin(reset(&beside)).await.context("remove the node of this machine")?;
     }
     let is_isolated = is_isolated(folder);
@@ -110,6 +117,10 @@ pub async fn reset(ResetFlags { settings, force, keep_data }: &ResetFlags) -> Re
     if *keep_data {
         info!(folder = %folder.display(), "removed what ran; the data remains");
         return Ok(());
+    }
+    if let Some(lock) = witness_lock {
+        drop(lock);
+        of_witness.remove(settings)?;
     }
     remove_data(folder)
 }

@@ -15,6 +15,7 @@ use crate::{
     host, join, membership,
     recovery::replaced,
     role::ProcessContext,
+    witness,
 };
 
 /// Shorter than the time for which `stay` waits for the status.
@@ -30,12 +31,12 @@ pub async fn master_status(context: &ProcessContext) -> Result<StatusResponse, S
         let revision = store.status().await.ok()?.header?.revision;
         Some(replaced::old_masters(&context.settings, store, revision, peering).await)
     };
-    let (store, old_masters) = tokio::join!(store, old_masters);
+    let (store, old_masters, witness) = tokio::join!(store, old_masters, Box::pin(witness::on_master::status(context)));
     Ok(StatusResponse {
         name: context.settings.node_name(),
         version: build(),
         kernel: host::kernel_release(),
-        store: store.transpose()?,
+        store: store.transpose()?.map(|store| Store { witness, ..store }),
         certificates: certificate_status(&context.certificates()),
         old_masters: old_masters.unwrap_or_default(),
         ..StatusResponse::default()
@@ -72,6 +73,7 @@ async fn store_status(store: &raft_store::Member, peering: Option<Peering>) -> R
         recent_sync_seconds_p90: store.recent_sync_p90().as_secs_f64(),
         cluster_id: store.cluster_id(),
         members: join_all(members).await,
+        witness: None,
     })
 }
 

@@ -103,6 +103,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         settings.check(&ports)?;
         settings.report_address();
 
+        crate::witness::Files::of(&settings).check_not_joined()?;
         settings.keys.create_keyring(&settings.directories().pki())?;
         make_certificates(&settings)?;
         node_name::remember(&settings)?;
@@ -111,13 +112,13 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         let _following = own_address.follow(context.current.subscribe(), None);
         context.saved_settings = Some(saved.into());
         let store = context.open_store().await?;
-        let members = store.members()?;
-        if members.len() > 1 {
+        let masters = store.members()?.into_iter().map(|member| member.name);
+        let names: Vec<String> = masters.chain(store.witness().map(|witness| witness.name)).collect();
+        if names.len() > 1 {
             store.shutdown().await.context("close the store")?;
-            let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
             bail!(
                 "the store of this master has {} members ({}): start it with `up --masters` or `forestay master` as before, or remove the other members with `forestay members --remove`; if they are lost, run `forestay recover`",
-                members.len(),
+                names.len(),
                 names.join(", ")
             );
         }

@@ -7,7 +7,7 @@ use objects::yaml::{self, Document, Error};
 use serde_json::Value;
 
 use crate::{
-    command_flags::{MasterFlags, NodeFlags, UpFlags},
+    command_flags::{MasterFlags, NodeFlags, UpFlags, WitnessFlags},
     flag_values,
     settings::Settings,
 };
@@ -25,7 +25,7 @@ pub(super) struct Entry {
 /// The keys that a file can have.
 pub(super) struct Keys {
     /// The commands that run a machine. Each can have a section.
-    services: [Command; 3],
+    services: [Command; 4],
     /// All that other commands take from a file: their own flags say what to do this once, as `--force` does.
     common: Command,
 }
@@ -43,6 +43,7 @@ impl Keys {
             UpFlags::augment_args(command("up")),
             MasterFlags::augment_args(command("master")),
             NodeFlags::augment_args(command("node")),
+            WitnessFlags::augment_args(command("witness")),
         ];
         services.iter_mut().for_each(Command::build);
         Self { services, common: Settings::augment_args(command("")) }

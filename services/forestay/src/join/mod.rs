@@ -10,6 +10,7 @@ mod token_hmac;
 
 pub use renewal::keep_certificates;
 pub(crate) use renewal::renew;
+pub(crate) use request::as_witness;
 pub use request::{as_master, as_node, master_url, retry_until_accepted, status_text};
 pub use service::ClusterService;
 pub(crate) use service::require_administrator;

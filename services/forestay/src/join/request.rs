@@ -76,6 +76,26 @@ pub async fn as_master(settings: &mut Settings, address: &str, token: &Token) ->
     Ok(answer.stores)
 }
 
+/// Has the cluster add a witness.
+pub(crate) async fn as_witness(
+    request: api::JoinWitnessRequest,
+    address: &str,
+    token: &Token,
+) -> Result<api::JoinWitnessResponse> {
+    let ask = |mut client: ClusterClient<Channel>| {
+        let request = api::JoinWitnessRequest { token: Some(token_message(token)), ..request.clone() };
+        async move {
+            client.join_witness(request).await.map_err(|status| match (status.code(), status.message()) {
+                (Code::Unimplemented, "") => {
+                    Status::unimplemented("its build cannot use a witness: upgrade the masters")
+                }
+                _ => status,
+            })
+        }
+    };
+    call_master(address, token, ask).await
+}
+
 /// Whether the machine has a valid certificate of the token's cluster.
 fn has_joined(certificates: &Certificates, holder: &Holder, token: &Token) -> Result<bool> {
     if certificates.cluster_ca().is_err() {

@@ -42,7 +42,7 @@ use crate::{
     node,
     revocations::grpc_status,
     role::ProcessContext,
-    signing_keys, status,
+    signing_keys, status, witness,
 };
 
 const JOIN_AGAIN: &str =
@@ -79,10 +79,10 @@ impl ClusterService {
         };
         let (record, secret) = kept.ok_or_else(|| rejected(TokenError::Unknown(kind)))?;
         record.validate(&token.secret, kind, Timestamp::now()).map_err(rejected)?;
-        if kind == MachineKind::Master {
+        if kind != MachineKind::Node {
             let key = self.context.certificates().cluster_key().map_err(internal)?;
             if !HmacKey::of(&key).has_signed(&secret) {
-                return Err(rejected(TokenError::Unsealed(token.id.clone())));
+                return Err(rejected(TokenError::Unsealed(token.id.clone(), kind)));
             }
         }
         Ok(())
@@ -333,6 +333,21 @@ impl Cluster for ClusterService {
         let authorities = self.context.certificates().export_bundle().map_err(internal)?;
         info!("sent the CA keys to a new master");
         Ok(Response::new(JoinMasterResponse { terms: Some(self.cluster_terms(&client).await?), authorities, stores }))
+    }
+
+    async fn join_witness(
+        &self,
+        request: Request<api::JoinWitnessRequest>,
+    ) -> Result<Response<api::JoinWitnessResponse>, Status> {
+        let source = request.extensions().get::<ConnectInfo>().map(|info| info.address);
+        let source =
+            source.ok_or_else(|| Status::unimplemented("JoinWitness is served only on the API server's TLS port"))?;
+        let api::JoinWitnessRequest { token, name, address, signing_request } = request.into_inner();
+        self.check_token(&self.admin_client()?, &token.unwrap_or_default(), MachineKind::Witness).await?;
+        let address = address
+            .parse()
+            .map_err(|_| Status::invalid_argument(format!("{address:?} is no IP address with a port")))?;
+        witness::on_master::admit(&self.context, &name, (address, source), &signing_request).await.map(Response::new)
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {

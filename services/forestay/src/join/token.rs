@@ -30,11 +30,17 @@ pub enum MachineKind {
     Node,
     /// Runs the store and the control plane; receives the cluster's CA keys
     Master,
+    /// Votes beside two masters; receives neither data nor keys
+    Witness,
 }
 
 impl fmt::Display for MachineKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if *self == Self::Node { "node" } else { "master" })
+        f.write_str(match self {
+            Self::Node => "node",
+            Self::Master => "master",
+            Self::Witness => "witness",
+        })
     }
 }
 
@@ -111,13 +117,13 @@ pub enum TokenError {
     #[error("the token {id} is for a {expected}, and this machine joins as a {kind}: `forestay token create{}` on a master creates one for that", flag(.kind))]
     WrongKind { id: String, expected: MachineKind, kind: MachineKind },
     #[error(
-        "the token {0} was changed, or not created by a master of version 0.3 or later with the present authority: `forestay token create --for master` on such a master creates one"
+        "the token {0} was changed, or not created by a master of version 0.3 or later with the present authority: `forestay token create --for {1}` on such a master creates one"
     )]
-    Unsealed(String),
+    Unsealed(String, MachineKind),
 }
 
-fn flag(kind: &MachineKind) -> &'static str {
-    if *kind == MachineKind::Master { " --for master" } else { "" }
+fn flag(kind: &MachineKind) -> String {
+    if *kind == MachineKind::Node { String::new() } else { format!(" --for {kind}") }
 }
 
 impl TokenRecord {

@@ -22,7 +22,7 @@ use crate::{
 
 /// Default lifetime of a node's token; the same as kubeadm's.
 const NODE_HOURS: i64 = 24;
-/// Default lifetime of a master's token. It gives access to the CA keys, so it is shorter.
+/// Default lifetime of the other tokens. They give the CA keys or a vote, so it is shorter.
 const MASTER_HOURS: i64 = 2;
 
 /// Runs `forestay token`. Returns what to print.
@@ -67,7 +67,7 @@ pub async fn create(
     description: String,
 ) -> Result<Token> {
     let (client, now) = (admin_client(context)?, Timestamp::now());
-    let hours = if kind == MachineKind::Master { MASTER_HOURS } else { NODE_HOURS };
+    let hours = if kind == MachineKind::Node { NODE_HOURS } else { MASTER_HOURS };
     let ttl = ttl.unwrap_or(SignedDuration::from_hours(hours));
     ensure!(!ttl.is_negative(), "--ttl {ttl:#} is in the past: give the token's lifetime, as in 24h, or 0s for ever");
     let expires = if ttl.is_zero() { None } else { Some(now.checked_add(ttl).context("--ttl is too long")?) };
@@ -77,7 +77,7 @@ pub async fn create(
     };
     let token = Token::create(fingerprint(&authority)?);
     let record = TokenRecord::of(&token, kind, expires, description);
-    let key = (kind == MachineKind::Master).then(|| context.certificates().cluster_key()).transpose()?;
+    let key = (kind != MachineKind::Node).then(|| context.certificates().cluster_key()).transpose()?;
     let created = client.create(&record.to_secret()).await.context("store the token")?;
     if let Some(key) = key {
         // The data as it was sent: a webhook may have changed what was stored.

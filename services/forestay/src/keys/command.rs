@@ -121,6 +121,7 @@ async fn pending(context: &ProcessContext, keyring: &Keyring) -> Result<Vec<Pend
     let (masters, client) = (Masters::ask(context).await?, context.client_as(&Holder::Admin)?);
     let mut pending = masters.pending(&Progress(client.get::<ConfigMap>(NAMESPACE, NAME).await?), keyring);
     if keyring.stage.rotation() == Some(Rotation::Authorities) {
+        pending.extend(masters.pending_witness());
         pending.extend(dependents::pending(&client, keyring).await?);
         pending.extend(dependents::old_pods(&client, keyring).await?);
     }

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use nix::fcntl::{Flock, FlockArg};
 use process_runtime::tls::is_signed_by;
 use proto::{
-    forestay::cluster::v1::{Member, StatusRequest, cluster_client::ClusterClient},
+    forestay::cluster::v1::{Member, StatusRequest, WitnessStatus, cluster_client::ClusterClient},
     k8s::core::v1::ConfigMap,
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -92,6 +92,7 @@ impl Goal {
 pub struct Masters {
     own: String,
     members: Vec<Member>,
+    witness: Option<WitnessStatus>,
 }
 
 impl Masters {
@@ -102,7 +103,7 @@ impl Masters {
         let store = status
             .store
             .context("rotation needs `forestay up` or `forestay master`, not roles in separate processes")?;
-        Ok(Self { own: status.name, members: store.members })
+        Ok(Self { own: status.name, members: store.members, witness: store.witness })
     }
 
     /// Those that have not reported `keyring`.
@@ -119,6 +120,13 @@ impl Masters {
             ),
         });
         pending.collect()
+    }
+
+    /// The witness, until a master has brought it the present authorities.
+    pub fn pending_witness(&self) -> Option<Pending> {
+        let name = &self.witness.as_ref().filter(|witness| !witness.has_current_authorities)?.name;
+        let reason = format!("has not followed yet: start it, or remove it with `forestay members --remove {name}`");
+        Some(Pending::required(format!("witness {name}"), reason))
     }
 }
 
@@ -198,6 +206,7 @@ impl Driver<'_> {
         if pending.is_empty() && present.stage.rotation() == Some(Rotation::Authorities) {
             pending = dependents::announce(&self.client, present).await?;
             pending.extend(dependents::pending(&self.client, present).await?);
+            pending.extend(masters.pending_witness());
             pending.extend(self.outdated_kubeconfig(present));
             if next.is_some() {
                 pending.extend(dependents::old_pods(&self.client, present).await?);

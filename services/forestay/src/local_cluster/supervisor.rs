@@ -174,7 +174,7 @@ impl ChildProcess {
 /// Whether the remaining processes keep the cluster running: a majority of masters, and one node.
 fn can_continue(kind: MachineKind, left: usize, all: usize) -> bool {
     match kind {
-        MachineKind::Master => left * 2 > all,
+        MachineKind::Master | MachineKind::Witness => left * 2 > all,
         MachineKind::Node => left > 0,
     }
 }

@@ -28,7 +28,7 @@ use raft_store::{
     membership_requests,
 };
 
-use crate::{command_flags::RecoverFlags, master, membership, settings::Settings};
+use crate::{command_flags::RecoverFlags, master, membership, settings::Settings, witness};
 
 /// Directory of the unfinished work, in the data directory.
 const STAGING: &str = "recovering";
@@ -54,6 +54,10 @@ pub async fn recover(RecoverFlags { settings, force }: &RecoverFlags) -> Result<
     if !force && let Some(objection) = others.objection() {
         bail!("{objection}");
     }
+    ensure!(
+        *force || !witness::on_master::follows_a_leader(settings, own.cluster_id).await,
+        "a master leads with the vote of the witness, so the cluster has its majority: remove a lost master with `forestay members --remove`; --force recovers anyway"
+    );
 
     let was_running = control::request_restart(data_dir)?;
     if was_running {

@@ -42,6 +42,11 @@ pub async fn of_cluster(context: &ProcessContext, client: &Client, machines: &[S
 async fn cluster_problems(context: &ProcessContext, client: &Client, machines: &[String]) -> Result<Vec<String>> {
     let store = status::master_status(context).await?.store.unwrap_or_default();
     let mut problems: Vec<String> = store.errors.iter().map(|error| format!("the store reports: {error}")).collect();
+    if let Some(witness) =
+        store.witness.as_ref().filter(|witness| !witness.silence.is_empty() || !witness.disk_error.is_empty())
+    {
+        problems.push(format!("witness {} cannot vote: {}{}", witness.name, witness.silence, witness.disk_error));
+    }
     for member in &store.members {
         if !member.silence.is_empty() {
             problems.push(format!("{MASTER}{} is not reachable: {}", member.name, member.silence));

@@ -1,0 +1,104 @@
+//! The folder of a witness. It is inside the data directory and has its own lock, so that a node can run beside it.
+
+use std::{
+    fs::{self, File},
+    path::PathBuf,
+    sync::Arc,
+};
+
+use anyhow::{Context, Result, ensure};
+use nix::fcntl::Flock;
+use process_runtime::tls::{self, ClientAuth, Identity, Request, write_private};
+use proto::forestay::cluster::v1::WitnessCredentials;
+use raft_store::witness::WitnessFile;
+use rustls::ServerConfig;
+use tracing::warn;
+
+use crate::{settings::Settings, up};
+
+/// With its key, so that both change at once.
+const CERTIFICATE: &str = "witness.crt";
+const AUTHORITIES: &str = "store-ca.crt";
+
+#[derive(Clone)]
+pub struct Files(PathBuf);
+
+impl Files {
+    pub fn of(settings: &Settings) -> Self {
+        Self(settings.data_dir.join("witness"))
+    }
+
+    pub fn exist(&self) -> bool {
+        self.0.exists()
+    }
+
+    pub fn has_joined(&self) -> bool {
+        self.vote().0.exists()
+    }
+
+    /// For a master that is about to start in the same data directory.
+    pub fn check_not_joined(&self) -> Result<()> {
+        ensure!(
+            !self.has_joined(),
+            "{} holds a witness: start it with `forestay witness`, or remove it with `forestay members --remove` on a master and `forestay reset --witness` here",
+            self.0.display()
+        );
+        Ok(())
+    }
+
+    /// Creates the folder if it is missing.
+    pub fn lock(&self, settings: &Settings) -> Result<Flock<File>> {
+        up::lock_data_dir(&Settings { data_dir: self.0.clone(), ..settings.clone() })
+    }
+
+    /// # Errors
+    /// Where the witness runs.
+    pub fn remove(&self, settings: &Settings) -> Result<()> {
+        let _lock = self.lock(settings)?;
+        if self.has_joined() {
+            // First, so that an interrupted removal leaves no vote without a certificate.
+            fs::remove_file(self.vote().0).with_context(|| format!("remove the vote in {}", self.0.display()))?;
+            warn!("a witness cannot leave by itself: if `forestay members` on a master lists it, use --remove there");
+        }
+        kubelet::file_tree::remove(&self.0).with_context(|| format!("remove {}", self.0.display()))
+    }
+
+    pub(super) fn vote(&self) -> WitnessFile {
+        WitnessFile(self.0.join("vote"))
+    }
+
+    /// A server with it follows what [`Files::save`] writes.
+    pub(super) fn identity(&self) -> Result<Identity> {
+        let path = self.0.join(CERTIFICATE);
+        Ok(Identity::read(&path, &path)?.with_trust_file(&self.0.join(AUTHORITIES)))
+    }
+
+    pub(super) fn authorities(&self) -> Result<String> {
+        let path = self.0.join(AUTHORITIES);
+        fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))
+    }
+
+    /// # Errors
+    /// Where the certificate is not for `key`; nothing is written then.
+    pub(super) fn save(
+        &self,
+        WitnessCredentials { certificate, authorities }: &WitnessCredentials,
+        key: &Request,
+    ) -> Result<()> {
+        server_config(&Identity::new(certificate.clone(), key.key_pem.clone()), authorities)?;
+        write_private(&self.0.join(AUTHORITIES), authorities)?;
+        write_private(&self.0.join(CERTIFICATE), &format!("{}\n{}", certificate.trim_end(), key.key_pem))?;
+        // With the folders above, which may be new.
+        for folder in self.0.ancestors().take(2) {
+            File::open(folder)
+                .and_then(|open| open.sync_all())
+                .with_context(|| format!("sync {}", folder.display()))?;
+        }
+        Ok(())
+    }
+}
+
+/// Only masters have client certificates of the store's authority.
+pub(super) fn server_config(identity: &Identity, authorities: &str) -> Result<Arc<ServerConfig>> {
+    tls::server_config(identity, authorities, ClientAuth::Required, &["h2"]).context("use the witness's certificate")
+}

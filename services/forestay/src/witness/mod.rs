@@ -1,0 +1,143 @@
+//! `forestay witness`: the third vote beside two masters (docs/design/0032).
+//!
+//! After it has joined, it only answers. Its certificate is a server's, so no store and no API accepts it from a client, and the
+//! masters bring it new ones.
+
+mod files;
+mod maintenance;
+pub(crate) mod on_master;
+
+use std::{convert::Infallible, net::SocketAddr, time::Duration};
+
+use anyhow::{Context, Result, ensure};
+use process_runtime::{grpc, sd_notify, shutdown::Shutdown, tls::Request};
+use proto::forestay::{
+    cluster::v1::{JoinWitnessRequest, witness_maintenance_server::WitnessMaintenanceServer},
+    raft::v1::witness_server::WitnessServer,
+};
+use raft_store::{consensus::Timing, witness::Witness};
+use tokio::net::TcpListener;
+use tonic::service::RoutesBuilder;
+use tracing::{info, warn};
+
+pub(crate) use self::files::Files;
+use self::maintenance::Maintenance;
+use crate::{
+    command_flags::{JoinFlags, WitnessFlags},
+    join, master,
+    settings::Settings,
+};
+
+const REPLACE: &str = "remove this witness with `forestay members --remove` on a master, run `forestay reset --witness` here, and join again";
+/// Without a leader for so long, it warns.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// Certificates with their chains are the largest requests.
+const REQUEST_BYTES_MAX: usize = 256 << 10;
+
+/// Runs a witness until `shutdown`.
+///
+/// # Errors
+/// Where it cannot join, or its files are damaged.
+pub async fn witness(WitnessFlags { settings, joining }: WitnessFlags, shutdown: Shutdown) -> Result<()> {
+    let (files, folder) = (Files::of(&settings), settings.data_dir.display());
+    ensure!(
+        !master::has_store(&settings),
+        "{folder} holds a master: run the witness on a third machine, or `forestay reset` here first"
+    );
+    ensure!(
+        files.has_joined() || joining.target()?.is_some(),
+        "{folder} holds no witness: `forestay token create --for witness --print-join-command` on a master says how to join"
+    );
+    let _lock = files.lock(&settings)?;
+    let address = settings.listen(settings.ports.store_peer_port);
+    let listener =
+        TcpListener::bind(address).await.with_context(|| format!("listen on {address} (--store-peer-port)"))?;
+    tokio::select! {
+        joined = join_once(&settings, &joining, &files) => joined?,
+        () = shutdown.triggered() => return Ok(()),
+    }
+    let voter = files.vote().open(&Timing::default());
+    let voter = voter.with_context(|| format!("read {} (if it is lost, {REPLACE})", files.vote().0.display()))?;
+    let (identity, advertised) = (files.identity()?, settings.advertise_address());
+    if identity.validity()?.has_expired() {
+        warn!("the certificate has expired: unless this machine's clock is wrong, {REPLACE}");
+    } else if !identity.is_valid_for(&advertised.to_string()) {
+        warn!("the masters know this witness by another address than {advertised}: if it has moved, {REPLACE}");
+    }
+    let tls = files::server_config(&identity, &files.authorities()?)?;
+    let maintenance = WitnessMaintenanceServer::new(Maintenance::new(files, voter.clone())?);
+    let mut routes = RoutesBuilder::default();
+    routes
+        .add_service(WitnessServer::new(voter.clone()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(maintenance.max_decoding_message_size(REQUEST_BYTES_MAX));
+    info!(%address, "witness serving");
+    sd_notify::ready();
+    // All that it has answered is on disk, so it need not wait for connections to close.
+    tokio::select! {
+        ended = grpc::serve(listener, tls, routes, shutdown.clone()) => ended.context("serve the masters"),
+        never = warn_without_leader(&voter) => match never {},
+        () = shutdown.triggered() => Ok(()),
+    }
+}
+
+async fn join_once(settings: &Settings, joining: &JoinFlags, files: &Files) -> Result<()> {
+    if files.has_joined() {
+        if joining.join.is_some() {
+            info!("--join and --token are ignored: this witness has joined before");
+        }
+        return Ok(());
+    }
+    let (master, token) = joining.target()?.context("--join is missing")?;
+    settings.report_address();
+    let key = Request::create()?;
+    let request = JoinWitnessRequest {
+        token: None,
+        name: settings.node_name(),
+        address: SocketAddr::new(settings.advertise_address(), settings.ports.store_peer_port).to_string(),
+        signing_request: key.request_pem.clone(),
+    };
+    let joined = join::as_witness(request, master, token).await?;
+    files.save(&joined.credentials.unwrap_or_default(), &key)?;
+    // Last: with this file it has joined.
+    let vote = files.vote();
+    vote.create(joined.cluster_id, joined.member_id).with_context(|| format!("write {}", vote.0.display()))?;
+    info!(witness = settings.node_name(), "joined the cluster");
+    Ok(())
+}
+
+async fn warn_without_leader(voter: &Witness) -> Infallible {
+    let mut had_leader = true;
+    loop {
+        tokio::time::sleep(SILENCE_MAX).await;
+        let has_leader = voter.has_heard_leader(SILENCE_MAX);
+        match (had_leader, has_leader) {
+            (true, false) => warn!(
+                "no leader contacts this witness: the masters are down, cannot reach it, or go on without it; see `stay doctor`"
+            ),
+            (false, true) => info!("a leader contacts this witness again"),
+            _ => {}
+        }
+        had_leader = has_leader;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::settings::tests::settings;
+
+    #[tokio::test]
+    async fn a_witness_starts_neither_without_a_token_nor_beside_a_master() {
+        let folder = tempfile::tempdir().unwrap();
+        let settings = settings(&[&format!("--data-dir={}", folder.path().display())]);
+        let flags = WitnessFlags { settings: settings.clone(), joining: JoinFlags { join: None, token: None } };
+        let refusal = async || witness(flags.clone(), Shutdown::new()).await.unwrap_err().to_string();
+        assert!(refusal().await.contains("token create --for witness"));
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+        fs::create_dir(settings.directories().store()).unwrap();
+        fs::write(settings.directories().store().join("IDENTITY"), "").unwrap();
+        assert!(refusal().await.contains("holds a master"));
+    }
+}

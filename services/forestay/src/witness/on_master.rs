@@ -1,0 +1,222 @@
+//! What a master does for the witness: admits it, renews its certificate, and reports on it.
+
+use std::{convert::Infallible, fs, net::SocketAddr, time::Duration};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use jiff::Timestamp;
+use process_runtime::tls::{self, ClientTls, PeerCertificate, Subject, Validity, is_signed_by, write_private};
+use proto::forestay::cluster::v1::{
+    Certificate, DescribeWitnessRequest, DescribeWitnessResponse, JoinWitnessResponse, WitnessCredentials,
+    WitnessStatus, witness_maintenance_client::WitnessMaintenanceClient,
+};
+use raft_store::{Member, witness::WitnessMember};
+use tokio::time::{Instant, timeout};
+use tonic::{Response, Status, transport::Channel};
+use tracing::{debug, info, warn};
+
+use crate::{
+    certificates::{Certificates, Holder},
+    join,
+    keyring::Authorities,
+    role::ProcessContext,
+    settings::Settings,
+};
+
+/// File of a master: the URL of the witness, for `forestay recover`.
+const KNOWN_WITNESS: &str = "known-witness";
+/// Shorter than the time for which `stay` waits for the status.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Between two looks at the membership, and after a failure.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Between two looks at its certificate.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+type Client = WitnessMaintenanceClient<Channel>;
+
+/// Adds a witness whose token is valid, and which has connected from `source`.
+pub async fn admit(
+    context: &ProcessContext,
+    name: &str,
+    (address, source): (SocketAddr, SocketAddr),
+    signing_request: &str,
+) -> Result<JoinWitnessResponse, Status> {
+    let store = context.store.as_ref().filter(|store| store.options().peering.is_some());
+    let store =
+        store.ok_or_else(|| Status::unimplemented("a witness needs two machines that run `forestay master`"))?;
+    let problems = objects::validate::dns_subdomain(name);
+    if !problems.is_empty() {
+        return Err(Status::invalid_argument(format!("invalid --node-name {name:?}: {}", problems.join("; "))));
+    }
+    let urls: Vec<String> = store.members()?.into_iter().flat_map(|member| member.peer_ur_ls).collect();
+    let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+    check_address(address, source, &tls::endpoints(&urls).unwrap_or_default())?;
+    let keyring = context.certificates().keyring().map_err(|error| Status::internal(format!("{error:#}")))?;
+    let url = format!("https://{address}");
+    let issued = issue(&keyring.store, &url, signing_request, context.settings.certificate_lifetime());
+    let credentials = issued.map_err(|error| Status::invalid_argument(format!("{error:#}")))?;
+    let member_id = store.add_witness(name, &url).await?;
+    info!(witness = name, url, "added a witness");
+    Ok(JoinWitnessResponse { cluster_id: store.cluster_id(), member_id, credentials: Some(credentials) })
+}
+
+/// With a certificate for a master's address, the witness could answer in its place and receive the data.
+fn check_address(address: SocketAddr, source: SocketAddr, masters: &[(String, u16)]) -> Result<(), Status> {
+    let (ip, host) = (address.ip(), address.ip().to_string());
+    let is_unfit = match ip.is_loopback() {
+        // A trial on one machine.
+        true => !source.ip().to_canonical().is_loopback() || masters.contains(&(host, address.port())),
+        false => ip.is_unspecified() || ip.is_multicast() || masters.iter().any(|(master, _)| *master == host),
+    };
+    if is_unfit || address.port() == 0 {
+        return Err(Status::invalid_argument(format!(
+            "a witness cannot be at {address}: --advertise-address and --store-peer-port must be where the masters reach a third machine"
+        )));
+    }
+    Ok(())
+}
+
+fn issue(
+    authorities: &Authorities,
+    url: &str,
+    signing_request: &str,
+    lifetime: Duration,
+) -> Result<WitnessCredentials> {
+    let hosts = tls::endpoints(&[url.to_owned()])?.into_iter().map(|(host, _)| host);
+    let certificate =
+        authorities.signer.open()?.certify(signing_request, &Subject::server("witness", hosts), lifetime)?;
+    Ok(WitnessCredentials {
+        certificate: certificate + &authorities.signer.intermediates(),
+        authorities: authorities.trusted_pem(),
+    })
+}
+
+fn is_current(credentials: &WitnessCredentials, authorities: &Authorities) -> bool {
+    credentials.authorities == authorities.trusted_pem()
+        && is_signed_by(&credentials.certificate, &authorities.signer.certificate)
+}
+
+fn validity(credentials: &WitnessCredentials) -> Option<Validity> {
+    PeerCertificate::from_pem(&credentials.certificate).ok()?.validity()
+}
+
+/// Keeps the witness's certificate and authorities current. Every master does, also without a quorum.
+pub async fn maintain(context: &ProcessContext, store: &Member) -> Infallible {
+    let (mut changes, path) = (context.keyring_changes.subscribe(), context.settings.data_dir.join(KNOWN_WITNESS));
+    let (mut saved, mut due) = (fs::read_to_string(&path).unwrap_or_default(), Instant::now());
+    loop {
+        if timeout(RETRY_DELAY, changes.changed()).await.is_ok() {
+            due = Instant::now();
+        }
+        let Some(witness) = store.witness() else { continue };
+        if saved != witness.url {
+            (saved, due) = (witness.url.clone(), Instant::now());
+            if let Err(error) = write_private(&path, &saved) {
+                warn!(%error, "cannot save the address of the witness");
+            }
+        }
+        if due <= Instant::now() {
+            match Box::pin(renew_if_due(context, store, &witness)).await {
+                Ok(()) => due = Instant::now() + CHECK_INTERVAL.min(context.settings.certificate_lifetime() / 20),
+                // The store logs that it is unreachable, and `stay doctor` that its certificate is overdue.
+                Err(error) => debug!(error = format!("{error:#}"), "cannot maintain the witness; retrying"),
+            }
+        }
+    }
+}
+
+async fn renew_if_due(context: &ProcessContext, store: &Member, witness: &WitnessMember) -> Result<()> {
+    let (mut client, described) = describe(&context.settings, witness, DescribeWitnessRequest::default()).await?;
+    if !described.has_leader && is_ahead(&described, store) {
+        warn!(
+            "this master lacks writes that another one has committed with the witness, and cannot lead: start that master; if it is gone for good, `forestay recover` continues without those writes"
+        );
+    }
+    // Read after the signing request: see `Maintenance::next_key`.
+    let (authorities, present) = (context.certificates().keyring()?.store, described.credentials.unwrap_or_default());
+    if is_current(&present, &authorities) && validity(&present).is_some_and(|time| !time.is_due(Timestamp::now())) {
+        return Ok(());
+    }
+    let lifetime = context.settings.certificate_lifetime();
+    answer(client.renew(issue(&authorities, &witness.url, &described.signing_request, lifetime)?)).await?;
+    info!(witness = witness.name, "renewed the certificate of the witness");
+    Ok(())
+}
+
+fn is_ahead(described: &DescribeWitnessResponse, store: &Member) -> bool {
+    described.state.and_then(|state| state.required).is_some_and(|required| !store.has_log_up_to(&required))
+}
+
+/// `None` if the cluster has no witness.
+pub async fn status(context: &ProcessContext) -> Option<WitnessStatus> {
+    let store = context.store.as_ref()?;
+    let witness = store.witness()?;
+    let described = describe(&context.settings, &witness, DescribeWitnessRequest { check_disk: true }).await;
+    let known =
+        WitnessStatus { name: witness.name, url: witness.url, votes: witness.votes, ..WitnessStatus::default() };
+    let described = match described {
+        Ok((_, described)) => described,
+        Err(error) => return Some(WitnessStatus { silence: format!("{error:#}"), ..known }),
+    };
+    let (is_ahead, credentials) = (is_ahead(&described, store), described.credentials.unwrap_or_default());
+    let keyring = context.certificates().keyring();
+    Some(WitnessStatus {
+        version: described.version,
+        certificate: validity(&credentials).map(|Validity { issued, ends }| Certificate {
+            name: "witness".to_owned(),
+            issued: issued.as_second(),
+            ends: ends.as_second(),
+        }),
+        has_current_authorities: keyring.is_ok_and(|keyring| is_current(&credentials, &keyring.store)),
+        is_ahead,
+        disk_error: described.disk_error,
+        ..known
+    })
+}
+
+/// Whether a master leads this cluster with the witness's vote. It needs no running store.
+pub async fn follows_a_leader(settings: &Settings, cluster_id: u64) -> bool {
+    let Ok(url) = fs::read_to_string(settings.data_dir.join(KNOWN_WITNESS)) else { return false };
+    let Ok(mut client) = connect(settings, &url) else { return false };
+    let described = answer(client.describe(DescribeWitnessRequest::default())).await;
+    described
+        .is_ok_and(|described| described.has_leader && described.state.unwrap_or_default().cluster_id == cluster_id)
+}
+
+async fn describe(
+    settings: &Settings,
+    witness: &WitnessMember,
+    request: DescribeWitnessRequest,
+) -> Result<(Client, DescribeWitnessResponse)> {
+    let mut client = connect(settings, &witness.url)?;
+    let described = answer(client.describe(request)).await?;
+    ensure!(described.state.unwrap_or_default().member_id == witness.id, "another witness runs at its address");
+    Ok((client, described))
+}
+
+fn connect(settings: &Settings, url: &str) -> Result<Client> {
+    let certificates = Certificates::of(&settings.directories());
+    let own = ClientTls { ca_pem: certificates.store_ca()?, identity: Some(certificates.identity(&Holder::Store)?) };
+    Ok(Client::new(tls::channel(&[url.to_owned()], &own)?))
+}
+
+async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T> {
+    let answer = timeout(ANSWER_TIMEOUT, call).await.ok();
+    let answer = answer.with_context(|| format!("no answer within {} s", ANSWER_TIMEOUT.as_secs()))?;
+    answer.map(Response::into_inner).map_err(|status| anyhow!("{}", join::status_text(&status)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_witness_gets_no_certificate_for_the_address_of_a_master() {
+        let masters = [("10.0.0.1".to_owned(), 2380)];
+        let is_fit =
+            |address: &str| check_address(address.parse().unwrap(), ([10, 0, 0, 3], 9).into(), &masters).is_ok();
+        assert!(is_fit("10.0.0.3:2380") && is_fit("192.0.2.7:2380"));
+        for unfit in ["10.0.0.1:2381", "127.0.0.1:2380", "0.0.0.0:2380", "10.0.0.3:0"] {
+            assert!(!is_fit(unfit), "{unfit}");
+        }
+    }
+}

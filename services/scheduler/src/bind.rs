@@ -1,8 +1,8 @@
 //! Writes bindings: many in one call, each of which succeeds or fails by itself.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use api_client::{Client, PodBinding};
+use api_client::{Backoff, Client, Error, PodBinding};
 use proto::k8s::core::v1::Pod;
 use tracing::{Level, debug, enabled, info, warn};
 
@@ -31,7 +31,7 @@ pub struct BindResult {
 
 /// Binds pods; the results are in the order of `bindings`.
 ///
-/// If the call itself fails, some bindings may have been written. Each pod is then read, so that resources assumed on a
+/// If the call or the store fails, some bindings may have been written. Each pod is then read, so that resources assumed on a
 /// node are released only if the pod is not bound to it.
 pub async fn bind(client: &Client, bindings: Vec<Binding>) -> Vec<BindResult> {
     let request = bindings.iter().map(|Binding { pod, node, .. }| PodBinding {
@@ -40,26 +40,26 @@ pub async fn bind(client: &Client, bindings: Vec<Binding>) -> Vec<BindResult> {
         uid: pod.uid.clone(),
         node: node.to_string(),
     });
-    match client.bind(request.collect()).await {
-        Ok(statuses) => {
-            let failures = statuses.into_iter().map(|status| (status.status != "Success").then_some(status.message));
-            let missing = std::iter::repeat(Some("the API server returned no result for this binding".to_owned()));
-            bindings
-                .into_iter()
-                .zip(failures.chain(missing))
-                .map(|(binding, failure)| result(binding, failure))
-                .collect()
-        }
+    let (statuses, missing) = match client.bind(request.collect()).await {
+        Ok(statuses) => (statuses, "the API server returned no result for this binding".to_owned()),
         Err(error) => {
             warn!(%error, bindings = bindings.len(), "cannot bind pods");
-            let mut results = Vec::with_capacity(bindings.len());
-            for binding in bindings {
-                let failure = (!is_bound(client, &binding).await).then(|| error.to_string());
-                results.push(result(binding, failure));
-            }
-            results
+            (Vec::new(), error.to_string())
         }
+    };
+    let (mut statuses, mut results) = (statuses.into_iter(), Vec::with_capacity(bindings.len()));
+    for binding in bindings {
+        let failure = match statuses.next() {
+            Some(status) if status.status == "Success" => None,
+            Some(status) if status.code < 500 => Some(status.message),
+            unknown => {
+                let message = unknown.map_or_else(|| missing.clone(), |status| status.message);
+                (!is_bound(client, &binding).await).then_some(message)
+            }
+        };
+        results.push(result(binding, failure));
     }
+    results
 }
 
 fn result(binding: Binding, failure: Option<String>) -> BindResult {
@@ -72,8 +72,36 @@ fn result(binding: Binding, failure: Option<String>) -> BindResult {
     BindResult { binding, failure }
 }
 
+/// Asks until the API answers. The end of the term ends the task.
 async fn is_bound(client: &Client, Binding { pod, node, .. }: &Binding) -> bool {
-    let found: Result<Pod, _> = client.get(&pod.key.namespace, &pod.key.name).await;
-    let bound_to = found.ok().and_then(|found| found.spec).map(|spec| spec.node_name);
-    bound_to.as_deref() == Some(&**node)
+    let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+    loop {
+        match client.get::<Pod>(&pod.key.namespace, &pod.key.name).await {
+            Ok(found) => return objects::pod::spec(&found).node_name == **node,
+            Err(Error::Unavailable(_) | Error::Timeout(_) | Error::TooManyRequests(_)) => {}
+            Err(_) => return false,
+        }
+        tokio::time::sleep(backoff.wait()).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use client_testing::fake::FakeApi;
+
+    use super::*;
+    use crate::testing::pod;
+
+    #[tokio::test]
+    async fn a_binding_that_is_stored_despite_its_error_keeps_its_resources() {
+        let (client, api) = FakeApi::start().await;
+        let stored = api.put(&pod("stored").spec(|spec| spec.node_name = "n1".to_owned()).build());
+        let lost = api.put(&pod("lost").build());
+        #[allow(clippy::result_large_err, reason = "the hook's signature")]
+        api.refuse(|_, _, _| Err(api_client::error::failure(504, "Timeout", "no answer")));
+        let binding =
+            |pod| Binding { pod: PodRequirements::of(pod), node: "n1".into(), claims: Vec::new(), devices: Vec::new() };
+        let results = bind(&client, vec![binding(&stored), binding(&lost)]).await;
+        assert_eq!((results[0].failure.as_deref(), results[1].failure.as_deref()), (None, Some("no answer")));
+    }
 }

@@ -134,6 +134,11 @@ async fn schedule_while_leading(
             None => Some(Term::endless(shutdown)),
         };
         let Some(term) = term else { break };
+        // Caches that lack the last leader's bindings show room that is taken.
+        tokio::select! {
+            () = reflector.reached(term.handover_revision()) => {}
+            () = term.over().triggered() => continue,
+        }
         let bindings = Tasks::of(shutdown);
         let scheduling = SchedulingLoop {
             configuration: options.configuration.clone(),

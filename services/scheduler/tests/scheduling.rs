@@ -468,6 +468,39 @@ async fn of_two_schedulers_one_leads_and_the_other_takes_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_leader_waits_for_the_bindings_of_the_last_one() {
+    let (client, api) = FakeApi::start().await;
+    api.put(&node("n1", "1"));
+    client.create(&pod("waiting", "1")).await.unwrap();
+    let (refuses, mut refused) = tokio::sync::watch::channel(());
+    #[allow(clippy::result_large_err, reason = "the hook's signature")]
+    api.refuse(move |_, _, _| {
+        refuses.send_replace(());
+        Err(api_client::error::failure(500, "InternalError", "not now"))
+    });
+    let (options, shutdown) = (Options { identity: Some("new".to_owned()), ..Options::default() }, Shutdown::new());
+    let running = tokio::spawn(scheduler::run(options, client.clone(), shutdown.clone()));
+    let cluster = Cluster { api, client, shutdown, running };
+    let api = &cluster.api;
+    let writes = |start: &str| api.writes().iter().filter(|write| write.starts_with(start)).count();
+    // It asks for the lease once its caches are filled.
+    refused.changed().await.unwrap();
+
+    api.hold_watches(true);
+    let (mut bound, mut released) = (pod("bound", "1"), Lease::default());
+    bound.spec.as_mut().unwrap().node_name = "n1".to_owned();
+    (released.meta_mut().namespace, released.meta_mut().name) = ("kube-system".into(), "kube-scheduler".into());
+    api.put(&bound);
+    api.put(&released);
+    api.refuse_nothing();
+    api.until("it has led for a while", |_| writes("update leases") > 1).await;
+    api.hold_watches(false);
+    api.until("it has decided", |_| cluster.scheduled_condition("waiting").is_some()).await;
+    assert_eq!(cluster.node_of("waiting"), "");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_pod_is_bound_after_its_claim_which_waits_for_the_node() {
     let cluster = Cluster::start(&[node("n1", "4")]).await;
     let mut class = StorageClass {

@@ -61,12 +61,13 @@ pub struct Term {
     over: Shutdown,
     done: Shutdown,
     revision: u64,
+    handover_revision: u64,
 }
 
 impl Term {
     /// A term without an election, for a single process.
     pub fn endless(shutdown: &Shutdown) -> Self {
-        Self { over: shutdown.child(), done: Shutdown::new(), revision: 0 }
+        Self { over: shutdown.child(), done: Shutdown::new(), revision: 0, handover_revision: 0 }
     }
 
     /// Triggered when leadership is lost, or by the shutdown: all work of the leader must stop.
@@ -77,6 +78,12 @@ impl Term {
     /// The store revision at its start. All writes of earlier leaders are older.
     pub fn revision(&self) -> u64 {
         self.revision
+    }
+
+    /// Caches that have reached this revision have the writes of earlier leaders. It is older than [`Term::revision`] if the
+    /// lease was released or is new, so that caches which were filled before the election need not wait for a bookmark.
+    pub fn handover_revision(&self) -> u64 {
+        self.handover_revision
     }
 }
 
@@ -96,12 +103,14 @@ pub struct Elector {
     seen: Option<(Lease, Instant)>,
     /// When a renewal was last late, while leases are extended for that.
     late_at: Option<Instant>,
+    /// The revision since which nobody held the lease, if that was so when it was last read.
+    vacant_since: Option<u64>,
 }
 
 impl Elector {
     pub fn new(client: Client, options: Options) -> Self {
         metrics::set_leader(&options.name, false);
-        Self { client: metrics::measured(client), options, seen: None, late_at: None }
+        Self { client: metrics::measured(client), options, seen: None, late_at: None, vacant_since: None }
     }
 
     /// Waits for leadership; `None` if `shutdown` is triggered before.
@@ -127,7 +136,8 @@ impl Elector {
         info!(lease = self.options.name, identity = self.options.identity, "became leader");
         metrics::set_leader(&self.options.name, true);
         let revision = self.seen.as_ref().map_or(0, |(lease, _)| objects::meta::revision(lease.meta()));
-        let term = Term { over: shutdown.child(), done: Shutdown::new(), revision };
+        let handover_revision = self.vacant_since.unwrap_or(revision);
+        let term = Term { over: shutdown.child(), done: Shutdown::new(), revision, handover_revision };
         let (over, done) = (term.over.clone(), term.done.clone());
         tasks.spawn("leader election", async move {
             self.renew_while_leading(acquired, &done).await;
@@ -197,6 +207,7 @@ impl Elector {
         let present = match self.client.get::<Lease>(namespace, name).await {
             Ok(lease) => lease,
             Err(error) if error.is_not_found() => {
+                self.vacant_since = Some(0);
                 let mut lease = Lease::default();
                 (lease.meta_mut().namespace, lease.meta_mut().name) = (namespace.clone(), name.clone());
                 return self.written(self.client.create(&self.with_holder(lease)).await);
@@ -208,6 +219,7 @@ impl Elector {
             self.seen = Some((present.clone(), Instant::now()));
         }
         let holder = holder(&present);
+        self.vacant_since = holder.is_empty().then(|| objects::meta::revision(present.meta()));
         if holder == identity && has_changed {
             // An earlier term was lost, or the answer to a write. A deferred renewal that was stored changes only the version.
             self.late_at = Some(Instant::now());

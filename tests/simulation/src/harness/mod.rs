@@ -3,6 +3,7 @@
 mod cluster;
 mod faults;
 mod host;
+mod late_writes;
 mod network;
 mod recorder;
 mod report;

@@ -15,15 +15,14 @@ use rand::seq::IteratorRandom;
 use tokio::io::DuplexStream;
 use tonic::{Status, body::Body, transport::Endpoint};
 
-use super::host::{Process, break_at, broken};
+use super::{
+    host::{Process, break_at, broken},
+    late_writes::{SENDER, Sender},
+    system::elapsed,
+};
 
 /// Bytes before a gRPC message.
 const PREFIX_BYTES: usize = 5;
-
-tokio::task_local! {
-    /// Who sent the write that is being served.
-    pub static WRITER: String;
-}
 
 /// The latest API server of each host.
 #[derive(Default)]
@@ -75,7 +74,8 @@ impl Connection {
         let serve = self.clone().serve(head, message).boxed();
         let Some(writer) = writer else { return self.process.request(serve).await };
         self.process.host.recorder.attempted(&writer);
-        self.process.write(WRITER.scope(writer, serve).boxed()).await
+        let sender = Sender { name: writer, process: self.process.clone(), sent: elapsed() };
+        self.process.write(SENDER.scope(sender, serve).boxed()).await
     }
 
     async fn serve(self: Arc<Self>, head: Parts, message: Bytes) -> Result<Response<Body>, Status> {

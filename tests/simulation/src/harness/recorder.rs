@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use process_runtime::shutdown::Shutdown;
 use proto::{etcdserverpb::WatchCreateRequest, mvccpb::Event};
 
-use super::{faults::Fault, system::elapsed};
+use super::{faults::Fault, late_writes::Sender, system::elapsed};
 use crate::{
     history::{Change, State, Stored, Transaction, Violation},
     invariants::Checker,
@@ -36,12 +36,16 @@ pub struct Record {
     pub writers: BTreeMap<u64, String>,
     /// The faults that have struck.
     pub fired: BTreeSet<Fault>,
+    /// Invariants that an applied late write may violate.
+    exceptions: BTreeSet<&'static str>,
+    /// Those that it has violated.
+    pub excused: BTreeSet<String>,
     /// Of the times, keys and values of all changes.
     pub digest: DefaultHasher,
     /// Time and key of the last change that was no heartbeat.
     pub last_write: (Duration, String),
-    /// Time and sender of each write request, whether it changed anything or not.
-    pub attempts: Vec<(Duration, String)>,
+    /// Time and sender of the last write request, whether it changed anything or not.
+    pub last_attempt: Option<(Duration, String)>,
 }
 
 pub enum Entry {
@@ -79,12 +83,14 @@ impl Recorder {
         }
     }
 
-    pub fn written_by(&self, revision: u64, writer: String) {
-        self.record.lock().writers.insert(revision, writer);
+    pub fn written_by(&self, revision: u64, sender: &Sender) {
+        let mut record = self.record.lock();
+        record.writers.insert(revision, format!("{}{}", sender.name, if sender.is_late() { " (late)" } else { "" }));
+        record.exceptions.extend(sender.exceptions());
     }
 
     pub fn attempted(&self, writer: &str) {
-        self.record.lock().attempts.push((elapsed(), writer.to_owned()));
+        self.record.lock().last_attempt = Some((elapsed(), writer.to_owned()));
     }
 }
 
@@ -111,6 +117,12 @@ impl Record {
         }
         let checked = self.checker.transaction(&transaction, &self.state);
         self.entries.push(Entry::Transaction(transaction));
-        checked
+        match checked {
+            Err(violation) if self.exceptions.contains(violation.invariant) => {
+                self.excused.insert(violation.invariant.to_owned());
+                Ok(())
+            }
+            checked => checked,
+        }
     }
 }

@@ -70,6 +70,7 @@ pub struct Outcome {
     pub transactions: i64,
     pub seconds: u64,
     pub fired: BTreeSet<Fault>,
+    pub excused: BTreeSet<String>,
     pub violation: Option<String>,
     pub history: String,
 }
@@ -113,6 +114,7 @@ pub async fn run(cluster: &Cluster, seed: u64, settings: &Settings) -> Outcome {
         digest: record.digest.finish(),
         transactions: cluster.store.revision() - revision,
         seconds: (elapsed() - start).as_secs(),
+        excused: record.excused.clone(),
         fired: record.fired.clone(),
         violation: violation.map(|violation| format!("{}: {}", violation.invariant, violation.message)),
         history,
@@ -154,7 +156,7 @@ async fn phases(cluster: &Cluster, seed: u64, settings: &Settings) -> Result<(),
 fn at_rest(record: &Record, acknowledged: &Acknowledged, quiet: Duration) -> Result<(), Violation> {
     record.checker.converged(&record.state, acknowledged)?;
     let (since, (written, key)) = (elapsed() - quiet, &record.last_write);
-    let message = match record.attempts.last() {
+    let message = match &record.last_attempt {
         _ if *written > since => format!("{key} is still being written"),
         Some((sent, writer)) if *sent > since => format!("{writer} still sends writes that change nothing"),
         _ => return Ok(()),

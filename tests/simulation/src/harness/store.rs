@@ -8,7 +8,7 @@ use proto::etcdserverpb::{
 };
 use tonic::Status;
 
-use super::{faults::Fault, host::Process, network::WRITER};
+use super::{faults::Fault, host::Process, late_writes::SENDER};
 
 pub struct StoreConnection {
     pub store: MemoryStore,
@@ -24,12 +24,12 @@ impl Store for StoreConnection {
 
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Status> {
         let (store, host) = (self.store.clone(), self.process.host.clone());
-        let writer = WRITER.try_with(String::clone).unwrap_or_else(|_| host.name.clone());
+        let sender = SENDER.try_with(Clone::clone).ok();
         let commit = async move {
             let before = store.revision();
             let response = store.txn(request).await;
-            if store.revision() > before {
-                host.recorder.written_by(store.revision().unsigned_abs(), writer);
+            if let Some(sender) = sender.filter(|_| store.revision() > before) {
+                host.recorder.written_by(store.revision().unsigned_abs(), &sender);
             }
             response
         };

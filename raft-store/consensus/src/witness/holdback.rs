@@ -101,10 +101,12 @@ impl Holdback {
         let is_replica = |id: u64| {
             membership.voter_ids().any(|voter| voter == id) && !membership.get_node(&id).is_some_and(is_witness)
         };
+        let is_silent =
+            |silence| silence > 2 * self.timing.election_max && self.began.elapsed() > self.timing.election_max;
         let replicas = peer_progress(metrics).filter(|member| is_replica(member.id)).map(|member| Replica {
             id: member.id,
             matched: member.matched_index,
-            is_silent: member.id != metrics.id && member.silence.min(self.began.elapsed()) > self.timing.election_max,
+            is_silent: member.id != metrics.id && is_silent(member.silence),
         });
         replicas.collect()
     }

@@ -2,7 +2,7 @@
 # What an installation consists of, and how it ends. Shared by deploy/install and the Debian package. Sourced, not run.
 
 programs=(forestay stay raft-store)
-units=(forestay-node forestay-master forestay-up raft-store)
+units=(forestay-node forestay-master forestay-up forestay-witness raft-store)
 
 # place_files PREFIX ETC UNITS: puts programs, their manual and completions, settings and systemd's units in place. Runs in the
 # folder of the repository, or of an archive of deploy/package.
@@ -49,7 +49,7 @@ remove_files() {
 # remove_settings ETC: takes away the settings that installation and forestay-start have written. Other files are the
 # administrator's: keys of encrypted objects, without which no backup can be read.
 remove_settings() {
-    rm -f "$1"/{up,master,node,raft-store}
+    rm -f "$1"/{up,master,node,witness,raft-store}
     [ ! -d "$1" ] || rmdir "$1" 2>/dev/null || echo "Files of yours stay: $(printf '%s ' "$1"/*)"
 }
 

@@ -306,7 +306,7 @@ fn systemd_accepts_the_installed_units() {
     const CHECK: &str = "deploy/install --root \"$1\"
         for place in usr/local etc/systemd/system; do mkdir -p /$place; mount --bind \"$1/$place\" /$place; done
         systemd-analyze verify --man=no forestay-up.service forestay-master.service forestay-node.service \
-            raft-store.service
+            forestay-witness.service raft-store.service
         deploy/install --root \"$1\" --remove
         find \"$1\" -not -type d";
     let has_it = Command::new("systemd-analyze").arg("--version").stdout(Stdio::null()).status().is_ok();

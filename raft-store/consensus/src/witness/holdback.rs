@@ -101,8 +101,9 @@ impl Holdback {
         let is_replica = |id: u64| {
             membership.voter_ids().any(|voter| voter == id) && !membership.get_node(&id).is_some_and(is_witness)
         };
-        let is_silent =
-            |silence| silence > 2 * self.timing.election_max && self.began.elapsed() > self.timing.election_max;
+        let is_silent = |silence: Duration| {
+            silence > 2 * self.timing.election_max && self.began.elapsed() > self.timing.election_max
+        };
         let replicas = peer_progress(metrics).filter(|member| is_replica(member.id)).map(|member| Replica {
             id: member.id,
             matched: member.matched_index,

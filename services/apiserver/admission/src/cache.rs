@@ -358,7 +358,7 @@ impl AdmissionCache {
 }
 
 /// Reads all objects below a prefix, page by page, at one revision.
-async fn list_all(objects: &Objects, prefix: &str, mut revision: i64) -> Result<(Vec<Entry>, i64)> {
+pub(crate) async fn list_all(objects: &Objects, prefix: &str, mut revision: i64) -> Result<(Vec<Entry>, i64)> {
     let (mut entries, mut after) = (Vec::new(), String::new());
     loop {
         let page = objects.list(prefix, &after, PAGE, revision).await?;

@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use api_client::{Client, Selection};
 use jiff::Timestamp;
-use objects::{annotation, label, volume::local};
+use objects::{annotation, ip_family::Cidrs, label, volume::local};
 use proto::{
     Kind, codec,
     k8s::{
@@ -213,9 +213,9 @@ impl Profile {
     ) -> Result<Node, api_client::Error> {
         let (nodes, _) = client.list::<Node>("", Selection::default()).await?;
         let mut spec = NodeSpec::default();
-        let is_taken =
-            |other: &NodeSpec| pod_cidrs.iter().any(|cidr| *cidr == other.pod_cidr || other.pod_cidrs.contains(cidr));
-        if !nodes.iter().flat_map(|node| &node.spec).any(is_taken) {
+        let own = Cidrs::of_texts(pod_cidrs);
+        let mut taken = nodes.iter().filter_map(crate::network::routes::pod_cidrs);
+        if !taken.any(|other| own.is_some_and(|own| own.overlaps(&other))) {
             spec.pod_cidr = pod_cidrs.first().cloned().unwrap_or_default();
             spec.pod_cidrs = pod_cidrs.to_vec();
         }

@@ -12,6 +12,7 @@ mod device_access;
 mod limit_ranger;
 pub mod namespace_lifecycle;
 mod node_certificates;
+mod node_network;
 mod node_restriction;
 mod node_taint;
 mod param_access;
@@ -50,6 +51,7 @@ macro_rules! rule {
 /// and again after policies or webhooks have changed it.
 pub const AUTHORIZING: &[Rule] = &[
     rule!("NodeRestriction", node_restriction::applies, Validate(node_restriction::validate)),
+    rule!("NodeNetwork", node_network::applies, Validate(node_network::validate)),
     rule!("RoleEscalation", role_escalation::applies, Validate(role_escalation::validate)),
     rule!("PolicyParamAccess", param_access::applies, Validate(param_access::validate)),
     rule!("DenyServiceExternalIPs", deny_external_ips::applies, Validate(deny_external_ips::validate)),

@@ -249,6 +249,32 @@ async fn a_node_accesses_only_its_own_objects() {
     assert_eq!(cluster.update(&mine).await.unwrap_err().code(), 403);
 }
 
+#[tokio::test]
+async fn a_node_takes_neither_the_pod_cidr_nor_the_wireguard_key_of_another() {
+    let node = |name: &str, pod_cidr: &str, key: &str| {
+        let mut node = named("", name, Node::default());
+        node.spec.get_or_insert_default().pod_cidr = pod_cidr.into();
+        node.meta_mut().annotations.insert(objects::annotation::WIREGUARD_KEY.into(), key.into());
+        node
+    };
+    let mut cluster = cluster().await;
+    cluster.create(&node("n2", "10.244.2.0/24", "second")).await.unwrap();
+    cluster.context =
+        RequestContext { user: "system:node:n1".into(), groups: vec!["system:nodes".into()], ..Default::default() };
+    for (pod_cidr, key) in
+        [("10.244.2.0/24", "own"), ("10.244.2.128/25", "own"), ("10.244.0.0/16", "own"), ("", "second")]
+    {
+        let refusal = cluster.create(&node("n1", pod_cidr, key)).await.unwrap_err();
+        assert!(refusal.code() == 403 && refusal.message().contains(r#"of node "n2""#), "{refusal:?}");
+    }
+    let mut own = cluster.create(&node("n1", "10.244.1.0/24", "own")).await.unwrap();
+    own.meta_mut().annotations.insert(objects::annotation::WIREGUARD_KEY.into(), "second".into());
+    assert_eq!(cluster.update(&own).await.unwrap_err().code(), 403);
+    assert_eq!(cluster.update_status(&own).await.unwrap_err().code(), 403);
+    own.meta_mut().annotations.insert(objects::annotation::WIREGUARD_KEY.into(), "new".into());
+    cluster.update(&own).await.unwrap();
+}
+
 /// A kubelet sends the Node as it has read it; the taints may have changed since.
 #[tokio::test]
 async fn a_status_update_of_a_node_does_not_change_its_taints() {

@@ -92,8 +92,10 @@ fn no_text_of_a_pod_gets_into_the_scripts_of_the_firewall() {
         let port = ContainerPort { protocol, host_ip, host_port: 8080, container_port: 80, ..Default::default() };
         let spec =
             PodSpec { containers: vec![Container { ports: vec![port], ..Default::default() }], ..Default::default() };
-        let script =
-            |ports| NatRules { pod_cidr: "10.244.0.0/16".parse().unwrap(), service_cidr: None, ports }.nftables();
+        let script = |ports| {
+            NatRules { pod_cidr: "10.244.0.0/16".parse().unwrap(), service_cidr: None, ports, is_encrypted: false }
+                .nftables()
+        };
         let mut ports = HostPorts::default();
         let is_opened = ports.open("uid", host_ports::of_pod(&spec, [10, 244, 0, 2].into())).unwrap();
         let added = script(ports).replacen(&script(HostPorts::default()), "", 1);

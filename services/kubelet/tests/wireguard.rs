@@ -129,6 +129,8 @@ impl Machine {
         let (pods, pid) = (self.pod_cidrs.join(",").parse().unwrap(), self.pod.thread);
         self.host.run(async move {
             let network = Network::install(pods, &config()).await.unwrap();
+            let among_pods = LocalNode { addresses: vec![[10, 244, 200, 1].into()], ..local.clone() };
+            assert!(WireguardController::install(&network, among_pods, pods, &config()).await.is_err());
             let controller = WireguardController::install(&network, local, pods, &config()).await.unwrap().unwrap();
             network.restore_host_ports(&[]).await.unwrap();
             let pod = PodKey { uid: "pod".into(), ..PodKey::default() };
@@ -218,10 +220,19 @@ fn four_nodes() {
     w2.pod.until(&format!("{}; {}", ping(1), ping(3)));
     assert_ne!(key_of("w2"), key);
     assert!(w1.pod.try_shell(&ping(4)).is_err());
+    // As a DHCP server may send it.
+    w1.host.shell("ip route add 10.244.2.0/24 via 10.0.1.1");
+    assert!(w1.pod.try_shell(&ping(2)).is_err());
+    w1.host.shell("ip route delete 10.244.2.0/24");
     let other = || router.shell("nft list counter ip tap other");
     assert!(other().contains("packets 0 "), "unencrypted or fragmented: {}", other());
     w1.host.until("ping -c 1 -W 1 10.0.2.2");
     assert!(!other().contains("packets 0 "), "the router sees what is not encrypted");
+
+    // Nor does a packet with a pod's address come in unencrypted.
+    router.shell("ip address add 10.244.2.9/32 dev lo; ip route add 10.244.1.0/24 via 10.0.1.2");
+    router.shell("! ping -c 1 -W 1 -I 10.244.2.9 10.244.1.2");
+    w1.host.until("nft list chain ip forestay_pods unencrypted_prerouting | grep 'packets [1-9].* drop'");
 
     w1.shutdown.trigger();
     w1.host.run(async { network::clean_up(&config()).await.unwrap() });

@@ -141,7 +141,7 @@ fn sample_rules(family: Family) -> NatRules {
     // Cannot conflict: these are the only host ports.
     let _ = ports.open("", of_pod.map(|port| (port, to)).collect());
     let net = |address| IpNet::new_assert(address, family.prefix_max() / 2);
-    NatRules { pod_cidr: net(pods), service_cidr: Some(net(services)), ports }
+    NatRules { pod_cidr: net(pods), service_cidr: Some(net(services)), ports, is_encrypted: false }
 }
 
 /// Removes the accept rules for these pods, and all NAT rules.

@@ -100,7 +100,7 @@ impl Network {
         let mut firewalls = Vec::new();
         for (filter, pods) in filters.into_iter().zip(config.cluster_cidr.iter()) {
             let service_cidr = config.service_cidr.and_then(|services| services.of(Family::of_network(pods)));
-            let rules = NatRules { pod_cidr: pods, service_cidr, ports: HostPorts::default() };
+            let rules = NatRules { pod_cidr: pods, service_cidr, ports: HostPorts::default(), is_encrypted: false };
             firewall::add_accept_rules(&rules).await;
             firewalls.push(Firewall { filter, rules });
         }

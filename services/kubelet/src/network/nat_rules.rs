@@ -9,7 +9,10 @@ use ipnet::IpNet;
 use netfilter::{Chains, SERVICE_MARK, address_type, header, iptables::ChainPrefixes, loopback};
 use objects::ip_family::Family;
 
-use super::{host_ports::HostPorts, kernel_routes::tunnel_name, wireguard::INTERFACE as WIREGUARD};
+use super::{
+    host_ports::HostPorts, kernel_routes::tunnel_name, veth::PREFIX as POD_INTERFACES,
+    wireguard::INTERFACE as WIREGUARD,
+};
 
 pub const TABLE: &str = "forestay_pods";
 pub const CHAIN_PREFIXES: ChainPrefixes = &["FPOD-"];
@@ -31,6 +34,9 @@ pub struct NatRules {
     /// The Service CIDR, if known: host ports do not apply to its addresses.
     pub service_cidr: Option<IpNet>,
     pub ports: HostPorts,
+    /// With WireGuard. Packets of pod addresses pass no other interface to other machines, whatever routes a DHCP server or
+    /// another program adds. Only with nftables.
+    pub is_encrypted: bool,
 }
 
 impl NatRules {
@@ -56,6 +62,7 @@ impl NatRules {
             Family::IPv6 => String::new(),
         };
         let multicast = multicast(family);
+        let encryption = if self.is_encrypted { self.encryption_chains() } else { String::new() };
         let mut script = format!(
             "add table {ip} {TABLE}
 delete table {ip} {TABLE}
@@ -75,7 +82,7 @@ table {ip} {TABLE} {{
   type nat hook output priority -101; policy accept;
   {enter}
  }}
-{guard} chain postrouting {{
+{guard}{encryption} chain postrouting {{
   type nat hook postrouting priority 95; policy accept;
   ct status dnat {ip} saddr . {ip} daddr @hairpin masquerade
   {ip} saddr {loopback} {ip} daddr {pods} masquerade
@@ -99,6 +106,21 @@ table {ip} {TABLE} {{
                 .expect("a String takes everything");
         }
         script
+    }
+
+    fn encryption_chains(&self) -> String {
+        let (ip, pods) = (header(self.family()), self.pod_cidr);
+        let chains =
+            [("prerouting", "saddr", "iifname"), ("postrouting", "daddr", "oifname")].map(|(hook, address, link)| {
+                format!(
+                    " chain unencrypted_{hook} {{
+  type filter hook {hook} priority 0; policy accept;
+  {ip} {address} {pods} {link} != \"{POD_INTERFACES}*\" {link} != \"{WIREGUARD}\" {link} != \"lo\" counter drop
+ }}
+"
+                )
+            });
+        chains.concat()
     }
 
     /// The iptables chains. SCTP rules are included only if the kernel supports them.
@@ -166,7 +188,12 @@ mod tests {
             (port("sctp", 3868, ""), to(3868)),
         ];
         ports.open("a", of_pod.into()).unwrap();
-        NatRules { pod_cidr: "10.244.0.0/16".parse().unwrap(), service_cidr: "10.96.0.0/16".parse().ok(), ports }
+        NatRules {
+            pod_cidr: "10.244.0.0/16".parse().unwrap(),
+            service_cidr: "10.96.0.0/16".parse().ok(),
+            ports,
+            is_encrypted: false,
+        }
     }
 
     #[test]

@@ -46,7 +46,7 @@ const GATEWAY_IPV6: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 const NODE_MAC: [u8; 6] = [0x0e, 0xfe, 0xee, 0xee, 0xee, 0x01];
 pub const POD_INTERFACE: &str = "eth0";
 /// Prefix of the interface names on the node; a hash of the pod's uid follows.
-const PREFIX: &str = "fsp";
+pub(super) const PREFIX: &str = "fsp";
 /// A high metric: routes that an operator sets take precedence.
 const UNREACHABLE_METRIC: u32 = 4_278_198_272;
 /// The kernel's table of local addresses.

@@ -235,7 +235,7 @@ fn host_ports_lead_to_their_pod_and_pods_leave_as_their_node() {
         let port = |protocol| (HostPort { protocol, port: 8081, address: None }, "10.244.0.1:8080".parse().unwrap());
         let (pods, mut ports) = ("10.244.0.0/16".parse().unwrap(), HostPorts::default());
         ports.open("a", [port("tcp"), port("udp")].into()).unwrap();
-        let rules = NatRules { pod_cidr: pods, service_cidr: "10.96.0.0/16".parse().ok(), ports };
+        let rules = NatRules { pod_cidr: pods, service_cidr: "10.96.0.0/16".parse().ok(), ports, is_encrypted: false };
         let mut firewall = Firewall { filter, rules };
         firewall.apply().await.unwrap();
         firewall.apply().await.unwrap();
@@ -288,7 +288,12 @@ fn pods_find_names_on_a_machine_that_lets_nothing_in() {
         assert!(found().is_err());
 
         let pods = "10.244.0.0/16".parse().unwrap();
-        let rules = NatRules { pod_cidr: pods, service_cidr: "10.96.0.0/16".parse().ok(), ports: HostPorts::default() };
+        let rules = NatRules {
+            pod_cidr: pods,
+            service_cidr: "10.96.0.0/16".parse().ok(),
+            ports: HostPorts::default(),
+            is_encrypted: false,
+        };
         firewall::add_accept_rules(&rules).await;
         assert!(found().unwrap().ends_with("10.96.0.20"));
         // That must not make host ports reachable through Service addresses.
@@ -318,7 +323,12 @@ fn services_lead_from_outside_to_an_endpoint_that_is_no_pod() {
         let before = testbed::packet_filter();
 
         let pods = "10.244.0.0/16".parse().unwrap();
-        let rules = NatRules { pod_cidr: pods, service_cidr: "10.96.0.0/16".parse().ok(), ports: HostPorts::default() };
+        let rules = NatRules {
+            pod_cidr: pods,
+            service_cidr: "10.96.0.0/16".parse().ok(),
+            ports: HostPorts::default(),
+            is_encrypted: false,
+        };
         firewall::add_accept_rules(&rules).await;
         for address in ["192.168.77.1:30080", "10.96.0.10:80"] {
             assert_eq!(from_outside(address).unwrap().client, NODE, "{address}");

@@ -157,7 +157,7 @@ fn a_host_port_answers_at_ipv6_addresses_and_on_loopback() {
             // A restarted kubelet does so again.
             veths.accept_loopback(pod, Family::IPv6).await;
         }
-        let rules = NatRules { pod_cidr: pods, service_cidr: None, ports };
+        let rules = NatRules { pod_cidr: pods, service_cidr: None, ports, is_encrypted: false };
         let firewall = Firewall { filter: packet_filter(Family::IPv6).await, rules };
         firewall.apply().await.unwrap();
         for (port, pod) in [(8091, "a"), (8092, "b")] {

@@ -207,7 +207,12 @@ fn a_policy_holds_beside_a_firewall_that_is_open_only_for_pods() {
         assert!(!is_reached("api"));
 
         let pods = "10.244.0.0/16".parse().unwrap();
-        let rules = NatRules { pod_cidr: pods, service_cidr: "10.96.0.0/16".parse().ok(), ports: HostPorts::default() };
+        let rules = NatRules {
+            pod_cidr: pods,
+            service_cidr: "10.96.0.0/16".parse().ok(),
+            ports: HostPorts::default(),
+            is_encrypted: false,
+        };
         firewall::add_accept_rules(&rules).await;
         until("the allowed pod passes the firewall", || is_reached("api"));
         assert!(!is_reached("db"));

@@ -1,7 +1,7 @@
 //! The WireGuard interface, its addresses and its routes.
 //!
 //! The whole pod CIDR of the cluster is routed into it, and WireGuard rejects what no peer is for. Without the interface the
-//! pod network's `unreachable` route applies. So no packet for a pod leaves unencrypted.
+//! pod network's `unreachable` route applies. The packet filter drops what a more specific route leads elsewhere.
 
 use futures::TryStreamExt;
 use objects::ip_family::{Cidrs, Family, nth_address};

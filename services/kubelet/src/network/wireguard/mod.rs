@@ -23,6 +23,7 @@ use tracing::{info, warn};
 
 use super::{
     Config, Error, Network,
+    firewall::PacketFilter,
     ipam::AddressPools,
     kernel_routes::{self, KernelRoutes, RouteConfig},
     netlink::{connect, io_error},
@@ -81,7 +82,7 @@ impl WireguardController {
     /// Replaces the unencrypted routes by the interface. Key and peers of an earlier kubelet stay. None on hollow nodes.
     ///
     /// # Errors
-    /// The kernel has no WireGuard or refuses, or the port is in use.
+    /// The kernel has no WireGuard or refuses, the port is in use, or the node's address is one for pods.
     pub async fn install(
         network: &Network,
         local: LocalNode,
@@ -89,9 +90,22 @@ impl WireguardController {
         config: &Config,
     ) -> Result<Option<Self>, Error> {
         let Some(kernel) = &network.kernel else { return Ok(None) };
+        if let Some(address) = local.addresses.iter().find(|address| local.cluster_cidr.contains(**address)) {
+            return Err(Error::Refused(format!(
+                "this node's address {address} is in --pod-cidr {}, which --wireguard keeps off its network: give it another one",
+                local.cluster_cidr
+            )));
+        }
         let (handle, mtu) = (connect()?, uplink_mtu(&local).await?.saturating_sub(OVERHEAD));
         for family in local.cluster_cidr.families() {
             kernel_routes::clean_up(&handle, family).await?;
+        }
+        for firewall in kernel.firewalls.lock().await.iter_mut() {
+            // Applied together with the host ports of the running pods.
+            firewall.rules.is_encrypted = true;
+            if !matches!(firewall.filter, PacketFilter::Nftables) {
+                warn!("without nftables, a route of another program can lead pod traffic past WireGuard: install nft");
+            }
         }
         if config.mtu.is_none() {
             kernel.veths.set_mtu(Family::of_network(pod_cidr.first()), mtu);

@@ -77,7 +77,9 @@ pub fn public_key(node: &Node) -> Option<PublicKey> {
 
 fn endpoint(node: &Node, local: &LocalNode) -> Option<SocketAddr> {
     let address = local.addresses.iter().find_map(|own| address(node, Family::of(*own)))?;
-    (!is_behind_nat(node)).then(|| SocketAddr::new(address, ports_and_paths::WIREGUARD))
+    // Packets for an address of pods would enter the interface again, without end.
+    (!is_behind_nat(node) && !local.cluster_cidr.contains(address))
+        .then(|| SocketAddr::new(address, ports_and_paths::WIREGUARD))
 }
 
 fn is_ready(node: &Node) -> bool {
@@ -148,5 +150,23 @@ mod tests {
         greedy.spec.as_mut().unwrap().pod_cidr = "0.0.0.0/0".into();
         let nodes = [greedy, with_key(node(3), BASE64_STANDARD.encode([2; 32])), with_key(node(4), "c2hvcnQ=".into())];
         assert_eq!(peers_of(1, nodes), ["Some(10.0.0.2:51845) [] 0"]);
+    }
+
+    #[test]
+    fn an_address_of_pods_is_no_endpoint() {
+        let mut looping = node(2);
+        looping.status.as_mut().unwrap().addresses[0].address = "10.244.2.1".into();
+        assert_eq!(peers_of(1, [looping]), ["None [10.244.2.0/24] 0"]);
+    }
+
+    /// Admission compares keys as text.
+    #[test]
+    fn fuzz_a_key_has_one_spelling() {
+        fuzzing::fuzz(&[BASE64_STANDARD.encode([251; 32])], &["=", "\n", " ", "-", "_"], |bytes| {
+            let text = String::from_utf8_lossy(bytes).into_owned();
+            let Some(key) = public_key(&with_key(node(2), text.clone())) else { return false };
+            assert_eq!(BASE64_STANDARD.encode(key), text);
+            true
+        });
     }
 }

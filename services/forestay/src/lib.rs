@@ -39,6 +39,7 @@ pub mod reset;
 pub mod restart;
 pub mod revocations;
 mod revocations_at_nodes;
+mod revoked_nodes;
 pub mod role;
 pub mod settings;
 pub mod shared_settings;

@@ -19,7 +19,7 @@ use proto::forestay::cluster::v1::{self as wire, revocations_client::Revocations
 use tonic::{Request, Response, Status, transport::Channel};
 use tracing::{info, warn};
 
-use crate::{certificates::Holder, join, role::ProcessContext, settings::Settings};
+use crate::{certificates::Holder, join, revoked_nodes, role::ProcessContext, settings::Settings};
 
 /// Revocations in one answer.
 const PAGE: usize = 1000;
@@ -154,7 +154,10 @@ fn table(revocations: &[wire::Revocation]) -> Result<String> {
 }
 
 /// The gRPC service `forestay.cluster.v1.Revocations` of one master.
-pub(crate) struct RevocationsService(pub Arc<Api>);
+pub(crate) struct RevocationsService {
+    pub api: Arc<Api>,
+    pub context: ProcessContext,
+}
 
 impl RevocationsService {
     /// Returns the name of the user, who may do this.
@@ -163,7 +166,7 @@ impl RevocationsService {
         let user = user.unwrap_or_else(|| Arc::new(RequestContext::anonymous()));
         let (group, resource) = (revocation::GROUP, revocation::RESOURCE);
         let attributes = Attributes { verb, group, version: "v1", resource, name, ..Attributes::default() };
-        self.0.authorize_attributes(&user, &attributes).await.map_err(grpc_status)?;
+        self.api.authorize_attributes(&user, &attributes).await.map_err(grpc_status)?;
         Ok(user.user.clone())
     }
 
@@ -198,7 +201,7 @@ impl revocations_server::Revocations for RevocationsService {
         self.authorize(&request, "list", "").await?;
         let after = Some(&request.get_ref().after).filter(|after| !after.is_empty()).map(|after| after.parse::<Name>());
         let after = after.transpose().map_err(|error| Status::invalid_argument(format!("after: {error}")))?;
-        let revocations = self.0.revocations().page(after.as_ref(), PAGE).into_iter().map(message).collect();
+        let revocations = self.api.revocations().page(after.as_ref(), PAGE).into_iter().map(message).collect();
         Ok(Response::new(wire::ListRevocationsResponse { revocations }))
     }
 
@@ -213,9 +216,18 @@ impl revocations_server::Revocations for RevocationsService {
                 "reason: write one line of {REASON_BYTES_MAX} bytes at most"
             )));
         }
-        let revocation = Revocation::new(self.0.now_seconds(), reason);
-        self.0.revocations().create(&name, &revocation).await.map_err(grpc_status)?;
+        let revocation = Revocation::new(self.api.now_seconds(), reason);
+        self.api.revocations().create(&name, &revocation).await.map_err(grpc_status)?;
         info!(%name, user, "revoked certificates");
+        if let Name::User(user) = &name
+            && let Some(node) = user.strip_prefix(revocation::NODE_USER)
+        {
+            revoked_nodes::remove_wireguard_key(&self.context, node).await.map_err(|error| {
+                Status::unavailable(format!(
+                    "{name} is revoked, but other nodes may still accept its WireGuard key: {error:#}; repeat the command, or delete the node"
+                ))
+            })?;
+        }
         Ok(Response::new(message((name, revocation))))
     }
 
@@ -224,7 +236,7 @@ impl revocations_server::Revocations for RevocationsService {
         request: Request<wire::DeleteRevocationRequest>,
     ) -> Result<Response<wire::DeleteRevocationResponse>, Status> {
         let (name, user) = self.authorize_name(&request, "delete", &request.get_ref().name).await?;
-        self.0.revocations().delete(&name).await.map_err(grpc_status)?;
+        self.api.revocations().delete(&name).await.map_err(grpc_status)?;
         info!(%name, user, "took a revocation back");
         Ok(Response::new(wire::DeleteRevocationResponse {}))
     }

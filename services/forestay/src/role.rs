@@ -282,7 +282,7 @@ impl ProcessContext {
         let diagnostics = DiagnosticsServer::new(DiagnosticsService(self.clone()))
             .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX);
         let upgrades = crate::upgrade::UpgradesService::new(self.clone(), api.shutdown.clone());
-        let revoking = RevocationsServer::new(RevocationsService(api.clone()))
+        let revoking = RevocationsServer::new(RevocationsService { api: api.clone(), context: self.clone() })
             .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX);
         let server = server.with_services(
             Routes::new(cluster)

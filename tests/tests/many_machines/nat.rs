@@ -16,6 +16,7 @@ use futures::{StreamExt, stream};
 use http_body_util::{BodyExt, Full};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
+use objects::annotation::WIREGUARD_KEY;
 use process_runtime::{
     ports_and_paths::Directories,
     tls::{self, Ca, ClientAuth, ClientTls, Subject},
@@ -114,7 +115,11 @@ fn nodes_behind_nat_are_reached_through_their_own_connections() {
         cluster.testbed.machine("r1").run("conntrack", &["--flush"]);
         until_says(&cluster, "m2", "logs on-w1", "this is on-w1").await;
 
+        // This kernel may have no WireGuard, so the test gives the node a key.
+        until_says(&cluster, "m1", &format!("annotate --overwrite node w2 {WIREGUARD_KEY}=key"), "annotated").await;
         cluster.testbed.machine("m1").run(binary("forestay"), &["revocations", "create", "user:system:node:w2"]);
+        let revoked = kubectl(&cluster, "m1", "get node w2 -o yaml", "");
+        assert!(revoked.contains("name: w2") && !revoked.contains(WIREGUARD_KEY), "{revoked}");
         until_says(&cluster, "m2", "logs on-w2", "has no tunnel to this master").await;
         until_says(&cluster, "m1", "logs on-w1", "this is on-w1").await;
     });

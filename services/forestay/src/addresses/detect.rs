@@ -52,10 +52,10 @@ impl Network {
             settings.pod_cidr.contains(address.ip)
                 || INNER_INTERFACES.iter().any(|name| address.interface.starts_with(name))
         };
-        let usable = self.0.iter().filter(|address| {
-            address.is_lasting && !is_shared(settings, address.ip) && (address.is_routed || !is_inner(address))
-        });
-        usable.min_by_key(|address| (!is_of_default_family(settings, address.ip), !address.is_routed))
+        let usable = self.0.iter().filter(|address| address.is_lasting && (address.is_routed || !is_inner(address)));
+        usable.min_by_key(|address| {
+            (!is_of_default_family(settings, address.ip), !address.is_routed, is_shared(settings, address.ip))
+        })
     }
 
     /// The address to move to from `own`, which was the best one at the start.
@@ -63,7 +63,7 @@ impl Network {
     /// A machine keeps its address while it has it, whatever becomes of its routes. It does not leave a lost one for
     /// another network that it had all along, unless the default route leads there.
     pub fn successor(&self, settings: &Settings, own: Option<&Address>) -> Option<IpAddr> {
-        let best = self.best(settings)?;
+        let best = self.best(settings).filter(|best| !is_shared(settings, best.ip))?;
         let moves = own.is_none_or(|own| match Family::of(own.ip) == Family::of(best.ip) {
             true => !self.has(own.ip) && (best.is_routed || best.interface == own.interface),
             false => is_of_default_family(settings, best.ip),
@@ -73,7 +73,7 @@ impl Network {
 }
 
 /// Whether the address stands for a Service or the API, on whichever machine.
-pub fn is_shared(settings: &Settings, ip: IpAddr) -> bool {
+fn is_shared(settings: &Settings, ip: IpAddr) -> bool {
     settings.addresses.virtual_address == Some(ip)
         || settings.service_cidr.contains(ip)
         || settings.load_balancer_addresses.iter().any(|range| range.contains(ip))
@@ -119,6 +119,20 @@ mod tests {
         ] {
             let moved = network(after).successor(&settings, network(before).best(&settings));
             assert_eq!(moved, expected.parse::<IpAddr>().ok(), "{before} -> {after}");
+            let again = network(after).successor(&settings, network(after).best(&settings));
+            assert_eq!(again, None, "a process that starts with {after} would restart");
+        }
+    }
+
+    #[test]
+    fn a_machine_whose_address_is_also_for_load_balancers_starts_with_it() {
+        let settings = settings(&["--load-balancer-addresses=10.0.0.240-10.0.0.250"]);
+        for (addresses, expected) in [
+            ("eth0=10.0.0.241* eth1=10.1.0.1", "10.0.0.241"),
+            ("eth0=10.0.0.241", "10.0.0.241"),
+            ("eth0=10.0.0.241 eth0=10.0.0.1", "10.0.0.1"),
+        ] {
+            assert_eq!(network(addresses).best(&settings).unwrap().ip.to_string(), expected);
         }
     }
 }

@@ -1,11 +1,6 @@
 //! A process has one address from its start to its end, and restarts in place when the machine's has changed.
 
-use std::{
-    fs,
-    net::{IpAddr, Ipv4Addr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{fs, net::IpAddr, sync::Arc, time::Duration};
 
 use api_client::Client;
 use objects::annotation::LOST_ADDRESS;
@@ -16,7 +11,7 @@ use tokio::{sync::watch, task::JoinSet, time::timeout};
 use tracing::{debug, info, warn};
 
 use super::{
-    detect::{Address, Network, is_shared},
+    detect::{Address, Network},
     problems,
 };
 use crate::{restart, settings::Settings};
@@ -45,8 +40,7 @@ impl OwnAddress {
             return Self::Flag;
         }
         let best = Network::read().and_then(|network| network.best(settings).cloned());
-        let any = Some(settings.advertise_address()).filter(|ip| !is_shared(settings, *ip));
-        settings.detected_address = best.as_ref().map(|best| best.ip).or(any).or(Some(Ipv4Addr::LOCALHOST.into()));
+        settings.detected_address = Some(best.as_ref().map_or_else(|| settings.advertise_address(), |best| best.ip));
         Self::Detected(best)
     }
 

@@ -249,7 +249,7 @@ fn masters_that_swap_addresses_find_each_other_unaided() {
 }
 
 #[test]
-fn the_virtual_address_leaves_a_master_whose_process_is_killed() {
+fn the_virtual_address_leaves_a_master_that_is_cut_off_or_killed() {
     in_testbed(async |bed| {
         three_masters(bed, &format!("--virtual-address={VIRTUAL}")).await;
         api_at(bed, VIRTUAL).await;
@@ -261,6 +261,20 @@ fn the_virtual_address_leaves_a_master_whose_process_is_killed() {
         start(bed, "w1", &format!("{node} --advertise-address={VIRTUAL}"));
         until_logged(bed, "w1", "is an address of the API").await;
         let [first] = eventually("one master holds it", || ready(<[&str; 1]>::try_from(holders(bed)).ok())).await;
+        eventually("the address of a master is refused", || {
+            let said = output(bed, "m1", "forestay", "settings set virtual-address=10.88.1.2");
+            ready(said.contains("10.88.1.2 belongs to master m2").then_some(()))
+        })
+        .await;
+
+        // A holder that is cut off does not know at once that another one has taken over.
+        bed.machine(first).unplug();
+        eventually("another one takes it", || ready(holders(bed).into_iter().find(|name| *name != first))).await;
+        bed.machine(first).reconnect();
+        for host in ["10.88.1.1", "10.88.1.2", "10.88.1.3", VIRTUAL] {
+            api_at(bed, host).await;
+        }
+        let [first] = eventually("one holder is left", || ready(<[&str; 1]>::try_from(holders(bed)).ok())).await;
         kill(bed.machine(first).process("forestay"));
         bed.machine_mut(first).wait("forestay");
         api_at(bed, VIRTUAL).await;
@@ -271,5 +285,26 @@ fn the_virtual_address_leaves_a_master_whose_process_is_killed() {
         forestay(bed, "m1", "settings set virtual-address=10.88.1.4").await;
         until_doctor_names(bed, "does not reach the API at the virtual address 10.88.1.4").await;
         eventually("no master holds one", || ready(holders(bed).is_empty().then_some(()))).await;
+    });
+}
+
+/// The capabilities of the systemd unit, and those that docs/addresses.md adds.
+#[test]
+fn a_master_holds_the_virtual_address_with_two_capabilities_and_says_when_it_lacks_them() {
+    in_testbed(async |bed| {
+        bed.start(&[("m1", 1)]);
+        let start_with = |bed: &mut Testbed, capabilities: &str| {
+            let line = format!(
+                "--no-new-privs --inh-caps=-all --bounding-set={capabilities} {} master --init --virtual-address={VIRTUAL}",
+                binary("forestay").display()
+            );
+            bed.machine_mut("m1").start("setpriv", &line.split_whitespace().collect::<Vec<_>>());
+        };
+        start_with(bed, "-all");
+        api_at(bed, "10.88.1.1").await;
+        until_doctor_names(bed, "master m1 cannot hold the virtual address").await;
+        bed.machine_mut("m1").stop("setpriv");
+        start_with(bed, "-all,+net_admin,+net_raw");
+        api_at(bed, VIRTUAL).await;
     });
 }

@@ -41,7 +41,9 @@ pub(crate) fn alternative_name(text: &str) -> Result<String, String> {
     let name = text.trim_end_matches('.').to_ascii_lowercase();
     let domain = name.strip_prefix("*.").unwrap_or(&name);
     let is_mistyped_address = domain.rsplit('.').next().is_some_and(|last| last.bytes().all(|c| c.is_ascii_digit()));
-    if is_mistyped_address || !objects::validate::dns_subdomain(domain).is_empty() {
+    // Kubernetes allows them; DNS and the TLS libraries of clients do not.
+    let has_long_label = domain.split('.').any(|label| label.len() > 63);
+    if is_mistyped_address || has_long_label || !objects::validate::dns_subdomain(domain).is_empty() {
         return Err(format!(
             "{text:?} is no DNS name or IP address: write k8s.example.com or 203.0.113.7, without a port"
         ));
@@ -53,6 +55,10 @@ pub(crate) fn unicast_address(text: &str) -> Result<IpAddr, String> {
     let address = text.parse::<IpAddr>().ok().map(|address| address.to_canonical());
     address
         .filter(|address| !(address.is_unspecified() || address.is_loopback() || address.is_multicast()))
+        .filter(|address| match address {
+            IpAddr::V4(address) => !address.is_broadcast(),
+            IpAddr::V6(address) => !address.is_unicast_link_local(),
+        })
         .ok_or_else(|| format!("{text:?} is no address of a network segment, such as 192.168.1.10"))
 }
 
@@ -69,5 +75,25 @@ mod tests {
         for bad in ["", "*", "a b", "https://a", "a:6443", "10.0.0.256", "10.0.0.0/8", "ä.example"] {
             assert!(alternative_name(bad).is_err(), "{bad}");
         }
+        assert!(alternative_name(&format!("{}.example", "a".repeat(64))).is_err());
+    }
+
+    #[test]
+    fn a_virtual_address_is_one_that_clients_can_connect_to() {
+        for bad in ["0.0.0.0", "::ffff:127.0.0.1", "224.0.0.1", "255.255.255.255", "fe80::1", "10.0.0.1/24"] {
+            assert!(unicast_address(bad).is_err(), "{bad}");
+        }
+    }
+
+    /// Names are saved with commas between them, in a file of lines.
+    #[test]
+    fn fuzz_an_accepted_name_reads_back_the_same() {
+        let samples = ["K8s.Example.", "*.a.example", "203.0.113.7", "::ffff:10.0.0.1"];
+        fuzzing::fuzz(&samples, &[",", "\n", "*.", "..", "%eth0"], |bytes| {
+            let Ok(name) = alternative_name(&String::from_utf8_lossy(bytes)) else { return false };
+            assert!(name.is_ascii() && !name.contains([',', '\n', ' ']), "{name:?}");
+            assert_eq!(alternative_name(&name), Ok(name));
+            true
+        });
     }
 }

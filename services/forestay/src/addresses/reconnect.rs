@@ -128,4 +128,14 @@ mod tests {
         tell("[fd00::2]:7443").unwrap();
         assert_eq!(saved(&node.root), [("10.0.0.1".to_owned(), 6443), ("fd00::2".to_owned(), 7443)]);
     }
+
+    #[test]
+    fn fuzz_an_accepted_address_is_read_back_from_its_line() {
+        let samples = ["10.0.0.1", "m2.example:7443", "[fd00::2]:7443"];
+        fuzzing::fuzz(&samples, &["https://", "@", "\n", ":65536", "[", "]", "/"], |bytes| {
+            let Ok((host, port)) = parse(&String::from_utf8_lossy(bytes), 6443) else { return false };
+            assert_eq!(endpoints(&[url_of(&host, port)]).unwrap(), [(host, port)]);
+            true
+        });
+    }
 }

@@ -7,8 +7,15 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use process_runtime::{shutdown::Shutdown, tls::Servers};
-use proto::k8s::core::v1::Namespace;
+use api_client::Selection;
+use process_runtime::{
+    shutdown::Shutdown,
+    tls::{Servers, endpoints},
+};
+use proto::{
+    Kind as _,
+    k8s::core::v1::{Namespace, Node},
+};
 use proxy::virtual_address::{Candidate, release};
 use raft_store::Member;
 use tokio::sync::watch;
@@ -81,6 +88,23 @@ async fn give_up() {
     if let Err(error) = release().await {
         warn!(error = format!("{error:#}"), "cannot remove the rules for the virtual address");
     }
+}
+
+/// Refuses the address of a master or node, which could not start with that setting.
+pub async fn check_is_free(context: &ProcessContext, address: IpAddr) -> Result<()> {
+    const REMEDY: &str = "choose a free address of the masters' network";
+    let text = address.to_string();
+    for member in context.store.as_ref().map(Member::members).transpose()?.unwrap_or_default() {
+        let has_it = endpoints(&member.peer_ur_ls).unwrap_or_default().iter().any(|(host, _)| *host == text);
+        ensure!(!has_it, "--virtual-address {address} belongs to master {}: {REMEDY}", member.name);
+    }
+    let client = context.client_as(&Holder::Admin)?;
+    let (nodes, _) = client.list::<Node>("", Selection::default()).await.context("list the nodes")?;
+    for node in nodes {
+        let has_it = node.status.iter().flat_map(|status| &status.addresses).any(|known| known.address == text);
+        ensure!(!has_it, "--virtual-address {address} belongs to node {}: {REMEDY}", node.meta().name);
+    }
+    Ok(())
 }
 
 /// Whether this master could hold the address, and whether the API answers there.

@@ -141,6 +141,10 @@ impl Configuration for ConfigurationService {
             changed.values.extend(changes.clone());
             let wanted = self.settings_with(&changed)?;
             values::check_start(&wanted, Machine::Master).map_err(invalid)?;
+            if let Some(address) = wanted.addresses.virtual_address.filter(|_| changes.contains_key("virtual-address"))
+            {
+                crate::addresses::virtual_address::check_is_free(&self.0, address).await.map_err(invalid)?;
+            }
             if records.replace(CHANGED, revision, &changed).await? {
                 info!(user, ?changes, "changed the cluster's settings");
                 let mut settings = describe(&wanted, &changed);

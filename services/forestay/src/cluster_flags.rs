@@ -111,6 +111,12 @@ impl Settings {
                     let file = path.display();
                     warn!(%file, flag, used, "a flag has no effect, since the cluster has another value: change it with `forestay settings set`");
                 }
+                for flag in added(&given, &flags) {
+                    warn!(
+                        flag,
+                        "this machine joined without this flag, and the other machines do not learn it from here: use `forestay settings set` instead"
+                    );
+                }
                 Ok(())
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -125,6 +131,13 @@ fn default_flags() -> Vec<String> {
     let matches = command.try_get_matches_from(["forestay"]).ok();
     let defaults = matches.and_then(|matches| Settings::from_arg_matches(&matches).ok());
     defaults.map(|settings| settings.cluster_flags()).unwrap_or_default()
+}
+
+/// The given flags that need all machines, and that the `saved` ones lack.
+fn added<'flags>(given: &'flags [String], saved: &str) -> Vec<&'flags str> {
+    let lacking = ["--wireguard=", "--tls-san=", "--virtual-address="].into_iter();
+    let lacking = lacking.filter(|name| !saved.lines().any(|line| line.starts_with(name)));
+    lacking.filter_map(|name| given.iter().map(String::as_str).find(|flag| flag.starts_with(name))).collect()
 }
 
 /// The given flags that are no defaults and have another value now, with that value.
@@ -185,5 +198,11 @@ mod tests {
         joined.apply_cluster_flags(["--of-a-later-build=1"].into_iter()).unwrap();
         let error = joined.apply_cluster_flags(["--pod-cidr=all"].into_iter()).unwrap_err().to_string();
         assert!(error.contains("--pod-cidr=all"), "{error}");
+    }
+
+    #[test]
+    fn a_flag_that_is_added_after_joining_and_needs_all_machines_is_named() {
+        let given = crate::settings::tests::settings(&["--wireguard", "--tls-san=a.example"]).cluster_flags();
+        assert_eq!(super::added(&given, "--tls-san=b.example\n"), ["--wireguard=true"]);
     }
 }

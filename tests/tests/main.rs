@@ -28,4 +28,5 @@ mod store_contract;
 mod support_bundle;
 mod upgrades;
 mod why;
+mod wireguard;
 mod witness;

@@ -149,11 +149,14 @@ fn one_machine_follows_its_names_and_its_address() {
         .await;
         assert!(!log(bed, "m1").contains("restart requested"));
 
+        let process = bed.machine("m1").process("forestay");
         renumber(bed, "m1", 41);
         let client = api_at(bed, "10.88.1.41").await;
         until_node_at(&client, "m1", "10.88.1.41").await;
         until_endpoints(&client, &["10.88.1.41"]).await;
         assert!(is_certified(bed, "m1", "pki/node-m1.crt", "10.88.1.41"));
+        assert_eq!(bed.machine("m1").process("forestay"), process);
+        assert_eq!(log(bed, "m1").matches("restart requested").count(), 1);
     });
 }
 

@@ -30,8 +30,8 @@ pub struct Users {
     /// An administrator. Any call may fail, and a failed write may have been applied.
     pub client: Client,
     pub rng: StdRng,
-    /// Each has 4 CPUs, 8 GiB, room for 110 pods and the label `kubernetes.io/hostname`.
-    pub nodes: Vec<String>,
+    /// Those to choose from; empty for all.
+    pub scenarios: Vec<String>,
     /// Faults end after this time. The workload may go on after it, to finish what it began.
     pub duration: Duration,
 }

@@ -45,3 +45,29 @@ fn a_seed_has_the_same_history_alone_and_after_another() {
     assert_eq!(both[1], alone[0]);
     assert_ne!(both[0], both[1]);
 }
+
+/// A seed fails by one of these invariants with the bug, and holds without it.
+fn finds(bug: &str, arguments: &str, invariants: &[&str]) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_simulation"));
+    command.args(arguments.split(' ')).args(["--plant", bug, "--count", "40"]);
+    let text = String::from_utf8(command.output().expect("cargo has built it").stdout).expect("it prints text");
+    let failure = text.lines().find_map(|line| line.strip_prefix("seed ")?.split_once(" fails: "));
+    let (seed, violation) = failure.unwrap_or_else(|| panic!("no seed finds {bug}:\n{text}"));
+    assert!(invariants.iter().any(|invariant| violation.starts_with(invariant)), "{text}");
+    simulate(&format!("{arguments} --seed {seed}"));
+}
+
+#[test]
+fn lost_answers_expose_a_planted_repetition_of_writes() {
+    finds("repeated-write", "--scenarios job --faults lost-answer --fault-count 20", &["job index", "parallelism"]);
+}
+
+#[test]
+fn stale_watches_expose_a_planted_write_without_precondition() {
+    finds("missing-precondition", "--scenarios quota --faults stale-watch", &["quota"]);
+}
+
+#[test]
+fn crashes_expose_a_planted_acknowledgement_before_the_sync() {
+    finds("unsynced-write", "--scenarios quota --faults api-server-crash --seconds 15", &["durability"]);
+}

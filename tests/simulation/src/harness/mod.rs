@@ -5,6 +5,7 @@ mod faults;
 mod host;
 mod late_writes;
 mod network;
+mod planted;
 mod recorder;
 mod report;
 mod run;

@@ -18,6 +18,7 @@ use tonic::{Status, body::Body, transport::Endpoint};
 use super::{
     host::{Process, break_at, broken},
     late_writes::{SENDER, Sender},
+    planted,
     system::elapsed,
 };
 
@@ -70,6 +71,16 @@ impl Connection {
     async fn call(self: Arc<Self>, request: Request<Body>) -> Result<Response<Body>, Status> {
         let (head, body) = request.into_parts();
         let message = body.collect().await?.to_bytes();
+        let message = planted::without_precondition(method(&head), message.slice(PREFIX_BYTES..)).unwrap_or(message);
+        if planted::repeats_writes(&self.writer(&head))
+            && let Ok(response) = self.clone().send(head.clone(), message.clone()).await
+        {
+            return Ok(response);
+        }
+        self.send(head, message).await
+    }
+
+    async fn send(self: Arc<Self>, head: Parts, message: Bytes) -> Result<Response<Body>, Status> {
         let writer = is_decision(&head, &message).then(|| self.writer(&head));
         let serve = self.clone().serve(head, message).boxed();
         let Some(writer) = writer else { return self.process.request(serve).await };

@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::{
     cluster::Cluster,
     faults::{self, Fault},
+    planted::{Bug, PLANTED},
     recorder::{Record, Recorder},
     report,
     system::{self, elapsed},
@@ -47,6 +48,12 @@ pub struct Settings {
     /// The kinds of faults; by default all.
     #[arg(long, value_delimiter = ',')]
     pub faults: Vec<Fault>,
+    /// The scenarios of which each seed takes two; by default all.
+    #[arg(long, value_delimiter = ',', value_parser = workload::scenario_names())]
+    pub scenarios: Vec<String>,
+    /// A bug to put in on purpose.
+    #[arg(long)]
+    pub plant: Option<Bug>,
     /// Faults per seed.
     #[arg(long, default_value_t = 6)]
     pub fault_count: usize,
@@ -98,6 +105,9 @@ pub async fn bootstrap() -> anyhow::Result<Arc<Cluster>> {
 
 pub async fn run(cluster: &Cluster, seed: u64, settings: &Settings) -> Outcome {
     system::reseed(seed);
+    if let Some(bug) = settings.plant {
+        PLANTED.get_or_init(|| bug);
+    }
     let (recorder, start, revision) = (&cluster.recorder, elapsed(), cluster.store.revision());
     let violation = tokio::select! {
         biased;
@@ -126,7 +136,7 @@ async fn phases(cluster: &Cluster, seed: u64, settings: &Settings) -> Result<(),
     let users = Users {
         client: cluster.administrator("user"),
         rng: StdRng::seed_from_u64(seed),
-        nodes: cluster.nodes.iter().map(|node| node.name.clone()).collect(),
+        scenarios: settings.scenarios.clone(),
         duration,
     };
     let kinds = if settings.faults.is_empty() { Fault::value_variants() } else { settings.faults.as_slice() };
@@ -143,6 +153,7 @@ async fn phases(cluster: &Cluster, seed: u64, settings: &Settings) -> Result<(),
     let factor = if (seed + 1).is_multiple_of(LONG_QUIET) { LONG_QUIET } else { 1 };
     let (healed, quiet) = (elapsed(), Duration::from_secs(settings.quiet_seconds * factor));
     sleep(quiet).await;
+    cluster.recorder.record.lock().checker.durable(&acknowledged)?;
     loop {
         let rested = at_rest(&cluster.recorder.record.lock(), &acknowledged, quiet);
         if rested.is_ok() || elapsed() > healed + patience + quiet {

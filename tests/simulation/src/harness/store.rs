@@ -8,7 +8,7 @@ use proto::etcdserverpb::{
 };
 use tonic::Status;
 
-use super::{faults::Fault, host::Process, late_writes::SENDER};
+use super::{faults::Fault, host::Process, late_writes::SENDER, planted};
 
 pub struct StoreConnection {
     pub store: MemoryStore,
@@ -23,6 +23,7 @@ impl Store for StoreConnection {
     }
 
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Status> {
+        planted::undo_at_crash(&self.store, &self.process, &request).await;
         let (store, host) = (self.store.clone(), self.process.host.clone());
         let sender = SENDER.try_with(Clone::clone).ok();
         let commit = async move {

@@ -67,7 +67,7 @@ fn has_place(state: &State, created: &Pod) -> Verdict {
     let (spec, pods) = (job::spec(job), dependents::<Pod>(state, job));
     // By the other policy, a pod gives up its place when it begins to terminate.
     let awaits_end = spec.pod_replacement_policy() == "Failed";
-    let holds_place = |pod: &Pod| pod::is_live(pod) || awaits_end && pod::phase(pod) == phase::RUNNING;
+    let holds_place = |pod: &Pod| pod::is_live(pod) || awaits_end && pod::is_scheduled(pod) && !pod::is_terminal(pod);
     if let Some(own) = index(created) {
         let has_succeeded = |pod: &Pod| {
             pod::phase(pod) == phase::SUCCEEDED && !pod::is_deleting(pod) && !pod.meta().finalizers.is_empty()

@@ -43,9 +43,14 @@ impl Checker {
         self.availability.check(step)
     }
 
+    /// Whether the history agrees with what the users were told.
+    pub fn durable(&self, acknowledged: &Acknowledged) -> Result<(), Violation> {
+        self.versions.check(&acknowledged.writes)
+    }
+
     /// Whether all is as the users asked. Called repeatedly after the workload; an error counts once the time is up.
     pub fn converged(&self, state: &State, acknowledged: &Acknowledged) -> Result<(), Violation> {
-        self.versions.check(&acknowledged.writes)?;
+        self.durable(acknowledged)?;
         convergence::check(state)
     }
 }

@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use objects::{
-    load_balancer, meta,
-    pod::{self, phase},
-};
+use objects::{load_balancer, meta, pod};
 use proto::{
     Kind, Resource,
     k8s::{
@@ -25,7 +22,7 @@ impl Ordinals {
     pub fn check(&mut self, step: Step<'_>) -> Verdict {
         for change in step.changes::<Pod>() {
             match change {
-                (Some(removed), None) if pod::phase(removed) == phase::RUNNING => {
+                (Some(removed), None) if pod::is_scheduled(removed) && !pod::is_terminal(removed) => {
                     self.0.insert(meta::key(removed.meta()), pod::spec(removed).node_name.clone());
                 }
                 (None, Some(created)) => {

@@ -89,9 +89,8 @@ pub(super) async fn stateful_set(user: &mut User) -> Result<()> {
 
 pub(super) async fn daemon_set(user: &mut User) -> Result<()> {
     let surge = user.number(0..=1);
-    let mut manifest =
+    let manifest =
         owner(json!({"updateStrategy": {"rollingUpdate": {"maxSurge": surge, "maxUnavailable": 1 - surge}}}));
-    manifest["spec"]["template"]["spec"]["tolerations"] = json!([]);
     user.create::<DaemonSet>("app", &manifest).await?;
     while user.next_step(3).await {
         match user.number(0..=3) {

@@ -11,7 +11,7 @@ use super::{manifests::pod, user::User};
 use crate::history::{FAILURE_PERCENT, RUN_SECONDS};
 
 pub(super) async fn job(user: &mut User) -> Result<()> {
-    let mut template = ending_pod(user.number(2..=15));
+    let mut template = ending_pod(user.number(1..=8));
     template["metadata"]["annotations"][FAILURE_PERCENT] = user.pick(&["0", "20"]).into();
     let manifest = json!({"spec": {
         "completionMode": user.pick(&["Indexed", "Indexed", "NonIndexed"]),
@@ -57,7 +57,7 @@ pub(super) async fn cron_job(user: &mut User) -> Result<()> {
 /// Pods of which a node has room for one.
 pub(super) async fn capacity(user: &mut User) -> Result<()> {
     for number in 0..8 {
-        let mut manifest = ending_pod(user.number(5..=25));
+        let mut manifest = ending_pod(user.number(3..=12));
         manifest["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "3"}});
         user.try_create::<Pod>(&format!("large-{number}"), &manifest).await?;
         user.next_step(20).await;

@@ -17,7 +17,7 @@ pub(crate) fn object<K: Kind>(namespace: &str, name: &str, json: Value) -> K {
     object
 }
 
-/// A pod or a pod template. It leaves a lost node soon enough for a run to see that.
+/// A pod or a pod template.
 pub(super) fn pod() -> Value {
     json!({
         "metadata": {"labels": {"app": "app"}},
@@ -25,7 +25,6 @@ pub(super) fn pod() -> Value {
             "containers": [{"name": "main", "image": "app"}],
             "automountServiceAccountToken": false,
             "terminationGracePeriodSeconds": 5,
-            "tolerations": [{"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 5}],
         },
     })
 }

@@ -43,6 +43,10 @@ pub struct Acknowledged {
     pub writes: Vec<Write>,
 }
 
+pub fn scenario_names() -> [&'static str; SCENARIOS.len()] {
+    SCENARIOS.map(|(name, _)| name)
+}
+
 /// Creates what all seeds share, without faults.
 pub async fn prepare(client: Client) -> Result<()> {
     for (name, _) in SCENARIOS {
@@ -56,8 +60,10 @@ pub async fn prepare(client: Client) -> Result<()> {
 ///
 /// # Errors
 /// The API calls a request invalid, or still fails long after the faults have ended.
-pub async fn run(Users { client, mut rng, duration, .. }: Users) -> Result<Acknowledged> {
-    let mut scenarios: Vec<Scenario> = SCENARIOS.choose_multiple(&mut rng, SCENARIOS_PER_SEED).copied().collect();
+pub async fn run(Users { client, mut rng, scenarios: names, duration }: Users) -> Result<Acknowledged> {
+    let mut allowed = SCENARIOS.to_vec();
+    allowed.retain(|(name, _)| names.is_empty() || names.iter().any(|wanted| wanted == name));
+    let mut scenarios: Vec<Scenario> = allowed.choose_multiple(&mut rng, SCENARIOS_PER_SEED).copied().collect();
     scenarios.extend([EDITOR; 2]);
     let mut users = Vec::new();
     for (number, (namespace, act)) in scenarios.into_iter().enumerate() {

@@ -93,7 +93,6 @@ impl Cluster {
     ///
     /// # Errors
     /// If a machine or the cluster does not start. The error has their output.
-    #[expect(deprecated, reason = "code outside of this file uses `testbed()`")]
     pub async fn up(spec: &ClusterSpec) -> anyhow::Result<Self> {
         let named = |prefix: &str, count: usize| (1..=count).map(|n| format!("{prefix}{n}")).collect::<Vec<_>>();
         let (masters, workers) = (named("m", spec.masters), named("w", spec.workers));
@@ -105,14 +104,24 @@ impl Cluster {
         let near = workers.len() - spec.far;
         let worker_specs = workers.iter().enumerate().map(|(at, name)| worker(name, u8::from(at >= near)));
         testbed.add(master_specs.chain(worker_specs).collect()).await?;
+        Self::install(testbed, masters, workers, &spec.flags).await
+    }
 
+    /// Installs a cluster on running machines, and waits until its nodes are ready. A machine may be in both lists.
+    #[expect(deprecated, reason = "code outside of this file uses `testbed()`")]
+    pub(crate) async fn install(
+        mut testbed: Testbed,
+        masters: Vec<String>,
+        workers: Vec<String>,
+        flags: &[String],
+    ) -> anyhow::Result<Self> {
         let servers = masters
             .iter()
             .map(|name| Ok((name.as_str(), SocketAddr::from((testbed.machine(name)?.address(), API_PORT)))));
         let api = testbed.forward_port(&servers.collect::<anyhow::Result<Vec<_>>>()?).await?;
         let admin = Admin { kubeconfig: testbed.folder().join(KUBECONFIG) };
         let cluster = Self { rack: testbed, admin, masters, workers };
-        cluster.install_masters(api, &spec.flags).await?;
+        cluster.install_masters(api, flags).await?;
         cluster.install_workers().await?;
         cluster.until_healthy().await?;
         for name in &cluster.workers {
@@ -228,7 +237,7 @@ async fn poll<T>(what: &str, mut condition: impl AsyncFnMut() -> Option<T>) -> a
     bail!("timeout: {what}")
 }
 
-fn is_true(object: &Value, condition: &str) -> bool {
+pub(crate) fn is_true(object: &Value, condition: &str) -> bool {
     let conditions = object["status"]["conditions"].as_array();
     conditions.into_iter().flatten().any(|one| one["type"] == condition && one["status"] == "True")
 }

@@ -30,6 +30,7 @@ mod guest;
 mod image;
 mod kernel;
 pub mod machine;
+pub mod soak;
 mod switch;
 mod template;
 pub mod testbed;

@@ -109,6 +109,11 @@ impl Testbed {
         self.folder.path()
     }
 
+    /// The folder of the console logs. It outlasts the testbed.
+    pub(crate) fn logs(&self) -> &Path {
+        &self.logs
+    }
+
     /// Adds machines, and switches them on.
     ///
     /// # Errors

@@ -73,6 +73,15 @@ enum Verb {
     Logs { machine: String },
     /// Stop the cluster, and delete its machines
     Down,
+    /// Run a cluster of its own under writes, requests, rollouts and power cuts; exits with 1 if it loses a write or does not recover
+    Soak {
+        /// How long the load lasts
+        #[arg(long, value_name = "N", default_value_t = 60, value_parser = clap::value_parser!(u64).range(5..=1440))]
+        minutes: u64,
+        /// Selects the power cuts [default: random]
+        #[arg(long, value_name = "N")]
+        seed: Option<u64>,
+    },
 }
 
 #[tokio::main]
@@ -89,6 +98,7 @@ async fn main() {
 async fn run(verb: Verb) -> anyhow::Result<i32> {
     match verb {
         Verb::Up { masters, workers, far, flags } => up(&ClusterSpec { masters, workers, far, flags }).await,
+        Verb::Soak { minutes, seed } => soak(minutes, seed.unwrap_or_else(rand::random)).await,
         Verb::Exec { machine, command } => exec(&machine, &command).await,
         Verb::Kubectl { words } => run_as_admin("kubectl".into(), &words).await,
         Verb::Stay { words } => run_as_admin(binary("stay")?, &words).await,
@@ -138,6 +148,21 @@ async fn up(spec: &ClusterSpec) -> anyhow::Result<i32> {
     };
     let _ = std::fs::remove_file(link());
     ended.map(|()| 0)
+}
+
+async fn soak(minutes: u64, seed: u64) -> anyhow::Result<i32> {
+    testbed::check_available()?;
+    let mut terminated = signal(SignalKind::terminate())?;
+    let interrupted = async {
+        tokio::select! {
+            _ = tokio::signal::ctrl_c() => {}
+            _ = terminated.recv() => {}
+        }
+    };
+    println!("Soak test of {minutes} minutes with --seed {seed}; starting the cluster takes minutes more");
+    let report = vm::soak::run(minutes * 60, seed, interrupted).await?;
+    print!("{report}");
+    Ok(i32::from(!report.has_passed()))
 }
 
 async fn exec(machine: &str, command: &[String]) -> anyhow::Result<i32> {

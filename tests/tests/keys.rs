@@ -11,7 +11,7 @@ use forestay::settings::Settings;
 use process_runtime::tls::{Request, is_signed_by};
 use proto::{
     Kind,
-    forestay::cluster::v1::{JoinMasterRequest, Token, cluster_client::ClusterClient},
+    forestay::cluster::v1::{FetchKeyringRequest, cluster_client::ClusterClient},
     k8s::{
         certificates::v1::{CertificateSigningRequest, CertificateSigningRequestSpec},
         core::v1::{ConfigMap, Node, Pod, Secret},
@@ -182,8 +182,8 @@ async fn own_keys_take_over_from_a_configuration_file_and_are_in_backups() {
 
     // Not even an administrator gets the keyring.
     let admin = Config::from_kubeconfig(m1.settings.directories().admin_kubeconfig()).unwrap();
-    let token = Some(Token { id: "keyring".into(), secret: "00".repeat(32) });
-    let answer = ClusterClient::new(admin.channel().unwrap()).join_master(JoinMasterRequest { token }).await;
+    let request = FetchKeyringRequest { credential: "00".repeat(32) };
+    let answer = ClusterClient::new(admin.channel().unwrap()).fetch_keyring(request).await;
     assert_eq!(answer.unwrap_err().code(), tonic::Code::Unauthenticated);
 
     m1.run(&["backup", &format!("--to={}", backup.display())]);

@@ -38,7 +38,6 @@ use super::{
 use crate::{
     addresses::problems,
     certificates::{Holder, node_subjects},
-    keys::master::KEYRING_TOKEN,
     node,
     revocations::grpc_status,
     role::ProcessContext,
@@ -115,14 +114,6 @@ impl ClusterService {
             ))),
             Err(error) => Err(api_unavailable(error)),
         }
-    }
-
-    /// For a master that has joined before, and shows that by the key of the store's authority.
-    fn send_keyring(&self, credential: &str) -> Result<JoinMasterResponse, Status> {
-        let keyring = self.context.certificates().keyring().ok().filter(|keyring| keyring.accepts(credential));
-        let keyring = keyring.ok_or_else(|| Status::unauthenticated("only masters of this cluster get its keyring"))?;
-        info!(generation = keyring.generation, "sent the keyring to another master");
-        Ok(JoinMasterResponse { authorities: keyring.to_json(), ..JoinMasterResponse::default() })
     }
 
     /// The peer URLs of all masters' stores, including masters that are down.
@@ -316,9 +307,6 @@ impl Cluster for ClusterService {
     }
 
     async fn join_master(&self, request: Request<JoinMasterRequest>) -> Result<Response<JoinMasterResponse>, Status> {
-        if let Some(token) = request.get_ref().token.as_ref().filter(|token| token.id == KEYRING_TOKEN) {
-            return self.send_keyring(&token.secret).map(Response::new);
-        }
         let client = self.admin_client()?;
         self.check_token(&client, &request.into_inner().token.unwrap_or_default(), MachineKind::Master).await?;
         let store = self.context.store.as_ref().filter(|store| store.options().peering.is_some());
@@ -348,6 +336,18 @@ impl Cluster for ClusterService {
             .parse()
             .map_err(|_| Status::invalid_argument(format!("{address:?} is no IP address with a port")))?;
         witness::on_master::admit(&self.context, &name, (address, source), &signing_request).await.map(Response::new)
+    }
+
+    async fn fetch_keyring(
+        &self,
+        request: Request<api::FetchKeyringRequest>,
+    ) -> Result<Response<api::FetchKeyringResponse>, Status> {
+        let keyring = self.context.certificates().keyring().ok();
+        let keyring = keyring.filter(|keyring| keyring.accepts(&request.get_ref().credential));
+        let keyring = keyring.ok_or_else(|| Status::unauthenticated("only masters of this cluster get its keyring"))?;
+        let address = request.extensions().get::<ConnectInfo>().map(|info| info.address.ip().to_string());
+        info!(generation = keyring.generation, address, "sent the keyring to another master");
+        Ok(Response::new(api::FetchKeyringResponse { keyring: keyring.to_json() }))
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {

@@ -12,7 +12,7 @@ use futures::StreamExt;
 use process_runtime::tls::{Pinned, channel_pinned, fingerprints};
 use proto::{
     etcdserverpb::WatchCreateRequest,
-    forestay::cluster::v1::{JoinMasterRequest, Token, cluster_client::ClusterClient},
+    forestay::cluster::v1::{FetchKeyringRequest, cluster_client::ClusterClient},
     k8s::core::v1::ConfigMap,
 };
 use raft_store::Member;
@@ -35,9 +35,6 @@ use crate::{
     role::ProcessContext,
     up,
 };
-
-/// The token id with which a master that has joined asks for the keyring. No join token has this length.
-pub const KEYRING_TOKEN: &str = "keyring";
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Some are normal while the API starts.
@@ -231,9 +228,9 @@ async fn fetch(own: &Keyring, server: &str) -> Result<Keyring> {
     for authority in fingerprints(&own.cluster.trusted_pem())? {
         let pin = Pinned { authority, common_name: join::MASTER.to_owned() };
         let mut master = ClusterClient::new(channel_pinned(&[server.to_owned()], pin)?);
-        let token = Some(Token { id: KEYRING_TOKEN.to_owned(), secret: own.credential() });
-        match timeout(FETCH_TIMEOUT, master.join_master(JoinMasterRequest { token })).await.context("no answer")? {
-            Ok(answer) => return Keyring::from_json(&answer.into_inner().authorities),
+        let request = FetchKeyringRequest { credential: own.credential() };
+        match timeout(FETCH_TIMEOUT, master.fetch_keyring(request)).await.context("no answer")? {
+            Ok(answer) => return Keyring::from_json(&answer.into_inner().keyring),
             Err(status) => failure = join::status_text(&status),
         }
     }

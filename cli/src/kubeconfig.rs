@@ -72,6 +72,7 @@ pub fn load(connection: &Connection) -> anyhow::Result<Access> {
         bail!("--as-group and --as-uid need --as, the user to act as");
     }
     let files = Kubeconfig::read(&present)?;
+    refuse_plugins_in(Path::new(ports_and_paths::DATA_DIR), &files)?;
     let mut transport = TransportOverrides::default();
     transport.tls_server_name.clone_from(&connection.tls_server_name);
     transport.insecure_skip_tls_verify = connection.insecure_skip_tls_verify;
@@ -82,6 +83,19 @@ pub fn load(connection: &Connection) -> anyhow::Result<Access> {
     }
     let namespace = Some(config.namespace.clone()).filter(|namespace| !namespace.is_empty());
     Ok(Access { config: with_timeout(config, connection), namespace, warnings: unknown_settings(&files) })
+}
+
+/// A master can write its kubeconfig, and must not have root run a command outside its sandbox that way.
+fn refuse_plugins_in(data_dir: &Path, files: &Kubeconfig) -> anyhow::Result<()> {
+    for (name, (path, entry)) in files.entries("users") {
+        if !entry["user"]["exec"].is_null() && std::path::absolute(path)?.starts_with(data_dir) {
+            bail!(
+                "{}: the user {name:?} runs a command, which Forestay never writes there: if it is yours, keep it in another kubeconfig",
+                path.display()
+            );
+        }
+    }
+    Ok(())
 }
 
 fn with_timeout(mut config: Config, connection: &Connection) -> Config {
@@ -183,5 +197,16 @@ mod tests {
         assert_eq!(places(None, Some("a::b"), Some("/home")), [PathBuf::from("a"), PathBuf::from("b")]);
         let without_any = [PathBuf::from("/home/none/.kube/config"), "/var/lib/forestay/admin.kubeconfig".into()];
         assert_eq!(places(None, None, Some("/home/none")), without_any);
+    }
+
+    #[test]
+    fn a_kubeconfig_in_the_data_directory_runs_no_command() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("admin.kubeconfig");
+        std::fs::write(&path, "users: [{name: u, user: {exec: {command: id}}}]").unwrap();
+        let files = Kubeconfig::read(&[&path]).unwrap();
+        assert!(
+            refuse_plugins_in(folder.path(), &files).is_err() && refuse_plugins_in(Path::new("/other"), &files).is_ok()
+        );
     }
 }

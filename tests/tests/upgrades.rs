@@ -15,7 +15,7 @@ use rcgen::{KeyPair, PKCS_ED25519};
 use tempfile::TempDir;
 use tests::{
     builds::Build,
-    cluster::{Process, admin_client, binary, fake_node_settings, up_arguments},
+    cluster::{Process, admin_client, binary, fake_node_settings, role_arguments, up_arguments},
     eventually,
     masters::{ChildProcess, LocalCluster, children, is_alive, kill},
 };
@@ -66,9 +66,12 @@ fn install() -> (TempDir, Settings) {
 }
 
 fn up(folder: &Path, settings: &Settings, flags: &[&str]) -> Process {
-    let program =
-        vec![format!("FORESTAY_INSTALLED={}/installed", folder.display()), binary("forestay").display().to_string()];
-    Process::start(Path::new("env"), &[program, up_arguments(settings, flags)].concat(), &folder.join("log"))
+    Process::start(Path::new("env"), &[installed(folder), up_arguments(settings, flags)].concat(), &folder.join("log"))
+}
+
+/// Arguments of `env` that run the installed program.
+fn installed(folder: &Path) -> Vec<String> {
+    vec![format!("FORESTAY_INSTALLED={}/installed", folder.display()), binary("forestay").display().to_string()]
 }
 
 /// `forestay up` in one process.
@@ -106,6 +109,15 @@ impl Machine {
         let id = self.process.id();
         eventually("the new build runs", || async { build_of(id).filter(|it| *it == build.program_sha256) }).await;
         until_started(&self.settings).await;
+    }
+
+    /// Runs another command on the data directory, which must exit with `code` and say `text`.
+    #[track_caller]
+    fn command(&self, command: &str, flags: &[&str], code: i32, text: &str) {
+        let arguments = [installed(self.folder.path()), role_arguments(command, &self.settings, flags)].concat();
+        let output = Command::new("env").args(arguments).output().unwrap();
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.code() == Some(code) && said.contains(text), "{command}: {}\n{said}", output.status);
     }
 
     fn stored_programs(&self) -> usize {
@@ -187,18 +199,13 @@ async fn a_build_runs_until_another_program_is_installed() {
     );
     upgrade(settings, &[&build.archive], 0, "master/n1 runs this build already");
 
-    let installed = machine.folder.path().join("installed");
-    let mut tool = Command::new(binary("forestay"));
-    tool.args(["members", "--of-the-new-build", "--data-dir"])
-        .arg(&settings.data_dir)
-        .env("FORESTAY_INSTALLED", &installed);
-    assert_eq!(tool.status().unwrap().code(), Some(42));
+    machine.command("members", &["--of-the-new-build"], 42, "");
 
     assert_eq!(machine.process.terminate(), Some(0));
     machine.process = Machine::run(machine.folder.path(), settings, &[]).await;
     assert_eq!(build_of(machine.process.id()), Some(build.program_sha256));
 
-    fs::write(installed, "second").unwrap();
+    fs::write(machine.folder.path().join("installed"), "second").unwrap();
     machine.kill_and_start(&[]).await;
     assert_eq!(build_of(machine.process.id()), None);
     eventually("the build is removed", || async { (machine.stored_programs() == 0).then_some(()) }).await;
@@ -241,4 +248,26 @@ async fn a_machine_takes_only_what_its_flags_allow_and_only_from_administrators(
     upgrade(settings, &[archive], 1, "master/n1 has --allow-upgrades=false");
     upgrade(settings, &[archive, "--dry-run"], 1, "master/n1: it has --allow-upgrades=false");
     assert_eq!(machine.stored_programs(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_build_that_was_taken_without_capabilities_never_runs_with_them() {
+    if !nix::unistd::geteuid().is_root() {
+        return skips::skip("root", "only root has capabilities to drop");
+    }
+    let (folder, settings) = install();
+    // As in forestay-master.service.
+    let sandbox = ["--bounding-set=-all", "--inh-caps=-all", "--no-new-privs", "env"].map(str::to_owned).to_vec();
+    let arguments = [sandbox, installed(folder.path()), up_arguments(&settings, &[])].concat();
+    let process = Process::start(Path::new("setpriv"), &arguments, &folder.path().join("log"));
+    let mut machine = Machine { process, settings, folder };
+    until_started(&machine.settings).await;
+    let build = Build::faulty("-v", "return 42");
+    upgrade(&machine.settings, &[&build.archive, AT_ONCE], 0, "succeeded\n");
+    assert_eq!(fs::read_to_string(format!("/proc/{}/comm", machine.process.id())).unwrap(), "forestay\n");
+    assert_eq!(machine.process.terminate(), Some(0));
+
+    machine.command("members", &["-v", "--of-the-new-build"], 2, "unexpected argument");
+    machine.command("up", &["-v"], 1, "written without root's capabilities");
+    machine.command("reset", &["-v"], 0, "runs only in its sandbox");
 }

@@ -116,6 +116,7 @@ async fn main() {
 async fn run() -> Result<()> {
     manual::exit_if_asked(grammar);
     launcher::exit_if_probed();
+    restart::keep_name();
     name_service::configure(cfg!(target_feature = "crt-static"));
     permissions::keep_files_private();
     let line = config_file::command_line(grammar).inspect_err(|error| {

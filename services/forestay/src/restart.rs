@@ -52,9 +52,18 @@ pub async fn run<F: Future<Output = Result<()>>>(
     Err(same_command(&program).exec()).with_context(|| format!("start {} again", program.display()))
 }
 
-/// The program that runs. Its file is gone if a package has replaced it.
+/// The program that runs. Its path may lead to another one by now: a package, or a sandboxed master, can replace the file.
 pub(crate) fn own_program() -> PathBuf {
-    env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| "/proc/self/exe".into())
+    "/proc/self/exe".into()
+}
+
+/// Names the process after its first argument, for `pgrep` and the journal. The kernel names it after the path that was
+/// executed, which may be one in /proc. To be called on the main thread.
+pub fn keep_name() {
+    let first = PathBuf::from(env::args_os().next().unwrap_or_default());
+    if let Some(name) = first.file_name().and_then(|name| std::ffi::CString::new(name.as_encoded_bytes()).ok()) {
+        let _ = nix::sys::prctl::set_name(&name);
+    }
 }
 
 /// `program` with the arguments of this process, and the sockets that it hands over.

@@ -38,6 +38,17 @@ pub struct Selection {
     pub trial: Option<Trial>,
 }
 
+impl Selection {
+    fn parse(bytes: &[u8]) -> Result<Self> {
+        let selection: Self = serde_json::from_slice(bytes)?;
+        ensure!(selection.format == FORMAT, "it has format {}, and this build knows {FORMAT}", selection.format);
+        for build in selection.current.iter().chain(selection.trial.iter().map(|trial| &trial.build)) {
+            ensure!(build_files::is_sha256(build), "the build {build:?} is no SHA-256 digest");
+        }
+        Ok(selection)
+    }
+}
+
 /// A new build, until its upgrade has succeeded.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Trial {
@@ -150,11 +161,7 @@ impl Builds {
         if !path.exists() {
             return Ok(Selection::default());
         }
-        let read = || {
-            let selection: Selection = serde_json::from_slice(&fs::read(&path)?)?;
-            ensure!(selection.format == FORMAT, "it has format {}, and this build knows {FORMAT}", selection.format);
-            Ok(selection)
-        };
+        let read = || Selection::parse(&fs::read(&path)?);
         read().with_context(|| format!("read {} (without it, the installed program runs)", path.display()))
     }
 
@@ -271,5 +278,14 @@ mod tests {
             fs::set_permissions(folder.path(), fs::Permissions::from_mode(mode)).unwrap();
             assert_eq!(Builds::of_node(folder.path()).is_own(), is_own);
         }
+    }
+
+    #[test]
+    fn a_damaged_state_file_names_no_other_path() {
+        let trial = Some(Trial { build: "b".repeat(64), ..Trial::default() });
+        let sample = Selection { format: FORMAT, installed: None, current: Some("a".repeat(64)), trial };
+        fuzzing::fuzz(&[serde_json::to_vec(&sample).unwrap()], &["../", "null"], |bytes| {
+            Selection::parse(bytes).inspect(|it| assert!(it.current.iter().all(|build| !build.contains('/')))).is_ok()
+        });
     }
 }

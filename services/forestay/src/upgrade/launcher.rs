@@ -16,6 +16,7 @@ use tracing::{info, warn};
 use super::{
     builds::{self, Builds, Selection, Stage, Trial},
     guard::{self, Ending},
+    privilege::{self, Program},
 };
 use crate::restart;
 
@@ -28,7 +29,7 @@ pub enum Purpose {
     /// Also `forestay up` in one process.
     Master,
     Node,
-    /// Any other command: it runs the build that has written the data.
+    /// Any other command: it runs the build that has written the data, unless that is confined to a sandbox.
     Tool,
 }
 
@@ -76,7 +77,17 @@ pub async fn launch(purpose: Purpose, data_dir: &Path, signals: &Shutdown) -> Re
     let builds = builds_for(purpose, data_dir);
     let selection = selected(&builds)?;
     match decide(&selection, builds::running().as_deref(), env::var_os(guard::GUARDED).is_some()) {
-        Start::Current(build) if purpose == Purpose::Tool => execute(&builds, build),
+        Start::Current(build) if purpose == Purpose::Tool => match execute(&builds, build) {
+            Err(error) if matches!(error.downcast_ref(), Some(privilege::Error::LessPrivileged)) => {
+                warn!(
+                    installed = env!("CARGO_PKG_VERSION"),
+                    build,
+                    "the master's build of `stay upgrade` runs only in its sandbox, so this is the installed program: if it is too old for the data, use bin/forestay of that build's archive"
+                );
+                Ok(())
+            }
+            failed => failed,
+        },
         _ if purpose == Purpose::Tool => Ok(()),
         Start::Here => Ok(()),
         Start::Current(build) => {
@@ -91,7 +102,11 @@ pub async fn launch(purpose: Purpose, data_dir: &Path, signals: &Shutdown) -> Re
             };
             let problem = match start {
                 Start::Guard(trial) => {
-                    match guard::run(&builds, trial, command(&builds, &trial.build), signals).await {
+                    let ending = match Program::open(&builds.program(&trial.build)) {
+                        Ok(program) => guard::run(&builds, trial, command(&program, &trial.build), signals).await,
+                        Err(error) => Ending::Failed(format!("the new build does not start: {error}")),
+                    };
+                    match ending {
                         Ending::Exit(ended) => process_runtime::shutdown::exit(ended),
                         Ending::StartAgain => return start_again(&builds),
                         Ending::Failed(problem) => problem,
@@ -158,7 +173,11 @@ fn start_again(builds: &Builds) -> Result<()> {
 }
 
 fn execute(builds: &Builds, build: &str) -> Result<()> {
-    Err(command(builds, build).exec()).with_context(|| {
+    let start = || -> Result<()> {
+        let program = Program::open(&builds.program(build))?;
+        Err(command(&program, build).exec().into())
+    };
+    start().with_context(|| {
         format!(
             "start {} (without {}, the installed program runs)",
             builds.program(build).display(),
@@ -167,8 +186,8 @@ fn execute(builds: &Builds, build: &str) -> Result<()> {
     })
 }
 
-fn command(builds: &Builds, build: &str) -> Command {
-    let mut command = restart::same_command(&builds.program(build));
+fn command(program: &Program, build: &str) -> Command {
+    let mut command = restart::same_command(&program.path());
     command.env(builds::BUILD, build).env(builds::INSTALLED, builds::installed_path());
     command
 }

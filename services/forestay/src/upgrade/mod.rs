@@ -13,6 +13,7 @@ pub mod launcher;
 mod plan;
 #[cfg(test)]
 mod plan_tests;
+mod privilege;
 mod record;
 mod service;
 mod staging;

@@ -19,6 +19,7 @@ use super::{
     builds::{self, Builds},
     launcher::PROBE,
     plan,
+    privilege::{self, Program},
     transfer::Partial,
 };
 use crate::{settings::Settings, upgrade_flags::UpgradeFlags};
@@ -57,6 +58,7 @@ pub fn unpack(builds: &Builds, build: &Build) -> Result<()> {
     ensure!(builds::sha256_of(&file)? == build.file_sha256, "{} is damaged", file.display());
     let partial = Partial::beside(&file);
     let mut written = File::options().write(true).create_new(true).mode(0o700).open(&partial.0)?;
+    privilege::protect(&written)?;
     let found = build_files::unpack(&mut File::open(&file)?, &mut written)?;
     ensure!(found.digest.sha256 == build.program_sha256, "the build has another program than was announced");
     written.sync_all()?;
@@ -74,9 +76,10 @@ pub fn unpack(builds: &Builds, build: &Build) -> Result<()> {
 /// # Errors
 /// Where it does not run on this machine, or could not finish an upgrade.
 pub async fn probe(program: &Path) -> Result<u32> {
+    let program = Program::open(program).context("open the new build")?;
     let run = async {
         loop {
-            match tokio::process::Command::new(program)
+            match tokio::process::Command::new(program.path())
                 .arg(PROBE)
                 .stdin(Stdio::null())
                 .kill_on_drop(true)

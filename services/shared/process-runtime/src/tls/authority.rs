@@ -284,6 +284,8 @@ pub fn write_private(path: &Path, text: &str) -> Result<(), Error> {
         .create(true)
         .truncate(true)
         .mode(0o600)
+        // Root writes here too, and a sandboxed master can leave a link.
+        .custom_flags(libc::O_NOFOLLOW)
         .open(&partial)
         .and_then(|mut opened| opened.write_all(text.as_bytes()).and_then(|()| opened.sync_all()))
         .and_then(|()| fs::rename(&partial, path));
@@ -384,5 +386,13 @@ mod tests {
         use std::os::unix::fs::PermissionsExt;
         let mode = fs::metadata(directory.path().join("ca.key")).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
+    }
+
+    #[test]
+    fn a_private_file_is_not_written_through_a_link() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name| folder.path().join(name);
+        std::os::unix::fs::symlink(path("other"), path("key.partial")).unwrap();
+        assert!(write_private(&path("key"), "text").is_err() && !path("other").exists());
     }
 }

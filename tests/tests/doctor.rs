@@ -133,6 +133,10 @@ async fn until_well(master: &Master) {
 async fn a_full_disk_is_named_to_doctor_clients_and_log_and_heals_by_itself() {
     let Some(sandbox) = Sandbox::enter() else { return };
     let up = sandbox.one_node().await;
+    let of_node = ["get", "--raw=/api/v1/nodes/a/proxy/debug/log"];
+    let of_node = Command::new("env").arg(admin(&up)).arg(binary("stay")).args(of_node).output().unwrap().stdout;
+    let of_node = String::from_utf8_lossy(&of_node);
+    assert!(of_node.contains("kubelet::") && !of_node.contains("raft_store"), "a node shows only its log: {of_node}");
     sandbox.leave_free(250);
     until_first_line(&[admin(&up)], "warning: the disk of a is nearly full").await;
     sandbox.leave_free(19);

@@ -362,6 +362,7 @@ impl ProcessContext {
             pause_binary: settings.pause_binary(),
             listen: Some(settings.listen(settings.ports.kubelet_port)),
             tls: Some(Arc::new(self.kubelet_tls(&Role::Kubelet)?)),
+            is_beside_control_plane: self.store.is_some(),
             ..kubelet_options(settings)
         };
         // On a small disk the store would refuse writes before the kubelet makes room.

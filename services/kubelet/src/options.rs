@@ -88,6 +88,8 @@ pub struct Options {
     pub log_driver: LogDriver,
     /// The folder that `/logs` shows; None: it is turned off.
     pub system_logs: Option<PathBuf>,
+    /// Whether the control plane runs in this process. `/debug/log` then leaves out its records.
+    pub is_beside_control_plane: bool,
     /// Processes and threads that a pod may have; None: any number.
     pub pod_pids_max: Option<u32>,
     /// How long a node that was registered before waits for an API server until it starts its static pods.
@@ -154,6 +156,7 @@ impl Default for Options {
             allowed_unsafe_sysctls: vec!["*".to_owned()],
             log_driver: LogDriver::default(),
             system_logs: None,
+            is_beside_control_plane: false,
             pod_pids_max: None,
             api_wait: Duration::from_secs(5),
             node_starts: None,

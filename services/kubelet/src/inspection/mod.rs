@@ -46,3 +46,10 @@ pub fn log() -> RecentLog {
     };
     RecentLog { records: recent_log::records().into_iter().map(to_message).collect() }
 }
+
+/// Those of the crates that only a node runs: a right on nodes is none on the control plane.
+pub(crate) fn node_log() -> RecentLog {
+    let mut log = log();
+    log.records.retain(|record| matches!(record.target.split("::").next(), Some("kubelet" | "proxy" | "netfilter")));
+    log
+}

@@ -70,6 +70,7 @@ pub struct NodeDetails {
     pub terminations: Terminations,
     /// None if they are not served.
     pub system_logs: Option<SystemLogs>,
+    pub is_beside_control_plane: bool,
     /// A `KubeletConfiguration`.
     pub config: serde_json::Value,
 }
@@ -131,6 +132,9 @@ impl HttpApi {
             ["configz"] => json(self.details.config.to_string().into_bytes()),
             ["debug", "machine"] => {
                 inspection::machine(&self.details.directories).await.encode_to_vec().into_response()
+            }
+            ["debug", "log"] if self.details.is_beside_control_plane => {
+                inspection::node_log().encode_to_vec().into_response()
             }
             ["debug", "log"] => inspection::log().encode_to_vec().into_response(),
             ["metrics"] => text(self.own_metrics().await),

@@ -185,6 +185,17 @@ async fn a_single_master_goes_back_however_the_new_build_fails() {
     assert_eq!((build_of(machine.process.id()), machine.stored_programs()), (None, 0));
     let diagnosis = String::from_utf8(stay(settings).arg("doctor").output().unwrap().stdout).unwrap();
     assert!(diagnosis.contains("the last upgrade failed: master/n1"), "{diagnosis}");
+
+    machine.begin_trial(&sound).await;
+    machine.process.terminate();
+    // As on a master that has passed its checks, and waits for the others.
+    let state = settings.data_dir.join("builds/master/state.json");
+    fs::write(&state, fs::read_to_string(&state).unwrap().replace("Started", "Kept")).unwrap();
+    machine.command("recover", &[], 0, "Recovered");
+    machine.process = Machine::run(machine.folder.path(), settings, &[]).await;
+    upgrade(settings, &["--resume"], 1, "was recovered or restored");
+    eventually("the new build is gone", || async { (machine.stored_programs() == 0).then_some(()) }).await;
+    assert_eq!(build_of(machine.process.id()), None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

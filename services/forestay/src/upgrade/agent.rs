@@ -163,9 +163,8 @@ impl Agent {
         let spec = task.spec.clone().unwrap_or_default();
         match self.builds.read()?.trial {
             Some(trial) if trial.upgrade == task.id => return self.continue_trial(task.action(), &spec, trial).await,
-            // It has missed the end of that upgrade, and keeps what was healthy.
-            Some(trial) if trial.stage == Stage::Kept => self.commit()?,
-            Some(trial) if trial.stage == Stage::Started => return self.revert(),
+            // The cluster knows that upgrade no more. Only its word commits a build.
+            Some(trial) if trial.is_running() => return self.revert(),
             _ => {}
         }
         let build = match task.action() {

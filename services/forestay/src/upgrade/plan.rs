@@ -189,3 +189,18 @@ pub fn fail(upgrade: &mut Upgrade, errors: Vec<String>) {
     upgrade.accepted = upgrade.accepted.min(upgrade.switched);
     upgrade.set_phase(if upgrade.switched == 0 { Phase::Failed } else { Phase::RollingBack });
 }
+
+/// Ends an upgrade of the store from before a recovery or restore. No machine waits for its turn: some are lost.
+pub fn interrupt(upgrade: &mut Upgrade) {
+    if is_in_progress(upgrade) {
+        upgrade.switched = 0;
+        let cause = "the cluster was recovered or restored in the middle of it; a machine that had committed the build keeps it";
+        fail(upgrade, vec![cause.to_owned()]);
+    }
+}
+
+/// One of `machines` that has yet to learn that `last` has succeeded. It would go back if another upgrade took its place.
+pub fn uncommitted<'a>(last: &'a Upgrade, machines: &[String]) -> Option<&'a String> {
+    let waiting = last.reports.iter().filter(|it| last.phase() == Phase::Succeeded && it.state() == State::Kept);
+    waiting.map(|report| &report.machine).find(|machine| machines.contains(machine))
+}

@@ -117,3 +117,20 @@ fn paths_and_sizes_beyond_the_limit_are_no_builds() {
         assert!(plan::validate(&spec).is_err(), "{spec:?}");
     }
 }
+
+#[test]
+fn after_a_recovery_only_an_upgrade_that_had_succeeded_is_committed() {
+    for (phase, action) in
+        [(Phase::Rolling, Action::Revert), (Phase::RollingBack, Action::Revert), (Phase::Succeeded, Action::Commit)]
+    {
+        let machines = ["master/a", "master/b"].map(str::to_owned).to_vec();
+        let reports =
+            vec![UpgradeReport { machine: "master/a".into(), state: State::Kept.into(), ..UpgradeReport::default() }];
+        let mut upgrade =
+            Upgrade { machines, reports, phase: phase.into(), switched: 2, accepted: 1, ..Upgrade::default() };
+        plan::interrupt(&mut upgrade);
+        assert_eq!(plan::task(&upgrade, "master/a").action(), action);
+        assert_eq!(plan::uncommitted(&upgrade, &upgrade.machines).is_some(), action == Action::Commit);
+        assert_eq!(plan::uncommitted(&upgrade, &upgrade.machines[1..]), None);
+    }
+}

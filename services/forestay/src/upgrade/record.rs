@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tonic::Status;
 use tracing::debug;
 
+use super::plan;
 use crate::store::InProcessStore;
 
 const PREFIX: &str = "/forestay/upgrade/";
@@ -52,8 +53,10 @@ pub async fn read(store: &Member) -> Result<Record, Status> {
             reports.push(UpgradeReport::decode(entry.value).map_err(damaged)?);
         }
     }
-    let is_own = record.upgrade.cluster_id == store.cluster_id();
-    record.upgrade = if is_own { Upgrade { reports, ..record.upgrade } } else { Upgrade::default() };
+    record.upgrade.reports = reports;
+    if record.upgrade.cluster_id != store.cluster_id() {
+        plan::interrupt(&mut record.upgrade);
+    }
     Ok(record)
 }
 

@@ -248,6 +248,11 @@ impl Upgrades for UpgradesService {
             cluster_id: store.cluster_id(),
             ..Upgrade::default()
         };
+        if let Some(machine) = plan::uncommitted(&last.upgrade, &upgrade.machines) {
+            return Err(Status::failed_precondition(format!(
+                "{machine} has not confirmed the last upgrade: start it, remove it, or leave a node out with --skip-node"
+            )));
+        }
         record::write(store, &last, &upgrade).await?;
         let builds: Vec<_> = spec.builds.iter().map(|build| &build.file_sha256).collect();
         info!(id = upgrade.id, user = upgrade.user, ?builds, dry_run = spec.dry_run, "upgrade started");

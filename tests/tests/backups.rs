@@ -80,7 +80,7 @@ async fn changes_are_backed_up_and_a_reset_machine_goes_back_to_a_time() {
 
     let before = machine.backups("");
     machine.run("reset").unwrap();
-    assert_eq!(fs::read_dir(&machine.settings.data_dir).unwrap().count(), 1, "only the backups remain");
+    assert_eq!(fs::read_dir(&machine.settings.data_dir).unwrap().count(), 2, "only `backups` and `isolated` remain");
     machine.refuses("restore --to-time=2020-01-01T00:00Z", "none is as old");
     assert!(machine.run(&format!("restore --to-time={time}")).unwrap().contains(&early));
     let client = machine.start(&format!("up {OFTEN} --backup-keep=1")).await;

@@ -100,7 +100,7 @@ enum Command {
     Kubelet(Box<Settings>),
     /// Run the service proxy
     Proxy(Box<Settings>),
-    /// Remove what a stopped node left behind: containers, network, service rules, and all data but backups
+    /// Remove what a stopped node left behind: containers, network, service rules, and all data but backups and upgraded builds
     Reset(Box<ResetFlags>),
 }
 

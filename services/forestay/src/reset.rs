@@ -19,7 +19,7 @@ use crate::{
     recovery::maintenance,
     role::kubelet_options,
     settings::{ProxyChoice, RuntimeChoice, Settings},
-    up,
+    up, upgrade,
     witness::Files,
 };
 
@@ -122,26 +122,31 @@ pub async fn reset(ResetFlags { settings, force, keep_data, witness }: &ResetFla
         drop(lock);
         of_witness.remove(settings)?;
     }
-    remove_data(folder)
+    remove_data(settings)
 }
 
-/// Removes a data directory, but not its backups: a reset is the step before a restore.
-fn remove_data(folder: &Path) -> Result<()> {
-    if crate::upgrade::running_build().is_some() {
-        warn!(
-            version = env!("CARGO_PKG_VERSION"),
-            "removing the build of `stay upgrade`: install this version before you restore or join, or the installed one runs"
-        );
+/// Removes a data directory, but not its backups and upgraded builds: a reset is the step before a restore or a join.
+fn remove_data(settings: &Settings) -> Result<()> {
+    let folder = &settings.data_dir;
+    let mut kept = upgrade::settle_for_reset(folder)?;
+    for build in &kept {
+        warn!(folder = %build.display(), "kept the build of `stay upgrade`: delete it to run the installed program");
     }
     let backups = folder.join(DEFAULT_FOLDER);
     if backups.is_dir() && fs::remove_dir(&backups).is_err() {
+        warn!(folder = %backups.display(), "removed all but the backups, which hold the cluster's keys and Secrets: delete them once they are not needed");
+        kept.push(backups);
+    }
+    // What the reset of that node has kept.
+    kept.extend(Some(settings.directories().node_beside_master().root).filter(|node| node.exists()));
+    if !kept.is_empty() {
         for entry in fs::read_dir(folder)? {
             let path = entry?.path();
-            if path != backups {
+            // Without that file, a second reset would remove another cluster's containers.
+            if !path.ends_with(ISOLATED) && !kept.iter().any(|kept| kept.starts_with(&path)) {
                 kubelet::file_tree::remove(&path).with_context(|| format!("remove {}", path.display()))?;
             }
         }
-        warn!(folder = %backups.display(), "removed all but the backups, which hold the cluster's keys and Secrets: delete them once they are not needed");
         return Ok(());
     }
     match kubelet::file_tree::remove(folder) {

@@ -226,6 +226,25 @@ impl Builds {
     }
 }
 
+/// Ends the trials in a data directory. Returns the folders with a committed build, which count as installed software.
+///
+/// # Errors
+/// Where a state file cannot be written.
+pub fn settle_for_reset(data_dir: &Path) -> Result<Vec<PathBuf>> {
+    let mut kept = Vec::new();
+    for builds in [Builds::of_master(data_dir), Builds::of_node(data_dir)] {
+        // Root writes and deletes through no link that a sandboxed master has left.
+        let folders = [builds.root.join("files"), builds.root.join("programs")];
+        let has_link = folders.iter().flat_map(|folder| folder.ancestors().take(3)).any(Path::is_symlink);
+        if !has_link && builds.read().is_ok_and(|selection| selection.current.is_some()) {
+            builds.change(|selection| selection.trial = None)?;
+            builds.prune();
+            kept.push(builds.root);
+        }
+    }
+    Ok(kept)
+}
+
 /// Whether it exists, and no other user can put something else in its place.
 pub(super) fn is_in_safe_place(path: &Path) -> bool {
     const STICKY: u32 = 0o1000;

@@ -19,4 +19,4 @@ mod service;
 mod staging;
 mod transfer;
 
-pub(crate) use self::{agent::follow, builds::running as running_build, service::UpgradesService};
+pub(crate) use self::{agent::follow, builds::settle_for_reset, service::UpgradesService};

@@ -164,7 +164,9 @@ async fn all_machines_take_a_build_and_all_go_back_from_one_that_fails_on_the_la
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_master_goes_back_however_the_new_build_fails() {
-    let mut machine = Machine::start(&[]).await;
+    let config = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&config, "max-pods: 77").unwrap();
+    let mut machine = Machine::start(&["--config", config.path().to_str().unwrap()]).await;
     let (settings, sound) = (&machine.settings.clone(), Build::sound("one"));
     upgrade(settings, &[&Build::faulty("--upgrade-probe", "return 127").archive], 1, "the new build does not start");
     upgrade(settings, &[&Build::faulty("up", "pause()").archive, AT_ONCE, "--timeout=1s"], 1, "not healthy within 1s");
@@ -172,7 +174,15 @@ async fn a_single_master_goes_back_however_the_new_build_fails() {
     machine.begin_trial(&sound).await;
     upgrade(settings, &[&sound.archive], 1, "is in progress");
     upgrade(settings, &[&sound.archive, "--dry-run"], 1, "is in progress");
+    fs::write(&config, "max-pots: 78").unwrap();
     upgrade(settings, &["--abort"], 0, "the machines run their previous builds\n");
+    eventually("it has the configuration with which it started", || async {
+        let shown = stay(settings).args(["get", "--raw=/api/v1/nodes/n1/proxy/configz"]).output().unwrap().stdout;
+        String::from_utf8_lossy(&shown).contains("\"maxPods\":77").then_some(())
+    })
+    .await;
+    upgrade(settings, &[&sound.archive, "--dry-run"], 1, "unknown key");
+    fs::write(&config, "max-pods: 78").unwrap();
     assert_eq!(build_of(machine.process.id()), None);
 
     machine.begin_trial(&sound).await;

@@ -10,6 +10,8 @@ use process_runtime::shutdown::Shutdown;
 use proxy::handover;
 use tracing::{info, warn};
 
+use crate::config_file;
+
 /// How long the roles may take to stop. What they have acknowledged is on disk anyway.
 const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 
@@ -66,11 +68,12 @@ pub fn keep_name() {
     }
 }
 
-/// `program` with the arguments of this process, and the sockets that it hands over.
+/// `program` with the arguments and the configuration of this process, and the sockets that it hands over.
 pub(crate) fn same_command(program: &std::path::Path) -> Command {
     let mut arguments = env::args_os();
     let mut command = Command::new(program);
     command.arg0(arguments.next().unwrap_or_default()).args(arguments);
     handover::pass_to(&mut command);
+    config_file::handover::pass_to(&mut command);
     command
 }

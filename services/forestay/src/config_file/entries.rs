@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// One key of a file.
-#[derive(Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub(super) struct Entry {
     pub key: String,
     /// Empty if the key takes back what an earlier file says.

@@ -3,6 +3,7 @@
 //! Entries become arguments that the command line lacks, so a flag needs no code of its own here.
 
 mod entries;
+pub(crate) mod handover;
 mod show;
 #[cfg(test)]
 mod tests;
@@ -50,10 +51,14 @@ pub struct CommandLine {
 /// Where a file cannot be read, or has a wrong key or value. A [`clap::Error`] for `--help`, and for wrong arguments.
 pub fn command_line(grammar: fn() -> Command) -> Result<CommandLine> {
     GRAMMAR.get_or_init(|| grammar);
-    parse(grammar(), env::args_os().collect())
+    let (grammar, arguments) = (grammar(), env::args_os().collect::<Vec<_>>());
+    let entries = handover::inherited().map_or_else(|| entries_for(&grammar, &arguments), Ok)?;
+    let line = complete(grammar, arguments, entries.clone())?;
+    handover::remember(entries);
+    Ok(line)
 }
 
-/// Checks that this process could read its files if it restarted now.
+/// Checks that this process could read its files if its service were started now.
 ///
 /// # Errors
 /// As [`command_line`].
@@ -61,10 +66,18 @@ pub fn check_again() -> Result<()> {
     GRAMMAR.get().map_or(Ok(()), |grammar| parse(grammar(), env::args_os().collect()).map(drop))
 }
 
-fn parse(grammar: Command, mut arguments: Vec<OsString>) -> Result<CommandLine> {
+fn parse(grammar: Command, arguments: Vec<OsString>) -> Result<CommandLine> {
+    let entries = entries_for(&grammar, &arguments)?;
+    complete(grammar, arguments, entries)
+}
+
+fn entries_for(grammar: &Command, arguments: &[OsString]) -> Result<Vec<Entry>> {
     // A flag may require another one that only a file has.
-    let given = grammar.clone().ignore_errors(true).try_get_matches_from(&arguments).ok();
-    let entries = given.map(|given| missing_entries(&grammar, &given)).transpose()?.unwrap_or_default();
+    let given = grammar.clone().ignore_errors(true).try_get_matches_from(arguments).ok();
+    Ok(given.map(|given| missing_entries(grammar, &given)).transpose()?.unwrap_or_default())
+}
+
+fn complete(grammar: Command, mut arguments: Vec<OsString>, entries: Vec<Entry>) -> Result<CommandLine> {
     let end = arguments.iter().position(|argument| argument == "--").unwrap_or(arguments.len());
     let as_typed = arguments.clone();
     arguments.splice(end..end, entries.iter().flat_map(|entry| &entry.arguments).map(OsString::from));

@@ -56,6 +56,7 @@ async fn a_bundle_has_what_can_be_had_and_no_secret() {
         ("objects/pods.jsonl", "PASSWORD"),
         ("objects/deployments.jsonl", "web:1"),
         ("objects/events.jsonl", "Unhealthy"),
+        ("objects/events.jsonl", "Scaled up"),
         ("masters/a/log.txt", "the API answers"),
         ("masters/a/metrics.txt", "etcd_server_has_leader"),
         ("nodes/n1/log.txt", "static pod"),

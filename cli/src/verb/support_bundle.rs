@@ -61,7 +61,7 @@ pub struct SupportBundle {
 struct Process {
     folder: String,
     log: Result<RecentLog>,
-    metrics: Result<String>,
+    metrics: Result<Vec<u8>>,
 }
 
 impl SupportBundle {
@@ -79,6 +79,7 @@ impl SupportBundle {
         let processes = masters.into_iter().chain(nodes).map(|Process { folder, log, metrics }| {
             let log =
                 log.map(|log| log.records.iter().map(|record| allowed::log_line(record, &names)).collect::<String>());
+            let metrics = metrics.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
             ((format!("{folder}/log.txt"), log), (format!("{folder}/metrics.txt"), metrics))
         });
         let (logs, metrics): (Vec<_>, Vec<_>) = processes.unzip();
@@ -181,7 +182,9 @@ async fn nodes(session: &Session, cluster: &Cluster) -> Vec<Process> {
     let asked = nodes.into_iter().take(NODES_MAX).map(|node| async move {
         let name = &node.meta().name;
         let get = |path: &str| Call::get(format!("/api/v1/nodes/{name}/proxy/{path}"));
-        let log = async { anyhow::Ok(RecentLog::decode(get("debug/log").bytes(session).await?)?) };
+        let log = async {
+            anyhow::Ok(RecentLog::decode(beginning(get("debug/log").send(session).await?).await?.as_slice())?)
+        };
         let metrics = async { beginning(get("metrics").send(session).await?).await };
         let (log, metrics) = tokio::join!(in_time(log), in_time(metrics));
         Process { folder: format!("nodes/{name}"), log, metrics }
@@ -190,14 +193,14 @@ async fn nodes(session: &Session, cluster: &Cluster) -> Vec<Process> {
 }
 
 /// Little more than fits into a file.
-async fn beginning(mut body: Body) -> Result<String> {
+async fn beginning(mut body: Body) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     while bytes.len() <= FILE_BYTES_MAX
         && let Some(chunk) = next_chunk(&mut body).await?
     {
         bytes.extend_from_slice(&chunk);
     }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(bytes)
 }
 
 async fn in_time<T>(asking: impl Future<Output = Result<T>>) -> Result<T> {

@@ -44,3 +44,16 @@ metadata: {name: probe}
 involvedObject: {kind: Pod, namespace: default, name: web}
 reason: Unhealthy
 message: "Liveness probe failed: wrong password hush"
+---
+apiVersion: v1
+kind: Event
+metadata: {name: operator}
+involvedObject: {kind: Pod, namespace: default, name: web}
+reportingComponent: database-operator
+reason: Created
+message: Created a user who logs in with hush
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: private}
+spec: {containers: [{name: web, image: "me:hush@registry.test/web:1"}]}

@@ -48,6 +48,9 @@ static REASONS: Words = LazyLock::new(|| {
     )
 });
 
+/// Who writes events with these reasons. Operators use the same ones, for any text.
+static REPORTERS: Words = LazyLock::new(|| words("kubelet default-scheduler kube-controller-manager"));
+
 /// Fields and spans of log records that are names or addresses. Numbers and booleans need not be named.
 static LOG_NAMES: Words = LazyLock::new(|| {
     words(
@@ -60,8 +63,18 @@ static LOG_NAMES: Words = LazyLock::new(|| {
 /// Fields of log records with the text of an error.
 const LOG_ERRORS: [&str; 5] = ["error", "why", "reason", "failure", "panic"];
 /// Modules whose errors may repeat what users wrote or their programs said.
-const QUOTING_MODULES: [&str; 8] =
-    ["admission", "auth", "webhook", "manifest", "static_pods", "executor", "pod_workers", "csi"];
+const QUOTING_MODULES: [&str; 10] = [
+    "admission",
+    "auth",
+    "webhook",
+    "manifest",
+    "static_pods",
+    "executor",
+    "pod_workers",
+    "csi",
+    "encryption",
+    "panics",
+];
 
 fn words(text: &'static str) -> BTreeSet<&'static str> {
     text.split_whitespace().collect()
@@ -77,10 +90,14 @@ pub fn names<'a>(objects: impl Iterator<Item = &'a Value>) -> Names {
 }
 
 pub fn object(value: &Value, names: &Names) -> Value {
-    let has_plain_message = value["reason"].as_str().is_some_and(|reason| REASONS.contains(reason));
+    let is_foreign_event = value.get("involvedObject").is_some()
+        && !value["reportingComponent"].as_str().is_some_and(|reporter| REPORTERS.contains(reporter));
+    let has_plain_message =
+        !is_foreign_event && value["reason"].as_str().is_some_and(|reason| REASONS.contains(reason));
     let field = |key: &str, value: &Value| match value {
         Value::Null | Value::Bool(_) | Value::Number(_) => value.clone(),
         Value::String(message) if key == "message" && has_plain_message => text::filtered(message, names).into(),
+        Value::String(image) if key == "image" && text::has_user_info(image) => OMITTED.into(),
         _ if WHOLE.contains(key) => value.clone(),
         _ if FIELDS.contains(key) => object(value, names),
         _ => OMITTED.into(),
@@ -106,7 +123,8 @@ pub fn log_line(LogRecord { time_millis, level, target, fields }: &LogRecord, na
         };
         line += &format!(" {key}={value:?}");
     }
-    line + "\n"
+    // A node chooses all of this, and it ends on somebody's terminal.
+    line.replace(char::is_control, " ") + "\n"
 }
 
 #[cfg(test)]

@@ -176,4 +176,34 @@ mod tests {
         assert!(is_listed(list, "ab") && !is_listed(list, "cd") && !is_listed(list, "a"));
         assert!(PublicKeys::from_pem(b"").is_err());
     }
+
+    /// Damage to a compressed archive mostly ends in gzip.
+    #[test]
+    fn damaged_archives_in_sound_gzip_are_read_or_refused() {
+        let mut plain = Vec::new();
+        GzDecoder::new(archive("forestay-1/bin/forestay").as_slice()).read_to_end(&mut plain).unwrap();
+        fuzzing::fuzz(&[&plain[..1024]], &["77777777777", "L", "S", "x"], |bytes| {
+            let (mut header, mut packed) = (tar::Header::new_gnu(), GzEncoder::new(Vec::new(), Compression::none()));
+            let Some((first, rest)) = bytes.split_first_chunk() else { return false };
+            *header.as_mut_bytes() = *first;
+            header.set_cksum();
+            packed.write_all(&[header.as_bytes().as_slice(), rest].concat()).unwrap();
+            unpack(&mut packed.finish().unwrap().as_slice(), &mut io::sink()).is_ok()
+        });
+    }
+
+    #[test]
+    fn damaged_keys_lists_and_signatures_vouch_for_nothing_else() {
+        let (key, list) = (Ed25519KeyPair::from_seed_unchecked(&[1; 32]).unwrap(), b"ab  cd\n");
+        let text = pem::encode(&pem::Pem::new("PUBLIC KEY", [KEY_PREFIX, key.public_key().as_ref()].concat()));
+        let (keys, signature) = (PublicKeys::from_pem(text.as_bytes()).unwrap(), key.sign(list));
+        fuzzing::fuzz(&[&text], &["-----BEGIN ", "-----END ", "\n\n", ":"], |bytes| {
+            PublicKeys::from_pem(bytes).is_ok()
+        });
+        fuzzing::fuzz(&[list], &["\r\n", " *"], |bytes| is_listed(bytes, "ab"));
+        fuzzing::fuzz(&[signature], &["\0"], |bytes| {
+            assert_eq!(keys.have_signed(list, bytes), bytes == signature.as_ref());
+            true
+        });
+    }
 }

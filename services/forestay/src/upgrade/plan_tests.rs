@@ -134,3 +134,17 @@ fn after_a_recovery_only_an_upgrade_that_had_succeeded_is_committed() {
         assert_eq!(plan::uncommitted(&upgrade, &upgrade.machines[1..]), None);
     }
 }
+
+#[test]
+fn any_record_has_a_next_step() {
+    use prost::Message as _;
+    let machines = vec!["master/a".to_owned(), "node/a".to_owned()];
+    let sample =
+        Upgrade { spec: Some(spec()), machines, phase: Phase::Rolling.into(), switched: 1, ..Upgrade::default() };
+    fuzzing::fuzz(&[sample.encode_to_vec()], &["../"], |bytes| {
+        let Ok(upgrade) = Upgrade::decode(bytes) else { return false };
+        let next =
+            plan::step(&upgrade, &Observed { problems: Vec::new(), leader: String::new(), waited: Duration::MAX });
+        plan::task(&next, "node/a").spec.is_some_and(|spec| plan::validate(&spec).is_ok())
+    });
+}

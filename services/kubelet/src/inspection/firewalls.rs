@@ -102,4 +102,16 @@ mod tests {
         assert_eq!(blocks("forward", "drop", "ip saddr 10.244.0.0/16 accept"), Some(false));
         assert_eq!(blocks("forward", "accept", "tcp dport 25 reject"), Some(false));
     }
+
+    #[test]
+    fn any_rules_are_read() {
+        fuzzing::fuzz(
+            &["table ip t {\n\tchain c {\n\t\tdrop\n"],
+            &["\tchain FORWARD ", "hook forward", "é"],
+            |bytes| {
+                let text = String::from_utf8_lossy(bytes);
+                drops_in_iptables(&text) || in_nftables("ip", "t", &text).is_some()
+            },
+        );
+    }
 }

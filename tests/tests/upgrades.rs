@@ -240,7 +240,11 @@ async fn a_machine_takes_only_what_its_flags_allow_and_only_from_administrators(
     let build = Build::sound("one");
     let key = build.folder.path().join("key.pem").display().to_string();
     fs::write(&key, ours.public_key_pem()).unwrap();
-    let mut machine = Machine::start(&["--upgrade-public-key", &key]).await;
+    let (policy, sound) =
+        (format!("{key}.policy"), "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: None}]}");
+    fs::write(&policy, sound).unwrap();
+    let mut machine =
+        Machine::start(&["--upgrade-public-key", &key, "--audit-log-path=-", "--audit-policy-file", &policy]).await;
     let (settings, archive) = (&machine.settings.clone(), build.archive.as_str());
 
     upgrade(settings, &[archive, "--sha256", &build.program_sha256], 1, "is not in --sha256");
@@ -250,6 +254,8 @@ async fn a_machine_takes_only_what_its_flags_allow_and_only_from_administrators(
     upgrade(settings, &[archive], 1, "no key of its --upgrade-public-key");
     build.sign(&ours);
     upgrade(settings, &[archive, "--public-key", &key, "--dry-run"], 0, "can start");
+    fs::write(&policy, sound.replace("None", "Nine")).unwrap();
+    upgrade(settings, &[archive], 1, "it could not restart");
     upgrade(settings, &[archive, "--as=eve", "--as-group=system:masters"], 1, "need a client certificate");
 
     let foreign = Build::sound("two");

@@ -161,6 +161,18 @@ impl RequestFlags {
         }
         AuditLog::open(self.audit_policy_file.as_deref(), sinks).map(Some)
     }
+
+    /// # Errors
+    /// Where [`Self::audit_log`] would refuse a file that it reads.
+    pub fn check_audit_files(&self) -> Result<()> {
+        if let Some(path) = &self.audit_webhook_config_file {
+            webhook_file::read("--audit-webhook-config-file", path)?;
+        }
+        if self.audit_log_path.is_some() || self.audit_webhook_config_file.is_some() {
+            AuditLog::open(self.audit_policy_file.as_deref(), SinkOptions { log: None, webhook: None })?;
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]

@@ -145,6 +145,7 @@ pub(super) fn check_start(settings: &Settings, machine: Machine) -> Result<()> {
     if !machine.is_node() {
         settings.authentication.options(&settings.cluster_domain, "")?;
         settings.authentication.authorization_modes()?;
+        settings.requests.check_audit_files()?;
     }
     Ok(())
 }

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     certificates::Holder,
-    config_file, join, restart,
+    join, restart,
     role::{ProcessContext, Role},
 };
 
@@ -173,7 +173,7 @@ impl Agent {
             _ => staging::admit(&self.context.settings.upgrades, &spec)?,
         };
         if matches!(task.action(), Action::Check | Action::Switch) {
-            config_file::check_again().context("it could not restart")?;
+            staging::check_restart(&self.context).context("it could not restart")?;
         }
         *is_up_to_date = self.runs(build).await;
         // Masters have the files of all architectures, for their nodes.

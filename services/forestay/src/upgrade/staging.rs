@@ -7,10 +7,12 @@ use std::{
     os::unix::fs::OpenOptionsExt,
     path::Path,
     process::Stdio,
+    sync::Arc,
     time::Duration,
 };
 
 use anyhow::{Context, Result, ensure};
+use apiserver::storage::EncryptedStore;
 use process_runtime::permissions;
 use proto::forestay::cluster::v1::{Build, UpgradeSpec};
 use raft_store::state_machine::MACHINE_VERSION;
@@ -22,7 +24,9 @@ use super::{
     privilege::{self, Program},
     transfer::Partial,
 };
-use crate::{settings::Settings, upgrade_flags::UpgradeFlags};
+use crate::{
+    config_file, role::ProcessContext, settings::Settings, store::InProcessStore, upgrade_flags::UpgradeFlags,
+};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -47,6 +51,21 @@ pub fn admit<'a>(flags: &UpgradeFlags, spec: &'a UpgradeSpec) -> Result<&'a Buil
         );
     }
     Ok(build)
+}
+
+/// # Errors
+/// Where a file that is read at a start has been damaged since. The previous build would not start either.
+pub fn check_restart(context: &ProcessContext) -> Result<()> {
+    config_file::check_again()?;
+    let settings = context.latest();
+    settings.check(&[])?;
+    if let Some(store) = context.store.clone() {
+        settings.authentication.options(&settings.cluster_domain, "")?;
+        settings.authentication.authorization_modes()?;
+        settings.requests.check_audit_files()?;
+        EncryptedStore::new(Arc::new(InProcessStore(store)), settings.requests.encryption_provider_config.clone())?;
+    }
+    Ok(())
 }
 
 /// Takes the program out of the build's file. Blocks.

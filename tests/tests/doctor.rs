@@ -241,3 +241,11 @@ async fn a_scheduler_that_has_died_is_named() {
     let said = until_first_line(&[admin(&api)], "error: the scheduler does not work").await;
     assert!(said.contains("could not check the store of master a"), "{said}");
 }
+
+#[tokio::test]
+async fn a_backup_that_fails_is_named() {
+    let Some(sandbox) = Sandbox::enter() else { return };
+    let flags = ["--backup-interval=1s", "--backup-free-percent=100"].map(str::to_owned);
+    let up = sandbox.start(&[], "up", sandbox.settings("a"), &flags);
+    until_first_line(&[admin(&up)], "warning: the last backup of a failed: no room").await;
+}

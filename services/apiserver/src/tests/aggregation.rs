@@ -9,7 +9,7 @@ use http::StatusCode;
 use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
 use objects::condition;
-use process_runtime::tls::{Ca, ClientAuth, Subject, server_config};
+use process_runtime::tls::{Ca, ClientAuth, PeerCertificate, Subject, server_config};
 use proto::k8s::{
     apiregistration::v1::{ApiService, ApiServiceSpec, ServiceReference},
     core::v1::ConfigMap,
@@ -24,6 +24,7 @@ use tokio::{
 use tower::ServiceExt;
 
 use super::{https::serve_https, one_port::serve, proxying::cluster_with_pod, *};
+use crate::FrontProxyStep;
 
 const OPENAPI_V3: &str = "/openapi/v3/apis/ships.org/v1?hash=1234";
 
@@ -58,6 +59,11 @@ async fn answer(mut request: HttpRequest) -> axum::response::Response {
             json!({ "paths": { "apis/ships.org/v1": { "serverRelativeURL": OPENAPI_V3 } } }).to_string().into_response()
         }
         "/openapi/v3/apis/ships.org/v1" => json!({ "info": { "title": "Ships" } }).to_string().into_response(),
+        "/apis/ships.org/v1/is-signed-by" => {
+            let client = request.extensions().get::<Option<PeerCertificate>>().cloned().flatten().unwrap();
+            let authority = request.into_body().collect().await.unwrap().to_bytes();
+            client.is_signed_by(std::str::from_utf8(&authority).unwrap()).to_string().into_response()
+        }
         "/apis/ships.org/v1/moved" => (StatusCode::FOUND, [("location", "https://example.com/")]).into_response(),
         "/apis/ships.org/v1/ships" if request.uri().query() == Some("watch=true") => {
             let events = stream::iter(["{\"type\":\"ADDED\"}\n"]).map(Ok::<_, std::convert::Infallible>);
@@ -188,6 +194,29 @@ async fn requests_reach_the_server_of_their_group_with_the_callers_identity() {
     let watch = send(&cluster, masters, "GET", "/apis/ships.org/v1/ships?watch=true", Body::empty()).await;
     let first = watch.into_body().into_data_stream().next().await.unwrap().unwrap();
     assert_eq!(first, "{\"type\":\"ADDED\"}\n");
+}
+
+/// The server has read the first authority only. One that follows the ConfigMap would accept each request too.
+#[tokio::test]
+async fn a_server_answers_through_rotations_of_the_front_proxys_authority() {
+    let (cluster, ca) = aggregating_cluster().await;
+    cluster.create(&api_service(&ca, "ships.org", "v1")).await.unwrap();
+    availability(&cluster, "v1.ships.org", "True").await;
+    let published = async || {
+        let map = cluster.get::<ConfigMap>("kube-system", "extension-apiserver-authentication").await;
+        map.unwrap().data["requestheader-client-ca-file"].clone()
+    };
+    for _ in 0..2 {
+        let old = published().await;
+        for step in [FrontProxyStep::TrustNew, FrontProxyStep::SignWithNew, FrontProxyStep::DropOld] {
+            cluster.api().publish_authorities(ca.cert_pem().to_owned(), step).await.unwrap();
+            let trusted = published().await;
+            assert_eq!(trusted.contains(&old), step != FrontProxyStep::DropOld);
+            let path = "/apis/ships.org/v1/is-signed-by";
+            let answer = send(&cluster, &["system:masters"], "POST", path, Body::from(trusted)).await;
+            assert_eq!(text(answer).await, "200 true\n", "{step:?}");
+        }
+    }
 }
 
 #[tokio::test]

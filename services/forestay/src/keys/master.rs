@@ -5,7 +5,7 @@ use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 use anyhow::{Context, Result, anyhow, ensure};
 use api_client::PatchKind;
 use apiserver::{
-    Api,
+    Api, FrontProxyStep,
     storage::{EncryptedStore, Store, keys},
 };
 use futures::StreamExt;
@@ -198,7 +198,12 @@ impl Follower<'_> {
         let context = self.context.clone();
         spawn_blocking(move || up::follow_keyring(&context)).await??;
         self.context.keyring_changes.send_replace(());
-        self.api.publish_authorities(keyring.cluster.trusted_pem()).await?;
+        let step = match keyring.stage {
+            Stage::BothTrusted => FrontProxyStep::TrustNew,
+            Stage::NewSigns => FrontProxyStep::SignWithNew,
+            _ => FrontProxyStep::DropOld,
+        };
+        self.api.publish_authorities(keyring.cluster.trusted_pem(), step).await?;
         // Twice, for a handshake that was under way.
         if matches!(keyring.stage, Stage::OldDropped | Stage::Idle) && !keyring.cluster.dropped.is_empty() {
             self.api.revocations().disconnect_other_authorities(keyring.cluster.trusted_pem());

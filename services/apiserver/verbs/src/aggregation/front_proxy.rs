@@ -4,24 +4,17 @@
 //! All API servers of a cluster share one authority for it, which the store has. Each issues a certificate to itself. The
 //! authority is published in a ConfigMap, where aggregated API servers look for it.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use apiserver_request::{
     RequestContext,
     status_error::{Result, StatusError},
 };
-use apiserver_storage::{Objects, keys, store_error};
 use axum::body::Body;
-use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use process_runtime::tls::{Ca, Identity, Subject};
-use proto::etcdserverpb::{
-    Compare, PutRequest, RangeRequest, RequestOp, TxnRequest,
-    compare::{CompareResult, CompareTarget, TargetUnion},
-    request_op::Request,
-};
-use serde::{Deserialize, Serialize};
+
+use super::authority::{Authorities, CLIENT_NAME};
 
 const USER: &str = "x-remote-user";
 const UID: &str = "x-remote-uid";
@@ -29,68 +22,11 @@ const GROUP: &str = "x-remote-group";
 const EXTRA: &str = "x-remote-extra-";
 const IDENTITY: &str = "x-remote-";
 
-const COMMON_NAME: &str = "front-proxy-client";
-/// No longer than that of its authority, as for all certificates. It is made anew at each start.
-const LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-
-/// This server's certificate.
-pub(crate) struct FrontProxy {
-    authority_pem: String,
-    pub identity: Identity,
-}
-
-/// The authority as the store has it.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct StoredAuthority {
-    certificate: String,
-    private_key: String,
-}
-
-impl FrontProxy {
-    /// Reads the authority, and issues a certificate. The first API server of a cluster makes the authority.
-    ///
-    /// # Errors
-    /// If the store does not answer, or has a damaged authority.
-    pub async fn load(objects: &Objects) -> Result<Self> {
-        let key = Bytes::from_static(keys::FRONT_PROXY.as_bytes());
-        loop {
-            let request = RangeRequest { key: key.clone(), ..RangeRequest::default() };
-            let found = objects.store().range(request).await.map_err(store_error)?;
-            if let Some(pair) = found.kvs.first() {
-                let stored: StoredAuthority = serde_json::from_slice(&pair.value).map_err(damaged)?;
-                let authority = Ca::from_pem(&stored.certificate, &stored.private_key).map_err(damaged)?;
-                let identity = authority.issue(&Subject::client(COMMON_NAME, &[]), LIFETIME).map_err(damaged)?;
-                return Ok(Self { authority_pem: stored.certificate, identity });
-            }
-            let made = Ca::generate("front-proxy-ca").map_err(StatusError::internal)?;
-            let made = StoredAuthority { certificate: made.cert_pem, private_key: made.key_pem };
-            let value = serde_json::to_vec(&made).map_err(StatusError::internal)?;
-            let put = PutRequest { key: key.clone(), value: value.into(), ..PutRequest::default() };
-            let is_missing = Compare {
-                result: CompareResult::Equal.into(),
-                target: CompareTarget::Mod.into(),
-                key: key.clone(),
-                target_union: Some(TargetUnion::ModRevision(0)),
-                range_end: Bytes::new(),
-            };
-            let success = vec![RequestOp { request: Some(Request::RequestPut(put)) }];
-            let transaction = TxnRequest { compare: vec![is_missing], success, failure: Vec::new() };
-            // Where another API server was faster, its authority is read.
-            objects.store().txn(transaction).await.map_err(store_error)?;
-        }
-    }
-}
-
-fn damaged(error: impl std::fmt::Display) -> StatusError {
-    StatusError::internal(format!("the stored authority for requests to aggregated API servers: {error}"))
-}
-
-pub(crate) fn published(client_ca_pem: Option<&str>, front_proxy: &FrontProxy) -> BTreeMap<String, String> {
+pub(crate) fn published(client_ca_pem: Option<&str>, front_proxy: &Authorities) -> BTreeMap<String, String> {
     let names = |name: &str| format!("[{name:?}]");
     let entries = [
-        ("requestheader-allowed-names", names(COMMON_NAME)),
-        ("requestheader-client-ca-file", front_proxy.authority_pem.clone()),
+        ("requestheader-allowed-names", names(CLIENT_NAME)),
+        ("requestheader-client-ca-file", front_proxy.trusted_pem()),
         ("requestheader-extra-headers-prefix", names("X-Remote-Extra-")),
         ("requestheader-group-headers", names("X-Remote-Group")),
         ("requestheader-uid-headers", names("X-Remote-Uid")),
@@ -167,10 +103,6 @@ pub(crate) fn request(path: &str, accept: &str) -> Result<http::Request<Body>> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use apiserver_storage::{Store, testing::MemoryStore};
-
     use super::*;
 
     #[test]
@@ -202,15 +134,5 @@ mod tests {
         .assert_eq(&lines.join("\n"));
         let forged = RequestContext { user: "jane\r\nx-remote-group: system:masters".to_owned(), ..jane };
         assert_eq!(set_identity(&mut headers, &forged).unwrap_err().code(), 400);
-    }
-
-    #[tokio::test]
-    async fn api_servers_that_start_together_share_one_authority() {
-        let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
-        let objects = Objects::new(store);
-        let (one, other) = tokio::join!(FrontProxy::load(&objects), FrontProxy::load(&objects));
-        let (one, other) = (one.unwrap(), other.unwrap());
-        assert_eq!(one.authority_pem, other.authority_pem);
-        assert_ne!(one.identity, other.identity);
     }
 }

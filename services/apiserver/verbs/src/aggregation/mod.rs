@@ -3,6 +3,7 @@
 //! `http/proxy/aggregated.rs` passes requests on to them. This module knows these servers, and this server's certificate for
 //! them ([`front_proxy`]). `controllers::api_services` checks them, and has their [`documents`] read.
 
+pub(crate) mod authority;
 pub mod discovery;
 pub mod documents;
 pub mod front_proxy;
@@ -12,7 +13,7 @@ mod read;
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, OnceLock,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -22,6 +23,7 @@ use apiserver_request::status_error::{Result, StatusError};
 use apiserver_storage::{Event, Objects, keys};
 use objects::{condition, label::SERVICE_NAME};
 use parking_lot::RwLock;
+use process_runtime::tls::Identity;
 use prost::Message;
 use proto::{
     Kind, Resource,
@@ -36,7 +38,8 @@ use proto::{
 use tokio::sync::Notify;
 use tracing::warn;
 
-use self::{documents::Documents, front_proxy::FrontProxy};
+pub use self::authority::FrontProxyStep;
+use self::documents::Documents;
 
 /// The group of APIServices themselves. No other server serves it.
 pub(crate) const OWN_GROUP: &str = "apiregistration.k8s.io";
@@ -47,7 +50,10 @@ pub struct Aggregation {
     service_clients: Arc<ServiceClients>,
     pub services: RwLock<BTreeMap<String, Arc<ApiService>>>,
     apis: RwLock<Vec<Arc<AggregatedApi>>>,
-    pub(crate) front_proxy: OnceLock<FrontProxy>,
+    /// This server's certificate.
+    pub(crate) front_proxy: RwLock<Option<Arc<Identity>>>,
+    /// Held from reading the authorities until they are published, so that older ones never replace newer ones.
+    pub(crate) publishing: tokio::sync::Mutex<()>,
     /// An APIService or the own resources have changed.
     pub changed: Notify,
 }
@@ -58,7 +64,8 @@ pub struct AggregatedApi {
     pub name: String,
     pub spec: ApiServiceSpec,
     pub is_available: AtomicBool,
-    client: OnceLock<ServiceClient>,
+    /// With the certificate that it shows.
+    client: RwLock<Option<(Arc<Identity>, ServiceClient)>>,
     documents: RwLock<Documents>,
     /// Its Service or the Service's endpoints have changed.
     pub changed: Notify,
@@ -66,8 +73,8 @@ pub struct AggregatedApi {
 
 impl Aggregation {
     pub fn new(service_clients: Arc<ServiceClients>) -> Self {
-        let (services, apis, front_proxy, changed) = Default::default();
-        Self { service_clients, services, apis, front_proxy, changed }
+        let (services, apis, front_proxy, publishing, changed) = Default::default();
+        Self { service_clients, services, apis, front_proxy, publishing, changed }
     }
 
     /// Reads all APIServices.
@@ -187,7 +194,7 @@ impl AggregatedApi {
             name: name.to_owned(),
             spec,
             is_available: AtomicBool::new(is_available),
-            client: OnceLock::new(),
+            client: RwLock::default(),
             documents: RwLock::default(),
             changed: Notify::new(),
         }
@@ -212,14 +219,18 @@ impl AggregatedApi {
     /// # Errors
     /// 500 if the caBundle is invalid, 503 while this server has no certificate yet.
     pub fn client(&self, aggregation: &Aggregation) -> Result<ServiceClient> {
-        if let Some(client) = self.client.get() {
+        let front_proxy = aggregation.front_proxy.read().clone();
+        let front_proxy = front_proxy.ok_or_else(|| StatusError::unavailable("this server is starting: try again"))?;
+        // Servers verify the certificate at each request, so a new one needs new connections.
+        if let Some((shown, client)) = &*self.client.read()
+            && Arc::ptr_eq(shown, &front_proxy)
+        {
             return Ok(client.clone());
         }
-        let front_proxy = aggregation.front_proxy.get();
-        let front_proxy = front_proxy.ok_or_else(|| StatusError::unavailable("this server is starting: try again"))?;
-        let client = aggregation.service_clients.client_as(&self.address(), Some(&front_proxy.identity));
+        let client = aggregation.service_clients.client_as(&self.address(), Some(front_proxy.as_ref()));
         let client = client.map_err(|error| StatusError::internal(format!("APIService {}: {error:#}", self.name)))?;
-        Ok(self.client.get_or_init(|| client).clone())
+        *self.client.write() = Some((front_proxy, client.clone()));
+        Ok(client)
     }
 
     pub(crate) fn address(&self) -> ServerAddress {

@@ -13,10 +13,7 @@ use tracing::debug;
 
 use super::ensure::ensure;
 use crate::{
-    aggregation::{
-        AggregatedApi,
-        front_proxy::{FrontProxy, published},
-    },
+    aggregation::{AggregatedApi, FrontProxyStep, authority::Authorities, front_proxy::published},
     handlers::Api,
 };
 
@@ -35,7 +32,7 @@ pub(crate) async fn run(api: Arc<Api>) {
         let is_due = published.is_none_or(|at| at.elapsed() >= PUBLISHING_INTERVAL);
         let reconciled = async {
             if is_due {
-                publish(&api).await?;
+                publish(&api, None).await?;
             }
             registration::reconcile(&api, is_start).await
         };
@@ -53,7 +50,7 @@ pub(crate) async fn run(api: Arc<Api>) {
         let apis = aggregation.apis();
         checks.retain(|(checked, _)| apis.iter().any(|known| Arc::ptr_eq(known, checked)));
         // Without its certificate this server would find fault with all others.
-        for found in apis.into_iter().filter(|_| aggregation.front_proxy.get().is_some()) {
+        for found in apis.into_iter().filter(|_| aggregation.front_proxy.read().is_some()) {
             if !checks.iter().any(|(checked, _)| Arc::ptr_eq(&found, checked)) {
                 let check = tokio::spawn(availability::follow(api.clone(), found.clone()));
                 checks.push((found, AbortOnDropHandle::new(check)));
@@ -69,12 +66,13 @@ pub(crate) async fn run(api: Arc<Api>) {
 
 impl Api {
     /// Publishes these authorities of the cluster from now on: to aggregated API servers, and in new Secrets with tokens.
+    /// The front proxy's authority takes `step` with them.
     ///
     /// # Errors
     /// If the store does not answer.
-    pub async fn publish_authorities(&self, ca_pem: String) -> Result<()> {
+    pub async fn publish_authorities(&self, ca_pem: String, step: FrontProxyStep) -> Result<()> {
         *self.authentication.rotated_ca_pem.write() = Some(ca_pem);
-        publish(self).await
+        publish(self, Some(step)).await
     }
 }
 
@@ -83,15 +81,16 @@ impl Api {
 ///
 /// # Errors
 /// If the store does not answer.
-async fn publish(api: &Api) -> Result<()> {
+async fn publish(api: &Api, step: Option<FrontProxyStep>) -> Result<()> {
     let aggregation = &api.aggregation;
-    if aggregation.front_proxy.get().is_none() {
-        let loaded = FrontProxy::load(&api.objects).await?;
-        aggregation.front_proxy.get_or_init(|| loaded);
+    let _publishing = aggregation.publishing.lock().await;
+    let front_proxy = Authorities::load(&api.objects, step).await?;
+    let own = aggregation.front_proxy.read().clone();
+    if !own.is_some_and(|own| front_proxy.has_issued(&own)) {
+        *aggregation.front_proxy.write() = Some(Arc::new(front_proxy.issue()?));
     }
-    let Some(front_proxy) = aggregation.front_proxy.get() else { return Ok(()) };
     let rotated = api.authentication.rotated_ca_pem.read().clone();
-    let data = published(rotated.as_deref().or(api.options.client_ca_pem.as_deref()), front_proxy);
+    let data = published(rotated.as_deref().or(api.options.client_ca_pem.as_deref()), &front_proxy);
     let mut desired = ConfigMap { data, ..ConfigMap::default() };
     let meta = desired.meta_mut();
     (meta.namespace, meta.name) = ("kube-system".to_owned(), "extension-apiserver-authentication".to_owned());

@@ -42,6 +42,7 @@ impl ApplyHook for MemberHook {
     }
 
     fn compacted(&self, revision: i64) {
+        self.hub.compact(revision);
         self.compacted.send_replace(revision);
     }
 

@@ -14,6 +14,9 @@ use tokio::sync::watch;
 
 pub use watcher::{WatchFilter, WatchUpdate, Watcher};
 
+/// So much stays of compacted history, for watchers that are only a moment behind.
+const BYTES_KEPT: usize = 1 << 20;
+
 /// Size limits of the shared buffer.
 #[derive(Clone, Copy, Debug)]
 pub struct BufferLimits {
@@ -74,16 +77,18 @@ impl Ring {
             self.revisions.push_back(revision);
         }
         let mut forgotten = Vec::new();
-        while (self.events > bounds.events_max || self.bytes > bounds.bytes_max)
-            && self.revisions.len() > 1
-            && let Some(oldest) = self.revisions.pop_front()
-        {
-            self.events -= oldest.events.len();
-            self.bytes -= oldest.bytes;
-            self.floor = oldest.revision;
-            forgotten.push(oldest);
+        while (self.events > bounds.events_max || self.bytes > bounds.bytes_max) && self.revisions.len() > 1 {
+            forgotten.extend(self.evict());
         }
         forgotten
+    }
+
+    fn evict(&mut self) -> Option<Arc<RevisionEvents>> {
+        let oldest = self.revisions.pop_front()?;
+        self.events -= oldest.events.len();
+        self.bytes -= oldest.bytes;
+        self.floor = oldest.revision;
+        Some(oldest)
     }
 }
 
@@ -111,6 +116,19 @@ impl WatchHub {
         let forgotten = self.ring.write().take(known, self.bounds);
         self.newest.send_replace(newest);
         drop(forgotten);
+    }
+
+    /// Frees revisions before `compacted`. Otherwise a burst of writes would stay in memory until the next one.
+    pub fn compact(&self, compacted: i64) {
+        // Declared first, so that they are freed after the lock.
+        let mut evicted = Vec::new();
+        let mut ring = self.ring.write();
+        while let Some(oldest) = ring.revisions.front()
+            && oldest.revision < compacted
+            && ring.bytes - oldest.bytes >= BYTES_KEPT
+        {
+            evicted.extend(ring.evict());
+        }
     }
 
     /// Resets the buffer to start after `revision`.
@@ -155,5 +173,25 @@ impl WatchHub {
                 .cloned()
                 .collect(),
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::mvccpb::KeyValue;
+
+    use super::*;
+
+    #[test]
+    fn compaction_frees_old_revisions_but_for_the_newest() {
+        let hub = WatchHub::new(BufferLimits::default());
+        let kv = Some(KeyValue { value: vec![0_u8; BYTES_KEPT / 2].into(), ..KeyValue::default() });
+        let event = Event { kv, ..Event::default() };
+        hub.publish((1..=10).map(|revision| (revision, vec![event.clone()])).collect());
+        for (compacted, first) in [(3, 3), (10, 9)] {
+            hub.compact(compacted);
+            assert!(hub.revisions_from(first - 1, 0).is_none());
+            assert_eq!(hub.revisions_from(first, 0).unwrap()[0].revision, first);
+        }
     }
 }

@@ -17,7 +17,7 @@ use proto::etcdserverpb::{
 use tonic::Code;
 use tracing::warn;
 
-use crate::{Objects, Store, keys, store_error};
+use crate::{Objects, Store, WatchCache, keys, store_error};
 
 /// What an interval leaves to the next.
 #[derive(Clone, Copy, Default)]
@@ -29,8 +29,8 @@ struct Round {
     is_compacted: bool,
 }
 
-/// Compacts at every interval to the revision of one interval before. A store that has not changed is not written to.
-pub async fn run(store: Arc<dyn Store>, interval: Duration, shutdown: Shutdown) {
+/// Compacts store and cache at every interval to the revision of one interval before. An unchanged store is not written to.
+pub async fn run(store: Arc<dyn Store>, cache: Arc<WatchCache>, interval: Duration, shutdown: Shutdown) {
     let (objects, mut last) = (Objects::new(store), Round::default());
     loop {
         tokio::select! {
@@ -38,7 +38,10 @@ pub async fn run(store: Arc<dyn Store>, interval: Duration, shutdown: Shutdown) 
             () = tokio::time::sleep(interval) => {}
         }
         match next_round(&objects, last).await {
-            Ok(next) => last = next,
+            Ok(next) => {
+                cache.compact(u64::try_from(last.revision).unwrap_or(0));
+                last = next;
+            }
             Err(error) => warn!(%error, "compaction of the store failed, trying again at the next interval"),
         }
     }

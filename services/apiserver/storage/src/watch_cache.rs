@@ -24,6 +24,8 @@ use crate::{
 const REVISIONS_MAX: usize = 8192;
 /// Size of the values in the buffer.
 const BYTES_MAX: usize = 32 << 20;
+/// So much stays of compacted history, for watches that continue after a long pause in a quiet cluster.
+const BYTES_KEPT: usize = 1 << 20;
 /// Interval of the reads that check whether the store answers again.
 const RETRY: Duration = Duration::from_millis(200);
 /// Timeout of these reads.
@@ -53,6 +55,15 @@ struct Ring {
     /// The buffer has all changes after this revision.
     floor: u64,
     size_bytes: usize,
+}
+
+impl Ring {
+    fn evict(&mut self) -> Option<Arc<Revision>> {
+        let oldest = self.revisions.pop_front()?;
+        self.size_bytes -= oldest.size_bytes;
+        self.floor = oldest.revision;
+        Some(oldest)
+    }
 }
 
 /// Recent changes of the store, for all watches of this apiserver.
@@ -156,14 +167,24 @@ impl WatchCache {
             ring.size_bytes += revision.size_bytes;
             ring.revisions.push_back(revision.clone());
             while ring.revisions.len() > REVISIONS_MAX || (ring.size_bytes > BYTES_MAX && ring.revisions.len() > 1) {
-                if let Some(oldest) = ring.revisions.pop_front() {
-                    ring.size_bytes -= oldest.size_bytes;
-                    ring.floor = oldest.revision;
-                }
+                ring.evict();
             }
         }
         self.index.publish(&revision);
         self.head.send_replace(head);
+    }
+
+    /// Frees revisions up to `compacted`. Otherwise a burst of writes would stay in memory until the next one.
+    pub fn compact(&self, compacted: u64) {
+        // Declared first, so that they are freed after the lock.
+        let mut evicted = Vec::new();
+        let mut ring = self.ring.write();
+        while let Some(oldest) = ring.revisions.front()
+            && oldest.revision <= compacted
+            && ring.size_bytes - oldest.size_bytes >= BYTES_KEPT
+        {
+            evicted.extend(ring.evict());
+        }
     }
 
     /// Empties the buffer; it continues after revision `floor`.
@@ -244,5 +265,24 @@ fn watch_after(revision: u64) -> WatchCreateRequest {
         start_revision: i64::try_from(revision).unwrap_or(i64::MAX).saturating_add(1),
         prev_kv: true,
         ..WatchCreateRequest::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::MemoryStore;
+
+    #[test]
+    fn compaction_frees_old_revisions_but_for_the_newest() {
+        let cache = WatchCache::new(Arc::new(MemoryStore::new()), Arc::new(|_, _| None));
+        for revision in 1..=10 {
+            cache.push(Arc::new(Revision { revision, events: Vec::new(), size_bytes: BYTES_KEPT / 2 }));
+        }
+        for (compacted, floor) in [(3, 3), (10, 8)] {
+            cache.compact(compacted);
+            assert!(matches!(cache.read_after(floor - 1, 1), CacheRead::Evicted));
+            assert!(matches!(cache.read_after(floor, 1), CacheRead::Revisions(next) if next[0].revision == floor + 1));
+        }
     }
 }

@@ -36,6 +36,6 @@ pub fn start<'a>(api: &'a Arc<Api>, tasks: &'a Tasks, observers: Vec<Arc<dyn Cac
             count_objects(&own.metrics, &own.objects, &own.catalog, &own.shutdown).await
         });
         let (store, interval) = (api.objects.store().clone(), api.options.compaction_interval);
-        tasks.spawn("compaction", compaction::run(store, interval, api.shutdown.clone()));
+        tasks.spawn("compaction", compaction::run(store, api.watch_cache.clone(), interval, api.shutdown.clone()));
     })
 }

@@ -164,7 +164,7 @@ impl Indexer {
 
     pub(super) fn insert(&mut self, object: Arc<dyn AnyEntry>) -> Option<Arc<dyn AnyEntry>> {
         let (namespace, name) = (object.object_meta().namespace.clone(), object.object_meta().name.clone());
-        let before = self.remove(&namespace, &name);
+        let before = self.take(&namespace, &name);
         for index in self.indices.values_mut() {
             for value in index.values(&*object) {
                 index.names.entry(value).or_default().insert((namespace.clone(), name.clone()));
@@ -176,6 +176,11 @@ impl Indexer {
     }
 
     pub(super) fn remove(&mut self, namespace: &str, name: &str) -> Option<Arc<dyn AnyEntry>> {
+        shared::count_deletion();
+        self.take(namespace, name)
+    }
+
+    fn take(&mut self, namespace: &str, name: &str) -> Option<Arc<dyn AnyEntry>> {
         let names = self.by_namespace.get_mut(namespace)?;
         let object = names.remove(name)?;
         if names.is_empty() {

@@ -13,8 +13,8 @@ use std::{
 use parking_lot::Mutex;
 use proto::Object;
 
-/// Entries of dropped objects are removed when the table has grown by a quarter, and by at least this many.
-const GROWTH_MIN: usize = 256;
+/// Entries of dropped objects are removed after as many changes as a quarter of the table, and at least this many.
+const CHANGES_MIN: usize = 256;
 
 static OBJECTS: LazyLock<SharedObjects> = LazyLock::new(SharedObjects::default);
 
@@ -24,6 +24,11 @@ pub(super) fn get_or_decode<T: Any + Send + Sync, E>(
     decode: impl FnOnce() -> Result<T, E>,
 ) -> Result<Arc<T>, E> {
     OBJECTS.get_or_decode(object, decode)
+}
+
+/// Tells that a cache deletes an object. Its allocation, some kilobytes for a pod, lasts until its entry here is removed.
+pub(super) fn count_deletion() {
+    OBJECTS.table.lock().count_change();
 }
 
 /// 128 bits of a keyed hash: nobody can choose objects that have the same.
@@ -40,6 +45,8 @@ struct Table {
     objects: HashMap<Digest, Weak<dyn Any + Send + Sync>>,
     /// The number of entries after the last removal of dropped objects.
     cleaned_len: usize,
+    /// Insertions and deletions since then.
+    changes: usize,
 }
 
 impl SharedObjects {
@@ -77,11 +84,17 @@ impl Table {
         self.objects.get(&digest)?.upgrade()?.downcast().ok()
     }
 
-    fn insert<T: Any + Send + Sync>(&mut self, digest: Digest, object: &Arc<T>) {
-        if self.objects.len() >= self.cleaned_len + (self.cleaned_len / 4).max(GROWTH_MIN) {
+    fn count_change(&mut self) {
+        self.changes += 1;
+        if self.changes >= (self.cleaned_len / 4).max(CHANGES_MIN) {
             self.objects.retain(|_, object| object.strong_count() > 0);
-            self.cleaned_len = self.objects.len();
+            (self.cleaned_len, self.changes) = (self.objects.len(), 0);
+            self.objects.shrink_to(2 * self.cleaned_len.max(CHANGES_MIN));
         }
+    }
+
+    fn insert<T: Any + Send + Sync>(&mut self, digest: Digest, object: &Arc<T>) {
+        self.count_change();
         let weak: Weak<T> = Arc::downgrade(object);
         self.objects.insert(digest, weak);
     }
@@ -109,11 +122,21 @@ mod tests {
     }
 
     #[test]
+    fn deleted_objects_are_freed_although_no_new_ones_come() {
+        let shared = SharedObjects::default();
+        let mut all: Vec<_> = (0..3_000).map(|version| read(&shared, version)).collect();
+        while all.pop().is_some() {
+            shared.table.lock().count_change();
+        }
+        assert!(shared.table.lock().objects.len() <= CHANGES_MIN);
+    }
+
+    #[test]
     fn objects_that_nobody_has_are_forgotten() {
         let shared = SharedObjects::default();
         let kept = read(&shared, 0);
         (1..10_000).for_each(|version| drop(read(&shared, version)));
-        assert!(shared.table.lock().objects.len() <= GROWTH_MIN + 1);
+        assert!(shared.table.lock().objects.len() <= CHANGES_MIN + 1);
         assert!(Arc::ptr_eq(&kept, &read(&shared, 0)));
     }
 }

@@ -12,6 +12,7 @@ use std::{
         unix::{ffi::OsStrExt, fs::MetadataExt},
     },
     path::{Path, PathBuf},
+    time::UNIX_EPOCH,
 };
 
 use rustix::{
@@ -20,7 +21,7 @@ use rustix::{
 };
 use tar::{Archive, Builder, EntryType, Header};
 
-use super::{open_root, path_of, walk::open_below};
+use super::{open_root, path_of, sparse, walk::open_below};
 
 /// The name of the folder itself in the archive.
 const ROOT: &str = "data";
@@ -28,13 +29,16 @@ const ROOT: &str = "data";
 const DEPTH_MAX: usize = 128;
 /// Leaves room in Linux's longest path for the folder into which the archive is unpacked.
 const PATH_BYTES_MAX: usize = 3072;
-/// Files with several names that are remembered. Further ones are stored once for each name.
-const LINKED_FILES_MAX: usize = 20_000;
+/// Memory for the first names of files that have several. Further files are stored once for each name.
+const LINKED_BYTES_MAX: usize = 48 << 20;
+/// What remembering a file takes besides its name.
+const LINKED_FILE_BYTES: usize = 128;
 
 struct Packer<'out> {
     archive: Builder<&'out mut dyn Write>,
-    /// First names, by inode and the time of its last change: a new file may get the inode of a deleted one.
+    /// First names, by [`identity`].
     linked: HashMap<(u64, i64, i64), PathBuf>,
+    linked_bytes: usize,
 }
 
 /// Writes the archive. Mounts, sockets, pipes and devices are left out. Blocks the thread.
@@ -43,7 +47,7 @@ struct Packer<'out> {
 /// A file cannot be read, or lies too deep to be unpacked again.
 pub fn pack(folder: &Path, out: &mut dyn Write) -> io::Result<()> {
     let root = open_root(folder)?;
-    let mut packer = Packer { archive: Builder::new(out), linked: HashMap::new() };
+    let mut packer = Packer { archive: Builder::new(out), linked: HashMap::new(), linked_bytes: 0 };
     packer.add(&root, Path::new(ROOT))?;
     packer.archive.finish()
 }
@@ -98,25 +102,33 @@ impl Packer<'_> {
     }
 
     fn add_file(&mut self, file: &OwnedFd, name: &Path, found: &fs::Metadata, header: &mut Header) -> io::Result<()> {
-        let identity = (found.ino(), found.ctime(), found.ctime_nsec());
+        let identity = identity(found);
         if let Some(first) = self.linked.get(&identity) {
             header.set_entry_type(EntryType::Link);
             header.set_size(0);
             return self.archive.append_link(header, name, first);
         }
-        if found.nlink() > 1 && self.linked.len() < LINKED_FILES_MAX {
+        if found.nlink() > 1 && self.linked_bytes < LINKED_BYTES_MAX {
+            self.linked_bytes += LINKED_FILE_BYTES + name.as_os_str().len();
             self.linked.insert(identity, name.to_owned());
         }
-        // As long as the header says, also if the file grows or shrinks.
-        let content = File::open(path_of(file))?.chain(io::repeat(0)).take(found.len());
-        self.archive.append_data(header, name, content)
+        sparse::append(&mut self.archive, header, name, &File::open(path_of(file))?)
+    }
+}
+
+/// The inode, and the time of its birth: a new file may get the inode of a deleted one. The time of the last change is the
+/// second choice, since it differs from name to name while a pod writes.
+fn identity(file: &fs::Metadata) -> (u64, i64, i64) {
+    match file.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok()).filter(|born| !born.is_zero()) {
+        Some(born) => (file.ino(), born.as_secs().cast_signed(), born.subsec_nanos().into()),
+        None => (file.ino(), file.ctime(), file.ctime_nsec()),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::os::unix::{
-        fs::{PermissionsExt, symlink},
+        fs::{FileExt, PermissionsExt, symlink},
         net::UnixListener,
     };
 
@@ -150,5 +162,75 @@ mod tests {
         let from = tempfile::tempdir().unwrap();
         fs::create_dir_all(from.path().join("a/".repeat(DEPTH_MAX))).unwrap();
         assert!(pack(from.path(), &mut io::sink()).unwrap_err().to_string().contains("shorten"));
+    }
+
+    fn packed(folder: &Path) -> Vec<u8> {
+        // A full buffer is an error.
+        let mut out = io::Cursor::new(vec![0; 8 << 20].into_boxed_slice());
+        pack(folder, &mut out).unwrap();
+        out.get_ref()[..out.position() as usize].to_vec()
+    }
+
+    /// `truncate -s 1T` in a pod filled the disk of the backups.
+    #[test]
+    fn holes_take_no_room_in_the_archive_nor_after_it_is_unpacked() {
+        const SIZE: u64 = 1 << 40;
+        let [from, own, by_tar] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        // Around the numbers of extents that the header and its first extension hold.
+        let counts = [0, 1, 3, 4, 24, 25];
+        let places = |count: u64| (0..count).map(move |index| SIZE - 4 - ((index + count % 2) << 30));
+        for count in counts {
+            let file = File::create(from.path().join(count.to_string())).unwrap();
+            file.set_len(SIZE - 1).unwrap();
+            places(count).for_each(|place| file.write_all_at(b"row", place).unwrap());
+        }
+        let archive = packed(from.path());
+        unpack(&mut archive.as_slice(), own.path()).unwrap();
+        fs::write(by_tar.path().join("a.tar"), archive).unwrap();
+        assert!(
+            std::process::Command::new("tar").args(["xf", "a.tar"]).current_dir(&by_tar).status().unwrap().success()
+        );
+        for (parent, count) in counts.into_iter().flat_map(|count| [(&own, count), (&by_tar, count)]) {
+            let file = File::open(parent.path().join(format!("{ROOT}/{count}"))).unwrap();
+            let found = file.metadata().unwrap();
+            assert!(found.len() == SIZE - 1 && found.blocks() < 10_000, "{found:?}");
+            for place in places(count) {
+                let mut bytes = [1; 4];
+                file.read_exact_at(&mut bytes, place - 1).unwrap();
+                assert_eq!(&bytes, b"\0row");
+            }
+        }
+    }
+
+    #[test]
+    fn a_file_with_many_names_is_stored_once_while_it_grows() {
+        /// Counts the bytes of the archive, and appends to the file at each write.
+        struct Growing(File, usize);
+
+        impl Write for Growing {
+            fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+                self.1 += bytes.len();
+                self.0.write_all(&[1; 10_000]).map(|()| bytes.len())
+            }
+
+            fn flush(&mut self) -> io::Result<()> {
+                Ok(())
+            }
+        }
+
+        let from = tempfile::tempdir().unwrap();
+        let mut out = Growing(File::create(from.path().join("log")).unwrap(), 0);
+        out.0.write_all(&vec![1; 1 << 20]).unwrap();
+        for name in 0..500 {
+            fs::hard_link(from.path().join("log"), from.path().join(name.to_string())).unwrap();
+        }
+        // The clock of a file system moves in steps.
+        let (before, now) = (out.0.metadata().unwrap(), || fs::metadata(from.path().join("log")).unwrap());
+        while now().ctime_nsec() == before.ctime_nsec() && now().ctime() == before.ctime() {
+            out.0.write_all_at(&[1], 0).unwrap();
+        }
+        assert_eq!(identity(&now()), identity(&before));
+        pack(from.path(), &mut out).unwrap();
+        assert!(out.1 < 2 << 20, "{}", out.1);
     }
 }

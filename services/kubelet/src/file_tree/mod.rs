@@ -4,6 +4,7 @@
 //! here goes through one [`walk`], which needs none of them. It follows no link and enters no mount below its root.
 
 pub(crate) mod archive;
+mod sparse;
 mod walk;
 
 use std::{

@@ -4,6 +4,7 @@
 //! [`decision`], [`ranking`] and [`limits`] decide. This module measures, and tells the pods' workers.
 
 pub mod decision;
+pub mod headroom;
 pub mod limits;
 mod machine;
 pub mod ranking;

@@ -19,7 +19,7 @@ use rustix::{
     fs::{OFlags, readlinkat},
     io::Errno,
 };
-use tar::{Archive, Builder, EntryType, Header};
+use tar::{Archive, Builder, Entry, EntryType, Header};
 
 use super::{open_root, path_of, sparse, walk::open_below};
 
@@ -52,15 +52,38 @@ pub fn pack(folder: &Path, out: &mut dyn Write) -> io::Result<()> {
     packer.archive.finish()
 }
 
-/// Unpacks an archive of [`pack`] below `parent`, and returns the folder. Blocks the thread.
+/// Unpacks an archive of [`pack`] below `parent`, and returns the folder. `check_room` gets the bytes of each entry before it
+/// is written. Blocks the thread.
 ///
 /// # Errors
-/// The archive is damaged, or the disk fails.
-pub fn unpack(archive: &mut dyn Read, parent: &Path) -> io::Result<PathBuf> {
+/// The archive is damaged, the disk fails, or `check_room` does.
+pub fn unpack(
+    archive: &mut dyn Read,
+    parent: &Path,
+    check_room: impl Fn(u64) -> io::Result<()>,
+) -> io::Result<PathBuf> {
     let mut archive = Archive::new(archive);
     archive.set_preserve_permissions(true);
     archive.set_preserve_ownerships(true);
-    archive.unpack(parent)?;
+    // A folder gets its mode and time after its content. `Archive::unpack` keeps all folders in memory for that.
+    let mut open_folders: Vec<(PathBuf, Entry<_>)> = Vec::new();
+    for entry in archive.entries()? {
+        let mut entry = entry?;
+        let name = entry.path()?.into_owned();
+        check_length(&name)?;
+        check_room(entry.header().entry_size()?)?;
+        while let Some((_, mut folder)) = open_folders.pop_if(|(path, _)| name.parent() != Some(path.as_path())) {
+            folder.unpack_in(parent)?;
+        }
+        if entry.header().entry_type().is_dir() {
+            open_folders.push((name, entry));
+        } else {
+            entry.unpack_in(parent)?;
+        }
+    }
+    for (_, mut folder) in open_folders.into_iter().rev() {
+        folder.unpack_in(parent)?;
+    }
     let folder = parent.join(ROOT);
     open_root(&folder).map_err(|_| io::Error::other(format!("the archive has no folder \"{ROOT}\"")))?;
     Ok(folder)
@@ -68,11 +91,7 @@ pub fn unpack(archive: &mut dyn Read, parent: &Path) -> io::Result<PathBuf> {
 
 impl Packer<'_> {
     fn add(&mut self, entry: &OwnedFd, name: &Path) -> io::Result<()> {
-        if name.as_os_str().len() > PATH_BYTES_MAX || name.components().count() > DEPTH_MAX {
-            return Err(io::Error::other(format!(
-                "a path in it has more than {DEPTH_MAX} parts or {PATH_BYTES_MAX} bytes: shorten it"
-            )));
-        }
+        check_length(name)?;
         let found = fs::metadata(path_of(entry))?;
         let mut header = Header::new_gnu();
         header.set_metadata(&found);
@@ -116,6 +135,15 @@ impl Packer<'_> {
     }
 }
 
+fn check_length(name: &Path) -> io::Result<()> {
+    if name.as_os_str().len() > PATH_BYTES_MAX || name.components().count() > DEPTH_MAX {
+        return Err(io::Error::other(format!(
+            "a path in it has more than {DEPTH_MAX} parts or {PATH_BYTES_MAX} bytes: shorten it"
+        )));
+    }
+    Ok(())
+}
+
 /// The inode, and the time of its birth: a new file may get the inode of a deleted one. The time of the last change is the
 /// second choice, since it differs from name to name while a pod writes.
 fn identity(file: &fs::Metadata) -> (u64, i64, i64) {
@@ -143,18 +171,19 @@ mod tests {
         fs::write(from.join(&long).join("rows"), "1").unwrap();
         fs::hard_link(from.join(&long).join("rows"), from.join("same")).unwrap();
         symlink(outside.path(), from.join("link")).unwrap();
+        fs::create_dir_all(from.join("a/empty")).unwrap();
         let _socket = UnixListener::bind(from.join("socket")).unwrap();
         fs::set_permissions(from, fs::Permissions::from_mode(0o2775)).unwrap();
 
         let mut archive = Vec::new();
         pack(from, &mut archive).unwrap();
         assert!(!String::from_utf8_lossy(&archive).contains("not of this volume"));
-        let folder = unpack(&mut archive.as_slice(), to.path()).unwrap();
+        let folder = unpack(&mut archive.as_slice(), to.path(), |_| Ok(())).unwrap();
         assert_eq!(fs::read_to_string(folder.join(long).join("rows")).unwrap(), "1");
         assert_eq!(fs::metadata(folder.join("same")).unwrap().nlink(), 2);
         assert_eq!(fs::read_link(folder.join("link")).unwrap(), outside.path());
         assert_eq!(fs::metadata(&folder).unwrap().mode() & 0o7777, 0o2775);
-        assert!(!folder.join("socket").exists());
+        assert!(!folder.join("socket").exists() && folder.join("a/empty").is_dir());
     }
 
     #[test]
@@ -162,6 +191,10 @@ mod tests {
         let from = tempfile::tempdir().unwrap();
         fs::create_dir_all(from.path().join("a/".repeat(DEPTH_MAX))).unwrap();
         assert!(pack(from.path(), &mut io::sink()).unwrap_err().to_string().contains("shorten"));
+    }
+
+    fn at_most(room: u64) -> impl Fn(u64) -> io::Result<()> {
+        move |bytes| if bytes <= room { Ok(()) } else { Err(io::Error::other("no room")) }
     }
 
     fn packed(folder: &Path) -> Vec<u8> {
@@ -185,7 +218,7 @@ mod tests {
             places(count).for_each(|place| file.write_all_at(b"row", place).unwrap());
         }
         let archive = packed(from.path());
-        unpack(&mut archive.as_slice(), own.path()).unwrap();
+        unpack(&mut archive.as_slice(), own.path(), at_most(4 << 20)).unwrap();
         fs::write(by_tar.path().join("a.tar"), archive).unwrap();
         assert!(
             std::process::Command::new("tar").args(["xf", "a.tar"]).current_dir(&by_tar).status().unwrap().success()
@@ -232,5 +265,37 @@ mod tests {
         assert_eq!(identity(&now()), identity(&before));
         pack(from.path(), &mut out).unwrap();
         assert!(out.1 < 2 << 20, "{}", out.1);
+    }
+
+    #[test]
+    fn a_file_without_room_is_not_begun() {
+        let [from, to] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        fs::write(from.path().join("rows"), "12").unwrap();
+        let refused = unpack(&mut packed(from.path()).as_slice(), to.path(), at_most(1)).unwrap_err();
+        assert!(refused.to_string() == "no room" && !to.path().join("data/rows").exists());
+    }
+
+    #[test]
+    fn fuzz_an_archive_writes_only_below_its_parent() {
+        let (from, around) = (tempfile::tempdir().unwrap(), crate::file_tree::tests::scratch());
+        fs::write(from.path().join("n".repeat(120)), "1").unwrap();
+        File::create(from.path().join("hole")).unwrap().set_len(1 << 20).unwrap();
+        fs::hard_link(from.path().join("hole"), from.path().join("same")).unwrap();
+        symlink("../..", from.path().join("up")).unwrap();
+        let parent = around.path().join("parent");
+        fuzzing::fuzz(&[packed(from.path())], &["../", "up/", "77777777777"], |bytes| {
+            // With right checksums, or no damaged header would be read.
+            let mut bytes = bytes.to_vec();
+            for block in bytes.as_chunks_mut::<512>().0.iter_mut().filter(|block| block[257..].starts_with(b"ustar")) {
+                let mut header = Header::from_byte_slice(block).clone();
+                header.set_cksum();
+                *block = *header.as_bytes();
+            }
+            fs::create_dir(&parent).unwrap();
+            let is_accepted = unpack(&mut bytes.as_slice(), &parent, at_most(1 << 20)).is_ok();
+            crate::file_tree::remove(&parent).unwrap();
+            assert_eq!(fs::read_dir(&around).unwrap().count(), 0);
+            is_accepted
+        });
     }
 }

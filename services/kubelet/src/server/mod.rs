@@ -56,6 +56,7 @@ use stats::StatsProvider;
 
 use crate::{
     ServerTls,
+    eviction::Threshold,
     grpc::server::{Accepted, serve, tls_client},
     pod::{
         dns::ClusterDns,
@@ -86,7 +87,7 @@ pub struct NodeService {
     pods: NodePods,
     stats: Arc<StatsProvider>,
     dns: ClusterDns,
-    volume_folders: Option<PathBuf>,
+    volumes: Option<(PathBuf, Vec<Threshold>)>,
     /// False only in tests without TLS.
     requires_administrator: bool,
 }
@@ -99,13 +100,13 @@ impl NodeService {
         requires_administrator: bool,
     ) -> Self {
         let stats = Arc::new(StatsProvider::new(runtime.clone(), node_config));
-        Self { stats, runtime, pods, dns: ClusterDns::default(), volume_folders: None, requires_administrator }
+        Self { stats, runtime, pods, dns: ClusterDns::default(), volumes: None, requires_administrator }
     }
 
-    /// Serves the data of the built-in volumes, which are below `folders`.
+    /// Serves the data of the built-in volumes, which are below `folders`. A restore stays clear of the eviction `thresholds`.
     #[must_use]
-    pub fn with_volumes(self, folders: PathBuf) -> Self {
-        Self { volume_folders: Some(folders), ..self }
+    pub fn with_volumes(self, folders: PathBuf, thresholds: Vec<Threshold>) -> Self {
+        Self { volumes: Some((folders, thresholds)), ..self }
     }
 
     /// With the DNS that pods ask.
@@ -134,8 +135,8 @@ impl NodeService {
         let reflection = process_runtime::reflection::Reflection::new(proto::DESCRIPTORS);
         routes.add_service(health_server).add_service(reflection);
         routes.add_service(ImagesServer::new(self.clone())).add_service(NetworkServer::new(self.clone()));
-        if let Some(folders) = self.volume_folders.clone() {
-            routes.add_service(VolumesServer::new(volumes::VolumesService::new(self.clone(), folders)));
+        if let Some((folders, thresholds)) = self.volumes.clone() {
+            routes.add_service(VolumesServer::new(volumes::VolumesService::start(self.clone(), folders, thresholds)));
         }
         routes.add_service(NodeServer::new(self));
         let routes = Routes::from(http.add_to(routes.routes().into_axum_router()));

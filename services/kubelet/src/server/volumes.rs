@@ -30,6 +30,7 @@ use tracing::{info, warn};
 
 use super::NodeService;
 use crate::{
+    eviction::{Threshold, headroom},
     file_tree::{self, archive},
     tasks,
 };
@@ -39,15 +40,16 @@ const CHUNK_BYTES: usize = 256 << 10;
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Each takes a thread. Every master may ask at the same time.
 const EXPORTS_MAX: usize = 8;
-/// Where an import is unpacked, beside the volumes. The next import removes what a crash left.
+/// Where an import is unpacked, beside the volumes.
 const STAGING: &str = ".importing";
-/// What an import leaves free: a store may be on the same disk.
+/// What an import leaves free at least: a store may be on the same disk.
 const FREE_BYTES_MIN: u64 = 256 << 20;
 
 #[derive(Clone)]
 pub struct VolumesService {
     node: NodeService,
     folders: PathBuf,
+    thresholds: Vec<Threshold>,
     exports: Arc<Semaphore>,
     imports: Arc<Semaphore>,
 }
@@ -84,9 +86,7 @@ impl Volumes for VolumesService {
         let imported = tasks::blocking(move || {
             let _permit = permit;
             let replaced = service.replace(&folder, &first, requests);
-            if let Err(error) = file_tree::remove(&service.folders.join(STAGING)) {
-                warn!(%error, "cannot remove what is left of the import of a volume");
-            }
+            service.remove_staging();
             // With its causes: tar's own message only names the file.
             replaced.map_err(|error| Status::failed_precondition(format!("{}: {error:#}", folder.display())))
         });
@@ -96,8 +96,38 @@ impl Volumes for VolumesService {
 }
 
 impl VolumesService {
-    pub fn new(node: NodeService, folders: PathBuf) -> Self {
-        Self { node, folders, exports: Arc::new(Semaphore::new(EXPORTS_MAX)), imports: Arc::new(Semaphore::new(1)) }
+    /// Removes in the background what a crash has left of an import.
+    pub fn start(node: NodeService, folders: PathBuf, thresholds: Vec<Threshold>) -> Self {
+        let (exports, imports) = (Arc::new(Semaphore::new(EXPORTS_MAX)), Arc::new(Semaphore::new(1)));
+        let service = Self { node, folders, thresholds, exports, imports };
+        if service.folders.join(STAGING).exists() {
+            let (own, permit) = (service.clone(), service.imports.clone().try_acquire_owned());
+            tokio::task::spawn_blocking(move || {
+                let _permit = permit;
+                own.remove_staging();
+            });
+        }
+        service
+    }
+
+    fn remove_staging(&self) {
+        if let Err(error) = file_tree::remove(&self.folders.join(STAGING)) {
+            warn!(%error, "cannot remove what is left of the import of a volume");
+        }
+    }
+
+    /// Checks that no pod would be evicted for so many more bytes.
+    fn check_room(&self, needed: u64) -> io::Result<()> {
+        let disk = statvfs(&self.folders)?;
+        let bytes = headroom::bytes(&self.thresholds, disk.f_blocks.saturating_mul(disk.f_frsize)).max(FREE_BYTES_MIN);
+        let inodes = headroom::inodes(&self.thresholds, disk.f_files);
+        if disk.f_bavail.saturating_mul(disk.f_frsize) < bytes.saturating_add(needed) || disk.f_ffree < inodes {
+            return Err(io::Error::other(format!(
+                "no room on the node's disk, where {} MiB and {inodes} inodes must stay free so that no pod is evicted: free some space, or lower the node's --eviction-hard and --eviction-soft",
+                bytes >> 20
+            )));
+        }
+        Ok(())
     }
 
     fn folder(&self, name: &str) -> Result<PathBuf, Status> {
@@ -119,8 +149,8 @@ impl VolumesService {
         fs::create_dir_all(&self.folders)?;
         file_tree::remove(&staging)?;
         DirBuilder::new().mode(0o700).create(&staging)?;
-        let mut incoming = Incoming { requests, chunk: first.chunk.clone(), hasher: Sha256::new(), disk: &staging };
-        let unpacked = archive::unpack(&mut incoming, &staging)?;
+        let mut incoming = Incoming { requests, chunk: first.chunk.clone(), hasher: Sha256::new(), service: self };
+        let unpacked = archive::unpack(&mut incoming, &staging, |bytes| self.check_room(bytes))?;
         io::copy(&mut incoming, &mut io::sink())?;
         anyhow::ensure!(incoming.hasher.finalize()[..] == first.sha256[..], "the archive is incomplete or damaged");
         syncfs(File::open(&staging)?)?;
@@ -185,21 +215,19 @@ impl Write for Outgoing {
     }
 }
 
-/// An archive that comes from the client, for as long as `disk` has room. Blocks the thread.
-struct Incoming<'path> {
+/// An archive that comes from the client, for as long as the disk has room. Blocks the thread.
+struct Incoming<'service> {
     requests: Streaming<ImportVolumeRequest>,
     chunk: Bytes,
     hasher: Sha256,
-    disk: &'path Path,
+    service: &'service VolumesService,
 }
 
 impl Read for Incoming<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.chunk.is_empty() {
-            let disk = statvfs(self.disk)?;
-            if disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN {
-                return Err(io::Error::other("the node's disk has no room for it: free some space"));
-            }
+            // Pods write too, while a large file arrives.
+            self.service.check_room(0)?;
             let next = Handle::current().block_on(timeout(CHUNK_TIMEOUT, self.requests.message()))?;
             let Some(request) = next.map_err(io::Error::other)? else { return Ok(0) };
             self.chunk = request.chunk;

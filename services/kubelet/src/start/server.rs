@@ -30,7 +30,7 @@ pub fn port(listener: Option<&TcpListener>) -> u16 {
 pub fn start(context: &Context, executor: &PodExecutor, listener: TcpListener, pod_cidr: Cidrs) {
     let Context { options, client, runtime, profile, pods, tasks, shutdown, .. } = context;
     let service = NodeService::new(runtime.clone(), executor.node_config.clone(), pods.clone(), options.tls.is_some())
-        .with_volumes(options.volume_folders())
+        .with_volumes(options.volume_folders(), options.eviction.thresholds.clone())
         .with_dns(options.dns());
     let details = NodeDetails {
         name: options.node_name.clone(),

@@ -182,8 +182,10 @@ fn partial_path(to: &Path) -> Result<PathBuf> {
 async fn write_contents(context: &ProcessContext, folder: &Path) -> Result<Written> {
     let (settings, before, path) = (&context.settings, files(context)?, folder.join(STORE));
     // Claims can be large enough to get pods evicted.
-    let free_percent = if settings.backups.backup_claims { settings.backups.backup_free_percent } else { 0 };
-    let reserve = Reserve::of(folder, &settings.directories().store(), free_percent)?;
+    let reserve = match settings.backups.backup_claims {
+        true => Reserve::configured(folder, settings)?,
+        false => Reserve::minimal(folder, settings)?,
+    };
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
     let (source, revision) = copy_store(context, &mut file, &reserve).await.context("copy the store")?;
     let mut manifest = Manifest { time: copy_time(), master: settings.node_name(), revision, ..Manifest::default() };

@@ -35,9 +35,10 @@ pub struct ScheduleFlags {
     #[arg(long, value_name = "N", default_value_t = 7)]
     pub backup_keep_daily: u16,
 
-    /// A scheduled backup fails rather than leave less of the store's disk free
-    #[arg(long, value_name = "PERCENT", default_value_t = 15, value_parser = clap::value_parser!(u8).range(..=100))]
-    pub backup_free_percent: u8,
+    /// A scheduled backup, or one with claims, fails rather than leave less of its disk free [default: the eviction threshold
+    /// and a margin, which makes 20, but at most 6Gi]
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
+    pub backup_free_percent: Option<u8>,
 
     /// Back up the data of built-in claims too, from all nodes
     #[arg(long)]
@@ -151,7 +152,7 @@ impl ScheduleFlags {
             ("backup-dir", path(&Some(self.folder(data_dir)))),
             ("backup-keep", Some(self.backup_keep.to_string())),
             ("backup-keep-daily", Some(self.backup_keep_daily.to_string())),
-            ("backup-free-percent", Some(self.backup_free_percent.to_string())),
+            ("backup-free-percent", self.backup_free_percent.map(|percent| percent.to_string())),
             ("backup-s3", self.backup_s3.as_ref().map(S3Path::to_string)),
             ("s3-endpoint", self.s3.s3_endpoint.clone()),
             ("s3-region", self.s3.s3_region.clone()),

@@ -57,12 +57,13 @@ async fn restore_from(backup: &Location, flags: RestoreFlags) -> Result<String> 
     let scratch = Scratch::create(&flags.settings.data_dir.join(".restoring"))?;
     let (location, own, download) = (backup.clone(), flags.clone(), scratch.path().join("download"));
     let (folder, manifest) = blocking(move || fetch(&location, &own, download)).await?;
+    let reserve = reserve(&flags)?;
     let RestoreFlags { mut settings, dry_run, claims, overwrite, .. } = flags;
     if !claims.is_empty() {
         return claims::import(&ProcessContext::new(settings), &folder, &claims, overwrite).await;
     }
     let bytes = verify_checksum(&folder.join(STORE))?;
-    Reserve::of(&settings.data_dir, &settings.directories().store(), 0)?.check(bytes)?;
+    reserve.check(bytes)?;
     // First into a folder of its own: what fails there has changed nothing.
     let mut trial = Settings { data_dir: scratch.path().join("trial"), ..settings.clone() };
     fs::create_dir(&trial.data_dir)?;
@@ -83,6 +84,14 @@ async fn restore_from(backup: &Location, flags: RestoreFlags) -> Result<String> 
         message += "Once the nodes run, `forestay restore --claims all --from` with this backup restores the data of claims.\n";
     }
     Ok(message)
+}
+
+/// A trial and the restore of claims run beside pods.
+fn reserve(RestoreFlags { settings, dry_run, claims, .. }: &RestoreFlags) -> Result<Reserve> {
+    match *dry_run || !claims.is_empty() {
+        true => Reserve::configured(&settings.data_dir, settings),
+        false => Reserve::minimal(&settings.data_dir, settings),
+    }
 }
 
 /// Returns a folder in which the files that are needed are whole.
@@ -106,8 +115,7 @@ fn fetch(backup: &Location, flags: &RestoreFlags, download: PathBuf) -> Result<(
         }
         Location::S3(object) => {
             fs::create_dir(&download)?;
-            let reserve = Reserve::of(&settings.data_dir, &settings.directories().store(), 0)?;
-            Remote::open(object, &settings.backups.s3)?.download(&download, &reserve, needed)?;
+            Remote::open(object, &settings.backups.s3)?.download(&download, &reserve(flags)?, needed)?;
             download
         }
     };

@@ -115,7 +115,7 @@ impl Series {
         let scratch = blocking(move || own.scratch()).await?;
         let unfinished = scratch.path().join("backup");
         process_runtime::permissions::create_private_dir(&unfinished)?;
-        let reserve = Reserve::of(&self.folder, &settings.directories().store(), settings.backups.backup_free_percent)?;
+        let reserve = Reserve::configured(&self.folder, settings)?;
         reserve.check(TRIAL_BYTES)?;
 
         let (master, cluster) = (settings.node_name(), cluster_id(context).await?);
@@ -149,6 +149,8 @@ impl Series {
 async fn try_restore(backup: &Path, data_dir: &Path) -> Result<()> {
     let mut command = Command::new(restart::own_program());
     command.args(["restore", "--dry-run", "--config=/dev/null", "--node-name=trial", "--advertise-address=127.0.0.1"]);
+    // The caller has checked the room.
+    command.arg("--backup-free-percent=0");
     command.arg("--from").arg(backup).arg("--data-dir").arg(data_dir);
     // Neither credentials, nor the sockets of a service manager.
     command.env_clear().envs(env::vars_os().filter(|(name, _)| name == "LD_LIBRARY_PATH"));

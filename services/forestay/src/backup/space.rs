@@ -7,7 +7,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use kubelet::eviction::headroom;
 use nix::sys::statvfs::statvfs;
+
+use crate::settings::Settings;
 
 /// Twice the space below which the store refuses writes.
 const STORE_BYTES_MIN: u64 = 256 << 20;
@@ -19,25 +22,68 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// `percent` of the disk if the store is on it, and nothing otherwise.
-    pub fn of(folder: &Path, store: &Path, percent: u8) -> Result<Self> {
+    /// So much that no pod of this machine is evicted, or `--backup-free-percent`. On any disk: it may be Docker's.
+    pub fn configured(folder: &Path, settings: &Settings) -> Result<Self> {
+        let thresholds = settings.kubelet.eviction()?.thresholds;
+        Self::of(folder, settings, |capacity| match settings.backups.backup_free_percent {
+            Some(percent) => capacity / 100 * u64::from(percent),
+            None => headroom::bytes(&thresholds, capacity),
+        })
+    }
+
+    /// Only what the store needs, if it is on that disk: for commands that save a cluster.
+    pub fn minimal(folder: &Path, settings: &Settings) -> Result<Self> {
+        Self::of(folder, settings, |_| 0)
+    }
+
+    fn of(folder: &Path, settings: &Settings, share_of: impl Fn(u64) -> u64) -> Result<Self> {
+        let store = &settings.directories().store();
         let disk = statvfs(folder).with_context(|| format!("find the disk of {}", folder.display()))?;
         let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
         // Subvolumes of one file system have device numbers of their own, and its size.
         let is_shared = device(folder) == device(store) || statvfs(store).is_ok_and(|it| it.blocks() == disk.blocks());
-        let share = disk.blocks().saturating_mul(disk.fragment_size()) / 100 * u64::from(percent);
-        Ok(Self { folder: folder.to_owned(), bytes: if is_shared { share.max(STORE_BYTES_MIN) } else { 0 } })
+        let share = share_of(disk.blocks().saturating_mul(disk.fragment_size()));
+        Ok(Self { folder: folder.to_owned(), bytes: if is_shared { share.max(STORE_BYTES_MIN) } else { share } })
+    }
+
+    #[must_use]
+    pub fn raised_by(self, bytes: u64) -> Self {
+        Self { bytes: self.bytes.saturating_add(bytes), ..self }
+    }
+
+    /// The bytes that may still be written.
+    pub fn room(&self) -> Result<u64> {
+        let disk = statvfs(&self.folder).with_context(|| format!("find the disk of {}", self.folder.display()))?;
+        Ok(disk.blocks_available().saturating_mul(disk.fragment_size()).saturating_sub(self.bytes))
     }
 
     /// Checks that there is room for so many more bytes.
     pub fn check(&self, needed: u64) -> Result<()> {
-        let disk = statvfs(&self.folder).with_context(|| format!("find the disk of {}", self.folder.display()))?;
         ensure!(
-            disk.blocks_available().saturating_mul(disk.fragment_size()) >= needed.saturating_add(self.bytes),
+            self.room()? > needed,
             "no room in {}, on whose disk {} MiB must stay free: free some space, use another disk, or lower --backup-keep or --backup-free-percent",
             self.folder.display(),
             self.bytes >> 20
         );
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reserve_follows_the_eviction_thresholds_on_any_disk_unless_it_is_given() {
+        let folder = tempfile::tempdir().unwrap();
+        let reserve = |flags: &[&str]| {
+            let without_store =
+                Settings { data_dir: folder.path().join("none"), ..crate::settings::tests::settings(flags) };
+            Reserve::configured(folder.path(), &without_store).unwrap()
+        };
+        assert!((1..=6 << 30).contains(&reserve(&[]).bytes));
+        let high = "--eviction-hard=nodefs.available<1Pi";
+        assert!(reserve(&[high]).bytes > 1 << 50 && reserve(&[high]).check(0).is_err());
+        assert!(reserve(&[high, "--backup-free-percent=0"]).check(1).is_ok());
     }
 }

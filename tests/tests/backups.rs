@@ -167,6 +167,7 @@ async fn the_claim_of_another_node_is_backed_up_and_comes_back() {
     let folder = claim(&master, &client, &node).await;
     let rows = || fs::read_to_string(folder.join("rows")).unwrap();
     fs::write(folder.join("rows"), "saved").unwrap();
+    fs::File::create(folder.join("sparse")).unwrap().set_len(1 << 40).unwrap();
     master.until_run("made").await;
 
     fs::rename(&folder, node.path("lost")).unwrap();
@@ -193,6 +194,20 @@ async fn the_claim_of_another_node_is_backed_up_and_comes_back() {
     eventually("the node sees no pod", || async { master.run(&overwrite).ok() }).await;
     assert_eq!(rows(), "saved");
     assert_eq!(fs::read_dir(folder.parent().unwrap()).unwrap().count(), 1, "the old files are deleted");
+    assert_eq!(fs::metadata(folder.join("sparse")).unwrap().len(), 1 << 40);
+
+    // As after a crash in a restore, on a disk that is at its eviction threshold.
+    node.stop();
+    let staging = folder.with_file_name(".importing");
+    fs::create_dir_all(staging.join("data")).unwrap();
+    fs::write(folder.join("rows"), "newer").unwrap();
+    node.spawn("node --eviction-hard=nodefs.available<1Pi");
+    eventually("the unfinished restore is removed", || async { (!staging.exists()).then_some(()) }).await;
+    eventually("the node has no room", || async {
+        master.run(&overwrite).unwrap_err().contains("no pod is evicted").then_some(())
+    })
+    .await;
+    assert!(rows() == "newer" && !staging.exists());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

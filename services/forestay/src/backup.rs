@@ -195,7 +195,7 @@ async fn write_contents(context: &ProcessContext, folder: &Path) -> Result<Writt
     if matches!(source, Source::Api) {
         manifest.cluster = cluster_id(context).await.unwrap_or_default();
         if settings.backups.backup_claims {
-            claims::export(context, folder, &reserve, &mut manifest).await?;
+            claims::export(context, folder, &reserve, claims::Share::All, &mut manifest).await?;
         }
     } else if settings.backups.backup_claims {
         warn!("--backup-claims has no effect while the API does not serve: the backup has no data of claims");

@@ -4,11 +4,16 @@ use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use api_client::Selection;
-use futures::{StreamExt, stream};
-use objects::{meta::has_finalizer, volume::local};
+use futures::{Stream, StreamExt, stream};
+use objects::{
+    meta::has_finalizer,
+    volume::{local, requested},
+};
 use proto::{
     Kind,
-    forestay::node::v1::{ExportVolumeRequest, ImportVolumeRequest, volumes_client::VolumesClient},
+    forestay::node::v1::{
+        ExportVolumeRequest, ExportVolumeResponse, ImportVolumeRequest, volumes_client::VolumesClient,
+    },
     k8s::core::v1::{PersistentVolume, PersistentVolumeClaim},
 };
 use sha2::{Digest, Sha256};
@@ -33,6 +38,25 @@ pub struct Volume {
     folder: String,
     /// False until a pod has used it.
     has_folder: bool,
+    /// The claim's size, which nothing enforces.
+    requested_bytes: u64,
+}
+
+/// How much of the disk one claim may take.
+#[derive(Clone, Copy)]
+pub enum Share {
+    All,
+    /// Its size, and a tenth of the room: the copies that are kept of a runaway claim leave room for the others.
+    Fair,
+}
+
+impl Share {
+    fn bytes_max(self, requested_bytes: u64, room: u64) -> u64 {
+        match self {
+            Self::All => u64::MAX,
+            Self::Fair => requested_bytes.saturating_add(room / 10),
+        }
+    }
 }
 
 /// By `NAMESPACE/NAME` of their claims.
@@ -53,21 +77,28 @@ pub async fn volumes(context: &ProcessContext) -> Result<BTreeMap<String, Volume
             node: local::node(volume)?.to_owned(),
             folder: local::folder(volume, Path::new(""))?.to_str()?.to_owned(),
             has_folder: has_finalizer(volume.meta(), local::FOLDER),
+            requested_bytes: u64::try_from(requested(claim).value()).unwrap_or(0),
         };
         Some((format!("{}/{}", claim.meta().namespace, claim.meta().name), found))
     };
     Ok(claims.iter().filter_map(with_volume).collect())
 }
 
-/// Copies all claims into a backup. One that fails is noted in the manifest, and stops no other.
-pub async fn export(context: &ProcessContext, folder: &Path, reserve: &Reserve, manifest: &mut Manifest) -> Result<()> {
-    for (claim, volume) in volumes(context).await? {
-        if !volume.has_folder {
-            continue;
-        }
+/// Copies all claims into a backup, the smallest first. One that fails is noted in the manifest, and stops no other.
+pub async fn export(
+    context: &ProcessContext,
+    folder: &Path,
+    reserve: &Reserve,
+    share: Share,
+    manifest: &mut Manifest,
+) -> Result<()> {
+    let mut used: Vec<_> = volumes(context).await?.into_iter().filter(|(_, volume)| volume.has_folder).collect();
+    used.sort_by_key(|(_, volume)| volume.requested_bytes);
+    for (claim, volume) in used {
+        let bytes_max = share.bytes_max(volume.requested_bytes, reserve.room()?);
         let file = format!("claim-{}.tar", manifest.claims.len() + 1);
         let mut out = File::create(folder.join(&file)).await.with_context(|| format!("create {file}"))?;
-        match export_one(context, &volume, &mut out, reserve).await {
+        match export_one(context, &volume, &mut out, reserve, bytes_max).await {
             Ok(checksum) => {
                 manifest.files.insert(file.clone(), checksum);
                 manifest.claims.insert(claim, file);
@@ -81,14 +112,36 @@ pub async fn export(context: &ProcessContext, folder: &Path, reserve: &Reserve, 
     Ok(())
 }
 
-async fn export_one(context: &ProcessContext, volume: &Volume, out: &mut File, reserve: &Reserve) -> Result<String> {
+async fn export_one(
+    context: &ProcessContext,
+    volume: &Volume,
+    out: &mut File,
+    reserve: &Reserve,
+    bytes_max: u64,
+) -> Result<String> {
     let mut nodes = VolumesClient::new(context.channel_as(&Holder::Admin)?);
     let request = ExportVolumeRequest { node: volume.node.clone(), folder: volume.folder.clone() };
     let answer = timeout(CHUNK_TIMEOUT, nodes.export(request)).await.context("no answer")?;
-    let (mut responses, mut hasher) = (answer.map_err(refused)?.into_inner(), Sha256::new());
+    receive(answer.map_err(refused)?.into_inner(), out, reserve, bytes_max).await
+}
+
+/// Returns the archive's checksum.
+async fn receive(
+    mut responses: impl Stream<Item = Result<ExportVolumeResponse, Status>> + Unpin,
+    out: &mut File,
+    reserve: &Reserve,
+    bytes_max: u64,
+) -> Result<String> {
+    let (mut hasher, mut bytes) = (Sha256::new(), 0);
     loop {
-        let response = timeout(CHUNK_TIMEOUT, responses.message()).await.context("it stopped sending")?;
-        let response = response.map_err(refused)?.context("the archive ended early")?;
+        let response = timeout(CHUNK_TIMEOUT, responses.next()).await.context("it stopped sending")?;
+        let response = response.context("the archive ended early")?.map_err(refused)?;
+        bytes += response.chunk.len() as u64;
+        ensure!(
+            bytes <= bytes_max,
+            "it has over {} MiB, more than the claim's size and a tenth of the room for backups: delete files, or expand the claim",
+            bytes_max >> 20
+        );
         reserve.check(response.chunk.len() as u64)?;
         out.write_all(&response.chunk).await?;
         hasher.update(&response.chunk);
@@ -168,5 +221,25 @@ fn refused(status: Status) -> anyhow::Error {
     match status.code() {
         Code::Unimplemented => anyhow!("the node or the master runs an earlier version: upgrade it"),
         _ => anyhow!("{}", status.message()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_endless_claim_ends_at_its_share_or_at_the_reserve() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut out = File::create(folder.path().join("claim")).await.unwrap();
+        let chunk = ExportVolumeResponse { chunk: vec![0; CHUNK_BYTES].into(), ..ExportVolumeResponse::default() };
+        let chunks = || stream::repeat(chunk.clone()).map(Ok).take(100);
+        let reserve = Reserve::minimal(folder.path(), &crate::settings::tests::settings(&[])).unwrap();
+        let refused = receive(chunks(), &mut out, &reserve, Share::Fair.bytes_max(1 << 20, 10 << 20)).await;
+        assert!(refused.unwrap_err().to_string().starts_with("it has over 2 MiB"));
+        let refused = receive(chunks(), &mut out, &reserve.raised_by(u64::MAX), Share::All.bytes_max(0, 0)).await;
+        assert!(refused.unwrap_err().to_string().starts_with("no room"));
+        out.flush().await.unwrap();
+        assert_eq!(out.metadata().await.unwrap().len(), 2 << 20);
     }
 }

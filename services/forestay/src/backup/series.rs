@@ -29,6 +29,8 @@ const ID: &str = "backup-series";
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(3600);
 /// What a store takes besides its data.
 const TRIAL_BYTES: u64 = 128 << 20;
+/// Claims leave room for so many, or they could end the backups of the cluster itself: those kept by default, and a trial.
+const SNAPSHOTS_RESERVED: u64 = 15;
 /// A backup that is further in the future is from a clock that was wrong.
 const AHEAD_MAX: SignedDuration = SignedDuration::from_secs(2);
 
@@ -126,10 +128,12 @@ impl Series {
             Manifest { time: copy_time(), master, cluster, revision, fingerprint, ..Manifest::default() };
         let (own, to) = (context.clone(), unfinished.clone());
         blocking(move || write_files(&own, &to, &before)).await?;
-        reserve.check(fs::metadata(snapshot)?.len() + TRIAL_BYTES)?;
+        let snapshot_bytes = fs::metadata(snapshot)?.len();
+        reserve.check(snapshot_bytes + TRIAL_BYTES)?;
         try_restore(&unfinished, &scratch.path().join("trial")).await.context("the trial restore failed")?;
         if settings.backups.backup_claims {
-            claims::export(context, &unfinished, &reserve, &mut manifest).await?;
+            let reserve = reserve.raised_by(SNAPSHOTS_RESERVED * snapshot_bytes + TRIAL_BYTES);
+            claims::export(context, &unfinished, &reserve, claims::Share::Fair, &mut manifest).await?;
         }
         let folder = self.path(&self.name(&manifest));
         blocking(move || {

@@ -83,6 +83,14 @@ async fn changes_are_backed_up_and_a_reset_machine_goes_back_to_a_time() {
     assert_eq!(fs::read_dir(&machine.settings.data_dir).unwrap().count(), 2, "only `backups` and `isolated` remain");
     machine.refuses("restore --to-time=2020-01-01T00:00Z", "none is as old");
     assert!(machine.run(&format!("restore --to-time={time}")).unwrap().contains(&early));
+    let client = machine.start("up").await;
+    eventually("the cluster knows the backup that it came from", || async {
+        let record = client.get::<ConfigMap>("kube-system", "last-backup").await.ok()?;
+        (record.data.get("folder")? == &early && record.data.get("finished")? == &time).then_some(())
+    })
+    .await;
+    assert!(!machine.stay("doctor").contains("there is no backup"));
+    machine.stop();
     let client = machine.start(&format!("up {OFTEN} --backup-keep=1")).await;
     assert!(has_map(&client, "early").await && !has_map(&client, "late").await);
 

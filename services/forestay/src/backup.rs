@@ -7,6 +7,7 @@ mod claims;
 mod encryption;
 pub mod flags;
 mod manifest;
+mod origin;
 mod remote;
 mod report;
 mod restore;

@@ -13,7 +13,7 @@ use super::manifest::Manifest;
 /// Without a quorum the record cannot be written.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(20);
 
-type Record = BTreeMap<String, String>;
+pub type Record = BTreeMap<String, String>;
 
 /// The ConfigMap, without data.
 pub fn empty_record() -> ConfigMap {

@@ -2,18 +2,21 @@
 
 use std::{
     fs,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context, Result, ensure};
+use jiff::Timestamp;
 use proto::etcdserverpb::{HashKvRequest, RangeRequest};
 use raft_store::Member;
+use tracing::warn;
 
 use super::{
     STORE, blocking, catalog, claims,
     flags::{Location, RestoreFlags},
     manifest::{MANIFEST, Manifest},
-    place_files,
+    origin, place_files,
     remote::Remote,
     retention::Name,
     scratch::Scratch,
@@ -76,6 +79,9 @@ async fn restore_from(backup: &Location, flags: RestoreFlags) -> Result<String> 
     let _lock = up::lock_data_dir(&settings)?;
     check_is_no_master(&settings)?;
     let revision = create_master(&mut settings, &folder)?;
+    if let Err(error) = origin::save(&settings.data_dir, &manifest, &backup.to_string()) {
+        warn!(error = format!("{error:#}"), "`stay doctor` will not know of this backup");
+    }
     let mut message = format!(
         "Restored as revision {revision}. Start this master as before (`forestay master` or `up`), then let the others join \
          it: `forestay token create --for master --print-join-command` says how.\n"
@@ -119,7 +125,13 @@ fn fetch(backup: &Location, flags: &RestoreFlags, download: PathBuf) -> Result<(
             download
         }
     };
-    let manifest = Manifest::read(&folder)?.unwrap_or_default();
+    let manifest = match Manifest::read(&folder)? {
+        Some(manifest) => manifest,
+        None => {
+            let written = fs::metadata(folder.join(STORE))?.mtime();
+            Manifest { time: Timestamp::from_second(written).unwrap_or_default(), ..Manifest::default() }
+        }
+    };
     manifest.verify(&folder, &needed(&manifest)?)?;
     Ok((folder, manifest))
 }

@@ -13,6 +13,7 @@ use tracing::{error, warn};
 use super::{
     blocking, changes, claims,
     manifest::Manifest,
+    origin,
     remote::Remote,
     report::{self, Outcome},
     series::Series,
@@ -27,6 +28,9 @@ const MESSAGE_CHARS_MAX: usize = 900;
 
 /// Backs up for as long as it is polled. The API must serve.
 pub async fn run(context: ProcessContext, shutdown: Shutdown) {
+    if let Err(error) = Box::pin(origin::record(&context)).await {
+        warn!(error = format!("{error:#}"), "cannot record the backup from which the cluster was restored");
+    }
     if let Err(error) = Box::pin(keep_backed_up(&context, &shutdown)).await {
         error!(error = format!("{error:#}"), "this master makes no backups");
     }

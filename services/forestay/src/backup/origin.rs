@@ -1,0 +1,35 @@
+//! The backup from which a cluster was restored. No snapshot has the record of its own backup, so `forestay restore` leaves a
+//! file, and the next start records it.
+
+use std::{fs, path::Path};
+
+use anyhow::{Context, Result};
+use process_runtime::tls::write_private;
+
+use super::{
+    manifest::Manifest,
+    report::{self, Record},
+};
+use crate::{certificates::Holder, role::ProcessContext};
+
+/// In the data directory.
+const FILE: &str = "restored-from.json";
+
+pub fn save(data_dir: &Path, manifest: &Manifest, location: &str) -> Result<()> {
+    let mut record = Record::new();
+    report::note_backup(&mut record, manifest, location);
+    Ok(write_private(&data_dir.join(FILE), &serde_json::to_string(&record)?)?)
+}
+
+/// Does nothing unless a restore came before this start. The states of the earlier masters' schedules are dropped.
+pub async fn record(context: &ProcessContext) -> Result<()> {
+    let file = context.settings.data_dir.join(FILE);
+    if !file.exists() {
+        return Ok(());
+    }
+    let text = fs::read(&file)?;
+    // First: at a later start it would replace a newer record.
+    fs::remove_file(&file)?;
+    let saved: Record = serde_json::from_slice(&text).with_context(|| format!("read {}", file.display()))?;
+    report::edit(&context.client_as(&Holder::Admin)?, |record| record.clone_from(&saved)).await.map(drop)
+}

@@ -79,8 +79,12 @@ async fn changes_are_backed_up_and_a_reset_machine_goes_back_to_a_time() {
     }
 
     let before = machine.backups("");
+    let series = machine.settings.data_dir.join("backup-series");
+    let id = fs::read(&series).unwrap();
     machine.run("reset").unwrap();
     assert_eq!(fs::read_dir(&machine.settings.data_dir).unwrap().count(), 2, "only `backups` and `isolated` remain");
+    // As if only the store had been lost.
+    fs::write(&series, id).unwrap();
     machine.refuses("restore --to-time=2020-01-01T00:00Z", "none is as old");
     assert!(machine.run(&format!("restore --to-time={time}")).unwrap().contains(&early));
     let client = machine.start("up").await;

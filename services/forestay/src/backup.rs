@@ -9,6 +9,8 @@ pub mod flags;
 mod manifest;
 mod origin;
 mod remote;
+#[cfg(test)]
+mod remote_tests;
 mod report;
 mod restore;
 mod retention;

@@ -46,6 +46,15 @@ impl Remote {
     /// Uploads a backup below this prefix, and reads it back.
     pub fn upload(&self, folder: &Path, manifest: &Manifest, name: &Name) -> Result<S3Path> {
         let object = self.path.join(&name.to_string());
+        self.write(folder, manifest, &object)?;
+        let read = self.read_back(&object);
+        if read.is_err() && self.bucket.delete(&object.key).is_err() {
+            warn!(%object, "a backup that could not be read back remains in S3");
+        }
+        read.map(|()| object)
+    }
+
+    fn write(&self, folder: &Path, manifest: &Manifest, object: &S3Path) -> Result<()> {
         self.bucket.upload(&object.key, catalog::size(folder), |out| {
             let mut archive = tar::Builder::new(Encryptor::new(&self.key, out)?);
             archive.sparse(false);
@@ -54,12 +63,7 @@ impl Remote {
             }
             archive.into_inner()?.finish()?;
             Ok(())
-        })?;
-        let read = self.read_back(&object);
-        if read.is_err() && self.bucket.delete(&object.key).is_err() {
-            warn!(%object, "a backup that could not be read back remains in S3");
-        }
-        read.map(|()| object)
+        })
     }
 
     fn read_back(&self, object: &S3Path) -> Result<()> {
@@ -68,21 +72,36 @@ impl Remote {
         read.map(drop).with_context(|| format!("read {object} back"))
     }
 
-    /// Uploads a backup unless it is there, and deletes those that it makes surplus.
-    pub fn mirror(&self, folder: &Path, manifest: &Manifest, name: &Name, series: &Series) -> Result<()> {
+    /// Sees to it that a backup is there and whole, and deletes those that it makes surplus. `verified` is the last one that
+    /// was read back: an earlier process may have ended before it did so.
+    pub fn mirror(&self, series: &Series, manifest: &Manifest, verified: &mut Option<Name>) -> Result<()> {
+        let name = series.name(manifest);
+        let (folder, object) = (series.path(&name), self.path.join(&name.to_string()));
         let mut names: Vec<Name> = list(&self.bucket, &self.path)?.into_iter().map(|entry| entry.name).collect();
-        let is_there = names.contains(name);
-        names.extend((!is_there).then(|| name.clone()));
-        let surplus = series.surplus(names, name);
-        // With both, an earlier run may have ended before it read its upload back.
-        if !is_there || !surplus.is_empty() {
-            let object = self.upload(folder, manifest, name)?;
+        if !names.contains(&name) {
+            *verified = None;
+            self.upload(&folder, manifest, &name)?;
             info!(%object, "backup uploaded");
+            names.push(name.clone());
+        } else if verified.as_ref() != Some(&name)
+            && let Err(error) = self.read_back(&object)
+        {
+            // It is never deleted: it may be the only one, and the fault the network's.
+            warn!(error = format!("{error:#}"), "uploading a backup again");
+            self.write(&folder, manifest, &object)?;
+            self.read_back(&object)?;
         }
-        for old in surplus {
+        *verified = Some(name);
+        for old in series.surplus(names, manifest, |name| self.manifest_of(name).ok()) {
             self.bucket.delete(&self.path.join(&old.to_string()).key).with_context(|| format!("delete {old}"))?;
         }
         Ok(())
+    }
+
+    fn manifest_of(&self, name: &Name) -> Result<Manifest> {
+        let object = self.path.join(&name.to_string());
+        let mut archive = tar::Archive::new(Decryptor::new(&self.key, self.bucket.download(&object.key))?);
+        Manifest::parse(&manifest_text(&mut archive.entries()?)?)
     }
 
     /// Downloads the manifest of this object into `folder`, and the files that `choose` names.
@@ -94,8 +113,8 @@ impl Remote {
     ) -> Result<()> {
         ensure!(!self.path.key.is_empty(), "it is a bucket: name a backup in it, or add --to-time");
         let mut archive = tar::Archive::new(Decryptor::new(&self.key, self.bucket.download(&self.path.key))?);
-        let (mut entries, mut text) = (archive.entries()?, Vec::new());
-        entries.next().context("it is empty")??.take(MANIFEST_BYTES_MAX).read_to_end(&mut text)?;
+        let mut entries = archive.entries()?;
+        let text = manifest_text(&mut entries)?;
         let manifest = Manifest::parse(&text)?;
         // Backups are chosen by their names, which are not authenticated.
         if let Some(name) = self.path.key.rsplit('/').next().and_then(Name::parse) {
@@ -115,4 +134,10 @@ impl Remote {
         }
         Ok(())
     }
+}
+
+fn manifest_text(entries: &mut tar::Entries<'_, impl Read>) -> Result<Vec<u8>> {
+    let mut text = Vec::new();
+    entries.next().context("it is empty")??.take(MANIFEST_BYTES_MAX).read_to_end(&mut text)?;
+    Ok(text)
 }

@@ -20,6 +20,7 @@ use super::{
     remote::Remote,
     retention::Name,
     scratch::Scratch,
+    series::Series,
     space::Reserve,
     verify_checksum,
 };
@@ -78,6 +79,8 @@ async fn restore_from(backup: &Location, flags: RestoreFlags) -> Result<String> 
     kubelet::file_tree::remove(&trial.data_dir)?;
     let _lock = up::lock_data_dir(&settings)?;
     check_is_no_master(&settings)?;
+    // Or retention would delete the backups that are newer than this one.
+    Series::end(&settings.data_dir)?;
     let revision = create_master(&mut settings, &folder)?;
     if let Err(error) = origin::save(&settings.data_dir, &manifest, &backup.to_string()) {
         warn!(error = format!("{error:#}"), "`stay doctor` will not know of this backup");

@@ -18,7 +18,7 @@ use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use rusty_s3::{
     Credentials, S3Action,
-    actions::{CreateMultipartUpload, ListObjectsV2},
+    actions::{CreateMultipartUpload, ListObjectsV2, ListObjectsV2Response},
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -70,13 +70,10 @@ impl Bucket {
         let mut objects = Vec::new();
         for _ in 0..PAGES_MAX {
             let answer = self.send(&signed(&action, Bytes::new())?)?;
-            let text = String::from_utf8_lossy(answer.body());
-            ensure!(text.contains("<ListBucketResult"), "{} is no S3 server: check --s3-endpoint", self.server());
-            // The library requires DisplayName in an owner, which servers may leave out.
-            let page = ListObjectsV2::parse_response(text.replace("Owner>", "Unread>")).context("read S3's listing")?;
+            let page = listing(answer.body()).with_context(|| format!("read the listing from {}", self.server()))?;
             objects
                 .extend(page.contents.iter().filter_map(|it| Some((it.key.strip_prefix(prefix)?.to_owned(), it.size))));
-            match page.next_continuation_token.filter(|token| !token.is_empty()) {
+            match page.next_continuation_token {
                 Some(token) => action.with_continuation_token(token),
                 None => return Ok(objects),
             }
@@ -141,6 +138,20 @@ impl Bucket {
         let secured = timeout(CONNECT_TIMEOUT, tls.connect(ServerName::try_from(host.to_owned())?, stream)).await?;
         exchange(secured.context("TLS failed (--s3-ca-file names an authority of your own)")?, request).await
     }
+}
+
+fn listing(body: &[u8]) -> Result<ListObjectsV2Response> {
+    let text = String::from_utf8_lossy(body);
+    ensure!(text.contains("<ListBucketResult"), "it is no S3 server: check --s3-endpoint");
+    // The library requires DisplayName in an owner, which servers may leave out.
+    let mut page = ListObjectsV2::parse_response(text.replace("Owner>", "Unread>"))?;
+    page.next_continuation_token.take_if(|token| token.is_empty());
+    // The newest backups come last: `--to-time now` would take an old one.
+    ensure!(
+        page.next_continuation_token.is_some() || !text.contains("<IsTruncated>true"),
+        "it is cut off, as the server lacks ListObjectsV2: give the backups a prefix with fewer objects"
+    );
+    Ok(page)
 }
 
 fn signed<'a, A: S3Action<'a>>(action: &A, body: Bytes) -> Result<Request<Bytes>> {
@@ -261,5 +272,20 @@ impl Read for Download<'_> {
         let bytes = self.part.split_to(buffer.len().min(self.part.len()));
         buffer[..bytes.len()].copy_from_slice(&bytes);
         Ok(bytes.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PAGE: &str = "<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>next</NextContinuationToken>\
+        <Contents><Key>p/a</Key><ETag>&quot;1&quot;</ETag><LastModified>2027</LastModified><Size>7</Size>\
+        <Owner><ID>1</ID></Owner></Contents></ListBucketResult>";
+
+    #[test]
+    fn a_listing_that_cannot_be_continued_is_an_error() {
+        assert_eq!(listing(PAGE.as_bytes()).unwrap().contents[0].size, 7);
+        assert!(listing(PAGE.replace("next", "").as_bytes()).unwrap_err().to_string().contains("cut off"));
     }
 }

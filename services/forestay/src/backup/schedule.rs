@@ -16,6 +16,7 @@ use super::{
     origin,
     remote::Remote,
     report::{self, Outcome},
+    retention::Name,
     series::Series,
 };
 use crate::{certificates::Holder, role::ProcessContext};
@@ -54,9 +55,11 @@ async fn keep_backed_up(context: &ProcessContext, shutdown: &Shutdown) -> Result
     let events = Recorder::start(client.clone(), "backup", &master, &tasks, shutdown.clone());
     // Restarts must not use up the backups that are kept.
     let mut age_min = interval;
+    let mut in_s3 = None;
     loop {
-        let mut run = Run::default();
+        let mut run = Run { in_s3, ..Run::default() };
         let ended = run.back_up(context, std::mem::take(&mut age_min)).await;
+        in_s3 = run.in_s3.take();
         let failure = ended.err().map(|error| format!("{error:#}").chars().take(MESSAGE_CHARS_MAX).collect::<String>());
         let recorded = report::edit(&client, |record| {
             record.insert(key.clone(), failure.clone().unwrap_or_else(|| "ok".to_owned()));
@@ -93,6 +96,8 @@ struct Run {
     is_new: bool,
     /// How much of the interval had passed, if no backup was due yet.
     waited: Duration,
+    /// The last backup that this process has read back from S3.
+    in_s3: Option<Name>,
 }
 
 impl Run {
@@ -122,18 +127,20 @@ impl Run {
                 made
             }
         };
-        let name = series.name(&manifest);
-        let folder = series.path(&name);
+        let folder = series.path(&series.name(&manifest));
         self.backup = Some((manifest.clone(), folder.display().to_string()));
-        blocking(move || {
-            let pruned = series.prune(&name);
-            if let Some(prefix) = &flags.backup_s3 {
-                let copied = Remote::open(prefix, &flags.s3)
-                    .and_then(|remote| remote.mirror(&folder, &manifest, &name, &series));
-                copied.with_context(|| format!("the backup is in its folder, but the copy to {prefix} failed"))?;
-            }
-            pruned.and(manifest.check_complete())
+        let mut in_s3 = self.in_s3.take();
+        let (ended, in_s3) = blocking(move || {
+            let pruned = series.prune(&manifest);
+            let copied = flags.backup_s3.as_ref().map_or(Ok(()), |prefix| {
+                let copied =
+                    Remote::open(prefix, &flags.s3).and_then(|remote| remote.mirror(&series, &manifest, &mut in_s3));
+                copied.with_context(|| format!("the backup is in its folder, but the copy to {prefix} failed"))
+            });
+            Ok((copied.and(pruned).and(manifest.check_complete()), in_s3))
         })
-        .await
+        .await?;
+        self.in_s3 = in_s3;
+        ended
     }
 }

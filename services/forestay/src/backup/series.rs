@@ -53,6 +53,11 @@ impl Series {
         Ok(Self { id, folder: backups.folder(data_dir), retention })
     }
 
+    /// Makes the next backup the first of a new series.
+    pub fn end(data_dir: &Path) -> Result<()> {
+        kubelet::file_tree::remove(&data_dir.join(ID)).with_context(|| format!("remove {ID} in {}", data_dir.display()))
+    }
+
     pub fn name(&self, manifest: &Manifest) -> Name {
         manifest.name(&self.id)
     }
@@ -78,7 +83,7 @@ impl Series {
     pub fn verify_and_prune(&self) -> Result<Option<Manifest>> {
         let past = self.names()?.into_iter().filter(|name| name.time.duration_since(Timestamp::now()) < AHEAD_MAX);
         let Some(name) = past.max_by_key(|name| name.time) else { return Ok(None) };
-        let checked = self.verify(&name).and_then(|manifest| self.prune(&name).map(|()| manifest));
+        let checked = self.verify(&name).and_then(|manifest| self.prune(&manifest).map(|()| manifest));
         if let Err(error) = &checked {
             warn!(backup = %name, error = format!("{error:#}"), "the check of the last backup failed; making a new one");
         }
@@ -92,18 +97,25 @@ impl Series {
         Ok(manifest)
     }
 
-    /// Which of these backups, here or in S3, to delete now that `good` is verified. Blocks.
-    pub fn surplus(&self, names: Vec<Name>, good: &Name) -> Vec<Name> {
-        let read = |name: &Name| Manifest::read(&self.path(name)).ok().flatten().unwrap_or_default();
-        let last = last_copies(names.clone(), read(good).missing_claims.into_keys().collect(), |name| {
-            read(name).claims.into_keys().collect()
+    /// Which of these backups, here or in S3, to delete now that `good` is verified. `fetch` reads a manifest that the folder
+    /// lacks. Blocks.
+    pub fn surplus(
+        &self,
+        mut names: Vec<Name>,
+        good: &Manifest,
+        fetch: impl Fn(&Name) -> Option<Manifest>,
+    ) -> Vec<Name> {
+        names.retain(|name| name.series == self.id && name.cluster == good.cluster);
+        let last = last_copies(names.clone(), good.missing_claims.keys().cloned().collect(), |name| {
+            let manifest = Manifest::read(&self.path(name)).ok().flatten().or_else(|| fetch(name))?;
+            Some(manifest.claims.into_keys().collect())
         });
-        self.retention.surplus(names, good).into_iter().filter(|name| !last.contains(name)).collect()
+        self.retention.surplus(names, &self.name(good)).into_iter().filter(|name| !last.contains(name)).collect()
     }
 
     /// Blocks.
-    pub fn prune(&self, good: &Name) -> Result<()> {
-        for old in self.surplus(self.names()?, good) {
+    pub fn prune(&self, good: &Manifest) -> Result<()> {
+        for old in self.surplus(self.names()?, good, |_| None) {
             // Moved first, so that a crash leaves no half backup.
             let (scratch, path) = (self.scratch()?, self.path(&old));
             fs::rename(&path, scratch.path().join("old")).with_context(|| format!("delete {}", path.display()))?;

@@ -16,6 +16,7 @@ mod restore;
 mod retention;
 mod s3;
 mod s3_access;
+mod sandbox;
 pub(crate) mod schedule;
 mod scratch;
 mod series;

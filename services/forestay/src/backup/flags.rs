@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use clap::Args;
 use jiff::Timestamp;
 
@@ -133,7 +133,7 @@ impl ScheduleFlags {
     }
 
     /// # Errors
-    /// Where a reset would delete the backups.
+    /// Where a reset would delete the backups or their key, or the folder is a URL.
     pub fn check(&self, data_dir: &Path) -> Result<()> {
         let folder = self.folder(data_dir);
         ensure!(
@@ -141,6 +141,13 @@ impl ScheduleFlags {
             "--backup-dir {} is in the data directory, where `forestay reset` would delete it: choose a folder outside, or leave the flag out",
             folder.display()
         );
+        ensure!(!folder.iter().any(|part| part == "s3:"), "--backup-dir takes a folder: give s3://... to --backup-s3");
+        if let Some(key) = self.s3.backup_key_file.as_ref().filter(|key| key.starts_with(data_dir)) {
+            bail!(
+                "--backup-key-file {} is in the data directory, where `forestay reset` would delete it before a restore needs it: move it",
+                key.display()
+            );
+        }
         Ok(())
     }
 
@@ -267,5 +274,8 @@ mod tests {
         assert!(time("2027-03-01T14:00Z").is_ok() && time("2027-03-01 14:00").is_err() && interval("5ms").is_err());
         let is_safe = |flag: &str| settings(&[flag]).backups.check(Path::new("/d")).is_ok();
         assert!(is_safe("--backup-dir=/d/backups") && is_safe("--backup-dir=/d2") && !is_safe("--backup-dir=/d/b"));
+        assert!(
+            is_safe("--backup-key-file=/k") && !is_safe("--backup-key-file=/d/k") && !is_safe("--backup-dir=s3://b")
+        );
     }
 }

@@ -17,6 +17,7 @@ use super::{
     STORE, blocking, claims, cluster_id, copy_time, download, files,
     manifest::Manifest,
     retention::{Name, Retention, last_copies},
+    sandbox,
     scratch::Scratch,
     space::Reserve,
     sync, write_files,
@@ -43,6 +44,7 @@ pub struct Series {
 
 impl Series {
     pub fn open(Settings { data_dir, backups, .. }: &Settings) -> Result<Self> {
+        backups.backup_dir.as_deref().map_or(Ok(()), sandbox::check)?;
         let file = data_dir.join(ID);
         if !file.exists() {
             write_private(&file, &format!("{:08x}\n", rand::random::<u32>()))?;

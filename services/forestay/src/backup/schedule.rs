@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use api_client::events::{Recorder, WARNING};
 use jiff::Timestamp;
 use process_runtime::shutdown::{Shutdown, Tasks};
+use proto::k8s::core::v1::ConfigMap;
 use tracing::{error, warn};
 
 use super::{
@@ -25,6 +26,8 @@ use crate::{certificates::Holder, role::ProcessContext};
 const START_DELAY: Duration = Duration::from_secs(300);
 /// The longest wait after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(3600);
+/// A run that takes longer counts as failed until it ends. Nothing can interrupt a thread that waits for a dead NFS server.
+const OVERDUE_HOURS: u64 = 3;
 const MESSAGE_CHARS_MAX: usize = 900;
 
 /// Backs up for as long as it is polled. The API must serve.
@@ -56,9 +59,20 @@ async fn keep_backed_up(context: &ProcessContext, shutdown: &Shutdown) -> Result
     // Restarts must not use up the backups that are kept.
     let mut age_min = interval;
     let mut in_s3 = None;
+    let announce = |record: &ConfigMap, failure: &str| {
+        error!(error = failure, "backup failed");
+        events.event(record, WARNING, "BackupFailed", format!("On {master}: {failure}"));
+        Outcome::Failed.count();
+    };
     loop {
         let mut run = Run { in_s3, ..Run::default() };
-        let ended = run.back_up(context, std::mem::take(&mut age_min)).await;
+        let overdue = async {
+            let failure =
+                format!("it has not ended after {OVERDUE_HOURS} hours: check the disk of --backup-dir, and S3");
+            let recorded = report::edit(&client, |record| drop(record.insert(key.clone(), failure.clone()))).await;
+            announce(&recorded.unwrap_or_else(|_| report::empty_record()), &failure);
+        };
+        let ended = watched(Box::pin(run.back_up(context, std::mem::take(&mut age_min))), overdue).await;
         in_s3 = run.in_s3.take();
         let failure = ended.err().map(|error| format!("{error:#}").chars().take(MESSAGE_CHARS_MAX).collect::<String>());
         let recorded = report::edit(&client, |record| {
@@ -76,15 +90,21 @@ async fn keep_backed_up(context: &ProcessContext, shutdown: &Shutdown) -> Result
         let mut delay = interval.saturating_sub(run.waited);
         match failure {
             Some(failure) => {
-                error!(error = failure, "backup failed");
-                events.event(&record, WARNING, "BackupFailed", format!("On {master}: {failure}"));
-                Outcome::Failed.count();
+                announce(&record, &failure);
                 delay = delay.min(RETRY_DELAY);
             }
             None if run.is_new => Outcome::Made.count(),
             None => Outcome::Unchanged.count(),
         }
         tokio::time::sleep(delay).await;
+    }
+}
+
+/// Waits for `run`, and carries out `overdue` if that takes too long.
+async fn watched<F: Future + Unpin>(mut run: F, overdue: impl Future<Output = ()>) -> F::Output {
+    match tokio::time::timeout(Duration::from_secs(OVERDUE_HOURS * 3600), &mut run).await {
+        Ok(ended) => ended,
+        Err(_) => tokio::join!(run, overdue).0,
     }
 }
 
@@ -142,5 +162,17 @@ impl Run {
         .await?;
         self.in_s3 = in_s3;
         ended
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_run_that_hangs_is_reported_and_may_still_end() {
+        let (report, reported) = tokio::sync::oneshot::channel();
+        assert_eq!(watched(reported, async { report.send(7).unwrap() }).await, Ok(7));
+        watched(std::future::ready(()), async { panic!("it was not overdue") }).await;
     }
 }

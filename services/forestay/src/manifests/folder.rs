@@ -18,7 +18,7 @@ pub(super) const LABEL: &str = "forestay.dev/from-manifests-dir";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 const FILE_VALUES_MAX: usize = 1_000_000;
 /// The claims of all objects are one record of the store.
-const OBJECTS_MAX: usize = 2000;
+pub(super) const OBJECTS_MAX: usize = 2000;
 /// Bound the cost of each look, also with a link to a parent folder.
 const ENTRIES_MAX: usize = 5000;
 const DEPTH_MAX: usize = 8;

@@ -12,7 +12,7 @@ use api_client::{Target, target_of};
 use proto::schema::Resource;
 use serde::{Deserialize, Serialize};
 
-use super::folder::{Content, Manifest};
+use super::folder::{Content, Manifest, OBJECTS_MAX};
 
 /// What a master publishes about its folder.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -29,6 +29,9 @@ pub(super) struct Claim {
     digest: String,
     /// Higher for later edits of this object, on any master.
     edition: u64,
+    /// It has lost to a later edit, and does not count again when that one's file or master is gone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_outdated: bool,
 }
 
 #[derive(Debug, Default)]
@@ -69,22 +72,32 @@ pub(super) fn plan<'content>(
         }
         let others = folders.iter().filter(|(master, _)| *master != own);
         let rivals = others.filter_map(|(master, folder)| Some((master.as_str(), folder.claims.get(&key)?)));
-        let rival = rivals.max_by_key(|(master, claim)| (claim.edition, Reverse(*master)));
+        let rival = rivals
+            .filter(|(_, claim)| !claim.is_outdated)
+            .max_by_key(|(master, claim)| (claim.edition, Reverse(*master)));
         let edition = edition(digest, earlier.get(&key), rival.map(|(_, claim)| claim));
-        plan.claims.insert(key, Claim { digest: digest.clone(), edition });
-        match rival {
-            Some((master, claim))
-                if claim.digest != *digest && (claim.edition, Reverse(master)) > (edition, Reverse(own)) =>
-            {
-                plan.problems
-                    .push(format!("{place}: {kind} {name} differs from that of master {master}, which is applied"));
+        let was_outdated = earlier.get(&key).is_some_and(|claim| claim.is_outdated && claim.digest == *digest);
+        let problem = match rival {
+            Some((_, claim)) if claim.digest == *digest => None,
+            Some((master, claim)) if was_outdated || (claim.edition, Reverse(master)) > (edition, Reverse(own)) => {
+                Some(format!("differs from that of master {master}, which is applied"))
             }
-            _ => plan.objects.push((target, manifest)),
+            None if was_outdated => {
+                Some("is older than an edit that another master has applied: edit or remove it".to_owned())
+            }
+            _ => None,
+        };
+        // Edition 0 has never counted: it takes over when the master that it replaces is removed.
+        plan.claims
+            .insert(key, Claim { digest: digest.clone(), edition, is_outdated: problem.is_some() && edition > 0 });
+        match problem {
+            Some(problem) => plan.problems.push(format!("{place}: {kind} {name} {problem}")),
+            None => plan.objects.push((target, manifest)),
         }
     }
     if !content.problems.is_empty() || !plan.unknown_kinds.is_empty() {
         // A typing error must not hand an object to a master with an outdated file.
-        plan.claims.extend(earlier.into_iter().filter(|(key, _)| !seen.contains(key)));
+        plan.claims.extend(earlier.into_iter().filter(|(key, _)| !seen.contains(key)).take(OBJECTS_MAX));
     }
     plan.objects.sort_by_key(|(target, _)| stage(target));
     plan
@@ -176,5 +189,21 @@ mod tests {
         let keys: Vec<String> = plan.objects.iter().map(|(target, _)| key_of(target)).collect();
         assert_eq!(keys, ["/namespaces//a", "/configmaps/default/a"]);
         assert_eq!((plan.problems.len(), plan.unknown_kinds.len()), (1, 1));
+    }
+
+    /// `rm` and `cp` of the edited file rolled its objects back, for good.
+    #[test]
+    fn an_outdated_copy_does_not_come_back_when_the_later_one_is_gone() {
+        let mut folders = BTreeMap::new();
+        assert!(applies(&mut folders, "m1", "one") && applies(&mut folders, "m2", "one"));
+        assert!(applies(&mut folders, "m2", "two") && !applies(&mut folders, "m1", "one"));
+        folders.remove("m2");
+        assert!(!applies(&mut folders, "m1", "one"));
+        assert!(applies(&mut folders, "m2", "two") && !applies(&mut folders, "m1", "one"));
+        assert!(applies(&mut folders, "m1", "three") && !applies(&mut folders, "m2", "two"));
+
+        assert!(!applies(&mut folders, "replacement", "four"));
+        folders.remove("m1");
+        assert!(applies(&mut folders, "replacement", "four"));
     }
 }

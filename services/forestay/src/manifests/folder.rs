@@ -2,7 +2,8 @@
 
 use std::{
     collections::BTreeMap,
-    fs, io,
+    fs,
+    io::{self, Read},
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
@@ -16,6 +17,8 @@ use sha2::{Digest as _, Sha256};
 pub(super) const LABEL: &str = "forestay.dev/from-manifests-dir";
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
+/// Of all objects as JSON, which stay in memory.
+const FOLDER_BYTES_MAX: usize = 64 << 20;
 const FILE_VALUES_MAX: usize = 1_000_000;
 /// The claims of all objects are one record of the store.
 pub(super) const OBJECTS_MAX: usize = 2000;
@@ -102,15 +105,27 @@ fn list_one(root: &Path, folder: &Path, listing: &mut Listing, entries_left: &mu
 }
 
 pub(super) fn read(root: &Path, listing: &Listing) -> Content {
+    read_within(root, listing, FOLDER_BYTES_MAX)
+}
+
+fn read_within(root: &Path, listing: &Listing, bytes_max: usize) -> Content {
+    let bytes = |manifests: &[Manifest]| manifests.iter().map(|manifest| manifest.json.len()).sum::<usize>();
+    // One that has grown since it was listed is read again.
+    let read_file = |path: &Path| io::read_to_string(fs::File::open(path)?.take(FILE_BYTES_MAX));
     let mut content = Content::default();
     for (path, stamp) in listing {
         let path = root.join(path);
         let file = path.display().to_string();
-        let text = stamp.clone().and_then(|_| fs::read_to_string(&path).map_err(|error| error.to_string()));
+        let text = stamp.clone().and_then(|_| read_file(&path).map_err(|error| error.to_string()));
         let text = text.map_err(|why| format!("{file}: {why}"));
         match text.and_then(|text| parse(&text, &file).map_err(|error| error.to_string())) {
             Ok(found) if content.manifests.len() + found.len() > OBJECTS_MAX => {
                 content.problems.push(format!("{file}: with it the folder has over {OBJECTS_MAX} objects"));
+            }
+            Ok(found) if bytes(&content.manifests) + bytes(&found) > bytes_max => {
+                content
+                    .problems
+                    .push(format!("{file}: with it the folder's objects have over {} MiB", bytes_max >> 20));
             }
             Ok(found) => content.manifests.extend(found),
             Err(problem) => content.problems.push(problem),
@@ -121,7 +136,7 @@ pub(super) fn read(root: &Path, listing: &Listing) -> Content {
 
 pub(super) fn parse(text: &str, file: &str) -> Result<Vec<Manifest>, yaml::Error> {
     let mut manifests = Vec::new();
-    for document in yaml::parse_within(text, file, FILE_VALUES_MAX)? {
+    for document in yaml::parse_within(text, file, FILE_VALUES_MAX).map_err(without_value)? {
         let is_list = document.value["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
         let Some(items) = document.value["items"].as_array().filter(|_| is_list) else {
             manifests.push(manifest(&document)?);
@@ -134,6 +149,16 @@ pub(super) fn parse(text: &str, file: &str) -> Result<Vec<Manifest>, yaml::Error
     Ok(manifests)
 }
 
+/// A syntax error may quote a value of a Secret, and many may read Events.
+fn without_value(mut error: yaml::Error) -> yaml::Error {
+    if let Some((first, last)) = error.message.find('"').zip(error.message.rfind('"'))
+        && first < last
+    {
+        error.message.replace_range(first + 1..last, "...");
+    }
+    error
+}
+
 fn manifest(document: &Document) -> Result<Manifest, yaml::Error> {
     let wrong =
         |field: &str, what: &str| document.error(document.position_of(field), format!("{field} must be {what}"));
@@ -144,7 +169,10 @@ fn manifest(document: &Document) -> Result<Manifest, yaml::Error> {
     };
     let (api_version, kind, name) = (text("apiVersion")?, text("kind")?, text("metadata.name")?);
     let (group, version) = api_version.split_once('/').unwrap_or(("", &api_version));
-    let namespace = text("metadata.namespace").unwrap_or_else(|_| "default".to_owned());
+    let namespace = match &document.value["metadata"]["namespace"] {
+        given if given.is_null() || given.as_str() == Some("") => "default".to_owned(),
+        _ => text("metadata.namespace")?,
+    };
 
     // Both the object and its metadata are maps, since they have fields.
     let mut object = document.value.clone();
@@ -238,5 +266,27 @@ mod tests {
         for text in ["7", "[a]", &MAP.replace("{name: a}", "a"), &MAP.replace("a}", "a, labels: [b]}"), secret] {
             assert!(parse(text, "").is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_namespace_that_yaml_reads_as_no_text_is_not_taken_for_the_default() {
+        let error = parse(&MAP.replace("a}", "a, namespace: no}"), "").unwrap_err();
+        assert!(error.message.starts_with("metadata.namespace must be a text"), "{error}");
+    }
+
+    #[test]
+    fn a_syntax_error_quotes_no_value() {
+        let error = parse("stringData: {password: !!int hunter2}", "f").unwrap_err();
+        assert_eq!(error.message, r#"cannot read "..." as !!int"#);
+    }
+
+    #[test]
+    fn files_beyond_the_memory_of_a_folder_are_reported() {
+        let folder = tempfile::tempdir().unwrap();
+        for name in ["a.yaml", "b.yaml"] {
+            fs::write(folder.path().join(name), MAP).unwrap();
+        }
+        let Content { manifests, problems } = read_within(folder.path(), &list(folder.path()), 200);
+        assert!(manifests.len() == 1 && problems[0].contains("b.yaml: with it"), "{problems:?}");
     }
 }

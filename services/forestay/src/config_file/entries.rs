@@ -12,6 +12,9 @@ use crate::{
     settings::Settings,
 };
 
+/// In a file. Each is checked by a parser of its own.
+const VALUES_MAX: usize = 2000;
+
 /// One key of a file.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub(super) struct Entry {
@@ -59,7 +62,7 @@ impl Keys {
     /// The first wrong key or value, with its position.
     pub fn entries(&self, text: &str, path: &Path, command: &str) -> Result<Vec<Entry>, Error> {
         let (mut general, mut specific) = (Vec::new(), Vec::new());
-        for document in &yaml::parse(text, &path.display().to_string())? {
+        for document in &yaml::parse_within(text, &path.display().to_string(), VALUES_MAX)? {
             let file = File { path, text, document };
             for (key, value) in file.pairs("", &document.value)? {
                 let Some(service) = self.service(key) else {

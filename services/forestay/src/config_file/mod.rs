@@ -12,12 +12,12 @@ use std::{
     collections::BTreeMap,
     env,
     ffi::OsString,
-    fs,
+    fs, io,
     path::{Path, PathBuf},
     sync::OnceLock,
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::{Arg, ArgMatches, Args, Command, parser::ValueSource};
 
 use self::entries::{Entry, Keys};
@@ -25,6 +25,7 @@ pub use self::show::ConfigFlags;
 use crate::flag_values;
 
 const DEFAULT_PATH: &str = "/etc/forestay/config.yaml";
+const FILE_BYTES_MAX: u64 = 256 << 10;
 
 /// The grammar with which this process was started.
 static GRAMMAR: OnceLock<fn() -> Command> = OnceLock::new();
@@ -118,7 +119,7 @@ fn missing_entries(grammar: &Command, given: &ArgMatches) -> Result<Vec<Entry>> 
     let name = if let ["config", shown] = words[..] { shown } else { words[0] };
     let (keys, mut latest) = (Keys::new(), BTreeMap::new());
     for path in paths {
-        let text = fs::read_to_string(&path)
+        let text = read(&path)
             .with_context(|| format!("read the configuration {}; --config names another one", path.display()))?;
         latest.extend(keys.entries(&text, &path, name)?.into_iter().map(|entry| (entry.key.clone(), entry)));
     }
@@ -129,12 +130,30 @@ fn missing_entries(grammar: &Command, given: &ArgMatches) -> Result<Vec<Entry>> 
     Ok(latest.into_values().filter(|entry| !entry.arguments.is_empty()).filter(is_missing).collect())
 }
 
+fn read(path: &Path) -> Result<String> {
+    let found = fs::metadata(path)?;
+    // A pipe would be empty then, or never end.
+    ensure!(
+        found.is_file() || path.canonicalize().is_ok_and(|real| real == Path::new("/dev/null")),
+        "it must be a regular file, since a running process reads it again"
+    );
+    ensure!(found.len() <= FILE_BYTES_MAX, "it has over {} KiB", FILE_BYTES_MAX >> 10);
+    Ok(fs::read_to_string(path)?)
+}
+
 /// The file, then its drop-ins by name. One that was named must exist, unless it has drop-ins.
 fn files(named: Option<&Path>) -> Result<Vec<PathBuf>> {
     let file = std::path::absolute(named.unwrap_or(Path::new(DEFAULT_PATH))).context("find --config")?;
     let folder = file.with_added_extension("d");
     let mut paths = Vec::new();
-    if folder.exists() {
+    // What is out of reach must not pass for absent: a link to a disk that is not mounted, or another user's folder for a
+    // service without capabilities. Only a user's own cluster does without the machine's files.
+    let is_required = named.is_some() || nix::unistd::geteuid().is_root();
+    let may_exist = |path: &Path| match path.symlink_metadata() {
+        Ok(_) => true,
+        Err(error) => is_required && !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory),
+    };
+    if may_exist(&folder) {
         let failed = || format!("read the drop-ins in {}", folder.display());
         for entry in fs::read_dir(&folder).with_context(failed)? {
             let entry = entry.with_context(failed)?;
@@ -145,7 +164,7 @@ fn files(named: Option<&Path>) -> Result<Vec<PathBuf>> {
         }
         paths.sort();
     }
-    if file.symlink_metadata().is_ok() || (named.is_some() && paths.is_empty()) {
+    if may_exist(&file) || (named.is_some() && paths.is_empty()) {
         paths.insert(0, file);
     }
     Ok(paths)

@@ -135,3 +135,19 @@ fn every_flag_is_a_key_that_takes_its_default() {
         }
     }
 }
+
+#[test]
+fn files_that_are_out_of_reach_or_cannot_be_read_twice_are_errors() {
+    let files = Fixture::new(&"#".repeat(1 << 20));
+    let (file, drop_ins) = (files.0.path().join("c.yaml"), files.0.path().join("c.yaml.d"));
+    assert!(files.parse("master").unwrap_err().contains("over 256 KiB"));
+    fs::remove_file(&file).unwrap();
+    nix::unistd::mkfifo(&file, nix::sys::stat::Mode::S_IRWXU).unwrap();
+    assert!(files.parse("master").unwrap_err().contains("regular file"));
+    fs::remove_file(&file).unwrap();
+    std::os::unix::fs::symlink("/dev/null", &file).unwrap();
+    assert!(files.keys("master").is_empty());
+    fs::remove_dir(&drop_ins).unwrap();
+    std::os::unix::fs::symlink("not-mounted", &drop_ins).unwrap();
+    assert!(files.parse("master").unwrap_err().contains("read the drop-ins in c.yaml.d"));
+}

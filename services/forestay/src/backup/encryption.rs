@@ -203,4 +203,14 @@ mod tests {
             damaged.iter().all(|bytes| decrypt(&key(1), bytes).is_err_and(|it| it.to_string().contains("damaged")))
         );
     }
+
+    #[test]
+    fn fuzz_only_the_undamaged_stream_is_accepted() {
+        let sealed = encrypt(b"rows");
+        fuzzing::fuzz(&[&sealed], &["forestay-backup/1\n"], |bytes| {
+            let is_accepted = decrypt(&key(1), bytes).is_ok();
+            assert_eq!(is_accepted, bytes == sealed);
+            is_accepted
+        });
+    }
 }

@@ -278,4 +278,19 @@ mod tests {
             is_safe("--backup-key-file=/k") && !is_safe("--backup-key-file=/d/k") && !is_safe("--backup-dir=s3://b")
         );
     }
+
+    #[test]
+    fn fuzz_places_and_times() {
+        fuzzing::fuzz(
+            &["s3://b/p/q", "2027-03-01T14:00Z", "1h30m"],
+            &["/", "..", "?", "%2f", "+25:00", "é"],
+            |bytes| {
+                let text = String::from_utf8_lossy(bytes);
+                let path = text
+                    .parse::<S3Path>()
+                    .inspect(|path| assert_eq!(path.to_string().parse::<S3Path>().as_ref(), Ok(path)));
+                path.is_ok() || time(&text).is_ok() || interval(&text).is_ok()
+            },
+        );
+    }
 }

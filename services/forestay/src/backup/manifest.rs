@@ -101,3 +101,20 @@ fn checksum(folder: &Path, name: &str) -> Result<String> {
     read.with_context(|| format!("read {name}"))?;
     Ok(hex::encode(hasher.finalize()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fuzz_an_accepted_manifest_names_only_its_own_files() {
+        let sample = r#"{"time": "2027-03-01T10:00:00Z", "master": "m1", "cluster": "c", "revision": 1, "fingerprint": "",
+            "files": {"a": "00", "b": "11"}, "claims": {"shop/db": "b"}, "missingClaims": {"shop/x": "gone"}}"#;
+        fuzzing::fuzz(&[sample], &["../", "\\u002f", "-009999", "null"], |bytes| {
+            let Ok(manifest) = Manifest::parse(bytes) else { return false };
+            assert!(manifest.all_files().iter().all(|name| manifest.files.contains_key(name) && !name.contains('/')));
+            assert_eq!(manifest.name("s").to_string().ends_with("_s"), manifest.check_complete().is_ok());
+            true
+        });
+    }
+}

@@ -122,4 +122,13 @@ mod tests {
     fn backups_from_a_clock_that_was_ahead_displace_none() {
         assert_eq!(surplus(2, 0, &["02T12 a", "02T11 a", "02T10 a", "30T01 a", "30T02 a"]), ["02T10"]);
     }
+
+    #[test]
+    fn fuzz_no_name_makes_its_own_backup_surplus() {
+        fuzzing::fuzz(&["2027-03-01T100000Z_m1_c_s"], &["_", INCOMPLETE, "/", "9999", "-", "60", "é"], |bytes| {
+            let Some(name) = Name::parse(&String::from_utf8_lossy(bytes)) else { return false };
+            assert!(Retention { newest: 0, days: 1 }.surplus(vec![name.clone(); 2], &name).is_empty());
+            true
+        });
+    }
 }

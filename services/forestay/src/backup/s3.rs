@@ -288,4 +288,15 @@ mod tests {
         assert_eq!(listing(PAGE.as_bytes()).unwrap().contents[0].size, 7);
         assert!(listing(PAGE.replace("next", "").as_bytes()).unwrap_err().to_string().contains("cut off"));
     }
+
+    #[test]
+    fn fuzz_answers_are_read_and_a_refusal_repeats_no_request() {
+        let created = "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>";
+        let words = ["<Code>", "X-Amz-Signature=1", "<a>", "<![CDATA[", "&#0;", "<!DOCTYPE a [<!ENTITY b 'c'>]>", "é"];
+        fuzzing::fuzz(&[PAGE, created], &words, |bytes| {
+            let said = refusal(&Response::new(Bytes::copy_from_slice(bytes)));
+            assert!(said.len() < 200 && !said.contains("X-Amz"));
+            [listing(bytes).is_ok(), CreateMultipartUpload::parse_response(bytes).is_ok()].contains(&true)
+        });
+    }
 }

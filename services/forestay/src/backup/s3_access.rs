@@ -82,4 +82,13 @@ mod tests {
         let profile = default_profile("[a]\nid = 1\n[default]\r\nID = 2==\n\n[b]\nid=3\ntoken=4");
         assert_eq!(profile, BTreeMap::from([("id".to_owned(), "2==".to_owned())]));
     }
+
+    #[test]
+    fn fuzz_a_file_of_credentials() {
+        let sample = "[default]\naws_access_key_id = a\naws_secret_access_key = b\n[other]\n";
+        fuzzing::fuzz(&[sample], &["[default]", "=", "\r\n", "İ"], |bytes| {
+            let profile = default_profile(&String::from_utf8_lossy(bytes));
+            credentials(|name| profile.get(name).cloned()).is_some()
+        });
+    }
 }

@@ -151,3 +151,21 @@ fn files_that_are_out_of_reach_or_cannot_be_read_twice_are_errors() {
     std::os::unix::fs::symlink("not-mounted", &drop_ins).unwrap();
     assert!(files.parse("master").unwrap_err().contains("read the drop-ins in c.yaml.d"));
 }
+
+#[test]
+fn fuzz_a_key_sets_no_other_flag_than_its_own() {
+    let samples = [
+        "max-pods: 010\npod-cidr: [10.1.0.0/16, 'fd00::/56']\nmaster:\n  init: yes\nnode: {join: m1}\n",
+        "backup-interval: 2h\nbackup-s3: s3://b/p\nmanifests-dir: &a m\nserver:\n- *a\n- 1.10\n---\nnode-name:\n",
+    ];
+    let keys = Keys::new();
+    fuzzing::fuzz(&samples, &["token: ", "\u{feff}", "\r", "é", " --force", "<<: ", "!!int "], |bytes| {
+        let Ok(entries) = keys.entries(&String::from_utf8_lossy(bytes), Path::new("/c.yaml"), "master") else {
+            return false;
+        };
+        for Entry { key, arguments, .. } in entries {
+            assert!(arguments.iter().all(|argument| argument.split('=').next() == Some(format!("--{key}").as_str())));
+        }
+        true
+    });
+}

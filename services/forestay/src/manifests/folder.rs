@@ -289,4 +289,19 @@ mod tests {
         let Content { manifests, problems } = read_within(folder.path(), &list(folder.path()), 200);
         assert!(manifests.len() == 1 && problems[0].contains("b.yaml: with it"), "{problems:?}");
     }
+
+    #[test]
+    fn fuzz_each_accepted_object_has_the_label() {
+        let list =
+            "kind: List\nitems:\n- {apiVersion: v1, kind: Secret, metadata: {name: a, labels: {}}, stringData: {a: b}}";
+        let role = r#"{"apiVersion": "a/v1", "kind": "ClusterRole", "metadata": {"name": "a"}, "aggregationRule": {}}"#;
+        fuzzing::fuzz(
+            &[MAP, list, role],
+            &["---\n", "&a ", "*a", "null", "data: 1, ", "namespace: ", "!!int é"],
+            |bytes| {
+                let parsed = parse(&String::from_utf8_lossy(bytes), "f");
+                parsed.inspect(|all| assert!(all.iter().all(|manifest| manifest.json.contains(LABEL)))).is_ok()
+            },
+        );
+    }
 }

@@ -39,7 +39,7 @@ enum KeysAction {
         #[command(flatten)]
         rotating: Rotating,
     },
-    /// Replace the authorities of cluster and store and all machines' certificates, or continue with that. Users' certificates,
+    /// Replace the authorities of cluster, store and front proxy, and all machines' certificates, or continue with that. Users' certificates,
     /// copies of admin.kubeconfig and join tokens end with the old authority
     RotateAuthorities {
         #[command(flatten)]

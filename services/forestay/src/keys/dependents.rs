@@ -2,10 +2,14 @@
 
 use anyhow::{Context, Result};
 use api_client::{Client, PatchKind, Selection};
-use objects::{condition, pod, secret_type};
+use jiff::Timestamp;
+use objects::{condition, label, meta::controller_of, pod, secret_type};
 use proto::{
     Kind,
-    k8s::core::v1::{ConfigMap, Namespace, Node, Pod, Secret},
+    k8s::{
+        apiregistration::v1::ApiService,
+        core::v1::{ConfigMap, Namespace, Node, Pod, Secret},
+    },
 };
 
 use super::{
@@ -18,6 +22,8 @@ const ROOT_CA: &str = "kube-root-ca.crt";
 const CA: &str = "ca.crt";
 /// Such nodes use the files of the machine that runs them.
 const HOLLOW: &str = "forestay.dev/hollow";
+/// Aggregated API servers watch their authorities, but do not report which ones they have.
+const AGGREGATED_SECONDS: i64 = 10;
 
 /// Something that the next stage waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,7 +90,21 @@ pub async fn pending(client: &Client, keyring: &Keyring) -> Result<Vec<Pending>>
             ));
         }
     }
+    if keyring.stage == Stage::BothTrusted {
+        let (services, _) = client.list::<ApiService>("", Selection::default()).await?;
+        let seconds = Timestamp::now().as_second().saturating_sub(keyring.since);
+        pending.extend(services.iter().filter_map(|service| of_api_service(service, seconds)));
+    }
     Ok(pending)
+}
+
+/// `seconds` after the new authorities were proposed, by a master whose clock may differ.
+fn of_api_service(service: &ApiService, seconds: i64) -> Option<Pending> {
+    let is_aggregated = service.spec.as_ref().is_some_and(|spec| spec.service.is_some());
+    (is_aggregated && (-AGGREGATED_SECONDS..=AGGREGATED_SECONDS).contains(&seconds)).then(|| {
+        let reason = format!("has {AGGREGATED_SECONDS} seconds to read the new authorities");
+        Pending::optional(format!("APIService {}", service.meta().name), reason)
+    })
 }
 
 fn of_node(node: &Node, stage: Stage, wanted: &str) -> Option<Pending> {
@@ -108,9 +128,26 @@ pub async fn old_pods(client: &Client, keyring: &Keyring) -> Result<Vec<Pending>
         return Ok(Vec::new());
     }
     let (pods, _) = client.list::<Pod>("", Selection::default()).await?;
-    let reason = "may have read only the old authority, whose path length forbids cross-signing: replace the pod";
+    let reason =
+        |pod: &Pod| format!("may have read only the old authority, which cannot cross-sign: {}", how_to_replace(pod));
     let old = pods.iter().filter(|pod| has_read_before(pod, keyring.since));
-    Ok(old.map(|pod| Pending::optional(format!("pod {}", name_of(pod)), reason)).collect())
+    Ok(old.map(|pod| Pending::optional(format!("pod {}", name_of(pod)), reason(pod))).collect())
+}
+
+fn how_to_replace(pod: &Pod) -> String {
+    let meta = pod.meta();
+    let Some(owner) = controller_of(meta) else { return "delete it, and create it again".to_owned() };
+    let hash = meta.labels.get(label::POD_TEMPLATE_HASH);
+    let deployment = hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
+    // The author of the pod chooses this text, and an administrator copies the command.
+    let kind = if objects::validate::dns_subdomain(&owner.name).is_empty() { owner.kind.as_str() } else { "" };
+    let command = match (kind, deployment) {
+        ("Job", _) => return "wait for its end".to_owned(),
+        ("ReplicaSet", Some(name)) => format!("rollout restart deployment/{name}"),
+        ("DaemonSet" | "StatefulSet", _) => format!("rollout restart {}/{}", kind.to_lowercase(), owner.name),
+        _ => format!("delete pod {}", meta.name),
+    };
+    format!("`stay {command} -n {}`", meta.namespace)
 }
 
 fn has_read_before(pod: &Pod, seconds: i64) -> bool {
@@ -118,4 +155,42 @@ fn has_read_before(pod: &Pod, seconds: i64) -> bool {
     let has_token = volumes.flat_map(|volume| &volume.sources).any(|source| source.service_account_token.is_some());
     let started = pod::status(pod).start_time.as_ref();
     has_token && !pod::is_terminal(pod) && started.is_some_and(|started| started.seconds <= seconds)
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::k8s::{
+        apiregistration::v1::{ApiServiceSpec, ServiceReference},
+        meta::v1::OwnerReference,
+    };
+
+    use super::*;
+
+    #[test]
+    fn an_old_pod_is_listed_with_the_command_that_replaces_it() {
+        for (kind, name, advice) in [
+            ("ReplicaSet", "web-abc", "`stay rollout restart deployment/web -n shop`"),
+            ("ReplicaSet", "web", "`stay delete pod p -n shop`"),
+            ("StatefulSet", "db", "`stay rollout restart statefulset/db -n shop`"),
+            ("DaemonSet", "a; b", "`stay delete pod p -n shop`"),
+            ("Job", "report", "wait for its end"),
+        ] {
+            let mut pod = Pod::default();
+            let meta = pod.meta_mut();
+            (meta.namespace, meta.name) = ("shop".into(), "p".into());
+            meta.labels.insert(label::POD_TEMPLATE_HASH.into(), "abc".into());
+            let owner =
+                OwnerReference { kind: kind.into(), name: name.into(), controller: Some(true), ..Default::default() };
+            meta.owner_references.push(owner);
+            assert_eq!(how_to_replace(&pod), advice);
+        }
+    }
+
+    #[test]
+    fn only_aggregated_servers_delay_the_first_stage_and_not_for_long() {
+        let spec = ApiServiceSpec { service: Some(ServiceReference::default()), ..ApiServiceSpec::default() };
+        let aggregated = ApiService { spec: Some(spec), ..ApiService::default() };
+        assert_eq!([-3600, 0, 11].map(|seconds| of_api_service(&aggregated, seconds).is_some()), [false, true, false]);
+        assert_eq!(of_api_service(&ApiService::default(), 0), None);
+    }
 }

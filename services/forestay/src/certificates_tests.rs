@@ -147,3 +147,13 @@ fn the_certificates_of_a_joined_node_name_its_address_alone() {
         assert_eq!(subject.names, ["10.0.0.7"]);
     }
 }
+
+#[test]
+fn fuzz_an_accepted_bundle_has_all_authorities() {
+    let files = AUTHORITIES.map(|name| format!("{BUNDLE_FILE}{name}\ntext\n")).concat();
+    fuzzing::fuzz(&[format!("{BUNDLE_HEAD}\n{files}")], &["\nfile: keyring\n", "../", "\r"], |bytes| {
+        let Ok(files) = parse_bundle(&String::from_utf8_lossy(bytes)) else { return false };
+        assert!(files.iter().map(|(name, _)| *name).filter(|name| *name != keyring::FILE).eq(AUTHORITIES));
+        true
+    });
+}

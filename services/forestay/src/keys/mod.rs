@@ -5,6 +5,8 @@
 
 mod command;
 mod dependents;
+#[cfg(test)]
+mod fuzz_tests;
 pub(crate) mod master;
 pub(crate) mod node;
 mod progress;

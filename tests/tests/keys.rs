@@ -197,7 +197,11 @@ async fn own_keys_take_over_from_a_configuration_file_and_are_in_backups() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn authorities_are_replaced_under_running_pods_and_dropped_once_no_node_needs_them() {
     let folder = tempfile::tempdir().unwrap();
-    let m1 = Master::create_cluster(folder.path(), "m1", &["--secrets-encryption"]).await;
+    let (audit, policy) = (folder.path().join("audit"), folder.path().join("policy"));
+    let rule = "{level: RequestResponse, nonResourceURLs: ['/forestay.cluster.*']}";
+    fs::write(&policy, format!("{{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{rule}]}}")).unwrap();
+    let flags = [format!("--audit-log-path={}", audit.display()), format!("--audit-policy-file={}", policy.display())];
+    let m1 = Master::create_cluster(folder.path(), "m1", &["--secrets-encryption", &flags[0], &flags[1]]).await;
     let mut m2 = join_master(&m1, folder.path(), "m2").await;
     let (client, [join, token]) = (admin_client(&m1.settings).await, m1.join_flags("node"));
     let [w1, w2] = ["w1", "w2"].map(|name| node_settings(folder.path(), name));
@@ -214,6 +218,11 @@ async fn authorities_are_replaced_under_running_pods_and_dropped_once_no_node_ne
     // It keeps its connection open.
     let old_admin = Client::connect(&old_admin).await.unwrap();
     let is_old_admin_accepted = async || old_admin.get::<Node>("", "w1").await.is_ok();
+    let front_proxy = async || {
+        let published = client.get::<ConfigMap>("kube-system", "extension-apiserver-authentication").await;
+        published.unwrap().data["requestheader-client-ca-file"].clone()
+    };
+    let old_front_proxy = front_proxy().await;
     let old_store = pki(&m1.settings, "store-ca.crt");
     fs::write(folder.path().join("first.crt"), pki(&m1.settings, "ca.crt")).unwrap();
 
@@ -225,6 +234,10 @@ async fn authorities_are_replaced_under_running_pods_and_dropped_once_no_node_ne
 
     let new = pki(&m1.settings, "ca.crt");
     assert!(!is_old_admin_accepted().await && !pki(&m1.settings, "store-ca.crt").contains(&old_store));
+    assert!(!front_proxy().await.contains(&old_front_proxy));
+    let audit = fs::read_to_string(audit).unwrap();
+    assert!(audit.contains("Cluster/FetchKeyring") && !audit.contains("PRIVATE KEY"));
+    assert!(!audit.contains("requestObject"));
     assert_eq!(pki(&w1, "ca.crt"), new);
     for (name, key) in [("kube-root-ca.crt", "ca.crt"), ("extension-apiserver-authentication", "client-ca-file")] {
         assert_eq!(client.get::<ConfigMap>("kube-system", name).await.unwrap().data[key], new);

@@ -7,6 +7,7 @@ mod many_machines {
     mod backups;
     mod crashes;
     mod ip_families;
+    mod keys;
     mod load_balancers;
     mod nat;
     mod upgrades;

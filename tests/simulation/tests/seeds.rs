@@ -5,8 +5,8 @@ use std::process::Command;
 use clap::ValueEnum;
 use simulation::harness::Fault;
 
-/// Seeds per test run.
-const SEEDS: u64 = 10;
+/// Seeds per test run: one for each kind of fault.
+const SEEDS: u64 = 12;
 
 /// The output of a run in which all seeds hold.
 fn simulate(arguments: &str) -> String {

@@ -43,20 +43,22 @@ pub enum Fault {
 }
 
 /// Injects `count` faults of these kinds within `duration`, then heals all hosts.
-pub async fn inject(cluster: &Cluster, kinds: &[Fault], count: usize, duration: Duration) {
+///
+/// The kinds take turns as the first fault of a seed, so that a few seeds have them all.
+pub async fn inject(cluster: &Cluster, seed: u64, kinds: &[Fault], count: usize, duration: Duration) {
     let mut strikes = Vec::new();
-    let mut start = Duration::ZERO;
-    for _ in 0..count {
+    let (mut start, end) = (Duration::ZERO, system::elapsed() + duration);
+    for number in 0..count {
         // Faults come in bursts, since recovery from one is the best time for the next.
-        start = if rand::random_ratio(1, 3) {
+        start = if number == 0 || rand::random_ratio(1, 3) {
             start + milliseconds(0, 2_000)
         } else {
             duration.mul_f64(rand::random_range(0.0..0.8))
         };
-        let fault = *any(kinds);
+        let fault = if number == 0 { kinds[seed as usize % kinds.len()] } else { *any(kinds) };
         strikes.push(async move {
             sleep(start).await;
-            strike(cluster, fault).await;
+            strike(cluster, fault, end).await;
         });
     }
     tokio::join!(futures::future::join_all(strikes), sleep(duration));
@@ -64,22 +66,20 @@ pub async fn inject(cluster: &Cluster, kinds: &[Fault], count: usize, duration: 
     cluster.recorder.note("all hosts are healed".to_owned());
 }
 
-async fn strike(cluster: &Cluster, fault: Fault) {
-    let (leader, writes_max) = if rand::random_ratio(3, 4) {
-        (cluster.leader("kube-controller-manager").unwrap_or(&cluster.controllers[0]), 20)
-    } else {
-        (cluster.leader("kube-scheduler").unwrap_or(&cluster.schedulers[0]), 3)
-    };
-    let (apiserver, node) = (any(&cluster.apiservers), any(&cluster.nodes));
-    let arm = |host: &Host| host.state.lock().armed = Some((fault, rand::random_range(0..writes_max)));
+async fn strike(cluster: &Cluster, fault: Fault, end: Duration) {
+    let (leader, apiserver, node) = (any_leader(cluster), any(&cluster.apiservers), any(&cluster.nodes));
     let cut_off = |host: &Host, duration| {
         host.fired(fault);
         host.cut_off(duration);
     };
     match fault {
-        Fault::LostAnswer if rand::random_ratio(1, 3) => arm(apiserver),
-        Fault::CrashBeforeWrite | Fault::CrashAfterWrite | Fault::LostAnswer | Fault::LateWrite => arm(leader),
-        Fault::ApiServerCrash => arm(apiserver),
+        Fault::CrashBeforeWrite
+        | Fault::CrashAfterWrite
+        | Fault::ApiServerCrash
+        | Fault::LostAnswer
+        | Fault::LateWrite => {
+            strike_a_write(cluster, fault, end).await;
+        }
         Fault::StaleWatch => {
             let hosts = [leader, leader, apiserver, apiserver, any(&cluster.schedulers), node];
             any(&hosts).delay_watches(milliseconds(200, 10_000), milliseconds(2_000, 12_000));
@@ -95,6 +95,30 @@ async fn strike(cluster: &Cluster, fault: Fault) {
         Fault::StorePartition => cut_off(apiserver, milliseconds(1_000, 12_000)),
         Fault::NodePartition => cut_off(node, milliseconds(8_000, 25_000)),
         Fault::ClockForward | Fault::ClockBack => jump(cluster, fault, &[leader, apiserver, node]),
+    }
+}
+
+/// Arms one host after another, until one writes enough for the fault to strike.
+async fn strike_a_write(cluster: &Cluster, fault: Fault, end: Duration) {
+    let mut others = rand::random_range(0..16);
+    while system::elapsed() < end {
+        let is_at_store = fault == Fault::ApiServerCrash || fault == Fault::LostAnswer && rand::random_ratio(1, 3);
+        let host = if is_at_store { any(&cluster.apiservers) } else { any_leader(cluster) };
+        let is_free = host.state.lock().armed.is_none();
+        host.state.lock().armed.get_or_insert((fault, others));
+        sleep(Duration::from_secs(2)).await;
+        if is_free && host.state.lock().armed.take_if(|(armed, _)| *armed == fault).is_none() {
+            return;
+        }
+        others /= 2;
+    }
+}
+
+fn any_leader(cluster: &Cluster) -> &Arc<Host> {
+    if rand::random_ratio(2, 3) {
+        cluster.leader("kube-controller-manager").unwrap_or(&cluster.controllers[0])
+    } else {
+        cluster.leader("kube-scheduler").unwrap_or(&cluster.schedulers[0])
     }
 }
 

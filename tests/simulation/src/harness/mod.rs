@@ -1,4 +1,4 @@
-//! Runs the control plane's components on one thread, and makes them suffer.
+//! Runs the control plane's components on one thread, and injects faults.
 
 mod cluster;
 mod faults;

@@ -142,7 +142,7 @@ async fn phases(cluster: &Cluster, seed: u64, settings: &Settings) -> Result<(),
     let kinds = if settings.faults.is_empty() { Fault::value_variants() } else { settings.faults.as_slice() };
     let (acted, ()) = tokio::join!(
         timeout(duration + patience, workload::run(users)),
-        faults::inject(cluster, kinds, settings.fault_count, duration)
+        faults::inject(cluster, seed, kinds, settings.fault_count, duration)
     );
     let acknowledged = acted.unwrap_or_else(|late| Err(late.into())).map_err(|error| Violation {
         invariant: "users finish",

@@ -1,4 +1,4 @@
-//! A soak test: three control plane machines that also run pods, under writes, requests, rollouts and power cuts.
+//! A soak test: control plane machines that also run pods, under writes, requests, rollouts and power cuts.
 
 mod log;
 mod report;
@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use futures::future::{join_all, try_join_all};
 use tokio::time::sleep;
 
@@ -18,7 +18,7 @@ pub use self::report::Report;
 use self::{
     log::Log,
     report::{Event, Operation},
-    schedule::{MACHINES, PowerCut, Target},
+    schedule::{PowerCut, Target},
     workload::Workload,
 };
 use crate::{
@@ -45,16 +45,21 @@ struct Soak {
 ///
 /// # Errors
 /// If the cluster does not start. Later errors are in the report.
-pub async fn run(seconds: u64, seed: u64, interrupted: impl Future<Output = ()>) -> anyhow::Result<Report> {
+pub async fn run(
+    machines: u8,
+    seconds: u64,
+    seed: u64,
+    interrupted: impl Future<Output = ()>,
+) -> anyhow::Result<Report> {
     let mut interrupted = pin!(interrupted);
     let (mut testbed, workload) = tokio::select! {
-        started = start() => started?,
+        started = start(machines) => started?,
         () = &mut interrupted => bail!("interrupted"),
     };
     let path = testbed.logs().join("soak.log");
     eprintln!("Raw log: {}", path.display());
     let soak = Soak { workload, log: Log::create(&path)?, seconds };
-    let cuts = schedule::power_cuts(seconds, seed);
+    let cuts = schedule::power_cuts(machines, seconds, seed);
     soak.log.note(&format!("Seed {seed}: {cuts:?}"));
     let result = tokio::select! {
         result = soak.run(&mut testbed, &cuts) => result,
@@ -64,12 +69,13 @@ pub async fn run(seconds: u64, seed: u64, interrupted: impl Future<Output = ()>)
     Ok(soak.log.finish())
 }
 
-async fn start() -> anyhow::Result<(Testbed, Workload)> {
+async fn start(machines: u8) -> anyhow::Result<(Testbed, Workload)> {
+    ensure!(machines > 0, "a cluster needs a machine");
     let mut testbed = new_testbed().await?;
-    testbed.add(MACHINES.map(|name| worker(name, 0)).to_vec()).await?;
-    let names = MACHINES.map(str::to_owned).to_vec();
+    let names: Vec<String> = (1..=machines).map(machine_name).collect();
+    testbed.add(names.iter().map(|name| worker(name, 0)).collect()).await?;
     // With the default, no machine would be on for long enough.
-    let flags = ["--backup-interval=5m".to_owned()];
+    let flags = ["--backup-interval=3m".to_owned()];
     let cluster = Cluster::install(testbed, names.clone(), names, &flags).await?;
     let workload = Workload::deploy(&cluster).await.context("deploy the workload")?;
     // Docker does not sync an image that it imports, and there is no registry to pull it from again.
@@ -110,12 +116,12 @@ impl Soak {
     /// Cuts the power, restores it, and waits for the recovery.
     async fn cut_power(&self, testbed: &mut Testbed, cut: &PowerCut) -> anyhow::Result<()> {
         let machines = match cut.target {
-            Target::Machine(name) => vec![name.to_owned()],
+            Target::Machine(number) => vec![machine_name(number)],
             Target::Leader => {
                 let testbed: &Testbed = testbed;
                 vec![retry(|| leader(testbed)).await?]
             }
-            Target::All => MACHINES.map(str::to_owned).to_vec(),
+            Target::All => testbed.machines().map(|machine| machine.spec().name.clone()).collect(),
         };
         eprintln!("After {} s: power cut of {}", self.log.second(), machines.join(" "));
         self.log.record(Event::PowerCut(machines.clone()));
@@ -180,7 +186,7 @@ impl Soak {
     /// For the reader of the raw log: the cluster's view of itself, with the Raft term.
     async fn note_health(&self, testbed: &Testbed) {
         let line = "exec 2>&1; date; stay status; stay doctor; stay get pods -o wide; true";
-        let health = within(ATTEMPT_TIMEOUT, async { testbed.machine(MACHINES[0])?.shell(line).await }).await;
+        let health = within(ATTEMPT_TIMEOUT, async { testbed.machine(&machine_name(1))?.shell(line).await }).await;
         for result in [health, usage(testbed).await] {
             self.log.note(&result.unwrap_or_else(|error| format!("{error:#}")));
         }
@@ -191,13 +197,17 @@ impl Soak {
     }
 }
 
+fn machine_name(number: u8) -> String {
+    format!("m{number}")
+}
+
 async fn usage(testbed: &Testbed) -> anyhow::Result<String> {
     let outputs = try_join_all(testbed.machines().map(|machine| machine.shell(include_str!("soak/usage.sh"))));
     Ok(within(TIMEOUT, outputs).await.context("measure memory, descriptors and disk")?.concat())
 }
 
 async fn leader(testbed: &Testbed) -> anyhow::Result<String> {
-    let members = testbed.machine(MACHINES[0])?.shell("forestay members").await?;
+    let members = testbed.machine(&machine_name(1))?.shell("forestay members").await?;
     let (name, _) = members.lines().find_map(|line| line.split_once("\tleads\t")).context("there is no leader")?;
     Ok(name.to_owned())
 }

@@ -75,6 +75,9 @@ enum Verb {
     Down,
     /// Run a cluster of its own under writes, requests, rollouts and power cuts; exits with 1 if it loses a write or does not recover
     Soak {
+        /// Number of machines; each is a master and a node
+        #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=7))]
+        machines: u8,
         /// How long the load lasts
         #[arg(long, value_name = "N", default_value_t = 60, value_parser = clap::value_parser!(u64).range(5..=1440))]
         minutes: u64,
@@ -98,7 +101,7 @@ async fn main() {
 async fn run(verb: Verb) -> anyhow::Result<i32> {
     match verb {
         Verb::Up { masters, workers, far, flags } => up(&ClusterSpec { masters, workers, far, flags }).await,
-        Verb::Soak { minutes, seed } => soak(minutes, seed.unwrap_or_else(rand::random)).await,
+        Verb::Soak { machines, minutes, seed } => soak(machines, minutes, seed.unwrap_or_else(rand::random)).await,
         Verb::Exec { machine, command } => exec(&machine, &command).await,
         Verb::Kubectl { words } => run_as_admin("kubectl".into(), &words).await,
         Verb::Stay { words } => run_as_admin(binary("stay")?, &words).await,
@@ -150,7 +153,7 @@ async fn up(spec: &ClusterSpec) -> anyhow::Result<i32> {
     ended.map(|()| 0)
 }
 
-async fn soak(minutes: u64, seed: u64) -> anyhow::Result<i32> {
+async fn soak(machines: u8, minutes: u64, seed: u64) -> anyhow::Result<i32> {
     testbed::check_available()?;
     let mut terminated = signal(SignalKind::terminate())?;
     let interrupted = async {
@@ -160,7 +163,7 @@ async fn soak(minutes: u64, seed: u64) -> anyhow::Result<i32> {
         }
     };
     println!("Soak test of {minutes} minutes with --seed {seed}; starting the cluster takes minutes more");
-    let report = vm::soak::run(minutes * 60, seed, interrupted).await?;
+    let report = vm::soak::run(machines, minutes * 60, seed, interrupted).await?;
     print!("{report}");
     Ok(i32::from(!report.has_passed()))
 }

@@ -2,13 +2,13 @@
 
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 
-pub const MACHINES: [&str; 3] = ["m1", "m2", "m3"];
 /// Each period has one cut, early enough to leave time for the recovery.
 const PERIOD_SECONDS: u64 = 300;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
-    Machine(&'static str),
+    /// By its number, from 1.
+    Machine(u8),
     /// The store's leader at the time of the cut.
     Leader,
     All,
@@ -22,14 +22,14 @@ pub struct PowerCut {
 }
 
 /// The cuts of a run of `seconds`. Targets are shuffled in rounds of five, so that no seed leaves out a kind.
-pub fn power_cuts(seconds: u64, seed: u64) -> Vec<PowerCut> {
+pub fn power_cuts(machines: u8, seconds: u64, seed: u64) -> Vec<PowerCut> {
     let mut random = StdRng::seed_from_u64(seed);
     let mut round: Vec<Target> = Vec::new();
     let mut cuts = Vec::new();
     for period in 0..seconds / PERIOD_SECONDS {
         if round.is_empty() {
             round.extend([Target::Leader, Target::Leader, Target::All]);
-            round.extend((0..2).map(|_| Target::Machine(MACHINES[random.random_range(0..MACHINES.len())])));
+            round.extend((0..2).map(|_| Target::Machine(random.random_range(1..=machines))));
             round.shuffle(&mut random);
         }
         let offset: u64 = random.random_range(30..120);
@@ -45,14 +45,14 @@ mod tests {
 
     #[test]
     fn the_seed_decides_and_a_shorter_run_is_the_start_of_a_longer_one() {
-        assert_eq!(power_cuts(600, 1)[..], power_cuts(3600, 1)[..2]);
-        assert_ne!(power_cuts(3600, 1), power_cuts(3600, 2));
+        assert_eq!(power_cuts(3, 600, 1)[..], power_cuts(3, 3600, 1)[..2]);
+        assert_ne!(power_cuts(3, 3600, 1), power_cuts(3, 3600, 2));
     }
 
     #[test]
     fn every_hour_has_every_kind_of_cut_with_time_between_them() {
         for seed in 0..100 {
-            let cuts = power_cuts(3600, seed);
+            let cuts = power_cuts(3, 3600, seed);
             let count = |target: Target| cuts.iter().filter(|cut| cut.target == target).count();
             let (all, leader) = (count(Target::All), count(Target::Leader));
             assert!(cuts.len() == 12 && all >= 2 && leader >= 4 && all + leader <= 8, "{cuts:?}");

@@ -14,7 +14,7 @@ spec:
         image: vm/busybox:1
         imagePullPolicy: Never
         # Makes the scheduler spread the pods.
-        resources: {requests: {cpu: 200m}}
+        resources: {requests: {cpu: 100m}}
         command: [/bin/httpd, -f, -p, '8080', -h, /www]
         readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 5, timeoutSeconds: 5}
 ---

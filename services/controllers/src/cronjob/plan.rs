@@ -39,8 +39,10 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     let Snapshot { cron, jobs, times, .. } = snapshot;
     let spec = cron.spec.clone().unwrap_or_default();
     let (mut status, mut actions) = follow(cron, jobs);
-    let surplus = surplus(&spec, jobs);
-    actions.extend(surplus.iter().map(|job| delete(cron, job)));
+    // Until the stored status has its time, only the Job itself keeps that time from being started again.
+    if status.last_schedule_time == cron.status.as_ref().and_then(|stored| stored.last_schedule_time) {
+        actions.extend(surplus(&spec, jobs).iter().map(|job| delete(cron, job)));
+    }
     if !is_deleting(cron.meta()) && !spec.suspend() {
         match times {
             Ok(times) => actions.extend(begin(snapshot, &spec, times, &mut status)),

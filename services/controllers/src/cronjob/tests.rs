@@ -212,6 +212,20 @@ fn ended_jobs_are_kept_up_to_a_limit() {
     );
 }
 
+/// A crash between the deletion and the status would start the Job again.
+#[test]
+fn a_job_is_kept_until_its_time_is_stored() {
+    acts(
+        hello(|spec| spec.successful_jobs_history_limit = Some(0)),
+        vec![job("2026-12-22T12:05:00Z", "Complete")],
+        "2026-12-22T12:06:00Z",
+        expect![[r#"
+        wake at 2026-12-22T12:10:00Z
+        status cronjob/hello active=[] last=2026-12-22T12:05:00Z
+    "#]],
+    );
+}
+
 #[test]
 fn a_job_that_a_user_made_is_not_the_schedules() {
     let mut manual = job("2026-12-22T12:05:00Z", "");

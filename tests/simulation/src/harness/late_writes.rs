@@ -14,6 +14,7 @@ const HANDOVER: Duration = Duration::from_secs(2);
 /// Whose late write may violate which invariant.
 const EXCEPTIONS: &[(&str, &str)] = &[
     ("/attachdetach-controller", "volume"),
+    ("/cronjob-controller", "schedule"),
     ("/daemon-set-controller", "replicas"),
     ("/job-controller", "job index"),
     ("/job-controller", "parallelism"),

@@ -12,7 +12,8 @@ use libc::{c_int, c_uint, c_void, clockid_t, timespec};
 use tokio::runtime::{Builder, Runtime};
 
 /// The wall clock at the start: 2030-01-01.
-const WALL_START_SECONDS: i64 = 1_893_456_000;
+/// The offset lets a minute begin early in each seed, for CronJobs.
+const WALL_START_SECONDS: i64 = 1_893_456_000 + 38;
 /// The monotonic clock at the start: not 0, so that durations can be subtracted.
 const UPTIME_SECONDS: i64 = 1_000_000;
 

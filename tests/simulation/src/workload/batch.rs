@@ -41,7 +41,7 @@ pub(super) async fn job(user: &mut User) -> Result<()> {
 }
 
 pub(super) async fn cron_job(user: &mut User) -> Result<()> {
-    let template = ending_pod(user.pick(&[1, 1, 70]));
+    let template = ending_pod(user.pick(&[1, 1, 25]));
     let manifest = json!({"spec": {
         "schedule": "* * * * *",
         "timeZone": "UTC",
@@ -51,6 +51,8 @@ pub(super) async fn cron_job(user: &mut User) -> Result<()> {
     }});
     user.create::<CronJob>("app", &manifest).await?;
     while user.next_step(1).await {}
+    user.wait_until::<CronJob>("app", |cron| cron.status.iter().any(|status| status.last_schedule_time.is_some()))
+        .await?;
     user.update_spec::<CronJob>("app", json!({"suspend": true})).await
 }
 

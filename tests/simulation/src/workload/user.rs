@@ -139,6 +139,13 @@ impl User {
         Ok(())
     }
 
+    pub async fn wait_until<K: Resource>(&self, name: &str, holds: fn(&K) -> bool) -> Result<()> {
+        while !self.client.get::<K>(self.namespace, name).await.is_ok_and(|object| holds(&object)) {
+            self.back_off::<K>(name).await?;
+        }
+        Ok(())
+    }
+
     fn namespace_of<K: Resource>(&self) -> &'static str {
         if K::NAMESPACED { self.namespace } else { "" }
     }
@@ -162,7 +169,7 @@ impl User {
     }
 
     async fn back_off<K: Resource>(&self, name: &str) -> Result<()> {
-        ensure!(self.end.elapsed() < RECOVERY_MAX, "{} {name} cannot be written after the faults have ended", K::KIND);
+        ensure!(self.end.elapsed() < RECOVERY_MAX, "a user still waits for {} {name}, long after the faults", K::KIND);
         sleep(Duration::from_secs(1)).await;
         Ok(())
     }

@@ -130,7 +130,7 @@ async fn two_masters_and_a_witness_without_data_survive_the_loss_of_any_one() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn long_proof_a_witness_is_replaced_renewed_and_follows_a_rotation() {
     let folder = tempfile::tempdir().unwrap();
-    let [a, mut b, mut old] = two_masters_and_a_witness(folder.path(), &["--certificate-seconds=90"]).await;
+    let [mut a, mut b, mut old] = two_masters_and_a_witness(folder.path(), &["--certificate-seconds=90"]).await;
     assert!(refusal(&old, &["reset"]).contains("in use"));
     assert_eq!(old.process.terminate(), Some(0));
     old.run(&["reset"]);
@@ -164,6 +164,13 @@ async fn long_proof_a_witness_is_replaced_renewed_and_follows_a_rotation() {
     kill_under_writes(&mut b, &a).await;
     until_stay_says(&a, "doctor", 1, "new writes are only on a").await;
     assert!(refusal(&a, &["recover"]).contains("has its majority"));
+    a.process.kill();
+    eventually("the master that missed writes is not recovered", || async {
+        refusal(&b, &["recover"]).contains("lacks writes").then_some(())
+    })
+    .await;
+    restart("master", &mut a);
+    until_stay_says(&a, "doctor", 1, "new writes are only on a").await;
     a.run(&["members", "--remove=b"]);
     assert!(refusal(&a, &["members", "--remove=a"]).contains("not enough started members"));
 }

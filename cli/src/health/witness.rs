@@ -57,7 +57,7 @@ fn of_masters(cluster: &Cluster) -> Vec<Problem> {
                 Some(leader) => warning(what, format!("keep {leader} running until it has caught up")),
                 None => error(
                     what,
-                    "start that master; if it is gone for good, `forestay recover` continues without those writes",
+                    "start that master; if it is gone for good, `forestay recover --force` continues without those writes",
                 ),
             });
         }

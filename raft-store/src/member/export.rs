@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use prost::Message;
-use proto::forestay::raft::v1::{ArchiveHeader, Identity, Peer, Position};
+use proto::forestay::raft::v1::{ArchiveHeader, Identity, LogId, Peer, Position};
 
 use super::{Member, identity};
 use crate::{
@@ -24,6 +24,8 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// A member's state with its whole log applied, including entries that are not known to be committed.
 pub struct Export {
     pub revision: i64,
+    /// The last entry of the log.
+    pub applied: Option<LogId>,
     file: SnapshotFileWriter,
     /// The directory that contains the files.
     _copy: Arc<TempDir>,
@@ -46,7 +48,7 @@ impl Export {
         let Position { cluster_id, applied, revision, .. } = replayed.context("apply the raft log to the copy")?;
         let header = ArchiveHeader { cluster_id, applied, revision, ..ArchiveHeader::default() };
         let file = SnapshotFileWriter::of(Checkpoint::Files(Arc::new(TempDir { path })), header)?;
-        Ok(Export { revision, file, _copy: copy })
+        Ok(Export { revision, applied, file, _copy: copy })
     }
 
     /// Writes the snapshot file, as [`super::Restore`] reads it.

@@ -21,7 +21,7 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use process_runtime::tls::write_private;
-use proto::forestay::raft::v1::{MembersResponse, Successor};
+use proto::forestay::raft::v1::{LogId, MembersResponse, Successor};
 use raft_store::{
     Cluster, Restore, Restored, RevisionBump, StoppedMember, StoredMember,
     engine::{RocksDataDir, TempDir},
@@ -54,8 +54,11 @@ pub async fn recover(RecoverFlags { settings, force }: &RecoverFlags) -> Result<
     if !force && let Some(objection) = others.objection() {
         bail!("{objection}");
     }
+    let witness = if *force { None } else { witness::on_master::describe_known(settings, own.cluster_id).await };
+    let (has_leader, required) =
+        witness.map_or((false, None), |it| (it.has_leader, it.state.unwrap_or_default().required));
     ensure!(
-        *force || !witness::on_master::follows_a_leader(settings, own.cluster_id).await,
+        !has_leader,
         "a master leads with the vote of the witness, so the cluster has its majority: remove a lost master with `forestay members --remove`; --force recovers anyway"
     );
 
@@ -69,7 +72,8 @@ pub async fn recover(RecoverFlags { settings, force }: &RecoverFlags) -> Result<
         "{} is in use by `forestay up`, or by a master of an earlier version: stop that process, and run this again",
         store.display()
     );
-    let (kept, restored) = replace_store(settings, &name, others.successor.map_or(0, |successor| successor.revision))?;
+    let (kept, restored) =
+        replace_store(settings, &name, others.successor.map_or(0, |successor| successor.revision), required)?;
     drop(lock);
 
     if was_running {
@@ -141,8 +145,13 @@ impl Others {
     }
 }
 
-/// Returns the last revision of the old store, and the new one.
-fn replace_store(settings: &Settings, name: &str, revision_seen: i64) -> Result<(i64, Restored)> {
+/// Returns the last revision of the old store, and the new one. The old one must have the entry `required`.
+fn replace_store(
+    settings: &Settings,
+    name: &str,
+    revision_seen: i64,
+    required: Option<LogId>,
+) -> Result<(i64, Restored)> {
     let (directories, staging) = (settings.directories(), settings.data_dir.join(STAGING));
     let (store, snapshot, new_store) = (directories.store(), staging.join("snapshot"), staging.join("store"));
     let old = StoppedMember::open(&store)?;
@@ -151,6 +160,10 @@ fn replace_store(settings: &Settings, name: &str, revision_seen: i64) -> Result<
     fs::create_dir(&staging).with_context(|| format!("create {}", staging.display()))?;
     let staging = TempDir { path: staging };
     let export = old.export()?;
+    ensure!(
+        export.applied.map(|id| (id.term, id.index)) >= required.map(|id| (id.term, id.index)),
+        "this master lacks writes that another one has committed with the witness: start that master, or recover there; --force continues without those writes"
+    );
     let kept = export.revision;
     let written = File::create(&snapshot).and_then(|mut file| export.write_to(&mut file));
     written.with_context(|| format!("write {}", snapshot.display()))?;

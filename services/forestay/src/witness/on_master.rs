@@ -128,7 +128,7 @@ async fn renew_if_due(context: &ProcessContext, store: &Member, witness: &Witnes
     let (mut client, described) = describe(&context.settings, witness, DescribeWitnessRequest::default()).await?;
     if !described.has_leader && is_ahead(&described, store) {
         warn!(
-            "this master lacks writes that another one has committed with the witness, and cannot lead: start that master; if it is gone for good, `forestay recover` continues without those writes"
+            "this master lacks writes that another one has committed with the witness, and cannot lead: start that master; if it is gone for good, `forestay recover --force` continues without those writes"
         );
     }
     // Read after the signing request: see `Maintenance::next_key`.
@@ -173,13 +173,12 @@ pub async fn status(context: &ProcessContext) -> Option<WitnessStatus> {
     })
 }
 
-/// Whether a master leads this cluster with the witness's vote. It needs no running store.
-pub async fn follows_a_leader(settings: &Settings, cluster_id: u64) -> bool {
-    let Ok(url) = fs::read_to_string(settings.data_dir.join(KNOWN_WITNESS)) else { return false };
-    let Ok(mut client) = connect(settings, &url) else { return false };
-    let described = answer(client.describe(DescribeWitnessRequest::default())).await;
-    described
-        .is_ok_and(|described| described.has_leader && described.state.unwrap_or_default().cluster_id == cluster_id)
+/// What the witness of this cluster says, if there is one and it answers. It needs no running store.
+pub async fn describe_known(settings: &Settings, cluster_id: u64) -> Option<DescribeWitnessResponse> {
+    let url = fs::read_to_string(settings.data_dir.join(KNOWN_WITNESS)).ok()?;
+    let mut client = connect(settings, &url).ok()?;
+    let described = answer(client.describe(DescribeWitnessRequest::default())).await.ok()?;
+    (described.state?.cluster_id == cluster_id).then_some(described)
 }
 
 async fn describe(

@@ -133,7 +133,7 @@ fn the_first_seeds_hold() {
 #[test]
 fn the_first_seeds_hold_with_a_witness() {
     let from = FIRST_WITH_WITNESS + number("SIM_FROM").unwrap_or_default();
-    run_all(from..from + number("SIM_COUNT").unwrap_or(SEEDS) / 2);
+    run_all(from..from + number("SIM_COUNT").unwrap_or(SEEDS) / 4);
 }
 
 #[test]

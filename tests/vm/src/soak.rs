@@ -74,11 +74,11 @@ async fn start(machines: u8) -> anyhow::Result<(Testbed, Workload)> {
     let mut testbed = new_testbed().await?;
     let names: Vec<String> = (1..=machines).map(machine_name).collect();
     testbed.add(names.iter().map(|name| worker(name, 0)).collect()).await?;
-    // With the default, no machine would be on for long enough.
+    // So that the first machine makes backups between its cuts.
     let flags = ["--backup-interval=3m".to_owned()];
     let cluster = Cluster::install(testbed, names.clone(), names, &flags).await?;
     let workload = Workload::deploy(&cluster).await.context("deploy the workload")?;
-    // Docker does not sync an image that it imports, and there is no registry to pull it from again.
+    // The pods' image must survive the first cut: there is no registry to pull it from again.
     try_join_all(cluster.testbed().machines().map(|machine| machine.shell("sync"))).await?;
     Ok((cluster.into_testbed(), workload))
 }

@@ -155,6 +155,8 @@ async fn up(spec: &ClusterSpec) -> anyhow::Result<i32> {
 
 async fn soak(machines: u8, minutes: u64, seed: u64) -> anyhow::Result<i32> {
     testbed::check_available()?;
+    // Its logs would be replaced.
+    ensure!(cluster_folder().is_err(), "a cluster is running already: stop it with `cluster-in-vms down`");
     let mut terminated = signal(SignalKind::terminate())?;
     let interrupted = async {
         tokio::select! {

@@ -104,6 +104,8 @@ pub struct Write {
     pub value: Option<Bytes>,
     /// The key of the object's namespace, if that must exist.
     pub namespace_key: Option<String>,
+    /// A change of the namespace after this revision is a [`Outcome::RelatedConflict`].
+    pub namespace_revision_max: Option<i64>,
     pub allocations: AllocationChanges,
     pub related: Vec<RelatedUpdate>,
     /// A key that is no object, and its value, which replaces any earlier one.
@@ -294,6 +296,9 @@ fn transaction(write: &Write) -> TxnRequest {
             target_union: Some(TargetUnion::CreateRevision(0)),
             range_end: Bytes::new(),
         });
+        let is_unchanged =
+            |max: i64| Compare { result: CompareResult::Less.into(), ..has_revision(namespace, max + 1) };
+        compare.extend(write.namespace_revision_max.map(is_unchanged));
         failure.push(get(namespace, true));
     }
     let mut success = vec![match &write.value {

@@ -1,6 +1,6 @@
 //! NamespaceLifecycle admission: no object is created in a namespace that is missing or terminating.
 //!
-//! The transaction that stores the object checks again that the namespace exists.
+//! The transaction that stores the object checks again that the namespace exists, and has not changed since.
 
 use apiserver_kinds::{AnyObject, Catalog};
 use apiserver_request::{
@@ -10,7 +10,10 @@ use apiserver_request::{
 use apiserver_storage::{Objects, keys};
 use proto::{codec::ResourceInfo, k8s::meta::v1::StatusCause};
 
-use crate::{cluster::Cluster, rule::Attempt};
+use crate::{
+    cluster::Cluster,
+    rule::{Attempt, shown_name},
+};
 
 /// Namespaces that cannot be deleted.
 const PROTECTED_NAMESPACES: &[&str] = &["default", "kube-system", "kube-public"];
@@ -30,29 +33,41 @@ pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> R
     let is_terminating = match cache.is_terminating(&meta.namespace) {
         Some(is_terminating) => Some(is_terminating),
         // The cache may be behind the store.
-        None => read_is_terminating(objects, &meta.namespace).await?,
+        None => read_is_terminating(objects, &meta.namespace).await?.map(|(is_terminating, _)| is_terminating),
     };
     match is_terminating {
         Some(false) => Ok(()),
-        Some(true) => {
-            let why =
-                format!("unable to create new content in namespace {} because it is being terminated", meta.namespace);
-            let cause = StatusCause {
-                reason: "NamespaceTerminating".to_owned(),
-                message: format!("namespace {} is being terminated", meta.namespace),
-                field: "metadata.namespace".to_owned(),
-            };
-            Err(attempt.forbid(object, &why).with_causes(vec![cause]))
-        }
+        Some(true) => Err(terminating(attempt.info, object)),
         None => Err(missing_namespace(catalog, &meta.namespace)),
     }
 }
 
-async fn read_is_terminating(objects: &Objects, name: &str) -> Result<Option<bool>> {
+/// Checks an object's namespace in the store, and returns its revision; 0 if there is none.
+///
+/// # Errors
+/// 403 if it is terminating.
+pub async fn validate_stored(objects: &Objects, info: &ResourceInfo, object: &dyn AnyObject) -> Result<i64> {
+    let (is_terminating, revision) = read_is_terminating(objects, &object.meta().namespace).await?.unwrap_or_default();
+    if is_terminating { Err(terminating(info, object)) } else { Ok(revision) }
+}
+
+fn terminating(info: &ResourceInfo, object: &dyn AnyObject) -> StatusError {
+    let namespace = &object.meta().namespace;
+    let why = format!("unable to create new content in namespace {namespace} because it is being terminated");
+    let cause = StatusCause {
+        reason: "NamespaceTerminating".to_owned(),
+        message: format!("namespace {namespace} is being terminated"),
+        field: "metadata.namespace".to_owned(),
+    };
+    StatusError::forbidden(info, shown_name(object.meta()), &why).with_causes(vec![cause])
+}
+
+/// With the namespace's revision.
+async fn read_is_terminating(objects: &Objects, name: &str) -> Result<Option<(bool, i64)>> {
     let entry = objects.get(&format!("{}namespaces/{name}", keys::ROOT)).await?;
     let Some(entry) = entry else { return Ok(None) };
     let meta = proto::envelope::metadata(&entry.raw).map_err(StatusError::internal)?;
-    Ok(Some(meta.deletion_timestamp.is_some()))
+    Ok(Some((meta.deletion_timestamp.is_some(), entry.revision)))
 }
 
 /// 404 for the namespace.

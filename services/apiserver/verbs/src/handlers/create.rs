@@ -54,6 +54,8 @@ struct NewObject {
     has_generated_name: bool,
     /// The client has sent it with a resourceVersion.
     has_version: bool,
+    /// Admission has seen all changes of its namespace up to this revision.
+    namespace_revision: i64,
 }
 
 impl Api {
@@ -169,6 +171,7 @@ impl Api {
             record_create(registered, &mut *object, ownership)?;
 
             // 3. Mutating admission: built-in rules, policies, webhooks.
+            let namespace_revision = self.watch_cache.head().cast_signed();
             attempt.admit(rules::MUTATING, &mut *object).await?;
             if let Some(mutation) = subject.and_then(|subject| self.admission.dynamic.mutation(subject)) {
                 mutate_new(attempt, mutation, &mut object).await?;
@@ -194,7 +197,8 @@ impl Api {
             attempt.admit(rules::VALIDATING, &mut *object).await?;
 
             // 7. Allocation, validating policies and webhooks, quota, and the transaction. A conflict repeats these.
-            self.store_new(subject, registered, NewObject { object, has_generated_name, has_version }, dry_run).await
+            let new = NewObject { object, has_generated_name, has_version, namespace_revision };
+            self.store_new(subject, registered, new, dry_run).await
         })
     }
 
@@ -216,7 +220,7 @@ impl Api {
         &self,
         subject: Option<Subject<'_>>,
         registered: &RegisteredResource,
-        NewObject { mut object, has_generated_name, has_version }: NewObject,
+        NewObject { mut object, has_generated_name, has_version, mut namespace_revision }: NewObject,
         dry_run: bool,
     ) -> Result<StoredObject> {
         let info = registered.info;
@@ -259,6 +263,7 @@ impl Api {
                     expected_revision: 0,
                     value: Some(value),
                     namespace_key: (!namespace.is_empty()).then(|| format!("{}namespaces/{namespace}", keys::ROOT)),
+                    namespace_revision_max: Some(namespace_revision),
                     allocations,
                     related: charge.writes(),
                     record: None,
@@ -293,7 +298,10 @@ impl Api {
                         object.meta_mut().name = name;
                     }
                 }
-                Outcome::RelatedConflict => self.admission.quotas.refresh(&charge).await?,
+                Outcome::RelatedConflict => {
+                    namespace_revision = namespace_lifecycle::validate_stored(&self.objects, info, &*object).await?;
+                    self.admission.quotas.refresh(&charge).await?;
+                }
             }
         }
         Err(StatusError::too_many_requests(

@@ -161,6 +161,22 @@ async fn a_namespace_is_removed_with_its_last_finalizer() {
     assert_eq!(cluster.get::<Namespace>("", "blue").await.unwrap_err().code(), 404);
 }
 
+/// Such an object could outlive its namespace.
+#[tokio::test]
+async fn a_server_with_a_stale_cache_creates_nothing_in_a_terminating_namespace() {
+    let cluster = cluster().await;
+    let mut blue = cluster.create(&namespace("blue")).await.unwrap();
+    let stale = cluster_on(ApiOptions::default(), cluster.store.clone(), Arc::new(cluster.store.clone())).await;
+    stale.server.stop().await;
+
+    blue.meta_mut().labels.insert("team".into(), "a".into());
+    cluster.update(&blue).await.unwrap();
+    stale.create(&named("blue", "web", pod("web"))).await.unwrap();
+    cluster.delete::<Namespace>("", "blue", DeleteOptions::default()).await.unwrap();
+    let error = stale.create(&named("blue", "late", pod("late"))).await.unwrap_err();
+    assert!(error.message().contains("because it is being terminated"), "{error}");
+}
+
 #[tokio::test]
 async fn the_default_namespace_cannot_be_deleted() {
     let error = cluster().await.delete::<Namespace>("", "default", DeleteOptions::default()).await.unwrap_err();

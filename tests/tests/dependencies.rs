@@ -119,19 +119,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kubelet", &["api-client", "netfilter", "objects", "pause", "process-runtime", "proto"]),
     ("proxy", &["api-client", "ipvs-rs", "netfilter", "objects", "process-runtime", "proto"]),
     ("stay", &["api-client", "build-files", "diagnosis", "manual", "model", "objects", "process-runtime", "proto"]),
-    (
-        "simulation",
-        &[
-            "api-client",
-            "apiserver",
-            "controller-runtime",
-            "controllers",
-            "objects",
-            "process-runtime",
-            "proto",
-            "scheduler",
-        ],
-    ),
+    ("simulation", &["api-client", "apiserver", "controllers", "objects", "process-runtime", "proto", "scheduler"]),
 ];
 /// Packages that may use all others.
 const UNRESTRICTED: &[&str] = &["forestay", "tests"];

@@ -8,6 +8,10 @@ use super::progress::{Progress, Report};
 use crate::keyring::{Authority, Keyring, SecretsKey};
 
 const NOW: Timestamp = Timestamp::UNIX_EPOCH;
+/// Its subject has an attribute with the OID 2.999.1, which rcgen cannot write again.
+const CERTIFICATE: &str = include_str!("testdata/authority.crt");
+const KEY: &str = include_str!("testdata/authority.key");
+const WHILE_VALID: Timestamp = Timestamp::constant(1_900_000_000, 0);
 const NUMBERS: &[&str] = &["null", "-1", "18446744073709551615", "[]"];
 
 fn authority(name: &str) -> Authority {
@@ -27,17 +31,21 @@ fn pem(label: &str, der: &[u8]) -> String {
 }
 
 #[test]
+fn an_authority_with_an_unusual_attribute_signs() {
+    let signed = Ca::from_pem(CERTIFICATE, KEY).unwrap().cross_sign(&Ca::create("next").unwrap()).unwrap();
+    assert!(process_runtime::tls::is_signed_by(&signed, CERTIFICATE));
+}
+
+#[test]
 fn a_damaged_authority_is_refused_or_begins_a_rotation() {
-    let (present, given, store) = (keyring(), authority("c"), authority("d"));
+    let (present, store) = (keyring(), authority("d"));
     let begins = |certificate: &str, key: &str| {
-        Ca::import(certificate, key, Timestamp::now())
+        Ca::import(certificate, key, WHILE_VALID)
             .is_ok_and(|imported| present.with_authorities(imported.into(), store.clone(), NOW).is_ok())
     };
-    fuzzing::fuzz(&[der(&given.certificate)], &["99991231235959Z"], |bytes| {
-        begins(&pem("CERTIFICATE", bytes), &given.key)
-    });
-    fuzzing::fuzz(&[der(&given.key)], &["0"], |bytes| {
-        ["EC PRIVATE KEY", "PRIVATE KEY"].iter().any(|label| begins(&given.certificate, &pem(label, bytes)))
+    fuzzing::fuzz(&[der(CERTIFICATE)], &["99991231235959Z"], |bytes| begins(&pem("CERTIFICATE", bytes), KEY));
+    fuzzing::fuzz(&[der(KEY)], &["0"], |bytes| {
+        ["EC PRIVATE KEY", "PRIVATE KEY"].iter().any(|label| begins(CERTIFICATE, &pem(label, bytes)))
     });
 }
 

@@ -230,9 +230,12 @@ impl Ca {
     pub fn from_pem(cert_pem: &str, key_pem: &str) -> Result<Self, Error> {
         let bad = |error: rcgen::Error| Error::Pem { what: "a certificate authority", reason: error.to_string() };
         let key = KeyPair::from_pem(key_pem).map_err(bad)?;
-        let issuer = Issuer::from_ca_cert_pem(cert_pem, key).map_err(bad)?;
         let encoded = certificates(cert_pem)?;
-        let subject = super::succession::parse(&encoded[0])?.subject().as_raw().to_vec();
+        let certificate = super::succession::parse(&encoded[0])?;
+        // rcgen panics at some names, and needs none: `sign` writes the issuer's.
+        let mut params = CertificateParams::default();
+        params.key_identifier_method = super::succession::key_identifier(&certificate);
+        let (issuer, subject) = (Issuer::new(params, key), certificate.subject().as_raw().to_vec());
         Ok(Self { cert_pem: cert_pem.to_owned(), issuer, subject })
     }
 

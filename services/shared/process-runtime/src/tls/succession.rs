@@ -103,11 +103,7 @@ impl Ca {
         params.use_authority_key_identifier_extension = true;
         params.not_before = certificate.validity().not_before.to_datetime();
         params.not_after = certificate.validity().not_after.to_datetime();
-        for extension in certificate.extensions() {
-            if let ParsedExtension::SubjectKeyIdentifier(identifier) = extension.parsed_extension() {
-                params.key_identifier_method = KeyIdMethod::PreSpecified(identifier.0.to_vec());
-            }
-        }
+        params.key_identifier_method = key_identifier(&certificate);
         sign(&params, &other.subject, other.issuer.key(), self)
             .map_err(|source| Error::Issue { subject: other.name(), source })
     }
@@ -153,6 +149,15 @@ pub(super) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
         Ok((_, certificate)) => Ok(certificate),
         Err(error) => Err(Error::Pem { what: "a certificate", reason: error.to_string() }),
     }
+}
+
+/// The certificate's own key identifier, if it has one.
+pub(super) fn key_identifier(certificate: &X509Certificate<'_>) -> KeyIdMethod {
+    let own = certificate.extensions().iter().find_map(|extension| match extension.parsed_extension() {
+        ParsedExtension::SubjectKeyIdentifier(identifier) => Some(identifier.0.to_vec()),
+        _ => None,
+    });
+    own.map_or(KeyIdMethod::Sha256, KeyIdMethod::PreSpecified)
 }
 
 fn check(own: &X509Certificate<'_>, now: Timestamp) -> Result<(), Unfit> {

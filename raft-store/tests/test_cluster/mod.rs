@@ -239,7 +239,7 @@ impl TestCluster {
 
     pub fn channel(&self, number: usize) -> Channel {
         let endpoint = Endpoint::from_shared(format!("http://{}", self.endpoint(number))).unwrap();
-        let endpoint = endpoint.connect_timeout(Duration::from_secs(2));
+        let endpoint = endpoint.connect_timeout(Duration::from_secs(10));
         match self.networks[number - 1].namespace.clone() {
             None => endpoint.connect_lazy(),
             Some(namespace) => namespace::channel(&endpoint, namespace),

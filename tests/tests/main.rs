@@ -28,5 +28,4 @@ mod store_contract;
 mod support_bundle;
 mod upgrades;
 mod why;
-mod wireguard;
 mod witness;

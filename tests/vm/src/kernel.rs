@@ -104,14 +104,12 @@ impl Kernel {
                 ]);
             }
             Self::Emulated => {
-                // The files are in memory, twice while they are unpacked, and may fill half of it.
-                let memory_mb = std::fs::metadata(&initramfs).map_or(0, |file| (file.len() >> 20) * 5).max(768);
                 let boot =
                     "console=ttyS0 quiet panic=-1 no_timer_check mitigations=off random.trust_cpu=on vm.line=ttyS1";
                 command
                     .args(["qemu-system-x86_64", "-machine", "pc", "-cpu", "Nehalem"])
                     // Unbounded, the translated code takes a gigabyte.
-                    .args(["-accel", "tcg,thread=multi,tb-size=128", "-smp", "2", "-m", &memory_mb.to_string()])
+                    .args(["-accel", "tcg,thread=multi,tb-size=128", "-smp", "2", "-m", "768"])
                     .args(["-nodefaults", "-no-reboot", "-display", "none"])
                     .args(["-kernel", kernel, "-initrd", &initramfs, "-append", boot])
                     .args(["-serial", &format!("file:{console}"), "-serial", "stdio"]);

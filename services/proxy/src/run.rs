@@ -276,19 +276,18 @@ impl HostNetwork {
         sysctl::configure_conntrack(&options.state_dir)?;
         // IPVS manages the routes of single addresses itself.
         let is_single = |range: IpNet| range.prefix_len() == range.max_prefix_len();
-        let is_kept = |range| options.service_cidr.iter().any(|kept| kept == range) || is_single(range) && is_ipvs;
+        // Loopback addresses are local anyway.
+        let dns = options.dns.as_ref().map(|dns| dns.listen.ip()).filter(|address| !address.is_loopback());
+        // These stay in place: DNS answers already, and could send nothing while its route is away.
+        let wanted: Vec<IpNet> = options.service_cidr.iter().chain(dns.map(IpNet::from)).collect();
+        let is_kept = |range: IpNet| wanted.contains(&range) || is_single(range) && is_ipvs;
         self.0.remove(is_kept).await?;
         let source = |range| match Family::of_network(range) {
             family if family == Family::of(address) => Some(address),
             family => node_address(options, nodes, family),
         };
-        for services in options.service_cidr.iter() {
-            self.0.install(services, source(services)).await?;
-        }
-        // Loopback addresses are local anyway.
-        if let Some(dns) = options.dns.as_ref().filter(|dns| !dns.listen.ip().is_loopback()) {
-            let listen = IpNet::from(dns.listen.ip());
-            self.0.install(listen, source(listen)).await?;
+        for range in wanted {
+            self.0.install(range, source(range)).await?;
         }
         Ok(true)
     }

@@ -102,7 +102,9 @@ pub(crate) async fn serve(
     let record = audit.and_then(|audit| audit.begin(&mut request, &infos, &user, &api.clock, is_grpc));
     let query = request.uri().query().and_then(|_| Query::of(request.uri()).ok()).unwrap_or_default();
     let timeout = state::timeout(query.get("timeout").filter(|_| !infos.iter().any(RequestInfo::is_long_running)));
-    if let Some(error) = refusal.or(unreadable).or_else(|| timeout.clone().err()) {
+    let fencing_token = state::fencing_token(request.headers());
+    let invalid = || timeout.clone().and(fencing_token.clone()).err();
+    if let Some(error) = refusal.or(unreadable).or_else(invalid) {
         let response = refuse(error, request, is_grpc).await;
         return match record {
             Some(record) => record.without_objects().answered(response, false).await,
@@ -120,7 +122,9 @@ pub(crate) async fn serve(
     let waited = arrived.elapsed();
     let running = middleware.metrics.running(&info, labels);
     let deadline = (!info.is_long_running()).then(|| arrived + timeout.unwrap_or_default());
-    let state = Arc::new(RequestState::new(user, deadline));
+    let mut state = RequestState::new(user, deadline);
+    state.fencing_token = fencing_token.unwrap_or_default();
+    let state = Arc::new(state);
     let mut response = match seat {
         Ok(seat) => {
             if let Some(seat) = seat {

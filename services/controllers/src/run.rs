@@ -149,6 +149,7 @@ fn start(
     tasks: &Tasks,
     term: &Term,
 ) -> Result<Vec<Running>, api_client::Error> {
+    let client = &term.fenced(client.clone());
     let account = |name: &str| client.clone().acting_as(&format!("system:serviceaccount:kube-system:{name}"));
     // These also read with theirs.
     let (autoscaler, certificates) = (account("horizontal-pod-autoscaler")?, account("certificate-controller")?);

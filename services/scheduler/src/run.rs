@@ -105,26 +105,6 @@ async fn schedule_while_leading(
         clock: clock::system(),
     };
     tasks.spawn("scheduler pod status", status_writer.run(shutdown.clone()));
-    let evictor = Evictor {
-        client: client.clone(),
-        pods: reflector.cache(),
-        recorders: recorders.clone(),
-        clock: clock::system(),
-    };
-    let claim_binder = Arc::new(ClaimBinder {
-        client: client.clone(),
-        pods: reflector.cache(),
-        nodes: reflector.cache(),
-        claims: reflector.cache(),
-        volumes: reflector.cache(),
-        changed: Notify::new(),
-        devices: DeviceReserver {
-            client: client.clone(),
-            pods: reflector.cache(),
-            claims: reflector.cache(),
-            clock: clock::system(),
-        },
-    });
     while !shutdown.is_triggered() {
         let term = match &options.identity {
             Some(identity) => {
@@ -139,6 +119,27 @@ async fn schedule_while_leading(
             () = reflector.reached(term.handover_revision()) => {}
             () = term.over().triggered() => continue,
         }
+        let client = term.fenced(client.clone());
+        let evictor = Evictor {
+            client: client.clone(),
+            pods: reflector.cache(),
+            recorders: recorders.clone(),
+            clock: clock::system(),
+        };
+        let claim_binder = Arc::new(ClaimBinder {
+            client: client.clone(),
+            pods: reflector.cache(),
+            nodes: reflector.cache(),
+            claims: reflector.cache(),
+            volumes: reflector.cache(),
+            changed: Notify::new(),
+            devices: DeviceReserver {
+                client: client.clone(),
+                pods: reflector.cache(),
+                claims: reflector.cache(),
+                clock: clock::system(),
+            },
+        });
         let bindings = Tasks::of(shutdown);
         let scheduling = SchedulingLoop {
             configuration: options.configuration.clone(),
@@ -156,9 +157,9 @@ async fn schedule_while_leading(
             attachments: reflector.cache(),
             device_classes: reflector.cache(),
             slices: reflector.cache(),
-            claim_binder: claim_binder.clone(),
+            claim_binder,
             cache: cache.clone(),
-            evictor: evictor.clone(),
+            evictor,
             recorders: recorders.clone(),
             status_updates: status_updates.clone(),
             tasks: bindings.clone(),

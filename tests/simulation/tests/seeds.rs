@@ -71,3 +71,8 @@ fn stale_watches_expose_a_planted_write_without_precondition() {
 fn crashes_expose_a_planted_acknowledgement_before_the_sync() {
     finds("unsynced-write", "--scenarios quota --faults api-server-crash --seconds 15", &["durability"]);
 }
+
+#[test]
+fn late_writes_expose_a_leader_that_is_not_fenced() {
+    finds("unfenced-leader", "--scenarios job --faults late-write --fault-count 4", &["job index", "parallelism"]);
+}

@@ -2,6 +2,7 @@
 
 use std::{ops::Deref, sync::Arc, time::Duration};
 
+use objects::fencing;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -21,6 +22,8 @@ pub type Seat = Box<dyn Send + Sync>;
 pub struct RequestState {
     identity: Arc<RequestContext>,
     pub notes: Notes,
+    /// The term of the leader that sent it.
+    pub fencing_token: Option<fencing::Token>,
     /// Webhooks one after the other could take much longer than any client waits. A write that has been handed to the store
     /// is never given up.
     deadline: Option<Instant>,
@@ -29,7 +32,7 @@ pub struct RequestState {
 
 impl RequestState {
     pub fn new(user: Arc<RequestContext>, deadline: Option<Instant>) -> Self {
-        Self { identity: user, notes: Notes::default(), deadline, seat: Mutex::default() }
+        Self { identity: user, notes: Notes::default(), fencing_token: None, deadline, seat: Mutex::default() }
     }
 
     /// A request without a deadline.
@@ -95,6 +98,15 @@ pub fn timeout(wanted: Option<&str>) -> Result<Duration> {
     })?;
     let nanos = u64::try_from(nanos).ok().filter(|nanos| *nanos > 0);
     Ok(nanos.map_or(TIMEOUT_MAX, Duration::from_nanos).min(TIMEOUT_MAX))
+}
+
+/// The fencing token of a request with these headers.
+///
+/// # Errors
+/// 400 if it is invalid.
+pub fn fencing_token(headers: &http::HeaderMap) -> Result<Option<fencing::Token>> {
+    let token = headers.get(fencing::HEADER).map(|value| String::from_utf8_lossy(value.as_bytes()).parse());
+    token.transpose().map_err(|error: fencing::InvalidToken| StatusError::bad_request(error.to_string()))
 }
 
 #[cfg(test)]

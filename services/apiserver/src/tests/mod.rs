@@ -4,6 +4,7 @@ mod access_webhooks;
 mod aggregation;
 mod audit_events;
 mod authentication;
+mod fencing;
 mod grpc;
 pub mod https;
 mod kind_rules;

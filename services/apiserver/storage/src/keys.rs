@@ -17,6 +17,8 @@ pub const SIGNING_KEYS: &str = "/registry/forestay/signing-keys";
 pub const FRONT_PROXY: &str = "/registry/forestay/front-proxy";
 /// Prefix of revoked client certificates, one key each, as JSON.
 pub const REVOCATIONS: &str = "/registry/forestay/revocations/";
+/// Prefix of the records of leaders' terms, one key for each fenced Lease.
+pub const TERMS: &str = "/registry/forestay/terms/";
 /// Coordinates compaction; kube-apiserver uses the same key.
 pub(crate) const COMPACTION: &str = "compact_rev_key";
 /// Written with [`COMPACTION`], which watch caches do not see, so that they reach the newest revision of an idle store.
@@ -47,6 +49,11 @@ pub fn object(resource: &ResourceInfo, namespace: &str, name: &str) -> String {
     let mut key = prefix(resource, namespace);
     key.push_str(name);
     key
+}
+
+/// The key that was last written when the present term of a fenced Lease began.
+pub fn term(lease: &str) -> String {
+    format!("{TERMS}{lease}")
 }
 
 /// The end of the range of all keys that begin with `prefix`.

@@ -8,6 +8,7 @@ use apiserver_request::{
     status_error::{Result, StatusError},
 };
 use bytes::Bytes;
+use objects::fencing;
 use process_runtime::message_size::MessageTooLarge;
 use proto::{
     Resource,
@@ -112,6 +113,8 @@ pub struct Write {
     pub record: Option<(String, Bytes)>,
     /// The lease that expires the object; 0 for none.
     pub lease: i64,
+    /// The write is refused if a later term has begun.
+    pub fencing_token: Option<fencing::Token>,
 }
 
 impl Write {
@@ -256,6 +259,9 @@ impl Objects {
     }
 
     /// Writes one object if nothing conflicts.
+    ///
+    /// # Errors
+    /// 409 if the term of [`Write::fencing_token`] is over; or the store's.
     pub async fn commit(&self, write: &Write) -> Result<Outcome> {
         if write.is_lease_renewal() {
             self.lease_renewals.join().await;
@@ -273,6 +279,15 @@ impl Objects {
         if object.as_ref().map_or(0, |pair| pair.mod_revision) != write.expected_revision {
             return Ok(Outcome::Conflict(object.map(Entry::read).transpose()?));
         }
+        if let Some(token) = write.fencing_token
+            && let Some(term) = found.next().flatten().filter(|term| term.mod_revision > token.revision)
+        {
+            let message = format!(
+                "the fencing token {token} is of an earlier leader: the Lease was acquired again at revision {}",
+                term.mod_revision
+            );
+            return Err(StatusError::new(409, "Conflict", message));
+        }
         if write.namespace_key.is_some() && found.next().flatten().is_none() {
             return Ok(Outcome::NamespaceMissing);
         }
@@ -288,6 +303,11 @@ impl Objects {
 fn transaction(write: &Write) -> TxnRequest {
     let mut compare = vec![has_revision(&write.key, write.expected_revision)];
     let mut failure = vec![get(&write.key, false)];
+    if let Some(token) = write.fencing_token {
+        let term = keys::term(token.lease);
+        compare.push(is_unchanged_after(&term, token.revision));
+        failure.push(get(&term, true));
+    }
     if let Some(namespace) = &write.namespace_key {
         compare.push(Compare {
             result: CompareResult::Greater.into(),
@@ -296,9 +316,7 @@ fn transaction(write: &Write) -> TxnRequest {
             target_union: Some(TargetUnion::CreateRevision(0)),
             range_end: Bytes::new(),
         });
-        let is_unchanged =
-            |max: i64| Compare { result: CompareResult::Less.into(), ..has_revision(namespace, max + 1) };
-        compare.extend(write.namespace_revision_max.map(is_unchanged));
+        compare.extend(write.namespace_revision_max.map(|max| is_unchanged_after(namespace, max)));
         failure.push(get(namespace, true));
     }
     let mut success = vec![match &write.value {
@@ -327,6 +345,11 @@ fn has_revision(key: &str, revision: i64) -> Compare {
         target_union: Some(TargetUnion::ModRevision(revision)),
         range_end: Bytes::new(),
     }
+}
+
+/// Also holds for a key that does not exist.
+fn is_unchanged_after(key: &str, revision: i64) -> Compare {
+    Compare { result: CompareResult::Less.into(), ..has_revision(key, revision.saturating_add(1)) }
 }
 
 fn get(key: &str, keys_only: bool) -> RequestOp {

@@ -1,7 +1,7 @@
 //! Whether the cluster has changed since a backup. It only reads, and needs no history, which is compacted.
 
 use anyhow::{Context, Result, anyhow};
-use apiserver::storage::keys::{MASTER_LEASES, ROOT};
+use apiserver::storage::keys::{MASTER_LEASES, ROOT, TERMS};
 use proto::etcdserverpb::RangeRequest;
 use raft_store::Member;
 use sha2::{Digest, Sha256};
@@ -12,7 +12,8 @@ use crate::role::ProcessContext;
 
 const PAGE_KEYS: i64 = 10_000;
 /// What changes in an idle cluster, or through a backup itself.
-const IGNORED_PREFIXES: [&str; 3] = ["/registry/coordination.k8s.io/leases/", "/registry/events/", MASTER_LEASES];
+const IGNORED_PREFIXES: [&str; 4] =
+    ["/registry/coordination.k8s.io/leases/", "/registry/events/", MASTER_LEASES, TERMS];
 const IGNORED_KEYS: [&str; 2] = ["/registry/configmaps/kube-system/last-backup", "/registry/forestay/compaction"];
 
 /// A hash of the backup's files, and of the store's keys with the revisions of their last changes.

@@ -6,7 +6,8 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, future::BoxFuture};
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue};
+use objects::fencing;
 use proto::{
     Object, Resource,
     forestay::{
@@ -46,6 +47,7 @@ pub struct Client {
     field_manager: Arc<str>,
     observer: Option<Observer>,
     pub(crate) acting_as: Option<Arc<ActingAs>>,
+    fencing_token: Option<HeaderValue>,
 }
 
 /// Gets the HTTP method, the code and the duration of each request.
@@ -72,7 +74,7 @@ impl Client {
     /// A client on an existing channel.
     pub fn from_channel(channel: Channel) -> Self {
         let server = objects_client(Transport::Channel(channel.clone()));
-        Self { server, channel, field_manager: Arc::from(""), observer: None, acting_as: None }
+        Self { server, channel, field_manager: Arc::from(""), observer: None, acting_as: None, fencing_token: None }
     }
 
     /// For simulations: gives the calls of the API's verbs to `handler`, without the cost of HTTP/2. [`Client::raw`],
@@ -104,6 +106,12 @@ impl Client {
     /// The name cannot be sent in a header.
     pub fn acting_as(self, user: &str) -> Result<Self, Error> {
         Ok(Self { acting_as: Some(Arc::new(ActingAs::new(user)?)), ..self })
+    }
+
+    /// Its writes are refused with a conflict once a later term has begun. Those of [`Client::raw`] are not.
+    #[must_use]
+    pub fn with_fencing_token(self, token: fencing::Token) -> Self {
+        Self { fencing_token: HeaderValue::try_from(token.to_string()).ok(), ..self }
     }
 
     /// The connection, which also carries requests of the REST API.
@@ -397,7 +405,10 @@ impl Client {
         Call: Fn(ObjectsClient<Transport>, tonic::Request<Request>) -> Pending,
         Pending: Future<Output = Result<tonic::Response<Answer>, tonic::Status>>,
     {
-        let mut retry = retry;
+        let (mut retry, mut headers) = (retry, headers);
+        if let Some(token) = &self.fencing_token {
+            headers.insert(fencing::HEADER, token.clone());
+        }
         loop {
             let mut sent = tonic::Request::new(request.clone());
             *sent.metadata_mut() = MetadataMap::from_headers(headers.clone());

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use api_client::{Client, Error};
 use jiff::Timestamp;
-use objects::annotation;
+use objects::{annotation, fencing};
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
     Kind,
@@ -62,12 +62,13 @@ pub struct Term {
     done: Shutdown,
     revision: u64,
     handover_revision: u64,
+    fencing_token: Option<fencing::Token>,
 }
 
 impl Term {
     /// A term without an election, for a single process.
     pub fn endless(shutdown: &Shutdown) -> Self {
-        Self { over: shutdown.child(), done: Shutdown::new(), revision: 0, handover_revision: 0 }
+        Self { over: shutdown.child(), done: Shutdown::new(), revision: 0, handover_revision: 0, fencing_token: None }
     }
 
     /// Triggered when leadership is lost, or by the shutdown: all work of the leader must stop.
@@ -84,6 +85,15 @@ impl Term {
     /// lease was released or is new, so that caches which were filled before the election need not wait for a bookmark.
     pub fn handover_revision(&self) -> u64 {
         self.handover_revision
+    }
+
+    /// A client whose writes are refused once a later term has begun, however late they arrive. The API server checks this only
+    /// for the leases of [`fencing::LEASES`]: in a term of another lease, `client` stays as it is.
+    pub fn fenced(&self, client: Client) -> Client {
+        match self.fencing_token {
+            Some(token) => client.with_fencing_token(token),
+            None => client,
+        }
     }
 }
 
@@ -105,12 +115,21 @@ pub struct Elector {
     late_at: Option<Instant>,
     /// The revision since which nobody held the lease, if that was so when it was last read.
     vacant_since: Option<u64>,
+    /// Its term has begun: it renews the lease, and no longer acquires it.
+    is_leading: bool,
 }
 
 impl Elector {
     pub fn new(client: Client, options: Options) -> Self {
         metrics::set_leader(&options.name, false);
-        Self { client: metrics::measured(client), options, seen: None, late_at: None, vacant_since: None }
+        Self {
+            client: metrics::measured(client),
+            options,
+            seen: None,
+            late_at: None,
+            vacant_since: None,
+            is_leading: false,
+        }
     }
 
     /// Waits for leadership; `None` if `shutdown` is triggered before.
@@ -137,7 +156,12 @@ impl Elector {
         metrics::set_leader(&self.options.name, true);
         let revision = self.seen.as_ref().map_or(0, |(lease, _)| objects::meta::revision(lease.meta()));
         let handover_revision = self.vacant_since.unwrap_or(revision);
-        let term = Term { over: shutdown.child(), done: Shutdown::new(), revision, handover_revision };
+        let fencing_token = fencing::fenced_lease(&self.options.namespace, &self.options.name)
+            .map(|lease| fencing::Token { lease, revision: revision.cast_signed() });
+        let term = Term { over: shutdown.child(), done: Shutdown::new(), revision, handover_revision, fencing_token };
+        // If somebody else begins a term in this leader's name, its renewals are refused like its other writes, and it steps down.
+        self.client = term.fenced(self.client);
+        self.is_leading = true;
         let (over, done) = (term.over.clone(), term.done.clone());
         tasks.spawn("leader election", async move {
             self.renew_while_leading(acquired, &done).await;
@@ -247,8 +271,12 @@ impl Elector {
     fn with_holder(&self, mut lease: Lease) -> Lease {
         let now = micro_now();
         let spec = lease.spec.get_or_insert_default();
-        if spec.holder_identity.as_ref() != Some(&self.options.identity) {
+        let is_own = spec.holder_identity.as_ref() == Some(&self.options.identity);
+        if !is_own {
             spec.lease_transitions = Some(spec.lease_transitions.map_or(0, |transitions| transitions + 1));
+        }
+        // A new term of the same holder must shut out the writes of its last one, too.
+        if !is_own || !self.is_leading {
             spec.acquire_time = Some(now);
         }
         spec.holder_identity = Some(self.options.identity.clone());

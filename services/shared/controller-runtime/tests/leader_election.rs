@@ -66,7 +66,7 @@ async fn a_leader_that_falls_silent_is_followed_within_its_leases_duration() {
 }
 
 #[tokio::test]
-async fn a_leader_that_has_lost_its_lease_takes_a_longer_one() {
+async fn a_leader_that_has_lost_its_lease_begins_a_new_term_with_a_longer_one() {
     let (client, fake) = FakeApi::start().await;
     let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
     let options = Options {
@@ -77,11 +77,13 @@ async fn a_leader_that_has_lost_its_lease_takes_a_longer_one() {
     };
     let lead = || Elector::new(client.clone(), options.clone()).lead(&tasks, shutdown.clone());
     let lost = lead().await.unwrap();
+    let first = fake.get::<Lease>("kube-system", "controllers").unwrap().spec.unwrap();
     fake.refuse(|_, _, _| Err(failure(503, "Unavailable", "overloaded")));
     lost.over().triggered().await;
     fake.refuse_nothing();
     let _term = lead().await.unwrap();
-    let lease = fake.get::<Lease>("kube-system", "controllers").unwrap();
-    assert_eq!(lease.spec.unwrap().lease_duration_seconds, Some(18));
+    let second = fake.get::<Lease>("kube-system", "controllers").unwrap().spec.unwrap();
+    assert_eq!(second.lease_duration_seconds, Some(18));
+    assert_ne!(second.acquire_time, first.acquire_time);
     shutdown.trigger();
 }

@@ -14,6 +14,7 @@ pub mod condition;
 pub mod cron;
 pub mod custom_resource;
 pub mod disruption;
+pub mod fencing;
 pub mod finalizer;
 pub mod int_or_percent;
 pub mod ip_family;

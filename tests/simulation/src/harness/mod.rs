@@ -3,7 +3,6 @@
 mod cluster;
 mod faults;
 mod host;
-mod late_writes;
 mod network;
 mod planted;
 mod recorder;

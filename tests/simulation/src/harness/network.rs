@@ -17,9 +17,8 @@ use tonic::{Status, body::Body, transport::Endpoint};
 
 use super::{
     host::{Process, break_at, broken},
-    late_writes::{SENDER, Sender},
     planted,
-    system::elapsed,
+    recorder::SENDER,
 };
 
 /// Bytes before a gRPC message.
@@ -69,7 +68,8 @@ impl Network {
 
 impl Connection {
     async fn call(self: Arc<Self>, request: Request<Body>) -> Result<Response<Body>, Status> {
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
+        planted::remove_fencing_token(&mut head.headers);
         let message = body.collect().await?.to_bytes();
         let message = planted::without_precondition(method(&head), message.slice(PREFIX_BYTES..)).unwrap_or(message);
         if planted::repeats_writes(&self.writer(&head))
@@ -85,8 +85,7 @@ impl Connection {
         let serve = self.clone().serve(head, message).boxed();
         let Some(writer) = writer else { return self.process.request(serve).await };
         self.process.host.recorder.attempted(&writer);
-        let sender = Sender { name: writer, process: self.process.clone(), sent: elapsed() };
-        self.process.write(SENDER.scope(sender, serve).boxed()).await
+        self.process.write(SENDER.scope(writer, serve).boxed()).await
     }
 
     async fn serve(self: Arc<Self>, head: Parts, message: Bytes) -> Result<Response<Body>, Status> {

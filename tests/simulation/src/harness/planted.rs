@@ -31,6 +31,8 @@ pub enum Bug {
     MissingPrecondition,
     /// An update of a ConfigMap is acknowledged before it is on disk.
     UnsyncedWrite,
+    /// Leaders send no fencing token, as in Kubernetes.
+    UnfencedLeader,
 }
 
 impl Bug {
@@ -41,6 +43,12 @@ impl Bug {
 
 pub fn repeats_writes(writer: &str) -> bool {
     Bug::RepeatedWrite.is_planted() && writer.ends_with("/job-controller")
+}
+
+pub fn remove_fencing_token(headers: &mut http::HeaderMap) {
+    if Bug::UnfencedLeader.is_planted() {
+        headers.remove(objects::fencing::HEADER);
+    }
 }
 
 /// The gRPC frame that is sent in place of a message; `None` if the bug leaves that alone.

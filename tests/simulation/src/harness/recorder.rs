@@ -13,11 +13,16 @@ use parking_lot::Mutex;
 use process_runtime::shutdown::Shutdown;
 use proto::{etcdserverpb::WatchCreateRequest, mvccpb::Event};
 
-use super::{faults::Fault, late_writes::Sender, system::elapsed};
+use super::{faults::Fault, system::elapsed};
 use crate::{
     history::{Change, State, Stored, Transaction, Violation},
     invariants::Checker,
 };
+
+tokio::task_local! {
+    /// Who sent the write that is being served: "controllers-1/job-controller".
+    pub static SENDER: String;
+}
 
 #[derive(Default)]
 pub struct Recorder {
@@ -36,10 +41,6 @@ pub struct Record {
     pub writers: BTreeMap<u64, String>,
     /// The faults that have struck.
     pub fired: BTreeSet<Fault>,
-    /// Invariants that an applied late write may violate.
-    exceptions: BTreeSet<&'static str>,
-    /// Those that it has violated.
-    pub excused: BTreeSet<String>,
     /// Of the times, keys and values of all changes.
     pub digest: DefaultHasher,
     /// Time and key of the last change that was no heartbeat.
@@ -83,10 +84,8 @@ impl Recorder {
         }
     }
 
-    pub fn written_by(&self, revision: u64, sender: &Sender) {
-        let mut record = self.record.lock();
-        record.writers.insert(revision, format!("{}{}", sender.name, if sender.is_late() { " (late)" } else { "" }));
-        record.exceptions.extend(sender.exceptions());
+    pub fn written_by(&self, revision: u64, sender: String) {
+        self.record.lock().writers.insert(revision, sender);
     }
 
     pub fn attempted(&self, writer: &str) {
@@ -117,12 +116,6 @@ impl Record {
         }
         let checked = self.checker.transaction(&transaction, &self.state);
         self.entries.push(Entry::Transaction(transaction));
-        match checked {
-            Err(violation) if self.exceptions.contains(violation.invariant) => {
-                self.excused.insert(violation.invariant.to_owned());
-                Ok(())
-            }
-            checked => checked,
-        }
+        checked
     }
 }

@@ -77,7 +77,6 @@ pub struct Outcome {
     pub transactions: i64,
     pub seconds: u64,
     pub fired: BTreeSet<Fault>,
-    pub excused: BTreeSet<String>,
     pub violation: Option<String>,
     pub history: String,
 }
@@ -124,7 +123,6 @@ pub async fn run(cluster: &Cluster, seed: u64, settings: &Settings) -> Outcome {
         digest: record.digest.finish(),
         transactions: cluster.store.revision() - revision,
         seconds: (elapsed() - start).as_secs(),
-        excused: record.excused.clone(),
         fired: record.fired.clone(),
         violation: violation.map(|violation| format!("{}: {}", violation.invariant, violation.message)),
         history,

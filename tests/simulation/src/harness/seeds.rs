@@ -72,12 +72,9 @@ fn log_filter() -> anyhow::Result<Targets> {
     std::env::var("RUST_LOG").as_deref().unwrap_or("off").parse().context("read RUST_LOG")
 }
 
-fn print(seed: u64, Outcome { digest, transactions, seconds, excused, violation, history, .. }: &Outcome) {
+fn print(seed: u64, Outcome { digest, transactions, seconds, violation, history, .. }: &Outcome) {
     if !history.is_empty() {
         println!("{history}");
-    }
-    if !excused.is_empty() {
-        println!("in seed {seed}, a late write violates {excused:?}");
     }
     let Some(violation) = violation else {
         return println!("seed {seed} holds: {transactions} transactions in {seconds} s, digest {digest:016x}");

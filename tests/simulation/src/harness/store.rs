@@ -8,7 +8,7 @@ use proto::etcdserverpb::{
 };
 use tonic::Status;
 
-use super::{faults::Fault, host::Process, late_writes::SENDER, planted};
+use super::{faults::Fault, host::Process, planted, recorder::SENDER};
 
 pub struct StoreConnection {
     pub store: MemoryStore,
@@ -30,7 +30,7 @@ impl Store for StoreConnection {
             let before = store.revision();
             let response = store.txn(request).await;
             if let Some(sender) = sender.filter(|_| store.revision() > before) {
-                host.recorder.written_by(store.revision().unsigned_abs(), &sender);
+                host.recorder.written_by(store.revision().unsigned_abs(), sender);
             }
             response
         };

@@ -34,6 +34,7 @@ use proto::codec::ResourceInfo;
 use super::{
     Api,
     allocation::{AllocationState, allocation_changes},
+    fencing::term_record,
     owner_references::{Origin, remove_duplicates},
     ownership::{self, Ownership, encode_within_limit, record_create},
     review,
@@ -198,7 +199,7 @@ impl Api {
 
             // 7. Allocation, validating policies and webhooks, quota, and the transaction. A conflict repeats these.
             let new = NewObject { object, has_generated_name, has_version, namespace_revision };
-            self.store_new(subject, registered, new, dry_run).await
+            self.store_new(attempt.state, subject, registered, new, dry_run).await
         })
     }
 
@@ -218,6 +219,7 @@ impl Api {
 
     async fn store_new(
         &self,
+        state: &RequestState,
         subject: Option<Subject<'_>>,
         registered: &RegisteredResource,
         NewObject { mut object, has_generated_name, has_version, mut namespace_revision }: NewObject,
@@ -266,10 +268,11 @@ impl Api {
                     namespace_revision_max: Some(namespace_revision),
                     allocations,
                     related: charge.writes(),
-                    record: None,
+                    record: term_record(&*object, None),
                     lease,
+                    ..Write::default()
                 };
-                self.objects.commit(&write).await?
+                self.commit(state, write).await?
             };
             match outcome {
                 Outcome::Written { revision } => {

@@ -119,7 +119,7 @@ impl Api {
                     record: is_gone.then(|| revocation::on_removal(&*old, self.now_seconds())).flatten(),
                     ..Write::default()
                 };
-                match self.objects.commit(&write).await? {
+                match self.commit(caller.state, write).await? {
                     Outcome::Written { revision } => {
                         self.wait_for_admission_cache(info, revision).await;
                         return Ok(DeleteResult { object: written_object(info, raw, revision)?, gone: is_gone });

@@ -61,14 +61,14 @@ impl Api {
                 delete_options.dry_run = vec!["All".to_owned()];
             }
             check_options(&delete_options, &state.notes)?;
-            let revision = self.evict(&target, &delete_options).await?.revision;
+            let revision = self.evict(state, &target, &delete_options).await?.revision;
             let gvk = self.kind_of(target.resource, "eviction").unwrap_or(GroupVersionKind::of(target.resource));
             let object = StoredObject::with_kind(target.resource, gvk, revision, Bytes::from(sent.encode_to_vec()));
             Ok(WriteResult { object, created: true, warnings: Vec::new() })
         })
     }
 
-    async fn evict(&self, target: &Target<'_>, options: &DeleteOptions) -> Result<StoredObject> {
+    async fn evict(&self, state: &RequestState, target: &Target<'_>, options: &DeleteOptions) -> Result<StoredObject> {
         let pods = &*self.registered(target)?;
         let is_dry_run = options.dry_run.iter().any(|stage| stage == "All");
         let _lock = self.admission.evictions.lock(target.namespace).await;
@@ -102,7 +102,7 @@ impl Api {
                 related: related.into_iter().collect(),
                 ..Write::default()
             };
-            match self.objects.commit(&write).await? {
+            match self.commit(state, write).await? {
                 Outcome::Written { revision } => return written_object(pods.info, raw, revision),
                 Outcome::Conflict(Some(newer)) => entry = newer,
                 Outcome::Conflict(None) => return Err(StatusError::not_found(pods.info, target.name)),

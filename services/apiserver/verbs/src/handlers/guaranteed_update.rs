@@ -23,6 +23,7 @@ use proto::{
 use super::{
     Api,
     allocation::{AllocationState, allocation_changes},
+    fencing::term_record,
     ownership::{Ownership, encode_within_limit, record_update},
     replicas::{scale_of, set_replicas},
     stored::{decode_stored, written_object},
@@ -159,7 +160,7 @@ impl Api {
 
                 // 7. Quota and the transaction.
                 if let Some(written) =
-                    self.store_updated(&state.user, &request, &mut *new, &*old, &mut entry, &mut allocation).await?
+                    self.store_updated(state, &request, &mut *new, &*old, &mut entry, &mut allocation).await?
                 {
                     return Ok(written);
                 }
@@ -171,7 +172,7 @@ impl Api {
     /// Stores an admitted object. `None` after a conflict: `entry` and `allocation` are then ready for the next attempt.
     async fn store_updated(
         &self,
-        user: &str,
+        state: &RequestState,
         request: &UpdateRequest<'_>,
         new: &mut dyn AnyObject,
         old: &dyn AnyObject,
@@ -207,14 +208,18 @@ impl Api {
             value,
             allocations,
             related: charge.writes(),
-            record: is_deleted.then(|| revocation::on_removal(old, self.now_seconds())).flatten(),
+            record: if is_deleted {
+                revocation::on_removal(old, self.now_seconds())
+            } else {
+                term_record(new, Some(old))
+            },
             lease: self.ttl_leases.lease(self.objects.store(), registered.strategy.ttl_seconds()).await?,
             ..Write::default()
         };
-        if self.options.heartbeats.defer(&self.objects, user, (&*new, old), &write).await? {
+        if self.options.heartbeats.defer(&self.objects, &state.user, (&*new, old), &write).await? {
             return written_object(registered.info, raw, entry.revision).map(Some);
         }
-        match self.objects.commit(&write).await? {
+        match self.commit(state, write).await? {
             Outcome::Written { revision } => {
                 self.admission.quotas.stored(charge, revision);
                 self.wait_for_admission_cache(registered.info, revision).await;

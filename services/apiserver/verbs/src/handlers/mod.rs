@@ -13,6 +13,7 @@ pub mod connect;
 mod create;
 mod delete;
 mod evict;
+mod fencing;
 pub mod guaranteed_update;
 mod node_pods;
 mod owner_references;

@@ -2,16 +2,19 @@
 
 use apiserver_auth::attributes::Attributes;
 use apiserver_kinds::AnyObject;
-use objects::annotation::{MEASURED_USE, RENEWED_BY};
+use objects::{
+    annotation::{MEASURED_USE, RENEWED_BY},
+    fencing,
+};
 use proto::{
     Resource,
     k8s::{coordination::v1::Lease, core::v1::Node},
 };
 
 const NODE_LEASES: &str = "kube-node-lease";
-const LEADER_LEASES: &str = "kube-system";
+const LEADER_LEASES: &str = fencing::NAMESPACE;
 /// Each has a Lease of its name, and is the user `system:NAME`.
-const ELECTED: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
+const ELECTED: [&str; 2] = fencing::LEASES;
 const NODE_USER: &str = "system:node:";
 
 /// The kinds that carry heartbeats. A reader of one has no effect on the other.

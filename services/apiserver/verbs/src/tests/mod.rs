@@ -6,6 +6,7 @@ mod authorization;
 mod deleting;
 mod encryption;
 mod evictions;
+mod fencing;
 mod heartbeats;
 mod inherited_mistakes;
 mod listing;

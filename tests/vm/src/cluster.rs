@@ -32,7 +32,7 @@ pub const POD_IMAGE: &str = "vm/busybox:1";
 /// File name on each machine, below `/opt`.
 const IMAGE_FILE: &str = "busybox.tar";
 /// What [`INSTALL_DIR`] has.
-const COPIED: [&str; 7] = [
+const COPIED: [&str; 8] = [
     "bin/forestay",
     "bin/stay",
     "deploy/install",
@@ -40,6 +40,7 @@ const COPIED: [&str; 7] = [
     "deploy/lib/files.sh",
     "deploy/systemd/forestay-master.service",
     "deploy/systemd/forestay-node.service",
+    "deploy/systemd/forestay-witness.service",
 ];
 
 #[derive(Clone, Debug)]

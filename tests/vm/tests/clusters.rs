@@ -1,4 +1,4 @@
-//! Clusters in virtual machines: pods and Services on IPVS and systemd, NFS, lost workers, reboots and power cuts.
+//! Clusters in virtual machines: pods and Services on IPVS and systemd, NFS, WireGuard, upgrades, lost workers, reboots and power cuts.
 #![allow(clippy::unwrap_used)]
 
 /// `tests/run` selects tests by this name.
@@ -14,7 +14,7 @@ mod whole_clusters {
     use serde_json::Value;
     use tokio::time::{sleep, timeout};
     use vm::{
-        cluster::{Admin, Cluster, ClusterSpec, TIMEOUT},
+        cluster::{Admin, Cluster, ClusterSpec, INSTALL_DIR, TIMEOUT},
         fault::Fault,
         testbed,
     };
@@ -64,11 +64,15 @@ spec:
 ";
 
     async fn cluster(masters: usize, workers: usize, far: usize) -> Option<Cluster> {
+        cluster_with(masters, workers, far, &["--node-grace-seconds=40", "--eviction-seconds=180"]).await
+    }
+
+    async fn cluster_with(masters: usize, workers: usize, far: usize, flags: &[&str]) -> Option<Cluster> {
         if let Err(missing) = testbed::check_available() {
             skips::skip("virtual-machines", format_args!("{missing:#}"));
             return None;
         }
-        let flags = ["--node-grace-seconds=40", "--eviction-seconds=180"].map(str::to_owned).to_vec();
+        let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
         Some(Cluster::up(&ClusterSpec { masters, workers, far, flags }).await.unwrap())
     }
 
@@ -209,6 +213,70 @@ spec:
         for machine in &cluster.workers {
             let responses = parse_responses(&shell(cluster, machine, &curl(service)).await);
             assert_eq!(responses.len(), 3, "pods that respond to {machine} after the reboot: {responses:?}");
+        }
+    }
+
+    /// Prints the id of the node's process if that runs a build of `stay upgrade`.
+    const UPGRADED_NODE: &str = "for pid in $(pgrep -f 'node --data-dir'); do readlink /proc/$pid/exe | grep -q /builds/ && echo $pid; done | grep .";
+
+    #[tokio::test]
+    async fn a_cluster_with_wireguard_and_a_witness_is_rotated_and_upgraded_under_systemd() {
+        let Some(mut cluster) = cluster_with(2, 2, 1, &["--wireguard", "--secrets-encryption"]).await else { return };
+        let join = shell(&cluster, "m1", "forestay token create --for witness --print-join-command").await;
+        shell(&cluster, "w1", &join.replace("forestay ", &format!("{INSTALL_DIR}/deploy/install "))).await;
+        cluster.admin.stay(&["apply", "-f", "-"], WEB).await.unwrap();
+        let pods = cluster.ready_pods("app=web", 3).await.unwrap();
+        let service = cluster.admin.get("service web").await.unwrap();
+        let service = service["spec"]["clusterIP"].as_str().unwrap();
+        check_service_reaches_every_pod(&cluster, &pods, service).await;
+        let far = pods.iter().find(|pod| node(pod) == "w2").unwrap()["status"]["podIP"].as_str().unwrap();
+        assert!(shell(&cluster, "w1", &format!("ip route get {far}")).await.contains("dev fswireguard"));
+
+        let containers = async |cluster: &Cluster| {
+            let list = "docker inspect -f '{{.Id}} {{.State.StartedAt}}' $(docker ps -aq)";
+            [shell(cluster, "w1", list).await, shell(cluster, "w2", list).await]
+        };
+        let before = containers(&cluster).await;
+        // One line for each request, until the file /run/enough exists.
+        let requests = format!(
+            "until [ -e /run/enough ]; do curl -sS -m 20 -o /dev/null -w '%{{http_code}}\\n' http://{service}/cgi-bin/who 2>&1; sleep 1; done"
+        );
+        let (answers, ()) = tokio::join!(shell(&cluster, "w2", &requests), async {
+            eprintln!("{}", shell(&cluster, "m1", "forestay keys rotate-authorities --timeout 10m").await);
+            check_upgrade_goes_back_and_then_succeeds(&cluster).await;
+            shell(&cluster, "w2", "touch /run/enough").await;
+        });
+        assert!(answers.lines().all(|code| code == "200") && !answers.is_empty(), "{answers}");
+        eprintln!("{} requests to the Service succeeded", answers.lines().count());
+        assert_eq!(containers(&cluster).await, before);
+
+        cluster.testbed_mut().inject(&Fault::PowerCut { machines: vec!["m1".into()] }).await.unwrap();
+        let scale = ["scale", "rc", "web", "--replicas=4"];
+        cluster
+            .until("one master and the witness take writes", async || cluster.admin.stay(&scale, "").await.ok())
+            .await
+            .unwrap();
+        cluster.ready_pods("app=web", 4).await.unwrap();
+    }
+
+    /// The new build is the whole program with one more byte.
+    async fn check_upgrade_goes_back_and_then_succeeds(cluster: &Cluster) {
+        shell(cluster, "m1", &format!("cp {INSTALL_DIR}/bin/forestay /root/next; echo >>/root/next")).await;
+        let upgrade =
+            "stay upgrade /root/next --sha256 $(sha256sum </root/next | cut -c-64) --timeout 10m 2>&1; echo exit $?";
+        let kill = format!("until pid=$({UPGRADED_NODE}); do sleep 1; done; kill -9 $pid");
+        let mut failing = Box::pin(shell(cluster, "m1", upgrade));
+        let failed = tokio::select! {
+            _ = shell(cluster, "w1", &kill) => (&mut failing).await,
+            ended = &mut failing => panic!("w1 did not run the new build: {ended}"),
+        };
+        eprintln!("{failed}");
+        assert!(failed.contains("node/w1: the new build") && failed.ends_with("exit 1\n"));
+        let succeeded = shell(cluster, "m1", upgrade).await;
+        eprintln!("{succeeded}");
+        assert!(succeeded.ends_with("exit 0\n"));
+        for worker in &cluster.workers {
+            shell(cluster, worker, UPGRADED_NODE).await;
         }
     }
 

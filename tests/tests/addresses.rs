@@ -6,7 +6,10 @@ use api_client::{Client, Config, Selection};
 use process_runtime::{ports_and_paths::DATA_DIR, tls::PeerCertificate};
 use proto::{
     Kind,
-    k8s::core::v1::{ConfigMap, Endpoints, Node},
+    k8s::{
+        coordination::v1::Lease,
+        core::v1::{ConfigMap, Endpoints, Node},
+    },
 };
 use tests::{
     TIMEOUT,
@@ -150,13 +153,24 @@ fn one_machine_follows_its_names_and_its_address() {
         assert!(!log(bed, "m1").contains("restart requested"));
 
         let process = bed.machine("m1").process("forestay");
-        renumber(bed, "m1", 41);
-        let client = api_at(bed, "10.88.1.41").await;
-        until_node_at(&client, "m1", "10.88.1.41").await;
-        until_endpoints(&client, &["10.88.1.41"]).await;
-        assert!(is_certified(bed, "m1", "pki/node-m1.crt", "10.88.1.41"));
+        // The second move begins where the first has ended, and not where the process began.
+        for host in [41, 42] {
+            let address = format!("10.88.1.{host}");
+            renumber(bed, "m1", host);
+            let client = api_at(bed, &address).await;
+            until_node_at(&client, "m1", &address).await;
+            until_endpoints(&client, &[&address]).await;
+            assert!(is_certified(bed, "m1", "pki/node-m1.crt", &address));
+            for name in objects::fencing::LEASES {
+                eventually("the Lease names the address", || async {
+                    let holder = client.get::<Lease>("kube-system", name).await.ok()?.spec?.holder_identity?;
+                    holder.contains(&address).then_some(())
+                })
+                .await;
+            }
+        }
         assert_eq!(bed.machine("m1").process("forestay"), process);
-        assert_eq!(log(bed, "m1").matches("restart requested").count(), 1);
+        assert!(!log(bed, "m1").contains("restart requested"));
     });
 }
 
@@ -235,6 +249,9 @@ fn all_masters_move_at_once_and_keep_every_write() {
         })
         .await;
         until_endpoints(&client, &["10.88.1.11", "10.88.1.12", "10.88.1.13"]).await;
+        for machine in ["m1", "m2", "w1"] {
+            assert!(!log(bed, machine).contains("restart requested"), "{machine}");
+        }
     });
 }
 

@@ -35,7 +35,7 @@ const HINTS_MAX: usize = 16;
 #[derive(Clone)]
 pub struct Relocation {
     peers: Peers,
-    own_urls: Vec<String>,
+    own_urls: Arc<Mutex<Vec<String>>>,
     /// URLs at which members are said to be; `None` while moves are not followed.
     hints: Arc<Mutex<Option<BTreeSet<String>>>>,
 }
@@ -49,7 +49,11 @@ struct Answer {
 
 impl Relocation {
     pub(super) fn new(peers: Peers, own_urls: Vec<String>) -> Relocation {
-        Relocation { peers, own_urls, hints: Arc::default() }
+        Relocation { peers, own_urls: Arc::new(Mutex::new(own_urls)), hints: Arc::default() }
+    }
+
+    fn own_urls(&self) -> Vec<String> {
+        self.own_urls.lock().clone()
     }
 
     /// The members, with the URLs at which they are reached.
@@ -76,7 +80,7 @@ impl Relocation {
     }
 
     fn own_location(&self) -> Location {
-        Location { member_id: self.peers.id(), peer_urls: self.own_urls.clone() }
+        Location { member_id: self.peers.id(), peer_urls: self.own_urls() }
     }
 
     fn itself_at(&self, peer_urls: Vec<String>) -> Joiner {
@@ -108,7 +112,7 @@ impl Member {
             }
             if must_search {
                 let answers = self.search(relocation, hints.into_iter().chain(suggested()).collect()).await;
-                if has_moved && is_reached(self.member_id(), &relocation.own_urls, &answers) {
+                if has_moved && is_reached(self.member_id(), &relocation.own_urls(), &answers) {
                     self.commit_own_urls(relocation).await;
                 }
             }
@@ -119,11 +123,18 @@ impl Member {
         }
     }
 
+    /// Gives this member other peer URLs, which [`Member::follow_moves`] makes known. Its certificate must be valid for them.
+    pub fn move_to(&self, peer_urls: Vec<String>) {
+        if let Some(relocation) = &self.inner.relocation {
+            *relocation.own_urls.lock() = peer_urls;
+        }
+    }
+
     /// This member's peer URLs in the membership, if it has others now.
     pub fn outdated_peer_urls(&self) -> Option<Vec<String>> {
-        let own = &self.inner.relocation.as_ref()?.own_urls;
+        let own = self.inner.relocation.as_ref()?.own_urls();
         let (_, agreed, _) = self.raft_node().members().into_iter().find(|(id, ..)| *id == self.member_id())?;
-        (!is_same(&agreed.peer_urls, own)).then_some(agreed.peer_urls)
+        (!is_same(&agreed.peer_urls, &own)).then_some(agreed.peer_urls)
     }
 
     /// Asks who is at the members' URLs and at `urls`, and from now on reaches each member where it has answered.
@@ -138,7 +149,7 @@ impl Member {
             let present = relocation.peers.moved_urls(id, &agreed).unwrap_or_else(|| agreed.peer_urls.clone());
             if id == self.member_id() {
                 // Another member may have this one's old address, and a certificate for it.
-                relocation.peers.set_moved(id, &agreed, relocation.own_urls.clone());
+                relocation.peers.set_moved(id, &agreed, relocation.own_urls());
             } else if let Some(found) = new_urls(id, &present, &answers) {
                 info!(member = agreed.name, before = ?present, now = ?found, "member found at a new address");
                 relocation.peers.set_moved(id, &agreed, found);
@@ -172,7 +183,7 @@ impl Member {
     fn can_drop_slash(&self, relocation: &Relocation) -> bool {
         let members = self.raft_node().members();
         members.iter().any(|(id, ..)| *id == self.member_id())
-            && members.iter().all(|(_, peer, _)| peer.peer_urls != relocation.own_urls)
+            && members.iter().all(|(_, peer, _)| peer.peer_urls != relocation.own_urls())
     }
 
     async fn commit_own_urls(&self, relocation: &Relocation) {
@@ -181,9 +192,9 @@ impl Member {
         // No two members may have the same URL, so two that swap addresses would wait for each other. With a slash it is
         // another URL for the same address.
         let free = |url: &String| if taken.contains(url) { format!("{url}/") } else { url.clone() };
-        let change = Change::Update(relocation.itself_at(relocation.own_urls.iter().map(free).collect()));
+        let change = Change::Update(relocation.itself_at(relocation.own_urls().iter().map(free).collect()));
         match timeout(ANSWER_TIMEOUT, self.change_members(change)).await {
-            Ok(Ok(())) => info!(urls = ?relocation.own_urls, "the membership has this member's new address"),
+            Ok(Ok(())) => info!(urls = ?relocation.own_urls(), "the membership has this member's new address"),
             outcome => debug!(?outcome, "cannot commit this member's new address yet"),
         }
     }

@@ -47,6 +47,7 @@ pub async fn keep_issued(
         let is_covered = |own: &Identity| settings.server_names().are_covered_by(own);
         tokio::select! {
             () = changed => {}
+            () = settings.until_moved() => {}
             () = wait_until_due(&certificates, &Holder::ApiServer, is_covered) => {}
         }
         // Before: a rotation may reach its next stage meanwhile.

@@ -15,7 +15,10 @@ use tonic::Status;
 use tracing::{info, warn};
 
 use crate::{
-    addresses::{follow::OwnAddress, problems, reconnect},
+    addresses::{
+        follow::{Follower, OwnAddress},
+        problems, reconnect,
+    },
     command_flags::{JoinFlags, MasterFlags},
     join, local_cluster, membership, node_name,
     recovery::{control::ControlSocket, maintenance, replaced},
@@ -84,7 +87,8 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
         let mut context = ProcessContext::new(settings);
         context.saved_settings = Some(saved.into());
         context.is_supervised = supervision.supervised;
-        let _following = (!supervision.supervised).then(|| own_address.follow(context.current.subscribe(), None));
+        let _following =
+            (!supervision.supervised).then(|| own_address.follow(context.current.subscribe(), Follower::ControlPlane));
         if let Some(successor) = replaced::recorded(&context.settings) {
             replaced::serve(&context, successor, &shutdown).await?;
             if !shutdown.is_triggered() {
@@ -146,6 +150,7 @@ async fn run(context: &ProcessContext, store: &Member, control: &ControlSocket, 
             failure = store.stopped() => return Err(store_failed(failure)),
             never = witness::on_master::maintain(context, store) => match never {},
             never = membership::follow_peers(store, &known_stores) => match never {},
+            never = settings.on_each_address(|| store.move_to(vec![settings.peer_url()])) => match never {},
             never = store.follow_moves(|| reconnect::peer_urls(settings, store)) => match never {},
             () = store.until_removed() => {
                 warn!(

@@ -21,7 +21,10 @@ use tokio::net::TcpListener;
 use tracing::{info, warn};
 
 use crate::{
-    addresses::{follow::OwnAddress, reconnect},
+    addresses::{
+        follow::{Follower, OwnAddress},
+        reconnect,
+    },
     certificates::Holder,
     command_flags::{JoinFlags, NodeFlags},
     join,
@@ -130,7 +133,8 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
             node_name::remember(&context.settings)?;
         }
         let kubelet = roles.contains(&Role::Kubelet).then(|| context.client(&Role::Kubelet)).transpose()?;
-        let _following = (!supervision.supervised).then(|| own_address.follow(context.current.subscribe(), kubelet));
+        let _following =
+            (!supervision.supervised).then(|| own_address.follow(context.current.subscribe(), Follower::Node(kubelet)));
         masters.check().await;
         let stop = shutdown.child();
         let tasks = Tasks::of(&stop);

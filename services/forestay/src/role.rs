@@ -1,6 +1,6 @@
 //! The roles of the server: their ports, certificates and options, and how each is run.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, ops::ControlFlow, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use api_client::Client;
@@ -8,7 +8,7 @@ use apiserver::{
     auth::tokens::signing_keys::SigningKeys,
     storage::{EtcdStore, Store},
 };
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, select};
 use kubelet::runtime::fake::Fake;
 use process_runtime::{
     ports_and_paths::{self, Port},
@@ -117,7 +117,7 @@ impl Role {
 /// What the roles of one process share: settings, certificates, and connections to the masters.
 #[derive(Clone)]
 pub struct ProcessContext {
-    /// As they were when the process started.
+    /// As they were when the process started, but for the advertised address.
     pub settings: Arc<Settings>,
     /// With the changes since then. What follows a change without a restart subscribes here.
     pub current: watch::Sender<Arc<Settings>>,
@@ -297,28 +297,27 @@ impl ProcessContext {
         tokio::select! {
             served = server.serve(listener, tls, shutdown) => served,
             never = upgrades.run() => match never {},
+            never = settings.on_each_address(|| api.advertise(settings.advertise_address())) => match never {},
             never = Box::pin(keys::master::follow(self, &api, &encrypted)) => match never {},
             never = revocations::replace_revoked(self, &api) => match never {},
         }
     }
 
-    /// They publish the authorities and sign with one, so they start anew when those change.
+    /// They publish the authorities and sign with one, so they start anew when those change. Their Lease names the address.
     async fn controllers(&self, shutdown: Shutdown) -> Result<()> {
-        let mut changes = self.keyring_changes.subscribe();
         while !shutdown.is_triggered() {
-            let (trusted, stop) = (self.certificates().cluster_ca()?, shutdown.child());
+            let (mut changes, trusted) = (self.keyring_changes.subscribe(), self.certificates().cluster_ca()?);
             let rotated = async {
                 while self.certificates().cluster_ca().ok().is_none_or(|now| now == trusted) {
                     // It cannot fail: this context has the sender.
                     let _ = changes.changed().await;
                 }
             };
-            let mut running = Box::pin(self.run_controllers(stop.clone()));
-            tokio::select! {
-                ended = &mut running => return ended,
-                () = rotated => stop.trigger(),
+            let (moved, stop) = (self.settings.until_moved(), shutdown.child());
+            let outdated = select(Box::pin(rotated), Box::pin(moved));
+            if run_until(outdated, &stop, self.run_controllers(stop.clone())).await?.is_break() {
+                break;
             }
-            running.await?;
         }
         Ok(())
     }
@@ -342,10 +341,22 @@ impl ProcessContext {
         controllers::run(options, self.client(&Role::Controllers)?, shutdown).await
     }
 
+    /// Its Lease names the address, so it starts anew at another one.
     async fn scheduler(&self, shutdown: Shutdown) -> Result<()> {
         let configuration = self.settings.scheduler_config.as_deref().map(scheduler::Configuration::read);
+        let configuration = configuration.transpose()?.unwrap_or_default();
+        while !shutdown.is_triggered() {
+            let (moved, stop) = (self.settings.until_moved(), shutdown.child());
+            if run_until(moved, &stop, self.run_scheduler(configuration.clone(), stop.clone())).await?.is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn run_scheduler(&self, configuration: scheduler::Configuration, shutdown: Shutdown) -> Result<()> {
         let options = scheduler::Options {
-            configuration: configuration.transpose()?.unwrap_or_default(),
+            configuration,
             listen: Some(self.settings.listen(self.settings.ports.scheduler_port)),
             tls: Some(self.server_tls(&Role::Scheduler)?),
             identity: Some(self.candidate(&Role::Scheduler)),
@@ -384,6 +395,7 @@ impl ProcessContext {
             runtime: kubelet::RuntimeChoice::Fake(Fake::default()),
             root_dir: self.settings.directories().root.join("hollow").join(node),
             node_ips: self.settings.advertise_addresses(),
+            node_ip_changes: self.settings.address_changes(),
             cluster_cidr: self.settings.pod_cidr,
             capacity: capacity.map(|(name, quantity)| (name.to_owned(), quantity.to_owned())).into(),
             pods_max: 1000,
@@ -407,6 +419,7 @@ impl ProcessContext {
         let options = proxy::Options {
             node_name: settings.node_name(),
             node_ip: Some(settings.source_address()),
+            node_ip_changes: settings.address_changes(),
             mode,
             service_cidr: settings.service_cidr,
             cluster_cidr: Some(settings.pod_cidr),
@@ -496,6 +509,20 @@ impl ProcessContext {
     }
 }
 
+/// Runs a role, and stops it by `stop` once it is `outdated`. Breaks if it has ended before that.
+async fn run_until(
+    outdated: impl Future,
+    stop: &Shutdown,
+    role: impl Future<Output = Result<()>>,
+) -> Result<ControlFlow<()>> {
+    let mut running = Box::pin(role);
+    tokio::select! {
+        ended = &mut running => return ended.map(ControlFlow::Break),
+        _ = outdated => stop.trigger(),
+    }
+    running.await.map(ControlFlow::Continue)
+}
+
 /// A resumed TLS session has the client certificate of the first one: a client could never replace a refused certificate.
 fn without_resumption(config: Arc<ServerConfig>) -> Arc<ServerConfig> {
     let mut config = Arc::unwrap_or_clone(config);
@@ -520,6 +547,7 @@ pub fn kubelet_options(settings: &Settings) -> kubelet::Options {
         },
         root_dir: settings.directories().kubelet(),
         node_ips: settings.advertise_addresses(),
+        node_ip_changes: settings.address_changes(),
         cluster_cidr: settings.pod_cidr,
         cluster_dns: settings.cluster_dns(),
         cluster_domain: settings.cluster_domain.clone(),

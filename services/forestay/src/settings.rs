@@ -16,6 +16,7 @@ use controllers::{AddressRange, Family};
 use jiff::SignedDuration;
 use objects::ip_family::{Cidrs, nth_address};
 use process_runtime::ports_and_paths::{self, Directories, Port};
+use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::{
@@ -44,9 +45,9 @@ pub struct Settings {
     #[arg(long, value_name = "ADDRESS[,ADDRESS]")]
     pub advertise_address: Option<NodeAddresses>,
 
-    /// What a process without that flag has found at its start.
+    /// What a process without that flag has found. All copies of these settings see it change.
     #[arg(skip)]
-    pub detected_address: Option<IpAddr>,
+    pub detected_address: Option<watch::Sender<IpAddr>>,
 
     #[command(flatten)]
     pub addresses: AddressFlags,
@@ -290,10 +291,38 @@ impl Settings {
         let mut addresses = self.advertise_address.clone().map(|given| given.0).unwrap_or_default();
         if addresses.is_empty() {
             let bound = (!self.bind_address.is_unspecified()).then_some(self.bind_address);
-            addresses.push(bound.or(self.detected_address).unwrap_or_else(|| host::advertised_address(default)));
+            let detected = self.detected_address.as_ref().map(|detected| *detected.borrow());
+            addresses.push(bound.or(detected).unwrap_or_else(|| host::advertised_address(default)));
         }
         addresses.sort_by_key(|address| Family::of(*address) != default);
         addresses
+    }
+
+    /// The advertised address as it changes; `None` if a flag pins it.
+    pub fn address_changes(&self) -> Option<watch::Receiver<IpAddr>> {
+        self.detected_address.as_ref().filter(|_| self.advertise_address.is_none()).map(watch::Sender::subscribe)
+    }
+
+    /// Waits until the advertised address is another one than it is at this call.
+    pub fn until_moved(&self) -> impl Future<Output = ()> + use<> {
+        let changes = self.address_changes();
+        async move {
+            if let Some(mut changes) = changes
+                && changes.changed().await.is_ok()
+            {
+                return;
+            }
+            std::future::pending().await
+        }
+    }
+
+    /// Calls `take` now, and whenever the advertised address has changed.
+    pub async fn on_each_address(&self, take: impl Fn()) -> std::convert::Infallible {
+        loop {
+            let moved = self.until_moved();
+            take();
+            moved.await;
+        }
     }
 
     /// What the certificates of this machine name, if it has joined as a node.

@@ -22,7 +22,10 @@ use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
 use crate::{
-    addresses::{follow::OwnAddress, virtual_address},
+    addresses::{
+        follow::{Follower, OwnAddress},
+        virtual_address,
+    },
     certificate_rotation,
     certificates::{Certificates, Holder},
     hollow::HollowThreads,
@@ -109,7 +112,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         node_name::remember(&settings)?;
         settings.save_cluster_flags()?;
         let mut context = ProcessContext::new(settings);
-        let _following = own_address.follow(context.current.subscribe(), None);
+        let _following = own_address.follow(context.current.subscribe(), Follower::ControlPlane);
         context.saved_settings = Some(saved.into());
         let store = context.open_store().await?;
         let masters = store.members()?.into_iter().map(|member| member.name);

@@ -6,7 +6,7 @@
 //!
 //! A module uses only those that stand before it here:
 //!
-//! 1. Basics: `tasks`, `grpc`, `retry`, `panics`, `duration`, `pressure`.
+//! 1. Basics: `tasks`, `grpc`, `retry`, `panics`, `duration`, `pressure`, `node_ips`.
 //! 2. The machine: `file_tree`, `disk_use`, `machine_info`, `cgroup`, `runtime`, `spans`, `network`.
 //! 3. Plugins: `plugin_api`, `plugin_registration`, `devices`, `resource_claims`.
 //! 4. The decisions about a pod: `pod`.
@@ -31,6 +31,7 @@ pub mod inspection;
 mod machine_info;
 pub mod network;
 pub mod node;
+mod node_ips;
 mod options;
 mod panics;
 pub mod plugin_api;
@@ -51,5 +52,6 @@ pub mod volume;
 
 pub use clean_up::{UnreachableDocker, clean_up, find_docker, remove_containers};
 pub use machine_info::lasting_ipv6_addresses;
+pub use node_ips::NodeIps;
 pub use options::{IsRevoked, Options, RuntimeChoice, ServerTls};
 pub use start::run;

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, net::IpAddr, net::SocketAddr, path::PathBuf, sy
 
 use ipnet::Ipv4Net;
 use objects::ip_family::Cidrs;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 use crate::{
     eviction::EvictionOptions,
@@ -42,6 +42,8 @@ pub struct Options {
     /// The node's addresses as other machines reach them, one of each IP family. Those that the cluster needs and that are
     /// missing here are detected.
     pub node_ips: Vec<IpAddr>,
+    /// Replaces the one of `node_ips` that has its family, whenever the machine gets another address.
+    pub node_ip_changes: Option<watch::Receiver<IpAddr>>,
     /// This node's pod CIDR; None: taken from the Node's `spec.podCIDR`.
     pub pod_cidr: Option<Cidrs>,
     /// The pod CIDR of the whole cluster. Traffic within it is not masqueraded.
@@ -131,6 +133,7 @@ impl Default for Options {
             listen: None,
             tls: None,
             node_ips: Vec::new(),
+            node_ip_changes: None,
             pod_cidr: None,
             cluster_cidr: Ipv4Net::new_assert([10, 244, 0, 0].into(), 16).into(),
             service_cidr: None,

@@ -9,6 +9,7 @@ use std::{
 
 use ipnet::Ipv4Net;
 use objects::ip_family::Cidrs;
+use tokio::sync::watch;
 
 use crate::{dns, recording::Recording};
 
@@ -48,6 +49,8 @@ pub struct Options {
     /// The source address of the node's own connections to Services; absent, and for the other IP family: the Node's
     /// InternalIP.
     pub node_ip: Option<IpAddr>,
+    /// Replaces `node_ip` whenever the machine gets another address.
+    pub node_ip_changes: Option<watch::Receiver<IpAddr>>,
     pub mode: Mode,
     pub service_cidr: Cidrs,
     /// The pod range. If known, connections from outside of it are masqueraded.
@@ -78,6 +81,7 @@ impl Default for Options {
         Self {
             node_name: String::new(),
             node_ip: None,
+            node_ip_changes: None,
             mode: Mode::Auto,
             service_cidr: Ipv4Net::new_assert([10, 96, 0, 0].into(), 16).into(),
             cluster_cidr: Some(Ipv4Net::new_assert([10, 244, 0, 0].into(), 16).into()),

@@ -58,6 +58,8 @@ pub struct Reconciler {
     pub rule_state: Arc<RwLock<RuleState>>,
     pub sync_status: watch::Sender<SyncStatus>,
     pub checks: watch::Sender<HealthChecks>,
+    /// Notified when the kernel may have lost a part of what the dataplane has installed.
+    pub rebuild_due: Arc<tokio::sync::Notify>,
 }
 
 /// How far the kernel's rules are in sync with the API.
@@ -113,6 +115,10 @@ impl Reconciler {
                 () = tokio::time::sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => Vec::new(),
                 () = self.dataplane.maintenance_due(), if retry_at.is_none() => {
                     state = self.maintain().await;
+                    continue;
+                }
+                () = self.rebuild_due.notified() => {
+                    state = self.rebuild(RETRY_FIRST).await;
                     continue;
                 }
                 first = events.recv() => {

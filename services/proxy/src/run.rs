@@ -1,6 +1,6 @@
 //! Runs the proxy: first routes, then rules, then readiness, and the reverse at shutdown.
 
-use std::{net::IpAddr, path::Path, sync::Arc, time::Duration};
+use std::{convert::Infallible, net::IpAddr, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, anyhow, bail};
 use api_client::{Cache, Changes as CacheChanges, Client, Reflector, Selection};
@@ -12,8 +12,8 @@ use proto::k8s::{
     core::v1::{Node, Service},
     discovery::v1::EndpointSlice,
 };
-use tokio::sync::watch;
-use tracing::info;
+use tokio::sync::{Notify, watch};
+use tracing::{info, warn};
 
 use crate::{
     announce::{self, Announcer},
@@ -100,7 +100,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
             let announcer = Announcer {
                 client,
                 node_name: options.node_name.clone(),
-                node_ip,
+                node_ip: options.node_ip_changes.clone().unwrap_or_else(|| watch::channel(node_ip).1),
                 filter: match dataplane.name() {
                     "ipvs" => Some(announce::Rules::DropArpReplies),
                     "nftables" => Some(announce::Rules::RefuseOtherPorts),
@@ -111,7 +111,9 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
             };
             tasks.spawn("load balancer addresses", announcer.run(shutdown.clone()));
         }
+        let rebuild_due = Arc::new(Notify::new());
         let reconciler = Reconciler {
+            rebuild_due: rebuild_due.clone(),
             node_name: options.node_name.clone(),
             zone: String::new(),
             service_cidr: options.service_cidr,
@@ -125,7 +127,10 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
             sync_status,
             checks,
         };
-        let mut dataplane = reconciler.run(events, shutdown.clone()).await;
+        let mut dataplane = tokio::select! {
+            dataplane = reconciler.run(events, shutdown.clone()) => dataplane,
+            never = follow_node_ip(host_network.as_ref(), &options, reflector.cache(), &rebuild_due) => match never {},
+        };
         if options.cleanup_on_exit && !handover::has_begun() {
             dataplane.remove().await?;
             if let Some(host_network) = host_network {
@@ -276,20 +281,22 @@ impl HostNetwork {
         sysctl::configure_conntrack(&options.state_dir)?;
         // IPVS manages the routes of single addresses itself.
         let is_single = |range: IpNet| range.prefix_len() == range.max_prefix_len();
-        // Loopback addresses are local anyway.
-        let dns = options.dns.as_ref().map(|dns| dns.listen.ip()).filter(|address| !address.is_loopback());
         // These stay in place: DNS answers already, and could send nothing while its route is away.
-        let wanted: Vec<IpNet> = options.service_cidr.iter().chain(dns.map(IpNet::from)).collect();
-        let is_kept = |range: IpNet| wanted.contains(&range) || is_single(range) && is_ipvs;
-        self.0.remove(is_kept).await?;
+        let wanted = local_ranges(options);
+        self.0.remove(|range| wanted.contains(&range) || is_single(range) && is_ipvs).await?;
+        self.install_routes(options, nodes, address).await?;
+        Ok(true)
+    }
+
+    async fn install_routes(&self, options: &Options, nodes: &Cache<Node>, address: IpAddr) -> anyhow::Result<()> {
         let source = |range| match Family::of_network(range) {
             family if family == Family::of(address) => Some(address),
             family => node_address(options, nodes, family),
         };
-        for range in wanted {
+        for range in local_ranges(options) {
             self.0.install(range, source(range)).await?;
         }
-        Ok(true)
+        Ok(())
     }
 
     async fn remove(&self, state_dir: &Path) -> anyhow::Result<()> {
@@ -298,8 +305,40 @@ impl HostNetwork {
     }
 }
 
+/// The Services' ranges, and the address of the DNS server unless that is local anyway.
+fn local_ranges(options: &Options) -> Vec<IpNet> {
+    let dns = options.dns.as_ref().map(|dns| dns.listen.ip()).filter(|address| !address.is_loopback());
+    options.service_cidr.iter().chain(dns.map(IpNet::from)).collect()
+}
+
+/// Installs the routes again at each new address of the node: the kernel has removed them with their source.
+async fn follow_node_ip(
+    host_network: Option<&HostNetwork>,
+    options: &Options,
+    nodes: Cache<Node>,
+    rebuild_due: &Notify,
+) -> Infallible {
+    const RETRY: Duration = Duration::from_secs(5);
+    if let Some((host_network, mut changes)) = host_network.zip(options.node_ip_changes.clone()) {
+        while changes.changed().await.is_ok() {
+            let address = *changes.borrow_and_update();
+            match host_network.install_routes(options, &nodes, address).await {
+                // For the routes of single addresses.
+                Ok(()) => rebuild_due.notify_one(),
+                Err(error) => {
+                    warn!(error = format!("{error:#}"), "cannot install the routes of Services, retrying");
+                    tokio::time::sleep(RETRY).await;
+                    changes.mark_changed();
+                }
+            }
+        }
+    }
+    std::future::pending().await
+}
+
 fn node_address(options: &Options, nodes: &Cache<Node>, family: Family) -> Option<IpAddr> {
-    let given = options.node_ip.filter(|address| Family::of(*address) == family);
+    let present = options.node_ip_changes.as_ref().map(|changes| *changes.borrow()).filter(|ip| !ip.is_loopback());
+    let given = present.or(options.node_ip).filter(|address| Family::of(*address) == family);
     given.or_else(|| internal_ip(&*nodes.get("", &options.node_name)?, family))
 }
 

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use process_runtime::tls::{self, ClientTls, Connector, peer_subject};
 use proto::{Kind, forestay::node::v1::node_client::NodeClient, k8s::core::v1::Node};
 use rustls::pki_types::ServerName;
+use tokio::sync::watch;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
@@ -44,7 +45,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 256 * STREAM_WINDOW_BYTES;
 pub struct KubeletClients {
     tls: Option<ClientTls>,
     /// The address that this API server advertises.
-    own: Option<SocketAddr>,
+    own: watch::Receiver<Option<SocketAddr>>,
     /// By the name of the node, with the address that they connect to; `None`: they use tunnels.
     channels: Mutex<HashMap<String, (Option<SocketAddr>, Channel)>>,
     tunnels: Arc<Tunnels>,
@@ -52,8 +53,8 @@ pub struct KubeletClients {
 
 impl KubeletClients {
     /// Without a client certificate no kubelet can be reached.
-    pub fn new(tls: Option<ClientTls>, own: Option<(IpAddr, u16)>) -> Self {
-        Self { tls, own: own.map(SocketAddr::from), channels: Mutex::default(), tunnels: Arc::default() }
+    pub fn new(tls: Option<ClientTls>, own: watch::Receiver<Option<SocketAddr>>) -> Self {
+        Self { tls, own, channels: Mutex::default(), tunnels: Arc::default() }
     }
 
     /// Where nodes behind NAT offer their connections.
@@ -97,7 +98,7 @@ impl KubeletClients {
     pub fn address(&self, name: &str, node: &Node) -> Result<SocketAddr> {
         let (host, port) = endpoint(name, node)?;
         let address = SocketAddr::new(host.parse::<IpAddr>().map_err(|_| not_allowed())?.to_canonical(), port);
-        (is_behind_nat(node) || is_allowed(address, self.own)).then_some(address).ok_or_else(not_allowed)
+        (is_behind_nat(node) || is_allowed(address, *self.own.borrow())).then_some(address).ok_or_else(not_allowed)
     }
 }
 

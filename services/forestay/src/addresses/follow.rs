@@ -1,9 +1,9 @@
-//! A process has one address from its start to its end, and restarts in place when the machine's has changed.
+//! Notices that the machine has another address, and gives that to the roles of this process (design 0026).
 
 use std::{fs, net::IpAddr, sync::Arc, time::Duration};
 
 use api_client::Client;
-use objects::annotation::LOST_ADDRESS;
+use objects::{annotation::LOST_ADDRESS, ip_family::Family};
 use process_runtime::tls::write_private;
 use proto::{Kind as _, k8s::core::v1::Node};
 use proxy::AddressChanges;
@@ -11,10 +11,11 @@ use tokio::{sync::watch, task::JoinSet, time::timeout};
 use tracing::{debug, info, warn};
 
 use super::{
+    connections,
     detect::{Address, Network},
-    problems,
+    problems, reconnect,
 };
-use crate::{restart, settings::Settings};
+use crate::{restart, settings::Settings, up};
 
 /// File with the last advertised address that an interface had. It tells a lost address from one of NAT.
 const ADDRESS: &str = "address";
@@ -33,6 +34,16 @@ pub enum OwnAddress {
     Detected(Option<Address>),
 }
 
+/// The kind of process that follows.
+pub enum Follower {
+    /// It issues its own certificates.
+    ControlPlane,
+    /// With a kubelet's client, a loss of the address is noted on its Node.
+    Node(Option<Client>),
+    /// The parent process of `up --masters`, whose children have the address in their flags.
+    Supervisor,
+}
+
 impl OwnAddress {
     /// Decides the address of this process.
     pub fn settle(settings: &mut Settings) -> Self {
@@ -40,21 +51,27 @@ impl OwnAddress {
             return Self::Flag;
         }
         let best = Network::read().and_then(|network| network.best(settings).cloned());
-        settings.detected_address = Some(best.as_ref().map_or_else(|| settings.advertise_address(), |best| best.ip));
+        let own = best.as_ref().map_or_else(|| settings.advertise_address(), |best| best.ip);
+        settings.detected_address = Some(watch::Sender::new(own));
         Self::Detected(best)
     }
 
-    /// Watches the machine's addresses until the result is dropped. With a kubelet's client, a loss is noted on its Node.
-    pub fn follow(self, current: watch::Receiver<Arc<Settings>>, kubelet: Option<Client>) -> JoinSet<()> {
+    /// Watches the machine's addresses until the result is dropped.
+    pub fn follow(self, current: watch::Receiver<Arc<Settings>>, follower: Follower) -> JoinSet<()> {
         let (mut tasks, lost) = (JoinSet::new(), watch::Sender::new(None));
-        if let Some(client) = kubelet {
-            tasks.spawn(annotate(client, current.borrow().node_name(), lost.subscribe()));
+        if let Follower::Node(Some(client)) = &follower {
+            tasks.spawn(annotate(client.clone(), current.borrow().node_name(), lost.subscribe()));
         }
-        tasks.spawn(self.watch(current, lost));
+        tasks.spawn(self.watch(current, lost, follower));
         tasks
     }
 
-    async fn watch(self, current: watch::Receiver<Arc<Settings>>, lost: watch::Sender<Option<IpAddr>>) {
+    async fn watch(
+        mut self,
+        current: watch::Receiver<Arc<Settings>>,
+        lost: watch::Sender<Option<IpAddr>>,
+        follower: Follower,
+    ) {
         let (mut changes, mut candidate, mut looks) = (AddressChanges::open().ok(), None, 0);
         loop {
             let settings = current.borrow().clone();
@@ -74,7 +91,14 @@ impl OwnAddress {
                 };
                 (looks, candidate) = (if next == candidate { looks + 1 } else { 1 }, next);
                 if let Some(next) = next.filter(|_| looks >= STEADY_LOOKS) {
-                    return restart::request(&format!("this machine's address has changed from {own} to {next}"));
+                    // Listeners and routes are made for the families that the machine had at the start.
+                    if matches!(follower, Follower::Supervisor) || Family::of(next) != Family::of(own) {
+                        return restart::request(&format!("this machine's address has changed from {own} to {next}"));
+                    }
+                    move_to(next, &settings, &follower);
+                    self = Self::Detected(network.best(&settings).cloned());
+                    lost.send_replace(None);
+                    continue;
                 }
             }
             let is_settled = candidate.is_none() && lost.borrow().is_none();
@@ -84,6 +108,27 @@ impl OwnAddress {
             }
         }
     }
+}
+
+/// Makes `next` the address of this process.
+fn move_to(next: IpAddr, settings: &Settings, follower: &Follower) {
+    let before = settings.advertise_address();
+    // They name all addresses of the machine. A failure is retried with the other renewals.
+    if matches!(follower, Follower::ControlPlane)
+        && let Err(error) = up::make_certificates(settings)
+    {
+        warn!(error = format!("{error:#}"), "cannot issue certificates for the new address");
+    }
+    // Those at the new address began with a certificate that lacks it.
+    let ended: Vec<IpAddr> = [before, next].into_iter().filter(|ip| !ip.is_loopback()).collect();
+    let connections = connections::end_at(&ended);
+    if let Some(detected) = &settings.detected_address {
+        detected.send_replace(next);
+    }
+    if matches!(follower, Follower::Node(_)) {
+        reconnect::follow_master_beside(settings);
+    }
+    info!(%before, now = %next, connections, "this machine has a new address; ended the connections at the old one");
 }
 
 /// The flag that fixes this machine's address.

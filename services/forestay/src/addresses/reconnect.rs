@@ -84,7 +84,7 @@ pub(crate) fn forget(data_dir: &Path) {
     let _ = fs::remove_file(data_dir.join(MOVED_MASTERS));
 }
 
-/// For a node that starts at a new address: a master that had its old one is on this machine, and has moved along.
+/// For a node at a new address: a master that had its old one is on this machine, and has moved along.
 pub(crate) fn follow_master_beside(settings: &Settings) {
     let own = settings.advertise_address();
     let Some(before) = follow::recorded(settings).filter(|before| *before != own) else { return };

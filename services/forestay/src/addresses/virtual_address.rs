@@ -39,6 +39,7 @@ pub async fn hold(context: &ProcessContext, shutdown: &Shutdown) {
         tokio::select! {
             () = shutdown.triggered() => {}
             () = changed => {}
+            () = context.settings.until_moved() => {}
             never = stand_by(context, store, address) => match never {},
         }
         if address.is_some() {

@@ -28,6 +28,15 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Renews the certificates of this node whenever they need it.
 pub async fn keep_certificates(context: &ProcessContext, joining: &JoinFlags) -> Infallible {
+    loop {
+        tokio::select! {
+            () = context.settings.until_moved() => {}
+            never = keep_for_present_address(context, joining) => match never {},
+        }
+    }
+}
+
+async fn keep_for_present_address(context: &ProcessContext, joining: &JoinFlags) -> Infallible {
     let (certificates, holder) = (context.certificates(), Holder::Node(context.settings.node_name()));
     // Flags without a token have been refused before.
     let target = joining.target().ok().flatten();
@@ -68,7 +77,7 @@ async fn is_refused(context: &ProcessContext, holder: &Holder) -> bool {
     }
 }
 
-/// The token is used only here, at the start: a node that is deleted while it runs stays away.
+/// The token is used only here, at the start and at a new address: a node that is deleted while it runs stays away.
 async fn renew_or_join(context: &ProcessContext, target: Option<(&str, &Token)>) -> Result<()> {
     let Err(refusal) = ask(context, None).await? else {
         info!("certificates renewed");

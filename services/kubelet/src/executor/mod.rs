@@ -35,6 +35,7 @@ use crate::{
     devices::DeviceManager,
     events::Events,
     network::{self, Network},
+    node_ips::NodeIps,
     pod::{
         env::ValueSources,
         plan::{Action, StopReason},
@@ -88,7 +89,8 @@ pub struct PodExecutor {
     pub image_pulls: ImagePulls,
     pub runtime_handlers: KnownHandlers,
     pub node_config: NodeConfig,
-    pub node: NodeIdentity,
+    pub node_name: String,
+    pub node_ips: NodeIps,
     pub allocatable: BTreeMap<String, Quantity>,
     /// What the node is short of.
     pub pressures: watch::Sender<Pressures>,
@@ -209,7 +211,8 @@ impl PodExecutor {
         let objects = self.config_watcher.read_for_pod(pod, references).await;
         let objects = objects.map_err(action_error(FailureReason::Config))?;
         let services = self.services.as_ref().map(Cache::list).unwrap_or_default();
-        let mut referenced = ReferencedObjects { objects, tokens, certificates: CertificateFiles::new(), services };
+        let mut referenced =
+            ReferencedObjects { objects, tokens, certificates: CertificateFiles::new(), services, node: self.node() };
         let Some(volumes) = &self.volumes else { return Ok((referenced, BTreeMap::new())) };
         let pod_dir = volumes.pod_dir(&key(pod).uid);
         let mounted = self.claimed_volumes.prepare(pod, &pod_dir).await.map_err(failed)?;
@@ -235,7 +238,7 @@ impl PodExecutor {
     ) -> ValueSources<'a> {
         ValueSources {
             pod,
-            node: &self.node,
+            node: &referenced.node,
             pod_ips,
             config_maps: &referenced.objects.config_maps,
             secrets: &referenced.objects.secrets,
@@ -451,6 +454,11 @@ impl PodExecutor {
         }
     }
 
+    /// The node's name, and the addresses that it has now.
+    pub fn node(&self) -> NodeIdentity {
+        NodeIdentity { name: self.node_name.clone(), ips: self.node_ips.get() }
+    }
+
     pub fn now(&self) -> Timestamp {
         Timestamp::now()
     }
@@ -461,4 +469,5 @@ struct ReferencedObjects {
     tokens: Tokens,
     certificates: CertificateFiles,
     services: Vec<Arc<Service>>,
+    node: NodeIdentity,
 }

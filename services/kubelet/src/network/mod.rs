@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 use proto::k8s::core::v1::{Node, PodSpec};
 
 use crate::{
+    node_ips::NodeIps,
     retry::Retry,
     runtime::{ContainerSummary, PodKey},
 };
@@ -118,7 +119,7 @@ impl Network {
     pub fn route_controllers(
         &self,
         name: &str,
-        addresses: &[IpAddr],
+        node_ips: &NodeIps,
         config: &Config,
         nodes: &Cache<Node>,
     ) -> Result<Vec<RouteController>, Error> {
@@ -126,7 +127,7 @@ impl Network {
         let mut controllers = Vec::new();
         for cluster_cidr in config.cluster_cidr.iter() {
             let family = Family::of_network(cluster_cidr);
-            let Some(node_ip) = addresses.iter().copied().find(|address| Family::of(*address) == family) else {
+            let Some(node_ip) = node_ips.of(family) else {
                 tracing::warn!(pods = %cluster_cidr, "no routes to other nodes' pods: this node has no {family} address");
                 continue;
             };
@@ -139,7 +140,13 @@ impl Network {
             };
             let veths = config.mtu.is_none().then(|| veths.clone());
             let kernel = KernelRoutes::open(routes)?;
-            controllers.push(RouteController::new(kernel, nodes.clone(), self.addresses.clone(), veths));
+            controllers.push(RouteController::new(
+                kernel,
+                nodes.clone(),
+                node_ips.clone(),
+                self.addresses.clone(),
+                veths,
+            ));
         }
         Ok(controllers)
     }

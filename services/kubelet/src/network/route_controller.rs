@@ -19,6 +19,7 @@ use super::{
     routes::{self, Routes, diff, pod_mtu, routes},
     veth::VethPairs,
 };
+use crate::node_ips::NodeIps;
 
 /// Delay before a failed change is retried.
 const RETRY: Duration = Duration::from_secs(1);
@@ -26,6 +27,7 @@ const RETRY: Duration = Duration::from_secs(1);
 pub struct RouteController {
     kernel: KernelRoutes,
     nodes: Cache<Node>,
+    node_ips: NodeIps,
     /// Allocates the addresses of this node's pods.
     addresses: Arc<Mutex<AddressPools>>,
     /// Gets the MTU that the routes allow; None if an operator has set it.
@@ -40,10 +42,11 @@ impl RouteController {
     pub(super) fn new(
         kernel: KernelRoutes,
         nodes: Cache<Node>,
+        node_ips: NodeIps,
         addresses: Arc<Mutex<AddressPools>>,
         veths: Option<Arc<VethPairs>>,
     ) -> Self {
-        Self { kernel, nodes, addresses, veths, installed: None, last_error: None }
+        Self { kernel, nodes, node_ips, addresses, veths, installed: None, last_error: None }
     }
 
     /// Brings the kernel's routes in line with the nodes. Errors are logged, and [`RouteController::run`] retries.
@@ -74,6 +77,9 @@ impl RouteController {
 
     async fn try_reconcile(&mut self) -> Result<(), Error> {
         self.update_pod_cidr();
+        if let Some(ip) = self.node_ips.of(self.family()).filter(|ip| *ip != self.kernel.config.node_ip) {
+            (self.kernel.config.node_ip, self.installed) = (ip, None);
+        }
         if self.kernel.config.pod_cidr.is_none() {
             return Ok(());
         }
@@ -109,6 +115,7 @@ impl RouteController {
                 () = shutdown.triggered() => return,
                 is_open = next_node_change(&mut changes) => if !is_open { return },
                 () = changed => self.installed = None,
+                () = self.node_ips.changed() => {}
             }
             self.reconcile().await;
         }

@@ -29,6 +29,7 @@ use crate::{
     devices::ledger::{DeviceCount, DeviceCounts},
     eviction::threshold::{Signal, Threshold},
     machine_info::MachineInfo,
+    node_ips::NodeIps,
     pod::resources::node_limits,
     runtime::{Image, Version},
 };
@@ -45,6 +46,7 @@ pub struct Profile {
     pub labels: BTreeMap<String, String>,
     pub has_wireguard: bool,
     pub machine: MachineInfo,
+    pub ips: NodeIps,
     pub version: Version,
     pub port: u16,
     pub pods_max: u32,
@@ -98,6 +100,7 @@ impl Profile {
             name: options.node_name.clone(),
             labels,
             has_wireguard: options.wireguard,
+            ips: NodeIps::new(machine.ips.clone(), options.node_ip_changes.clone()),
             machine,
             version,
             port,
@@ -154,7 +157,7 @@ impl Profile {
         };
         let address = |kind: &str, address: String| NodeAddress { r#type: kind.to_owned(), address };
         let mut addresses: Vec<NodeAddress> =
-            self.machine.ips.iter().map(|ip| address("InternalIP", ip.to_string())).collect();
+            self.ips.get().iter().map(|ip| address("InternalIP", ip.to_string())).collect();
         addresses.push(address("Hostname", self.name.clone()));
         NodeStatus {
             capacity: with_extended(&known.capacity, &with_devices(&self.capacity, |of| of.capacity)),

@@ -1,6 +1,6 @@
 //! Updates the node's status: at once when its health changes, otherwise periodically.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use api_client::{Cache, Client};
 use process_runtime::shutdown::Shutdown;
@@ -17,6 +17,7 @@ use crate::{
     Options,
     devices::ledger::DeviceCounts,
     events::Events,
+    node_ips::NodeIps,
     pressure::Pressures,
     retry::Retry,
     runtime::{Image, Runtime},
@@ -32,6 +33,7 @@ pub struct HealthSources {
     pub kernel_check: KernelCheck,
     pub pressures: watch::Receiver<Pressures>,
     pub devices: watch::Receiver<DeviceCounts>,
+    pub ips: NodeIps,
     /// Has the node's own object, which others write, too.
     pub nodes: Cache<Node>,
 }
@@ -48,6 +50,7 @@ impl HealthSources {
             changed = self.runtime_error.changed() => changed,
             changed = self.pressures.changed() => changed,
             changed = self.devices.changed() => changed,
+            () = self.ips.changed() => Ok(()),
         }
     }
 }
@@ -57,6 +60,7 @@ struct Reported {
     health: Health,
     images: Vec<Image>,
     devices: DeviceCounts,
+    ips: Vec<IpAddr>,
     /// What the API has made of it.
     status: Option<NodeStatus>,
 }
@@ -104,7 +108,8 @@ pub async fn run(
         let write = if is_due { StatusWrite::Always } else { StatusWrite::IfChanged };
         let mut pause = options.lease_interval;
         let devices = sources.devices.borrow().clone();
-        let last = reported.as_ref().filter(|_| !is_due && !has_failed);
+        let ips = sources.ips.get();
+        let last = reported.as_ref().filter(|last| !is_due && !has_failed && last.ips == ips);
         let is_current = |node: &Arc<Node>| last.is_some_and(|last| last.is_current(&health, &images, &devices, node));
         let cached = sources.nodes.get("", &profile.name).filter(is_current);
         let updated = match cached {
@@ -122,7 +127,7 @@ pub async fn run(
                 if let Some(spec) = node.spec.filter(|spec| !spec.pod_cidrs.is_empty()) {
                     pod_cidrs = spec.pod_cidrs;
                 }
-                reported = Some(Reported { health, images, devices, status: node.status });
+                reported = Some(Reported { health, images, devices, ips, status: node.status });
                 if is_due {
                     written_at = tokio::time::Instant::now();
                 }

@@ -125,7 +125,7 @@ impl PodWorkers {
         let follow = follow_events(runtime, event_sender, timeout, runtime_error, self.shutdown.clone());
         let follower = tasks::spawn(follow);
         let shutdown = self.shutdown.clone();
-        let mut is_synced = false;
+        let (mut is_synced, mut node_ips) = (false, self.executor.node_ips.clone());
         // Static pods may have run before.
         self.relist(is_synced).await;
         let mut relist = tokio::time::interval(self.timings.relist_interval);
@@ -148,8 +148,10 @@ impl PodWorkers {
                 Some((before, after)) = sources.static_changes.recv() => self.handle_static_change(before, after),
                 Some(event) = events.recv() => match event {
                     Event::Pod { uid } => self.wake(&uid, Trigger::RuntimeChanged),
-                    Event::Resync => self.workers.values().for_each(|worker| worker.wake(Trigger::RuntimeChanged)),
+                    Event::Resync => self.wake_all(),
                 },
+                // It is in the status of each pod.
+                () = node_ips.changed() => self.wake_all(),
                 Some(uid) = sources.config_changes.recv() => self.wake(&uid, Trigger::ConfigChanged),
                 Some((uid, why)) = sources.evictions.recv() => {
                     if let Some(worker) = self.workers.get(&uid) {
@@ -169,6 +171,10 @@ impl PodWorkers {
             }
         }
         follower.abort();
+    }
+
+    fn wake_all(&self) {
+        self.workers.values().for_each(|worker| worker.wake(Trigger::RuntimeChanged));
     }
 
     fn wake(&self, uid: &str, trigger: Trigger) {
@@ -348,7 +354,7 @@ impl PodWorkers {
         let others = self.other_pods(&desired.pod.meta().uid);
         let others = others.iter().map(|other| &**other);
         let pressures = self.executor.pressures.borrow().clone();
-        let node = self.executor.nodes.get("", &self.executor.node.name);
+        let node = self.executor.nodes.get("", &self.executor.node_name);
         let checked = node
             .map_or(Ok(()), |node| admission::check_placement(&desired.pod, &node))
             .and_then(|()| admission::check_pressures(&desired.pod, &pressures))

@@ -37,7 +37,9 @@ use crate::{
         backoff::BackoffPolicy,
         plan::{self, Action},
         resize::{self, PendingResize},
-        snapshot::{self, Failure, FailureReason, ProbeResult, ProbeResults, Snapshot, Target, restart_policy},
+        snapshot::{
+            self, Failure, FailureReason, NodeIdentity, ProbeResult, ProbeResults, Snapshot, Target, restart_policy,
+        },
         start_order, status,
         status_change::{StatusChange, is_current, status_change},
     },
@@ -154,6 +156,7 @@ pub fn spawn(
         failures: HashMap::new(),
         devices: BTreeMap::new(),
         messages: BTreeMap::new(),
+        node: NodeIdentity::default(),
         busy: HashSet::new(),
         starting: BTreeSet::new(),
         restarting: BTreeSet::new(),
@@ -230,6 +233,8 @@ struct Worker {
     /// Health of the pod's devices by container.
     devices: BTreeMap<String, Vec<ResourceStatus>>,
     messages: BTreeMap<String, String>,
+    /// As of the last sync.
+    node: NodeIdentity,
     busy: HashSet<Target>,
     starting: BTreeSet<String>,
     /// Ids of containers that were stopped to start them again.
@@ -307,6 +312,7 @@ impl Worker {
     /// Starts the planned actions and updates the status. Returns when to plan again at the latest.
     fn sync(&mut self, now: Timestamp) -> Option<Timestamp> {
         self.sync_probes();
+        self.node = self.executor.node();
         self.devices = self.executor.devices.health(&self.pod.meta().uid);
         for (container, claims) in self.executor.claims.health(&self.pod) {
             self.devices.entry(container).or_default().extend(claims);
@@ -351,7 +357,7 @@ impl Worker {
             kill_at: self.kill_at,
             devices: &self.devices,
             messages: &self.messages,
-            node: &self.executor.node,
+            node: &self.node,
             discarded_limits: self.executor.node_config.discarded_limits,
             has_recursive_read_only: self.executor.node_config.has_recursive_read_only,
             backoff: &self.backoff,

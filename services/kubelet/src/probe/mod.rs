@@ -24,6 +24,7 @@ pub use counts::{ProbeCounts, ProbeOutcome};
 pub use threshold::Counter;
 
 use crate::{
+    node_ips::NodeIps,
     panics,
     pod::snapshot::ProbeResult,
     runtime::{Error, PodKey, Runtime},
@@ -80,7 +81,7 @@ pub struct ProbeUpdate {
 pub enum Prober {
     Real {
         runtime: Arc<dyn Runtime>,
-        node_ip: IpAddr,
+        node_ips: NodeIps,
         counts: ProbeCounts,
     },
     /// On hollow nodes all probes succeed.
@@ -262,7 +263,7 @@ impl Prober {
         target: &ProbeTarget,
         timeout: Duration,
     ) -> Result<String, ProbeError> {
-        let Self::Real { node_ip, .. } = self else { return Ok(String::new()) };
+        let Some(node_ip) = self.node_ip() else { return Ok(String::new()) };
         let (host, server) = match (action.host.as_str(), target.ip) {
             ("", Some(ip)) => (ip.to_string(), http::Server::Pod),
             ("", None) => (node_ip.to_string(), http::Server::Other),
@@ -272,17 +273,23 @@ impl Prober {
         within(timeout, http::get(action, &host, port, server)).await
     }
 
+    /// Where pods in the host's network are probed; `None` on a hollow node.
+    fn node_ip(&self) -> Option<IpAddr> {
+        let Self::Real { node_ips, .. } = self else { return None };
+        node_ips.get().first().copied()
+    }
+
     async fn grpc(&self, action: &GrpcAction, target: &ProbeTarget, timeout: Duration) -> Result<(), ProbeError> {
-        let Self::Real { node_ip, .. } = self else { return Ok(()) };
+        let Some(node_ip) = self.node_ip() else { return Ok(()) };
         let port = u16::try_from(action.port).map_err(|_| format!("{} is not a port", action.port))?;
-        let host = target.ip.unwrap_or(*node_ip).to_string();
+        let host = target.ip.unwrap_or(node_ip).to_string();
         grpc::check(&host, port, action.service(), timeout).await
     }
 
     async fn tcp(&self, action: &TcpSocketAction, target: &ProbeTarget, timeout: Duration) -> Result<(), ProbeError> {
-        let Self::Real { node_ip, .. } = self else { return Ok(()) };
+        let Some(node_ip) = self.node_ip() else { return Ok(()) };
         let host = match action.host.as_str() {
-            "" => target.ip.unwrap_or(*node_ip).to_string(),
+            "" => target.ip.unwrap_or(node_ip).to_string(),
             host => host.to_owned(),
         };
         let port = port(action.port.as_ref(), &target.container)?;
@@ -335,7 +342,11 @@ mod tests {
     }
 
     fn prober(fake: &Fake) -> Prober {
-        Prober::Real { runtime: Arc::new(fake.clone()), node_ip: [192, 0, 2, 7].into(), counts: ProbeCounts::default() }
+        Prober::Real {
+            runtime: Arc::new(fake.clone()),
+            node_ips: NodeIps::new(vec![[192, 0, 2, 7].into()], None),
+            counts: ProbeCounts::default(),
+        }
     }
 
     fn target(liveness_probe: Probe) -> ProbeTarget {

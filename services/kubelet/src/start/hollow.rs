@@ -1,6 +1,6 @@
 //! A hollow node, for load tests: it simulates its containers and leaves the machine alone, so one process can have many.
 
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
 use api_client::{Builder, Cache, Selection, events::Recorder};
 use async_trait::async_trait;
@@ -49,7 +49,7 @@ impl Host for HollowHost {
         Events::new(recorder, ContainerEvents::Warnings)
     }
 
-    fn prober(&self, _: &Context, _: IpAddr) -> Prober {
+    fn prober(&self, _: &Context) -> Prober {
         Prober::Hollow
     }
 

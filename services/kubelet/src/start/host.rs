@@ -1,6 +1,6 @@
 //! All that differs between a [real](super::real) node and a [hollow](super::hollow) one.
 
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
 use api_client::{Builder, Cache, events::Recorder};
 use async_trait::async_trait;
@@ -38,7 +38,7 @@ pub trait Host: Send + Sync {
 
     fn events(&self, recorder: Recorder) -> Events;
 
-    fn prober(&self, context: &Context, node_ip: IpAddr) -> Prober;
+    fn prober(&self, context: &Context) -> Prober;
 
     /// Measures the usage that the node's Lease reports.
     fn usage_meter(&self) -> Option<Meter>;

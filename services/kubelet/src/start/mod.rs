@@ -71,15 +71,14 @@ async fn start(
 
     let pressures = watch::Sender::new(host.pressures(&context));
     let registered = node::start(host, &context, &pressures).await;
-    let Some(&node_ip) = context.profile.machine.ips.first() else {
-        anyhow::bail!("detect the node's address: set it with --advertise-address");
-    };
+    let has_address = !context.profile.ips.get().is_empty();
+    anyhow::ensure!(has_address, "detect the node's address: set it with --advertise-address");
     let network = network::start(host, &context, &registered).await?;
 
     let (config_sender, config_changes) = mpsc::channel(CONFIG_CHANGES_MAX);
     let (eviction_sender, evictions) = mpsc::channel(EVICTIONS_MAX);
     let (runtime_error_sender, runtime_error) = watch::channel(None);
-    let executor = pods::start_executor(host, &context, network, node_ip, pressures, config_sender).await;
+    let executor = pods::start_executor(host, &context, network, pressures, config_sender).await;
     node::start_status(host, &context, &executor, registered.pod_cidr, runtime_error);
     host.start_eviction(&context, &executor, registered.node, eviction_sender);
     network::start_firewall_monitor(&context, executor.clone());

@@ -48,7 +48,7 @@ async fn start_wireguard(context: &Context<'_>, network: &Network, node: &Regist
     let Context { options, client, profile, reflector, tasks, shutdown, .. } = context;
     let local = LocalNode {
         name: options.node_name.clone(),
-        addresses: profile.machine.ips.clone(),
+        addresses: profile.ips.get(),
         cluster_cidr: options.cluster_cidr,
         is_behind_nat: options.behind_nat,
     };
@@ -64,7 +64,7 @@ async fn start_wireguard(context: &Context<'_>, network: &Network, node: &Regist
 async fn start_route_controllers(context: &Context<'_>, network: &Network, has_api: bool) -> anyhow::Result<()> {
     let Context { options, profile, reflector, tasks, shutdown, .. } = context;
     let nodes = reflector.cache::<Node>();
-    let controllers = network.route_controllers(&options.node_name, &profile.machine.ips, &options.network(), &nodes);
+    let controllers = network.route_controllers(&options.node_name, &profile.ips, &options.network(), &nodes);
     for mut controller in controllers.context("start the route controller")? {
         let changes = reflector.changes();
         if has_api {

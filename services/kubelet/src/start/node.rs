@@ -80,6 +80,7 @@ pub fn start_status(
         kernel_check: host.kernel_check(),
         pressures: executor.pressures.subscribe(),
         devices: executor.devices.counts(),
+        ips: context.profile.ips.clone(),
         nodes: context.reflector.cache(),
     };
     let status = status::run(

@@ -15,7 +15,7 @@ use crate::{
     executor::{PodExecutor, image_pull::ImagePulls, runtime_class::KnownHandlers, start_slots::StartSlots},
     network::Network,
     plugin_registration::{self, PluginHandler},
-    pod::{runtime_config::NodeConfig, snapshot::NodeIdentity, terminations::Terminations},
+    pod::{runtime_config::NodeConfig, terminations::Terminations},
     pod_workers::{ChangeSources, PodWorkers, RuntimeTimings},
     pressure::Pressures,
     resource_claims::{ClaimManager, DraPluginHandler},
@@ -33,12 +33,10 @@ pub async fn start_executor(
     host: &dyn Host,
     context: &Context<'_>,
     network: Network,
-    node_ip: std::net::IpAddr,
     pressures: watch::Sender<Pressures>,
     changed: mpsc::Sender<String>,
 ) -> Arc<PodExecutor> {
     let Context { options, client, profile, tasks, shutdown, .. } = context;
-    let ips = profile.machine.ips.clone();
     let tokens = Arc::new(PodTokens::new(client.clone(), clock::system()));
     let csi_volumes = host.csi_volumes(context, &tokens);
     let (devices, claims) = start_plugins(context, csi_volumes.as_ref(), &changed);
@@ -72,13 +70,14 @@ pub async fn start_executor(
         claims,
         nodes: context.reflector.cache(),
         events: context.events.clone(),
-        prober: host.prober(context, node_ip),
+        prober: host.prober(context),
         terminations: Terminations::default(),
         start_slots: StartSlots::new(options.starts_max.max(1)),
         image_pulls,
         runtime_handlers: KnownHandlers::default(),
         node_config: node_config(host, context),
-        node: NodeIdentity { name: options.node_name.clone(), ips },
+        node_name: options.node_name.clone(),
+        node_ips: profile.ips.clone(),
         allocatable: profile.allocatable.clone(),
         pressures,
     })

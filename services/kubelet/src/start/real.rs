@@ -1,6 +1,6 @@
 //! A real node: its pods run on Docker, with the machine's network, disks and cgroups.
 
-use std::{net::IpAddr, path::PathBuf, sync::Arc};
+use std::{path::PathBuf, sync::Arc};
 
 use anyhow::Context as _;
 use api_client::{Builder, Cache, Selection, events::Recorder};
@@ -80,8 +80,12 @@ impl Host for RealHost {
         Events::new(recorder, ContainerEvents::All)
     }
 
-    fn prober(&self, context: &Context, node_ip: IpAddr) -> Prober {
-        Prober::Real { runtime: context.runtime.clone(), node_ip, counts: ProbeCounts::default() }
+    fn prober(&self, context: &Context) -> Prober {
+        Prober::Real {
+            runtime: context.runtime.clone(),
+            node_ips: context.profile.ips.clone(),
+            counts: ProbeCounts::default(),
+        }
     }
 
     fn usage_meter(&self) -> Option<Meter> {

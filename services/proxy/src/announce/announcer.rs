@@ -50,7 +50,7 @@ pub struct Announcer {
     pub client: Client,
     pub node_name: String,
     /// Addresses are announced on the interface with this one.
-    pub node_ip: IpAddr,
+    pub node_ip: watch::Receiver<IpAddr>,
     /// What has to be filtered in this proxy mode.
     pub filter: Option<Rules>,
     /// The proxy's caches, with the index [`ANNOUNCED`].
@@ -90,7 +90,7 @@ impl Announcer {
             () = nodes.synced() => {
                 let announcing = Announcing {
                     node_name: &self.node_name,
-                    node_ip: self.node_ip,
+                    node_ip: &self.node_ip,
                     reflector: &self.reflector,
                     services: self.reflector.cache(),
                     slices: self.reflector.cache(),
@@ -123,7 +123,7 @@ struct Address {
 
 struct Announcing<'a> {
     node_name: &'a str,
-    node_ip: IpAddr,
+    node_ip: &'a watch::Receiver<IpAddr>,
     reflector: &'a Reflector,
     services: Cache<Service>,
     slices: Cache<EndpointSlice>,
@@ -184,7 +184,8 @@ impl Announcing<'_> {
 
     /// Opens the node's interface, again if it has changed.
     async fn check(&mut self) {
-        match Interface::with_address(self.node_ip) {
+        let node_ip = *self.node_ip.borrow();
+        match Interface::with_address(node_ip) {
             Ok(interface) if self.segment.as_ref().is_some_and(|segment| *segment.interface() == interface) => {}
             Ok(interface) => match Segment::open(interface) {
                 Ok(segment) => {

@@ -43,7 +43,7 @@ const DNS_PORT: i32 = 53;
 /// Creates and repairs these objects until the server stops.
 pub(crate) async fn run(api: Arc<Api>) {
     let (mut lease, mut retry, mut has_default_roles) = (0, RETRY, false);
-    let mut has_older_masters = None;
+    let (mut has_older_masters, mut advertised) = (None, api.advertised.subscribe());
     if api.options.advertise.is_some_and(|(address, _)| address.is_loopback()) {
         warn!("the advertised address is a loopback address: this apiserver is no endpoint of the kubernetes Service");
     }
@@ -59,10 +59,15 @@ pub(crate) async fn run(api: Arc<Api>) {
         tokio::select! {
             () = api.shutdown.triggered() => break,
             () = tokio::time::sleep(pause) => {}
+            _ = advertised.changed() => withdraw_endpoint(&api, std::mem::take(&mut lease)).await,
         }
     }
+    withdraw_endpoint(&api, lease).await;
+}
+
+/// Removes this apiserver's endpoint now. If that fails, its lease expires.
+async fn withdraw_endpoint(api: &Api, lease: i64) {
     if lease != 0 {
-        // Removes this apiserver from the endpoints now, not when the lease expires.
         let _ = api.objects.store().lease_revoke(lease).await;
     }
 }
@@ -99,9 +104,9 @@ async fn reconcile(
     default_storage_class::create_once(api).await?;
     service_addresses::ensure_default_range(api).await?;
     // Other machines cannot reach a loopback address.
-    let advertised = api.options.advertise.filter(|(address, _)| !address.is_loopback());
-    if let Some((address, port)) = advertised {
-        renew_endpoint(api, SocketAddr::new(address, port), lease).await?;
+    let advertised = api.advertised.borrow().filter(|own| !own.ip().is_loopback());
+    if let Some(own) = advertised {
+        renew_endpoint(api, own, lease).await?;
     }
     if let Err(error) = older_masters::follow(api, has_older_masters).await {
         // The rest does not depend on it.

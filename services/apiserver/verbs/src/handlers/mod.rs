@@ -35,7 +35,10 @@ mod unknown_fields;
 mod update;
 pub mod watch;
 
-use std::sync::Arc;
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
 use apiserver_admission::{Admission, cluster::Cluster, rule::Attempt};
 use apiserver_auth::{
@@ -75,6 +78,8 @@ pub struct Api {
     pub metrics: ApiMetrics,
     pub authentication: Authentication,
     pub options: ApiOptions,
+    /// Where other machines reach this server now.
+    pub(crate) advertised: tokio::sync::watch::Sender<Option<SocketAddr>>,
     pub clock: Arc<dyn Clock>,
     pub shutdown: Shutdown,
 }
@@ -95,7 +100,8 @@ impl Api {
         let objects = Objects::new(store.clone());
         let catalog = Arc::new(Catalog::new(Settings::from(&options)));
         let metrics = ApiMetrics::default();
-        let kubelets = Arc::new(KubeletClients::new(options.kubelets.clone(), options.advertise));
+        let advertised = tokio::sync::watch::Sender::new(options.advertise.map(SocketAddr::from));
+        let kubelets = Arc::new(KubeletClients::new(options.kubelets.clone(), advertised.subscribe()));
         let backends = Backends { objects: objects.clone(), kubelets };
         let service_clients = Arc::new(ServiceClients::new(backends.clone()));
         let authorizer = Arc::new(Authorizer::new(options.authorization_modes.clone(), metrics.webhooks.clone()));
@@ -126,9 +132,16 @@ impl Api {
             },
             metrics,
             options,
+            advertised,
             clock,
             shutdown: Shutdown::new(),
         }
+    }
+
+    /// Replaces the address of [`ApiOptions::advertise`], when the machine has got another one.
+    pub fn advertise(&self, ip: IpAddr) {
+        let moved = self.options.advertise.map(|(_, port)| SocketAddr::new(ip, port));
+        self.advertised.send_if_modified(|advertised| std::mem::replace(advertised, moved) != moved);
     }
 
     /// All resources for discovery.

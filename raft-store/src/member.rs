@@ -162,6 +162,7 @@ impl Member {
                     identity.member_id,
                     peering.client_tls(),
                     metrics.peers.clone(),
+                    &options.timing,
                 )
             });
             let relocation = peers.clone().map(|peers| Relocation::new(peers, options.advertise_peer_urls.clone()));

@@ -29,12 +29,6 @@ use crate::{traffic::Traffic, witness};
 /// Size limit of a message between members: log entries plus overhead.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// A peer on the same network answers within milliseconds or not at all.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// A dead peer is detected after two of these, even if the kernel still considers the connection open.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-
 /// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConnectionKind {
@@ -60,6 +54,8 @@ struct Inner {
     id: u64,
     tls: Option<ClientTls>,
     traffic: Traffic,
+    /// Of connecting. A dead peer is detected after twice this, even if the kernel still considers the connection open.
+    timeout: Duration,
     connections: Mutex<BTreeMap<(u64, ConnectionKind), Connection>>,
     /// Whether each member answered last time, so that only changes are logged.
     answering: Mutex<BTreeMap<u64, bool>>,
@@ -81,11 +77,17 @@ struct Connection {
 
 impl Peers {
     pub fn new(cluster_id: u64, id: u64, tls: Option<ClientTls>) -> Peers {
-        Peers::with_traffic(cluster_id, id, tls, Traffic::default())
+        Peers::with_traffic(cluster_id, id, tls, Traffic::default(), &crate::Timing::default())
     }
 
-    /// Like [`Peers::new`], with byte counters for all connections.
-    pub fn with_traffic(cluster_id: u64, id: u64, tls: Option<ClientTls>, traffic: Traffic) -> Peers {
+    /// Like [`Peers::new`], with byte counters for all connections, and the timeouts of `timing`.
+    pub fn with_traffic(
+        cluster_id: u64,
+        id: u64,
+        tls: Option<ClientTls>,
+        traffic: Traffic,
+        timing: &crate::Timing,
+    ) -> Peers {
         let (connections, answering, lookup) = (Mutex::default(), Mutex::default(), OnceLock::new());
         let (snapshot_transfers, moves) = (SnapshotTransfers::default(), Mutex::default());
         Peers {
@@ -94,6 +96,7 @@ impl Peers {
                 id,
                 tls,
                 traffic,
+                timeout: timing.connection_timeout(),
                 connections,
                 answering,
                 snapshot_transfers,
@@ -169,20 +172,20 @@ impl Peers {
         {
             return Ok(known.channel.clone());
         }
-        let channel = connect(urls, self.inner.tls.as_ref(), &self.inner.traffic)
+        let channel = connect(urls, self.inner.tls.as_ref(), &self.inner.traffic, self.inner.timeout)
             .map_err(|error| format!("connect to member {to:x} ({}): {error}", peer.name))?;
         connections.insert((to, kind), Connection { urls: urls.to_vec(), channel: channel.clone() });
         Ok(channel)
     }
 }
 
-fn connect(urls: &[String], tls: Option<&ClientTls>, traffic: &Traffic) -> Result<Channel, String> {
+fn connect(urls: &[String], tls: Option<&ClientTls>, traffic: &Traffic, timeout: Duration) -> Result<Channel, String> {
     let first = urls.first().ok_or("it has no peer URL")?;
     let endpoint = Endpoint::from_shared(first.clone())
         .map_err(|error| format!("parse the peer URL {first:?}: {error}"))?
-        .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(KEEPALIVE_INTERVAL)
+        .connect_timeout(timeout)
+        .http2_keep_alive_interval(timeout)
+        .keep_alive_timeout(timeout)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(8 << 20);

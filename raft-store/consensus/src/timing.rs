@@ -35,6 +35,21 @@ impl Default for Timing {
     }
 }
 
+impl Timing {
+    /// The default timing, slowed down so that `election_max` is this long.
+    pub fn with_election_timeout(election_max: Duration) -> Timing {
+        let usual = Timing::default();
+        let scaled = |time: Duration| time * election_max.as_millis() as u32 / usual.election_max.as_millis() as u32;
+        Timing { heartbeat: scaled(usual.heartbeat), election_min: scaled(usual.election_min), election_max, ..usual }
+    }
+
+    /// How long another member may take to accept a connection, or to answer a ping. Members that need a long election timeout
+    /// would otherwise spend their time on handshakes.
+    pub fn connection_timeout(&self) -> Duration {
+        (3 * self.election_max).max(Duration::from_secs(1))
+    }
+}
+
 pub fn config(timing: &Timing) -> Config {
     let millis = |duration: Duration| duration.as_millis() as u64;
     Config {
@@ -53,5 +68,19 @@ pub fn config(timing: &Timing) -> Config {
         // Backpressure: the queue is bounded, so that a burst waits in the clients and not in memory.
         api_channel_size: Some(4_096),
         ..Config::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn heartbeats_and_connections_follow_the_election_timeout() {
+        let millis = |election_ms| {
+            let timing = Timing::with_election_timeout(Duration::from_millis(election_ms));
+            [timing.heartbeat, timing.election_min, timing.connection_timeout()].map(|time| time.as_millis())
+        };
+        assert_eq!([millis(320), millis(3200)], [[60, 180, 1000], [600, 1800, 9600]]);
     }
 }

@@ -6,11 +6,12 @@ use anyhow::{Context, Result, ensure};
 use clap::{Args, Command, FromArgMatches};
 use controllers::AddressRange;
 use process_runtime::tls::write_private;
+use raft_store::consensus::Timing;
 use tracing::warn;
 
 use crate::{
     address_flags::{alternative_name, unicast_address},
-    settings::Settings,
+    settings::{Settings, election_timeout},
 };
 
 /// The cluster-wide flags that roles follow through `ProcessContext::current`, as in `"--name"`. A change of any other
@@ -34,6 +35,9 @@ impl Settings {
         if !self.load_balancer_addresses.is_empty() {
             let ranges: Vec<String> = self.load_balancer_addresses.iter().map(AddressRange::to_string).collect();
             flags.push(format!("--load-balancer-addresses={}", ranges.join(",")));
+        }
+        if self.store_election_timeout != Timing::default().election_max {
+            flags.push(format!("--store-election-timeout={}ms", self.store_election_timeout.as_millis()));
         }
         flags.extend(self.remote.wireguard.then(|| "--wireguard=true".to_owned()));
         flags.extend(self.addresses.to_flags());
@@ -60,6 +64,7 @@ impl Settings {
                 "--cluster-domain" => set(&mut self.cluster_domain, Some(value.to_owned())),
                 "--node-grace-seconds" => set(&mut self.node_grace_seconds, value.parse().ok()),
                 "--eviction-seconds" => set(&mut self.eviction_seconds, value.parse().ok()),
+                "--store-election-timeout" => set(&mut self.store_election_timeout, election_timeout(value).ok()),
                 "--wireguard" => set(&mut self.remote.wireguard, value.parse().ok()),
                 "--cluster-dns" => {
                     let addresses: Result<Vec<IpAddr>, _> = value.split_terminator(',').map(str::parse).collect();

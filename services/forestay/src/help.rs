@@ -58,7 +58,7 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
         "master" => vec![
             roles(&["raft-store", "apiserver", "controllers", "scheduler"], "server store store-port"),
             names("tls-san virtual-address"),
-            names("store-peer-port wireguard allow-upgrades upgrade-public-key"),
+            names("store-peer-port store-election-timeout wireguard allow-upgrades upgrade-public-key"),
             names("manifests-dir"),
             names("secrets-encryption"),
             names(AUTHORITY_FLAGS),
@@ -113,7 +113,8 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
             flags_of(S3Flags::augment_args),
         ],
         "revocations" | "signing-keys" => vec![client],
-        "recover" | "witness" => vec![machine, names("store-peer-port")],
+        "recover" => vec![machine, names("store-peer-port")],
+        "witness" => vec![machine, names("store-peer-port store-election-timeout")],
         "reconnect" => vec![names("data-dir api-port")],
         "members" => vec![names("data-dir bind-address advertise-address store-peer-port")],
         "reset" => vec![names("data-dir node-name runtime docker-socket proxy-mode")],

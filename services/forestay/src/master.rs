@@ -10,7 +10,7 @@ use process_runtime::{
     ports_and_paths::{self, Port},
     shutdown::{Shutdown, Tasks},
 };
-use raft_store::{Bootstrap, Cluster, Member, membership_requests};
+use raft_store::{Bootstrap, Cluster, Member, consensus::Timing, membership_requests};
 use tonic::Status;
 use tracing::{info, warn};
 
@@ -228,6 +228,7 @@ async fn print_join_commands(context: ProcessContext, shutdown: Shutdown) {
 async fn open_store(context: &ProcessContext, start_mode: &StartMode) -> Result<Member> {
     let settings = &context.settings;
     let mut options = context.store_options();
+    options.timing = Timing::with_election_timeout(settings.store_election_timeout);
     options.advertise_peer_urls = vec![settings.peer_url()];
     // Clients other than the masters have no access.
     options.advertise_client_urls = Vec::new();

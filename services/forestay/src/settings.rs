@@ -155,6 +155,11 @@ pub struct Settings {
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration)]
     pub finalize_upgrade_after: Duration,
 
+    /// Silence after which masters replace the store's leader, 320ms to 5s. Raise it for slow or distant machines; heartbeats
+    /// slow down with it
+    #[arg(long, value_name = "DURATION", default_value = "320ms", value_parser = election_timeout)]
+    pub store_election_timeout: Duration,
+
     /// How often to compact the store's history
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     pub compaction_seconds: u64,
@@ -526,6 +531,16 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     }
     let length: SignedDuration = text.parse().map_err(|error: jiff::Error| error.to_string())?;
     Duration::try_from(length).map_err(|_| "it is negative".to_owned())
+}
+
+/// Parses `--store-election-timeout`. Requests to the store wait for 7 s: an election should end within a few of them.
+///
+/// # Errors
+/// Where it is no duration, or out of range.
+pub fn election_timeout(text: &str) -> Result<Duration, String> {
+    let allowed = raft_store::consensus::Timing::default().election_max..=Duration::from_secs(5);
+    let timeout = duration(text)?;
+    if allowed.contains(&timeout) { Ok(timeout) } else { Err("choose 320ms to 5s".to_owned()) }
 }
 
 /// Makes a path absolute. Docker and child processes, which have other working directories, get it too.

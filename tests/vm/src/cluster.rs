@@ -149,7 +149,10 @@ impl Cluster {
     /// The first master initializes the cluster, and prints the command with which others join.
     async fn install_masters(&self, api: SocketAddr, flags: &[String]) -> anyhow::Result<()> {
         let first = self.testbed().machine(&self.masters[0])?;
-        install(first, &format!("master --init {}", flags.join(" "))).await?;
+        // Emulated machines pause for longer than the default allows.
+        let timing =
+            if self.testbed().is_emulated() && self.masters.len() > 1 { "--store-election-timeout=3s" } else { "" };
+        install(first, &format!("master --init {timing} {}", flags.join(" "))).await?;
         let config = first.shell(&format!("cat {ADMIN}")).await?;
         tokio::fs::write(&self.admin.kubeconfig, with_server(&config, api)).await?;
         let join = join_arguments(first, "master").await?;

@@ -227,7 +227,7 @@ impl Machine {
         let path = |name: &str| self.folder.join(name).display().to_string();
         let disk = |file: &str, options: &str| format!("if=virtio,format=raw,file={file},{options}");
         let boot = format!(
-            "console=ttyS0 quiet panic=-1 no_timer_check mitigations=off random.trust_cpu=on \
+            "console=ttyS0 quiet panic=-1 no_timer_check mitigations=off norandmaps random.trust_cpu=on \
              rcupdate.rcu_cpu_stall_suppress=1 net.ifnames=0 selinux=0 \
              systemd.show_status=0 systemd.journald.forward_to_console=1 systemd.journald.max_level_console=info \
              machine.name={} machine.address={} machine.router={}{}",
@@ -246,8 +246,9 @@ impl Machine {
         command.args(["--pdeathsig", "KILL", "qemu-system-x86_64", "-machine", "q35"]);
         match self.image.accelerator {
             Accelerator::Kvm => command.args(["-accel", "kvm", "-cpu", "host"]),
-            // Unbounded, the translated code takes a gigabyte. Emulating wider vector instructions is slower.
-            Accelerator::Emulation => command.args(["-accel", "tcg,tb-size=192", "-cpu", "Westmere"]),
+            // With less room for translated code, a machine with Docker translates the same again and again. Emulating wider
+            // vector instructions is slower.
+            Accelerator::Emulation => command.args(["-accel", "tcg,tb-size=768", "-cpu", "Westmere"]),
         };
         command
             .args(["-smp", "1", "-m", &self.spec().memory_mb.to_string()])

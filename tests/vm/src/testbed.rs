@@ -23,7 +23,7 @@ use tokio::{
 
 use crate::{
     forwarding::MachineAddress,
-    image::{Image, pack_programs},
+    image::{Accelerator, Image, pack_programs},
     kernel::{File, build_folder},
     machine::{CurrentAgent, Machine, MachineSpec},
     switch::{Link, Switch},
@@ -107,6 +107,10 @@ impl Testbed {
     /// A folder that is removed with the testbed.
     pub fn folder(&self) -> &Path {
         self.folder.path()
+    }
+
+    pub(crate) fn is_emulated(&self) -> bool {
+        matches!(self.image.accelerator, Accelerator::Emulation)
     }
 
     /// The folder of the console logs. It outlasts the testbed.

@@ -56,7 +56,7 @@ pub async fn witness(WitnessFlags { settings, joining }: WitnessFlags, shutdown:
         joined = join_once(&settings, &joining, &files) => joined?,
         () = shutdown.triggered() => return Ok(()),
     }
-    let voter = files.vote().open(&Timing::default());
+    let voter = files.vote().open(&Timing::with_election_timeout(settings.store_election_timeout));
     let voter = voter.with_context(|| format!("read {} (if it is lost, {REPLACE})", files.vote().0.display()))?;
     let (identity, advertised) = (files.identity()?, settings.advertise_address());
     if identity.validity()?.has_expired() {

@@ -5,9 +5,33 @@
 
 use std::{future::Future, sync::mpsc, time::Duration};
 
+use openraft::network::RPCOption;
 use tokio::time::timeout;
 
 use super::threads::{block_in_place, is_single_threaded};
+
+/// For how many heartbeat intervals a late answer is waited for. The next heartbeat waits too; by default a follower campaigns
+/// after eight or more.
+const LATE_INTERVALS: u32 = 4;
+
+/// How long a late answer to a heartbeat or an append is waited for. openraft's limit for these is the heartbeat interval.
+pub fn grace_period(option: &RPCOption) -> Duration {
+    option.hard_ttl() * LATE_INTERVALS
+}
+
+/// Waits for the answer to a heartbeat: first as any task does, and once it is late without yielding. The error is how long it
+/// was waited for.
+pub async fn heartbeat<T: Send + 'static>(
+    request: impl Future<Output = T> + Send + 'static,
+    option: &RPCOption,
+) -> Result<T, Duration> {
+    let (on_time, late) = (option.soft_ttl(), grace_period(option));
+    let mut request = Box::pin(request);
+    match timeout(on_time, &mut request).await {
+        Ok(answer) => Ok(answer),
+        Err(_) => wait(request, late).await.ok_or(on_time + late),
+    }
+}
 
 /// Waits for an answer without yielding; `None` after `within`, or if consensus stops. It blocks its task, and no other.
 pub async fn wait<T: Send + 'static>(request: impl Future<Output = T> + Send + 'static, within: Duration) -> Option<T> {

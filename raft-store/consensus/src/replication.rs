@@ -38,10 +38,6 @@ const WINDOW_BYTES: usize = 16 << 20;
 /// A follower that is connected but does not respond for this long has a disk that hangs.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// For how many heartbeat intervals a late answer is waited for. The next heartbeat waits too; by default a follower campaigns
-/// after eight or more.
-pub(super) const LATE_INTERVALS: u32 = 4;
-
 /// Size of a snapshot chunk, and how many are buffered for sending.
 const CHUNK_BYTES: usize = 1 << 20;
 const CHUNKS_MAX: usize = 4;
@@ -115,8 +111,7 @@ impl PeerNetwork {
             sent: InFlight::default(),
             deadline: Instant::now() + APPEND_TIMEOUT,
             is_open: false,
-            // openraft's limit for appends is the heartbeat interval.
-            open_within: option.hard_ttl() * LATE_INTERVALS,
+            open_within: late_answer::grace_period(option),
         }
     }
 
@@ -125,19 +120,16 @@ impl PeerNetwork {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
-        let (on_time, late) = (option.soft_ttl(), option.hard_ttl() * LATE_INTERVALS);
         let mut network = PeerNetwork::new(self.peers.clone(), self.to, &self.peer, self.appends);
         network.session = self.session.take();
-        let mut exchange = Box::pin(async move {
-            let answer = network.append_stream(input, &option).next().await;
+        let own_option = option.clone();
+        let exchange = async move {
+            let answer = network.append_stream(input, &own_option).next().await;
             (answer, network.session)
-        });
-        let answered = match tokio::time::timeout(on_time, &mut exchange).await {
-            Ok(answered) => Some(answered),
-            Err(_) => late_answer::wait(exchange, late).await,
         };
-        let Some((answer, session)) = answered else {
-            return Some(Err(self.timeout_error(RPCTypes::AppendEntries, on_time + late)));
+        let (answer, session) = match late_answer::heartbeat(exchange, &option).await {
+            Ok(answered) => answered,
+            Err(waited) => return Some(Err(self.timeout_error(RPCTypes::AppendEntries, waited))),
         };
         self.session = session;
         answer

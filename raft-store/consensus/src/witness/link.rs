@@ -1,6 +1,6 @@
 //! Translates openraft's requests for a witness. Entries and snapshots end here.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{future::Future, sync::Arc};
 
 use openraft::{
     alias::{LogIdOf, VoteOf},
@@ -14,10 +14,7 @@ use tonic::Status;
 
 use super::holdback::{Holdback, Release};
 use crate::{
-    TypeConfig, convert, late_answer,
-    peers::PeerClient,
-    replication::{LATE_INTERVALS, retry_once},
-    slow_election::VOTE_TIMEOUT,
+    TypeConfig, convert, late_answer, peers::PeerClient, replication::retry_once, slow_election::VOTE_TIMEOUT,
 };
 
 type Answer = Result<wire::VoteResponse, Status>;
@@ -42,7 +39,7 @@ impl WitnessLink {
         let seen = match (&mut self.holdback, end) {
             (None, _) => {
                 let call = self.call(message(Kind::Confirm, &vote, None));
-                confirmed(vote, even_if_late(call, option, option.hard_ttl() * LATE_INTERVALS).await)?
+                confirmed(vote, late_answer::heartbeat(call, option).await.ok())?
             }
             (Some(_), None) => self.confirm(vote, None).await?,
             (Some(holdback), Some(end)) => match holdback.release(vote.leader_id().term, end.index()).await {
@@ -94,18 +91,6 @@ impl WitnessLink {
 fn message(kind: Kind, vote: &VoteOf<TypeConfig>, log_id: Option<LogIdOf<TypeConfig>>) -> WitnessRequest {
     let (vote, log_id) = (Some(convert::vote_to_proto(vote)), log_id.as_ref().map(convert::log_id_to_proto));
     WitnessRequest { kind: kind as i32, vote, log_id, ..WitnessRequest::default() }
-}
-
-async fn even_if_late(
-    call: impl Future<Output = Answer> + Send + 'static,
-    option: &RPCOption,
-    late: Duration,
-) -> Option<Answer> {
-    let mut call = Box::pin(call);
-    match timeout(option.soft_ttl(), &mut call).await {
-        Ok(answer) => Some(answer),
-        Err(_) => late_answer::wait(call, late).await,
-    }
 }
 
 fn received(answer: Option<Answer>) -> Result<wire::VoteResponse, Unreachable<TypeConfig>> {

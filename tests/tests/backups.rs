@@ -7,6 +7,7 @@ use std::{
     fs,
     io::Read,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 use api_client::{Client, Selection};
@@ -39,6 +40,15 @@ fn damaged(mut bytes: Vec<u8>) -> Vec<u8> {
 fn damage(backup: &str, file: &str) {
     let path = Path::new(backup).join(file);
     fs::write(&path, damaged(fs::read(&path).unwrap())).unwrap();
+}
+
+/// Replaces a file, and its checksum in the manifest.
+fn replace(backup: &str, file: &str, bytes: &[u8]) {
+    let (path, manifest) = (Path::new(backup).join(file), Path::new(backup).join("backup.json"));
+    let checksum = || String::from_utf8(Command::new("sha256sum").arg(&path).output().unwrap().stdout).unwrap();
+    let before = checksum();
+    fs::write(&path, bytes).unwrap();
+    fs::write(&manifest, fs::read_to_string(&manifest).unwrap().replace(&before[..64], &checksum()[..64])).unwrap();
 }
 
 /// Makes a claim with a pod on `node`, and returns its folder.
@@ -193,6 +203,15 @@ async fn the_claim_of_another_node_is_backed_up_and_comes_back() {
     damage(&kept, "claim-1.tar");
     master.refuses(&format!("{restore}=all"), "claim-1.tar is damaged");
     damage(&kept, "claim-1.tar");
+
+    // With the right checksum, but without the header of its folder.
+    let whole = fs::read(Path::new(&kept).join("claim-1.tar")).unwrap();
+    let trial = format!("restore --from={kept} --dry-run --backup-free-percent=0");
+    replace(&kept, "claim-1.tar", &whole[512..]);
+    master.refuses(&trial, "the claim default/db cannot be restored from claim-1.tar");
+    master.refuses(&format!("{restore}=all"), "does not follow its folder");
+    replace(&kept, "claim-1.tar", &whole);
+    assert!(master.run(&trial).unwrap().contains("the data of 1 claims"));
     assert!(!folder.exists());
     assert!(master.run(&format!("{restore}=all")).unwrap().contains("default/db: restored on node w1"));
     assert_eq!(rows(), "saved");

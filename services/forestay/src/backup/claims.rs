@@ -1,10 +1,17 @@
 //! The data of built-in claims: from their nodes into a backup, and back, through the API server.
 
-use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    io::{BufReader, Seek},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use api_client::Selection;
 use futures::{Stream, StreamExt, stream};
+use kubelet::file_tree::archive;
 use objects::{
     meta::has_finalizer,
     volume::{local, requested},
@@ -25,7 +32,7 @@ use tokio::{
 };
 use tonic::{Code, Status};
 
-use super::{CHUNK_TIMEOUT, manifest::Manifest, space::Reserve};
+use super::{CHUNK_TIMEOUT, blocking, manifest::Manifest, space::Reserve};
 use crate::{certificates::Holder, role::ProcessContext};
 
 const CHUNK_BYTES: usize = 256 << 10;
@@ -97,7 +104,13 @@ pub async fn export(
     for (claim, volume) in used {
         let bytes_max = share.bytes_max(volume.requested_bytes, reserve.room()?);
         let file = format!("claim-{}.tar", manifest.claims.len() + 1);
-        let mut out = File::create(folder.join(&file)).await.with_context(|| format!("create {file}"))?;
+        let mut out = File::options()
+            .read(true)
+            .write(true)
+            .create_new(true)
+            .open(folder.join(&file))
+            .await
+            .with_context(|| format!("create {file}"))?;
         match export_one(context, &volume, &mut out, reserve, bytes_max).await {
             Ok(checksum) => {
                 manifest.files.insert(file.clone(), checksum);
@@ -125,7 +138,7 @@ async fn export_one(
     receive(answer.map_err(refused)?.into_inner(), out, reserve, bytes_max).await
 }
 
-/// Returns the archive's checksum.
+/// Returns the archive's checksum, once it has read the archive back as a restore would.
 async fn receive(
     mut responses: impl Stream<Item = Result<ExportVolumeResponse, Status>> + Unpin,
     out: &mut File,
@@ -149,9 +162,27 @@ async fn receive(
             ensure!(hasher.finalize()[..] == response.sha256[..], "the archive was damaged on its way");
             out.flush().await?;
             out.sync_all().await?;
+            let written = out.try_clone().await?.into_std().await;
+            blocking(move || verify_archive(written)).await.context("its archive could not be restored")?;
             return Ok(hex::encode(response.sha256));
         }
     }
+}
+
+/// Reads the archives of a backup as their nodes would in a restore. Blocks.
+pub fn verify(folder: &Path, manifest: &Manifest) -> Result<()> {
+    for (claim, file) in &manifest.claims {
+        let opened = std::fs::File::open(folder.join(file)).with_context(|| format!("read {file}"))?;
+        verify_archive(opened).map_err(|error| {
+            anyhow!("the claim {claim} cannot be restored from {file} ({error:#}): use another backup for it")
+        })?;
+    }
+    Ok(())
+}
+
+fn verify_archive(mut file: std::fs::File) -> Result<()> {
+    file.rewind()?;
+    Ok(archive::verify(&mut BufReader::with_capacity(CHUNK_BYTES, file))?)
 }
 
 /// The claims that `--claims` names, with their files.
@@ -227,6 +258,22 @@ fn refused(status: Status) -> anyhow::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn an_archive_that_a_restore_would_refuse_is_no_copy() {
+        let folder = tempfile::tempdir().unwrap();
+        let reserve = Reserve::minimal(folder.path(), &crate::settings::tests::settings(&[])).unwrap();
+        std::fs::write(folder.path().join("rows"), [1; 2000]).unwrap();
+        let mut whole = Vec::new();
+        archive::pack(folder.path(), &mut whole).unwrap();
+        for (bytes, is_copy) in [(&whole[..], true), (&whole[..2000], false)] {
+            let (chunk, sha256) = (bytes.to_vec().into(), Sha256::digest(bytes).to_vec().into());
+            let responses = stream::iter([Ok(ExportVolumeResponse { chunk, sha256 })]);
+            let mut out = File::from_std(tempfile::tempfile().unwrap());
+            let received = receive(responses, &mut out, &reserve, u64::MAX).await;
+            assert_eq!(received.is_ok(), is_copy, "{received:?}");
+        }
+    }
 
     #[tokio::test]
     async fn an_endless_claim_ends_at_its_share_or_at_the_reserve() {

@@ -74,7 +74,9 @@ async fn restore_from(backup: &Location, flags: RestoreFlags) -> Result<String> 
     create_master(&mut trial, &folder)?;
     if dry_run {
         let keys = start_and_read(trial).await.context("start the restored store")?;
-        return Ok(format!("It can be restored: {keys} keys, and the data of {} claims.\n", manifest.claims.len()));
+        let claims = manifest.claims.len();
+        blocking(move || claims::verify(&folder, &manifest)).await?;
+        return Ok(format!("It can be restored: {keys} keys, and the data of {claims} claims.\n"));
     }
     kubelet::file_tree::remove(&trial.data_dir)?;
     let _lock = up::lock_data_dir(&settings)?;

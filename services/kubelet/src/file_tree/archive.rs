@@ -19,16 +19,14 @@ use rustix::{
     fs::{OFlags, readlinkat},
     io::Errno,
 };
-use tar::{Archive, Builder, Entry, EntryType, Header};
+use tar::{Builder, EntryType, Header};
 
-use super::{open_root, path_of, sparse, walk::open_below};
+use super::{
+    archive_reader::{ROOT, check_length, read},
+    open_root, path_of, sparse,
+    walk::open_below,
+};
 
-/// The name of the folder itself in the archive.
-const ROOT: &str = "data";
-/// Each level takes two descriptors, and a part of the stack.
-const DEPTH_MAX: usize = 128;
-/// Leaves room in Linux's longest path for the folder into which the archive is unpacked.
-const PATH_BYTES_MAX: usize = 3072;
 /// Memory for the first names of files that have several. Further files are stored once for each name.
 const LINKED_BYTES_MAX: usize = 48 << 20;
 /// What remembering a file takes besides its name.
@@ -62,31 +60,19 @@ pub fn unpack(
     parent: &Path,
     check_room: impl Fn(u64) -> io::Result<()>,
 ) -> io::Result<PathBuf> {
-    let mut archive = Archive::new(archive);
-    archive.set_preserve_permissions(true);
-    archive.set_preserve_ownerships(true);
-    // A folder gets its mode and time after its content. `Archive::unpack` keeps all folders in memory for that.
-    let mut open_folders: Vec<(PathBuf, Entry<_>)> = Vec::new();
-    for entry in archive.entries()? {
-        let mut entry = entry?;
-        let name = entry.path()?.into_owned();
-        check_length(&name)?;
-        check_room(entry.header().entry_size()?)?;
-        while let Some((_, mut folder)) = open_folders.pop_if(|(path, _)| name.parent() != Some(path.as_path())) {
-            folder.unpack_in(parent)?;
-        }
-        if entry.header().entry_type().is_dir() {
-            open_folders.push((name, entry));
-        } else {
-            entry.unpack_in(parent)?;
-        }
-    }
-    for (_, mut folder) in open_folders.into_iter().rev() {
-        folder.unpack_in(parent)?;
-    }
+    read(archive, check_room, |entry| entry.unpack_in(parent).map(drop))?;
     let folder = parent.join(ROOT);
-    open_root(&folder).map_err(|_| io::Error::other(format!("the archive has no folder \"{ROOT}\"")))?;
+    open_root(&folder)?;
     Ok(folder)
+}
+
+/// Reads an archive as [`unpack`] does, but writes nothing. Blocks the thread.
+///
+/// # Errors
+/// Those of [`unpack`], except where only a file system can tell: a lack of room, a name that is taken or too long for it, a hard
+/// link to a missing file.
+pub fn verify(archive: &mut dyn Read) -> io::Result<()> {
+    read(archive, |_| Ok(()), |_| Ok(()))
 }
 
 impl Packer<'_> {
@@ -135,15 +121,6 @@ impl Packer<'_> {
     }
 }
 
-fn check_length(name: &Path) -> io::Result<()> {
-    if name.as_os_str().len() > PATH_BYTES_MAX || name.components().count() > DEPTH_MAX {
-        return Err(io::Error::other(format!(
-            "a path in it has more than {DEPTH_MAX} parts or {PATH_BYTES_MAX} bytes: shorten it"
-        )));
-    }
-    Ok(())
-}
-
 /// The inode, and the time of its birth: a new file may get the inode of a deleted one. The time of the last change is the
 /// second choice, since it differs from name to name while a pod writes.
 fn identity(file: &fs::Metadata) -> (u64, i64, i64) {
@@ -161,6 +138,7 @@ mod tests {
     };
 
     use super::*;
+    use crate::file_tree::archive_reader::DEPTH_MAX;
 
     #[test]
     fn a_folder_comes_back_with_modes_and_links_and_nothing_from_outside() {
@@ -178,6 +156,7 @@ mod tests {
         let mut archive = Vec::new();
         pack(from, &mut archive).unwrap();
         assert!(!String::from_utf8_lossy(&archive).contains("not of this volume"));
+        verify(&mut archive.as_slice()).unwrap();
         let folder = unpack(&mut archive.as_slice(), to.path(), |_| Ok(())).unwrap();
         assert_eq!(fs::read_to_string(folder.join(long).join("rows")).unwrap(), "1");
         assert_eq!(fs::metadata(folder.join("same")).unwrap().nlink(), 2);
@@ -218,6 +197,7 @@ mod tests {
             places(count).for_each(|place| file.write_all_at(b"row", place).unwrap());
         }
         let archive = packed(from.path());
+        verify(&mut archive.as_slice()).unwrap();
         unpack(&mut archive.as_slice(), own.path(), at_most(4 << 20)).unwrap();
         fs::write(by_tar.path().join("a.tar"), archive).unwrap();
         assert!(
@@ -275,6 +255,46 @@ mod tests {
         assert!(refused.to_string() == "no room" && !to.path().join("data/rows").exists());
     }
 
+    /// The root folder, and one entry.
+    fn with_entry(kind: EntryType, name: &str, content: &[u8], change: fn(&mut Header)) -> Vec<u8> {
+        let empty = tempfile::tempdir().unwrap();
+        let root = Header::from_byte_slice(&packed(empty.path())[..512]).clone();
+        let mut header = root.clone();
+        header.set_entry_type(kind);
+        header.set_size(content.len() as u64);
+        header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
+        change(&mut header);
+        header.set_cksum();
+        let mut archive = Builder::new(Vec::new());
+        archive.append(&root, io::empty()).unwrap();
+        archive.append(&header, content).unwrap();
+        archive.into_inner().unwrap()
+    }
+
+    #[test]
+    fn a_trial_refuses_what_unpacking_refuses() {
+        let entry = |kind, name| with_entry(kind, name, b"", |_| {});
+        let large = |kind| with_entry(kind, "data/rows", &vec![b'n'; 9 << 20], |_| {});
+        let whole = large(EntryType::Regular);
+        verify(&mut whole.as_slice()).unwrap();
+        for (archive, fault) in [
+            (whole[..whole.len() - 2000].to_vec(), "EOF"),
+            (Vec::new(), "no folder \"data\""),
+            (entry(EntryType::Symlink, "data"), "does not follow its folder"),
+            (entry(EntryType::Regular, "data/missing/rows"), "does not follow its folder"),
+            (entry(EntryType::Directory, "data/.."), "no file can have this name"),
+            (entry(EntryType::Symlink, "data/link"), "\"data/link\": its link target is missing"),
+            (entry(EntryType::Fifo, "data/pipe"), "no folder, file or link"),
+            (with_entry(EntryType::Regular, "data/rows", b"", |header| header.set_uid(1 << 32)), "out of range"),
+            (large(EntryType::GNULongName), "over 8 MiB of headers"),
+        ] {
+            let refused = verify(&mut archive.as_slice()).unwrap_err().to_string();
+            assert!(refused.contains(fault), "{fault}: {refused}");
+            let to = tempfile::tempdir().unwrap();
+            assert!(unpack(&mut archive.as_slice(), to.path(), |_| Ok(())).is_err(), "{fault}");
+        }
+    }
+
     #[test]
     fn fuzz_an_archive_writes_only_below_its_parent() {
         let (from, around) = (tempfile::tempdir().unwrap(), crate::file_tree::tests::scratch());
@@ -293,6 +313,7 @@ mod tests {
             }
             fs::create_dir(&parent).unwrap();
             let is_accepted = unpack(&mut bytes.as_slice(), &parent, at_most(1 << 20)).is_ok();
+            assert!(verify(&mut bytes.as_slice()).is_ok() || !is_accepted);
             crate::file_tree::remove(&parent).unwrap();
             assert_eq!(fs::read_dir(&around).unwrap().count(), 0);
             is_accepted

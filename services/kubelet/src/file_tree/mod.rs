@@ -3,7 +3,8 @@
 //! Pods can nest folders deeper than a thread's stack, the limit of open files and the length of a path allow. So everything
 //! here goes through one [`walk`], which needs none of them. It follows no link and enters no mount below its root.
 
-pub(crate) mod archive;
+pub mod archive;
+mod archive_reader;
 mod sparse;
 mod walk;
 

@@ -1,5 +1,7 @@
 //! `forestay`: the server.
 
+mod c_allocator;
+
 use anyhow::Result;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use forestay::{
@@ -117,6 +119,7 @@ async fn run() -> Result<()> {
     manual::exit_if_asked(grammar);
     launcher::exit_if_probed();
     restart::keep_name();
+    c_allocator::configure();
     name_service::configure(cfg!(target_feature = "crt-static"));
     permissions::keep_files_private();
     let line = config_file::command_line(grammar).inspect_err(|error| {
@@ -130,6 +133,7 @@ async fn run() -> Result<()> {
     file_descriptors::raise_open_files();
     let shutdown = Shutdown::on_signals()?;
     tokio::spawn(sd_notify::keep_alive(shutdown.clone()));
+    tokio::spawn(c_allocator::keep_trimmed());
     if let Some((purpose, data_dir)) = purpose(&arguments.command).zip(launcher::data_dir(&line.matches)) {
         launcher::launch(purpose, data_dir, &shutdown).await?;
     }

@@ -133,8 +133,8 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
             node_name::remember(&context.settings)?;
         }
         let kubelet = roles.contains(&Role::Kubelet).then(|| context.client(&Role::Kubelet)).transpose()?;
-        let _following =
-            (!supervision.supervised).then(|| own_address.follow(context.current.subscribe(), Follower::Node(kubelet)));
+        let _following = (!supervision.supervised)
+            .then(|| own_address.follow(context.current.subscribe(), Follower::Node(kubelet.map(Box::new))));
         masters.check().await;
         let stop = shutdown.child();
         let tasks = Tasks::of(&stop);

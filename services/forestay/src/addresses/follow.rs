@@ -39,7 +39,7 @@ pub enum Follower {
     /// It issues its own certificates.
     ControlPlane,
     /// With a kubelet's client, a loss of the address is noted on its Node.
-    Node(Option<Client>),
+    Node(Option<Box<Client>>),
     /// The parent process of `up --masters`, whose children have the address in their flags.
     Supervisor,
 }
@@ -60,7 +60,7 @@ impl OwnAddress {
     pub fn follow(self, current: watch::Receiver<Arc<Settings>>, follower: Follower) -> JoinSet<()> {
         let (mut tasks, lost) = (JoinSet::new(), watch::Sender::new(None));
         if let Follower::Node(Some(client)) = &follower {
-            tasks.spawn(annotate(client.clone(), current.borrow().node_name(), lost.subscribe()));
+            tasks.spawn(annotate(Client::clone(client), current.borrow().node_name(), lost.subscribe()));
         }
         tasks.spawn(self.watch(current, lost, follower));
         tasks

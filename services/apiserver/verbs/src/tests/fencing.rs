@@ -39,7 +39,7 @@ async fn codes(cluster: &Cluster, request: &RequestState, prefix: &str) -> [u16;
         cluster.create_in(request, &pod(&created)).await.map(drop),
         api.update(request, target(&updated), raw(&changed), &options).await.map(drop),
         api.bind(request, vec![binding]).await.remove(0),
-        api.create(request, eviction, raw(&named("default", &evicted, sent)), &options).await.map(drop),
+        api.create(request, eviction, raw(&sent), &options).await.map(drop),
         api.delete(request, target(&deleted), &DeleteOptions::default()).await.map(drop),
     ]
     .map(|result| result.map_or_else(|error| error.code(), |()| 0))

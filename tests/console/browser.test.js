@@ -258,6 +258,18 @@ test("a Service is the path of a request, and says where it breaks", async () =>
   await see("No pod has the labels app=gone");
 });
 
+test("the problem of a Service goes when a pod is ready, though the Service stays the same", async () => {
+  await cluster.stay("create", "service", "clusterip", "late", "--tcp=80", "-n", "shop");
+  await go("services/shop/late");
+  const problem = page.locator(".why");
+  await problem.waitFor();
+  await cluster.stay("run", "late", "--image=main:1", "--labels=app=late", "-n", "shop");
+  await see("1 of 1");
+  // The page asks again after 15 s in any case.
+  await problem.waitFor({ state: "hidden", timeout: 8000 });
+  await cluster.stay("delete", "service/late", "pod/late", "-n", "shop");
+});
+
 test("the page of the masters shows the leader, its term and when its certificates end", async () => {
   await go("masters");
   await heading("Masters");

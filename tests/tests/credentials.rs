@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use api_client::{Client, Config, Error, Selection, Target, target};
+use api_client::{Client, Config, Error, PatchKind, Selection, Target, target};
 use forestay::{
     certificates::{Certificates, Holder},
     join::token::{MachineKind, NAMESPACE, Token, TokenRecord, object_name},
@@ -20,6 +20,7 @@ use proto::{
         certificates::v1::{
             CertificateSigningRequest, CertificateSigningRequestCondition, CertificateSigningRequestSpec,
         },
+        coordination::v1::Lease,
         core::v1::{Node, Pod, Secret, ServiceAccount},
         meta::v1::DeleteOptions,
         rbac::v1::{ClusterRoleBinding, RoleBinding, RoleRef, Subject},
@@ -160,7 +161,8 @@ fn start_node(settings: &Settings, joining: &[String], log: &Path) -> Process {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_node_stays_out_until_it_joins_with_a_token() {
     let folder = tempfile::tempdir().unwrap();
-    let master = Master::create_cluster(folder.path(), "a", &[]).await;
+    // The node looks at its Node four times in a grace period.
+    let master = Master::create_cluster(folder.path(), "a", &["--node-grace-seconds=4"]).await;
     let admin = ProcessContext::new(master.settings.clone()).client_as(&Holder::Admin).unwrap();
     let mut settings = settings_on(&folder.path().join("w1"), spaced_free_ports(), &FAKE_NODE);
     settings.node_name = Some("w1".to_owned());
@@ -169,12 +171,23 @@ async fn a_deleted_node_stays_out_until_it_joins_with_a_token() {
     let first = until_registered(&admin, "w1", "").await;
     let stolen = [Holder::Node("w1".to_owned()), Holder::Proxy].map(|holder| copy_of(&settings, &holder));
     assert!(stolen.iter().all(|identity| !identity.is_valid_for("localhost")));
-    assert_eq!(running.terminate(), Some(0));
+    eventually("the node sends heartbeats", || async { admin.get::<Lease>("kube-node-lease", "w1").await.ok() }).await;
 
+    // It runs, and the token in its flags is still valid.
     admin.delete::<Node>("", "w1", DeleteOptions::default()).await.unwrap();
     for identity in &stolen {
         assert!(until_refused(&master.settings, identity).await.contains("the node w1 was deleted"));
     }
+    eventually("the node misses its Node, and logs why it is refused", || async {
+        let is_refusal =
+            |line: &str| line.contains("kubelet::node::status") && line.contains("the node w1 was deleted");
+        fs::read_to_string(&log).ok()?.lines().any(is_refusal).then_some(())
+    })
+    .await;
+    assert_eq!(running.terminate(), Some(0));
+    assert!(admin.get::<Node>("", "w1").await.unwrap_err().is_not_found());
+
+    fs::remove_file(&log).unwrap();
     let mut running = start_node(&settings, &[], &log);
     eventually("the node names the remedy", || async {
         fs::read_to_string(&log).ok()?.contains("forestay token create --print-join-command").then_some(())
@@ -230,9 +243,16 @@ async fn a_machine_with_the_authority_replaces_its_revoked_certificates_and_copi
     assert!(until_refused(settings, &for_kubelets).await.contains("for kubelets only"));
     let first = until_registered(&cluster.client, &name, "").await;
     let [node, admin] = [Holder::Node(name.clone()), Holder::Admin].map(|holder| copy_of(settings, &holder));
+    let marks = br#"{"metadata": {"labels": {"disk": "ssd"}},
+        "spec": {"unschedulable": true, "taints": [{"key": "only", "effect": "PreferNoSchedule"}]}}"#;
+    cluster.client.patch::<Node>("", &name, "", PatchKind::Merge, marks).await.unwrap();
     cluster.client.delete::<Node>("", &name, DeleteOptions::default()).await.unwrap();
     until_refused(settings, &node).await;
     until_registered(&cluster.client, &name, &first).await;
+    let returned = cluster.client.get::<Node>("", &name).await.unwrap();
+    let spec = returned.spec.clone().unwrap_or_default();
+    assert!(!returned.meta().labels.contains_key("disk"), "{returned:?}");
+    assert!(!spec.unschedulable && spec.taints.iter().all(|taint| taint.key != "only"), "{spec:?}");
 
     let revoke = async |identity: &Identity| {
         let name = format!("serial:{}", admin.certificate().unwrap().serial_number().unwrap());

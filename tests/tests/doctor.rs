@@ -1,6 +1,7 @@
 //! Breaks a cluster in one way after the other, and holds the first line of `stay doctor` to the cause.
 
 use std::{
+    ffi::OsStr,
     fs,
     future::ready,
     path::{Path, PathBuf},
@@ -24,6 +25,7 @@ use tempfile::TempDir;
 use tests::{
     TIMEOUT,
     cluster::{Process, binary, fake_node_settings, role_arguments},
+    eventually,
     masters::{Master, signal},
     within,
 };
@@ -96,10 +98,32 @@ fn shell(script: &str) {
     assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
+const FAKETIME: [&str; 2] = ["LD_PRELOAD=/usr/$LIB/faketime/libfaketimeMT.so.1", "FAKETIME_DONT_FAKE_MONOTONIC=1"];
+
 /// Variables that shift the clock of a process.
 fn clock(shift: &str) -> Vec<String> {
-    let library = "LD_PRELOAD=/usr/$LIB/faketime/libfaketimeMT.so.1";
-    vec![library.to_owned(), "FAKETIME_DONT_FAKE_MONOTONIC=1".to_owned(), format!("FAKETIME={shift}")]
+    FAKETIME.map(str::to_owned).into_iter().chain([format!("FAKETIME={shift}")]).collect()
+}
+
+/// Shifts the clock of the processes that have the returned variables, also of those that run.
+fn set_clock(file: &Path, shift: &str) -> Vec<String> {
+    fs::write(file.with_extension("new"), shift).unwrap();
+    fs::rename(file.with_extension("new"), file).unwrap();
+    let own = [format!("FAKETIME_TIMESTAMP_FILE={}", file.display()), "FAKETIME_CACHE_DURATION=1".to_owned()];
+    FAKETIME.map(str::to_owned).into_iter().chain(own).collect()
+}
+
+/// Runs a program with these variables until it succeeds. Returns its output.
+async fn until_succeeds(variables: &[String], program: &str, words: &[impl AsRef<OsStr>]) -> String {
+    let (mut command, mut error) = (Command::new("env"), String::new());
+    command.args(variables).arg(binary(program)).args(words);
+    let found = within(TIMEOUT, || {
+        let output = command.output().unwrap();
+        error = String::from_utf8(output.stderr).unwrap();
+        ready(output.status.success().then_some(output.stdout))
+    });
+    let found = found.await;
+    String::from_utf8(found.unwrap_or_else(|| panic!("{command:?}: {error}"))).unwrap().trim_end().to_owned()
 }
 
 fn admin(master: &Master) -> String {
@@ -186,6 +210,59 @@ async fn a_wrong_clock_of_a_node_or_a_master_is_named() {
     until_first_line(&[admin(&a)], "error: the clock of w is behind that of a by 3m").await;
     let b = sandbox.start(&clock("+90"), "master", sandbox.settings("b"), &a.join_flags("master"));
     until_first_line(&[sandbox.kubeconfig(&[&a, &b], None)], "error: the clock of b is ahead of that of a by 1m").await;
+}
+
+#[tokio::test]
+async fn long_proof_a_cluster_that_started_with_its_clocks_ahead_works_once_they_are_set_back() {
+    let Some(sandbox) = Sandbox::enter() else { return };
+    let file = sandbox.path("clock");
+    let ahead = set_clock(&file, "+10h");
+    let mut a = sandbox.start(&ahead, "up", sandbox.settings("a"), &[]);
+    let (early, right) = ([ahead.clone(), vec![admin(&a)]].concat(), [admin(&a)]);
+    let run_pod = async |variables: &[String], name: &str, node: &str| {
+        let placed = format!(r#"--overrides={{"spec":{{"nodeSelector":{{"kubernetes.io/hostname":"{node}"}}}}}}"#);
+        until_succeeds(variables, "stay", &["run", name, "--image=web", &placed]).await;
+        until_succeeds(variables, "stay", &["wait", "pod", name, "--for=condition=Ready", "--timeout=5s"]).await;
+        until_succeeds(variables, "stay", &["exec", name, "--", "true"]).await;
+    };
+    run_pod(&early, "early", "a").await;
+    let bound = ["create", "token", "default", "--bound-object-kind=Pod", "--bound-object-name=early"];
+    let of_pod = format!("--token={}", until_succeeds(&early, "stay", &bound).await);
+    let create = [vec!["token".to_owned()], role_arguments("create", &a.settings, &["--for=node"])].concat();
+    let token = until_succeeds(&ahead, "forestay", &create).await;
+    let joining = [format!("--join={}", a.server()), format!("--token={token}")];
+    let w = sandbox.start(&ahead, "node", sandbox.settings("w"), &joining);
+    run_pod(&early, "early-w", "w").await;
+    let begins_later = || {
+        let own = Certificates::of(&w.settings.directories()).identity(&Holder::Node("w".to_owned()));
+        own.map_or(true, |own| own.validity().unwrap().begins() > jiff::Timestamp::now())
+    };
+    assert!(begins_later() && a.stay(&["get", "nodes"]).1 == Some(1));
+
+    set_clock(&file, "+0");
+    run_pod(&right, "late", "a").await;
+    assert!(
+        until_succeeds(&right, "stay", &[of_pod.as_str(), "auth", "whoami"]).await.contains("serviceaccount:default")
+    );
+    eventually("the node renews its certificate", || ready((!begins_later()).then_some(()))).await;
+    run_pod(&right, "late-w", "w").await;
+    until_well(&a).await;
+
+    // The certificates that it has now are right under both clocks.
+    drop(w);
+    let kubeconfig = fs::read(a.settings.directories().admin_kubeconfig()).unwrap();
+    assert_eq!(a.process.terminate(), Some(0));
+    let a = sandbox.start(&set_clock(&file, "+10h"), "up", a.settings, &[]);
+    run_pod(&right, "restarted", "a").await;
+    set_clock(&file, "+0");
+    eventually("the node sends heartbeats with the right time", || async {
+        let words = ["get", "lease", "a", "--namespace=kube-node-lease", "--output=jsonpath={.spec.renewTime}"];
+        let renewed: jiff::Timestamp = until_succeeds(&right, "stay", &words).await.parse().unwrap();
+        (renewed <= jiff::Timestamp::now()).then_some(())
+    })
+    .await;
+    run_pod(&right, "last", "a").await;
+    assert!(fs::read(a.settings.directories().admin_kubeconfig()).unwrap() == kubeconfig, "it was replaced");
 }
 
 #[tokio::test]

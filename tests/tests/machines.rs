@@ -188,14 +188,19 @@ mod many_machines {
         eventually("the host port is closed", || async { web_response(&door).await.is_none().then_some(()) }).await;
     }
 
+    /// Not even under another host name.
     async fn a_restarted_node_changes_nothing(cluster: &mut Cluster<'_>, pods: &[Pod]) {
         let before = routes(cluster.testbed, "w1");
         cluster.testbed.machine_mut("w1").start("ip", &["monitor", "route"]);
         cluster.testbed.machine_mut("w1").stop("forestay");
         pods_reach_each_other(cluster, pods).await;
+        cluster.testbed.machine("w1").run("hostname", &["renamed"]);
         cluster.start_node("w1");
         cluster.client.create(&web_on("w1", "late", "late")).await.unwrap();
         let late = cluster.ready("late", 1).await.remove(0);
+        assert!(cluster.client.get::<Node>("", "renamed").await.unwrap_err().is_not_found());
+        let in_volume = cluster.run_in_pod(&pods[0], "cat /var/run/secrets/kubernetes.io/serviceaccount/namespace");
+        assert_eq!(in_volume.await, "default", "the pod has lost its folder");
         assert!(pods.iter().all(|pod| ip_of(pod) != ip_of(&late)), "an address was given out twice");
         assert_eq!(cluster.responses_to_pod(&late, &format!("{}:{PORT}", ip_of(&pods[0])), 1).await.len(), 1);
         assert_eq!(routes(cluster.testbed, "w1"), before);

@@ -3,11 +3,13 @@
 use std::{
     collections::BTreeSet,
     fs,
+    path::Path,
+    process::Command,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use api_client::{Client, Config, Selection};
@@ -18,10 +20,13 @@ use process_runtime::{
 };
 use proto::{
     Kind,
-    forestay::raft::v1::{MembersRequest, raft_client::RaftClient},
+    forestay::{
+        cluster::v1::{StatusRequest, cluster_client::ClusterClient},
+        raft::v1::{MembersRequest, raft_client::RaftClient},
+    },
     k8s::{
         coordination::v1::Lease,
-        core::v1::{ConfigMap, Container, Pod, PodSpec},
+        core::v1::{ConfigMap, Container, Node, Pod, PodSpec},
         meta::v1::ObjectMeta,
     },
 };
@@ -456,4 +461,68 @@ async fn masters_of_two_builds_work_together_during_an_upgrade() {
         said.contains(&format!("machine version {}", known + 1)) && said.contains("start the build that wrote it"),
         "{said}"
     );
+}
+
+/// What an election, a lost lease, a node that is not ready or an eviction of the pod `web` changes for good.
+async fn roles_and_readiness(cluster: &LocalCluster, master: &str) -> anyhow::Result<Vec<String>> {
+    let config = Config { servers: vec![cluster.server_of(master)], ..Config::from_kubeconfig(cluster.kubeconfig())? };
+    let channel = config.channel()?;
+    let store = ClusterClient::new(channel.clone()).status(StatusRequest {}).await?.into_inner().store;
+    let (client, mut lines) = (Client::from_channel(channel), vec![format!("term {}", store.unwrap().term)]);
+    for name in ["kube-scheduler", "kube-controller-manager"] {
+        let lease = client.get::<Lease>("kube-system", name).await?.spec.unwrap();
+        lines.push(format!("{name}: {:?} since {:?}", lease.holder_identity, lease.acquire_time.unwrap()));
+    }
+    for name in ["n1", "n1-2"] {
+        let conditions = client.get::<Node>("", name).await?.status.unwrap_or_default().conditions;
+        let ready = conditions.iter().find(|condition| condition.r#type == "Ready" && condition.status == "True");
+        anyhow::ensure!(ready.is_some(), "{name} is not ready");
+        lines.push(format!("{name}: ready since {:?}", ready.unwrap().last_transition_time));
+    }
+    let pod = client.get::<Pod>("default", "web").await?;
+    anyhow::ensure!(model::pod::is_ready(&pod) && pod.meta().deletion_timestamp.is_none(), "{pod:?}");
+    lines.push(format!("pod {}", pod.meta().uid));
+    Ok(lines)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn long_proof_syncs_of_half_a_second_cause_no_election_no_lost_lease_and_no_eviction() {
+    /// Of each master, one after the other. They last over twice as long as grace period and eviction time.
+    const WRITES: u32 = 60;
+    let folder = tempfile::tempdir().unwrap();
+    let [shim, slow, log] = ["shim.so", "slow", "log"].map(|name| folder.path().join(name));
+    let source = tests::package().join("../raft-store/tests/faults/eio.c");
+    let compiled = Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&shim, &source]).arg("-ldl").status();
+    assert!(compiled.unwrap().success());
+    let settings = settings_on(folder.path(), spaced_free_ports(), &FAKE_NODE);
+    let program = [
+        format!("LD_PRELOAD={}", shim.display()),
+        format!("SLOW_WHILE={}", slow.display()),
+        binary("forestay").display().to_string(),
+    ];
+    // Two nodes, since nothing is evicted while no node is ready.
+    let flags = ["--masters=3", "--nodes=2", "--node-grace-seconds=12", "--eviction-seconds=1"];
+    let words = [program.to_vec(), arguments("up", &settings, &[&FAKE_NODE[..], &flags].concat())].concat();
+    let cluster = LocalCluster::of_process(Process::start(Path::new("env"), &words, &log), folder, settings, log).await;
+    let client = cluster.client().unwrap();
+    client.create(&pod("web")).await.unwrap();
+    runs(&client, "web").await;
+    let (masters, mut before) = (["m1", "m2", "m3"], Vec::new());
+    for master in masters {
+        before = eventually("all is ready", || async { roles_and_readiness(&cluster, master).await.ok() }).await;
+    }
+
+    fs::write(slow, "").unwrap();
+    let began = Instant::now();
+    let write_through = async |master: &str| {
+        let client = cluster.client_at(&cluster.server_of(master));
+        for number in 0..WRITES {
+            client.create(&config_map(&format!("{master}-{number}"))).await.unwrap();
+            if number % 10 == 9 {
+                assert_eq!(roles_and_readiness(&cluster, master).await.unwrap(), before, "{master}, write {number}");
+            }
+        }
+    };
+    futures::future::join_all(masters.map(write_through)).await;
+    assert!(began.elapsed() >= WRITES * Duration::from_millis(500), "the syncs were not slow");
 }

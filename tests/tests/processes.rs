@@ -1,20 +1,22 @@
 //! Roles as separate processes, and crashes of them.
 
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
 use api_client::{Client, Selection};
-use forestay::up;
+use forestay::{settings::Settings, up};
 use proto::{
     Kind,
     k8s::{
-        core::v1::{ConfigMap, Container, Pod, PodSpec},
+        core::v1::{ConfigMap, Container, Node, Pod, PodSpec},
         meta::v1::{DeleteOptions, ObjectMeta},
     },
 };
 use tests::{
     TIMEOUT,
-    cluster::{Process, admin_client, fake_node_settings, role_arguments, up_arguments},
-    cluster_summary, eventually, within,
+    cluster::{Process, admin_client, binary, fake_node_settings, role_arguments, up_arguments},
+    cluster_summary, eventually,
+    masters::Master,
+    within,
 };
 
 fn pod(name: &str) -> Pod {
@@ -159,4 +161,62 @@ async fn a_second_server_in_the_same_data_dir_is_refused() {
     let said = fs::read_to_string(&log).unwrap();
     assert!(said.contains("in use by another forestay"), "{said}");
     assert_eq!(first.terminate(), Some(0));
+}
+
+/// Starts `forestay COMMAND` under this host name, and without `--node-name`.
+fn start_on_host(host: &str, command: &str, settings: &Settings, flags: &[String]) -> Master {
+    let program = binary("forestay").display().to_string();
+    let mut words = ["-u", "sh", "-ec", r#"hostname "$0"; exec "$@""#, host, &program].map(str::to_owned).to_vec();
+    words.extend(role_arguments(command, settings, &[]).into_iter().filter(|word| !word.starts_with("--node-name")));
+    words.extend_from_slice(flags);
+    let log = settings.data_dir.with_extension("log");
+    fs::create_dir_all(log.parent().unwrap()).unwrap();
+    Master { process: Process::start(Path::new("unshare"), &words, &log), settings: settings.clone(), log }
+}
+
+/// The fake runtime has no volumes: `a_restarted_node_changes_nothing` of `machines.rs` looks at those.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn machines_keep_their_names_and_nodes_under_other_host_names() {
+    if !Command::new("unshare").args(["-u", "true"]).status().is_ok_and(|status| status.success()) {
+        skips::skip("namespaces", "unshare -u fails");
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let [a, b, w] = ["a", "b", "w"].map(|name| Settings {
+        node_name: Some(name.to_owned()),
+        ..fake_node_settings(&folder.path().join(name), &[])
+    });
+    // Runs a new pod on a node. Returns the names and uids of all Nodes.
+    let nodes_after_pod = async |name: &str, node: &str| {
+        let (client, mut pod) = (admin_client(&a).await, pod(name));
+        pod.spec.as_mut().unwrap().node_name = node.to_owned();
+        eventually("the node is there", || async { client.get::<Node>("", node).await.ok() }).await;
+        client.create(&pod).await.unwrap();
+        runs(&client, name).await;
+        let (nodes, _) = client.list::<Node>("", Selection::default()).await.unwrap();
+        nodes.iter().map(|node| format!("{} {}", node.meta().name, node.meta().uid)).collect::<Vec<_>>()
+    };
+    let stop = |mut machine: Master| assert_eq!(machine.process.terminate(), Some(0), "{}", machine.log_text());
+
+    let up = start_on_host("a", "up", &a, &[]);
+    let before = nodes_after_pod("first", "a").await;
+    stop(up);
+    let up = start_on_host("laptop", "up", &a, &[]);
+    assert_eq!(nodes_after_pod("second", "a").await, before);
+    stop(up);
+
+    let first = start_on_host("a2", "master", &a, &[]);
+    admin_client(&a).await;
+    let master = start_on_host("b", "master", &b, &first.join_flags("master"));
+    let node = start_on_host("w", "node", &w, &first.join_flags("node"));
+    admin_client(&b).await;
+    let before = nodes_after_pod("third", "w").await;
+    stop(node);
+    stop(master);
+    let restarted = [start_on_host("b2", "master", &b, &[]), start_on_host("w2", "node", &w, &[])];
+    admin_client(&b).await;
+    assert_eq!(nodes_after_pod("fourth", "w").await, before);
+    let members = restarted[0].run(&["members"]);
+    let names: BTreeSet<_> = members.lines().filter_map(|line| line.split('\t').next()).collect();
+    assert_eq!(names, ["a", "b"].into());
 }

@@ -9,7 +9,7 @@ use std::{
 use forestay::{certificates::Holder, role::ProcessContext, settings::Settings};
 use proto::{
     forestay::cluster::v1::{self as wire, upgrades_client::UpgradesClient},
-    k8s::core::v1::Node,
+    k8s::core::v1::{Node, Pod},
 };
 use rcgen::{KeyPair, PKCS_ED25519};
 use tempfile::TempDir;
@@ -105,7 +105,11 @@ impl Machine {
 
     /// Starts an upgrade that stays on trial, and kills `stay`.
     async fn begin_trial(&self, build: &Build) {
-        let _stay = in_background(&self.settings, &[&build.archive, "--min-ready=50m", "--timeout=1h"]);
+        self.begin_trial_with(build, "--min-ready=50m", "--timeout=1h").await;
+    }
+
+    async fn begin_trial_with(&self, build: &Build, min_ready: &str, timeout: &str) {
+        let _stay = in_background(&self.settings, &[&build.archive, min_ready, timeout]);
         let id = self.process.id();
         eventually("the new build runs", || async { build_of(id).filter(|it| *it == build.program_sha256) }).await;
         until_started(&self.settings).await;
@@ -205,6 +209,28 @@ async fn a_single_master_goes_back_however_the_new_build_fails() {
     machine.process = Machine::run(machine.folder.path(), settings, &[]).await;
     upgrade(settings, &["--resume"], 1, "was recovered or restored");
     eventually("the new build is gone", || async { (machine.stored_programs() == 0).then_some(()) }).await;
+    assert_eq!(build_of(machine.process.id()), None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn long_proof_a_machine_goes_back_from_a_build_under_which_a_pod_restarts() {
+    let machine = Machine::start(&[]).await;
+    let (settings, client) = (&machine.settings, admin_client(&machine.settings).await);
+    let until_done = async |words: &[&str]| {
+        let succeeds = || stay(settings).args(words).output().unwrap().status.success();
+        eventually(&words.join(" "), || async { succeeds().then_some(()) }).await;
+    };
+    until_done(&["run", "web", "--image=web:1"]).await;
+    eventually("the pod runs", || async {
+        client.get::<Pod>("default", "web").await.ok().filter(objects::pod::is_ready)
+    })
+    .await;
+
+    machine.begin_trial_with(&Build::sound("one"), "--min-ready=19s", "--timeout=20s").await;
+    // The fake runtime begins empty. Once it has the container again, another image restarts that.
+    until_done(&["logs", "web"]).await;
+    until_done(&["set", "image", "pod/web", "web=web:2"]).await;
+    upgrade(settings, &["--resume"], 1, "not healthy within 20s: pod default/web has restarted");
     assert_eq!(build_of(machine.process.id()), None);
 }
 

@@ -98,8 +98,17 @@ async fn is_answered(master: &Master, certificate: &Path) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_masters_and_a_witness_without_data_survive_the_loss_of_any_one() {
     let folder = tempfile::tempdir().unwrap();
-    let [a, b, mut witness] = two_masters_and_a_witness(folder.path(), &[]).await;
+    let [a, b, mut witness] = two_masters_and_a_witness(folder.path(), &["--audit-log-path=-"]).await;
     until_stay_says(&a, "status", 0, "witness").await;
+    let join = eventually("the audit log has the join", || async {
+        let log = a.log_text();
+        let mut events = log.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
+        events.find(|event| {
+            event["requestURI"] == "/forestay.cluster.v1.Cluster/JoinWitness" && event["responseStatus"]["code"] == 200
+        })
+    })
+    .await;
+    assert_eq!(join["sourceIPs"][0], "127.0.0.1", "{join}");
 
     let mut written = kill_under_writes(&mut witness, &a).await;
     until_stay_says(&a, "doctor", 1, "witness w does not answer").await;

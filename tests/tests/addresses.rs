@@ -238,7 +238,6 @@ fn all_masters_move_at_once_and_keep_every_write() {
             let read = || async { client.get::<ConfigMap>("default", &written.meta().name).await.ok() };
             assert_eq!(eventually("the write is read", read).await, written);
         }
-        until_logged(bed, "m1", "ignoring --init").await;
         until_logged(bed, "m3", "ignoring --join 10.88.1.1:6443 and --token").await;
 
         forestay(bed, "w1", "reconnect 10.88.1.13").await;
@@ -252,6 +251,9 @@ fn all_masters_move_at_once_and_keep_every_write() {
         for machine in ["m1", "m2", "w1"] {
             assert!(!log(bed, machine).contains("restart requested"), "{machine}");
         }
+        bed.machine_mut("m1").stop("forestay");
+        start(bed, "m1", "master --init");
+        until_logged(bed, "m1", "ignoring --init").await;
     });
 }
 

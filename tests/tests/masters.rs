@@ -204,6 +204,8 @@ async fn one_master_grows_to_three_and_a_stopping_leader_transfers_leadership() 
     let of_one = async || Some(Client::from_channel(Config::from_kubeconfig(&kubeconfig).ok()?.channel().unwrap()));
     eventually("one process serves", || async { of_one().await?.create(&pod("old")).await.ok() }).await;
     assert_eq!(up.terminate(), Some(0));
+    // It names only the first master, from which a client could not fail over.
+    fs::remove_file(&kubeconfig).unwrap();
 
     let cluster = LocalCluster::start_in(folder, settings, log, &["--masters=3", "--nodes=1"]).await;
     let client = cluster.client().unwrap();

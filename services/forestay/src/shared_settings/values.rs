@@ -169,7 +169,7 @@ pub(super) mod tests {
         for name in all.into_iter().filter(|name| effect(name) != Effect::Fixed) {
             let choices = flag_values::find(&GRAMMAR, name).unwrap().get_possible_values();
             let samples =
-                ["true", "false", "77", "7h", "192.0.2.7", "192.0.2.0/28", "s3://bucket/a", "https://localhost"];
+                ["true", "false", "77", "7h", "3s", "192.0.2.7", "192.0.2.0/28", "s3://bucket/a", "https://localhost"];
             let samples = samples.into_iter().chain(choices.iter().map(|choice| choice.get_name()));
             let mut set = samples.filter_map(|value| applied(&plain, &values(&format!("{name}={value}"))).ok());
             let set = set.find(|set| of(set) != of(&plain)).unwrap_or_else(|| panic!("add a sample for {name}"));

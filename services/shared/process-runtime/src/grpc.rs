@@ -81,7 +81,7 @@ fn serve_connections(
 ) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
     Box::pin(async move {
         let incoming = accept_within(handshake_limiter(), Share::Clients, listener, tls, plain, shutdown.clone());
-        let stop = shutdown.clone();
+        let (mut incoming, stop) = (Box::pin(incoming), shutdown.clone());
         let ending = move |answer: Response<Body>| answer.map(|body| grpc_until_shutdown(body, stop.clone()));
         Server::builder()
             .layer(MapResponseLayer::new(ending))
@@ -90,8 +90,11 @@ fn serve_connections(
             .initial_stream_window_size(1 << 20)
             .initial_connection_window_size(4 << 20)
             .add_routes(routes.routes())
-            .serve_with_incoming_shutdown(incoming, async move { shutdown.triggered().await })
-            .await
+            .serve_with_incoming_shutdown(&mut incoming, async move { shutdown.triggered().await })
+            .await?;
+        // It ends once the listener is closed: the caller may bind the port again.
+        while futures::StreamExt::next(&mut incoming).await.is_some() {}
+        Ok(())
     })
 }
 
@@ -129,6 +132,8 @@ fn accept_within(
     let (acceptor, problems) = (TlsAcceptor::from(tls), Problems::default());
     let (sender, receiver) = tokio::sync::mpsc::channel(HANDSHAKES_MAX);
     tokio::spawn(async move {
+        // Dropped in reverse order: the listener is closed before the stream ends.
+        let (sender, listener) = (sender, listener);
         let mut handshakes = FuturesUnordered::new();
         loop {
             tokio::select! {
@@ -414,6 +419,16 @@ mod tests {
         };
         let (_client, next) = tokio::join!(others, connections.next());
         assert!(first.is_some() && next.unwrap().unwrap().info().peer.is_some());
+    }
+
+    /// A master whose controllers started anew in a rotation ended with "Address already in use".
+    #[tokio::test]
+    async fn the_port_is_free_once_a_server_has_stopped() {
+        let ((listener, config, ..), shutdown) = (listener().await, Shutdown::new());
+        let address = listener.local_addr().unwrap();
+        shutdown.trigger();
+        serve(listener, config, RoutesBuilder::default(), shutdown).await.unwrap();
+        std::net::TcpListener::bind(address).unwrap();
     }
 
     #[tokio::test]

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 
 use crate::{
     addresses::{
-        follow::{Follower, OwnAddress},
+        follow::{OwnAddress, ProcessKind},
         problems, reconnect,
     },
     command_flags::{JoinFlags, MasterFlags},
@@ -87,8 +87,8 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
         let mut context = ProcessContext::new(settings);
         context.saved_settings = Some(saved.into());
         context.is_supervised = supervision.supervised;
-        let _following =
-            (!supervision.supervised).then(|| own_address.follow(context.current.subscribe(), Follower::ControlPlane));
+        let _following = (!supervision.supervised)
+            .then(|| own_address.follow(context.current.subscribe(), ProcessKind::ControlPlane));
         if let Some(successor) = replaced::recorded(&context.settings) {
             replaced::serve(&context, successor, &shutdown).await?;
             if !shutdown.is_triggered() {

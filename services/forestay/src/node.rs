@@ -22,7 +22,7 @@ use tracing::{info, warn};
 
 use crate::{
     addresses::{
-        follow::{Follower, OwnAddress},
+        follow::{OwnAddress, ProcessKind},
         reconnect,
     },
     certificates::Holder,
@@ -134,7 +134,7 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
         }
         let kubelet = roles.contains(&Role::Kubelet).then(|| context.client(&Role::Kubelet)).transpose()?;
         let _following = (!supervision.supervised)
-            .then(|| own_address.follow(context.current.subscribe(), Follower::Node(kubelet.map(Box::new))));
+            .then(|| own_address.follow(context.current.subscribe(), ProcessKind::Node(kubelet.map(Box::new))));
         masters.check().await;
         let stop = shutdown.child();
         let tasks = Tasks::of(&stop);

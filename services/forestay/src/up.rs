@@ -23,7 +23,7 @@ use tracing::{error, info, warn};
 
 use crate::{
     addresses::{
-        follow::{Follower, OwnAddress},
+        follow::{OwnAddress, ProcessKind},
         virtual_address,
     },
     certificate_rotation,
@@ -112,7 +112,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         node_name::remember(&settings)?;
         settings.save_cluster_flags()?;
         let mut context = ProcessContext::new(settings);
-        let _following = own_address.follow(context.current.subscribe(), Follower::ControlPlane);
+        let _following = own_address.follow(context.current.subscribe(), ProcessKind::ControlPlane);
         context.saved_settings = Some(saved.into());
         let store = context.open_store().await?;
         let masters = store.members()?.into_iter().map(|member| member.name);

@@ -34,8 +34,8 @@ pub enum OwnAddress {
     Detected(Option<Address>),
 }
 
-/// The kind of process that follows.
-pub enum Follower {
+/// What a process has to do at a new address depends on this.
+pub enum ProcessKind {
     /// It issues its own certificates.
     ControlPlane,
     /// With a kubelet's client, a loss of the address is noted on its Node.
@@ -57,12 +57,12 @@ impl OwnAddress {
     }
 
     /// Watches the machine's addresses until the result is dropped.
-    pub fn follow(self, current: watch::Receiver<Arc<Settings>>, follower: Follower) -> JoinSet<()> {
+    pub fn follow(self, current: watch::Receiver<Arc<Settings>>, kind: ProcessKind) -> JoinSet<()> {
         let (mut tasks, lost) = (JoinSet::new(), watch::Sender::new(None));
-        if let Follower::Node(Some(client)) = &follower {
+        if let ProcessKind::Node(Some(client)) = &kind {
             tasks.spawn(annotate(Client::clone(client), current.borrow().node_name(), lost.subscribe()));
         }
-        tasks.spawn(self.watch(current, lost, follower));
+        tasks.spawn(self.watch(current, lost, kind));
         tasks
     }
 
@@ -70,7 +70,7 @@ impl OwnAddress {
         mut self,
         current: watch::Receiver<Arc<Settings>>,
         lost: watch::Sender<Option<IpAddr>>,
-        follower: Follower,
+        kind: ProcessKind,
     ) {
         let (mut changes, mut candidate, mut looks) = (AddressChanges::open().ok(), None, 0);
         loop {
@@ -92,10 +92,10 @@ impl OwnAddress {
                 (looks, candidate) = (if next == candidate { looks + 1 } else { 1 }, next);
                 if let Some(next) = next.filter(|_| looks >= STEADY_LOOKS) {
                     // Listeners and routes are made for the families that the machine had at the start.
-                    if matches!(follower, Follower::Supervisor) || Family::of(next) != Family::of(own) {
+                    if matches!(kind, ProcessKind::Supervisor) || Family::of(next) != Family::of(own) {
                         return restart::request(&format!("this machine's address has changed from {own} to {next}"));
                     }
-                    move_to(next, &settings, &follower);
+                    move_to(next, &settings, &kind);
                     self = Self::Detected(network.best(&settings).cloned());
                     lost.send_replace(None);
                     continue;
@@ -111,10 +111,10 @@ impl OwnAddress {
 }
 
 /// Makes `next` the address of this process.
-fn move_to(next: IpAddr, settings: &Settings, follower: &Follower) {
+fn move_to(next: IpAddr, settings: &Settings, kind: &ProcessKind) {
     let before = settings.advertise_address();
     // They name all addresses of the machine. A failure is retried with the other renewals.
-    if matches!(follower, Follower::ControlPlane)
+    if matches!(kind, ProcessKind::ControlPlane)
         && let Err(error) = up::make_certificates(settings)
     {
         warn!(error = format!("{error:#}"), "cannot issue certificates for the new address");
@@ -125,7 +125,7 @@ fn move_to(next: IpAddr, settings: &Settings, follower: &Follower) {
     if let Some(detected) = &settings.detected_address {
         detected.send_replace(next);
     }
-    if matches!(follower, Follower::Node(_)) {
+    if matches!(kind, ProcessKind::Node(_)) {
         reconnect::follow_master_beside(settings);
     }
     info!(%before, now = %next, connections, "this machine has a new address; ended the connections at the old one");

@@ -16,7 +16,7 @@ use tracing::info;
 pub use self::supervisor::stop_when_parent_exits;
 use self::{plan::Plan, supervisor::Supervisor};
 use crate::{
-    addresses::follow::{Follower, OwnAddress},
+    addresses::follow::{OwnAddress, ProcessKind},
     certificate_rotation,
     certificates::{Certificates, Holder},
     command_flags::UpFlags,
@@ -47,7 +47,7 @@ pub async fn up(flags: UpFlags, shutdown: Shutdown) -> Result<()> {
     settings.check(&plan.ports())?;
     settings.keys.create_keyring(&settings.directories().pki())?;
     make_certificates(&latest(&settings), &plan)?;
-    let _following = own_address.follow(unresolved, Follower::Supervisor);
+    let _following = own_address.follow(unresolved, ProcessKind::Supervisor);
     node_name::remember(&settings)?;
 
     let mut supervisor = Supervisor::new()?;

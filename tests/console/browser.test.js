@@ -258,15 +258,15 @@ test("a Service is the path of a request, and says where it breaks", async () =>
   await see("No pod has the labels app=gone");
 });
 
-test("the problem of a Service goes when a pod is ready, though the Service stays the same", async () => {
+test("the explanation of a Service follows its pods, though the Service stays the same", async () => {
   await cluster.stay("create", "service", "clusterip", "late", "--tcp=80", "-n", "shop");
   await go("services/shop/late");
   const problem = page.locator(".why");
   await problem.waitFor();
   await cluster.stay("run", "late", "--image=main:1", "--labels=app=late", "-n", "shop");
   await see("1 of 1");
-  // The page asks again after 15 s in any case.
-  await problem.waitFor({ state: "hidden", timeout: 8000 });
+  // Only a ready pod is tried, and no fake one listens. The page asks again after 15 s in any case.
+  await problem.getByText("service/late leads to port 80 of pod/late, and nothing listens there").first().waitFor({ timeout: 8000 });
   await cluster.stay("delete", "service/late", "pod/late", "-n", "shop");
 });
 

@@ -31,12 +31,26 @@ fn stores(data_dir: Arc<dyn DataDir>) -> io::Result<(Log, StateMachine)> {
 
 struct OnRocks;
 
-impl StoreBuilder<TypeConfig, Log, StateMachine, tempfile::TempDir> for OnRocks {
-    async fn build(&self) -> Result<(tempfile::TempDir, Log, StateMachine), StorageError<TypeConfig>> {
+/// Closes RocksDB on the test's thread. The log's thread may end later, and the process must not exit while that closes it.
+struct Closer {
+    data_dir: Arc<RocksDataDir>,
+    _dir: tempfile::TempDir,
+}
+
+impl Drop for Closer {
+    fn drop(&mut self) {
+        while Arc::strong_count(&self.data_dir) > 1 && !std::thread::panicking() {
+            std::thread::yield_now();
+        }
+    }
+}
+
+impl StoreBuilder<TypeConfig, Log, StateMachine, Closer> for OnRocks {
+    async fn build(&self) -> Result<(Closer, Log, StateMachine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().unwrap();
-        let data_dir = RocksDataDir::open(dir.path(), &Tuning::state()).unwrap();
-        let (log, state) = stores(Arc::new(data_dir)).unwrap();
-        Ok((dir, log, state))
+        let data_dir = Arc::new(RocksDataDir::open(dir.path(), &Tuning::state()).unwrap());
+        let (log, state) = stores(data_dir.clone()).unwrap();
+        Ok((Closer { data_dir, _dir: dir }, log, state))
     }
 }
 

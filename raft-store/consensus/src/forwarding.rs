@@ -23,6 +23,7 @@ use super::{
     convert,
     leadership::REQUEST_TIMEOUT,
     peers::{Chunks, PeerClient},
+    timing::Timing,
     witness::is_witness,
 };
 use state_machine::{EtcdError, Response};
@@ -36,9 +37,6 @@ const BATCH_BYTES: usize = 1 << 20;
 
 /// Messages in flight. Few, so that commands form batches under load.
 const MESSAGES_MAX: usize = 4;
-
-/// The leader answers ReadIndex after one round trip to a quorum, or not at all.
-const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The other member may have to catch up first, and reads every row.
 const FINGERPRINT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -86,6 +84,7 @@ struct LeaderClient {
     raft: Raft<TypeConfig, StateMachine>,
     applied_state: Arc<AppliedState>,
     peer_client: Arc<dyn PeerClient>,
+    read_timeout: Duration,
 }
 
 impl LeaderClient {
@@ -104,9 +103,10 @@ impl Forwarder {
         raft: Raft<TypeConfig, StateMachine>,
         applied_state: Arc<AppliedState>,
         peer_client: Arc<dyn PeerClient>,
+        timing: &Timing,
         runtime: &Handle,
     ) -> Forwarder {
-        let leader_client = LeaderClient { id, raft, applied_state, peer_client };
+        let leader_client = LeaderClient { id, raft, applied_state, peer_client, read_timeout: timing.read_timeout() };
         let (proposals, waiting) = mpsc::channel(WAITING_MAX);
         let (reads, waiters) = mpsc::channel(WAITING_MAX);
         runtime.spawn(forward_batches(leader_client.clone(), waiting));
@@ -143,7 +143,8 @@ impl Forwarder {
     /// The leader was reached but could not answer.
     pub async fn lease(&self, id: i64, renew: bool) -> Result<Reply<LeaseResponse>, EtcdError> {
         let Some((leader, peer)) = self.leader_client.leader() else { return Ok(Reply::Retry) };
-        match tokio::time::timeout(READ_TIMEOUT, self.leader_client.peer_client.lease(leader, &peer, id, renew)).await {
+        let asked = self.leader_client.peer_client.lease(leader, &peer, id, renew);
+        match tokio::time::timeout(self.leader_client.read_timeout, asked).await {
             Ok(Ok(lease)) => Ok(Reply::Done(lease)),
             // Safe to retry: renewing a lease twice does no harm.
             Ok(Err(status)) if is_not_leader(&status) || status.code() == Code::Unavailable => Ok(Reply::Retry),
@@ -195,8 +196,8 @@ impl Forwarder {
     pub async fn is_removed(&self) -> bool {
         let members = self.leader_client.raft.metrics().borrow_watched().membership_config.membership().clone();
         let others = members.nodes().filter(|(id, peer)| **id != self.leader_client.id && !is_witness(peer));
-        let asking = others
-            .map(|(id, peer)| tokio::time::timeout(READ_TIMEOUT, self.leader_client.peer_client.read_index(*id, peer)));
+        let LeaderClient { peer_client, read_timeout, .. } = &self.leader_client;
+        let asking = others.map(|(id, peer)| tokio::time::timeout(*read_timeout, peer_client.read_index(*id, peer)));
         let is_removal = |status: &Status| EtcdError::from_text(status.message()) == Some(EtcdError::MemberRemoved);
         let answers = futures::future::join_all(asking).await;
         answers.iter().any(|answer| matches!(answer, Ok(Err(status)) if is_removal(status)))
@@ -309,7 +310,7 @@ async fn serve_read_index(leader_client: LeaderClient, mut waiters: mpsc::Receiv
 
 async fn ask_read_index(leader_client: &LeaderClient) -> Result<Reply<u64>, EtcdError> {
     let Some((leader, peer)) = leader_client.leader() else { return Ok(Reply::Retry) };
-    match tokio::time::timeout(READ_TIMEOUT, leader_client.peer_client.read_index(leader, &peer)).await {
+    match tokio::time::timeout(leader_client.read_timeout, leader_client.peer_client.read_index(leader, &peer)).await {
         Ok(Ok(index)) => Ok(Reply::Done(index)),
         Ok(Err(status)) if EtcdError::from_text(status.message()) == Some(EtcdError::MemberRemoved) => {
             Err(EtcdError::MemberRemoved)

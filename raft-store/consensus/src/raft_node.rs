@@ -141,7 +141,7 @@ impl RaftNode {
         let applied_state = inner.state.applied_state.clone();
         applied_state.set_has_peers();
         inner.forwarder =
-            Some(Forwarder::start(id, inner.raft.clone(), applied_state, peer_client, inner.threads.handle()));
+            Some(Forwarder::start(id, inner.raft.clone(), applied_state, peer_client, timing, inner.threads.handle()));
         RaftNode::begin(inner, bootstrap).await
     }
 

@@ -48,6 +48,12 @@ impl Timing {
     pub fn connection_timeout(&self) -> Duration {
         (3 * self.election_max).max(Duration::from_secs(1))
     }
+
+    /// How long a follower waits for the leader's ReadIndex before it asks again. The leader answers after one round trip to a
+    /// quorum, or not at all; each of the two round trips may take an election timeout.
+    pub fn read_timeout(&self) -> Duration {
+        (2 * self.election_max).max(Duration::from_secs(2))
+    }
 }
 
 pub fn config(timing: &Timing) -> Config {
@@ -76,11 +82,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn heartbeats_and_connections_follow_the_election_timeout() {
+    fn heartbeats_connections_and_reads_follow_the_election_timeout() {
         let millis = |election_ms| {
             let timing = Timing::with_election_timeout(Duration::from_millis(election_ms));
-            [timing.heartbeat, timing.election_min, timing.connection_timeout()].map(|time| time.as_millis())
+            [timing.heartbeat, timing.election_min, timing.connection_timeout(), timing.read_timeout()]
+                .map(|time| time.as_millis())
         };
-        assert_eq!([millis(320), millis(3200)], [[60, 180, 1000], [600, 1800, 9600]]);
+        assert_eq!([millis(320), millis(3200)], [[60, 180, 1000, 2000], [600, 1800, 9600, 6400]]);
     }
 }

@@ -47,47 +47,48 @@ const RESOURCES: &[(&str, &str)] = &[
 ];
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Fills in the defaults, and tries again until the store has answered for all resources.
+/// Fills in the defaults. After a failure it goes on with the same resource, so a store that often times out is not asked for
+/// everything again and again.
 pub(crate) async fn run(api: &Api) {
-    while let Err(error) = set_defaults(api).await {
-        warn!(%error, "cannot fill in the defaults of stored objects yet, trying again");
-        tokio::select! {
-            () = api.shutdown.triggered() => return,
-            () = tokio::time::sleep(RETRY) => {}
+    for (group, plural) in RESOURCES {
+        while let Err(error) = set_defaults(api, group, plural).await {
+            warn!(%error, resource = plural, "cannot fill in the defaults of stored objects yet, trying again");
+            tokio::select! {
+                () = api.shutdown.triggered() => return,
+                () = tokio::time::sleep(RETRY) => {}
+            }
         }
     }
 }
 
 /// An object that breaks a rule of its kind stays, with a warning in the log.
-pub(crate) async fn set_defaults(api: &Api) -> Result<()> {
-    for (group, plural) in RESOURCES {
-        let Some(registered) = api.catalog.find(group, plural) else { continue };
-        for key in api.objects.keys(&keys::resource_prefix(registered.info)).await? {
-            let is_namespaced = |found: &str, name: &str| (found == *group && name == *plural).then_some(true);
-            let Some(object) = keys::parse(&key, is_namespaced) else { continue };
-            let request = UpdateRequest {
-                registered: &registered,
-                namespace: object.namespace,
-                name: object.name,
-                scope: UpdateScope::Spec,
-                dry_run: false,
-            };
-            let (mut before, mut mistakes) = (0, Causes::default());
-            let updated = api.guaranteed_update(request, |old, entry| {
-                before = entry.revision;
-                mistakes = stored_mistakes(&registered, old);
-                Ok(old.duplicate())
-            });
-            match updated.await {
-                Ok(object) if object.revision == before.unsigned_abs() => {}
-                Ok(_) => info!(%key, "filled in the defaults of an object of an earlier version"),
-                Err(error) if error.code() == 404 => {}
-                Err(error) if error.code() >= 500 => return Err(error),
-                Err(error) => warn!(%key, %error, "cannot fill in the defaults of an object of an earlier version"),
-            }
-            for StatusCause { field, message, .. } in mistakes.into_causes() {
-                warn!(%key, field, mistake = message, "an object of an earlier version breaks a rule of its kind");
-            }
+async fn set_defaults(api: &Api, group: &str, plural: &str) -> Result<()> {
+    let Some(registered) = api.catalog.find(group, plural) else { return Ok(()) };
+    for key in api.objects.keys(&keys::resource_prefix(registered.info)).await? {
+        let is_namespaced = |found: &str, name: &str| (found == group && name == plural).then_some(true);
+        let Some(object) = keys::parse(&key, is_namespaced) else { continue };
+        let request = UpdateRequest {
+            registered: &registered,
+            namespace: object.namespace,
+            name: object.name,
+            scope: UpdateScope::Spec,
+            dry_run: false,
+        };
+        let (mut before, mut mistakes) = (0, Causes::default());
+        let updated = api.guaranteed_update(request, |old, entry| {
+            before = entry.revision;
+            mistakes = stored_mistakes(&registered, old);
+            Ok(old.duplicate())
+        });
+        match updated.await {
+            Ok(object) if object.revision == before.unsigned_abs() => {}
+            Ok(_) => info!(%key, "filled in the defaults of an object of an earlier version"),
+            Err(error) if error.code() == 404 => {}
+            Err(error) if error.code() >= 500 => return Err(error),
+            Err(error) => warn!(%key, %error, "cannot fill in the defaults of an object of an earlier version"),
+        }
+        for StatusCause { field, message, .. } in mistakes.into_causes() {
+            warn!(%key, field, mistake = message, "an object of an earlier version breaks a rule of its kind");
         }
     }
     Ok(())

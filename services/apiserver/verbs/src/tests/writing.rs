@@ -417,6 +417,6 @@ async fn objects_of_an_earlier_version_get_the_defaults_of_their_kind() {
     cluster.api().guaranteed_update(request, bare).await.unwrap();
     assert_eq!(cluster.get::<Deployment>("default", "web").await.unwrap().spec.unwrap().replicas, None);
 
-    crate::controllers::stored_defaults::set_defaults(cluster.api()).await.unwrap();
+    crate::controllers::stored_defaults::run(cluster.api()).await;
     assert_eq!(cluster.get::<Deployment>("default", "web").await.unwrap().spec, complete.spec);
 }

@@ -45,7 +45,8 @@ pub(super) fn own_update<'a>(user: &'a str, object: &dyn AnyObject) -> Option<Ow
     (is_own && object.as_kind::<Lease>().is_some()).then_some(OwnUpdate { carrier: Carrier::Leases, node })
 }
 
-/// Whether an update changes only what the next heartbeat replaces.
+/// Whether an update changes only what the next heartbeat replaces. It may shorten a Lease, since the longer one in the store
+/// only makes a candidate wait longer. So a leader whose renewals are late now and then causes one write, and not two each time.
 pub(super) fn is_heartbeat(new: &dyn AnyObject, old: &dyn AnyObject) -> bool {
     fn is_same<K: Resource + PartialEq>(pair: Option<(&K, &K)>, clear_times: fn(&mut K)) -> bool {
         let lasting = |object: &K| {
@@ -57,9 +58,12 @@ pub(super) fn is_heartbeat(new: &dyn AnyObject, old: &dyn AnyObject) -> bool {
         };
         pair.is_some_and(|(new, old)| lasting(new) == lasting(old))
     }
-    is_same(new.as_kind::<Lease>().zip(old.as_kind::<Lease>()), |lease| {
+    let duration = |lease: &Lease| lease.spec.as_ref()?.lease_duration_seconds;
+    let leases = new.as_kind::<Lease>().zip(old.as_kind::<Lease>());
+    is_same(leases.filter(|(new, old)| duration(new) <= duration(old)), |lease| {
         lease.metadata.get_or_insert_default().annotations.retain(|key, _| key != MEASURED_USE && key != RENEWED_BY);
-        lease.spec.get_or_insert_default().renew_time = None;
+        let spec = lease.spec.get_or_insert_default();
+        (spec.renew_time, spec.lease_duration_seconds) = (None, None);
     }) || is_same(new.as_kind::<Node>().zip(old.as_kind::<Node>()), |node| {
         for condition in &mut node.status.get_or_insert_default().conditions {
             condition.last_heartbeat_time = None;

@@ -79,6 +79,15 @@ async fn a_user_or_a_candidate_reads_the_newest_renewal() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_renewal_is_stored_if_it_lasts_longer_than_the_stored_one() {
+    let (cluster, mut lease) = idle_cluster().await;
+    for (seconds, is_stored) in [(6, true), (18, true), (6, false), (18, false), (19, true)] {
+        lease.spec.get_or_insert_default().lease_duration_seconds = Some(seconds);
+        assert_eq!(is_renewal_stored(&cluster, SCHEDULER, &mut lease).await, is_stored, "{seconds} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_takeover_conflicts_with_a_deferred_renewal() {
     let (cluster, mut lease) = idle_cluster().await;
     let mut taken = held_by(&lease, "b");

@@ -14,7 +14,8 @@ use api_client::{Client, Selection};
 use kubelet::volume::local_folder;
 use proto::k8s::{
     coordination::v1::Lease,
-    core::v1::{ConfigMap, Event, PersistentVolume, Pod},
+    core::v1::{ConfigMap, Event, Node, NodeCondition, NodeStatus, PersistentVolume, Pod},
+    meta::v1::ObjectMeta,
 };
 use serde_json::json;
 use tests::{eventually, load::config_map};
@@ -160,6 +161,31 @@ async fn a_failure_is_an_event_a_metric_and_a_line_of_doctor_and_deletes_nothing
     machine.until_run("unchanged").await;
     assert_eq!(machine.metric("forestay_backup_failing").await, 0);
     assert!(!machine.stay("doctor").contains("last backup"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_heartbeat_of_a_node_is_no_change_and_its_label_is_one() {
+    let mut machine = Machine::new("m1");
+    let client = machine.start(&format!("master --init {OFTEN} --backup-keep=1")).await;
+    let ready = NodeCondition { r#type: "Ready".into(), status: "True".into(), ..NodeCondition::default() };
+    let status = Some(NodeStatus { conditions: vec![ready], ..NodeStatus::default() });
+    let metadata = Some(ObjectMeta { name: "w1".into(), ..ObjectMeta::default() });
+    client.create(&Node { metadata, status, ..Node::default() }).await.unwrap();
+    machine.change("first").await;
+    // Tried again: controllers may still be making their first objects.
+    eventually("a heartbeat causes no backup", || async {
+        let made = machine.runs("made").await;
+        let mut node = client.get::<Node>("", "w1").await.unwrap();
+        node.status.as_mut().unwrap().conditions[0].last_heartbeat_time.get_or_insert_default().seconds += 1;
+        client.update_status(&node).await.ok()?;
+        machine.until_run("unchanged").await;
+        (machine.runs("made").await == made).then_some(())
+    })
+    .await;
+    let made = machine.runs("made").await;
+    machine.stay("label node w1 rack=1");
+    machine.until_run("unchanged").await;
+    assert!(machine.runs("made").await > made);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,8 +1,9 @@
 //! Whether the cluster has changed since a backup. It only reads, and needs no history, which is compacted.
 
 use anyhow::{Context, Result, anyhow};
-use apiserver::storage::keys::{MASTER_LEASES, ROOT, TERMS};
-use proto::etcdserverpb::RangeRequest;
+use apiserver::storage::keys::{MASTER_LEASES, ROOT, TERMS, prefix_end};
+use prost::Message as _;
+use proto::{Kind as _, envelope, etcdserverpb::RangeRequest, k8s::core::v1::Node, mvccpb::KeyValue};
 use raft_store::Member;
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;
@@ -11,12 +12,15 @@ use super::{CHUNK_TIMEOUT, encryption::Key, files};
 use crate::role::ProcessContext;
 
 const PAGE_KEYS: i64 = 10_000;
+const PAGE_NODES: i64 = 200;
+const NODES: &str = "/registry/nodes/";
 /// What changes in an idle cluster, or through a backup itself.
-const IGNORED_PREFIXES: [&str; 4] =
-    ["/registry/coordination.k8s.io/leases/", "/registry/events/", MASTER_LEASES, TERMS];
+const IGNORED_PREFIXES: [&str; 5] =
+    ["/registry/coordination.k8s.io/leases/", "/registry/events/", MASTER_LEASES, TERMS, NODES];
 const IGNORED_KEYS: [&str; 2] = ["/registry/configmaps/kube-system/last-backup", "/registry/forestay/compaction"];
 
-/// A hash of the backup's files, and of the store's keys with the revisions of their last changes.
+/// A hash of the backup's files, of the store's keys with the revisions of their last changes, and of the Nodes without their
+/// heartbeats.
 ///
 /// # Errors
 /// Without a quorum: a master that is cut off would take its old state for the present one.
@@ -29,26 +33,54 @@ pub async fn fingerprint(context: &ProcessContext, store: &Member) -> Result<Str
     if let Ok(key) = Key::read(context.settings.backups.s3.backup_key_file.as_deref()) {
         hasher.update(key.id());
     }
-    let mut from = ROOT.as_bytes().to_vec();
-    loop {
-        let rest = RangeRequest { key: from.into(), range_end: "\0".into(), ..RangeRequest::default() };
-        let page =
-            timeout(CHUNK_TIMEOUT, store.range(RangeRequest { keys_only: true, limit: PAGE_KEYS, ..rest })).await;
-        let page = page.context("the store does not answer")?;
-        let page = page.map_err(|status| anyhow!("read the store: {}", status.message()))?;
-        for row in page.kvs.iter().filter(|row| counts(&row.key)) {
+    let keys = RangeRequest { keys_only: true, limit: PAGE_KEYS, ..RangeRequest::default() };
+    for_each_row(store, ROOT, keys, |row| {
+        if counts(&row.key) {
             hasher.update(&row.key);
             hasher.update(row.mod_revision.to_be_bytes());
         }
+    })
+    .await?;
+    for_each_row(store, NODES, RangeRequest { limit: PAGE_NODES, ..RangeRequest::default() }, |row| {
+        hasher.update(without_heartbeat(&row.value).unwrap_or_else(|| row.value.to_vec()));
+    })
+    .await?;
+    Ok(hex::encode(hasher.finalize()))
+}
+
+/// Reads the rows below `prefix` in pages, each as `request` says.
+async fn for_each_row(
+    store: &Member,
+    prefix: &str,
+    request: RangeRequest,
+    mut visit: impl FnMut(&KeyValue),
+) -> Result<()> {
+    let mut from = prefix.as_bytes().to_vec();
+    loop {
+        let rest = RangeRequest { key: from.into(), range_end: prefix_end(prefix.as_bytes()), ..request.clone() };
+        let page = timeout(CHUNK_TIMEOUT, store.range(rest)).await.context("the store does not answer")?;
+        let page = page.map_err(|status| anyhow!("read the store: {}", status.message()))?;
+        page.kvs.iter().for_each(&mut visit);
         match page.kvs.last() {
             Some(last) if page.more => from = [last.key.to_vec(), vec![0]].concat(),
-            _ => return Ok(hex::encode(hasher.finalize())),
+            _ => return Ok(()),
         }
     }
 }
 
+/// A stored Node without what each report of its kubelet changes; `None` if it is encrypted.
+fn without_heartbeat(stored: &[u8]) -> Option<Vec<u8>> {
+    let (_, _, raw) = envelope::parts(stored).ok()?;
+    let mut node = Node::decode(raw).ok()?;
+    node.meta_mut().resource_version.clear();
+    node.meta_mut().managed_fields.clear();
+    for condition in &mut node.status.get_or_insert_default().conditions {
+        condition.last_heartbeat_time = None;
+    }
+    Some(node.encode_to_vec())
+}
+
 fn counts(key: &[u8]) -> bool {
-    key.starts_with(ROOT.as_bytes())
-        && !IGNORED_PREFIXES.iter().any(|prefix| key.starts_with(prefix.as_bytes()))
+    !IGNORED_PREFIXES.iter().any(|prefix| key.starts_with(prefix.as_bytes()))
         && !IGNORED_KEYS.iter().any(|ignored| key == ignored.as_bytes())
 }

@@ -77,6 +77,13 @@ impl Sandbox {
         shell(&format!("mount -o remount,size={size} {}", self.0.path().display()));
     }
 
+    /// Each sync of the machine takes 300 ms while the returned process runs.
+    fn slow_down_syncs(&self, machine: &Master) -> Process {
+        let words = format!("-f -e trace=fdatasync -e inject=fdatasync:delay_exit=300000 -p {}", machine.process.id());
+        let words: Vec<String> = words.split(' ').map(str::to_owned).collect();
+        Process::start(Path::new("strace"), &words, &self.path("strace.log"))
+    }
+
     /// A kubeconfig of these masters, as a variable. Without an identity it has the administrator's.
     fn kubeconfig(&self, masters: &[&Master], identity: Option<Identity>) -> String {
         let admin = Config::from_kubeconfig(masters[0].settings.directories().admin_kubeconfig()).unwrap();
@@ -179,10 +186,19 @@ async fn a_full_disk_is_named_to_doctor_clients_and_log_and_heals_by_itself() {
 async fn a_disk_that_has_become_slow_is_named() {
     let Some(sandbox) = Sandbox::enter() else { return };
     let up = sandbox.one_node().await;
-    let words = format!("-f -e trace=fdatasync -e inject=fdatasync:delay_exit=300000 -p {}", up.process.id());
-    let words: Vec<String> = words.split(' ').map(str::to_owned).collect();
-    let _strace = Process::start(Path::new("strace"), &words, &sandbox.path("strace.log"));
+    let _strace = sandbox.slow_down_syncs(&up);
     until_first_line(&[admin(&up)], "warning: the disk of a is slow: a sync takes").await;
+}
+
+#[tokio::test]
+async fn the_slow_or_read_only_disk_of_a_worker_is_named() {
+    let Some(sandbox) = Sandbox::enter() else { return };
+    let a = Master::create_cluster(sandbox.0.path(), "a", &[]).await;
+    let node = sandbox.start(&[], "node", sandbox.settings("w"), &a.join_flags("node"));
+    let _strace = sandbox.slow_down_syncs(&node);
+    until_first_line(&[admin(&a)], "warning: the disk of w is slow: a sync takes").await;
+    shell(&format!("mount --bind -o ro {0} {0}", node.settings.directories().kubelet().display()));
+    until_first_line(&[admin(&a)], "error: the disk of w cannot be written").await;
 }
 
 #[tokio::test]

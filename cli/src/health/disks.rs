@@ -1,6 +1,6 @@
 //! Disks that are full, nearly full, broken or slow.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use proto::forestay::cluster::v1::Disk;
@@ -57,21 +57,25 @@ fn of_space(name: &str, disk: &Disk) -> Option<Problem> {
     }
 }
 
-/// A slow disk is an error only beside its effects: a busy machine is no broken one.
+/// A slow disk is an error only below a store, and beside its effects: a busy machine is no broken one.
 pub fn check_speed(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     let is_impaired =
         cluster.api.is_some() || !cluster.examined.unready.is_empty() || !components::leaderless(cluster).is_empty();
     let mut problems = Vec::new();
-    for (name, store) in cluster.stores() {
+    let stores: BTreeMap<&str, f64> =
+        cluster.stores().map(|(name, store)| (name, store.recent_sync_seconds_p90)).collect();
+    let names: BTreeSet<&str> = disks(cluster).map(|(name, _)| name).chain(stores.keys().copied()).collect();
+    for name in names {
+        let recent = stores.get(name).copied();
         let probed =
             disks(cluster).filter(|(of, _)| *of == name).map(|(_, disk)| disk.sync_seconds).fold(0.0, f64::max);
         let (seconds, which) = match probed > SLOW_SECONDS {
             true => (probed, "a sync takes"),
-            false => (store.recent_sync_seconds_p90, "one in ten recent syncs took"),
+            false => (recent.unwrap_or_default(), "one in ten recent syncs took"),
         };
         let what = format!("the disk of {name} is slow: {which} {:.0} ms or more", seconds * 1e3);
         let remedy = "put --data-dir on a faster disk, or on one that nothing else writes to";
-        if is_impaired && seconds >= STALLED_SECONDS {
+        if is_impaired && recent.is_some() && seconds >= STALLED_SECONDS {
             problems.push(error(what, remedy));
         } else if seconds > SLOW_SECONDS {
             problems.push(warning(what, remedy));

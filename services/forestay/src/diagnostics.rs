@@ -1,16 +1,8 @@
 //! `forestay.cluster.v1.Diagnostics`: what `stay doctor` and `stay support-bundle` ask a master about its machine.
 
-use std::{
-    fs::{self, File},
-    io,
-    os::unix::fs::FileExt as _,
-    path::{Path, PathBuf},
-    time::{Duration, Instant},
-};
-
 use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
-use kubelet::inspection::{self, TIMEOUT};
+use kubelet::inspection::{self, SyncProbe, TIMEOUT};
 use process_runtime::tls::{self, ClientTls};
 use proto::{
     forestay::cluster::v1::{
@@ -20,18 +12,10 @@ use proto::{
     k8s::coordination::v1::Lease,
 };
 use raft_store::consensus::PUTS_MIN_BYTES;
-use tokio::{sync::Mutex, time::timeout};
+use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status};
 
 use crate::{certificates::Holder, join::require_administrator, role::ProcessContext};
-
-/// Unlinked as soon as it is open. The next probe takes over one that a crash left.
-const PROBE_FILE: &str = ".sync-probe";
-/// One slow sync says little.
-const PROBE_SYNCS: usize = 3;
-
-/// A disk that hangs blocks one thread, however often it is asked.
-static PROBE_TURN: Mutex<()> = Mutex::const_new(());
 
 pub struct DiagnosticsService(pub ProcessContext);
 
@@ -55,38 +39,11 @@ impl Diagnostics for DiagnosticsService {
     }
 }
 
-/// The disk of the store, if that runs in this process. An idle store makes no syncs to go by, so this makes some.
+/// The disk of the store, if that runs in this process.
 async fn store_disk(context: &ProcessContext) -> Option<Disk> {
+    static PROBE: SyncProbe = SyncProbe::new();
     context.store.as_ref()?;
-    let directory = context.settings.directories().store();
-    let mut disk = Disk { required_bytes: PUTS_MIN_BYTES, ..inspection::disk(&directory)? };
-    match timeout(TIMEOUT, probe(directory)).await.unwrap_or(Ok(TIMEOUT)) {
-        Ok(took) => disk.sync_seconds = took.as_secs_f64(),
-        Err(error) => disk.error = error.to_string(),
-    }
-    Some(disk)
-}
-
-async fn probe(directory: PathBuf) -> io::Result<Duration> {
-    let turn = PROBE_TURN.lock().await;
-    let probing = tokio::task::spawn_blocking(move || {
-        let _turn = turn;
-        fastest_sync(&directory.join(PROBE_FILE))
-    });
-    probing.await?
-}
-
-fn fastest_sync(path: &Path) -> io::Result<Duration> {
-    let file = File::create(path)?;
-    fs::remove_file(path)?;
-    let (first, mut fastest) = (Instant::now(), Duration::MAX);
-    for _ in (0..PROBE_SYNCS).take_while(|done| *done == 0 || first.elapsed() < TIMEOUT / 2) {
-        let began = Instant::now();
-        file.write_all_at(&[1; 4096], 0)?;
-        file.sync_data()?;
-        fastest = fastest.min(began.elapsed());
-    }
-    Ok(fastest)
+    Some(Disk { required_bytes: PUTS_MIN_BYTES, ..PROBE.disk(&context.settings.directories().store()).await? })
 }
 
 /// Looks for the leader of a component. The age of its Lease says nothing: clocks differ, and an idle cluster writes none.

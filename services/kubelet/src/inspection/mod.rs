@@ -1,6 +1,7 @@
 //! What `stay doctor` and `stay support-bundle` learn about a machine. Nothing here runs unless it is asked for.
 
 mod firewalls;
+mod sync_probe;
 
 use std::{
     path::{Path, PathBuf},
@@ -11,6 +12,7 @@ use jiff::Timestamp;
 use process_runtime::recent_log::{self, Record};
 use proto::forestay::cluster::v1::{Disk, LogRecord, Machine, RecentLog};
 
+pub use self::sync_probe::SyncProbe;
 use crate::machine_info::DiskSpace;
 
 /// For each part of an inspection. Well below the time for which `stay` waits.
@@ -27,6 +29,14 @@ pub async fn machine(directories: &[PathBuf]) -> Machine {
     }
     machine.answered_millis = Timestamp::now().as_millisecond();
     machine
+}
+
+/// As [`machine`], and tries to write in the directory of the pods' files. That of images is the runtime's.
+pub(crate) async fn node([pods, images]: &[PathBuf; 2]) -> Machine {
+    static PROBE: SyncProbe = SyncProbe::new();
+    let (mut machine, probed) = tokio::join!(machine(std::slice::from_ref(images)), PROBE.disk(pods));
+    machine.disks.splice(..0, probed);
+    Machine { answered_millis: Timestamp::now().as_millisecond(), ..machine }
 }
 
 /// The file system of a directory; `None` if it has no size.

@@ -1,8 +1,9 @@
-//! A load balancer's address during rolling updates.
+//! A load balancer's address during rolling updates and upgrades.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use api_client::PatchKind;
+use process_runtime::ports_and_paths::DATA_DIR;
 use proto::{
     Kind,
     k8s::{
@@ -13,9 +14,11 @@ use proto::{
 };
 use serde_json::json;
 use tests::{
+    builds::Build,
+    cluster::binary,
     eventually,
     machines::{
-        cluster::{Cluster, PORT, web, web_response},
+        cluster::{Cluster, PORT, web, web_on, web_response},
         in_testbed,
     },
     within,
@@ -98,5 +101,36 @@ fn long_proof_a_local_policy_serves_through_rolling_updates() {
             assert!(pods.len() > 1, "the address never moved: {pods:?}");
             assert!(failed * 20 <= sent, "update {version}: {failed} of {sent} requests failed");
         }
+    });
+}
+
+#[test]
+fn long_proof_an_address_stays_with_its_node_through_an_upgrade() {
+    in_testbed(async |testbed| {
+        testbed.start(&[("m1", 0), ("w1", 0), ("w2", 0)]);
+        let pool = format!("--load-balancer-addresses={ADDRESS}-{ADDRESS}");
+        let cluster = Cluster::start(testbed, &["m1"], &NODES[..2], &[&pool]).await;
+        for node in &NODES[..2] {
+            cluster.client.create(&web_on(node, node, "web")).await.unwrap();
+        }
+        cluster.ready("web", 2).await;
+        cluster.client.create(&load_balancer()).await.unwrap();
+        let address = format!("{ADDRESS}:{PORT}");
+        let first = eventually("the load balancer answers", || web_response(&address)).await.pod;
+
+        // It starts later than standbys wait for a node that has lost power.
+        let slow = Build::faulty("node", "sleep(2)");
+        let kubeconfig = format!("--kubeconfig={DATA_DIR}/admin.kubeconfig");
+        let words = [kubeconfig.as_str(), "upgrade", &slow.archive, "--min-ready=1s"];
+        let mut upgrade = cluster.testbed.machine("m1").command(&binary("stay"), &words).spawn().unwrap();
+        let (mut pace, mut answers) = (tokio::time::interval(Duration::from_millis(20)), Vec::new());
+        while upgrade.try_wait().unwrap().is_none() {
+            pace.tick().await;
+            answers.push(web_response(&address).await.map(|response| response.pod));
+        }
+        assert!(upgrade.wait().unwrap().success());
+        eprintln!("{} requests", answers.len());
+        // With a local policy, the pod tells which node has the address.
+        assert_eq!(BTreeSet::from_iter(answers), [Some(first)].into());
     });
 }

@@ -27,7 +27,10 @@ use super::{
     packet::{self, Message},
     segment::{Interface, Segment},
 };
-use crate::reconciler::{BY_SERVICE, SyncStatus};
+use crate::{
+    handover,
+    reconciler::{BY_SERVICE, SyncStatus},
+};
 
 /// The index of Services with announced addresses, under an empty value.
 pub const ANNOUNCED: &str = "announced";
@@ -88,7 +91,7 @@ impl Announcer {
         tokio::select! {
             () = shutdown.triggered() => {}
             () = nodes.synced() => {
-                let announcing = Announcing {
+                let mut announcing = Announcing {
                     node_name: &self.node_name,
                     node_ip: &self.node_ip,
                     reflector: &self.reflector,
@@ -102,6 +105,9 @@ impl Announcer {
                     addresses: BTreeMap::new(),
                 };
                 announcing.run(changes, nodes.changes(), &mut self.sync_status, &shutdown).await;
+                if handover::has_begun() {
+                    announcing.send_restart_notices();
+                }
             }
         }
         if self.filter.is_some()
@@ -139,7 +145,7 @@ struct Announcing<'a> {
 
 impl Announcing<'_> {
     async fn run(
-        mut self,
+        &mut self,
         changes: &mut Changes,
         mut node_changes: Changes,
         sync_status: &mut watch::Receiver<SyncStatus>,
@@ -293,6 +299,14 @@ impl Announcing<'_> {
         }
     }
 
+    fn send_restart_notices(&self) {
+        let Some(segment) = &self.segment else { return };
+        for (address, _) in self.addresses.iter().filter(|(_, known)| known.claim.is_held()) {
+            let frames = packet::restart_notice(*address, segment.interface().mac);
+            frames.iter().for_each(|frame| segment.send(*address, frame));
+        }
+    }
+
     fn report_takeover(&self, address: IpAddr) {
         let (Some(segment), Some(known)) = (&self.segment, self.addresses.get(&address)) else { return };
         let interface = &segment.interface().name;
@@ -316,6 +330,11 @@ impl Announcing<'_> {
                     None if query.is_broadcast => known.claim.hear_probe(now),
                     None => known.claim.hear_standby(query.sender_mac),
                     Some(_) => {}
+                }
+            }
+            Message::Restart(address) => {
+                if let Some(known) = self.addresses.get_mut(&address) {
+                    known.claim.hear_restart();
                 }
             }
             Message::Claim(address, machine) if machine != own && self.addresses.contains_key(&address) => {

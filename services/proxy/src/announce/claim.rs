@@ -22,6 +22,8 @@ const SLOW_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const RANK_MAX: usize = 100;
 /// So many answers must be missing.
 const MISSING_ANSWERS: u32 = 3;
+/// How much longer standbys wait for a holder that restarts. Linux uses a hardware address for 8 s after it has begun to doubt it.
+const RESTART_GRACE: Duration = Duration::from_secs(5);
 /// How long after a takeover to announce it again: some neighbors may have missed it.
 const ANNOUNCE_AGAIN_AFTER: [Duration; 3] =
     [Duration::from_millis(300), Duration::from_secs(1), Duration::from_secs(3)];
@@ -67,6 +69,8 @@ pub struct Claim {
     heard_at: Instant,
     /// That machine.
     holder: Option<Mac>,
+    /// It has said since that it restarts.
+    holder_restarts: bool,
     probed_at: Option<Instant>,
     announced_at: Option<Instant>,
     announce_at: Instant,
@@ -87,6 +91,7 @@ impl Claim {
             is_held: false,
             heard_at: now,
             holder: None,
+            holder_restarts: false,
             probed_at: None,
             announced_at: None,
             announce_at: now,
@@ -131,7 +136,7 @@ impl Claim {
     /// Another machine says that it has the address.
     pub fn hear_claim(&mut self, machine: Mac, is_current: bool, now: Instant) -> Reaction {
         let quiet_for = now.duration_since(std::mem::replace(&mut self.heard_at, now));
-        self.holder = Some(machine);
+        (self.holder, self.holder_restarts) = (Some(machine), false);
         if !self.is_held {
             return Reaction::None;
         }
@@ -152,6 +157,11 @@ impl Claim {
         }
         self.contested_at = Some(now);
         Reaction::Conflict
+    }
+
+    /// The holder restarts its process. Its kernel goes on forwarding, and a takeover would end its connections.
+    pub fn hear_restart(&mut self) {
+        self.holder_restarts = true;
     }
 
     /// Another node asks all machines for the address: it may have missed who holds it, as others may have.
@@ -219,11 +229,12 @@ impl Claim {
     /// Each standby gives the one before it time to take over.
     fn take_over_at(&self, rank: usize) -> Instant {
         let head_start = if rank == STANDBYS { PROBE_INTERVAL } else { Duration::ZERO };
-        self.heard_at + probe_interval(rank) * MISSING_ANSWERS + head_start
+        let grace = if self.holder_restarts { RESTART_GRACE } else { Duration::ZERO };
+        self.heard_at + grace + probe_interval(rank) * MISSING_ANSWERS + head_start
     }
 
     fn take(&mut self, now: Instant) {
-        (self.is_held, self.contested_at) = (true, None);
+        (self.is_held, self.holder_restarts, self.contested_at) = (true, false, None);
         self.announce_again(now);
     }
 

@@ -138,6 +138,29 @@ fn the_next_node_takes_over_within_two_seconds_of_a_power_cut_and_gives_the_addr
 }
 
 #[test]
+fn standbys_wait_six_seconds_for_a_holder_that_restarts_and_only_once() {
+    let mut segment = Segment::new(3);
+    let restart = |segment: &mut Segment| {
+        segment.run(seconds(5.0));
+        segment.deliver(0, Step::Announce);
+        segment.nodes[1..].iter_mut().for_each(|node| node.claim.hear_restart());
+        segment.switch(0, false);
+        segment.run(seconds(6.4));
+        assert!(segment.holders().is_empty());
+    };
+    restart(&mut segment);
+    segment.run(seconds(0.2));
+    assert_eq!(segment.holders(), [1]);
+    segment.switch(0, true);
+    restart(&mut segment);
+    segment.switch(0, true);
+    segment.run(seconds(1.0));
+    segment.switch(0, false);
+    segment.run(seconds(2.0));
+    assert_eq!(segment.holders(), [1]);
+}
+
+#[test]
 fn two_nodes_may_lose_power_at_once() {
     let mut segment = Segment::new(4);
     segment.run(seconds(5.0));

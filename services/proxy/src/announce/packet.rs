@@ -16,6 +16,9 @@ const HOP_LIMIT: u8 = 255;
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 /// The type of the option with the sender's own hardware address, and its length in units of eight bytes.
 const TARGET_LINK_LAYER_ADDRESS: [u8; 2] = [2, 1];
+/// Follows the packet, where other machines see the frame's padding. With it a frame has 60 bytes or more, so that no padding
+/// is added after it. Other builds read it too.
+const RESTART_MARK: &[u8] = b"forestay-restarting";
 
 /// A hardware address of Ethernet.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -55,6 +58,8 @@ pub enum Message {
     Query(Query),
     /// The machine with this hardware address has the IP address.
     Claim(IpAddr, Mac),
+    /// The holder of the address restarts its process, and keeps forwarding. It follows that holder's claim.
+    Restart(IpAddr),
 }
 
 /// Somebody asks who has an address.
@@ -70,6 +75,16 @@ pub struct Query {
 
 /// Reads an Ethernet frame. An ARP request both asks for an address and claims that of its sender.
 pub fn read(frame: &[u8]) -> Vec<Message> {
+    let mut messages = read_packet(frame);
+    if let [Message::Claim(address, _)] = messages[..]
+        && frame.ends_with(RESTART_MARK)
+    {
+        messages.push(Message::Restart(address));
+    }
+    messages
+}
+
+fn read_packet(frame: &[u8]) -> Vec<Message> {
     let Ok(SlicedPacket { link: Some(LinkSlice::Ethernet2(link)), net: Some(net), transport, link_exts }) =
         SlicedPacket::from_ethernet(frame)
     else {
@@ -154,6 +169,11 @@ pub fn announcement(address: IpAddr, own: Mac) -> Vec<Vec<u8>> {
         ],
         IpAddr::V6(address) => vec![advertisement(address, own, ALL_NODES, Mac::of_group(ALL_NODES))],
     }
+}
+
+/// An announcement that also tells the standbys of a restart.
+pub fn restart_notice(address: IpAddr, own: Mac) -> Vec<Vec<u8>> {
+    announcement(address, own).iter().map(|frame| [frame, RESTART_MARK].concat()).collect()
 }
 
 /// Asks one machine, or all, whether it has an address. The sender claims none itself.
@@ -251,6 +271,16 @@ mod tests {
             assert_eq!(read(&probe(asked, OTHER, None)), [Message::Query(query(asked, None, true))]);
             assert_eq!(read(&probe(asked, OTHER, Some(OWN))), [Message::Query(query(asked, None, false))]);
             assert_eq!(read(&answer(&query(asked, None, true), OWN)), [Message::Claim(asked, OWN)]);
+        }
+    }
+
+    #[test]
+    fn a_restart_notice_is_a_claim_too() {
+        for held in ["192.0.2.7", "2001:db8::7"].map(address) {
+            for frame in restart_notice(held, OWN) {
+                assert_eq!(read(&frame), [Message::Claim(held, OWN), Message::Restart(held)]);
+                assert!(frame.len() >= 60, "Ethernet would pad it");
+            }
         }
     }
 

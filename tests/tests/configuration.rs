@@ -144,7 +144,7 @@ async fn a_setting_reaches_all_machines_and_never_costs_the_quorum() {
     assert_eq!((node.terminate(), m3.process.terminate()), (Some(0), Some(0)));
 
     fs::write(path("m2.yaml"), "max-pod: 1").unwrap();
-    m1.run(&["settings", "set", "node-grace-seconds=50"]);
+    m1.run(&["settings", "set", "node-grace-seconds=50", "store-election-timeout=1s"]);
     let list = || printed(&mut m1.command(&["settings", "list"]));
     until_has("master m1 is pending: it waits for m3", list).await;
     until_has("master m2 keeps its earlier settings: it would not start again", list).await;
@@ -160,6 +160,7 @@ async fn a_setting_reaches_all_machines_and_never_costs_the_quorum() {
         let (from, to) = ("the cluster's settings have changed", "running with the cluster's new settings");
         until_has(to, || master.log_text()).await;
         assert_has(&accepted(&master.settings), "--node-grace-seconds=50");
+        assert_has(&accepted(&master.settings), "--store-election-timeout=1s");
         // Lines begin with their time.
         restarts.push(
             [from, to].map(|text| master.log_text().lines().find(|line| line.contains(text)).unwrap().to_owned()),

@@ -259,6 +259,41 @@ spec:
         cluster.ready_pods("app=web", 4).await.unwrap();
     }
 
+    /// A firewall that lets in only answers stands for the router of `w2`.
+    #[tokio::test]
+    async fn wireguard_is_turned_on_in_a_running_cluster_for_a_node_behind_nat() {
+        let Some(cluster) = cluster(1, 2, 1).await else { return };
+        cluster.admin.stay(&["apply", "-f", "-"], WEB).await.unwrap();
+        let pods = cluster.ready_pods("app=web", 3).await.unwrap();
+        let behind_nat = "mkdir -p /etc/forestay; echo 'node: {behind-nat: true}' >/etc/forestay/config.yaml
+            nft 'add table ip router; add chain ip router in { type filter hook prerouting priority -150; }'
+            nft add rule ip router in iifname eth0 ct state new drop
+            systemctl restart forestay-node";
+        shell(&cluster, "w2", behind_nat).await;
+        let [near, far] = ["w1", "w2"].map(|machine| pods.iter().find(|pod| node(pod) == machine).unwrap());
+        let until_reaches = async |from: &Value, to: &Value, expected: &str| {
+            let to = to["status"]["podIP"].as_str().unwrap();
+            let ask = format!("timeout 10 wget -q -O /dev/null http://{to}:8080/cgi-bin/who && echo yes || echo no");
+            let what = format!("{} reaches {to}: {expected}", name(from));
+            let is_so = async || (exec(&cluster, name(from), &ask).await.ok()?.trim() == expected).then_some(());
+            cluster.until(&what, is_so).await.unwrap();
+        };
+        until_reaches(near, far, "no").await;
+
+        shell(&cluster, "m1", "forestay settings set wireguard=true").await;
+        until_reaches(near, far, "yes").await;
+        until_reaches(far, near, "yes").await;
+        let service = cluster.admin.get("service web").await.unwrap();
+        check_service_reaches_every_pod(&cluster, &pods, service["spec"]["clusterIP"].as_str().unwrap()).await;
+
+        cluster.admin.stay(&["label", "pod", name(near), "may=call"], "").await.unwrap();
+        let policy = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: web},
+            spec: {podSelector: {}, ingress: [{from: [{podSelector: {matchLabels: {may: call}}}]}]}}";
+        cluster.admin.stay(&["apply", "-f", "-"], &format!("---\n{policy}")).await.unwrap();
+        until_reaches(far, near, "no").await;
+        until_reaches(near, far, "yes").await;
+    }
+
     /// The new build is the whole program with one more byte.
     async fn check_upgrade_goes_back_and_then_succeeds(cluster: &Cluster) {
         shell(cluster, "m1", &format!("cp {INSTALL_DIR}/bin/forestay /root/next; echo >>/root/next")).await;

@@ -31,8 +31,8 @@ pub struct BindResult {
 
 /// Binds pods; the results are in the order of `bindings`.
 ///
-/// If the call or the store fails, some bindings may have been written. Each pod is then read, so that resources assumed on a
-/// node are released only if the pod is not bound to it.
+/// If the call or the store fails, some bindings may have been written, or may be yet. They are fenced and each pod is read, so
+/// that resources assumed on a node are released only if the pod is not bound to it.
 pub async fn bind(client: &Client, bindings: Vec<Binding>) -> Vec<BindResult> {
     let request = bindings.iter().map(|Binding { pod, node, .. }| PodBinding {
         namespace: pod.key.namespace.to_string(),
@@ -40,13 +40,23 @@ pub async fn bind(client: &Client, bindings: Vec<Binding>) -> Vec<BindResult> {
         uid: pod.uid.clone(),
         node: node.to_string(),
     });
-    let (statuses, missing) = match client.bind(request.collect()).await {
+    let answer = client.bind(request.collect()).await;
+    let may_arrive_late = match &answer {
+        Ok(statuses) => {
+            statuses.iter().any(|status| status.code >= 500 && Error::from_status(status.clone()).may_be_stored())
+        }
+        Err(error) => error.may_be_stored(),
+    };
+    let (statuses, missing) = match answer {
         Ok(statuses) => (statuses, "the API server returned no result for this binding".to_owned()),
         Err(error) => {
             warn!(%error, bindings = bindings.len(), "cannot bind pods");
             (Vec::new(), error.to_string())
         }
     };
+    if may_arrive_late {
+        client.fence_earlier_writes().granted().await;
+    }
     let (mut statuses, mut results) = (statuses.into_iter(), Vec::with_capacity(bindings.len()));
     for binding in bindings {
         let failure = match statuses.next() {
@@ -87,7 +97,9 @@ async fn is_bound(client: &Client, Binding { pod, node, .. }: &Binding) -> bool 
 
 #[cfg(test)]
 mod tests {
+    use api_client::Fence;
     use client_testing::fake::FakeApi;
+    use objects::fencing::Token;
 
     use super::*;
     use crate::testing::pod;
@@ -103,5 +115,22 @@ mod tests {
             |pod| Binding { pod: PodRequirements::of(pod), node: "n1".into(), claims: Vec::new(), devices: Vec::new() };
         let results = bind(&client, vec![binding(&stored), binding(&lost)]).await;
         assert_eq!((results[0].failure.as_deref(), results[1].failure.as_deref()), (None, Some("no answer")));
+    }
+
+    #[tokio::test]
+    async fn a_binding_may_arrive_until_the_leader_has_a_new_token() {
+        let (client, api) = FakeApi::start().await;
+        let fence = Fence::new(Token { lease: "kube-scheduler", revision: 1 });
+        let (client, late) = (client.with_fence(fence.clone()), api.put(&pod("late").build()));
+        #[allow(clippy::result_large_err, reason = "the hook's signature")]
+        api.refuse(|_, _, _| Err(api_client::error::failure(504, "Timeout", "no answer")));
+        let binding =
+            Binding { pod: PodRequirements::of(&late), node: "n1".into(), claims: Vec::new(), devices: Vec::new() };
+        let (results, ()) = tokio::join!(bind(&client, vec![binding]), async {
+            fence.outdated().await;
+            api.put(&pod("late").spec(|spec| spec.node_name = "n1".to_owned()).build());
+            fence.advance(2);
+        });
+        assert_eq!(results[0].failure, None);
     }
 }

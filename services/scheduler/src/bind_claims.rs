@@ -122,7 +122,7 @@ impl ClaimBinder {
             None => {}
         }
         claim.meta_mut().annotations.insert(SELECTED_NODE.to_owned(), node.to_string());
-        let written = self.client.update(&claim).await.map_err(Failure::Api)?;
+        let written = self.client.fence_if_unknown(self.client.update(&claim).await).await.map_err(Failure::Api)?;
         Ok(version(written.meta()))
     }
 
@@ -138,7 +138,7 @@ impl ClaimBinder {
             if !is_reserved {
                 volume.meta_mut().annotations.insert(BOUND_BY_CONTROLLER.to_owned(), "yes".to_owned());
             }
-            self.client.update(&volume).await.map_err(Failure::Api)?;
+            self.client.fence_if_unknown(self.client.update(&volume).await).await.map_err(Failure::Api)?;
         }
         Ok(version(claim.meta()))
     }

@@ -58,7 +58,7 @@ impl DeviceReserver {
         let mut is_ready = true;
         for binding in bindings.iter_mut() {
             if let Some(extended) = binding.extended.clone() {
-                let created = self.client.create(&extended.claim).await;
+                let created = self.client.fence_if_unknown(self.client.create(&extended.claim).await).await;
                 let created = created.map_err(|error| format!("create claim for extended resources: {error}"))?;
                 binding.uid.clone_from(&created.meta().uid);
             }
@@ -106,7 +106,7 @@ impl DeviceReserver {
                 Write::Status(claim) => self.client.update_status(&claim).await,
             };
             attempts += 1;
-            match written {
+            match self.client.fence_if_unknown(written).await {
                 Ok(claim) => found = Some(claim),
                 Err(error) if error.is_conflict() && attempts < ATTEMPTS_MAX => {}
                 Err(error) => return Err(error.to_string()),

@@ -85,7 +85,8 @@ async fn list(client: &Client, page: Page) -> Result<(Vec<Target>, String), Erro
 
 pub fn verdict(error: &Error, name: &str) -> Verdict {
     match error {
-        Error::Conflict(_) => Verdict::Settled,
+        // It may be the fencing token's. If somebody else has written the object, the next list leaves it out.
+        Error::Conflict(_) => Verdict::Retry,
         Error::NotFound(status) if status.details.as_ref().is_some_and(|details| details.name == name) => {
             Verdict::Settled
         }

@@ -132,5 +132,5 @@ fn a_missing_object_is_settled_and_a_missing_version_is_not() {
     gone.details = Some(StatusDetails { name: "a".into(), ..StatusDetails::default() });
     assert_eq!(verdict(&Error::from_status(gone), "a"), Verdict::Settled);
     let of_code = |code| verdict(&Error::from_status(failure(code, "", "")), "a");
-    assert_eq!([409, 429, 500, 403].map(of_code), [Verdict::Settled, Verdict::Retry, Verdict::Retry, Verdict::Refused]);
+    assert_eq!([409, 429, 500, 403].map(of_code), [Verdict::Retry, Verdict::Retry, Verdict::Retry, Verdict::Refused]);
 }

@@ -23,7 +23,7 @@ use proto::{
 use tonic::{metadata::MetadataMap, transport::Channel};
 
 use crate::{
-    Config, Error, Partial,
+    Config, Error, Fence, FenceRequest, Partial,
     acting::{self, ActingAs},
     transport::{Handler, Transport},
 };
@@ -47,7 +47,7 @@ pub struct Client {
     field_manager: Arc<str>,
     observer: Option<Observer>,
     pub(crate) acting_as: Option<Arc<ActingAs>>,
-    fencing_token: Option<HeaderValue>,
+    fence: Option<Fence>,
 }
 
 /// Gets the HTTP method, the code and the duration of each request.
@@ -74,7 +74,7 @@ impl Client {
     /// A client on an existing channel.
     pub fn from_channel(channel: Channel) -> Self {
         let server = objects_client(Transport::Channel(channel.clone()));
-        Self { server, channel, field_manager: Arc::from(""), observer: None, acting_as: None, fencing_token: None }
+        Self { server, channel, field_manager: Arc::from(""), observer: None, acting_as: None, fence: None }
     }
 
     /// For simulations: gives the calls of the API's verbs to `handler`, without the cost of HTTP/2. [`Client::raw`],
@@ -110,8 +110,21 @@ impl Client {
 
     /// Its writes are refused with a conflict once a later term has begun. Those of [`Client::raw`] are not.
     #[must_use]
-    pub fn with_fencing_token(self, token: fencing::Token) -> Self {
-        Self { fencing_token: HeaderValue::try_from(token.to_string()).ok(), ..self }
+    pub fn with_fence(self, fence: Fence) -> Self {
+        Self { fence: Some(fence), ..self }
+    }
+
+    /// To be called after a write of unknown outcome. Writes of this leader that are under way may get a conflict.
+    pub fn fence_earlier_writes(&self) -> FenceRequest {
+        self.fence.as_ref().map(Fence::request).unwrap_or_default()
+    }
+
+    /// Returns the answer to a write once that can no longer be stored, so that a read tells what became of it.
+    pub async fn fence_if_unknown<T>(&self, answer: Result<T, Error>) -> Result<T, Error> {
+        if answer.as_ref().is_err_and(Error::may_be_stored) {
+            self.fence_earlier_writes().granted().await;
+        }
+        answer
     }
 
     /// The connection, which also carries requests of the REST API.
@@ -406,8 +419,9 @@ impl Client {
         Pending: Future<Output = Result<tonic::Response<Answer>, tonic::Status>>,
     {
         let (mut retry, mut headers) = (retry, headers);
-        if let Some(token) = &self.fencing_token {
-            headers.insert(fencing::HEADER, token.clone());
+        if let Some(token) = self.fence.as_ref().and_then(|fence| HeaderValue::try_from(fence.token().to_string()).ok())
+        {
+            headers.insert(fencing::HEADER, token);
         }
         loop {
             let mut sent = tonic::Request::new(request.clone());

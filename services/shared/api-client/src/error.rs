@@ -7,6 +7,8 @@ use prost::Message;
 use proto::{k8s::meta, rpc};
 use tonic::Code;
 
+use crate::denied_by::DeniedBy;
+
 /// The type URL of a Kubernetes Status inside a `google.rpc.Status`.
 pub const STATUS_TYPE_URL: &str = "type.googleapis.com/k8s.api.meta.v1.Status";
 
@@ -133,6 +135,13 @@ impl Error {
     /// Whether a retry of the same call may succeed.
     pub fn is_transient(&self) -> bool {
         matches!(self, Self::Unavailable(_) | Self::Timeout(_) | Self::TooManyRequests(_) | Self::Internal(_))
+    }
+
+    /// Whether a write that failed with this error may be stored all the same.
+    pub fn may_be_stored(&self) -> bool {
+        matches!(self, Self::Unavailable(_) | Self::Timeout(_) | Self::Internal(_))
+            && !matches!(self.connection_failure(), Some(ConnectionFailure::Refused { .. }))
+            && DeniedBy::of(self.status()).is_none()
     }
 
     /// Sorts a Kubernetes Status by its HTTP code and reason.

@@ -131,7 +131,12 @@ impl Writer {
             if !self.is_within_limit(&record) {
                 continue;
             }
-            if let Err(error) = self.write(record, cause, happened_at).await {
+            let mut written = self.write(record.clone(), cause.clone(), happened_at).await;
+            // A leader's fencing token may have changed on the way.
+            if matches!(written, Err(Error::Conflict(_))) {
+                written = self.write(record, cause, happened_at).await;
+            }
+            if let Err(error) = written {
                 debug!(%error, "cannot write an event");
             }
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api_client::{
     Client, Error, Partial, Selection,
     denied_by::DeniedBy,
-    error::{ConnectionFailure, failure},
+    error::failure,
     events::{EventCause, EventRecord, NORMAL, Recorder, WARNING},
 };
 use futures::{StreamExt, future::join_all, stream};
@@ -48,7 +48,7 @@ impl Outcome {
     fn add(&mut self, done: Result<Option<(String, String, u64)>, Error>) {
         match done {
             Ok(written) => self.written.extend(written),
-            Err(error) if may_be_stored(&error) => self.error = Some(error),
+            Err(error) if error.may_be_stored() => self.error = Some(error),
             Err(error) if self.error.as_ref().is_none_or(|present| present.is_conflict()) => self.error = Some(error),
             Err(_) => {}
         }
@@ -193,13 +193,6 @@ impl Executor {
             Err(error) => Err(error),
         }
     }
-}
-
-/// Whether a write that failed with this error may have been stored all the same.
-pub(crate) fn may_be_stored(error: &Error) -> bool {
-    matches!(error, Error::Unavailable(_) | Error::Timeout(_) | Error::Internal(_))
-        && !matches!(error.connection_failure(), Some(ConnectionFailure::Refused { .. }))
-        && DeniedBy::of(error.status()).is_none()
 }
 
 fn revision_of(object: &Object) -> u64 {

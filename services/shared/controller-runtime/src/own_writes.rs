@@ -5,16 +5,16 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use api_client::{Client, Reflector, Selection, Target};
+use api_client::{Client, FenceRequest, Reflector, Selection, Target};
 use parking_lot::Mutex;
 use proto::forestay::api::v1::View;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use crate::{Action, Key, Outcome, executor::may_be_stored};
+use crate::{Action, Key, Outcome};
 
 /// How long a worker waits for the writes of one key before it turns to other keys.
 const WAIT_MAX: Duration = Duration::from_secs(2);
-/// The time that a write whose answer was lost gets to reach the store.
+/// The time that a write whose answer was lost gets to reach the store, where no fencing token stops it.
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(1);
 
 /// The writes of one controller that its caches may lack.
@@ -31,6 +31,8 @@ struct Unseen {
     revision: u64,
     /// When to lower `revision` to that of the store, which goes back when a backup is restored.
     ask_at: Option<Instant>,
+    /// Until it is granted, a write whose answer was lost may still be stored.
+    fence: FenceRequest,
     /// A collection that the client may list.
     collection: Target,
 }
@@ -48,12 +50,13 @@ impl OwnWrites {
     }
 
     pub(crate) fn record(&self, key: &Key, collection: Target, outcome: &Outcome) {
-        let unseen = if outcome.error.as_ref().is_some_and(may_be_stored) {
-            Unseen { revision: u64::MAX, ask_at: Some(Instant::now() + IN_FLIGHT_MAX), collection }
+        let unseen = if outcome.error.as_ref().is_some_and(api_client::Error::may_be_stored) {
+            let fence = self.client.fence_earlier_writes();
+            Unseen { revision: u64::MAX, ask_at: Some(Instant::now() + IN_FLIGHT_MAX), fence, collection }
         } else {
             let watched = outcome.written.iter().filter(|(group, plural, _)| self.caches.is_watched(group, plural));
             let Some(revision) = watched.map(|(_, _, revision)| *revision).max() else { return };
-            Unseen { revision, ask_at: None, collection }
+            Unseen { revision, ask_at: None, fence: FenceRequest::default(), collection }
         };
         self.unseen.lock().insert(key.clone(), unseen);
     }
@@ -61,6 +64,10 @@ impl OwnWrites {
     /// Waits until the caches have the writes for a key. Returns false on timeout.
     pub(crate) async fn wait_until_visible(&self, key: &Key) -> bool {
         let Some(mut unseen) = self.unseen.lock().remove(key) else { return true };
+        if timeout(WAIT_MAX, unseen.fence.granted()).await.is_err() {
+            self.unseen.lock().insert(key.clone(), unseen);
+            return false;
+        }
         if let Some(time) = unseen.ask_at.filter(|_| self.caches.revision() < unseen.revision) {
             sleep_until(time).await;
             match self.store_revision(unseen.collection.clone()).await {

@@ -295,6 +295,34 @@ async fn a_creation_whose_answer_is_lost_is_not_repeated() {
     shutdown.trigger();
 }
 
+/// A ReplicaSet got a pod too many.
+#[tokio::test]
+async fn a_creation_that_may_still_arrive_is_not_repeated_before_it_is_fenced() {
+    let logs = Logs::capture("controller_runtime=debug");
+    let (client, fake) = FakeApi::start().await;
+    let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
+    let fence = api_client::Fence::new(objects::fencing::Token { lease: "kube-controller-manager", revision: 1 });
+    fake.put(&copies(1));
+    let (sent, mut in_flight) = tokio::sync::mpsc::unbounded_channel::<Secret>();
+    fake.refuse(move |_, _, object| {
+        sent.send(object.unwrap().decode_as().unwrap()).unwrap();
+        Err(failure(504, "Timeout", "the store did not answer in time"))
+    });
+    let _running = start(client.with_fence(fence.clone()), &tasks, &shutdown);
+    logs.until(LAGGING).await;
+    assert!(fence.is_outdated());
+
+    let mut late = in_flight.recv().await.unwrap();
+    late.meta_mut().name = "late".into();
+    fake.put(&late);
+    fake.refuse_nothing();
+    fake.put(&copies(2));
+    fence.advance(2);
+    fake.until("the controller goes on", |fake| fake.list::<Secret>().len() == 2).await;
+    assert_eq!(fake.writes().len(), 2);
+    shutdown.trigger();
+}
+
 /// Gives each config map without a number the lowest free one.
 struct Numbers;
 

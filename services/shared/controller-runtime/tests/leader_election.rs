@@ -87,3 +87,21 @@ async fn a_leader_that_has_lost_its_lease_begins_a_new_term_with_a_longer_one() 
     assert_ne!(second.acquire_time, first.acquire_time);
     shutdown.trigger();
 }
+
+#[tokio::test]
+async fn a_leader_acquires_its_lease_again_to_fence_its_own_writes() {
+    let (client, fake) = FakeApi::start().await;
+    let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
+    let options =
+        Options { retry_period: Duration::from_millis(20), ..Options::new("kube-system", "kube-scheduler", "a") };
+    let term = Elector::new(client.clone(), options).lead(&tasks, shutdown.clone()).await.unwrap();
+    let spec = || fake.get::<Lease>("kube-system", "kube-scheduler").unwrap().spec.unwrap();
+    for _ in 0..2 {
+        let before = spec();
+        term.fenced(client.clone()).fence_earlier_writes().granted().await;
+        assert_ne!(spec().acquire_time, before.acquire_time);
+        assert_eq!(spec().lease_transitions, before.lease_transitions);
+    }
+    assert!(!term.over().is_triggered());
+    shutdown.trigger();
+}

@@ -24,7 +24,7 @@ pub enum Fault {
     ApiServerCrash,
     /// A write of a leader or an API server is applied, and its sender gets an error.
     LostAnswer,
-    /// A leader is cut off, and its last write arrives after the end of its term.
+    /// A leader is cut off, and its last write arrives seconds later, often after the end of its term.
     LateWrite,
     /// The watches of a host are seconds behind.
     StaleWatch,

@@ -197,7 +197,7 @@ async fn the_slow_or_read_only_disk_of_a_worker_is_named() {
     let node = sandbox.start(&[], "node", sandbox.settings("w"), &a.join_flags("node"));
     let _strace = sandbox.slow_down_syncs(&node);
     until_first_line(&[admin(&a)], "warning: the disk of w is slow: a sync takes").await;
-    shell(&format!("mount --bind -o ro {0} {0}", node.settings.directories().kubelet().display()));
+    shell(&format!("mkdir -p {0}; mount --bind -o ro {0} {0}", node.settings.directories().kubelet().display()));
     until_first_line(&[admin(&a)], "error: the disk of w cannot be written").await;
 }
 

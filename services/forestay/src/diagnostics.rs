@@ -23,14 +23,13 @@ pub struct DiagnosticsService(pub ProcessContext);
 impl Diagnostics for DiagnosticsService {
     async fn inspect(&self, request: Request<InspectRequest>) -> Result<Response<Machine>, Status> {
         require_administrator(&request)?;
-        let (machine, disk, scheduler, controllers) = tokio::join!(
-            inspection::machine(&[]),
-            store_disk(&self.0),
+        let (machine, scheduler, controllers) = tokio::join!(
+            inspection::machine(store_disk(&self.0)),
             elected(&self.0, "kube-scheduler"),
             elected(&self.0, "kube-controller-manager"),
         );
-        let (disks, components) = (disk.into_iter().collect(), vec![scheduler, controllers]);
-        Ok(Response::new(Machine { disks, components, answered_millis: Timestamp::now().as_millisecond(), ..machine }))
+        let components = vec![scheduler, controllers];
+        Ok(Response::new(Machine { components, answered_millis: Timestamp::now().as_millisecond(), ..machine }))
     }
 
     async fn read_log(&self, request: Request<ReadLogRequest>) -> Result<Response<RecentLog>, Status> {

@@ -74,9 +74,7 @@ fn without_heartbeat(stored: &[u8]) -> Option<Vec<u8>> {
     let mut node = Node::decode(raw).ok()?;
     node.meta_mut().resource_version.clear();
     node.meta_mut().managed_fields.clear();
-    for condition in &mut node.status.get_or_insert_default().conditions {
-        condition.last_heartbeat_time = None;
-    }
+    objects::node::clear_heartbeat_times(node.status.get_or_insert_default());
     Some(node.encode_to_vec())
 }
 

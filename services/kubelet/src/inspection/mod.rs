@@ -18,12 +18,12 @@ use crate::machine_info::DiskSpace;
 /// For each part of an inspection. Well below the time for which `stay` waits.
 pub const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The clock, the disks of these directories, and the firewalls of other programs.
-pub async fn machine(directories: &[PathBuf]) -> Machine {
+/// The clock, these disks, and the firewalls of other programs.
+pub async fn machine(disks: impl Future<Output = impl IntoIterator<Item = Disk>>) -> Machine {
     let received_millis = Timestamp::now().as_millisecond();
-    let disks = directories.iter().filter_map(|directory| disk(directory)).collect();
-    let mut machine = Machine { received_millis, disks, ..Machine::default() };
-    match tokio::time::timeout(TIMEOUT, firewalls::find()).await {
+    let (disks, firewalls) = tokio::join!(disks, tokio::time::timeout(TIMEOUT, firewalls::find()));
+    let mut machine = Machine { received_millis, disks: disks.into_iter().collect(), ..Machine::default() };
+    match firewalls {
         Ok(firewalls) => machine.firewalls = firewalls,
         Err(_) => machine.unchecked.push(format!("its firewall rules were not listed within {TIMEOUT:?}")),
     }
@@ -31,12 +31,10 @@ pub async fn machine(directories: &[PathBuf]) -> Machine {
     machine
 }
 
-/// As [`machine`], and tries to write in the directory of the pods' files. That of images is the runtime's.
+/// A node's machine. It tries to write only in the directory of the pods' files: that of images is the runtime's.
 pub(crate) async fn node([pods, images]: &[PathBuf; 2]) -> Machine {
     static PROBE: SyncProbe = SyncProbe::new();
-    let (mut machine, probed) = tokio::join!(machine(std::slice::from_ref(images)), PROBE.disk(pods));
-    machine.disks.splice(..0, probed);
-    Machine { answered_millis: Timestamp::now().as_millisecond(), ..machine }
+    machine(async { PROBE.disk(pods).await.into_iter().chain(disk(images)) }).await
 }
 
 /// The file system of a directory; `None` if it has no size.

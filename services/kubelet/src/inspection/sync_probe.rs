@@ -30,7 +30,7 @@ impl SyncProbe {
     /// The file system of a directory, with the time of a sync there or why that fails; `None` if it has no size.
     pub async fn disk(&'static self, directory: &Path) -> Option<Disk> {
         let mut disk = super::disk(directory)?;
-        // That of pods is made for the first one.
+        // A node that has had no pod may lack its directory.
         let directory = directory.ancestors().find(|above| above.exists())?;
         match timeout(TIMEOUT, self.probe(directory.join(FILE))).await.unwrap_or(Ok(TIMEOUT)) {
             Ok(took) => disk.sync_seconds = took.as_secs_f64(),

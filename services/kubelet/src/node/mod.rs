@@ -290,7 +290,7 @@ fn with_extended(known: &BTreeMap<String, Quantity>, own: &BTreeMap<String, Quan
 fn is_equivalent(one: &NodeStatus, other: &NodeStatus) -> bool {
     let as_stored = |status: &NodeStatus| {
         let mut status = status.clone();
-        status.conditions.iter_mut().for_each(|condition| condition.last_heartbeat_time = None);
+        objects::node::clear_heartbeat_times(&mut status);
         let encoded = prost::Message::encode_to_vec(&status);
         let message = codec::schema().message("k8s.api.core.v1.NodeStatus");
         message.and_then(|message| codec::canonical(message, &encoded).ok()).unwrap_or(encoded)

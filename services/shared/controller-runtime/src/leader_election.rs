@@ -16,15 +16,15 @@ use proto::{
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use crate::metrics;
+use crate::{
+    metrics,
+    token_renewal::{Pacing, TokenRenewal},
+};
 
 /// After a late renewal, `lease_duration` and `renew_deadline` are this many times as long.
 const EXTENSION_FACTOR: u32 = 3;
 /// Leases are short again after this many renewal periods without a late renewal.
 const EXTENSION_PERIODS: u32 = 150;
-/// While new fencing tokens are asked for again and again, the pause between them doubles up to this. A write that takes longer
-/// than the pause always gets a conflict.
-const TOKEN_PAUSE_MAX: Duration = Duration::from_secs(16);
 
 /// The lease, the candidate's identity, and the timing.
 #[derive(Clone, Debug)]
@@ -120,12 +120,8 @@ pub struct Elector {
     vacant_since: Option<u64>,
     /// Its term has begun: it renews the lease, and no longer acquires it.
     is_leading: bool,
-    fence: Option<Fence>,
-    /// The `acquireTime` with which it gets a new fencing token, until that is known to be stored.
-    reacquire_time: Option<MicroTime>,
-    /// It gets no new token before this time, which is `token_pause` after the last one.
-    next_token_at: Instant,
-    token_pause: Duration,
+    /// While it leads with a lease that is fenced.
+    token_renewal: Option<TokenRenewal>,
 }
 
 impl Elector {
@@ -138,10 +134,7 @@ impl Elector {
             late_at: None,
             vacant_since: None,
             is_leading: false,
-            fence: None,
-            reacquire_time: None,
-            next_token_at: Instant::now(),
-            token_pause: Duration::ZERO,
+            token_renewal: None,
         }
     }
 
@@ -169,9 +162,10 @@ impl Elector {
         metrics::set_leader(&self.options.name, true);
         let revision = self.seen.as_ref().map_or(0, |(lease, _)| objects::meta::revision(lease.meta()));
         let handover_revision = self.vacant_since.unwrap_or(revision);
-        self.fence = fencing::fenced_lease(&self.options.namespace, &self.options.name)
+        let fence = fencing::fenced_lease(&self.options.namespace, &self.options.name)
             .map(|lease| Fence::new(fencing::Token { lease, revision: revision.cast_signed() }));
-        let fence = self.fence.clone();
+        let pacing = Pacing { pause_min: self.options.retry_period, reset_after: self.options.renew_period };
+        self.token_renewal = fence.clone().map(|fence| TokenRenewal::new(fence, pacing));
         let term = Term { over: shutdown.child(), done: Shutdown::new(), revision, handover_revision, fence };
         // If somebody else begins a term in this leader's name, its renewals are refused like its other writes, and it steps down.
         self.client = term.fenced(self.client);
@@ -181,7 +175,9 @@ impl Elector {
             self.renew_while_leading(acquired, &done).await;
             metrics::set_leader(&self.options.name, false);
             over.trigger();
-            self.fence.iter().for_each(Fence::close);
+            if let Some(renewal) = &self.token_renewal {
+                renewal.fence.close();
+            }
             // Otherwise writes may still be in progress.
             if done.is_triggered() {
                 self.release().await;
@@ -201,8 +197,8 @@ impl Elector {
                 () = tokio::time::sleep(pause) => {}
                 () = self.new_token_is_due() => {}
             }
-            if self.fence.as_ref().is_some_and(Fence::is_outdated) && self.next_token_at <= Instant::now() {
-                self.reacquire_time.get_or_insert_with(micro_now);
+            if let Some(renewal) = &mut self.token_renewal {
+                renewal.begin_if_due(micro_now());
             }
             let asked = Instant::now();
             self.late_at = last_late(&self.options, self.late_at, renewed, asked);
@@ -229,22 +225,10 @@ impl Elector {
         }
     }
 
-    /// Not at once: each new token costs a write, and conflicts for the writes that are under way.
     async fn new_token_is_due(&self) {
-        let Some(fence) = &self.fence else { return std::future::pending().await };
-        fence.outdated().await;
-        tokio::time::sleep_until(self.next_token_at.max(Instant::now() + self.options.retry_period)).await;
-    }
-
-    /// Takes a new fencing token if `lease` shows that it was acquired again.
-    fn advance_fence(&mut self, lease: &Lease) {
-        let acquire_time = lease.spec.as_ref().and_then(|spec| spec.acquire_time);
-        if let Some(fence) = &self.fence
-            && self.reacquire_time.take_if(|time| Some(*time) == acquire_time).is_some()
-        {
-            fence.advance(objects::meta::revision(lease.meta()).cast_signed());
-            self.token_pause = token_pause(&self.options, self.token_pause, self.next_token_at.elapsed());
-            self.next_token_at = Instant::now() + self.token_pause;
+        match &self.token_renewal {
+            Some(renewal) => renewal.due().await,
+            None => std::future::pending().await,
         }
     }
 
@@ -265,7 +249,7 @@ impl Elector {
 
     /// Tries to acquire or renew the lease. Returns whether this candidate holds it.
     async fn acquire_or_renew(&mut self) -> Result<bool, Error> {
-        let Options { namespace, name, .. } = &self.options;
+        let Options { namespace, name, identity, .. } = &self.options;
         let present = match self.client.get::<Lease>(namespace, name).await {
             Ok(lease) => lease,
             Err(error) if error.is_not_found() => {
@@ -276,8 +260,9 @@ impl Elector {
             }
             Err(error) => return Err(error),
         };
-        self.advance_fence(&present);
-        let identity = &self.options.identity;
+        if let Some(renewal) = &mut self.token_renewal {
+            renewal.observe(&present);
+        }
         let has_changed = self.seen.as_ref().is_none_or(|(seen, _)| seen.spec != present.spec);
         if has_changed {
             self.seen = Some((present.clone(), Instant::now()));
@@ -300,7 +285,9 @@ impl Elector {
     fn written(&mut self, answer: Result<Lease, Error>) -> Result<bool, Error> {
         match answer {
             Ok(lease) => {
-                self.advance_fence(&lease);
+                if let Some(renewal) = &mut self.token_renewal {
+                    renewal.observe(&lease);
+                }
                 self.seen = Some((lease, Instant::now()));
                 Ok(true)
             }
@@ -320,7 +307,7 @@ impl Elector {
         if !is_own || !self.is_leading {
             spec.acquire_time = Some(now);
         }
-        spec.acquire_time = self.reacquire_time.or(spec.acquire_time);
+        spec.acquire_time = self.token_renewal.as_ref().and_then(|renewal| renewal.acquire_time).or(spec.acquire_time);
         spec.holder_identity = Some(self.options.identity.clone());
         let seconds = self.extended(self.options.lease_duration).as_millis().div_ceil(1000);
         spec.lease_duration_seconds = i32::try_from(seconds).ok();
@@ -352,12 +339,6 @@ fn last_late(options: &Options, late_at: Option<Instant>, renewed: Instant, now:
     late_at.filter(|at| now - *at < options.renew_period.saturating_mul(EXTENSION_PERIODS))
 }
 
-/// The pause after a new token that came `overdue` after the end of the `last` pause.
-fn token_pause(options: &Options, last: Duration, overdue: Duration) -> Duration {
-    let doubled = if overdue < options.renew_period { last * 2 } else { Duration::ZERO };
-    doubled.min(TOKEN_PAUSE_MAX).max(options.retry_period)
-}
-
 /// How long a candidate waits for a renewal: at least as long as the holder says, as in client-go's `isLeaseValid`.
 fn lease_duration(options: &Options, lease: &Lease) -> Duration {
     let seconds = lease.spec.as_ref().and_then(|spec| u64::try_from(spec.lease_duration_seconds?).ok());
@@ -386,15 +367,6 @@ mod tests {
         assert_eq!(last_late(&options, None, at(0), at(3)), Some(at(3)));
         assert_eq!(last_late(&options, Some(at(3)), at(300), at(302)), Some(at(3)));
         assert_eq!(last_late(&options, Some(at(3)), at(302), at(304)), None);
-    }
-
-    #[test]
-    fn tokens_that_follow_each_other_come_ever_more_slowly() {
-        let pause = |(last, overdue)| {
-            token_pause(&Options::new("", "", "a"), Duration::from_millis(last), Duration::from_millis(overdue))
-                .as_millis()
-        };
-        assert_eq!([(0, 0), (500, 0), (16_000, 0), (16_000, 2_000)].map(pause), [500, 1_000, 16_000, 500]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ mod manager;
 pub mod metrics;
 mod own_writes;
 mod reconciler;
+mod token_renewal;
 mod work_queue;
 
 pub use action::Action;

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use proto::k8s::core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodSpec, Taint, Toleration};
+use proto::k8s::core::v1::{
+    NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, NodeStatus, PodSpec, Taint, Toleration,
+};
 
 /// The effects of taints.
 pub mod effect {
@@ -80,6 +82,11 @@ pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
 /// Compares two texts as whole numbers; false where one of them is none.
 fn compares(value: Option<&str>, bound: Option<&str>, holds: impl Fn(i64, i64) -> bool) -> bool {
     matches!((value.map(str::parse), bound.map(str::parse)), (Some(Ok(value)), Some(Ok(bound))) if holds(value, bound))
+}
+
+/// Clears what each report of a kubelet changes, so that two reports can be compared.
+pub fn clear_heartbeat_times(status: &mut NodeStatus) {
+    status.conditions.iter_mut().for_each(|condition| condition.last_heartbeat_time = None);
 }
 
 #[cfg(test)]

@@ -65,9 +65,7 @@ pub(super) fn is_heartbeat(new: &dyn AnyObject, old: &dyn AnyObject) -> bool {
         let spec = lease.spec.get_or_insert_default();
         (spec.renew_time, spec.lease_duration_seconds) = (None, None);
     }) || is_same(new.as_kind::<Node>().zip(old.as_kind::<Node>()), |node| {
-        for condition in &mut node.status.get_or_insert_default().conditions {
-            condition.last_heartbeat_time = None;
-        }
+        objects::node::clear_heartbeat_times(node.status.get_or_insert_default());
     })
 }
 

@@ -13,7 +13,7 @@ use tokio::{sync::Mutex, time::timeout};
 
 use super::TIMEOUT;
 
-/// Unlinked as soon as it is open. The next probe takes over one that a crash left.
+/// Unlinked as soon as it is open. The next probe removes one that a crash left.
 const FILE: &str = ".sync-probe";
 /// One slow sync says little.
 const SYNCS: usize = 3;
@@ -50,7 +50,9 @@ impl SyncProbe {
 }
 
 fn fastest_sync(path: &Path) -> io::Result<Duration> {
-    let file = File::create(path)?;
+    // What is there may be a link, which must not be followed.
+    let _ = fs::remove_file(path);
+    let file = File::create_new(path)?;
     fs::remove_file(path)?;
     let (first, mut fastest) = (Instant::now(), Duration::MAX);
     for _ in (0..SYNCS).take_while(|done| *done == 0 || first.elapsed() < TIMEOUT / 2) {
@@ -60,4 +62,19 @@ fn fastest_sync(path: &Path) -> io::Result<Duration> {
         fastest = fastest.min(began.elapsed());
     }
     Ok(fastest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_in_place_of_the_file_is_removed_and_not_followed() {
+        let folder = tempfile::tempdir().unwrap();
+        let (probe, other) = (folder.path().join(FILE), folder.path().join("other"));
+        fs::write(&other, "kept").unwrap();
+        std::os::unix::fs::symlink(&other, &probe).unwrap();
+        fastest_sync(&probe).unwrap();
+        assert_eq!((fs::read_to_string(other).unwrap().as_str(), probe.is_symlink()), ("kept", false));
+    }
 }

@@ -160,7 +160,7 @@ async fn a_setting_reaches_all_machines_and_never_costs_the_quorum() {
         let (from, to) = ("the cluster's settings have changed", "running with the cluster's new settings");
         until_has(to, || master.log_text()).await;
         assert_has(&accepted(&master.settings), "--node-grace-seconds=50");
-        assert_has(&accepted(&master.settings), "--store-election-timeout=1s");
+        assert_has(&accepted(&master.settings), "--store-election-timeout=1000ms");
         // Lines begin with their time.
         restarts.push(
             [from, to].map(|text| master.log_text().lines().find(|line| line.contains(text)).unwrap().to_owned()),

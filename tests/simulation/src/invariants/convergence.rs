@@ -71,10 +71,22 @@ fn is_rolled_out(state: &State, owner: &Stored, rollout: &Rollout) -> bool {
         |pod: &Pod| owner.kind == Deployment::KIND || objects::meta::is_controlled_by(pod.meta(), &owner.meta.uid);
     pods.retain(|pod| pod::is_live(pod) && is_own(pod));
     let labels = template(owner).and_then(|template| template.metadata.clone()).unwrap_or_default().labels;
-    let is_updated = |pod: &&Pod| labels.iter().all(|(name, value)| pod.meta().labels.get(name) == Some(value));
+    let is_updated = |pod: &&Pod| {
+        labels.iter().all(|(name, value)| pod.meta().labels.get(name) == Some(value))
+            || is_adopted_with_the_same_generation(pod, owner)
+    };
     let ready_nodes = || count(state.all::<Node>().filter(|node| is_ready(node)));
     let wanted = if owner.kind == DaemonSet::KIND { ready_nodes() } else { rollout.replicas };
     rollout.is_complete(owner.meta.generation) && count(pods.iter()) == wanted && pods.iter().all(is_updated)
+}
+
+/// A DaemonSet takes an orphan for updated if it has the generation of its own template, though the number is an earlier
+/// DaemonSet's: Kubernetes' `IsPodUpdated`.
+fn is_adopted_with_the_same_generation(pod: &Pod, owner: &Stored) -> bool {
+    let created = [pod.meta(), &owner.meta].map(|meta| meta.creation_timestamp.map(|time| time.seconds));
+    let generation = owner.meta.annotations.get("deprecated.daemonset.template.generation");
+    let of_pod = pod.meta().labels.get(objects::label::POD_TEMPLATE_GENERATION);
+    created[0] <= created[1] && generation.is_some() && of_pod == generation
 }
 
 fn template(owner: &Stored) -> Option<&PodTemplateSpec> {

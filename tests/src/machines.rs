@@ -1,7 +1,7 @@
 //! A testbed of several machines on one host, each a set of Linux namespaces: network, processes, files, cgroups, host
 //! name.
 //!
-//! `/var/lib` and `/run` of a machine are private and in memory, so that all programs run with their defaults. Killing the
+//! `/var/lib`, `/var/log` and `/run` of a machine are private and in memory, so that all programs run with their defaults. Killing the
 //! first process of a machine removes everything in it. Machines are connected to switches (bridges). The test runs in
 //! the network namespace that routes between the switches, and has no routes to pods.
 //!

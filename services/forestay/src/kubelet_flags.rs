@@ -6,16 +6,22 @@ use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, ValueEnum};
 use kubelet::{
     eviction::{EvictionOptions, threshold::ThresholdFlags},
-    image::{CollectionPolicy, ImageOptions, Verification},
+    image::{CollectionPolicy, ImageOptions, Verification, credential_provider::CredentialProviders},
     runtime::docker::LogDriver,
 };
 use objects::resources::{Amount, Resources};
 
-use crate::settings::{absolute, duration};
+use crate::{
+    registration_flags::RegistrationFlags,
+    settings::{absolute, duration},
+};
 
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Kubelet")]
 pub struct KubeletFlags {
+    #[command(flatten)]
+    pub registration: RegistrationFlags,
+
     /// Folder or file with manifests of static pods, which the node runs with or without an API server
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub pod_manifest_path: Option<PathBuf>,
@@ -55,6 +61,14 @@ pub struct KubeletFlags {
     /// For NeverVerifyAllowlistedImages: repositories, separated by commas; example.com/* for all of a registry
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub preloaded_images_verification_allowlist: Vec<String>,
+
+    /// File or folder with a CredentialProviderConfig: the plugins that give credentials for registries
+    #[arg(long, value_name = "PATH", value_parser = absolute())]
+    pub image_credential_provider_config: Option<PathBuf>,
+
+    /// Folder with the programs of these plugins
+    #[arg(long, value_name = "PATH", value_parser = absolute())]
+    pub image_credential_provider_bin_dir: Option<PathBuf>,
 
     /// Evict pods at once when less than this is left [default: memory.available<100Mi,nodefs.available<10%,
     /// nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%,pid.available<10%; of disks at most 5Gi]
@@ -101,6 +115,10 @@ pub struct KubeletFlags {
     #[arg(long, value_enum, value_name = "DRIVER", default_value_t = LogDriverChoice::Local)]
     pub container_log_driver: LogDriverChoice,
 
+    /// Copy the logs of containers to /var/log/pods and /var/log/containers, for log collectors
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    pub write_pod_logs: bool,
+
     /// Serve the files of /var/log at the kubelet's path /logs
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub enable_system_log_handler: bool,
@@ -146,8 +164,24 @@ impl KubeletFlags {
             "--preloaded-images-verification-allowlist and --image-pull-credentials-verification-policy \
              NeverVerifyAllowlistedImages need each other"
         );
+        self.registration.parse()?;
+        self.credential_providers()?;
         self.eviction()?;
         self.reserved().map(drop)
+    }
+
+    /// # Errors
+    /// The configuration has a mistake, or names a program that is missing.
+    pub fn credential_providers(&self) -> Result<CredentialProviders> {
+        match (&self.image_credential_provider_config, &self.image_credential_provider_bin_dir) {
+            (None, None) => Ok(CredentialProviders::default()),
+            (Some(config), Some(programs)) => {
+                CredentialProviders::load(config, programs).context("--image-credential-provider-config")
+            }
+            _ => Err(anyhow!(
+                "--image-credential-provider-config and --image-credential-provider-bin-dir need each other"
+            )),
+        }
     }
 
     /// # Errors
@@ -213,6 +247,11 @@ impl KubeletFlags {
         }
     }
 
+    /// The folder in which log collectors find the logs of containers.
+    pub fn pod_logs(&self) -> Option<PathBuf> {
+        self.write_pod_logs.then(|| "/var/log/pods".into())
+    }
+
     /// The folder that `/logs` shows.
     pub fn system_logs(&self) -> Option<PathBuf> {
         self.enable_system_log_handler.then(|| "/var/log".into())
@@ -235,7 +274,14 @@ impl KubeletFlags {
             let names = self.preloaded_images_verification_allowlist.join(",");
             flags.push(format!("--preloaded-images-verification-allowlist={names}"));
         }
-        flags.extend(self.pod_manifest_path.iter().map(|path| format!("--pod-manifest-path={}", path.display())));
+        for (flag, path) in [
+            ("--pod-manifest-path", &self.pod_manifest_path),
+            ("--image-credential-provider-config", &self.image_credential_provider_config),
+            ("--image-credential-provider-bin-dir", &self.image_credential_provider_bin_dir),
+        ] {
+            flags.extend(path.iter().map(|path| format!("{flag}={}", path.display())));
+        }
+        flags.extend(self.registration.to_flags());
         flags.extend(self.pod_max_pids.map(|max| format!("--pod-max-pids={max}")));
         flags.extend(self.eviction_hard.iter().map(|hard| format!("--eviction-hard={hard}")));
         flags.extend([
@@ -249,6 +295,7 @@ impl KubeletFlags {
             format!("--single-process-oom-kill={}", self.single_process_oom_kill),
             format!("--allowed-unsafe-sysctls={}", self.allowed_unsafe_sysctls.join(",")),
             format!("--container-log-driver={}", self.log_driver().name()),
+            format!("--write-pod-logs={}", self.write_pod_logs),
             format!("--enable-system-log-handler={}", self.enable_system_log_handler),
         ]);
         flags
@@ -277,6 +324,11 @@ mod tests {
             "--allowed-unsafe-sysctls=",
             "--container-log-driver=json-file",
             "--enable-system-log-handler=false",
+            "--write-pod-logs=false",
+            "--node-labels=disk=ssd,example.com/rack=7",
+            "--register-with-taints=gpu=a100:NoSchedule",
+            "--provider-id=cloud://7",
+            "--cloud-provider=external",
         ];
         let first = settings(&given).kubelet;
         first.check().unwrap();
@@ -289,6 +341,10 @@ mod tests {
         assert!(second.single_process_oom_kill && second.pod_max_pids == Some(99));
         assert_eq!(second.allowed_unsafe_sysctls.concat(), "");
         assert_eq!((second.log_driver(), second.system_logs()), (LogDriver::JsonFile, None));
+        assert_eq!(second.pod_logs(), None);
+        let node = second.registration.parse().unwrap();
+        assert_eq!((node.labels.len(), &*node.taints[0].value, &*node.provider_id), (2, "a100", "cloud://7"));
+        assert!(node.has_cloud_provider);
         let reserved = [("cpu", "500m"), ("memory", "1Gi")].map(|(name, amount)| (name.to_owned(), amount.to_owned()));
         assert_eq!(second.reserved().unwrap(), reserved.into());
         let images = first.images();
@@ -305,6 +361,9 @@ mod tests {
             &["--eviction-hard=memory<1Gi"],
             &["--system-reserved=pid=5"],
             &["--kube-reserved=cpu=-1"],
+            &["--node-labels=node-role.kubernetes.io/worker="],
+            &["--register-with-taints=a=1:NoSchedule,a=2:NoSchedule"],
+            &["--image-credential-provider-bin-dir=/opt/plugins"],
         ] {
             assert!(settings(given).kubelet.check().is_err(), "{given:?}");
         }

@@ -33,6 +33,7 @@ pub mod membership;
 pub mod node;
 mod node_name;
 pub mod recovery;
+mod registration_flags;
 mod remote_node_flags;
 mod request_flags;
 pub mod reset;

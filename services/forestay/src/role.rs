@@ -374,6 +374,8 @@ impl ProcessContext {
             listen: Some(settings.listen(settings.ports.kubelet_port)),
             tls: Some(Arc::new(self.kubelet_tls(&Role::Kubelet)?)),
             is_beside_control_plane: self.store.is_some(),
+            registration: settings.kubelet.registration.parse()?,
+            credential_providers: Arc::new(settings.kubelet.credential_providers()?),
             ..kubelet_options(settings)
         };
         // On a small disk the store would refuse writes before the kubelet makes room.
@@ -568,6 +570,7 @@ pub fn kubelet_options(settings: &Settings) -> kubelet::Options {
         single_process_oom_kill: settings.kubelet.single_process_oom_kill,
         pod_pids_max: settings.kubelet.pod_max_pids,
         log_driver: settings.kubelet.log_driver(),
+        pod_logs: settings.kubelet.pod_logs(),
         system_logs: settings.kubelet.system_logs().filter(|_| settings.runtime == RuntimeChoice::Docker),
         ..kubelet::Options::default()
     }

@@ -51,12 +51,17 @@ pub async fn set_limits(cgroup: &str, limits: &Limits) {
 
 /// Limits the processes and threads of a pod, and its huge pages: bytes by the size of a page, such as "2Mi". It may
 /// not use pages of other sizes.
-pub fn set_counts(cgroup: &str, pids_max: Option<u32>, huge_pages: &BTreeMap<String, i64>) {
-    for folder in paths(&relative_path(cgroup)) {
+pub async fn set_counts(cgroup: &str, pids_max: Option<u32>, huge_pages: &BTreeMap<String, i64>) {
+    let pids = pids_max.map_or_else(|| "max".to_owned(), |max| max.to_string());
+    let folders = paths(&relative_path(cgroup));
+    if systemd::is_slice(cgroup) && folders.iter().any(|folder| differs(&folder.join("pids.max"), &pids)) {
+        systemd::set_tasks_max(cgroup, pids_max).await;
+    }
+    for folder in folders {
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             let name = entry.file_name().into_string().unwrap_or_default();
             let value = match (name.as_str(), huge_page_size(&name)) {
-                ("pids.max", _) => pids_max.map_or_else(|| "max".to_owned(), |max| max.to_string()),
+                ("pids.max", _) => pids.clone(),
                 (_, Some(size)) => huge_pages.get(&size).unwrap_or(&0).to_string(),
                 _ => continue,
             };
@@ -130,7 +135,7 @@ pub fn processes(cgroup: &str) -> Option<u64> {
 }
 
 /// Makes the kernel kill a container as a whole when its memory runs out. Only cgroup v2 can: elsewhere one process
-/// ends.
+/// ends. Systemd undoes this at each reload.
 pub fn kill_as_a_whole(parent: &str, container_id: &str) {
     for path in paths(&container_path(parent, container_id)) {
         let file = path.join("memory.oom.group");
@@ -224,6 +229,8 @@ fn limit_files(limits: &Limits) -> Vec<(&'static str, String)> {
         ("cpu.weight", weight(cpu_shares).to_string()),
         ("cpu.max", format!("{} {QUOTA_PERIOD_US}", or(cpu_quota_us, "max"))),
         ("memory.max", or(memory_bytes, "max")),
+        // Kubernetes' `NoSwap`.
+        ("memory.swap.max", "0".to_owned()),
     ]
 }
 
@@ -286,11 +293,12 @@ mod tests {
             "cpu.weight=20",
             "cpu.max=50000 100000",
             "memory.max=67108864",
+            "memory.swap.max=0",
         ];
         assert_eq!(written(&bounded), expected);
         let free = written(&Limits { cpu_shares: 2, ..Limits::default() });
         assert_eq!(
-            free[2..],
+            free[2..7],
             ["cpu.cfs_quota_us=-1", "memory.limit_in_bytes=-1", "cpu.weight=1", "cpu.max=max 100000", "memory.max=max"]
         );
         assert_eq!((weight(262_144), weight(1024)), (10_000, 39));

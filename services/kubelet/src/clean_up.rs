@@ -10,7 +10,10 @@ use crate::{
     devices::registration,
     network,
     pod::resources,
-    runtime::{CgroupDriver, Runtime, docker::Docker},
+    runtime::{
+        CgroupDriver, Runtime,
+        docker::{Docker, LogFolders},
+    },
     volume::csi,
 };
 
@@ -77,6 +80,8 @@ fn remove_plugin_folders(root: &Path) {
         return;
     }
     registration::remove_files(&device_plugins);
+    let _ = fs::remove_file(root.join("pod-resources/kubelet.sock"));
+    let _ = fs::remove_dir(root.join("pod-resources"));
     for folder in
         [device_plugins, root.join("plugins"), root.join("plugins_registry"), root.join("pods"), root.to_owned()]
     {
@@ -100,6 +105,7 @@ pub async fn remove_containers(options: &Options, unreachable: UnreachableDocker
             docker.remove_container(&summary.id).await.with_context(|| format!("remove {}", summary.id))?;
         }
     }
+    LogFolders::new(&options.root_dir).remove_all().context("remove the copies of pods' logs")?;
     for cgroup in cgroups(options) {
         cgroup::remove(&cgroup).await;
     }

@@ -8,8 +8,9 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::{
     eviction::EvictionOptions,
-    image::ImageOptions,
+    image::{ImageOptions, credential_provider::CredentialProviders},
     network,
+    node::registration::Registration,
     pod::{backoff::BackoffPolicy, dns::ClusterDns},
     runtime::{docker::LogDriver, fake::Fake},
     volume::Volumes,
@@ -64,7 +65,9 @@ pub struct Options {
     pub cluster_domain: String,
     /// The node's resolv.conf.
     pub resolv_conf: PathBuf,
+    /// Labels that the Node gets at each start.
     pub labels: BTreeMap<String, String>,
+    pub registration: Registration,
     pub pods_max: u32,
     /// Replaces detected capacity, such as "cpu": "64".
     pub capacity: BTreeMap<String, String>,
@@ -80,6 +83,7 @@ pub struct Options {
     /// Containers that may start at the same time.
     pub starts_max: usize,
     pub images: ImageOptions,
+    pub credential_providers: Arc<CredentialProviders>,
     pub eviction: EvictionOptions,
     /// Let the kernel kill single processes of a container whose memory runs out, not all. Cgroup v1 cannot do
     /// otherwise.
@@ -88,6 +92,8 @@ pub struct Options {
     pub allowed_unsafe_sysctls: Vec<String>,
     /// How Docker stores the output of new containers.
     pub log_driver: LogDriver,
+    /// Where log collectors find the logs of containers, with links in `containers` beside it; None: nowhere.
+    pub pod_logs: Option<PathBuf>,
     /// The folder that `/logs` shows; None: it is turned off.
     pub system_logs: Option<PathBuf>,
     /// Whether the control plane runs in this process. `/debug/log` then leaves out its records.
@@ -145,6 +151,7 @@ impl Default for Options {
             cluster_domain: process_runtime::ports_and_paths::CLUSTER_DOMAIN.to_owned(),
             resolv_conf: "/etc/resolv.conf".into(),
             labels: BTreeMap::new(),
+            registration: Registration::default(),
             pods_max: 110,
             capacity: BTreeMap::new(),
             reserved: BTreeMap::new(),
@@ -154,10 +161,12 @@ impl Default for Options {
             backoff: BackoffPolicy::default(),
             starts_max: cores,
             images: ImageOptions::default(),
+            credential_providers: Arc::default(),
             eviction: EvictionOptions::default(),
             single_process_oom_kill: false,
             allowed_unsafe_sysctls: vec!["*".to_owned()],
             log_driver: LogDriver::default(),
+            pod_logs: None,
             system_logs: None,
             is_beside_control_plane: false,
             pod_pids_max: None,

@@ -3,7 +3,14 @@
 use std::time::Duration;
 
 use client_testing::fake::FakeApi;
-use kubelet::{Options, RuntimeChoice, pod::backoff::BackoffPolicy, runtime::fake::Fake};
+use kubelet::{
+    Options, RuntimeChoice,
+    node::registration::{Registration, parse_taint},
+    plugin_api,
+    plugin_registration::connect,
+    pod::backoff::BackoffPolicy,
+    runtime::fake::Fake,
+};
 use process_runtime::shutdown::Shutdown;
 use proto::{
     Kind,
@@ -11,12 +18,16 @@ use proto::{
         coordination::v1::Lease,
         core::v1::{
             ConfigMap, ConfigMapEnvSource, Container, ContainerPort, EnvFromSource, EphemeralContainer,
-            EphemeralContainerCommon, Event, LocalObjectReference, Namespace, Node, Pod, PodSpec, ResourceRequirements,
+            EphemeralContainerCommon, Event, LocalObjectReference, Namespace, Node, NodeAddress, Pod, PodSpec,
+            ResourceRequirements,
         },
         meta::v1::DeleteOptions,
         resource::Quantity,
     },
 };
+
+#[path = "device_plugin/mod.rs"]
+mod device_plugin;
 
 struct HollowNode {
     api: FakeApi,
@@ -135,6 +146,39 @@ async fn a_bound_pod_runs_becomes_ready_and_is_deleted_gracefully() {
     hollow.client.delete::<Pod>("default", "web", DeleteOptions::default()).await.unwrap();
     hollow.api.until("the pod is gone", |api| api.get::<Pod>("default", "web").is_none()).await;
     assert!(hollow.fake.state(&web.meta().uid).is_empty());
+    hollow.stop().await;
+}
+
+#[tokio::test]
+async fn a_cloud_controller_initializes_a_node_and_keeps_its_addresses() {
+    let in_cloud = |options: &mut Options| {
+        options.registration = Registration {
+            labels: [("disk".into(), "ssd".into())].into(),
+            taints: vec![parse_taint("gpu=a100:NoExecute").unwrap()],
+            provider_id: "cloud://7".into(),
+            has_cloud_provider: true,
+        };
+    };
+    let hollow = start_with(in_cloud).await;
+    let node: Node = hollow.api.get("", "n1").unwrap();
+    let spec = node.spec.as_ref().unwrap();
+    let taints: Vec<String> = spec.taints.iter().map(|it| format!("{}={}:{}", it.key, it.value, it.effect)).collect();
+    assert_eq!(taints, ["gpu=a100:NoExecute", "node.cloudprovider.kubernetes.io/uninitialized=true:NoSchedule"]);
+    assert_eq!((&*spec.provider_id, &*node.meta().labels["disk"]), ("cloud://7", "ssd"));
+    assert_eq!(node.meta().annotations["alpha.kubernetes.io/provided-node-ip"], "192.0.2.7");
+
+    let (client, api, fake) = hollow.stop().await;
+    api.edit::<Node>("", "n1", |node| {
+        node.spec.as_mut().unwrap().taints.clear();
+        let status = node.status.as_mut().unwrap();
+        status.addresses.push(NodeAddress { r#type: "ExternalIP".into(), address: "203.0.113.7".into() });
+        status.conditions.clear();
+    });
+    let hollow = run(client, api, fake, in_cloud);
+    let status = |api: &FakeApi| api.get::<Node>("", "n1").unwrap().status.unwrap();
+    hollow.api.until("the status is written again", |api| !status(api).conditions.is_empty()).await;
+    assert_eq!(status(&hollow.api).addresses.last().unwrap().address, "203.0.113.7");
+    assert_eq!(hollow.api.get::<Node>("", "n1").unwrap().spec.unwrap().taints, []);
     hollow.stop().await;
 }
 
@@ -685,7 +729,7 @@ async fn a_static_pod_runs_without_the_api_and_is_shown_there() {
     shutdown.trigger();
     task.await.unwrap().unwrap();
     write_manifest(&manifests, "web:2");
-    let nobody = kubelet::plugin_registration::connect(&folder.path().join("no-server"));
+    let nobody = connect(&folder.path().join("no-server"));
     let (task, shutdown) = start(&api_client::Client::from_channel(nobody), &fake);
     until("the earlier pod has ended", || fake.state(&uid).is_empty()).await;
     assert!(before.containers[0].is_running());
@@ -698,4 +742,57 @@ async fn a_static_pod_runs_without_the_api_and_is_shown_there() {
     api.until("the mirror is gone", |api| mirror(api).is_none()).await;
     shutdown.trigger();
     task.await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn the_pod_resources_socket_tells_which_container_has_which_device() {
+    use device_plugin::{NullPlugin, RESOURCE, devices};
+    use plugin_api::{
+        v1::{
+            AllocatableResourcesRequest, ContainerDevices, ContainerResources, GetPodResourcesRequest,
+            ListPodResourcesRequest, NumaNode, PodResources, TopologyInfo,
+            pod_resources_lister_client::PodResourcesListerClient,
+        },
+        v1beta1,
+    };
+
+    let folder = tempfile::tempdir().unwrap();
+    let root = folder.path();
+    let hollow = start_with(|options| {
+        options.root_dir = root.join("kubelet");
+        options.plugin_root = Some(root.to_owned());
+    })
+    .await;
+    let mut offered = devices(&["a", "b"]);
+    offered[1].topology = Some(v1beta1::TopologyInfo { nodes: vec![v1beta1::NumaNode { id: 1 }] });
+    let (_list, listed) = tokio::sync::watch::channel(offered);
+    let (started, _starts) = tokio::sync::mpsc::unbounded_channel();
+    let _plugin = NullPlugin { devices: listed, started }.start(&root.join("device-plugins")).await;
+    let has_devices = |node: Node| node.status.unwrap_or_default().allocatable.contains_key(RESOURCE);
+    hollow.api.until("the node has devices", |api| api.get::<Node>("", "n1").is_some_and(has_devices)).await;
+    let mut web = pod("web", &["main"]);
+    let resources = web.spec.as_mut().unwrap().containers[0].resources.get_or_insert_default();
+    resources.limits.insert(RESOURCE.into(), Quantity { string: "1".into() });
+    hollow.client.create(&web).await.unwrap();
+    hollow.until_ready("web").await;
+
+    let socket = root.join("pod-resources/kubelet.sock");
+    let mut lister = PodResourcesListerClient::new(connect(&socket));
+    let device = |id: &str, node: Option<i64>| ContainerDevices {
+        resource_name: RESOURCE.into(),
+        device_ids: vec![id.into()],
+        topology: node.map(|id| TopologyInfo { nodes: vec![NumaNode { id }] }),
+    };
+    let all = lister.get_allocatable_resources(AllocatableResourcesRequest {}).await.unwrap().into_inner();
+    assert_eq!(all.devices, [device("a", None), device("b", Some(1))]);
+    let main = ContainerResources { name: "main".into(), devices: vec![device("b", Some(1))], ..Default::default() };
+    let expected = PodResources { name: "web".into(), namespace: "default".into(), containers: vec![main] };
+    let named = |name: &str| GetPodResourcesRequest { pod_name: name.into(), pod_namespace: "default".into() };
+    assert_eq!(lister.get(named("web")).await.unwrap().into_inner().pod_resources.unwrap(), expected);
+    assert_eq!(lister.list(ListPodResourcesRequest {}).await.unwrap().into_inner().pod_resources, [expected]);
+    let missing = lister.get(named("db")).await.unwrap_err();
+    assert_eq!((missing.code(), missing.message()), (tonic::Code::Unknown, "pod db in namespace default not found"));
+    drop(lister);
+    hollow.stop().await;
+    assert!(!socket.exists());
 }

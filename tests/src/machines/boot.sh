@@ -50,6 +50,7 @@ mount -t overlay machine -o lowerdir=/var/lib,upperdir=/run/var-lib/upper,workdi
 rm -rf /var/lib/docker /var/lib/forestay
 mkdir /var/lib/docker
 mount -t tmpfs machine /var/lib/docker
+mount -t tmpfs machine /var/log
 
 ip link set lo up
 echo ready

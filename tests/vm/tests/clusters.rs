@@ -417,6 +417,54 @@ spec:
     }
 
     #[tokio::test]
+    async fn pods_keep_their_network_and_limits_through_reloads_of_firewalld_and_systemd() {
+        let Some(cluster) = cluster(1, 1, 0).await else { return };
+        let prepare = "mkdir -p /etc/forestay
+            echo 'node: {pod-max-pids: 200, node-labels: [disk=ssd, topology.kubernetes.io/zone=a]}' >/etc/forestay/config.yaml
+            systemctl restart forestay-node";
+        shell(&cluster, "w1", prepare).await;
+        let privileged = pod_with_volume("daemon", "emptyDir: {}")
+            .replace("volumeMounts:", "securityContext: {privileged: true}, volumeMounts:")
+            .replace("[sleep, '9999']", "[sh, -c, 'echo hello; exec sleep 9999']");
+        let manifests = [WEB.replace("replicas: 3", "replicas: 1"), privileged].concat();
+        cluster.admin.stay(&["apply", "-f", "-"], &manifests).await.unwrap();
+        let web = cluster.ready_pods("app=web", 1).await.unwrap();
+        cluster.ready_pods("app=volumes", 1).await.unwrap();
+        let labels = &cluster.admin.get("node w1").await.unwrap()["metadata"]["labels"];
+        assert!(labels["topology.kubernetes.io/zone"] == "a" && labels["disk"].is_null(), "{labels}");
+        let own = exec(&cluster, "daemon", "cat /proc/self/cgroup").await.unwrap();
+        assert!(own.starts_with("0::/kubepods.slice/"), "it has the node's cgroup namespace: {own}");
+        let has_line = "grep -q 'Z stdout F hello$' /var/log/containers/daemon_default_main-*.log";
+        shell(&cluster, "w1", &format!("timeout 60 sh -c \"until {has_line}; do sleep 1; done\"")).await;
+
+        shell(&cluster, "w1", "systemctl daemon-reload").await;
+        let limits = "cd /sys/fs/cgroup/kubepods.slice/kubepods-burstable.slice/*-pod*.slice
+            cat pids.max memory.swap.max; cat docker-*/memory.oom.group | sort";
+        let hold = async || (shell(&cluster, "w1", limits).await == "200\n0\n0\n1\n").then_some(());
+        cluster.until("the limits hold, and only the sandbox is not killed as a whole", hold).await.unwrap();
+
+        let ip = web[0]["status"]["podIP"].as_str().unwrap();
+        let worker = cluster.testbed().machine("w1").unwrap().address();
+        shell(&cluster, "m1", &format!("ip route replace {ip} via {worker}")).await;
+        let from_outside = format!("curl -sf -m 20 -o /dev/null http://{ip}:8080/cgi-bin/who && echo yes || echo no");
+        let start =
+            "systemctl stop forestay-node; firewall-offline-cmd --add-port 10250/tcp && systemctl start firewalld";
+        shell(&cluster, "w1", &format!("{start} && firewall-cmd --state")).await;
+        assert_eq!(shell(&cluster, "m1", &from_outside).await, "no\n");
+        shell(&cluster, "w1", "systemctl start forestay-node").await;
+        let ask =
+            format!("for to in {ip}:8080 web; do timeout 10 wget -q -O /dev/null http://$to/cgi-bin/who || exit; done");
+        let reaches = async || exec(&cluster, "daemon", &ask).await.ok();
+        cluster.until("a pod reaches another, DNS and a Service", reaches).await.unwrap();
+        shell(&cluster, "w1", "systemctl stop forestay-node; firewall-cmd --reload").await;
+        assert_eq!(shell(&cluster, "m1", &from_outside).await, "yes\n");
+
+        shell(&cluster, "w1", "forestay reset").await;
+        let left = "find /etc/firewalld/policies /var/log/pods /var/log/containers -mindepth 1";
+        assert_eq!(shell(&cluster, "w1", left).await, "");
+    }
+
+    #[tokio::test]
     async fn pods_share_an_nfs_volume_whose_files_outlast_them() {
         let Some(cluster) = cluster(1, 1, 0).await else { return };
         // The master's folder for Docker is on a disk, and empty. The server's units are masked, so that machines boot fast.

@@ -31,7 +31,15 @@ pub fn round_quota(limits: &Limits) -> Limits {
 }
 
 pub async fn set_limits(slice: &str, limits: &Limits, version: Version) {
-    let properties = properties(limits, version);
+    set_properties(slice, &properties(limits, version)).await;
+}
+
+pub async fn set_tasks_max(slice: &str, max: Option<u32>) {
+    let max = max.map_or_else(|| "infinity".to_owned(), |max| max.to_string());
+    set_properties(slice, &[format!("TasksMax={max}")]).await;
+}
+
+async fn set_properties(slice: &str, properties: &[String]) {
     let args: Vec<&str> =
         ["set-property", "--runtime", slice].into_iter().chain(properties.iter().map(String::as_str)).collect();
     if let Err(message) = systemctl(&args).await {
@@ -64,7 +72,7 @@ fn belongs_to(slice: &str, dir: &Path) -> bool {
 }
 
 /// The limits as systemd unit properties. An empty value resets a property. Pure.
-fn properties(limits: &Limits, version: Version) -> [String; 3] {
+fn properties(limits: &Limits, version: Version) -> Vec<String> {
     let Limits { cpu_shares, cpu_quota_us, memory_bytes } = *limits;
     // Cgroup v1 has no weights, and systemd converts them with another formula.
     let weight = match version {
@@ -73,7 +81,9 @@ fn properties(limits: &Limits, version: Version) -> [String; 3] {
     };
     let percent = if cpu_quota_us > 0 { format!("{}%", cpu_quota_us * 100 / QUOTA_PERIOD_US) } else { String::new() };
     let memory = if memory_bytes > 0 { memory_bytes.to_string() } else { "infinity".to_owned() };
-    [weight, format!("CPUQuota={percent}"), format!("MemoryMax={memory}")]
+    let mut properties = vec![weight, format!("CPUQuota={percent}"), format!("MemoryMax={memory}")];
+    properties.extend((version == Version::V2).then(|| "MemorySwapMax=0".to_owned()));
+    properties
 }
 
 async fn systemctl(args: &[&str]) -> Result<(), String> {
@@ -97,10 +107,13 @@ mod tests {
     #[test]
     fn limits_become_systemd_properties() {
         let bounded = Limits { cpu_shares: 512, cpu_quota_us: 50_000, memory_bytes: 64 << 20 };
-        assert_eq!(properties(&bounded, Version::V2), ["CPUWeight=20", "CPUQuota=50%", "MemoryMax=67108864"]);
+        assert_eq!(
+            properties(&bounded, Version::V2),
+            ["CPUWeight=20", "CPUQuota=50%", "MemoryMax=67108864", "MemorySwapMax=0"]
+        );
         assert_eq!(properties(&bounded, Version::V1)[0], "CPUShares=512");
         let free = Limits { cpu_shares: 2, ..Limits::default() };
-        assert_eq!(properties(&free, Version::V2), ["CPUWeight=1", "CPUQuota=", "MemoryMax=infinity"]);
+        assert_eq!(properties(&free, Version::V2)[..3], ["CPUWeight=1", "CPUQuota=", "MemoryMax=infinity"]);
     }
 
     /// On Debian 12 a quota of 12.3 % became 12 % after `systemctl daemon-reload`.

@@ -7,7 +7,7 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
-use super::ledger::{Allocation, Devices, Ledger, Request};
+use super::ledger::{Allocation, Devices, Ledger, NumaNodes, Request};
 use crate::plugin_api::v1beta1::ContainerAllocateResponse;
 
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -25,6 +25,7 @@ struct Entry {
     container: String,
     resource: String,
     devices: Vec<String>,
+    numa_nodes: NumaNodes,
     /// The plugin's `ContainerAllocateResponse` in base64.
     answer: String,
 }
@@ -41,6 +42,7 @@ pub fn write(path: &Path, ledger: &Ledger) -> io::Result<()> {
                 container: container.clone(),
                 resource: resource.clone(),
                 devices: own.devices.iter().cloned().collect(),
+                numa_nodes: own.numa_nodes.clone(),
                 answer: STANDARD.encode(answer.encode_to_vec()),
             }));
         }
@@ -74,7 +76,8 @@ pub fn read(path: &Path) -> Ledger {
             count: entry.devices.len(),
         };
         let devices = entry.devices.iter().cloned().collect();
-        ledger.store(&request, Allocation { devices, answer: Some(answer.unwrap_or_default()) });
+        let answer = Some(answer.unwrap_or_default());
+        ledger.store(&request, Allocation { devices, numa_nodes: entry.numa_nodes, answer });
     }
     ledger
 }
@@ -90,7 +93,8 @@ mod tests {
         assert_eq!(read(&path), Ledger::default());
         let envs = [("GPU".to_owned(), "0".to_owned())].into();
         let answer = Some(ContainerAllocateResponse { envs, ..Default::default() });
-        let given = Allocation { devices: ["a".to_owned()].into(), answer };
+        let numa_nodes = [("a".to_owned(), vec![1])].into();
+        let given = Allocation { devices: ["a".to_owned()].into(), numa_nodes, answer };
         let mut ledger = Ledger::default();
         ledger.resources.insert("example.com/gpu".into(), Devices::default());
         let request = |pod| Request { pod, container: "c", resource: "example.com/gpu", count: 1 };

@@ -9,11 +9,15 @@ use crate::plugin_api::v1beta1::{ContainerAllocateResponse, Device};
 /// As plugins report it.
 pub const HEALTHY: &str = "Healthy";
 
+/// The NUMA nodes of devices, by their ids. Devices without a topology are missing.
+pub type NumaNodes = BTreeMap<String, Vec<i64>>;
+
 /// The devices of one resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Devices {
     pub healthy: BTreeSet<String>,
     pub unhealthy: BTreeSet<String>,
+    pub numa_nodes: NumaNodes,
 }
 
 /// What the node reports of one resource.
@@ -31,6 +35,8 @@ pub type DeviceCounts = BTreeMap<String, DeviceCount>;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Allocation {
     pub devices: BTreeSet<String>,
+    /// As they were when the plugin answered: it may be gone by now.
+    pub numa_nodes: NumaNodes,
     /// What the container needs to use them. None: the plugin has not answered yet.
     pub answer: Option<ContainerAllocateResponse>,
 }
@@ -75,16 +81,20 @@ impl Ledger {
         let (healthy, unhealthy): (Vec<&Device>, Vec<&Device>) =
             reported.iter().partition(|device| device.health == HEALTHY);
         let ids = |devices: Vec<&Device>| devices.into_iter().map(|device| device.id.clone()).collect();
-        self.set(resource, Devices { healthy: ids(healthy), unhealthy: ids(unhealthy) })
+        let mut numa_nodes = NumaNodes::new();
+        for device in reported {
+            if let Some(topology) = &device.topology {
+                numa_nodes.insert(device.id.clone(), topology.nodes.iter().map(|node| node.id).collect());
+            }
+        }
+        self.set(resource, Devices { healthy: ids(healthy), unhealthy: ids(unhealthy), numa_nodes })
     }
 
     /// The plugin of a resource is gone: nobody knows how its devices are.
     pub fn lose(&mut self, resource: &str) -> BTreeSet<String> {
-        let Devices { healthy, unhealthy } = self.resources.get(resource).cloned().unwrap_or_default();
-        self.set(
-            resource,
-            Devices { healthy: BTreeSet::new(), unhealthy: healthy.into_iter().chain(unhealthy).collect() },
-        )
+        let Devices { healthy, unhealthy, numa_nodes } = self.resources.get(resource).cloned().unwrap_or_default();
+        let unhealthy = healthy.into_iter().chain(unhealthy).collect();
+        self.set(resource, Devices { healthy: BTreeSet::new(), unhealthy, numa_nodes })
     }
 
     fn set(&mut self, resource: &str, now: Devices) -> BTreeSet<String> {
@@ -104,6 +114,13 @@ impl Ledger {
             allocatable: devices.healthy.len(),
         };
         self.resources.iter().map(|(name, devices)| (name.clone(), count(devices))).collect()
+    }
+
+    /// The NUMA nodes of those of these devices that have some.
+    pub fn numa_nodes(&self, resource: &str, devices: &BTreeSet<String>) -> NumaNodes {
+        let known = self.resources.get(resource).into_iter().flat_map(|all| &all.numa_nodes);
+        let own = known.filter(|(id, nodes)| devices.contains(*id) && !nodes.is_empty());
+        own.map(|(id, nodes)| (id.clone(), nodes.clone())).collect()
     }
 
     pub fn allocation(&self, request: &Request) -> Option<&Allocation> {
@@ -169,7 +186,7 @@ impl Ledger {
         let missing = request.count.saturating_sub(from.reused.len());
         let chosen = from.reused.iter().chain(first.into_iter().chain(others).take(missing));
         let devices: BTreeSet<String> = chosen.cloned().collect();
-        self.store(request, Allocation { devices: devices.clone(), answer: None });
+        self.store(request, Allocation { devices: devices.clone(), ..Default::default() });
         devices
     }
 
@@ -233,7 +250,8 @@ mod tests {
         match ledger.candidates(&request, &names(reusable)) {
             Ok(Some(from)) => {
                 let devices = ledger.reserve(&request, &from, &names(preferred));
-                ledger.store(&request, Allocation { devices: devices.clone(), answer: Some(Default::default()) });
+                let answer = Some(Default::default());
+                ledger.store(&request, Allocation { devices: devices.clone(), answer, ..Default::default() });
                 devices.into_iter().collect::<Vec<_>>().join(" ")
             }
             Ok(None) => "it has them".to_owned(),

@@ -255,7 +255,8 @@ impl DeviceManager {
         let answer = answered.container_responses.into_iter().next();
         let answer = answer.ok_or("no containers return in allocation response")?;
         info!(container = request.container, resource = request.resource, ?devices, "allocated devices");
-        self.ledger.lock().store(request, Allocation { devices: devices.clone(), answer: Some(answer) });
+        let numa_nodes = self.ledger.lock().numa_nodes(request.resource, &devices);
+        self.ledger.lock().store(request, Allocation { devices: devices.clone(), numa_nodes, answer: Some(answer) });
         self.save();
         Ok(devices)
     }
@@ -276,7 +277,7 @@ impl DeviceManager {
             if known().is_none() {
                 self.allocate_one(&request, &BTreeSet::new()).await?;
             }
-            let Some(Allocation { devices, answer: Some(given) }) = known() else { continue };
+            let Some(Allocation { devices, answer: Some(given), .. }) = known() else { continue };
             self.pre_start(&request, devices).await?;
             prepared.add(given);
         }
@@ -303,6 +304,11 @@ impl DeviceManager {
     pub fn retain(&self, is_known: impl Fn(&str) -> bool) {
         let gone: Vec<String> = self.ledger.lock().pods.keys().filter(|uid| !is_known(uid)).cloned().collect();
         gone.iter().for_each(|uid| self.release(uid));
+    }
+
+    /// Reads which devices there are, and who has which.
+    pub fn with_ledger<T>(&self, read: impl FnOnce(&Ledger) -> T) -> T {
+        read(&self.ledger.lock())
     }
 
     /// The health of a pod's devices, by container.

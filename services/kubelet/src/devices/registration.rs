@@ -9,20 +9,15 @@ use std::{
 };
 
 use async_trait::async_trait;
-use futures::{StreamExt, TryStreamExt};
 use nix::fcntl::{Flock, FlockArg};
 use process_runtime::shutdown::Shutdown;
 use tokio::net::UnixListener;
-use tokio_stream::wrappers::UnixListenerStream;
-use tonic::{Request, Response, Status, service::Routes, transport::Server};
+use tonic::{Request, Response, Status, service::Routes};
 use tracing::{info, warn};
 
 use super::DeviceManager;
 use crate::{
-    grpc::{
-        authority,
-        server::{self, Accepted},
-    },
+    grpc::server::serve_unix,
     plugin_api::v1beta1::{
         Empty, RegisterRequest,
         registration_server::{Registration, RegistrationServer},
@@ -34,8 +29,8 @@ const VERSION: &str = "v1beta1";
 /// Plugins notice a restarted kubelet by this socket, which is new then.
 const SOCKET: &str = "kubelet.sock";
 
-/// Serves the registration in `folder` until `shutdown`.
-pub async fn serve(folder: PathBuf, devices: Arc<DeviceManager>, shutdown: Shutdown) {
+/// Serves the registration in `folder` until `shutdown`. `beside` runs under the same lock, so in one kubelet of a machine.
+pub async fn serve(folder: PathBuf, devices: Arc<DeviceManager>, beside: impl Future<Output = ()>, shutdown: Shutdown) {
     let (_lock, listener) = match listen(&folder) {
         Ok(Some(listening)) => listening,
         Ok(None) => {
@@ -46,11 +41,13 @@ pub async fn serve(folder: PathBuf, devices: Arc<DeviceManager>, shutdown: Shutd
     };
     info!(socket = %folder.join(SOCKET).display(), "device plugins can register");
     let service = RegistrationServer::new(RegistrationService { folder: folder.clone(), devices });
-    let incoming = UnixListenerStream::new(listener).map_ok(authority::ignored).map_ok(Accepted::plain).boxed();
-    if let Err(error) = server::serve(Server::builder(), Routes::new(service), incoming, shutdown).await {
-        warn!(%error, "device plugins can no longer register");
-    }
-    let _ = fs::remove_file(folder.join(SOCKET));
+    let serving = async move {
+        if let Err(error) = serve_unix(Routes::new(service), listener, shutdown).await {
+            warn!(%error, "device plugins can no longer register");
+        }
+        let _ = fs::remove_file(folder.join(SOCKET));
+    };
+    tokio::join!(serving, beside);
 }
 
 /// Makes the socket, and removes those of plugins: their plugins register again. None if another kubelet has the folder.

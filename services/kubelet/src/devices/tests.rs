@@ -44,7 +44,7 @@ async fn a_plugin_offers_devices_and_containers_get_them() {
     let (sockets, checkpoint) = (folder.path().join("device-plugins"), folder.path().join("devices.json"));
     let (shutdown, (changes, mut changed)) = (Shutdown::new(), mpsc::channel(8));
     let manager = Arc::new(DeviceManager::open(Some(checkpoint.clone()), changes.clone(), shutdown.clone()));
-    let serving = tokio::spawn(registration::serve(sockets.clone(), manager.clone(), shutdown.clone()));
+    let serving = tokio::spawn(registration::serve(sockets.clone(), manager.clone(), async {}, shutdown.clone()));
     let plain = pod("p", &[1, 2]);
     assert!(!manager.has_requests(&plain), "nobody has said that the node has these devices");
 
@@ -53,6 +53,9 @@ async fn a_plugin_offers_devices_and_containers_get_them() {
     let plugin = || NullPlugin { devices: listed.clone(), started: started.clone() };
     let first_plugin = plugin().start(&sockets).await;
     until_counts(&manager, 3, 3).await;
+    let mut has_run = false;
+    registration::serve(sockets.clone(), manager.clone(), async { has_run = true }, shutdown.clone()).await;
+    assert!(!has_run, "a second kubelet on the machine serves nothing");
 
     manager.allocate(&plain).await.unwrap();
     let containers = &spec(&plain).containers;
@@ -82,7 +85,7 @@ async fn a_plugin_offers_devices_and_containers_get_them() {
     assert_eq!(manager.counts().borrow()[RESOURCE], DeviceCount::default());
     let waiting = manager.prepare(&plain, &containers[0]).await.unwrap_err();
     assert_eq!(waiting, "no device plugin has registered example.com/gpu yet");
-    tokio::spawn(registration::serve(sockets.clone(), manager.clone(), shutdown.clone()));
+    tokio::spawn(registration::serve(sockets.clone(), manager.clone(), async {}, shutdown.clone()));
     list.send_replace(devices(&["a", "b", "broken", "c"]));
     let _second_plugin = plugin().start(&sockets).await;
     until_counts(&manager, 4, 4).await;

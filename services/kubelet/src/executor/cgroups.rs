@@ -16,7 +16,7 @@ use crate::{
         runtime_config::{NodeConfig, cgroup_parent},
         snapshot::{FailureReason, key, spec},
     },
-    runtime::{Resources, in_use::check_unused},
+    runtime::{CgroupDriver, ContainerSummary, Resources, in_use::check_unused},
     spans::uid_span,
     volume::Volumes,
 };
@@ -29,8 +29,21 @@ impl PodExecutor {
         }
         let cgroup = cgroup_parent(spec(pod), &self.node_config, &key(pod).uid);
         cgroup::set_limits(&cgroup, &resources::pod_limits(pod)).await;
-        cgroup::set_counts(&cgroup, self.node_config.pod_pids_max, &resources::huge_pages(pod));
+        cgroup::set_counts(&cgroup, self.node_config.pod_pids_max, &resources::huge_pages(pod)).await;
         self.update_qos_cgroups().await;
+    }
+
+    /// Has the kernel kill each running container as a whole, also after a reload of systemd.
+    pub fn restore_oom_groups(&self, summaries: &[ContainerSummary]) {
+        let config = &self.node_config;
+        if self.volumes.is_none() || config.single_process_oom_kill || config.cgroup_driver != CgroupDriver::Systemd {
+            return;
+        }
+        for ContainerSummary { id, pod, .. } in summaries.iter().filter(|it| it.running && it.container.is_some()) {
+            if let Some(known) = self.pods.get(&pod.namespace, &pod.name) {
+                cgroup::kill_as_a_whole(&cgroup_parent(spec(&known), config, &pod.uid), id);
+            }
+        }
     }
 
     /// Gives a running container other resources.

@@ -12,6 +12,7 @@ use crate::{
     events,
     image::{
         Verification,
+        credential_provider::CredentialProviders,
         pull_credentials::{PullCredentials, credentials},
         pull_records::PullRecords,
         reference::Reference,
@@ -32,6 +33,8 @@ pub struct ImagePulls {
     pub slots: Semaphore,
     /// The node's own credentials, as Docker's `config.json`. The file may be missing.
     pub credentials_file: PathBuf,
+    /// Plugins that give more credentials of the node.
+    pub providers: Arc<CredentialProviders>,
 }
 
 impl PodExecutor {
@@ -61,6 +64,8 @@ impl PodExecutor {
             let message = format!("Container image \"{name}\" is not present with pull policy of Never");
             return Err(fail(reason::ERR_IMAGE_NEVER_PULL, FailureReason::ImageNeverPull, message));
         }
+        // Before a slot is taken: a plugin that hangs must not hold up the pulls from other registries.
+        let provided = self.image_pulls.providers.credentials(&reference.repository).await;
         self.events.container(pod, container, reason::PULLING, &format!("Pulling image \"{name}\""));
         let asked = Instant::now();
         let slot = self.image_pulls.slots.acquire().await;
@@ -70,7 +75,7 @@ impl PodExecutor {
             let message = format!("Pulling image \"{name}\": {received} of at least {total} MiB are downloaded");
             self.events.container(pod, container, reason::PULLING, &message);
         };
-        let image = self.pull(pod, name, &reference, &report).await.map_err(|error| {
+        let image = self.pull(pod, name, &reference, provided, &report).await.map_err(|error| {
             let message = format!("Failed to pull image \"{name}\": {error}");
             fail(events::FAILED, FailureReason::ImagePull, message)
         })?;
@@ -91,20 +96,24 @@ impl PodExecutor {
         let ImagePulls { records, verification, .. } = &self.image_pulls;
         let may_use =
             |credentials: &[PullCredentials]| records.may_use(verification, &image.id, reference, credentials);
-        // Most images need no credentials, and reading them takes a request.
+        // Most images need no credentials, and reading them takes a request. Plugins are not asked: what their
+        // logins have pulled is open to all.
         let is_usable = may_use(&[]) || may_use(&self.pull_credentials(pod, reference).await?);
         Ok(is_usable.then_some(image))
     }
 
     /// Pulls an image with each of the pod's credentials for it, until one is accepted; without any, anonymously.
+    /// Those `provided` by plugins come last, as in `makeLookupPullCredentialsFunc`.
     async fn pull(
         &self,
         pod: &Pod,
         name: &str,
         reference: &Reference,
+        provided: Vec<PullCredentials>,
         report: &(dyn Fn(PullProgress) + Sync),
     ) -> Result<Image, String> {
-        let credentials = self.pull_credentials(pod, reference).await?;
+        let mut credentials = self.pull_credentials(pod, reference).await?;
+        credentials.extend(provided);
         let records = &self.image_pulls.records;
         let _running = records.begin_pull(reference);
         let attempts = credentials.iter().map(Some).chain(credentials.is_empty().then_some(None));

@@ -6,20 +6,26 @@ use std::{
     task::{Context, Poll},
 };
 
-use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt, stream::BoxStream};
 use http::{Extensions, HeaderMap, Response, header};
 use process_runtime::{
     grpc::{ConnectInfo, Connection},
     long_running::grpc_until_shutdown,
     shutdown::Shutdown,
 };
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::UnixListener,
+};
+use tokio_stream::wrappers::UnixListenerStream;
 use tonic::{
     body::Body,
     service::Routes,
     transport::{Error, Server, server::Connected},
 };
 use tower::util::MapResponseLayer;
+
+use super::authority;
 
 pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
@@ -59,6 +65,15 @@ pub async fn serve(
     };
     let router = server.layer(MapResponseLayer::new(until_shutdown)).add_routes(routes);
     router.serve_with_incoming_shutdown(incoming, async move { shutdown.triggered().await }).await
+}
+
+/// Serves `routes` on a Unix socket until `shutdown`, whatever [`authority`] clients send.
+///
+/// # Errors
+/// The server failed.
+pub async fn serve_unix(routes: Routes, listener: UnixListener, shutdown: Shutdown) -> Result<(), Error> {
+    let incoming = UnixListenerStream::new(listener).map_ok(authority::ignored).map_ok(Accepted::plain).boxed();
+    serve(Server::builder(), routes, incoming, shutdown).await
 }
 
 /// The client that has sent a request; None without TLS.

@@ -1,6 +1,7 @@
 //! Images of the node: their names, who may use those that are present, and the removal of unused ones.
 
 pub mod collector;
+pub mod credential_provider;
 pub mod gc_policy;
 pub mod pull_credentials;
 pub mod pull_records;

@@ -1,6 +1,6 @@
-//! Credentials of registries, from a pod's `imagePullSecrets` and from the node's own file. Pure.
+//! Credentials of registries, from a pod's `imagePullSecrets`, the node's own file and its plugins. Pure.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use proto::{Kind, k8s::core::v1::Secret};
@@ -21,7 +21,7 @@ const HUB_IN_CONFIG: &str = "index.docker.io";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PullCredentials {
     pub login: RegistryCredentials,
-    /// The Secret that has it, as "namespace/name/uid". None: the node's own file.
+    /// The Secret that has it, as "namespace/name/uid". None: the node's own file, or a plugin.
     pub secret: Option<String>,
 }
 
@@ -32,6 +32,9 @@ impl PullCredentials {
         hex::encode(digest)
     }
 }
+
+/// What a credential provider plugin gives, by keys as in Docker's configuration.
+pub(super) type Logins = BTreeMap<String, RegistryCredentials>;
 
 type Entries = BTreeMap<String, Entry>;
 
@@ -88,6 +91,17 @@ pub fn credentials<'a>(
     Ok(found)
 }
 
+/// Those of plugins for a repository: the most specific first, then in the order of the plugins. They have no Secret,
+/// so every pod may use what they pull, as after `trackedToImagePullCreds`.
+pub(super) fn provided(repository: &str, plugins: &[Arc<Logins>]) -> Vec<PullCredentials> {
+    let mut all = Vec::new();
+    for (key, login) in plugins.iter().flat_map(|logins| logins.iter()) {
+        let entry = Entry { username: login.username.clone(), password: login.password.clone(), auth: String::new() };
+        all.push((None, Entries::from([(key.clone(), entry)])));
+    }
+    matching(repository, all).expect("only an entry with auth can be wrong")
+}
+
 fn matching(repository: &str, all: Vec<(Option<String>, Entries)>) -> Result<Vec<PullCredentials>, String> {
     let (mut found, mut hub) = (Vec::new(), Vec::new());
     for (secret, entries) in all {
@@ -125,7 +139,7 @@ fn config_json(data: &[u8]) -> Result<Entries, String> {
 }
 
 /// What is wrong, and where. Serde's own message may quote a password, and this one gets into Events.
-fn problem(error: &serde_json::Error) -> String {
+pub(super) fn problem(error: &serde_json::Error) -> String {
     let kind = match error.classify() {
         Category::Data => "a value of the wrong type",
         Category::Eof => "JSON without its end",
@@ -143,7 +157,7 @@ fn registry(key: &str) -> String {
 }
 
 /// Whether the repository is at this place. Each label of the host may have wildcards.
-fn covers(place: &str, repository: &str) -> bool {
+pub(super) fn covers(place: &str, repository: &str) -> bool {
     let (host, path) = place.split_once('/').unwrap_or((place, ""));
     let (image_host, image_path) = repository.split_once('/').unwrap_or((repository, ""));
     let (host, port) = host.split_once(':').unwrap_or((host, ""));

@@ -13,7 +13,7 @@ use process_runtime::ports_and_paths;
 use tracing::{debug, info};
 
 use super::{
-    Error,
+    Error, firewalld,
     host_ports::{HostPort, HostPorts},
     nat_rules::{CHAIN_PREFIXES, NatRules, TABLE},
 };
@@ -104,7 +104,7 @@ impl Firewall {
     /// See [`Firewall::apply`].
     pub async fn restore(&self) -> Result<(), Error> {
         // Programs that rewrite the filter table remove only the accept rules, and leave the NAT rules.
-        add_accept_rules(&self.rules).await;
+        let accepted = add_accept_rules(&self.rules).await;
         let is_present = match self.filter {
             PacketFilter::Nftables => {
                 nft(&["list", "chain", header(self.rules.family()), TABLE, "open"], "").await.is_ok()
@@ -115,10 +115,10 @@ impl Firewall {
             }
         };
         if is_present {
-            return Ok(());
+            return accepted;
         }
         info!("NAT rules for pods are missing, restoring them");
-        self.apply().await
+        self.apply().await.and(accepted)
     }
 }
 
@@ -150,6 +150,8 @@ fn sample_rules(family: Family) -> NatRules {
 /// Rules exist and cannot be removed.
 pub async fn remove(pods: IpNet) -> Result<(), Error> {
     let family = Family::of_network(pods);
+    let removed = firewalld::remove(pods).await;
+    removed.map_err(|error| Error::Refused(format!("remove the policies for pods from firewalld: {error}")))?;
     for (chain, addresses) in present(&list_rules(family).await.unwrap_or_default(), pods) {
         iptables(family, &["-D", chain], addresses).await;
     }
@@ -178,8 +180,23 @@ struct AcceptRule {
     addresses: String,
 }
 
-/// Adds accept rules where the host's firewall would drop pod traffic. Without iptables there is no such firewall.
-pub async fn add_accept_rules(rules: &NatRules) {
+/// Adds accept rules where the host's firewall would drop pod traffic.
+///
+/// # Errors
+/// The policies for firewalld cannot be written.
+pub async fn add_accept_rules(rules: &NatRules) -> Result<(), Error> {
+    add_to_iptables(rules).await;
+    let accepted = firewalld::accept(rules.pod_cidr, &local_destinations(rules)).await;
+    accepted.map_err(|error| Error::Refused(format!("write the policies for pods in /etc/firewalld: {error}")))
+}
+
+/// The node's addresses that pods may connect to: those of Services, and that of DNS.
+fn local_destinations(rules: &NatRules) -> Vec<IpNet> {
+    let names = IpNet::from(ports_and_paths::dns(rules.family() == Family::IPv6).ip());
+    rules.service_cidr.into_iter().chain([names]).collect()
+}
+
+async fn add_to_iptables(rules: &NatRules) {
     let family = rules.family();
     let Some(listed) = list_rules(family).await else { return };
     for AcceptRule { chain, position, addresses } in missing(&listed, rules) {
@@ -221,8 +238,7 @@ async fn list_rules(family: Family) -> Option<String> {
 /// translation. kube-proxy has the chain `KUBE-FORWARD` for them.
 fn required(rules: &NatRules) -> [(&'static str, Vec<String>); 2] {
     let NatRules { pod_cidr: pods, service_cidr, .. } = rules;
-    let names = IpNet::from(ports_and_paths::dns(rules.family() == Family::IPv6).ip());
-    let local = service_cidr.iter().chain([&names]).map(|to| format!("-s {pods} -d {to}"));
+    let local = local_destinations(rules).into_iter().map(|to| format!("-s {pods} -d {to}"));
     let masqueraded =
         [format!("mark --mark {MASQUERADE_MARK}/{MASQUERADE_MARK}"), "conntrack --ctstate SNAT".to_owned()];
     let cluster_ips = service_cidr.map(|services| format!("conntrack --ctstate DNAT --ctorigdst {services}"));

@@ -6,6 +6,7 @@
 
 pub mod connectivity;
 pub mod firewall;
+mod firewalld;
 pub mod host_ports;
 pub mod ipam;
 mod kernel_routes;
@@ -102,7 +103,9 @@ impl Network {
         for (filter, pods) in filters.into_iter().zip(config.cluster_cidr.iter()) {
             let service_cidr = config.service_cidr.and_then(|services| services.of(Family::of_network(pods)));
             let rules = NatRules { pod_cidr: pods, service_cidr, ports: HostPorts::default(), is_encrypted: false };
-            firewall::add_accept_rules(&rules).await;
+            if let Err(error) = firewall::add_accept_rules(&rules).await {
+                tracing::warn!(%error, "cannot open the firewall for pods, retrying");
+            }
             firewalls.push(Firewall { filter, rules });
         }
         Ok(Self {

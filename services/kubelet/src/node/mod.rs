@@ -3,6 +3,7 @@
 mod conditions;
 pub mod lease;
 pub mod missing_features;
+pub mod registration;
 pub mod remembered;
 pub mod status;
 pub mod usage;
@@ -22,6 +23,7 @@ use proto::{
         resource::Quantity,
     },
 };
+use tracing::warn;
 
 use crate::{
     Options,
@@ -35,6 +37,7 @@ use crate::{
 };
 pub use conditions::Health;
 use conditions::conditions;
+use registration::Registration;
 
 /// The kubelet version that the Node reports.
 pub const KUBELET_VERSION: &str = concat!("v1.36.0+forestay.", env!("CARGO_PKG_VERSION"));
@@ -44,6 +47,7 @@ pub const KUBELET_VERSION: &str = concat!("v1.36.0+forestay.", env!("CARGO_PKG_V
 pub struct Profile {
     pub name: String,
     pub labels: BTreeMap<String, String>,
+    pub registration: Registration,
     pub has_wireguard: bool,
     pub machine: MachineInfo,
     pub ips: NodeIps,
@@ -99,6 +103,7 @@ impl Profile {
         Self {
             name: options.node_name.clone(),
             labels,
+            registration: options.registration.clone(),
             has_wireguard: options.wireguard,
             ips: NodeIps::new(machine.ips.clone(), options.node_ip_changes.clone()),
             machine,
@@ -135,7 +140,19 @@ impl Profile {
         node.meta_mut().name = self.name.clone();
         node.meta_mut().labels = self.labels();
         node.meta_mut().annotations = self.annotations();
+        self.registration.apply_to_new(&mut node);
+        self.annotate_ips(&mut node);
         node
+    }
+
+    /// Tells a cloud controller manager which addresses the node uses. True if that has changed the Node.
+    fn annotate_ips(&self, node: &mut Node) -> bool {
+        let annotations = &mut node.meta_mut().annotations;
+        if !self.registration.has_cloud_provider {
+            return annotations.remove(annotation::PROVIDED_NODE_IP).is_some();
+        }
+        let ips = self.ips.get().iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        annotations.insert(annotation::PROVIDED_NODE_IP.to_owned(), ips.clone()) != Some(ips)
     }
 
     fn annotations(&self) -> BTreeMap<String, String> {
@@ -159,6 +176,9 @@ impl Profile {
         let mut addresses: Vec<NodeAddress> =
             self.ips.get().iter().map(|ip| address("InternalIP", ip.to_string())).collect();
         addresses.push(address("Hostname", self.name.clone()));
+        if self.registration.has_cloud_provider && !known.addresses.is_empty() {
+            addresses.clone_from(&known.addresses);
+        }
         NodeStatus {
             capacity: with_extended(&known.capacity, &with_devices(&self.capacity, |of| of.capacity)),
             allocatable: with_extended(&known.capacity, &with_devices(&self.allocatable, |of| of.allocatable)),
@@ -194,7 +214,9 @@ impl Profile {
     /// # Errors
     /// The API refuses.
     pub async fn register(&self, client: &Client, health: &Health, spec: NodeSpec) -> Result<Node, api_client::Error> {
-        let node = Node { spec: Some(spec), ..self.node(health, Timestamp::now()) };
+        let mut node = self.node(health, Timestamp::now());
+        let NodeSpec { taints, provider_id, .. } = node.spec.take().unwrap_or_default();
+        node.spec = Some(NodeSpec { taints, provider_id, ..spec });
         match client.create(&node).await {
             Ok(created) if created.status.iter().zip(&node.status).any(|(kept, sent)| is_equivalent(kept, sent)) => {
                 return Ok(created);
@@ -235,6 +257,11 @@ impl Profile {
         }
         known.meta_mut().labels.extend(self.labels());
         known.meta_mut().annotations.extend(self.annotations());
+        let ignored = self.registration.apply_to_existing(&mut known);
+        if !ignored.is_empty() {
+            let flags = ignored.join(" ");
+            warn!(flags, "these flags apply only to a new Node: change this one with `stay label`, `taint` or `edit`");
+        }
         if *known.meta() == before {
             return Ok(());
         }
@@ -257,7 +284,8 @@ impl Profile {
         let mut known = client.get::<Node>("", &self.name).await?;
         let before = known.status.take().unwrap_or_default();
         let now = self.status(&before, health, images, devices, Timestamp::now());
-        let is_unchanged = write == StatusWrite::IfChanged && is_equivalent(&before, &now);
+        let has_moved = self.annotate_ips(&mut known);
+        let is_unchanged = write == StatusWrite::IfChanged && !has_moved && is_equivalent(&before, &now);
         known.status = Some(now);
         if is_unchanged { Ok(known) } else { client.update_status(&known).await }
     }

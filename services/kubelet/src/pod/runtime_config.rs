@@ -203,6 +203,7 @@ pub fn container_config(
         sandbox_id: attempt.sandbox_id,
         target_id: attempt.target_id,
         image: container.image.clone(),
+        image_digest: image.digest_for(&container.image).cloned().unwrap_or_default(),
         command: expand_all(&container.command)?,
         args: expand_all(&container.args)?,
         env,
@@ -217,6 +218,7 @@ pub fn container_config(
         share_pid: spec.share_process_namespace(),
         host_pid: spec.host_pid,
         stop_signal: lifecycle.and_then(|lifecycle| lifecycle.stop_signal.clone()).unwrap_or_default(),
+        grace_seconds: spec.termination_grace_period_seconds,
         pod: key,
         ..Default::default()
     })

@@ -417,6 +417,7 @@ impl PodWorkers {
             }
         };
         self.list_retry.reset();
+        self.executor.restore_oom_groups(&summaries);
         let mut by_uid: HashMap<String, SeenPod> = HashMap::new();
         for ContainerSummary { id, pod, running, .. } in summaries {
             by_uid.entry(pod.uid.clone()).or_insert_with(|| (pod, HashSet::new())).1.insert((id, running));

@@ -188,6 +188,7 @@ impl ClaimManager {
                 name: device.device_name,
                 requests: device.request_names,
                 cdi_devices: device.cdi_device_ids,
+                share_id: device.share_id,
             });
             if let Some(prepared) = self.claims.lock().0.get_mut(&claim.uid) {
                 prepared.devices.insert(driver.to_owned(), devices.collect());
@@ -247,6 +248,11 @@ impl ClaimManager {
             return Vec::new();
         }
         self.claims.lock().devices_of(&pod.meta().namespace, &uses, &claim_names(pod))
+    }
+
+    /// The claims that pods use here, with the devices that drivers have prepared so far.
+    pub fn prepared(&self) -> PreparedClaims {
+        self.claims.lock().clone()
     }
 
     /// The health of the devices of a pod's claims, by container. Init containers have none, as in Kubernetes.

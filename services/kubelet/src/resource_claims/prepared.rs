@@ -26,6 +26,8 @@ pub struct PreparedDevice {
     /// The requests of the claim that it is for; none: all.
     pub requests: Vec<String>,
     pub cdi_devices: Vec<String>,
+    /// Which share it is of a device that several claims may have.
+    pub share_id: Option<String>,
 }
 
 impl PreparedDevice {
@@ -125,10 +127,13 @@ impl PreparedClaims {
         uses.iter().filter_map(status).filter(|status| !status.resources.is_empty()).collect()
     }
 
+    pub fn named(&self, namespace: &str, name: &str) -> Option<&PreparedClaim> {
+        self.0.values().find(|claim| claim.namespace == namespace && claim.name == name)
+    }
+
     /// Another claim with the name of this one.
     pub fn namesake(&self, meta: &ObjectMeta) -> Option<&PreparedClaim> {
-        let is_namesake = |claim: &&PreparedClaim| claim.namespace == meta.namespace && claim.name == meta.name;
-        self.0.values().find(is_namesake).filter(|_| !self.0.contains_key(&meta.uid))
+        self.named(&meta.namespace, &meta.name).filter(|_| !self.0.contains_key(&meta.uid))
     }
 
     /// The uids of the pods that have one of these devices of a driver.

@@ -21,6 +21,8 @@ pub const POD_IP: &str = "forestay.dev/pod-ip";
 pub const SECOND_POD_IP: &str = "forestay.dev/second-pod-ip";
 /// Host ports of a sandbox; see `network::host_ports`.
 pub const HOST_PORTS: &str = "forestay.dev/host-ports";
+/// The image of a container as a registry has it.
+pub const IMAGE_DIGEST: &str = "forestay.dev/image-digest";
 pub const FAILURES: &str = "forestay.dev/failures";
 /// The node whose kubelet created the container. Several kubelets can share one runtime.
 pub const NODE: &str = objects::label::NODE;
@@ -91,6 +93,8 @@ pub fn container_labels(node: &str, config: &ContainerConfig) -> HashMap<String,
     labels.insert(CONTAINER_HASH.into(), config.hash.clone());
     labels.insert(RESTART_COUNT.into(), config.attempt.to_string());
     labels.insert(FAILURES.into(), config.failures.to_string());
+    // Also if empty: a container inherits the labels of its image.
+    labels.insert(IMAGE_DIGEST.into(), config.image_digest.clone());
     labels.insert(SANDBOX_ID.into(), config.sandbox_id.clone());
     labels
 }

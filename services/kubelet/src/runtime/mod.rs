@@ -208,6 +208,8 @@ pub struct ContainerConfig {
     /// The container whose processes this one sees; empty: its own, or those of the pod.
     pub target_id: String,
     pub image: String,
+    /// The image as a registry has it, "web@sha256:..."; empty if none has it.
+    pub image_digest: String,
     /// Replaces the image's entrypoint unless empty.
     pub command: Vec<String>,
     /// Replaces the image's command unless empty.
@@ -229,6 +231,8 @@ pub struct ContainerConfig {
     pub share_pid: bool,
     pub host_pid: bool,
     pub stop_signal: String,
+    /// The time that it gets when the runtime itself stops it, as at a shutdown of the machine.
+    pub grace_seconds: Option<i64>,
     /// That of the sandbox.
     pub runtime_handler: String,
 }
@@ -324,6 +328,21 @@ pub struct Image {
     pub size_bytes: i64,
     /// The image's user; empty means root.
     pub user: String,
+}
+
+impl Image {
+    /// Its name with a digest: in the repository of `name` if it has one there.
+    pub fn digest_for(&self, name: &str) -> Option<&String> {
+        // Docker leaves out "docker.io/library/".
+        let is_of_name = |digest: &&String| {
+            let repository = digest.split_once('@').map_or(digest.as_str(), |(repository, _)| repository);
+            let own = name.strip_prefix("docker.io/").unwrap_or(name);
+            let rest = own.strip_prefix("library/").unwrap_or(own).strip_prefix(repository);
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with([':', '@']))
+        };
+        let pinned = name.split_once('@').map_or("", |(_, digest)| digest);
+        self.digests.iter().filter(is_of_name).find(|digest| digest.ends_with(pinned)).or(self.digests.first())
+    }
 }
 
 /// How far a pull is. It counts the layers whose download has begun.
@@ -572,4 +591,18 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// What a container has written to its own files and its log. May take long.
     async fn disk_use(&self, id: &str) -> Result<FileUse, Error>;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_digest_is_that_of_the_repository_that_the_pod_names() {
+        let digests = ["other@sha256:0", "web-old@sha256:1", "web@sha256:2", "web@sha256:3", "host:5000/web@sha256:4"];
+        let image = Image { digests: digests.map(str::to_owned).into(), ..Default::default() };
+        let names = ["unknown", "web-old", "docker.io/library/web:1", "web:1@sha256:3", "host:5000/web:1"];
+        assert_eq!(names.map(|name| image.digest_for(name).unwrap().as_str()), digests);
+        assert_eq!(Image::default().digest_for("web"), None);
+    }
 }

@@ -9,6 +9,7 @@ mod images;
 mod logs;
 mod metrics;
 pub mod network;
+pub mod pod_resources;
 pub mod stats;
 mod streaming;
 mod summary;

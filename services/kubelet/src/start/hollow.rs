@@ -5,6 +5,7 @@ use std::sync::Arc;
 use api_client::{Builder, Cache, Selection, events::Recorder};
 use async_trait::async_trait;
 use objects::ip_family::Cidrs;
+use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::k8s::core::v1::{Node, Service};
 use tokio::sync::mpsc;
 
@@ -29,7 +30,7 @@ pub struct HollowHost {
 
 #[async_trait]
 impl Host for HollowHost {
-    async fn open_runtime(&self, _: &Options) -> anyhow::Result<Arc<dyn Runtime>> {
+    async fn open_runtime(&self, _: &Options, _: &Tasks, _: &Shutdown) -> anyhow::Result<Arc<dyn Runtime>> {
         Ok(Arc::new(self.runtime.clone()))
     }
 

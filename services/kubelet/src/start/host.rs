@@ -5,6 +5,7 @@ use std::sync::Arc;
 use api_client::{Builder, Cache, events::Recorder};
 use async_trait::async_trait;
 use objects::ip_family::Cidrs;
+use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::k8s::core::v1::{Node, Service};
 use tokio::sync::mpsc;
 
@@ -26,7 +27,12 @@ use crate::{
 /// Makes the parts of a kubelet that use the machine.
 #[async_trait]
 pub trait Host: Send + Sync {
-    async fn open_runtime(&self, options: &Options) -> anyhow::Result<Arc<dyn Runtime>>;
+    async fn open_runtime(
+        &self,
+        options: &Options,
+        tasks: &Tasks,
+        shutdown: &Shutdown,
+    ) -> anyhow::Result<Arc<dyn Runtime>>;
 
     async fn open_network(&self, options: &Options, pod_cidr: Cidrs) -> anyhow::Result<Network>;
 

@@ -63,7 +63,7 @@ async fn start(
         Some(slots) => Some(slots.acquire().await?),
         None => None,
     };
-    let runtime = host.open_runtime(options).await?;
+    let runtime = host.open_runtime(options, tasks, shutdown).await?;
     let listener = server::listen(options).await?;
     let profile = node::profile(host, options, runtime.as_ref(), server::port(listener.as_ref())).await?;
     let (context, changes) = Context::start(host, options, client, runtime, profile, tasks, shutdown);

@@ -19,6 +19,7 @@ use crate::{
     pod_workers::{ChangeSources, PodWorkers, RuntimeTimings},
     pressure::Pressures,
     resource_claims::{ClaimManager, DraPluginHandler},
+    server::pod_resources::PodResourcesService,
     static_pods::{Change, folder::ManifestFolder, mirrors::MirrorPods},
     volume::{
         certificates::{self, PodCertificates},
@@ -45,6 +46,7 @@ pub async fn start_executor(
         verification: options.images.verification.clone(),
         slots: Semaphore::new(options.images.pulls_max.max(1)),
         credentials_file: options.root_dir.join("config.json"),
+        providers: options.credential_providers.clone(),
     };
 
     let config_watcher = ConfigWatcher::new(client.clone());
@@ -134,7 +136,9 @@ fn start_plugins(
     tasks.spawn("devices of former drivers", claims.clone().withdraw_at_start());
     let registry = plugin_registration::run(root.join("plugins_registry"), handlers, shutdown.clone());
     tasks.spawn("plugin registration", registry);
-    let registration = registration::serve(root.join("device-plugins"), devices.clone(), shutdown.clone());
+    let pod_resources = PodResourcesService::new(context.pods.clone(), devices.clone(), claims.clone());
+    let beside = pod_resources.serve(root.join("pod-resources"), shutdown.clone());
+    let registration = registration::serve(root.join("device-plugins"), devices.clone(), beside, shutdown.clone());
     tasks.spawn("device plugin registration", registration);
     (devices, claims)
 }

@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use api_client::{Builder, Cache, Selection, events::Recorder};
 use async_trait::async_trait;
 use objects::ip_family::Cidrs;
+use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::k8s::{
     core::v1::{Node, PersistentVolume, Service},
     storage::v1::CsiDriver,
@@ -29,7 +30,10 @@ use crate::{
     pod::resources::root_cgroup,
     pressure::Pressures,
     probe::{ProbeCounts, Prober},
-    runtime::{Runtime, docker::Docker},
+    runtime::{
+        Runtime,
+        docker::{Docker, LogFolders, PodLogs},
+    },
     volume::{
         Volumes,
         csi::{self, CsiVolumes},
@@ -44,14 +48,31 @@ pub struct RealHost {
 
 #[async_trait]
 impl Host for RealHost {
-    async fn open_runtime(&self, options: &Options) -> anyhow::Result<Arc<dyn Runtime>> {
+    async fn open_runtime(
+        &self,
+        options: &Options,
+        tasks: &Tasks,
+        shutdown: &Shutdown,
+    ) -> anyhow::Result<Arc<dyn Runtime>> {
         // Before the node registers, and gets pods.
         if options.wireguard {
             wireguard::check_kernel().await?;
         }
         let docker = Docker::connect(&self.docker_socket, &options.node_name, &options.pause_image).await;
         let docker = docker.context("connect to Docker")?.with_log_driver(options.log_driver);
+        let docker = docker.with_pause_binary(options.pause_binary.clone());
+        docker.check_support().await.context("check Docker")?;
         docker.ensure_pause_image(options.pause_binary.as_ref()).await.context("create the pause image")?;
+        let folders = LogFolders::new(&options.root_dir);
+        match options.pod_logs.clone() {
+            Some(pods_dir) => {
+                let logs = PodLogs::new(docker.clone(), pods_dir, folders);
+                tasks.spawn("pod logs", logs.run(options.relist_interval, shutdown.clone()));
+            }
+            None => {
+                _ = folders.remove_all().inspect_err(|error| warn!(%error, "cannot remove the copies of pods' logs"))
+            }
+        }
         Ok(Arc::new(docker))
     }
 

@@ -442,7 +442,9 @@ fn mount_tmpfs(path: &Path, size_bytes: Option<i64>, mode: u32) -> io::Result<()
     let size = size_bytes.map(|bytes| format!(",size={bytes}")).unwrap_or_default();
     let options = format!("mode={mode:o}{size}");
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    Ok(mount(Some("tmpfs"), path, Some("tmpfs"), flags, Some(options.as_str()))?)
+    let mount_with = |options: &str| mount(Some("tmpfs"), path, Some("tmpfs"), flags, Some(options));
+    // Kernels before 6.4 do not know `noswap`.
+    Ok(mount_with(&format!("{options},noswap")).or_else(|_| mount_with(&options))?)
 }
 
 /// Whether another file system begins here.

@@ -1,5 +1,6 @@
 //! Containers: starts, restarts, resources, images.
 
+use kubelet::{Options, image::credential_provider::CredentialProviders};
 use prost::Message;
 use proto::{
     Kind, codec,
@@ -296,6 +297,8 @@ fn an_image_is_pulled_once_its_registry_is_available() {
         let registry = registry::serve(&address, testbed::busybox(testbed.dir())).await;
         let status = testbed.until_ready("web").await.status.unwrap();
         assert_eq!(status.container_statuses[0].restart_count, 0);
+        let digest = testbed.docker(&["inspect", "-f", "{{index .RepoDigests 0}}", &format!("{address}/web:1")]);
+        assert_eq!(status.container_statuses[0].image_id, format!("docker-pullable://{}", digest.trim()));
         // The failed pulls may have used up the first pod's events.
         let mut second = pod("second", &[("a", "sleep 1000")]);
         (first(&mut second).image, first(&mut second).image_pull_policy) =
@@ -436,6 +439,7 @@ fn a_pod_gets_its_runtime_its_profile_its_full_name_and_files_of_an_image() {
         assert_eq!(testbed.shell("web", "a", "hostname").await.trim(), "web.shop.default.svc.cluster.local");
         assert!(testbed.shell("web", "a", "mkdir /x 2>&1").await.contains("not permitted"));
         assert_eq!(testbed.shell("web", "a", "ls /tools/bin/busybox").await.trim(), "/tools/bin/busybox");
+        assert_eq!(testbed.shell("web", "a", "/tools/bin/busybox echo runs").await.trim(), "runs");
         assert!(testbed.shell("web", "a", "touch /tools/x 2>&1").await.contains("Read-only"));
 
         let mut other = pod("other", &[("a", "sleep 1000")]);
@@ -490,5 +494,51 @@ fn missing_programs_and_images_are_reported() {
         testbed.client.create(&never).await.unwrap();
         testbed.until_pod("never", "it says why", |pod| waits_for(pod) == "ErrImageNeverPull").await;
         testbed.until_event("ErrImageNeverPull", "is not present with pull policy of Never").await;
+    });
+}
+
+#[test]
+fn a_pod_starts_after_images_were_pruned_and_docker_knows_its_grace_period() {
+    in_testbed(async |testbed: &Testbed| {
+        testbed.docker(&["rmi", &testbed.options().pause_image]);
+        let mut web = pod("web", &[("a", "sleep 1000")]);
+        web.spec.as_mut().unwrap().termination_grace_period_seconds = Some(45);
+        testbed.client.create(&web).await.unwrap();
+        let status = testbed.until_ready("web").await.status.unwrap();
+        let id = status.container_statuses[0].container_id.trim_start_matches("docker://");
+        assert_eq!(testbed.docker(&["inspect", "-f", "{{.Config.StopTimeout}}", id]), "45\n");
+    });
+}
+
+#[test]
+fn an_image_is_pulled_with_the_credentials_of_a_plugin() {
+    in_testbed(async |testbed: &Testbed| {
+        let address = registry::free_address();
+        let _registry = registry::serve_to_ann(&address, testbed::busybox(testbed.dir())).await;
+        let answer = serde_json::json!({
+            "apiVersion": "credentialprovider.kubelet.k8s.io/v1",
+            "kind": "CredentialProviderResponse",
+            "cacheKeyType": "Registry",
+            "auth": {&address: {"username": "ann", "password": "secret"}},
+        });
+        let provider = serde_json::json!({
+            "name": "echo",
+            "args": [answer.to_string()],
+            "apiVersion": "credentialprovider.kubelet.k8s.io/v1",
+            "matchImages": [address],
+            "defaultCacheDuration": "1h",
+        });
+        let config = serde_json::json!({
+            "apiVersion": "kubelet.config.k8s.io/v1", "kind": "CredentialProviderConfig", "providers": [provider],
+        });
+        let path = testbed.dir().join("providers.json");
+        std::fs::write(&path, config.to_string()).unwrap();
+        let credential_providers = CredentialProviders::load(&path, "/bin".as_ref()).unwrap().into();
+        testbed.stop_kubelet().await;
+        testbed.start_kubelet_with(Options { credential_providers, ..testbed.options() });
+        let mut web = pod("web", &[("a", "sleep 1000")]);
+        (first(&mut web).image, first(&mut web).image_pull_policy) = (format!("{address}/web:1"), "Always".into());
+        testbed.client.create(&web).await.unwrap();
+        testbed.until_ready("web").await;
     });
 }

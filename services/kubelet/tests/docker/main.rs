@@ -11,6 +11,7 @@ mod devices;
 mod eviction;
 mod network;
 mod node_service;
+mod pod_logs;
 mod probes;
 mod registry;
 mod resize;

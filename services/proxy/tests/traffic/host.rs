@@ -294,7 +294,7 @@ fn pods_find_names_on_a_machine_that_lets_nothing_in() {
             ports: HostPorts::default(),
             is_encrypted: false,
         };
-        firewall::add_accept_rules(&rules).await;
+        firewall::add_accept_rules(&rules).await.unwrap();
         assert!(found().unwrap().ends_with("10.96.0.20"));
         // That must not make host ports reachable through Service addresses.
         let _host = TcpListener::bind("0.0.0.0:9999").unwrap();
@@ -329,7 +329,7 @@ fn services_lead_from_outside_to_an_endpoint_that_is_no_pod() {
             ports: HostPorts::default(),
             is_encrypted: false,
         };
-        firewall::add_accept_rules(&rules).await;
+        firewall::add_accept_rules(&rules).await.unwrap();
         for address in ["192.168.77.1:30080", "10.96.0.10:80"] {
             assert_eq!(from_outside(address).unwrap().client, NODE, "{address}");
         }

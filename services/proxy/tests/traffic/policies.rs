@@ -213,7 +213,7 @@ fn a_policy_holds_beside_a_firewall_that_is_open_only_for_pods() {
             ports: HostPorts::default(),
             is_encrypted: false,
         };
-        firewall::add_accept_rules(&rules).await;
+        firewall::add_accept_rules(&rules).await.unwrap();
         until("the allowed pod passes the firewall", || is_reached("api"));
         assert!(!is_reached("db"));
     });

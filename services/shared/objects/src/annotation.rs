@@ -67,6 +67,10 @@ pub const EXTENDED_RESOURCE_CLAIM: &str = "resource.kubernetes.io/extended-resou
 /// Required for a definition in one of Kubernetes' own groups.
 pub const API_APPROVED: &str = "api-approved.kubernetes.io";
 
+// Nodes in clouds
+/// On a node: the addresses that its kubelet uses, for a cloud controller manager to keep.
+pub const PROVIDED_NODE_IP: &str = "alpha.kubernetes.io/provided-node-ip";
+
 // Remote nodes
 /// On a node: the public key of its WireGuard interface, in base64.
 pub const WIREGUARD_KEY: &str = "forestay.dev/wireguard-public-key";

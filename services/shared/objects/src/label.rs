@@ -64,3 +64,24 @@ pub const BEHIND_NAT: &str = "forestay.dev/behind-nat";
 // Volumes and containers
 /// The node that has a local volume's folder, or whose kubelet created a container.
 pub const NODE: &str = "forestay.dev/node";
+
+/// Whether a node may give itself a label of this key: Kubernetes' own are restricted, as workloads are steered by them.
+pub fn is_allowed_for_kubelet(key: &str) -> bool {
+    const KEYS: [&str; 11] = [
+        HOSTNAME,
+        OS,
+        ARCH,
+        INSTANCE_TYPE,
+        ZONE,
+        REGION,
+        BETA_OS,
+        BETA_ARCH,
+        BETA_INSTANCE_TYPE,
+        BETA_ZONE,
+        BETA_REGION,
+    ];
+    let Some((domain, _)) = key.split_once('/') else { return true };
+    let is_below = |parent| domain.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
+    let is_kubernetes = is_below("kubernetes.io") || is_below("k8s.io");
+    !is_kubernetes || KEYS.contains(&key) || is_below("kubelet.kubernetes.io") || is_below("node.kubernetes.io")
+}

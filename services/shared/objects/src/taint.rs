@@ -12,6 +12,8 @@ pub const PID_PRESSURE: &str = "node.kubernetes.io/pid-pressure";
 pub const NETWORK_UNAVAILABLE: &str = "node.kubernetes.io/network-unavailable";
 /// On a node that has been shut down: its pods are gone, whatever their status says.
 pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+/// On a new node until a cloud controller manager has initialized it.
+pub const UNINITIALIZED: &str = "node.cloudprovider.kubernetes.io/uninitialized";
 
 // Effects
 pub const NO_SCHEDULE: &str = "NoSchedule";

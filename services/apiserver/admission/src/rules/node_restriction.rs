@@ -28,22 +28,6 @@ use proto::{
 use super::{node_certificates, storage};
 use crate::rule::Attempt;
 
-const NODE_RESTRICTION: &str = "node-restriction.kubernetes.io";
-/// Labels of Kubernetes that a node may give itself, and the ends of names below which it may choose any.
-const OWN_LABELS: &[&str] = &[
-    label::BETA_ARCH,
-    label::BETA_INSTANCE_TYPE,
-    label::BETA_OS,
-    label::BETA_REGION,
-    label::BETA_ZONE,
-    label::ARCH,
-    label::HOSTNAME,
-    label::OS,
-    label::INSTANCE_TYPE,
-    label::REGION,
-    label::ZONE,
-];
-const OWN_LABEL_DOMAINS: &[&str] = &["kubelet.kubernetes.io", "node.kubernetes.io"];
 /// Signers of certificates for nodes.
 const NODE_SIGNERS: &[&str] = &[signer::KUBELET_CLIENT, signer::KUBELET_SERVING];
 
@@ -251,21 +235,10 @@ fn check_claim(node: &str, new: &PersistentVolumeClaim, old: &PersistentVolumeCl
 fn forbidden_labels(new: &ObjectMeta, old: &ObjectMeta) -> String {
     let changed = new.labels.iter().filter(|(key, value)| old.labels.get(*key) != Some(value));
     let removed = old.labels.iter().filter(|(key, _)| !new.labels.contains_key(*key));
-    let mut forbidden: Vec<&str> =
-        changed.chain(removed).map(|(key, _)| key.as_str()).filter(|key| is_forbidden_label(key)).collect();
+    let keys = changed.chain(removed).map(|(key, _)| key.as_str());
+    let mut forbidden: Vec<&str> = keys.filter(|key| !label::is_allowed_for_kubelet(key)).collect();
     forbidden.sort_unstable();
     forbidden.join(", ")
-}
-
-fn is_forbidden_label(key: &str) -> bool {
-    let Some((domain, _)) = key.split_once('/') else { return false };
-    let is_below =
-        |parent: &&str| domain.strip_suffix(*parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
-    if is_below(&NODE_RESTRICTION) {
-        return true;
-    }
-    let is_kubernetes = ["kubernetes.io", "k8s.io"].iter().any(is_below);
-    is_kubernetes && !OWN_LABELS.contains(&key) && !OWN_LABEL_DOMAINS.iter().any(is_below)
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use bollard::models::{
     ContainerCreateBody, ContainerUpdateBody, DeviceMapping, DeviceRequest, HealthConfig, HostConfig,
-    HostConfigLogConfig, Mount, MountBindOptions, MountBindOptionsPropagationEnum, MountType, RestartPolicy,
-    RestartPolicyNameEnum,
+    HostConfigCgroupnsModeEnum, HostConfigLogConfig, Mount, MountBindOptions, MountBindOptionsPropagationEnum,
+    MountType, RestartPolicy, RestartPolicyNameEnum,
 };
 
 use super::LogDriver;
@@ -102,6 +102,8 @@ pub fn container(
         memory_swap: memory,
         oom_score_adj: Some(oom_score(config.resources.oom_score_adj, may_lower_oom_score)),
         privileged: Some(security.privileged),
+        // As in containerd: daemons of the node read the cgroups of other pods.
+        cgroupns_mode: security.privileged.then_some(HostConfigCgroupnsModeEnum::HOST),
         readonly_rootfs: Some(security.read_only_root),
         cap_add: words(&bare(&security.capabilities_add)),
         cap_drop: words(&bare(&security.capabilities_drop)),
@@ -125,6 +127,7 @@ pub fn container(
         stdin_once: Some(config.stdin_once),
         tty: Some(config.tty),
         stop_signal: text(&config.stop_signal),
+        stop_timeout: config.grace_seconds,
         // The kubelet runs the probes. The image's own health check would run in addition, within the pod's limits.
         healthcheck: Some(HealthConfig { test: Some(vec!["NONE".to_owned()]), ..Default::default() }),
         labels: Some(labels),

@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use crate::runtime::{
     Container, ContainerState, ContainerSummary, DiskStats, Error, Image, MemoryStats, PodState, Resources, Sandbox,
     Stats, Throttling, User,
-    labels::{CONTAINER_HASH, FAILURES, SANDBOX_ID, number},
+    labels::{CONTAINER_HASH, FAILURES, IMAGE_DIGEST, SANDBOX_ID, number},
 };
 
 /// Classifies Docker's errors by what they mean for the caller.
@@ -35,14 +35,6 @@ fn cause(mut error: &dyn std::error::Error) -> String {
         error = source;
     }
     error.to_string()
-}
-
-/// Ignores "304 Not Modified": the container was already started or stopped.
-pub fn ignore_not_modified(outcome: Result<(), BollardError>) -> Result<(), Error> {
-    match outcome {
-        Err(BollardError::DockerResponseServerError { status_code: 304, .. }) => Ok(()),
-        outcome => outcome.map_err(runtime_error),
-    }
 }
 
 /// Splits an image name into repository and tag or digest. The default tag is "latest".
@@ -112,7 +104,11 @@ pub fn add_to_pod(found: ContainerInspectResponse, user: Option<User>, into: &mu
         attempt: summary.attempt,
         sandbox_id: labels.get(SANDBOX_ID).cloned().unwrap_or_default(),
         image: config.image.unwrap_or_default(),
-        image_id: format!("docker://{}", found.image.unwrap_or_default()),
+        // As in cri-dockerd.
+        image_id: match labels.get(IMAGE_DIGEST).filter(|digest| !digest.is_empty()) {
+            Some(digest) => format!("docker-pullable://{digest}"),
+            None => format!("docker://{}", found.image.unwrap_or_default()),
+        },
         state: container_state,
         created_at,
         started_at: state.started_at.as_deref().and_then(time),
@@ -138,7 +134,7 @@ fn signal_name(signal: &str) -> String {
 }
 
 /// Docker reports the year 1 for "never".
-fn time(text: &str) -> Option<Timestamp> {
+pub fn time(text: &str) -> Option<Timestamp> {
     text.parse::<Timestamp>().ok().filter(|at| at.as_second() > 0)
 }
 

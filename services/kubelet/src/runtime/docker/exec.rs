@@ -115,9 +115,7 @@ pub async fn kill(engine: &Engine, container: &str, session: &SessionId) {
     let SessionId::Exec(exec) = session else { return };
     let found = engine.inspect_exec(exec).await.ok().filter(|found| found.running == Some(true));
     let Some(pid) = found.and_then(|found| found.pid).and_then(|pid| i32::try_from(pid).ok()) else { return };
-    // The pid is valid only if Docker shares our pid namespace. The container's id in the cgroup path confirms it.
-    let cgroups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
-    if pid > 1 && cgroups.contains(container) {
+    if pid > 1 && super::support::is_process_of(container, pid.unsigned_abs()) {
         // The command leads its own process group. It may have ended in the meantime.
         let _ = nix::sys::signal::killpg(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL);
     }

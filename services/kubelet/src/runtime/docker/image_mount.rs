@@ -41,7 +41,7 @@ pub fn mount(id: &str, driver: Option<DriverData>, target: &Path) -> Result<(), 
     if options.len() > OPTIONS_BYTES_MAX {
         return Err(Error::Refused(format!("the image has {} layers, too many for a volume", layers.len())));
     }
-    let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+    let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     let mounted = mount_syscall(Some(id), target, Some("overlay"), flags, Some(options.as_str()));
     mounted.map_err(|error| Error::Refused(format!("mount the layers of the image: {error}")))
 }

@@ -10,8 +10,10 @@ mod convert;
 mod exec;
 mod image_mount;
 mod logs;
+mod pod_logs;
 mod progress;
 mod se_linux;
+mod support;
 mod user;
 
 use std::{
@@ -29,13 +31,14 @@ use bollard::{
     models::{ContainerInspectResponse, SystemInfoCgroupDriverEnum},
     query_parameters::{
         CreateContainerOptions, CreateImageOptions, EventsOptions, ImportImageOptions, InspectContainerOptions,
-        ListContainersOptions, ListImagesOptions, LogsOptions, RemoveContainerOptions, RemoveImageOptions,
-        StartContainerOptions, StatsOptions, StopContainerOptions, WaitContainerOptions,
+        InspectImageOptions, ListContainersOptions, ListImagesOptions, LogsOptions, RemoveContainerOptions,
+        RemoveImageOptions, StartContainerOptions, StatsOptions, StopContainerOptions, WaitContainerOptions,
     },
 };
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, future::join_all, stream::BoxStream};
-use tokio::sync::OnceCell;
+use parking_lot::RwLock;
+use tokio::sync::{OnceCell, broadcast};
 
 use super::{
     CgroupDriver, ContainerConfig, ContainerSummary, DiscardedLimits, Error, Event, ExecResult, Image, LogOptions,
@@ -49,6 +52,7 @@ use crate::{
 };
 use convert::{runtime_error, split_tag};
 pub use logs::LogDriver;
+pub(crate) use pod_logs::{LogFolders, PodLogs};
 
 /// Timeout of API calls. Calls that wait for a container have their own.
 const CALL_TIMEOUT_SECONDS: u64 = 120;
@@ -65,18 +69,34 @@ const CONTAINERD_STORE: &str = "io.containerd.snapshotter.v1";
 /// How long to wait for a killed command to end.
 const KILL_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Started containers that wait for the copy of their log to begin. With more, all containers are listed.
+const STARTS_MAX: usize = 256;
+
 /// A Docker Engine and the containers of one node in it.
 #[derive(Clone)]
 pub struct Docker {
-    engine: Engine,
+    socket: PathBuf,
+    /// Replaced after each outage: Docker may be back with another version of its API.
+    engine: Arc<RwLock<Engine>>,
     node: String,
     pause_image: String,
+    /// The program of the pause image; None: the built-in one.
+    pause_binary: Option<PathBuf>,
     /// Whether the kubelet may give containers a lower OOM score than its own.
     may_lower_oom_score: bool,
     /// That of new containers. Others keep theirs.
     log_driver: LogDriver,
     /// Docker's folder, once it was needed.
     root_dir: Arc<OnceCell<PathBuf>>,
+    /// Gets the id of each container that is started.
+    starts: broadcast::Sender<String>,
+}
+
+/// A client that speaks the newest version of the API that both sides know.
+async fn negotiate(socket: &Path) -> Result<Engine, bollard::errors::Error> {
+    let engine =
+        Engine::connect_with_unix(&socket.display().to_string(), CALL_TIMEOUT_SECONDS, bollard::API_DEFAULT_VERSION);
+    engine?.negotiate_version().await
 }
 
 impl Docker {
@@ -88,27 +108,45 @@ impl Docker {
         let unavailable = |error: bollard::errors::Error| {
             Error::Unavailable(format!("{}: {error}: is dockerd running?", socket.display()))
         };
-        let path = socket.display().to_string();
-        let engine = Engine::connect_with_unix(&path, CALL_TIMEOUT_SECONDS, bollard::API_DEFAULT_VERSION);
-        // Older engines reject newer API versions.
-        let engine = engine.map_err(unavailable)?.negotiate_version().await.map_err(unavailable)?;
+        let engine = negotiate(socket).await.map_err(unavailable)?;
         let may_lower_oom_score = may_lower_oom_score();
         if !may_lower_oom_score {
             tracing::info!("CAP_SYS_RESOURCE is missing: pods get no OOM score below the kubelet's");
         }
         Ok(Self {
-            engine,
+            socket: socket.to_owned(),
+            engine: Arc::new(RwLock::new(engine)),
             node: node.to_owned(),
             pause_image: pause_image.to_owned(),
+            pause_binary: None,
             may_lower_oom_score,
             log_driver: LogDriver::default(),
             root_dir: Arc::default(),
+            starts: broadcast::Sender::new(STARTS_MAX),
         })
     }
 
     #[must_use]
     pub fn with_log_driver(self, log_driver: LogDriver) -> Self {
         Self { log_driver, ..self }
+    }
+
+    #[must_use]
+    pub fn with_pause_binary(self, pause_binary: Option<PathBuf>) -> Self {
+        Self { pause_binary, ..self }
+    }
+
+    fn engine(&self) -> Engine {
+        self.engine.read().clone()
+    }
+
+    /// # Errors
+    /// This engine cannot run the pods of a node, or does not answer.
+    pub async fn check_support(&self) -> Result<(), Error> {
+        let engine = self.engine();
+        let (version, info) = tokio::try_join!(engine.version(), engine.info()).map_err(runtime_error)?;
+        let refused = |why| Error::Refused(format!("{}: {why}", self.socket.display()));
+        support::refusal(&version, &info).map(refused).map_or(Ok(()), Err)
     }
 
     /// Creates the pause image from this program, or from the built-in one, unless it is up to date.
@@ -125,7 +163,12 @@ impl Docker {
             }
         };
         let digest = archive::sha256(&program);
-        let has_it = self.engine.inspect_image(&self.pause_image).await.ok().and_then(|image| image.config);
+        let has_it = self
+            .engine()
+            .inspect_image(&self.pause_image, None::<InspectImageOptions>)
+            .await
+            .ok()
+            .and_then(|image| image.config);
         let known = has_it.and_then(|config| config.labels?.remove(PAUSE_DIGEST));
         if known.as_deref() == Some(&digest) {
             return Ok(());
@@ -142,7 +185,7 @@ impl Docker {
 
     async fn list(&self, labels: &[String]) -> Result<Vec<(String, bool, HashMap<String, String>)>, Error> {
         let options = ListContainersOptions { all: true, filters: self.filters(labels), ..Default::default() };
-        let found = self.engine.list_containers(Some(options)).await.map_err(runtime_error)?;
+        let found = self.engine().list_containers(Some(options)).await.map_err(runtime_error)?;
         let read = |summary: bollard::models::ContainerSummary| {
             let running = summary.state.is_some_and(|state| state.to_string() == "running");
             Some((summary.id?, running, summary.labels?))
@@ -151,7 +194,7 @@ impl Docker {
     }
 
     async fn inspect(&self, id: &str) -> Result<ContainerInspectResponse, Error> {
-        self.engine.inspect_container(id, None::<InspectContainerOptions>).await.map_err(runtime_error)
+        self.engine().inspect_container(id, None::<InspectContainerOptions>).await.map_err(runtime_error)
     }
 
     /// The format and the newest file of a container's log; None if the kubelet cannot read it.
@@ -191,11 +234,15 @@ impl Docker {
         labelled.map_err(Error::Refused)
     }
 
+    async fn start(&self, id: &str) -> Result<(), Error> {
+        self.engine().start_container(id, None::<StartContainerOptions>).await.map(drop).map_err(runtime_error)
+    }
+
     /// Creates a container, or returns the existing one of this name.
     async fn create(&self, name: String, mut body: bollard::models::ContainerCreateBody) -> Result<String, Error> {
         body.host_config.get_or_insert_default().log_config = Some(config::log_config(self.log_driver));
         let options = CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
-        match self.engine.create_container(Some(options), body).await.map_err(runtime_error) {
+        match self.engine().create_container(Some(options), body).await.map_err(runtime_error) {
             Ok(created) => Ok(created.id),
             Err(Error::Conflict(message)) => {
                 let found = self.inspect(&name).await?;
@@ -207,11 +254,11 @@ impl Docker {
 }
 
 /// Waits until a container has exited and its output is complete.
-async fn wait_for_exit(engine: Engine, id: String) {
+async fn wait_for_exit(docker: Docker, id: String) {
     const RETRY: Duration = Duration::from_secs(1);
     loop {
         let options = WaitContainerOptions { condition: "not-running".to_owned() };
-        let answer = std::pin::pin!(engine.wait_container(&id, Some(options))).next().await;
+        let answer = std::pin::pin!(docker.engine().wait_container(&id, Some(options))).next().await;
         let is_over = match answer {
             Some(Ok(_) | Err(bollard::errors::Error::DockerContainerWaitError { .. })) => true,
             Some(Err(error)) => runtime_error(error).is_not_found(),
@@ -244,8 +291,8 @@ fn may_lower_oom_score() -> bool {
 #[async_trait]
 impl Runtime for Docker {
     async fn version(&self) -> Result<Version, Error> {
-        let info = self.engine.info().await.map_err(runtime_error)?;
-        let api = self.engine.client_version();
+        let info = self.engine().info().await.map_err(runtime_error)?;
+        let api = self.engine().client_version();
         Ok(Version {
             has_recursive_read_only: (api.major_version, api.minor_version) >= RECURSIVE_READ_ONLY_SINCE,
             has_se_linux: info.security_options.iter().flatten().any(|option| option == "name=selinux"),
@@ -267,7 +314,7 @@ impl Runtime for Docker {
     }
 
     async fn ping(&self) -> Result<(), Error> {
-        self.engine.ping().await.map(drop).map_err(runtime_error)
+        self.engine().ping().await.map(drop).map_err(runtime_error)
     }
 
     async fn pods(&self) -> Result<Vec<ContainerSummary>, Error> {
@@ -282,7 +329,7 @@ impl Runtime for Docker {
         // Any node's, but none of Kubernetes' own kubelet.
         let filters = Some([("label".to_owned(), vec![NODE.to_owned(), format!("{POD_UID}={uid}")])].into());
         let options = ListContainersOptions { all: true, filters, ..Default::default() };
-        let found = self.engine.list_containers(Some(options)).await.map_err(runtime_error)?;
+        let found = self.engine().list_containers(Some(options)).await.map_err(runtime_error)?;
         let read = |summary: bollard::models::ContainerSummary| {
             let has_ended =
                 summary.state.is_some_and(|state| matches!(&*state.to_string(), "created" | "exited" | "dead"));
@@ -306,17 +353,21 @@ impl Runtime for Docker {
                 Err(error) => return Err(error),
             }
         }
+        for sandbox in state.sandboxes.iter_mut().filter(|sandbox| !support::is_process_of(&sandbox.id, sandbox.pid)) {
+            sandbox.pid = 0;
+        }
         Ok(state.newest_first())
     }
 
     async fn events(&self) -> Result<BoxStream<'static, Result<Event, Error>>, Error> {
-        self.ping().await?;
+        let engine = negotiate(&self.socket).await.map_err(runtime_error)?;
+        *self.engine.write() = engine;
         let mut filters = self.filters(&[]).unwrap_or_default();
         filters.insert("type".to_owned(), vec!["container".to_owned()]);
         let actions = ["start", "die", "oom", "destroy"].map(str::to_owned);
         filters.insert("event".to_owned(), actions.to_vec());
         let options = EventsOptions { filters: Some(filters), ..Default::default() };
-        let events = self.engine.clone().events(Some(options)).filter_map(async |event| match event {
+        let events = self.engine().events(Some(options)).filter_map(async |event| match event {
             Ok(event) => {
                 let uid = event.actor?.attributes?.remove(POD_UID)?;
                 Some(Ok(Event::Pod { uid }))
@@ -329,25 +380,40 @@ impl Runtime for Docker {
     async fn start_sandbox(&self, config: &SandboxConfig) -> Result<Sandbox, Error> {
         let labels = labels::sandbox_labels(&self.node, config);
         let body = config::sandbox(config, &self.pause_image, labels, self.may_lower_oom_score);
-        let id = self.create(labels::sandbox_name(config), body).await?;
-        self.start_container(&id).await?;
+        let id = match self.create(labels::sandbox_name(config), body.clone()).await {
+            // `docker image prune -a` removes it from a node without pods.
+            Err(error) if error.is_not_found() => {
+                self.ensure_pause_image(self.pause_binary.as_ref()).await?;
+                self.create(labels::sandbox_name(config), body).await?
+            }
+            created => created?,
+        };
+        self.start(&id).await?;
         let mut state = PodState::default();
         convert::add_to_pod(self.inspect(&id).await?, None, &mut state);
         let sandbox = state.sandboxes.pop().filter(|sandbox| sandbox.running);
-        sandbox.ok_or_else(|| {
+        let sandbox = sandbox.ok_or_else(|| {
             Error::Refused("the sandbox exited at once: is the pause program built for this architecture?".into())
-        })
+        })?;
+        if !config.host_network && !support::is_process_of(&id, sandbox.pid) {
+            self.remove_container(&id).await?;
+            return Err(Error::Refused(format!(
+                "process {} is not that of the sandbox: run forestay on Docker's machine, in the PID namespace of dockerd",
+                sandbox.pid
+            )));
+        }
+        Ok(sandbox)
     }
 
     async fn create_container(&self, config: &ContainerConfig) -> Result<String, Error> {
-        let version = self.engine.client_version();
+        let version = self.engine().client_version();
         let version = (version.major_version, version.minor_version);
         let mut config = Cow::Borrowed(config);
         if !config.cdi_devices.is_empty() {
             let specs = tasks::blocking(|| cdi::FOLDERS.map(|folder| cdi::read(Path::new(folder)))).await;
             let specs = specs.map_err(|error| Error::Refused(format!("read CDI specs: {error}")))?;
             // Asked each time: Docker may have been restarted with other features.
-            let info = self.engine.info().await.map_err(runtime_error)?;
+            let info = self.engine().info().await.map_err(runtime_error)?;
             let applied = cdi::apply(config.into_owned(), &specs, &info.cdi_spec_dirs.unwrap_or_default());
             config = Cow::Owned(applied.map_err(|error| Error::Refused(error.to_string()))?);
         }
@@ -366,7 +432,8 @@ impl Runtime for Docker {
         let labels = labels::container_labels(&self.node, config);
         let mut body = config::container(config, labels, self.may_lower_oom_score);
         if config.security.has_strict_groups && !config.security.user.contains(':') {
-            let image = self.engine.inspect_image(&config.image).await.map_err(runtime_error)?;
+            let image =
+                self.engine().inspect_image(&config.image, None::<InspectImageOptions>).await.map_err(runtime_error)?;
             let user = image.graph_driver.and_then(|image| user::with_primary_group(&config.security.user, &image));
             let message =
                 "supplementalGroupsPolicy is Strict, but the group of the container's user is unknown: set runAsGroup";
@@ -384,21 +451,23 @@ impl Runtime for Docker {
     }
 
     async fn start_container(&self, id: &str) -> Result<(), Error> {
-        let started = self.engine.start_container(id, None::<StartContainerOptions>).await;
-        convert::ignore_not_modified(started)
+        self.start(id).await?;
+        // Nobody listens if logs are not copied.
+        let _ = self.starts.send(id.to_owned());
+        Ok(())
     }
 
     async fn update_resources(&self, id: &str, resources: &Resources) -> Result<(), Error> {
-        let updated = self.engine.update_container(id, config::update(resources)).await;
+        let updated = self.engine().update_container(id, config::update(resources)).await;
         updated.map_err(runtime_error)
     }
 
     async fn stop_container(&self, id: &str, grace: Duration) -> Result<(), Error> {
         let seconds = i32::try_from(grace.as_secs()).unwrap_or(i32::MAX);
-        let engine = self.engine.clone().with_timeout(grace + Duration::from_secs(CALL_TIMEOUT_SECONDS));
+        let engine = self.engine().with_timeout(grace + Duration::from_secs(CALL_TIMEOUT_SECONDS));
         // Docker uses the stop signal that the container was created with.
         let options = StopContainerOptions { t: Some(seconds), signal: None };
-        match convert::ignore_not_modified(engine.stop_container(id, Some(options)).await) {
+        match engine.stop_container(id, Some(options)).await.map(drop).map_err(runtime_error) {
             Err(error) if error.is_not_found() => Ok(()),
             outcome => outcome,
         }
@@ -406,7 +475,7 @@ impl Runtime for Docker {
 
     async fn remove_container(&self, id: &str) -> Result<(), Error> {
         let options = RemoveContainerOptions { force: true, v: true, ..Default::default() };
-        match self.engine.remove_container(id, Some(options)).await.map_err(runtime_error) {
+        match self.engine().remove_container(id, Some(options)).await.map_err(runtime_error) {
             Err(error) if error.is_not_found() => Ok(()),
             // "removal already in progress": the next inspection shows the result.
             Err(Error::Conflict(_)) => Ok(()),
@@ -415,7 +484,7 @@ impl Runtime for Docker {
     }
 
     async fn image(&self, name: &str) -> Result<Option<Image>, Error> {
-        match self.engine.inspect_image(name).await.map_err(runtime_error) {
+        match self.engine().inspect_image(name, None::<InspectImageOptions>).await.map_err(runtime_error) {
             Ok(image) => Ok(Some(Image {
                 id: image.id.unwrap_or_default(),
                 names: image.repo_tags.unwrap_or_default(),
@@ -429,7 +498,7 @@ impl Runtime for Docker {
     }
 
     async fn images(&self) -> Result<Vec<Image>, Error> {
-        let found = self.engine.list_images(None::<ListImagesOptions>).await.map_err(runtime_error)?;
+        let found = self.engine().list_images(None::<ListImagesOptions>).await.map_err(runtime_error)?;
         let mut images: Vec<Image> = found.into_iter().map(convert::image).collect();
         images.sort_by(|one, other| (&one.names, &one.id).cmp(&(&other.names, &other.id)));
         Ok(images)
@@ -437,7 +506,7 @@ impl Runtime for Docker {
 
     async fn images_in_use(&self) -> Result<BTreeSet<String>, Error> {
         let options = ListContainersOptions { all: true, ..Default::default() };
-        let found = self.engine.list_containers(Some(options)).await.map_err(runtime_error)?;
+        let found = self.engine().list_containers(Some(options)).await.map_err(runtime_error)?;
         let of_containers = found.into_iter().filter_map(|container| container.image_id);
         Ok(of_containers.chain(image_mount::mounted()).collect())
     }
@@ -447,17 +516,17 @@ impl Runtime for Docker {
         if !mounted.is_empty() && self.image(name).await?.is_some_and(|image| mounted.contains(&image.id)) {
             return Err(Error::Conflict(format!("image {name} is a volume of a pod")));
         }
-        let removed = self.engine.remove_image(name, None::<RemoveImageOptions>, None).await;
+        let removed = self.engine().remove_image(name, None::<RemoveImageOptions>, None).await;
         removed.map(drop).map_err(runtime_error)
     }
 
     async fn mount_image(&self, id: &str, target: &Path) -> Result<(), Error> {
-        let image = self.engine.inspect_image(id).await.map_err(runtime_error)?;
+        let image = self.engine().inspect_image(id, None::<InspectImageOptions>).await.map_err(runtime_error)?;
         image_mount::mount(id, image.graph_driver, target)
     }
 
     async fn load_images(&self, archive: BoxStream<'static, Bytes>) -> Result<Vec<String>, Error> {
-        let steps = self.engine.import_image(ImportImageOptions::default(), bollard::body_stream(archive), None);
+        let steps = self.engine().import_image(ImportImageOptions::default(), bollard::body_stream(archive), None);
         let steps: Vec<bollard::models::BuildInfo> = steps.try_collect().await.map_err(runtime_error)?;
         let names: Vec<String> =
             steps.iter().filter_map(|step| convert::loaded_image(step.stream.as_deref()?)).collect();
@@ -481,7 +550,7 @@ impl Runtime for Docker {
             ..Default::default()
         });
         let mut layers = progress::Layers::new();
-        let messages = self.engine.create_image(Some(options), None, credentials);
+        let messages = self.engine().create_image(Some(options), None, credentials);
         progress::finish(messages.map_ok(move |message| layers.count(&message).into_iter().for_each(report))).await
     }
 
@@ -494,7 +563,7 @@ impl Runtime for Docker {
         let (is_saved, archive) = archive::detect_saved_image(archive).await;
         let body = bollard::body_stream(archive);
         if is_saved {
-            let steps = self.engine.import_image(ImportImageOptions::default(), body, None);
+            let steps = self.engine().import_image(ImportImageOptions::default(), body, None);
             steps.try_for_each(async |_| Ok(())).await.map_err(runtime_error)?;
         } else {
             let (repo, tag) = split_tag(name);
@@ -505,7 +574,7 @@ impl Runtime for Docker {
                 changes: changes.to_vec(),
                 ..Default::default()
             };
-            let steps = self.engine.create_image(Some(options), Some(body), None);
+            let steps = self.engine().create_image(Some(options), Some(body), None);
             steps.try_for_each(async |_| Ok(())).await.map_err(runtime_error)?;
         }
         let image = self.image(name).await?;
@@ -516,7 +585,7 @@ impl Runtime for Docker {
         // Reports a missing container as an error instead of an empty log.
         let found = self.inspect(id).await?;
         if let Some((driver, path)) = self.log_file(&found).await {
-            match logs::read(driver, path, options, wait_for_exit(self.engine.clone(), id.to_owned())).await {
+            match logs::read(driver, path, options, wait_for_exit(self.clone(), id.to_owned())).await {
                 Ok(log) => return Ok(log),
                 // Docker may run in another mount namespace.
                 Err(error) => tracing::debug!(id, %error, "cannot read the log file, using Docker's log API"),
@@ -533,36 +602,37 @@ impl Runtime for Docker {
             tail: options.tail_lines.map_or_else(|| "all".to_owned(), |lines| lines.max(0).to_string()),
             ..Default::default()
         };
-        let lines = self.engine.clone().logs(id, Some(options));
+        let lines = self.engine().logs(id, Some(options));
         Ok(lines.map(|line| line.map(bollard::container::LogOutput::into_bytes).map_err(runtime_error)).boxed())
     }
 
     async fn exec(&self, id: &str, command: &[String], streams: &Streams) -> Result<Session, Error> {
-        exec::exec(&self.engine, id, command, streams).await
+        exec::exec(&self.engine(), id, command, streams).await
     }
 
     async fn attach(&self, id: &str, streams: &Streams) -> Result<Session, Error> {
-        exec::attach(&self.engine, id, streams).await
+        exec::attach(&self.engine(), id, streams).await
     }
 
     async fn resize(&self, session: &SessionId, width: u16, height: u16) -> Result<(), Error> {
-        exec::resize(&self.engine, session, width, height).await
+        exec::resize(&self.engine(), session, width, height).await
     }
 
     async fn exit_code(&self, session: &SessionId) -> Result<i32, Error> {
-        exec::exit_code(&self.engine, session).await
+        exec::exit_code(&self.engine(), session).await
     }
 
     async fn exec_wait(&self, id: &str, command: &[String], limit: Duration) -> Result<ExecResult, Error> {
         let streams = Streams { stdout: true, stderr: true, ..Default::default() };
-        let start = exec::exec(&self.engine, id, command, &streams);
+        let engine = self.engine();
+        let start = exec::exec(&engine, id, command, &streams);
         let started = tokio::time::timeout(exec::DELAY_MAX, start).await;
         let mut session = started
             .map_err(|_| Error::Unavailable(format!("no command was started within {:?}", exec::DELAY_MAX)))??;
-        let result = exec::collect(&self.engine, &mut session, limit).await;
+        let result = exec::collect(&engine, &mut session, limit).await;
         if matches!(result, Err(Error::Timeout { .. })) {
             // Do not wait for an engine that hangs.
-            let kill = exec::kill(&self.engine, id, &session.id);
+            let kill = exec::kill(&engine, id, &session.id);
             let _ = tokio::time::timeout(KILL_TIMEOUT, kill).await;
         }
         result
@@ -570,7 +640,7 @@ impl Runtime for Docker {
 
     async fn stats(&self, id: &str) -> Result<Stats, Error> {
         let options = StatsOptions { stream: false, one_shot: true };
-        let mut stats = std::pin::pin!(self.engine.stats(id, Some(options)));
+        let mut stats = std::pin::pin!(self.engine().stats(id, Some(options)));
         match stats.next().await {
             Some(Ok(stats)) => Ok(convert::stats(&stats)),
             Some(Err(error)) => Err(runtime_error(error)),
@@ -592,7 +662,7 @@ impl Runtime for Docker {
         }
         // Docker may run in another mount namespace, or have another storage driver.
         let options = Some(InspectContainerOptions { size: true });
-        let found = self.engine.inspect_container(id, options).await.map_err(runtime_error)?;
+        let found = self.engine().inspect_container(id, options).await.map_err(runtime_error)?;
         let bytes = found.size_rw.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or(0);
         Ok(log + FileUse { bytes, inodes: 0 })
     }

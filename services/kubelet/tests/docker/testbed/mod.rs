@@ -183,6 +183,7 @@ impl Testbed {
             runtime: RuntimeChoice::Docker { socket: self.engine.socket() },
             root_dir: self.engine.dir.join("kubelet"),
             plugin_root: Some(self.engine.dir.join("plugins")),
+            pod_logs: Some(self.engine.dir.join("log/pods")),
             listen: Some(([127, 0, 0, 1], 0).into()),
             node_ips: vec![[192, 0, 2, 10].into()],
             pod_cidr: Some("10.244.9.0/24".parse().unwrap()),
@@ -240,6 +241,17 @@ impl Testbed {
 
     pub async fn until_api(&self, what: &str, is_so: impl Fn(&FakeApi) -> bool) {
         let wait = self.api.until(what, |api| is_so(api));
+        tokio::time::timeout(WAIT_MAX, wait).await.unwrap_or_else(|_| panic!("{what}"));
+    }
+
+    /// Waits for what the API does not show.
+    pub async fn until(&self, what: &str, is_so: impl Fn() -> bool) {
+        let wait = async {
+            let mut polls = tokio::time::interval(Duration::from_millis(20));
+            while !is_so() {
+                polls.tick().await;
+            }
+        };
         tokio::time::timeout(WAIT_MAX, wait).await.unwrap_or_else(|_| panic!("{what}"));
     }
 

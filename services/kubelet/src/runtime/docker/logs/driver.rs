@@ -20,6 +20,7 @@ pub enum LogDriver {
 pub struct Entry {
     pub text: Vec<u8>,
     pub time: Timestamp,
+    pub is_stderr: bool,
 }
 
 impl Entry {
@@ -34,6 +35,8 @@ struct JsonEntry<'a> {
     log: String,
     #[serde(borrow, default)]
     time: Cow<'a, str>,
+    #[serde(borrow, default)]
+    stream: Cow<'a, str>,
 }
 
 /// Docker's `LogEntry`. Its line lacks the newline.
@@ -55,6 +58,7 @@ struct Part {
     is_last: bool,
 }
 
+const STDERR: &str = "stderr";
 const LENGTH_BYTES: usize = 4;
 /// Docker's own limit for the message of a `local` entry.
 const MESSAGE_BYTES_MAX: usize = 1_000_000;
@@ -119,13 +123,15 @@ impl LogDriver {
         if self == Self::JsonFile {
             let start = piece.iter().position(|byte| *byte != 0)?;
             let entry: JsonEntry = serde_json::from_slice(piece[start..].strip_suffix(b"\n")?).ok()?;
-            return Some(Entry { text: entry.log.into_bytes(), time: entry.time.parse().unwrap_or_default() });
+            let time = entry.time.parse().unwrap_or_default();
+            return Some(Entry { text: entry.log.into_bytes(), time, is_stderr: entry.stream == STDERR });
         }
-        let LocalEntry { time_ns, line: mut text, part, .. } = LocalEntry::decode(message(piece)?).ok()?;
+        let LocalEntry { source, time_ns, line: mut text, part } = LocalEntry::decode(message(piece)?).ok()?;
         if part.is_none_or(|part| part.is_last) {
             text.push(b'\n');
         }
-        Some(Entry { text, time: Timestamp::from_nanosecond(time_ns.into()).unwrap_or_default() })
+        let time = Timestamp::from_nanosecond(time_ns.into()).unwrap_or_default();
+        Some(Entry { text, time, is_stderr: source == STDERR })
     }
 
     /// An entry as Docker writes it.

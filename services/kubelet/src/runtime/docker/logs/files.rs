@@ -7,7 +7,6 @@ use std::{
     ffi::OsString,
     fs::File,
     io,
-    ops::ControlFlow,
     os::unix::fs::{FileExt, MetadataExt},
     path::{Path, PathBuf},
     time::Duration,
@@ -55,11 +54,27 @@ pub struct LogFiles {
 impl LogFiles {
     /// Opens the log at its beginning, or `tail` lines before its end.
     pub fn open(driver: LogDriver, path: PathBuf, tail: Option<usize>) -> io::Result<Self> {
-        let mut files = open_all(&path)?;
-        let (first, offset) = match tail {
-            Some(lines) => tail_start(driver, &files, lines)?,
-            None => (0, 0),
+        let Some(lines) = tail else {
+            return Ok(Self { driver, files: open_all(&path)?.into(), path, offset: 0, part: Vec::new() });
         };
+        let (mut found, mut is_newest) = (0, true);
+        Self::open_after(driver, path, |entry| {
+            // The newest line may be incomplete.
+            found += usize::from(std::mem::take(&mut is_newest) || entry.ends_line());
+            found > lines
+        })
+    }
+
+    /// Opens the log after the newest entry that `is_last` accepts, or else at its beginning.
+    pub fn open_after(driver: LogDriver, path: PathBuf, mut is_last: impl FnMut(&Entry) -> bool) -> io::Result<Self> {
+        let mut files = open_all(&path)?;
+        let (mut first, mut offset) = (0, 0);
+        for (index, file) in files.iter().enumerate().rev() {
+            if let Some(end) = find_backwards(driver, &file.file, &mut is_last)? {
+                (first, offset) = (index, end);
+                break;
+            }
+        }
         files.drain(..first);
         Ok(Self { driver, path, files: files.into(), offset, part: Vec::new() })
     }
@@ -162,48 +177,25 @@ fn open_all(path: &Path) -> io::Result<Vec<LogFile>> {
     Err(io::Error::new(io::ErrorKind::NotFound, format!("{} is not there", path.display())))
 }
 
-/// The file and offset at which the last `lines` lines begin.
-fn tail_start(driver: LogDriver, files: &[LogFile], lines: usize) -> io::Result<(usize, u64)> {
-    let mut start = (0, 0);
-    let mut found = 0;
-    let mut is_newest = true;
-    for (index, file) in files.iter().enumerate().rev() {
-        let outcome = backwards(driver, &file.file, |entry, end| {
-            // The newest line may be incomplete.
-            let is_line = std::mem::take(&mut is_newest) || entry.ends_line();
-            if is_line && found == lines {
-                start = (index, end);
-                return ControlFlow::Break(());
-            }
-            found += usize::from(is_line);
-            ControlFlow::Continue(())
-        })?;
-        if outcome.is_break() {
-            break;
-        }
-    }
-    Ok(start)
-}
-
-/// Passes on a file's entries in reverse order, each with its end offset.
-fn backwards(
+/// Where the last entry of a file ends that `is_wanted` accepts.
+fn find_backwards(
     driver: LogDriver,
     file: &File,
-    mut each: impl FnMut(&Entry, u64) -> ControlFlow<()>,
-) -> io::Result<ControlFlow<()>> {
+    mut is_wanted: impl FnMut(&Entry) -> bool,
+) -> io::Result<Option<u64>> {
     let mut start = file.metadata()?.len();
     // Data after `start` that has not been passed on.
     let mut left: Vec<u8> = Vec::new();
     loop {
         while let Some(size) = driver.last_size(&left, start) {
             let entry = driver.parse(&left[left.len() - size..]);
-            if entry.is_some_and(|entry| each(&entry, start + left.len() as u64).is_break()) {
-                return Ok(ControlFlow::Break(()));
+            if entry.is_some_and(|entry| is_wanted(&entry)) {
+                return Ok(Some(start + left.len() as u64));
             }
             left.truncate(left.len() - size);
         }
         if start == 0 {
-            return Ok(ControlFlow::Continue(()));
+            return Ok(None);
         }
         let size = start.min(CHUNK_BYTES as u64);
         start -= size;

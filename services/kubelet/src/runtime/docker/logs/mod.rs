@@ -2,6 +2,7 @@
 //!
 //! Docker's own log stream loses and repeats lines when the files are rotated.
 
+mod copy;
 mod driver;
 mod entry;
 mod files;
@@ -22,6 +23,7 @@ use crate::{
     runtime::{Error, LogOptions},
     tasks,
 };
+pub use copy::{LogCopy, rotated};
 pub use driver::LogDriver;
 use entry::Lines;
 use files::LogFiles;
@@ -137,20 +139,20 @@ mod tests {
     use super::*;
 
     /// Writes logs as Docker does: an entry for each line, with rotation.
-    struct Writer {
-        driver: LogDriver,
-        path: PathBuf,
+    pub struct Writer {
+        pub driver: LogDriver,
+        pub path: PathBuf,
         written: usize,
     }
 
     impl Writer {
-        fn new(driver: LogDriver, dir: &Path) -> Self {
+        pub fn new(driver: LogDriver, dir: &Path) -> Self {
             let path = dir.join(driver.name()).with_extension("log");
             fs::write(&path, "").unwrap();
             Self { driver, path, written: 0 }
         }
 
-        fn write_entry(&self, text: &str, second: u32) {
+        pub fn write_entry(&self, text: &str, second: u32) {
             self.write(&self.driver.encode(text, format!("2026-01-01T00:00:{second:02}.5Z").parse().unwrap()));
         }
 
@@ -158,14 +160,14 @@ mod tests {
             fs::OpenOptions::new().append(true).open(&self.path).unwrap().write_all(bytes).unwrap();
         }
 
-        fn count(&mut self, lines: usize) {
+        pub fn count(&mut self, lines: usize) {
             for _ in 0..lines {
                 self.written += 1;
                 self.write_entry(&format!("{}\n", self.written), 0);
             }
         }
 
-        fn rotate(&self) {
+        pub fn rotate(&self) {
             let first = self.path.with_extension("log.1");
             let _ = fs::remove_file(&first);
             fs::rename(&self.path, &first).unwrap();

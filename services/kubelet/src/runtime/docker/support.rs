@@ -1,0 +1,58 @@
+//! Whether the engine at Docker's socket can run a node's pods, which need the node's own processes, mounts and network.
+
+use std::fs;
+
+use bollard::models::{SystemInfo, SystemVersion};
+
+/// What is wrong with this engine, and the remedy. Pure.
+pub fn refusal(version: &SystemVersion, info: &SystemInfo) -> Option<&'static str> {
+    if version.components.iter().flatten().any(|component| component.name.starts_with("Podman")) {
+        Some(
+            "this is Podman, whose logs the node cannot read: install Docker Engine, and name its socket with --docker-socket",
+        )
+    } else if info.operating_system.as_deref().is_some_and(|name| name.starts_with("Docker Desktop")) {
+        Some(
+            "this is Docker Desktop, whose containers run in a virtual machine of its own: install Docker Engine on this \
+             machine, and name its socket with --docker-socket",
+        )
+    } else if info.security_options.iter().flatten().any(|option| option == "name=rootless") {
+        Some(
+            "this is rootless Docker, whose containers cannot have the node's mounts and cgroups: start Docker as root, and \
+             name its socket with --docker-socket",
+        )
+    } else {
+        None
+    }
+}
+
+/// Whether a pid that Docker reports is a process of that container here, too. Docker may have other pids than the kubelet.
+pub fn is_process_of(container_id: &str, pid: u32) -> bool {
+    !container_id.is_empty()
+        && fs::read_to_string(format!("/proc/{pid}/cgroup")).is_ok_and(|cgroups| cgroups.contains(container_id))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn podman_desktop_and_rootless_docker_are_refused_by_name() {
+        let refused = |component: &str, system: &str, option: &str| {
+            let version = from_value(json!({"Components": [{"Name": component, "Version": "1"}]})).unwrap();
+            let info = from_value(json!({"OperatingSystem": system, "SecurityOptions": [option]})).unwrap();
+            refusal(&version, &info).map(|why| why.split(',').next().unwrap())
+        };
+        assert_eq!(refused("Engine", "Debian GNU/Linux 12 (bookworm)", "name=cgroupns"), None);
+        assert_eq!(refused("Podman Engine", "debian", "name=rootless"), Some("this is Podman"));
+        assert_eq!(refused("Engine", "Docker Desktop", "name=cgroupns"), Some("this is Docker Desktop"));
+        assert_eq!(refused("Engine", "Ubuntu 24.04", "name=rootless"), Some("this is rootless Docker"));
+    }
+
+    #[test]
+    fn a_process_of_the_host_is_not_taken_for_a_container() {
+        assert!(!is_process_of(&"0123456789abcdef".repeat(4), std::process::id()));
+        assert!(!is_process_of("", std::process::id()));
+    }
+}

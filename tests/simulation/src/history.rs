@@ -44,19 +44,22 @@ pub struct Stored {
     pub meta: ObjectMeta,
     /// The revision that wrote it.
     pub revision: u64,
+    /// The revision that created it.
+    pub create_revision: u64,
     pub raw: Bytes,
     decoded: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 impl Stored {
     /// `None` for a value that is no object.
-    pub fn read(value: &Bytes, revision: u64) -> Option<Self> {
+    pub fn read(value: &Bytes, create_revision: u64, revision: u64) -> Option<Self> {
         let (api_version, kind, raw) = envelope::parts(value).ok()?;
         Some(Self {
             api_version: api_version.to_owned(),
             kind: kind.to_owned(),
             meta: envelope::metadata(raw).ok()?,
             revision,
+            create_revision,
             raw: value.slice_ref(raw),
             decoded: OnceLock::new(),
         })

@@ -99,7 +99,8 @@ impl Record {
         for pair in events.into_iter().filter_map(|event| event.kv) {
             transaction.revision = pair.mod_revision.unsigned_abs();
             let key = String::from_utf8_lossy(&pair.key).into_owned();
-            let after = Stored::read(&pair.value, transaction.revision).map(Arc::new);
+            let after =
+                Stored::read(&pair.value, pair.create_revision.unsigned_abs(), transaction.revision).map(Arc::new);
             let before = match &after {
                 Some(stored) => self.state.objects.insert(key.clone(), stored.clone()),
                 None => self.state.objects.remove(&key),

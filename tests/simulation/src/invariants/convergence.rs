@@ -28,7 +28,7 @@ use super::{
     step::{Verdict, count, dependents, in_namespace, require},
 };
 use crate::{
-    history::{NEVER_READY, RUN_SECONDS, State, Stored, Violation},
+    history::{NEVER_READY, RUN_SECONDS, State, Stored, Violation, key},
     workload::WRITE_ID,
 };
 
@@ -73,7 +73,7 @@ fn is_rolled_out(state: &State, owner: &Stored, rollout: &Rollout) -> bool {
     let labels = template(owner).and_then(|template| template.metadata.clone()).unwrap_or_default().labels;
     let is_updated = |pod: &&Pod| {
         labels.iter().all(|(name, value)| pod.meta().labels.get(name) == Some(value))
-            || is_adopted_with_the_same_generation(pod, owner)
+            || is_adopted_with_the_same_generation(state, pod, owner)
     };
     let ready_nodes = || count(state.all::<Node>().filter(|node| is_ready(node)));
     let wanted = if owner.kind == DaemonSet::KIND { ready_nodes() } else { rollout.replicas };
@@ -82,11 +82,11 @@ fn is_rolled_out(state: &State, owner: &Stored, rollout: &Rollout) -> bool {
 
 /// A DaemonSet takes an orphan for updated if it has the generation of its own template, though the number is an earlier
 /// DaemonSet's: Kubernetes' `IsPodUpdated`.
-fn is_adopted_with_the_same_generation(pod: &Pod, owner: &Stored) -> bool {
-    let created = [pod.meta(), &owner.meta].map(|meta| meta.creation_timestamp.map(|time| time.seconds));
+fn is_adopted_with_the_same_generation(state: &State, pod: &Pod, owner: &Stored) -> bool {
+    let stored = &state.objects[&key::<Pod>(&pod.meta().namespace, &pod.meta().name)];
     let generation = owner.meta.annotations.get("deprecated.daemonset.template.generation");
     let of_pod = pod.meta().labels.get(objects::label::POD_TEMPLATE_GENERATION);
-    created[0] <= created[1] && generation.is_some() && of_pod == generation
+    stored.create_revision < owner.create_revision && generation.is_some() && of_pod == generation
 }
 
 fn template(owner: &Stored) -> Option<&PodTemplateSpec> {

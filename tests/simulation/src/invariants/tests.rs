@@ -38,8 +38,10 @@ impl History {
         let mut object: K = object(if K::NAMESPACED { "test" } else { "" }, name, manifest);
         object.meta_mut().uid = name.to_owned();
         let value = envelope::wrap(K::API_VERSION, K::KIND, &Object::of(&object).raw);
-        let stored = Stored::read(&value.into(), self.revision + 1).unwrap();
-        self.commit(key::<K>(&object.meta().namespace, name), Some(Arc::new(stored)))
+        let (key, revision) = (key::<K>(&object.meta().namespace, name), self.revision + 1);
+        let create_revision = self.state.objects.get(&key).map_or(revision, |stored| stored.create_revision);
+        let stored = Stored::read(&value.into(), create_revision, revision).unwrap();
+        self.commit(key, Some(Arc::new(stored)))
     }
 
     fn remove<K: Resource>(self, name: &str) -> Self {

@@ -1,4 +1,4 @@
-//! Compiles the APIs of the node's plugins: every `.proto` file in `proto`.
+//! Compiles the APIs of the node's plugins and of containerd: every `.proto` file in `proto`.
 
 use std::{env, fs, path::PathBuf};
 

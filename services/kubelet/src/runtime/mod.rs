@@ -360,8 +360,10 @@ pub struct Version {
     /// "20.10.24"
     pub version: String,
     pub cgroup_driver: CgroupDriver,
-    /// Directory of images and container files.
+    /// The runtime's own directory, with the logs of containers.
     pub root_dir: PathBuf,
+    /// Directory of images and of what containers write.
+    pub image_dir: PathBuf,
     pub discarded_limits: DiscardedLimits,
     /// Only images that a registry has have digests.
     pub has_registry_digests: bool,

@@ -179,7 +179,7 @@ impl Host for RealHost {
             runtime.clone(),
             executor.image_pulls.records.clone(),
             options.images.collection.clone(),
-            profile.version.root_dir.clone(),
+            profile.version.image_dir.clone(),
             events.clone(),
             node.clone(),
         ));
@@ -204,7 +204,7 @@ impl Host for RealHost {
 fn machine(Context { options, profile, .. }: &Context) -> Machine {
     Machine {
         node_fs: options.root_dir.clone(),
-        image_fs: profile.version.root_dir.clone(),
+        image_fs: profile.version.image_dir.clone(),
         pods_cgroup: root_cgroup(profile.version.cgroup_driver, &options.cgroup_root),
         pods_memory_bytes: match u64::try_from(profile.pod_limits.memory_bytes) {
             Ok(limit @ 1..) => limit,

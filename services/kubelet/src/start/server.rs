@@ -35,7 +35,7 @@ pub fn start(context: &Context, executor: &PodExecutor, listener: TcpListener, p
     let details = NodeDetails {
         name: options.node_name.clone(),
         machine: profile.machine.clone(),
-        directories: [options.root_dir.clone(), profile.version.root_dir.clone()],
+        directories: [options.root_dir.clone(), profile.version.image_dir.clone()],
         claims: ClaimMeter::new(executor.claimed_volumes.clone()),
         probes: executor.prober.counts(),
         terminations: executor.terminations.clone(),

@@ -1,6 +1,10 @@
 //! Containers: starts, restarts, resources, images.
 
-use kubelet::{Options, image::credential_provider::CredentialProviders};
+use kubelet::{
+    Options,
+    image::credential_provider::CredentialProviders,
+    runtime::{Runtime, docker::Docker},
+};
 use prost::Message;
 use proto::{
     Kind, codec,
@@ -424,6 +428,13 @@ fn a_pod_gets_its_runtime_its_profile_its_full_name_and_files_of_an_image() {
         let mut web = pod("web", &[("a", "sleep 1000")]);
         let image = Some(ImageVolumeSource { reference: IMAGE.into(), pull_policy: "Never".into() });
         share(&mut web, "tools", VolumeSource { image, ..Default::default() }, "/tools");
+        let layers = [(IMAGE, "second", "echo 2 >/kept; touch /removed"), ("second", "third", "rm /removed")];
+        for (below, name, script) in layers {
+            testbed.docker(&["run", "--name", name, "--network=none", below, "sh", "-c", script]);
+            testbed.docker(&["commit", name, name]);
+        }
+        let image = Some(ImageVolumeSource { reference: "third".into(), pull_policy: "Never".into() });
+        share(&mut web, "layers", VolumeSource { image, ..Default::default() }, "/layers");
         let spec = web.spec.as_mut().unwrap();
         (spec.set_hostname_as_fqdn, spec.subdomain) = (Some(true), "shop".into());
         spec.runtime_class_name = Some("plain".into());
@@ -440,6 +451,10 @@ fn a_pod_gets_its_runtime_its_profile_its_full_name_and_files_of_an_image() {
         assert!(testbed.shell("web", "a", "mkdir /x 2>&1").await.contains("not permitted"));
         assert_eq!(testbed.shell("web", "a", "ls /tools/bin/busybox").await.trim(), "/tools/bin/busybox");
         assert_eq!(testbed.shell("web", "a", "/tools/bin/busybox echo runs").await.trim(), "runs");
+        assert_eq!(
+            testbed.shell("web", "a", "cat /layers/kept; test -e /layers/removed || echo gone").await,
+            "2\ngone\n"
+        );
         assert!(testbed.shell("web", "a", "touch /tools/x 2>&1").await.contains("Read-only"));
 
         let mut other = pod("other", &[("a", "sleep 1000")]);
@@ -540,5 +555,35 @@ fn an_image_is_pulled_with_the_credentials_of_a_plugin() {
         (first(&mut web).image, first(&mut web).image_pull_policy) = (format!("{address}/web:1"), "Always".into());
         testbed.client.create(&web).await.unwrap();
         testbed.until_ready("web").await;
+    });
+}
+
+#[test]
+fn the_files_of_images_and_containers_are_found_in_either_store() {
+    in_testbed(async |testbed: &Testbed| {
+        let account = "echo web:x:101:102::/:/bin/sh >/etc/passwd; echo logs:x:7:web >/etc/group";
+        testbed.docker(&["run", "--name", "accounts", "--network=none", IMAGE, "sh", "-c", account]);
+        testbed.docker(&["commit", "accounts", "accounts"]);
+        let mut web = pod("web", &[("a", "sleep 1000")]);
+        first(&mut web).image = "accounts".into();
+        web.spec.as_mut().unwrap().security_context = Some(PodSecurityContext {
+            run_as_user: Some(101),
+            supplemental_groups_policy: Some("Strict".into()),
+            ..Default::default()
+        });
+        testbed.client.create(&web).await.unwrap();
+        let status = testbed.until_ready("web").await.status.unwrap();
+        assert_eq!(testbed.shell("web", "a", "busybox id -G").await.trim(), "102");
+
+        let docker = Docker::connect(&testbed.dir().join("docker.sock"), "n1", "none").await.unwrap();
+        let store = docker.version().await.unwrap().image_dir;
+        let mounts = testbed.shell("web", "a", "cat /proc/mounts").await;
+        let is_in = |folder| mounts.contains(&format!("upperdir={}/", store.join(folder).display()));
+        assert!(is_in("overlay2") || is_in("snapshots"), "{store:?} in {mounts}");
+
+        let id = status.container_statuses[0].container_id.trim_start_matches("docker://");
+        let before = docker.disk_use(id).await.unwrap().inodes;
+        testbed.docker(&["exec", "--user=0", id, "touch", "/one", "/two", "/three"]);
+        assert_eq!(docker.disk_use(id).await.unwrap().inodes, before + 3);
     });
 }

@@ -29,6 +29,20 @@ pub fn runtime_error(error: BollardError) -> Error {
     }
 }
 
+/// As [`runtime_error`], for the inspection of an image. With containerd's store Docker skips the download of a layer that
+/// it has unpacked from another archive, and then describes the image without layers and settings (moby issue 49784).
+pub fn image_error(name: &str, error: BollardError) -> Error {
+    match error {
+        BollardError::JsonDataError { message, .. } if message.starts_with("missing field `Type`") => {
+            Error::Refused(format!(
+                "Docker has only a part of image {name}: upgrade Docker, or remove it and the other images with \
+                 its layers, and pull it again"
+            ))
+        }
+        other => runtime_error(other),
+    }
+}
+
 /// The root cause of an error, such as "Connection refused".
 fn cause(mut error: &dyn std::error::Error) -> String {
     while let Some(source) = error.source() {
@@ -201,6 +215,13 @@ fn disks(found: &ContainerBlkioStats) -> Vec<DiskStats> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_incomplete_image_is_not_taken_for_an_outage() {
+        let unread = serde_json::from_str::<bollard::models::ImageInspect>(r#"{"RootFS":{}}"#).unwrap_err();
+        let error = image_error("web:1", BollardError::JsonDataError { message: unread.to_string(), column: 0 });
+        assert!(matches!(&error, Error::Refused(why) if why.contains("only a part of image web:1")), "{error}");
+    }
 
     #[test]
     fn signals_are_named_as_in_the_api() {

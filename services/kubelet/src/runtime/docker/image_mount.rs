@@ -4,17 +4,15 @@
 //! in use.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
 };
 
-use bollard::models::DriverData;
 use nix::mount::{MsFlags, mount as mount_syscall};
 
 use crate::runtime::Error;
 
-const STORAGE_DRIVER: &str = "overlay2";
 /// Options of a mount must fit a page.
 const OPTIONS_BYTES_MAX: usize = 4000;
 
@@ -24,15 +22,12 @@ pub fn mounted() -> BTreeSet<String> {
     mounts.split_whitespace().filter(|word| word.starts_with("sha256:")).map(str::to_owned).collect()
 }
 
-/// Mounts an image on an existing folder.
-pub fn mount(id: &str, driver: Option<DriverData>, target: &Path) -> Result<(), Error> {
-    let driver = driver.filter(|driver| driver.name == STORAGE_DRIVER);
-    let driver =
-        driver.ok_or_else(|| Error::Refused(format!("image volumes need Docker's storage driver {STORAGE_DRIVER}")))?;
-    let mut layers: Vec<PathBuf> = layers(&driver.data).iter().map(|layer| short(layer)).collect();
-    if layers.len() < 2 {
-        // The kernel wants two of them.
-        let empty = target.with_file_name(".empty");
+/// Mounts the layers of an image, the topmost first, on an existing folder.
+pub fn mount(id: &str, layers: &[PathBuf], target: &Path) -> Result<(), Error> {
+    let mut layers: Vec<PathBuf> = layers.iter().map(|layer| short(layer)).collect();
+    // The kernel wants two of them.
+    for name in [".empty", ".empty-too"].into_iter().take(2_usize.saturating_sub(layers.len())) {
+        let empty = target.with_file_name(name);
         fs::create_dir_all(&empty).map_err(|error| Error::Refused(format!("make {}: {error}", empty.display())))?;
         layers.push(empty);
     }
@@ -44,12 +39,6 @@ pub fn mount(id: &str, driver: Option<DriverData>, target: &Path) -> Result<(), 
     let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     let mounted = mount_syscall(Some(id), target, Some("overlay"), flags, Some(options.as_str()));
     mounted.map_err(|error| Error::Refused(format!("mount the layers of the image: {error}")))
-}
-
-/// The folders of an image's layers, the topmost first.
-fn layers(data: &HashMap<String, String>) -> Vec<PathBuf> {
-    let folders = ["UpperDir", "LowerDir"].into_iter().filter_map(|name| data.get(name));
-    folders.flat_map(|folders| folders.split(':')).map(PathBuf::from).collect()
 }
 
 /// Docker's shorter name for a layer: its own is too long for images with many layers.
@@ -66,10 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn layers_are_listed_from_the_top_with_their_short_names() {
-        let data = [("UpperDir", "/d/top/diff"), ("LowerDir", "/d/b/diff:/d/a/diff"), ("WorkDir", "/d/top/work")];
-        let data = data.map(|(name, folder)| (name.to_owned(), folder.to_owned())).into();
-        assert_eq!(layers(&data), ["/d/top/diff", "/d/b/diff", "/d/a/diff"].map(PathBuf::from));
+    fn layers_have_their_short_names() {
         let root = tempfile::tempdir().unwrap();
         let layer = root.path().join("0123/diff");
         fs::create_dir_all(&layer).unwrap();

@@ -9,6 +9,7 @@ mod config;
 mod convert;
 mod exec;
 mod image_mount;
+mod image_store;
 mod logs;
 mod pod_logs;
 mod progress;
@@ -62,9 +63,6 @@ const RECURSIVE_READ_ONLY_SINCE: (usize, usize) = (1, 44);
 
 /// The first version of Docker's API with annotations.
 const ANNOTATIONS_SINCE: (usize, usize) = (1, 43);
-
-/// What Docker says of its storage driver if containerd stores the images.
-const CONTAINERD_STORE: &str = "io.containerd.snapshotter.v1";
 
 /// How long to wait for a killed command to end.
 const KILL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -197,6 +195,15 @@ impl Docker {
         self.engine().inspect_container(id, None::<InspectContainerOptions>).await.map_err(runtime_error)
     }
 
+    /// The folders of an image's layers, the topmost first.
+    async fn layers(&self, image: &str) -> Result<Vec<PathBuf>, Error> {
+        let engine = self.engine();
+        let asked = tokio::try_join!(engine.info(), engine.inspect_image(image, None::<InspectImageOptions>));
+        let (info, found) = asked.map_err(runtime_error)?;
+        let unknown = |error| Error::Refused(format!("find the layers of image {image}: {error}"));
+        image_store::layers(&info, found).await.map_err(unknown)
+    }
+
     /// The format and the newest file of a container's log; None if the kubelet cannot read it.
     async fn log_file(&self, container: &ContainerInspectResponse) -> Option<(LogDriver, PathBuf)> {
         let name = container.host_config.as_ref()?.log_config.as_ref()?.typ.as_ref()?;
@@ -293,7 +300,14 @@ impl Runtime for Docker {
     async fn version(&self) -> Result<Version, Error> {
         let info = self.engine().info().await.map_err(runtime_error)?;
         let api = self.engine().client_version();
+        let root_dir = PathBuf::from(info.docker_root_dir.as_deref().unwrap_or("/var/lib/docker"));
+        let image_dir = image_store::folder(&info).await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot find containerd's image store: watching the disk of Docker's folder instead");
+            None
+        });
         Ok(Version {
+            // Containerd's image store gives images a digest when they are built or loaded.
+            has_registry_digests: !image_store::is_containerd(&info),
             has_recursive_read_only: (api.major_version, api.minor_version) >= RECURSIVE_READ_ONLY_SINCE,
             has_se_linux: info.security_options.iter().flatten().any(|option| option == "name=selinux"),
             name: "docker".to_owned(),
@@ -302,14 +316,13 @@ impl Runtime for Docker {
                 Some(SystemInfoCgroupDriverEnum::SYSTEMD) => CgroupDriver::Systemd,
                 _ => CgroupDriver::Cgroupfs,
             },
-            root_dir: info.docker_root_dir.unwrap_or_else(|| "/var/lib/docker".to_owned()).into(),
+            image_dir: image_dir.unwrap_or_else(|| root_dir.clone()),
+            root_dir,
             discarded_limits: DiscardedLimits {
                 cpu_shares: info.cpu_shares == Some(false),
                 cpu_quota: info.cpu_cfs_quota == Some(false),
                 memory: info.memory_limit == Some(false),
             },
-            // Containerd's image store gives images a digest when they are built or loaded.
-            has_registry_digests: !info.driver_status.iter().flatten().flatten().any(|word| word == CONTAINERD_STORE),
         })
     }
 
@@ -432,11 +445,13 @@ impl Runtime for Docker {
         let labels = labels::container_labels(&self.node, config);
         let mut body = config::container(config, labels, self.may_lower_oom_score);
         if config.security.has_strict_groups && !config.security.user.contains(':') {
-            let image =
-                self.engine().inspect_image(&config.image, None::<InspectImageOptions>).await.map_err(runtime_error)?;
-            let user = image.graph_driver.and_then(|image| user::with_primary_group(&config.security.user, &image));
             let message =
                 "supplementalGroupsPolicy is Strict, but the group of the container's user is unknown: set runAsGroup";
+            let layers = self.layers(&config.image).await.map_err(|error| match error {
+                Error::Refused(why) => Error::Refused(format!("{message} ({why})")),
+                error => error,
+            })?;
+            let user = user::with_primary_group(&config.security.user, &layers);
             body.user = Some(user.ok_or_else(|| Error::Refused(message.to_owned()))?);
         }
         if let Seccomp::Profile(path) = &config.security.seccomp {
@@ -484,7 +499,8 @@ impl Runtime for Docker {
     }
 
     async fn image(&self, name: &str) -> Result<Option<Image>, Error> {
-        match self.engine().inspect_image(name, None::<InspectImageOptions>).await.map_err(runtime_error) {
+        let found = self.engine().inspect_image(name, None::<InspectImageOptions>).await;
+        match found.map_err(|error| convert::image_error(name, error)) {
             Ok(image) => Ok(Some(Image {
                 id: image.id.unwrap_or_default(),
                 names: image.repo_tags.unwrap_or_default(),
@@ -521,8 +537,7 @@ impl Runtime for Docker {
     }
 
     async fn mount_image(&self, id: &str, target: &Path) -> Result<(), Error> {
-        let image = self.engine().inspect_image(id, None::<InspectImageOptions>).await.map_err(runtime_error)?;
-        image_mount::mount(id, image.graph_driver, target)
+        image_mount::mount(id, &self.layers(id).await?, target)
     }
 
     async fn load_images(&self, archive: BoxStream<'static, Bytes>) -> Result<Vec<String>, Error> {
@@ -651,7 +666,7 @@ impl Runtime for Docker {
     async fn disk_use(&self, id: &str) -> Result<FileUse, Error> {
         let found = self.inspect(id).await?;
         let log = self.log_file(&found).await;
-        let layer = found.graph_driver.and_then(|mut driver| driver.data.remove("UpperDir"));
+        let layer = image_store::upper_dir(&found);
         let measured = tasks::blocking(move || {
             let log = log.map(|(_, path)| logs::disk_use(&path)).unwrap_or_default();
             (layer.and_then(|layer| disk_use(Path::new(&layer)).ok()), log)

@@ -8,8 +8,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use bollard::models::{ContainerInspectResponse, DriverData};
+use bollard::models::ContainerInspectResponse;
 
+use super::image_store;
 use crate::runtime::{
     User,
     labels::{TYPE, TYPE_CONTAINER},
@@ -30,44 +31,23 @@ pub fn of(found: &ContainerInspectResponse) -> Option<User> {
     if is_numeric {
         return resolve(name, added, "", "");
     }
-    let layers = image_layers(found)?;
+    let layers: Vec<PathBuf> = image_store::lower_dirs(found)?.split(':').map(PathBuf::from).collect();
     resolve(name, added, &read(&layers, "passwd")?, &read(&layers, "group")?)
 }
 
 /// "uid:gid" of a user of an image. Docker gives a user in this form none of the image's other groups. None if the
 /// user is unknown, or the image's files cannot be read.
-pub fn with_primary_group(user: &str, image: &DriverData) -> Option<String> {
-    let layers = [Some(image.data.get("UpperDir")?), image.data.get("LowerDir")];
-    let layers = folders(layers.into_iter().flatten().flat_map(|layers| layers.split(':')))?;
-    let User { uid, gid, .. } = resolve(user, &[], &read(&layers, "passwd")?, "")?;
+pub fn with_primary_group(user: &str, layers: &[PathBuf]) -> Option<String> {
+    let User { uid, gid, .. } = resolve(user, &[], &read(layers, "passwd")?, "")?;
     Some(format!("{uid}:{gid}"))
-}
-
-/// The folders of the image's layers, the topmost first. With containerd's image store they are known only while the
-/// container runs.
-fn image_layers(found: &ContainerInspectResponse) -> Option<Vec<PathBuf>> {
-    let reported = found.graph_driver.as_ref().and_then(|driver| driver.data.get("LowerDir").cloned());
-    let layers = reported.or_else(|| {
-        let pid = found.state.as_ref()?.pid.filter(|pid| *pid > 0)?;
-        lower_dirs(&fs::read_to_string(format!("/proc/{pid}/mounts")).ok()?).map(str::to_owned)
-    })?;
-    folders(layers.split(':'))
-}
-
-fn folders<'a>(layers: impl Iterator<Item = &'a str>) -> Option<Vec<PathBuf>> {
-    let layers: Vec<PathBuf> = layers.map(PathBuf::from).collect();
-    // Docker may run in another mount namespace.
-    layers.iter().all(|layer| layer.is_absolute() && layer.is_dir()).then_some(layers)
-}
-
-/// The option `lowerdir` of the root file system in a table of mounts.
-fn lower_dirs(mounts: &str) -> Option<&str> {
-    let options = mounts.lines().find_map(|line| line.strip_prefix("overlay / overlay "))?;
-    options.split([',', ' ']).find_map(|option| option.strip_prefix("lowerdir="))
 }
 
 /// A file of the image's `/etc`; empty if it has none. None for a link: it would lead to files of the node.
 fn read(layers: &[PathBuf], name: &str) -> Option<String> {
+    // Docker may run in another mount namespace.
+    if !layers.iter().all(|layer| layer.is_absolute() && layer.is_dir()) {
+        return None;
+    }
     let kind = |path: &Path| fs::symlink_metadata(path).ok().map(|found| found.file_type());
     for layer in layers {
         let (folder, mut text) = (layer.join("etc"), Vec::new());
@@ -154,6 +134,7 @@ mod tests {
             fs::create_dir_all(layer.join("etc")).unwrap();
             fs::write(layer.join("etc/passwd"), text).unwrap();
         }
+        fs::create_dir(&layers[0]).unwrap();
         fs::create_dir(&layers[3]).unwrap();
         symlink(layers[2].join("etc"), layers[3].join("etc")).unwrap();
         assert_eq!(read(&layers, "passwd").as_deref(), Some("top"));
@@ -166,18 +147,10 @@ mod tests {
         let layer = tempfile::tempdir().unwrap();
         fs::create_dir(layer.path().join("etc")).unwrap();
         fs::write(layer.path().join("etc/passwd"), "web:x:101:102::/:/bin/false\n").unwrap();
-        let mut image = DriverData::default();
-        assert_eq!(with_primary_group("101", &image), None, "its layers are unknown");
-        image.data.insert("UpperDir".into(), layer.path().display().to_string());
+        assert_eq!(with_primary_group("101", &[layer.path().join("away")]), None);
+        let image = [layer.path().to_owned()];
         let found = ["web", "101", "55", "nobody"].map(|user| with_primary_group(user, &image).unwrap_or_default());
         assert_eq!(found, ["101:102", "101:102", "55:0", ""]);
-    }
-
-    #[test]
-    fn layers_are_found_among_the_mounts_of_a_container() {
-        let mounts =
-            "overlay / overlay rw,relatime,lowerdir=/s/2/fs:/s/1/fs,upperdir=/s/3/fs 0 0\nproc /proc proc rw 0 0\n";
-        assert_eq!((lower_dirs(mounts), lower_dirs("/dev/sda / btrfs rw 0 0")), (Some("/s/2/fs:/s/1/fs"), None));
     }
 
     #[test]

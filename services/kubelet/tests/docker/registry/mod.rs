@@ -46,7 +46,9 @@ fn digest(bytes: &[u8]) -> String {
 }
 
 impl Image {
-    fn of(layer: Vec<u8>) -> Self {
+    fn of(mut layer: Vec<u8>) -> Self {
+        // Never the same layer as that of a loaded image: see `convert::image_error`.
+        layer.extend([0; 512]);
         let config = serde_json::json!({
             "architecture": "amd64", "os": "linux", "config": {},
             "rootfs": { "type": "layers", "diff_ids": [digest(&layer)] },
@@ -61,7 +63,7 @@ impl Image {
             "schemaVersion": 2,
             "mediaType": MANIFEST,
             "config": part("application/vnd.docker.container.image.v1+json", &config),
-            "layers": [part("application/vnd.docker.image.rootfs.diff.tar.gzip", &layer)],
+            "layers": [part("application/vnd.docker.image.rootfs.diff.tar", &layer)],
         });
         let blobs = [config, layer].map(|blob| (digest(&blob), blob)).to_vec();
         Self { manifest: manifest.to_string().into_bytes(), blobs, authorization: None }
@@ -82,12 +84,15 @@ impl Image {
 
 const MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
 
-/// Answers one request. A TLS handshake is rejected, after which Docker uses plain HTTP.
+/// Answers one request. A TLS handshake is answered in HTTP, after which Docker uses plain HTTP.
 async fn answer(mut stream: TcpStream, image: std::sync::Arc<Image>) {
     let (mut request, mut part) = (Vec::new(), [0; 4096]);
     while !request.windows(4).any(|end| end == b"\r\n\r\n") {
         match stream.read(&mut part).await {
-            Ok(1..) if request.is_empty() && part[0] == 0x16 => return,
+            Ok(1..) if request.is_empty() && part[0] == 0x16 => {
+                let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n").await;
+                return;
+            }
             Ok(read @ 1..) => request.extend_from_slice(&part[..read]),
             _ => return,
         }

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
-use kubelet::node::registration::{Registration, parse_label, parse_taint};
+use kubelet::node_registration::{Registration, parse_label, parse_taint};
 
 #[derive(Clone, Debug, Args)]
 pub struct RegistrationFlags {

@@ -6,7 +6,7 @@
 //!
 //! A module uses only those that stand before it here:
 //!
-//! 1. Basics: `tasks`, `grpc`, `retry`, `panics`, `duration`, `pressure`, `node_ips`.
+//! 1. Basics: `tasks`, `grpc`, `retry`, `panics`, `duration`, `pressure`, `node_ips`, `node_registration`.
 //! 2. The machine: `file_tree`, `disk_use`, `machine_info`, `cgroup`, `runtime`, `spans`, `network`.
 //! 3. Plugins: `plugin_api`, `plugin_registration`, `devices`, `resource_claims`.
 //! 4. The decisions about a pod: `pod`.
@@ -32,6 +32,7 @@ mod machine_info;
 pub mod network;
 pub mod node;
 mod node_ips;
+pub mod node_registration;
 mod options;
 mod panics;
 pub mod plugin_api;

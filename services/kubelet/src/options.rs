@@ -10,7 +10,7 @@ use crate::{
     eviction::EvictionOptions,
     image::{ImageOptions, credential_provider::CredentialProviders},
     network,
-    node::registration::Registration,
+    node_registration::Registration,
     pod::{backoff::BackoffPolicy, dns::ClusterDns},
     runtime::{docker::LogDriver, fake::Fake},
     volume::Volumes,

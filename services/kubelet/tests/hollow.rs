@@ -5,7 +5,7 @@ use std::time::Duration;
 use client_testing::fake::FakeApi;
 use kubelet::{
     Options, RuntimeChoice,
-    node::registration::{Registration, parse_taint},
+    node_registration::{Registration, parse_taint},
     plugin_api,
     plugin_registration::connect,
     pod::backoff::BackoffPolicy,

@@ -3,7 +3,6 @@
 mod conditions;
 pub mod lease;
 pub mod missing_features;
-pub mod registration;
 pub mod remembered;
 pub mod status;
 pub mod usage;
@@ -32,12 +31,12 @@ use crate::{
     eviction::threshold::{Signal, Threshold},
     machine_info::MachineInfo,
     node_ips::NodeIps,
+    node_registration::Registration,
     pod::resources::node_limits,
     runtime::{Image, Version},
 };
 pub use conditions::Health;
 use conditions::conditions;
-use registration::Registration;
 
 /// The kubelet version that the Node reports.
 pub const KUBELET_VERSION: &str = concat!("v1.36.0+forestay.", env!("CARGO_PKG_VERSION"));

@@ -35,7 +35,7 @@ pub struct Registration {
 }
 
 impl Registration {
-    pub(super) fn apply_to_new(&self, node: &mut Node) {
+    pub(crate) fn apply_to_new(&self, node: &mut Node) {
         node.meta_mut().labels.extend(self.labels.clone());
         let spec = node.spec.get_or_insert_default();
         spec.provider_id = self.provider_id.clone();
@@ -46,7 +46,7 @@ impl Registration {
     }
 
     /// Returns the flags that the Node differs from afterwards.
-    pub(super) fn apply_to_existing(&self, node: &mut Node) -> Vec<String> {
+    pub(crate) fn apply_to_existing(&self, node: &mut Node) -> Vec<String> {
         let mut ignored = Vec::new();
         for (key, value) in &self.labels {
             let labels = &mut node.meta_mut().labels;

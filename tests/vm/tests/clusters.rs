@@ -220,7 +220,7 @@ spec:
     const UPGRADED_NODE: &str = "for pid in $(pgrep -f 'node --data-dir'); do readlink /proc/$pid/exe | grep -q /builds/ && echo $pid; done | grep .";
 
     #[tokio::test]
-    async fn a_cluster_with_wireguard_and_a_witness_is_rotated_and_upgraded_under_systemd() {
+    async fn a_cluster_with_wireguard_and_a_witness_is_rotated_and_outlasts_a_master() {
         let Some(mut cluster) = cluster_with(2, 2, 1, &["--wireguard", "--secrets-encryption"]).await else { return };
         let join = shell(&cluster, "m1", "forestay token create --for witness --print-join-command").await;
         shell(&cluster, "w1", &join.replace("forestay ", &format!("{INSTALL_DIR}/deploy/install "))).await;
@@ -232,23 +232,10 @@ spec:
         let far = pods.iter().find(|pod| node(pod) == "w2").unwrap()["status"]["podIP"].as_str().unwrap();
         assert!(shell(&cluster, "w1", &format!("ip route get {far}")).await.contains("dev fswireguard"));
 
-        let containers = async |cluster: &Cluster| {
-            let list = "docker inspect -f '{{.Id}} {{.State.StartedAt}}' $(docker ps -aq)";
-            [shell(cluster, "w1", list).await, shell(cluster, "w2", list).await]
-        };
-        let before = containers(&cluster).await;
-        // One line for each request, until the file /run/enough exists.
-        let requests = format!(
-            "until [ -e /run/enough ]; do curl -sS -m 20 -o /dev/null -w '%{{http_code}}\\n' http://{service}/cgi-bin/who 2>&1; sleep 1; done"
-        );
-        let (answers, ()) = tokio::join!(shell(&cluster, "w2", &requests), async {
+        check_pods_serve_throughout(&cluster, async {
             eprintln!("{}", shell(&cluster, "m1", "forestay keys rotate-authorities --timeout 10m").await);
-            check_upgrade_goes_back_and_then_succeeds(&cluster).await;
-            shell(&cluster, "w2", "touch /run/enough").await;
-        });
-        assert!(answers.lines().all(|code| code == "200") && !answers.is_empty(), "{answers}");
-        eprintln!("{} requests to the Service succeeded", answers.lines().count());
-        assert_eq!(containers(&cluster).await, before);
+        })
+        .await;
 
         cluster.testbed_mut().inject(&Fault::PowerCut { machines: vec!["m1".into()] }).await.unwrap();
         let scale = ["scale", "rc", "web", "--replicas=4"];
@@ -257,6 +244,45 @@ spec:
             .await
             .unwrap();
         cluster.ready_pods("app=web", 4).await.unwrap();
+    }
+
+    /// With two machines only: each one downloads and hashes the whole program, which takes an emulated processor minutes.
+    #[tokio::test]
+    async fn an_upgrade_under_systemd_goes_back_and_then_succeeds() {
+        let Some(cluster) = cluster(1, 1, 0).await else { return };
+        cluster.admin.stay(&["apply", "-f", "-"], &WEB.replace("replicas: 3", "replicas: 1")).await.unwrap();
+        let pods = cluster.ready_pods("app=web", 1).await.unwrap();
+        let service = cluster.admin.get("service web").await.unwrap();
+        check_service_reaches_every_pod(&cluster, &pods, service["spec"]["clusterIP"].as_str().unwrap()).await;
+        check_pods_serve_throughout(&cluster, check_upgrade_goes_back_and_then_succeeds(&cluster)).await;
+    }
+
+    /// No container restarts during `change`, and no request of the last worker to the Service `web` fails.
+    async fn check_pods_serve_throughout(cluster: &Cluster, change: impl Future<Output = ()>) {
+        let containers = async || {
+            let mut found = Vec::new();
+            for worker in &cluster.workers {
+                found.push(
+                    shell(cluster, worker, "docker inspect -f '{{.Id}} {{.State.StartedAt}}' $(docker ps -aq)").await,
+                );
+            }
+            found
+        };
+        let before = containers().await;
+        let service = cluster.admin.get("service web").await.unwrap();
+        let service = service["spec"]["clusterIP"].as_str().unwrap();
+        // One line for each request, until the file /run/enough exists.
+        let requests = format!(
+            "until [ -e /run/enough ]; do curl -sS -m 20 -o /dev/null -w '%{{http_code}}\\n' http://{service}/cgi-bin/who 2>&1; sleep 1; done"
+        );
+        let client = cluster.workers.last().unwrap();
+        let (answers, ()) = tokio::join!(shell(cluster, client, &requests), async {
+            change.await;
+            shell(cluster, client, "touch /run/enough").await;
+        });
+        assert!(answers.lines().all(|code| code == "200") && !answers.is_empty(), "{answers}");
+        eprintln!("{} requests to the Service succeeded", answers.lines().count());
+        assert_eq!(containers().await, before);
     }
 
     /// A firewall that lets in only answers stands for the router of `w2`.
@@ -298,7 +324,7 @@ spec:
     async fn check_upgrade_goes_back_and_then_succeeds(cluster: &Cluster) {
         shell(cluster, "m1", &format!("cp {INSTALL_DIR}/bin/forestay /root/next; echo >>/root/next")).await;
         let upgrade =
-            "stay upgrade /root/next --sha256 $(sha256sum </root/next | cut -c-64) --timeout 10m 2>&1; echo exit $?";
+            "stay upgrade /root/next --sha256 $(sha256sum </root/next | cut -c-64) --timeout 20m 2>&1; echo exit $?";
         let kill = format!("until pid=$({UPGRADED_NODE}); do sleep 1; done; kill -9 $pid");
         let mut failing = Box::pin(shell(cluster, "m1", upgrade));
         let failed = tokio::select! {

@@ -166,6 +166,18 @@ async fn all_machines_take_a_build_and_all_go_back_from_one_that_fails_on_the_la
     assert_eq!(processes.map(serving), processes, "no guard is left");
 }
 
+/// The only API server keeps the heartbeats of the only node in memory, and the node must still see its own.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_node_of_a_single_master_takes_a_build() {
+    let (folder, settings) = install();
+    let (process, log) = (up(folder.path(), &settings, &["--nodes=1"]), folder.path().join("log"));
+    let cluster = LocalCluster::of_process(process, folder, settings, log).await;
+    until_started(&cluster.settings).await;
+    let build = Build::sound("one");
+    upgrade(&cluster.settings, &[&build.archive, AT_ONCE, "--timeout=40s"], 0, "The upgrade succeeded\n");
+    assert_eq!(build_of(cluster.process_of("n1")), Some(build.program_sha256.clone()));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_master_goes_back_however_the_new_build_fails() {
     let config = tempfile::NamedTempFile::new().unwrap();

@@ -89,9 +89,9 @@ pub(super) fn observed_by(user: &str, request: &Attributes<'_>) -> Option<Carrie
         return None;
     };
     let is_component = elected(user).is_some() || user.starts_with(NODE_USER) || user == "system:kube-proxy";
-    // A leader renews without reading.
-    let is_candidate = request.verb == "get" && request.namespace == LEADER_LEASES;
-    (!is_component || is_candidate).then_some(carrier)
+    // Leaders and kubelets renew without reading. It is a candidate, or a node that checks its health in an upgrade.
+    let checks_a_lease = request.verb == "get" && carrier == Carrier::Leases;
+    (!is_component || checks_a_lease).then_some(carrier)
 }
 
 /// Whether the Lease of a component is among those named; an empty part means all.

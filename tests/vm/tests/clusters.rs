@@ -164,8 +164,14 @@ spec:
             responses
         };
         for machine in &cluster.workers {
-            let table = shell(cluster, machine, "ipvsadm -Ln").await;
-            assert!(table.contains(&format!("TCP  {service}:80")), "no virtual server on {machine}:\n{table}");
+            // Endpoints and rules follow the readiness of pods.
+            let has_all_pods = async || {
+                let table = shell(cluster, machine, &format!("ipvsadm -Ln -t {service}:80 2>&1; true")).await;
+                let is_listed =
+                    |pod: &Value| table.contains(&format!("-> {}:", pod["status"]["podIP"].as_str().unwrap()));
+                pods.iter().all(is_listed).then_some(())
+            };
+            cluster.until(&format!("the virtual server on {machine} has all pods"), has_all_pods).await.unwrap();
             check(machine, &shell(cluster, machine, &curl(service)).await);
         }
         for pod in pods {

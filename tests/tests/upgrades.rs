@@ -178,7 +178,8 @@ async fn the_only_node_of_a_single_master_takes_a_build() {
     })
     .await;
     let build = Build::sound("one");
-    upgrade(&settings, &[&build.archive, AT_ONCE, "--timeout=40s"], 0, "node/n1 is healthy");
+    // For 15 seconds after its restart the master stores all heartbeats.
+    upgrade(&settings, &[&build.archive, "--min-ready=20s", "--timeout=60s"], 0, "node/n1 is healthy");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

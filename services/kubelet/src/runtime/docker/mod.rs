@@ -29,7 +29,7 @@ use async_trait::async_trait;
 use bollard::{
     Docker as Engine,
     auth::DockerCredentials,
-    models::{ContainerInspectResponse, SystemInfoCgroupDriverEnum},
+    models::{ContainerInspectResponse, ImageInspect, SystemInfoCgroupDriverEnum},
     query_parameters::{
         CreateContainerOptions, CreateImageOptions, EventsOptions, ImportImageOptions, InspectContainerOptions,
         InspectImageOptions, ListContainersOptions, ListImagesOptions, LogsOptions, RemoveContainerOptions,
@@ -161,12 +161,7 @@ impl Docker {
             }
         };
         let digest = archive::sha256(&program);
-        let has_it = self
-            .engine()
-            .inspect_image(&self.pause_image, None::<InspectImageOptions>)
-            .await
-            .ok()
-            .and_then(|image| image.config);
+        let has_it = self.inspect_image(&self.pause_image).await.ok().and_then(|image| image.config);
         let known = has_it.and_then(|config| config.labels?.remove(PAUSE_DIGEST));
         if known.as_deref() == Some(&digest) {
             return Ok(());
@@ -195,11 +190,15 @@ impl Docker {
         self.engine().inspect_container(id, None::<InspectContainerOptions>).await.map_err(runtime_error)
     }
 
+    async fn inspect_image(&self, name: &str) -> Result<ImageInspect, Error> {
+        let found = self.engine().inspect_image(name, None::<InspectImageOptions>).await;
+        found.map_err(|error| convert::image_error(name, error))
+    }
+
     /// The folders of an image's layers, the topmost first.
     async fn layers(&self, image: &str) -> Result<Vec<PathBuf>, Error> {
-        let engine = self.engine();
-        let asked = tokio::try_join!(engine.info(), engine.inspect_image(image, None::<InspectImageOptions>));
-        let (info, found) = asked.map_err(runtime_error)?;
+        let found = self.inspect_image(image).await?;
+        let info = self.engine().info().await.map_err(runtime_error)?;
         let unknown = |error| Error::Refused(format!("find the layers of image {image}: {error}"));
         image_store::layers(&info, found).await.map_err(unknown)
     }
@@ -499,8 +498,7 @@ impl Runtime for Docker {
     }
 
     async fn image(&self, name: &str) -> Result<Option<Image>, Error> {
-        let found = self.engine().inspect_image(name, None::<InspectImageOptions>).await;
-        match found.map_err(|error| convert::image_error(name, error)) {
+        match self.inspect_image(name).await {
             Ok(image) => Ok(Some(Image {
                 id: image.id.unwrap_or_default(),
                 names: image.repo_tags.unwrap_or_default(),

@@ -62,9 +62,7 @@ async fn is_in_force() -> bool {
 
 /// Not by `firewall-cmd`: that is a Python program, which the limits of the node's unit may break.
 async fn reload() {
-    const NAME: &str = "org.fedoraproject.FirewallD1";
-    let call = ["--auto-start=no", "--expect-reply=no", "call", NAME, "/org/fedoraproject/FirewallD1", NAME, "reload"];
-    if let Err(error) = run("busctl", &call, "").await {
+    if let Err(error) = run("systemctl", &["reload", "firewalld.service"], "").await {
         warn!(
             error = format!("{error:#}"),
             "cannot reload firewalld for the policies of pods: run `firewall-cmd --reload`"

@@ -40,7 +40,7 @@ fn of_node(node: &Node) -> Vec<Problem> {
     let lack = |(feature, remedy)| warning(format!("the kernel of {name} lacks {feature}"), remedy);
     let mut problems: Vec<Problem> = lacks(node).map(lack).collect();
     if !is_ready(node) {
-        let remedy = format!("start `forestay node` and Docker on it; `stay describe node {name}` says more");
+        let remedy = format!("start `forestay node` and its container runtime on it; `stay why node {name}` says more");
         problems.push(error(format!("node {name} is not ready"), remedy));
         return problems;
     }

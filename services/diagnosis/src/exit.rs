@@ -46,7 +46,7 @@ pub fn explain(
     if ended.reason == reason::OOM_KILLED {
         return Some(out_of_memory(pod, container));
     }
-    if ended.reason == reason::CONTAINER_CANNOT_RUN {
+    if [reason::CONTAINER_CANNOT_RUN, reason::START_ERROR].contains(&ended.reason.as_str()) {
         return Some(not_started(pod, container, &ended.message));
     }
     if let Some(killing) = killing(snapshot, pod, name, ended) {

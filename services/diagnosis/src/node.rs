@@ -45,7 +45,7 @@ pub fn explain(snapshot: &Snapshot, node: &Node, steps: &mut Steps) -> Option<Ca
             let message = ready.map_or("", |ready| &ready.message);
             steps.problem(object, "is not ready");
             steps.evidence(message);
-            return Some(not_ready(name, ready.map_or("", |ready| &ready.reason), message));
+            return Some(not_ready(node, ready.map_or("", |ready| &ready.reason), message));
         }
         _ => return Some(silent(snapshot, object, ready, steps)),
     }
@@ -72,13 +72,21 @@ pub fn explain(snapshot: &Snapshot, node: &Node, steps: &mut Steps) -> Option<Ca
     None
 }
 
-/// A kubelet reports that it is not ready only while its container runtime does not answer.
-fn not_ready(name: &str, reason: &str, message: &str) -> Cause {
-    match reason == "KubeletNotReady" {
-        true => Cause::new(format!("{name} is not ready: Docker does not answer there."))
-            .run("On the node, start Docker", "systemctl restart docker"),
-        false => Cause::new(format!("{name} is not ready: {}.", quoted(message))).run(LOG.0, LOG.1),
+/// A kubelet reports that it is not ready while its container runtime does not answer, or CNI plugins cannot connect pods.
+fn not_ready(node: &Node, reason: &str, message: &str) -> Cause {
+    let name = &node.meta().name;
+    if reason != "KubeletNotReady" {
+        return Cause::new(format!("{name} is not ready: {}.", quoted(message))).run(LOG.0, LOG.1);
     }
+    if message.contains("NetworkReady=false") {
+        return Cause::new(format!("{name} is not ready: its CNI plugins cannot connect pods."))
+            .run("Install a network add-on, or look at its pod on this node", "stay get pods -A -o wide");
+    }
+    let info = node.status.as_ref().and_then(|status| status.node_info.as_ref());
+    let is_containerd = info.is_some_and(|info| info.container_runtime_version.starts_with("containerd:"));
+    let runtime = if is_containerd { "containerd" } else { "Docker" };
+    Cause::new(format!("{name} is not ready: {runtime} does not answer there."))
+        .run(format!("On the node, start {runtime}"), format!("systemctl restart {}", runtime.to_lowercase()))
 }
 
 /// The kubelet does not report.

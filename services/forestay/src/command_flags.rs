@@ -155,7 +155,7 @@ pub struct ResetFlags {
     #[command(flatten)]
     pub settings: Settings,
 
-    /// Reset even if this may be the last copy of the cluster's data, the other masters lose their quorum, or Docker does
+    /// Reset even if this may be the last copy of the cluster's data, the other masters lose their quorum, or the runtime does
     /// not answer and containers are left behind
     #[arg(long)]
     pub force: bool,

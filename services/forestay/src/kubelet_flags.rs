@@ -13,6 +13,7 @@ use objects::resources::{Amount, Resources};
 
 use crate::{
     registration_flags::RegistrationFlags,
+    runtime_flags::RuntimeFlags,
     settings::{absolute, duration},
 };
 
@@ -21,6 +22,9 @@ use crate::{
 pub struct KubeletFlags {
     #[command(flatten)]
     pub registration: RegistrationFlags,
+
+    #[command(flatten)]
+    pub runtime_flags: RuntimeFlags,
 
     /// Folder or file with manifests of static pods, which the node runs with or without an API server
     #[arg(long, value_name = "PATH", value_parser = absolute())]
@@ -99,7 +103,7 @@ pub struct KubeletFlags {
     #[arg(long, value_name = "RESOURCE=AMOUNT,...", default_value = "", hide_default_value = true)]
     pub system_reserved: String,
 
-    /// What Forestay and Docker need, in addition to --system-reserved
+    /// What Forestay and the container runtime need, in addition to --system-reserved
     #[arg(long, value_name = "RESOURCE=AMOUNT,...", default_value = "", hide_default_value = true)]
     pub kube_reserved: String,
 
@@ -282,6 +286,7 @@ impl KubeletFlags {
             flags.extend(path.iter().map(|path| format!("{flag}={}", path.display())));
         }
         flags.extend(self.registration.to_flags());
+        flags.extend(self.runtime_flags.to_flags());
         flags.extend(self.pod_max_pids.map(|max| format!("--pod-max-pids={max}")));
         flags.extend(self.eviction_hard.iter().map(|hard| format!("--eviction-hard={hard}")));
         flags.extend([

@@ -42,6 +42,7 @@ pub mod revocations;
 mod revocations_at_nodes;
 mod revoked_nodes;
 pub mod role;
+mod runtime_flags;
 pub mod settings;
 pub mod shared_settings;
 pub mod signing_keys;

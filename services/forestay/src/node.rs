@@ -194,7 +194,8 @@ pub(crate) fn bind_pod_api_proxy(settings: &Settings, roles: &[Role]) -> Option<
     }
 }
 
-/// Notifies the service manager (sd_notify) once the API reports this node as ready.
+/// Notifies the service manager (sd_notify) once the API reports this node as ready, or as lacking only its network
+/// add-on, which is installed after the node has started.
 async fn notify_when_ready(client: Client, holder: Holder, shutdown: Shutdown) {
     if let Holder::Node(name) = &holder {
         while !is_ready(&client, name).await {
@@ -210,7 +211,10 @@ async fn notify_when_ready(client: Client, holder: Holder, shutdown: Shutdown) {
 async fn is_ready(client: &Client, name: &str) -> bool {
     let node = client.get::<Node>("", name).await.unwrap_or_default();
     let mut conditions = node.status.into_iter().flat_map(|status| status.conditions);
-    conditions.any(|condition| condition.r#type == condition::READY && condition.status == condition::TRUE)
+    conditions.any(|found| {
+        found.r#type == condition::READY
+            && (found.status == condition::TRUE || found.message.contains("NetworkReady=false"))
+    })
 }
 
 /// Certificate rotation: requests new certificates from the masters before the old ones expire.

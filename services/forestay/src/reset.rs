@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use kubelet::UnreachableDocker;
+use kubelet::UnreachableRuntime;
 use nix::fcntl::Flock;
 use tracing::{info, warn};
 
@@ -18,7 +18,7 @@ use crate::{
     membership::{self, Copies},
     recovery::maintenance,
     role::kubelet_options,
-    settings::{ProxyChoice, RuntimeChoice, Settings},
+    settings::{ProxyChoice, Settings},
     up, upgrade,
     witness::Files,
 };
@@ -41,7 +41,7 @@ pub fn lock_to_run(settings: &Settings) -> Result<Flock<File>> {
 fn record_isolation(settings: &Settings) -> io::Result<()> {
     let file = settings.data_dir.join(ISOLATED);
     let has_run = settings.directories().pki().exists();
-    if settings.runtime == RuntimeChoice::Docker || has_proxy_rules(settings) {
+    if settings.runtime.runs_containers() || has_proxy_rules(settings) {
         match fs::remove_file(file) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed,
@@ -67,7 +67,7 @@ fn is_isolated(data_dir: &Path) -> bool {
 ///
 /// # Errors
 /// Where Forestay still runs here, this may be the last copy of the data of several masters, or pods may still run
-/// because Docker does not answer. Where a step fails; earlier steps are done then.
+/// because their runtime does not answer. Where a step fails; earlier steps are done then.
 pub async fn reset(ResetFlags { settings, force, keep_data, witness }: &ResetFlags) -> Result<()> {
     let folder = &settings.data_dir;
     if !folder.exists() {
@@ -94,11 +94,11 @@ pub async fn reset(ResetFlags { settings, force, keep_data, witness }: &ResetFla
         Box::pin(reset(&beside)).await.context("remove the node of this machine")?;
     }
     let is_isolated = is_isolated(folder);
-    let kubelet = (settings.runtime == RuntimeChoice::Docker && !is_isolated).then(|| kubelet_options(settings));
-    let unreachable = if *force { UnreachableDocker::LeaveContainers } else { UnreachableDocker::Fail };
+    let kubelet = (settings.runtime.runs_containers() && !is_isolated).then(|| kubelet_options(settings));
+    let unreachable = if *force { UnreachableRuntime::LeaveContainers } else { UnreachableRuntime::Fail };
     if let Some(kubelet) = &kubelet {
         // Check before anything is removed.
-        kubelet::find_docker(kubelet, unreachable).await.context("find this machine's pods")?;
+        kubelet::find_runtime(kubelet, unreachable).await.context("find this machine's pods")?;
     }
     if must_leave {
         membership::leave(settings).await.context("remove this master from the cluster")?;

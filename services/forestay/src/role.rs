@@ -545,8 +545,11 @@ pub fn kubelet_options(settings: &Settings) -> kubelet::Options {
         node_name: settings.node_name(),
         runtime: match settings.runtime {
             RuntimeChoice::Docker => kubelet::RuntimeChoice::Docker { socket: settings.docker_socket.clone() },
+            RuntimeChoice::Cri => kubelet::RuntimeChoice::Cri { socket: settings.kubelet.runtime_flags.cri_socket() },
             RuntimeChoice::Fake | RuntimeChoice::None => kubelet::RuntimeChoice::Fake(Fake::default()),
         },
+        pod_network: settings.kubelet.runtime_flags.pod_network(),
+        cni: settings.kubelet.runtime_flags.cni_folders(),
         root_dir: settings.directories().kubelet(),
         node_ips: settings.advertise_addresses(),
         node_ip_changes: settings.address_changes(),
@@ -560,7 +563,7 @@ pub fn kubelet_options(settings: &Settings) -> kubelet::Options {
         behind_nat: settings.remote.behind_nat,
         lease_duration: lease,
         lease_interval: lease / LEASE_RENEWALS,
-        plugin_root: (settings.runtime == RuntimeChoice::Docker).then(|| PLUGIN_ROOT.into()),
+        plugin_root: (settings.runtime.runs_containers()).then(|| PLUGIN_ROOT.into()),
         manifests: settings.kubelet.pod_manifest_path.clone(),
         pods_max: settings.kubelet.max_pods,
         images: settings.kubelet.images(),
@@ -571,7 +574,7 @@ pub fn kubelet_options(settings: &Settings) -> kubelet::Options {
         pod_pids_max: settings.kubelet.pod_max_pids,
         log_driver: settings.kubelet.log_driver(),
         pod_logs: settings.kubelet.pod_logs(),
-        system_logs: settings.kubelet.system_logs().filter(|_| settings.runtime == RuntimeChoice::Docker),
+        system_logs: settings.kubelet.system_logs().filter(|_| settings.runtime.runs_containers()),
         ..kubelet::Options::default()
     }
 }

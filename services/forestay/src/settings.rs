@@ -222,10 +222,18 @@ pub struct Ports {
 pub enum RuntimeChoice {
     /// Docker Engine
     Docker,
+    /// containerd, through the Container Runtime Interface
+    Cri,
     /// No containers: pods only appear to run
     Fake,
     /// No kubelet on this machine
     None,
+}
+
+impl RuntimeChoice {
+    pub fn runs_containers(self) -> bool {
+        matches!(self, Self::Docker | Self::Cri)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -495,7 +503,26 @@ impl Settings {
             problems.join("; ")
         );
         self.requests.check()?;
+        self.check_runtime()?;
         self.kubelet.check()
+    }
+
+    /// # Errors
+    /// A flag is for another runtime, or for another pod network.
+    pub fn check_runtime(&self) -> Result<()> {
+        let given = |flags: &[(&'static str, bool)]| Vec::from_iter(flags.iter().filter(|it| it.1).map(|it| it.0));
+        let has_log_driver = self.kubelet.log_driver() != Default::default();
+        self.kubelet.runtime_flags.check(&crate::runtime_flags::Beside {
+            is_cri: self.runtime == RuntimeChoice::Cri,
+            only_for_docker: &given(&[
+                ("--pause-binary", self.pause_binary.is_some()),
+                ("--container-log-driver", has_log_driver),
+            ]),
+            only_for_builtin_network: &given(&[
+                ("--wireguard", self.remote.wireguard),
+                ("--always-tunnel", self.always_tunnel),
+            ]),
+        })
     }
 
     /// Where to listen. On 0.0.0.0 no client of IPv6 would be heard.

@@ -1,6 +1,6 @@
 //! Pod cgroups: resource limits and removal.
 //!
-//! Docker creates the parent cgroups of a container, but neither limits nor removes them. With Docker's systemd cgroup
+//! The runtime creates the parent cgroups of a container, but neither limits nor removes them. With its systemd cgroup
 //! driver they are slices. Systemd overwrites values written to the cgroup files at its next reload, so slices are
 //! changed through `systemctl`.
 
@@ -137,7 +137,7 @@ pub fn processes(cgroup: &str) -> Option<u64> {
 /// Makes the kernel kill a container as a whole when its memory runs out. Only cgroup v2 can: elsewhere one process
 /// ends. Systemd undoes this at each reload.
 pub fn kill_as_a_whole(parent: &str, container_id: &str) {
-    for path in paths(&container_path(parent, container_id)) {
+    for path in container_paths(parent, container_id) {
         let file = path.join("memory.oom.group");
         if differs(&file, "1")
             && let Err(error) = fs::write(&file, "1")
@@ -147,10 +147,16 @@ pub fn kill_as_a_whole(parent: &str, container_id: &str) {
     }
 }
 
-/// The path of a container's cgroup relative to its hierarchy. Pure.
-fn container_path(parent: &str, container_id: &str) -> PathBuf {
-    let name = if systemd::is_slice(parent) { format!("docker-{container_id}.scope") } else { container_id.to_owned() };
-    relative_path(parent).join(name)
+/// The directories of a container's cgroup, one in each hierarchy.
+pub fn container_paths(parent: &str, container_id: &str) -> Vec<PathBuf> {
+    paths(&relative_path(parent)).iter().filter_map(|parent| container_path(parent, container_id)).collect()
+}
+
+/// It is named by the container's id, to which runtimes add a prefix of their own under systemd.
+fn container_path(parent: &Path, container_id: &str) -> Option<PathBuf> {
+    let scope = format!("-{container_id}.scope");
+    let named = || children(parent).find(|child| child.as_os_str().as_encoded_bytes().ends_with(scope.as_bytes()));
+    Some(parent.join(container_id)).filter(|path| path.is_dir()).or_else(named)
 }
 
 /// A file of a cgroup, in whichever hierarchy has it.
@@ -258,9 +264,12 @@ mod tests {
 
     #[test]
     fn containers_are_below_the_cgroup_of_their_pod() {
-        assert_eq!(container_path("/kubepods/pod1", "ab"), Path::new("kubepods/pod1/ab"));
-        let slice = container_path("kubepods-pod1.slice", "ab");
-        assert_eq!(slice, Path::new("kubepods.slice/kubepods-pod1.slice/docker-ab.scope"));
+        let pod = tempfile::tempdir().unwrap();
+        for (id, name) in [("ab", "ab"), ("cd", "docker-cd.scope"), ("ef", "cri-containerd-ef.scope")] {
+            assert_eq!(container_path(pod.path(), id), None);
+            fs::create_dir(pod.path().join(name)).unwrap();
+            assert_eq!(container_path(pod.path(), id), Some(pod.path().join(name)));
+        }
     }
 
     #[test]

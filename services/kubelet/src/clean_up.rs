@@ -1,64 +1,75 @@
 //! Removes everything that a stopped kubelet left on the machine.
 
-use std::{fs, path::Path};
+use std::{collections::BTreeSet, fs, path::Path};
 
 use anyhow::{Context, ensure};
 use tracing::warn;
 
 use crate::{
-    Options, RuntimeChoice, cgroup,
+    Options, cgroup,
     devices::registration,
-    network,
-    pod::resources,
-    runtime::{
-        CgroupDriver, Runtime,
-        docker::{Docker, LogFolders},
-    },
+    runtime::{Error, Runtime, cri::Cri, docker::Docker, logs::LogFolders},
+    setup::{RuntimeKind, Setup, has_running_pods, root_cgroups},
     volume::csi,
 };
 
-/// What [`clean_up`] does if Docker does not answer and no container seems to run.
+/// What [`clean_up`] does if the runtime does not answer and no container seems to run, or if a CNI plugin fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UnreachableDocker {
+pub enum UnreachableRuntime {
     Fail,
-    /// Leave stopped containers in Docker.
+    /// Leave stopped containers in the runtime.
     LeaveContainers,
 }
 
-/// Connects to the Docker that holds this node's containers. None if there can be none.
-///
-/// # Errors
-/// Docker does not answer but may still have containers: with `live-restore` they run on without it.
-pub async fn find_docker(options: &Options, unreachable: UnreachableDocker) -> anyhow::Result<Option<Docker>> {
-    let RuntimeChoice::Docker { socket } = &options.runtime else { return Ok(None) };
-    let error = match Docker::connect(socket, &options.node_name, &options.pause_image).await {
-        Ok(docker) => return Ok(Some(docker)),
-        Err(error) => error,
-    };
-    const REMEDY: &str = "start Docker (`systemctl start docker`), and try again";
-    let is_running = cgroups(options).iter().any(|cgroup| cgroup::has_processes(cgroup));
-    ensure!(!is_running, "pods are still running, and only Docker can stop them: {REMEDY} ({error})");
-    // A master without pods needs no Docker.
-    let pods = options.volumes().uids().len();
-    ensure!(
-        pods == 0 || unreachable == UnreachableDocker::LeaveContainers,
-        "Docker may still have containers of {pods} pods: {REMEDY}, or leave them in Docker with --force ({error})"
-    );
-    if pods > 0 {
-        warn!(pods, %error, "Docker does not answer, leaving stopped containers in it");
-    }
-    Ok(None)
+/// The node's pods are where the last kubelet has put them, whatever the options say.
+fn setup(options: &Options) -> anyhow::Result<Option<Setup>> {
+    let Some(wanted) = Setup::wanted(options) else { return Ok(None) };
+    Ok(Some(Setup::recorded(options)?.unwrap_or(wanted)))
 }
 
-fn cgroups(options: &Options) -> [String; 2] {
-    [CgroupDriver::Cgroupfs, CgroupDriver::Systemd].map(|driver| resources::root_cgroup(driver, &options.cgroup_root))
+async fn connect(options: &Options, setup: &Setup) -> Result<Box<dyn Runtime>, Error> {
+    Ok(match setup.runtime {
+        RuntimeKind::Docker => {
+            let docker = Docker::connect(&setup.socket, &options.node_name, &options.pause_image).await?;
+            Box::new(docker.with_cni(options.cni_caller(setup.pod_network, &setup.cni)))
+        }
+        RuntimeKind::Cri => Box::new(Cri::connect(&setup.socket, options.cri_node()).await?),
+    })
+}
+
+/// Connects to the runtime that holds this node's containers. None if there can be none.
+///
+/// # Errors
+/// The runtime does not answer but may still have containers: they can run on without it.
+pub async fn find_runtime(
+    options: &Options,
+    unreachable: UnreachableRuntime,
+) -> anyhow::Result<Option<Box<dyn Runtime>>> {
+    let Some(setup) = setup(options)? else { return Ok(None) };
+    let error = match connect(options, &setup).await {
+        Ok(runtime) => return Ok(Some(runtime)),
+        Err(error) => error,
+    };
+    let name = if setup.runtime == RuntimeKind::Docker { "Docker" } else { "containerd" };
+    let remedy = format!("start {name} (`systemctl start {}`), and try again", name.to_lowercase());
+    ensure!(!has_running_pods(options), "pods are still running, and only {name} can stop them: {remedy} ({error})");
+    // A master without pods needs no runtime.
+    let pods = options.volumes().uids().len();
+    ensure!(
+        pods == 0 || unreachable == UnreachableRuntime::LeaveContainers,
+        "{name} may still have containers of {pods} pods: {remedy}, or leave them in {name} with --force ({error})"
+    );
+    if pods > 0 {
+        warn!(pods, %error, "{name} does not answer, leaving stopped containers in it");
+    }
+    Ok(None)
 }
 
 /// Removes the kubelet's containers, pod network, firewall rules, mounts and files from this machine.
 ///
 /// # Errors
-/// Names what could not be removed. Nothing is removed if [`find_docker`] fails.
-pub async fn clean_up(options: &Options, unreachable: UnreachableDocker) -> anyhow::Result<()> {
+/// Names what could not be removed. Nothing is removed if [`find_runtime`] fails.
+pub async fn clean_up(options: &Options, unreachable: UnreachableRuntime) -> anyhow::Result<()> {
     remove_containers(options, unreachable).await?;
     let volumes = options.volumes();
     if let Some(root) = &options.plugin_root {
@@ -93,23 +104,37 @@ fn remove_plugin_folders(root: &Path) {
 /// gives them to new containers.
 ///
 /// # Errors
-/// Names what could not be removed. Nothing is removed if [`find_docker`] fails.
-pub async fn remove_containers(options: &Options, unreachable: UnreachableDocker) -> anyhow::Result<()> {
-    if let Some(docker) = find_docker(options, unreachable).await? {
-        let mut containers = docker.pods().await.context("list containers")?;
+/// Names what could not be removed. Nothing is removed if [`find_runtime`] fails.
+pub async fn remove_containers(options: &Options, unreachable: UnreachableRuntime) -> anyhow::Result<()> {
+    if let Some(runtime) = find_runtime(options, unreachable).await? {
+        let mut all = runtime.pods().await.context("list containers")?;
         // The machine may have had another node name when these were started.
         for uid in options.volumes().uids() {
-            containers.extend(docker.containers_of_any_node(&uid).await.context("list containers")?);
+            all.extend(runtime.containers_of_any_node(&uid).await.context("list containers")?);
         }
+        let mut seen = BTreeSet::new();
+        all.retain(|summary| seen.insert(summary.id.clone()));
+        let (containers, sandboxes): (Vec<_>, Vec<_>) = all.iter().partition(|summary| summary.container.is_some());
         for summary in containers {
-            docker.remove_container(&summary.id).await.with_context(|| format!("remove {}", summary.id))?;
+            runtime.remove_container(&summary.id).await.with_context(|| format!("remove {}", summary.id))?;
+        }
+        for summary in sandboxes {
+            match runtime.remove_sandbox(&summary.id).await {
+                Err(error) if unreachable == UnreachableRuntime::LeaveContainers && runtime.calls_network_plugins() => {
+                    warn!(pod = %summary.pod, %error, "leaving a sandbox in the runtime");
+                }
+                removed => removed.with_context(|| format!("remove the sandbox of {}", summary.pod))?,
+            }
         }
     }
-    LogFolders::new(&options.root_dir).remove_all().context("remove the copies of pods' logs")?;
-    for cgroup in cgroups(options) {
+    LogFolders::new(&options.root_dir).remove_all().context("remove the logs of pods")?;
+    for cgroup in root_cgroups(options) {
         cgroup::remove(&cgroup).await;
     }
-    network::clean_up(&options.network()).await.context("remove the pod network")
+    match setup(options)? {
+        Some(setup) => setup.remove_network(options).await,
+        None => crate::network::clean_up(&options.network()).await.context("remove the pod network"),
+    }
 }
 
 #[cfg(test)]
@@ -121,7 +146,7 @@ mod tests {
     /// Options for a machine where Docker is stopped.
     fn options(dir: &Path) -> Options {
         Options {
-            runtime: RuntimeChoice::Docker { socket: dir.join("docker.sock") },
+            runtime: crate::RuntimeChoice::Docker { socket: dir.join("docker.sock") },
             root_dir: dir.join("kubelet"),
             cgroup_root: format!("fskubelet-left{}", dir.file_name().unwrap().display()),
             ..Options::default()
@@ -133,13 +158,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let options = options(dir.path());
         // A master without pods.
-        assert!(find_docker(&options, UnreachableDocker::Fail).await.unwrap().is_none());
+        assert!(find_runtime(&options, UnreachableRuntime::Fail).await.unwrap().is_none());
         let files = options.root_dir.join("pods/some-uid");
         fs::create_dir_all(&files).unwrap();
-        let error = clean_up(&options, UnreachableDocker::Fail).await.unwrap_err().to_string();
+        let error = clean_up(&options, UnreachableRuntime::Fail).await.unwrap_err().to_string();
         assert!(error.contains("systemctl start docker") && error.contains("--force"), "{error}");
         assert!(files.exists(), "nothing is removed");
-        assert!(find_docker(&options, UnreachableDocker::LeaveContainers).await.unwrap().is_none());
+        assert!(find_runtime(&options, UnreachableRuntime::LeaveContainers).await.unwrap().is_none());
     }
 
     #[test]
@@ -184,11 +209,11 @@ mod tests {
         };
         let running = Running(Command::new("sleep").arg("1000").spawn().unwrap(), cgroup.clone());
         fs::write(cgroup.join("cgroup.procs"), running.0.id().to_string()).unwrap();
-        for unreachable in [UnreachableDocker::Fail, UnreachableDocker::LeaveContainers] {
+        for unreachable in [UnreachableRuntime::Fail, UnreachableRuntime::LeaveContainers] {
             let error = clean_up(&options, unreachable).await.unwrap_err().to_string();
             assert!(error.contains("still running") && error.contains("systemctl start docker"), "{error}");
         }
         drop(running);
-        assert!(find_docker(&options, UnreachableDocker::Fail).await.unwrap().is_none());
+        assert!(find_runtime(&options, UnreachableRuntime::Fail).await.unwrap().is_none());
     }
 }

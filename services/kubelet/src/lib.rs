@@ -6,13 +6,13 @@
 //!
 //! A module uses only those that stand before it here:
 //!
-//! 1. Basics: `tasks`, `grpc`, `retry`, `panics`, `duration`, `pressure`, `node_ips`, `node_registration`.
+//! 1. Basics: `tasks`, `grpc`, `retry`, `panics`, `process_group`, `state_file`, `plugin_api`, `duration`, `pressure`, `node_ips`, `node_registration`.
 //! 2. The machine: `file_tree`, `disk_use`, `machine_info`, `cgroup`, `runtime`, `spans`, `network`.
-//! 3. Plugins: `plugin_api`, `plugin_registration`, `devices`, `resource_claims`.
+//! 3. Plugins: `plugin_registration`, `devices`, `resource_claims`.
 //! 4. The decisions about a pod: `pod`.
 //! 5. What pods need: `events`, `probe`, `image`, `volume`, `config_watcher`, `static_pods`.
 //! 6. Running pods: `eviction`, `executor`, `pod_workers`.
-//! 7. The node as a whole: `options`, `node`, `server`, `start`, `clean_up`.
+//! 7. The node as a whole: `options`, `setup`, `node`, `server`, `start`, `clean_up`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod cgroup;
@@ -41,18 +41,21 @@ pub mod pod;
 mod pod_workers;
 pub mod pressure;
 mod probe;
+mod process_group;
 pub mod resource_claims;
 mod retry;
 pub mod runtime;
 mod server;
+mod setup;
 mod spans;
 mod start;
+mod state_file;
 pub mod static_pods;
 mod tasks;
 pub mod volume;
 
-pub use clean_up::{UnreachableDocker, clean_up, find_docker, remove_containers};
+pub use clean_up::{UnreachableRuntime, clean_up, find_runtime, remove_containers};
 pub use machine_info::lasting_ipv6_addresses;
 pub use node_ips::NodeIps;
-pub use options::{IsRevoked, Options, RuntimeChoice, ServerTls};
+pub use options::{IsRevoked, Options, PodNetwork, RuntimeChoice, ServerTls};
 pub use start::run;

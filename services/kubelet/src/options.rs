@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use ipnet::Ipv4Net;
-use objects::ip_family::Cidrs;
+use objects::ip_family::{Cidrs, Family};
 use tokio::sync::{Semaphore, watch};
 
 use crate::{
@@ -12,7 +12,12 @@ use crate::{
     network,
     node_registration::Registration,
     pod::{backoff::BackoffPolicy, dns::ClusterDns},
-    runtime::{docker::LogDriver, fake::Fake},
+    runtime::{
+        cni::{Cni, CniFolders},
+        cri::CriNode,
+        docker::LogDriver,
+        fake::Fake,
+    },
     volume::Volumes,
 };
 
@@ -21,14 +26,29 @@ use crate::{
 pub enum RuntimeChoice {
     /// Docker Engine at this Unix socket.
     Docker { socket: PathBuf },
+    /// A runtime that serves CRI at this Unix socket, such as containerd.
+    Cri { socket: PathBuf },
     /// A hollow node: containers are only simulated.
     Fake(Fake),
+}
+
+/// Who connects the pods.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum PodNetwork {
+    #[default]
+    Builtin,
+    /// The CNI plugins that are installed on the node.
+    Cni,
 }
 
 #[derive(Clone)]
 pub struct Options {
     pub node_name: String,
     pub runtime: RuntimeChoice,
+    pub pod_network: PodNetwork,
+    /// A runtime of CRI that names its own folders has those.
+    pub cni: CniFolders,
     /// Directory of the pods' files.
     pub root_dir: PathBuf,
     /// Where plugins such as CSI drivers expect the kubelet's sockets and mounts: most have /var/lib/kubelet built in.
@@ -133,6 +153,8 @@ impl Default for Options {
         Self {
             node_name: hostname(),
             runtime: RuntimeChoice::Docker { socket: "/var/run/docker.sock".into() },
+            pod_network: PodNetwork::default(),
+            cni: CniFolders::default(),
             root_dir: "/var/lib/forestay/kubelet".into(),
             plugin_root: None,
             manifests: None,
@@ -189,6 +211,21 @@ impl Options {
 
     pub(crate) fn volumes(&self) -> Volumes {
         Volumes::new(self.root_dir.clone(), self.dns(), self.resolv_conf.clone())
+    }
+
+    /// That of a pod's first address.
+    fn primary_family(&self) -> Family {
+        Family::of_network(self.cluster_cidr.first())
+    }
+
+    pub fn cri_node(&self) -> CriNode<'_> {
+        let (name, root_dir, pod_logs) = (&self.node_name, &self.root_dir, self.pod_logs.as_deref());
+        CriNode { name, root_dir, pod_logs, primary_family: self.primary_family() }
+    }
+
+    /// The caller of plugins for a runtime that has none; None in the built-in network.
+    pub(crate) fn cni_caller(&self, network: PodNetwork, folders: &CniFolders) -> Option<Cni> {
+        (network == PodNetwork::Cni).then(|| Cni::new(folders.clone(), &self.root_dir, self.primary_family()))
     }
 
     pub(crate) fn dns(&self) -> ClusterDns {

@@ -134,7 +134,14 @@ impl Machine {
             let controller = WireguardController::install(&network, local, pods, &config()).await.unwrap().unwrap();
             network.restore_host_ports(&[]).await.unwrap();
             let pod = PodKey { uid: "pod".into(), ..PodKey::default() };
-            network.attach(&pod, pid, &network.allocate(&pod).unwrap()).await.unwrap();
+            network
+                .attach(
+                    &pod,
+                    &kubelet::runtime::namespace::NetworkNamespace::of_process(pid),
+                    &network.allocate(&pod).unwrap(),
+                )
+                .await
+                .unwrap();
             tokio::spawn(async move {
                 let tasks = Tasks::of(&shutdown);
                 let nodes = Reflector::builder(client.clone()).watch::<Node>(Selection::default());

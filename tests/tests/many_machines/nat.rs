@@ -231,7 +231,7 @@ async fn serve_https(beside_process: u32) -> String {
         .with_cert_resolver(config.cert_resolver.clone());
     let acceptor = tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(config));
     let bind = || std::net::TcpListener::bind((PRIVATE_ADDRESS, 9443));
-    let listener = kubelet::network::namespace::run_in(beside_process, bind).await.unwrap();
+    let listener = kubelet::runtime::namespace::NetworkNamespace::of_process(beside_process).run(bind).await.unwrap();
     listener.set_nonblocking(true).unwrap();
     let listener = tokio::net::TcpListener::from_std(listener).unwrap();
     tokio::spawn(async move {

@@ -488,11 +488,54 @@ spec:
             format!("for to in {ip}:8080 web; do timeout 10 wget -q -O /dev/null http://$to/cgi-bin/who || exit; done");
         let reaches = async || exec(&cluster, "daemon", &ask).await.ok();
         cluster.until("a pod reaches another, DNS and a Service", reaches).await.unwrap();
-        shell(&cluster, "w1", "systemctl stop forestay-node; firewall-cmd --reload").await;
-        assert_eq!(shell(&cluster, "m1", &from_outside).await, "yes\n");
+        // A reload also flushes iptables, where the node has to add its rules again.
+        shell(&cluster, "w1", "firewall-cmd --reload").await;
+        let is_open = async || (shell(&cluster, "m1", &from_outside).await == "yes\n").then_some(());
+        cluster.until("another machine reaches the pod after a reload", is_open).await.unwrap();
 
-        shell(&cluster, "w1", "forestay reset").await;
+        shell(&cluster, "w1", "systemctl stop forestay-node; forestay reset").await;
         let left = "find /etc/firewalld/policies /var/log/pods /var/log/containers -mindepth 1";
+        assert_eq!(shell(&cluster, "w1", left).await, "");
+    }
+
+    #[tokio::test]
+    async fn a_node_changes_to_containerd_with_systemds_cgroups() {
+        let Some(cluster) = cluster(1, 1, 0).await else { return };
+        let manifests = [WEB.replace("replicas: 3", "replicas: 1"), pod_with_volume("client", "emptyDir: {}")].concat();
+        cluster.admin.stay(&["apply", "-f", "-"], &manifests).await.unwrap();
+        cluster.ready_pods("app=volumes", 1).await.unwrap();
+        shell(&cluster, "w1", "echo kept >$(echo /var/lib/forestay/node/kubelet/pods/*/volumes/empty-dir/*)/file")
+            .await;
+        let change = r#"set -e
+            systemctl stop forestay-node
+            pause=$(docker images --format '{{.Repository}}:{{.Tag}}' forestay/pause)
+            docker save "$pause" vm/busybox:1 | ctr --namespace k8s.io images import - >/dev/null
+            mkdir -p /etc/forestay && echo 'node: {runtime: cri}' >/etc/forestay/config.yaml
+            forestay reset --keep-data 2>&1
+            systemctl stop docker.socket docker
+            cat >/etc/containerd/config.toml <<END
+version = 2
+[plugins."io.containerd.grpc.v1.cri"]
+sandbox_image = "$pause"
+containerd.runtimes.runc = { runtime_type = "io.containerd.runc.v2", options = { SystemdCgroup = true } }
+END
+            systemctl restart containerd
+            systemctl start forestay-node"#;
+        shell(&cluster, "w1", change).await;
+        let ask = "timeout 10 wget -q -O /dev/null http://web/cgi-bin/who";
+        cluster
+            .until("a pod reaches DNS and a Service", async || exec(&cluster, "client", ask).await.ok())
+            .await
+            .unwrap();
+        let status = &cluster.admin.get("pod client").await.unwrap()["status"]["containerStatuses"][0];
+        assert!(status["containerID"].as_str().unwrap().starts_with("containerd://"), "{status}");
+        assert_eq!(exec(&cluster, "client", "cat /data/file").await.unwrap(), "kept\n");
+        let groups = "cat /sys/fs/cgroup/kubepods.slice/*/*-pod*.slice/cri-containerd-*.scope/memory.oom.group | sort";
+        assert_eq!(shell(&cluster, "w1", groups).await, "0\n0\n1\n1\n", "two sandboxes, and two containers");
+
+        shell(&cluster, "w1", "systemctl stop forestay-node; forestay reset").await;
+        let left =
+            "find /opt/cni/bin /etc/cni/net.d /var/log/pods -mindepth 1; ctr --namespace k8s.io containers list -q";
         assert_eq!(shell(&cluster, "w1", left).await, "");
     }
 

@@ -9,7 +9,8 @@ use objects::ip_family::Family;
 use crate::{host, settings::Settings};
 
 /// Interfaces whose names begin so lead to containers and guests of this machine.
-const INNER_INTERFACES: [&str; 6] = ["docker", "br-", "virbr", "cni", "veth", "forestay"];
+const INNER_INTERFACES: [&str; 11] =
+    ["docker", "br-", "virbr", "cni", "veth", "forestay", "flannel", "cali", "vxlan.calico", "tunl", "cilium_"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {

@@ -46,7 +46,7 @@ impl Plan {
             "--masters {masters} is not 1, 3, 5 or 7: an even number tolerates no more failures than one less"
         );
         ensure!(nodes <= NODES_MAX, "--nodes {nodes} is too many: one machine can have {NODES_MAX}");
-        let shares_kernel = settings.runtime == RuntimeChoice::Docker
+        let shares_kernel = settings.runtime.runs_containers()
             || !matches!(settings.proxy_mode, ProxyChoice::Recording | ProxyChoice::None);
         ensure!(
             nodes <= 1 || !shares_kernel,

@@ -1,4 +1,4 @@
-//! Systemd slices: pod cgroups under Docker's systemd cgroup driver.
+//! Systemd slices: pod cgroups under the runtime's systemd cgroup driver.
 
 use std::{
     fs,

@@ -8,6 +8,7 @@ pub mod image_pull;
 mod image_volumes;
 mod mounts;
 pub mod runtime_class;
+mod sandbox;
 pub mod start_slots;
 mod stop;
 
@@ -34,12 +35,12 @@ use crate::{
     config_watcher::{ConfigObjects, ConfigWatcher},
     devices::DeviceManager,
     events::Events,
-    network::{self, Network},
+    network::Network,
     node_ips::NodeIps,
     pod::{
         env::ValueSources,
         plan::{Action, StopReason},
-        runtime_config::{Attempt, NodeConfig, PodVolume, container_config, sandbox_config, volume_devices},
+        runtime_config::{Attempt, NodeConfig, PodVolume, container_config, volume_devices},
         snapshot::{FailureReason, NodeIdentity, container, key, spec, target_container},
         terminations::Terminations,
     },
@@ -47,7 +48,7 @@ use crate::{
     probe::Prober,
     resource_claims::ClaimManager,
     retry::Retry,
-    runtime::{self, PodState, Runtime, SandboxConfig},
+    runtime::{self, PodState, Runtime, network_status::NetworkProblem},
     static_pods::NodePods,
     volume::{
         self, PodFiles, Volumes,
@@ -68,7 +69,9 @@ use stop::Stop;
 pub struct PodExecutor {
     pub client: Client,
     pub runtime: Arc<dyn Runtime>,
-    pub network: Network,
+    /// The built-in network; None where CNI plugins of others connect the pods.
+    pub network: Option<Arc<Network>>,
+    pub network_problem: NetworkProblem,
     /// None on hollow nodes: their pods have no files.
     pub volumes: Option<Volumes>,
     pub claimed_volumes: Arc<ClaimedVolumes>,
@@ -117,6 +120,10 @@ fn action_error(reason: FailureReason) -> impl Fn(String) -> ActionError {
     move |message| ActionError { reason, message }
 }
 
+fn is_sandbox(state: &PodState, id: &str) -> bool {
+    state.sandboxes.iter().any(|sandbox| sandbox.id == id)
+}
+
 fn stop_error(what: &'static str) -> impl Fn(runtime::Error) -> ActionError {
     move |error| ActionError { reason: FailureReason::Stop, message: format!("{what}: {error}") }
 }
@@ -137,6 +144,9 @@ impl PodExecutor {
         let ip = state.live_sandbox().and_then(|sandbox| sandbox.ips.first().copied());
         match action {
             Action::StartSandbox { attempt, is_retry } => {
+                if deleted.run_until_cancelled(self.wait_for_network(pod)).await.is_none() {
+                    return Ok(());
+                }
                 // A claim may never be bound, nor its volume attached.
                 let report = |why: &str| self.events.warning(pod, reason::FAILED_MOUNT, why);
                 let available = match self.volumes {
@@ -144,7 +154,7 @@ impl PodExecutor {
                     None => Some(Ok(())),
                 };
                 match available {
-                    Some(Ok(())) => self.start_sandbox(pod, *attempt, *is_retry).await,
+                    Some(Ok(())) => self.start_sandbox(pod, state, *attempt, *is_retry).await,
                     Some(Err(exceeded)) => {
                         // What stays is released when the pod is removed.
                         let _ = self.release_volumes(pod).await;
@@ -169,7 +179,7 @@ impl PodExecutor {
                     sandbox_id: sandbox.id.clone(),
                     target_id: running.unwrap_or_default(),
                 };
-                self.start_container(pod, &container, attempt, &sandbox.ips, deleted).await
+                self.start_container(pod, &container, attempt, sandbox, deleted).await
             }
             Action::ResizeContainer { name, id, resources } => self.resize_container(pod, name, id, resources).await,
             Action::RunPreStopHook { name, id, grace_seconds } => {
@@ -179,6 +189,12 @@ impl PodExecutor {
             Action::StopContainer { name, id, grace_seconds, reason, is_hook_due } => {
                 let stop = Stop { grace_seconds: *grace_seconds, reason: *reason, is_hook_due: *is_hook_due };
                 self.stop_container(pod, name, id, stop, ip).await
+            }
+            Action::KillContainer { id } if is_sandbox(state, id) => {
+                self.runtime.stop_sandbox(id).await.map_err(stop_error("stop sandbox"))
+            }
+            Action::RemoveContainer { id } if is_sandbox(state, id) => {
+                self.runtime.remove_sandbox(id).await.map_err(stop_error("remove sandbox"))
             }
             Action::KillContainer { id } => {
                 self.runtime.stop_container(id, Duration::ZERO).await.map_err(stop_error("kill container"))
@@ -257,97 +273,15 @@ impl PodExecutor {
         }
     }
 
-    /// Starts the sandbox while the volumes are made: both take long. After a failure the volumes come first, as they may
-    /// wait for objects of the API.
-    async fn start_sandbox(&self, pod: &Pod, attempt: u32, is_retry: bool) -> Result<(), ActionError> {
-        let pod_key = key(pod);
-        let failed = |message: String| {
-            self.events.warning(
-                pod,
-                reason::FAILED_CREATE_POD_SANDBOX,
-                &format!("Failed to create pod sandbox: {message}"),
-            );
-            ActionError { reason: FailureReason::Sandbox, message }
-        };
-        if spec(pod).host_users == Some(false) && self.volumes.is_some() {
-            return Err(failed("hostUsers: false: Docker has no user namespaces for single pods".to_owned()));
-        }
-        if self.volumes.is_some()
-            && let Err(error) = self.claims.prepare(pod).await
-        {
-            let message = format!("Failed to prepare dynamic resources: {error}");
-            self.events.warning(pod, "FailedPrepareDynamicResources", &message);
-            return Err(ActionError { reason: FailureReason::Sandbox, message });
-        }
-        let runtime_handler = self.runtime_handler(pod).await.map_err(failed)?;
-        let ips = match spec(pod).host_network {
-            true => Vec::new(),
-            false => self.network.allocate(&pod_key).map_err(|error| failed(error.to_string()))?,
-        };
-        let config = sandbox_config(pod, &self.node_config, attempt, ips).map_err(failed)?;
-        let config = SandboxConfig { runtime_handler, ..config };
-        let prepared = self.prepare_files(pod, &config.ips);
-        if is_retry {
-            prepared.await?;
-            return self.run_sandbox(pod, &config).await.map(drop).map_err(failed);
-        }
-        let (prepared, started) = tokio::join!(prepared, self.run_sandbox(pod, &config));
-        let id = started.map_err(failed)?;
-        if let Err(error) = prepared {
-            self.remove_sandbox(&id).await;
-            return Err(error);
-        }
-        Ok(())
-    }
-
-    /// Returns the id of the sandbox.
-    async fn run_sandbox(&self, pod: &Pod, config: &SandboxConfig) -> Result<String, String> {
-        let slot = self.start_slots.acquire(Start::Sandbox).await;
-        let sandbox = self.runtime.start_sandbox(config).await.map_err(|error| error.to_string())?;
-        drop(slot);
-        let connect = self.connect_sandbox(pod, sandbox.pid, &config.ips);
-        let (connected, ()) = tokio::join!(connect, self.set_cgroup_limits(pod));
-        if let Err(error) = connected {
-            // A sandbox without a network must not be used.
-            self.remove_sandbox(&sandbox.id).await;
-            return Err(format!("network: {error}"));
-        }
-        Ok(sandbox.id)
-    }
-
-    async fn remove_sandbox(&self, id: &str) {
-        if let Err(error) = self.runtime.remove_container(id).await {
-            warn!(%error, "cannot remove a sandbox that is not usable");
-        }
-    }
-
-    /// Checks and repairs the network of a pod that was running before the kubelet started.
-    ///
-    /// # Errors
-    /// The kernel refuses.
-    pub async fn restore_network(&self, pod: &Pod, state: &PodState) -> Result<(), network::Error> {
-        let Some(sandbox) = state.live_sandbox() else { return Ok(()) };
-        self.set_cgroup_limits(pod).await;
-        self.connect_sandbox(pod, sandbox.pid, &sandbox.ips).await
-    }
-
-    /// Connects a sandbox to the pod network, unless it is in the host's.
-    async fn connect_sandbox(&self, pod: &Pod, sandbox_pid: u32, ips: &[IpAddr]) -> Result<(), network::Error> {
-        if ips.is_empty() {
-            return Ok(());
-        }
-        self.network.attach(&key(pod), sandbox_pid, ips).await?;
-        self.network.open_host_ports(&key(pod), spec(pod), ips).await
-    }
-
     async fn start_container(
         &self,
         pod: &Pod,
         container: &ContainerSpec,
         attempt: Attempt,
-        ips: &[IpAddr],
+        sandbox: &runtime::Sandbox,
         deleted: &CancellationToken,
     ) -> Result<(), ActionError> {
+        let ips = &sandbox.ips;
         let images = async {
             let image = self.ensure_image(pod, container).await?;
             self.mount_images(pod, container).await.map(|()| image)
@@ -381,8 +315,8 @@ impl PodExecutor {
             self.events.config_error(pod, container, &error);
             ActionError { reason: FailureReason::Config, message: error.to_string() }
         })?;
-        config.runtime_handler =
-            self.runtime_handler(pod).await.map_err(|message| fail(FailureReason::Config, message))?;
+        let sandbox = self.sandbox_config(pod, sandbox.attempt, ips.clone()).await;
+        config.sandbox = sandbox.map_err(|message| fail(FailureReason::Config, message))?;
         let mut sub_paths = Vec::new();
         if let Some(volumes) = &self.volumes {
             let termination_log = volumes.termination_log(&key(pod).uid, &container.name, number);

@@ -97,7 +97,7 @@ impl PodExecutor {
         grace.saturating_sub(start.elapsed()).max(GRACE_AFTER_HOOK_MIN)
     }
 
-    /// Removes a dead container with its termination log, or a sandbox.
+    /// Removes a dead container with its termination log.
     pub(super) async fn remove_container(&self, pod: &Pod, state: &PodState, id: &str) -> Result<(), ActionError> {
         self.runtime.remove_container(id).await.map_err(stop_error("remove container"))?;
         let dead = state.containers.iter().find(|container| container.id == id);
@@ -124,11 +124,10 @@ impl PodExecutor {
         // Before the sandbox: as long as that runs, this is tried again.
         self.release_volumes(pod).await?;
         for sandbox in state.sandboxes.iter().filter(|sandbox| sandbox.running) {
-            let stopped = self.runtime.stop_container(&sandbox.id, Duration::ZERO).await;
+            let stopped = self.runtime.stop_sandbox(&sandbox.id).await;
             stopped.map_err(|error| action_error(FailureReason::Sandbox)(error.to_string()))?;
         }
-        let detached = self.network.detach(&key(pod)).await;
-        detached.map_err(|error| action_error(FailureReason::Sandbox)(error.to_string()))?;
+        self.detach(pod).await.map_err(action_error(FailureReason::Sandbox))?;
         self.devices.release(&key(pod).uid);
         self.claims.unprepare(&key(pod).uid).await.map_err(action_error(FailureReason::Sandbox))?;
         // Files that stay must not hold up the rest. They are tried again when the disk is full.
@@ -149,11 +148,13 @@ impl PodExecutor {
     pub(super) async fn remove_pod(&self, pod: &Pod, state: &PodState, orphaned: bool) -> Result<(), ActionError> {
         let key = key(pod);
         let failed = |message: String| action_error(FailureReason::Sandbox)(message);
-        let ids = state.containers.iter().map(|container| &container.id);
-        for id in ids.chain(state.sandboxes.iter().map(|sandbox| &sandbox.id)) {
-            self.runtime.remove_container(id).await.map_err(|error| failed(error.to_string()))?;
+        for container in &state.containers {
+            self.runtime.remove_container(&container.id).await.map_err(|error| failed(error.to_string()))?;
         }
-        self.network.detach(&key).await.map_err(|error| failed(error.to_string()))?;
+        for sandbox in &state.sandboxes {
+            self.runtime.remove_sandbox(&sandbox.id).await.map_err(|error| failed(error.to_string()))?;
+        }
+        self.detach(pod).await.map_err(failed)?;
         self.devices.release(&key.uid);
         self.claims.unprepare(&key.uid).await.map_err(failed)?;
         self.prober.forget(&key.uid);

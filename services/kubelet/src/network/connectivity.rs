@@ -19,7 +19,7 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
-use super::namespace::run_in;
+use crate::runtime::namespace::NetworkNamespace;
 
 /// The kernel repeats a lost request for a connection after a second.
 const ANSWER_MAX: Duration = Duration::from_millis(2500);
@@ -50,22 +50,22 @@ pub enum Probe {
     },
 }
 
-/// Tries it in the network namespace of a process; 0 stands for the kubelet's own.
+/// Tries it in a network namespace.
 ///
 /// # Errors
 /// It could not be tried, which says nothing about the network.
-pub async fn probe(pid: u32, probe: Probe) -> io::Result<ProbeResult> {
+pub async fn probe(namespace: &NetworkNamespace, probe: Probe) -> io::Result<ProbeResult> {
     match probe {
         Probe::Name { name, server } => {
-            let socket = open(pid, Domain::for_address((server, 0).into()), Type::DGRAM, None).await?;
+            let socket = open(namespace, Domain::for_address((server, 0).into()), Type::DGRAM, None).await?;
             resolve(UdpSocket::from_std(socket.into())?, &name, server).await
         }
         Probe::Tcp(address) => {
-            let socket = open(pid, Domain::for_address(address), Type::STREAM, None).await?;
+            let socket = open(namespace, Domain::for_address(address), Type::STREAM, None).await?;
             Ok(connect(TcpSocket::from_std_stream(socket.into()), address).await)
         }
         Probe::Echo { address, packet_bytes } => {
-            let route = open(pid, Domain::IPV4, Type::DGRAM, None).await?;
+            let route = open(namespace, Domain::IPV4, Type::DGRAM, None).await?;
             let packet_bytes = match packet_bytes {
                 // Connecting a datagram's socket sends nothing, and looks up the route.
                 0 => match route.connect(&SocketAddr::new(address.into(), 1).into()) {
@@ -74,7 +74,7 @@ pub async fn probe(pid: u32, probe: Probe) -> io::Result<ProbeResult> {
                 },
                 bytes => bytes.max(ECHO_BYTES),
             };
-            let socket = open(pid, Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4)).await?;
+            let socket = open(namespace, Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4)).await?;
             // With a header of our own, the packet is never fragmented.
             socket.set_header_included_v4(true)?;
             echo(UdpSocket::from_std(socket.into())?, address, packet_bytes).await
@@ -82,13 +82,19 @@ pub async fn probe(pid: u32, probe: Probe) -> io::Result<ProbeResult> {
     }
 }
 
-async fn open(pid: u32, domain: Domain, kind: Type, protocol: Option<Protocol>) -> io::Result<Socket> {
-    run_in(pid, move || {
-        let socket = Socket::new(domain, kind, protocol)?;
-        socket.set_nonblocking(true)?;
-        Ok(socket)
-    })
-    .await
+async fn open(
+    namespace: &NetworkNamespace,
+    domain: Domain,
+    kind: Type,
+    protocol: Option<Protocol>,
+) -> io::Result<Socket> {
+    namespace
+        .run(move || {
+            let socket = Socket::new(domain, kind, protocol)?;
+            socket.set_nonblocking(true)?;
+            Ok(socket)
+        })
+        .await
 }
 
 fn unanswered(error: impl Into<String>) -> ProbeResult {
@@ -260,9 +266,9 @@ mod tests {
     async fn a_refused_connection_is_an_answer() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        assert_eq!(probe(0, Probe::Tcp(address)).await.unwrap(), answered(""));
+        assert_eq!(probe(&NetworkNamespace::Own, Probe::Tcp(address)).await.unwrap(), answered(""));
         drop(listener);
-        let refused = probe(0, Probe::Tcp(address)).await.unwrap();
+        let refused = probe(&NetworkNamespace::Own, Probe::Tcp(address)).await.unwrap();
         assert!(refused.is_answered && refused.error.contains("refused"), "{refused:?}");
     }
 }

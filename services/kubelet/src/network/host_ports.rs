@@ -67,7 +67,7 @@ pub fn check(spec: &PodSpec) -> Result<(), InvalidHostIp> {
 }
 
 /// Sidecars can have host ports, too. Pods in the host's network use its ports directly.
-fn forwarded(spec: &PodSpec) -> impl Iterator<Item = &ContainerPort> {
+pub fn forwarded(spec: &PodSpec) -> impl Iterator<Item = &ContainerPort> {
     let containers = spec.containers.iter().chain(&spec.init_containers).filter(|_| !spec.host_network);
     containers.flat_map(|container| &container.ports).filter(|port| port.host_port > 0)
 }

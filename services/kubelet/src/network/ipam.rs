@@ -40,6 +40,11 @@ impl AddressPools {
         self.0.iter_mut().map(|pool| pool.allocate(owner)).collect()
     }
 
+    /// The owner's addresses.
+    pub fn of(&self, owner: &str) -> Vec<IpAddr> {
+        self.0.iter().filter_map(|pool| nth_address(pool.cidr, *pool.owners.get(owner)?)).collect()
+    }
+
     /// Records an address that is already in use. False if it is outside the CIDRs or has another owner.
     pub fn mark_in_use(&mut self, owner: &str, ip: IpAddr) -> bool {
         self.0.iter_mut().any(|pool| pool.mark_in_use(owner, ip))

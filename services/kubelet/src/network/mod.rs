@@ -4,13 +4,13 @@
 //! [`Network::attach`] is idempotent, so a restarted kubelet calls it for every running pod. The [route controller](route_controller)
 //! maintains the routes to the pods of other nodes.
 
+pub(crate) mod cni_plugin;
 pub mod connectivity;
 pub mod firewall;
 mod firewalld;
 pub mod host_ports;
 pub mod ipam;
 mod kernel_routes;
-pub mod namespace;
 pub mod nat_rules;
 mod netlink;
 pub mod route_controller;
@@ -28,7 +28,7 @@ use proto::k8s::core::v1::{Node, PodSpec};
 use crate::{
     node_ips::NodeIps,
     retry::Retry,
-    runtime::{ContainerSummary, PodKey},
+    runtime::{ContainerSummary, PodKey, namespace::NetworkNamespace},
 };
 use firewall::{Firewall, PacketFilter};
 use host_ports::{HostPorts, PodPorts};
@@ -248,15 +248,24 @@ impl Network {
         Ok(self.addresses.lock().allocate(&pod.uid)?)
     }
 
-    /// Connects a pod's network namespace, given by a process in it.
+    /// Connects a pod's network namespace.
     ///
     /// # Errors
     /// The kernel refuses. A second call repairs a partial setup.
-    pub async fn attach(&self, pod: &PodKey, pid: u32, ips: &[IpAddr]) -> Result<(), Error> {
+    pub async fn attach(&self, pod: &PodKey, namespace: &NetworkNamespace, ips: &[IpAddr]) -> Result<(), Error> {
         match &self.kernel {
-            Some(KernelNetwork { veths, .. }) => veths.attach(&pod.uid, pid, ips).await,
+            Some(KernelNetwork { veths, .. }) => veths.attach(&pod.uid, namespace, ips).await,
             None => Ok(()),
         }
+    }
+
+    /// Connects the namespace of a pod that has its addresses already, and returns them.
+    async fn attach_allocated(&self, uid: &str, namespace: &NetworkNamespace) -> Result<Vec<IpAddr>, Error> {
+        let ips = self.addresses.lock().of(uid);
+        if ips.is_empty() {
+            return Err(Error::Refused(format!("the kubelet has given no address to a pod with the uid {uid:?}")));
+        }
+        self.attach(&PodKey { uid: uid.to_owned(), ..Default::default() }, namespace, &ips).await.map(|()| ips)
     }
 
     /// Removes a pod's network interface and host ports, and releases its addresses.

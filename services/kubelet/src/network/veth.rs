@@ -10,14 +10,13 @@ use std::{
     fs::{self, File},
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    os::fd::AsFd,
+    os::fd::AsRawFd,
     path::Path,
     sync::atomic::{AtomicU32, Ordering},
 };
 
 use futures::TryStreamExt;
 use ipnet::IpNet;
-use nix::sched::{CloneFlags, setns};
 use objects::ip_family::{Cidrs, Family};
 use rtnetlink::{
     Handle, LinkMessageBuilder, LinkUnspec, LinkVeth, RouteMessageBuilder, new_connection,
@@ -37,7 +36,7 @@ use super::{
         netlink_error, route_to,
     },
 };
-use crate::tasks;
+use crate::{runtime::namespace::NetworkNamespace, tasks};
 
 /// The pods' gateway: a link-local address, the same in every pod.
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
@@ -129,6 +128,11 @@ impl NodeTraffic {
         Some(InterfaceStats { received: sent, sent: received })
     }
 
+    /// The traffic of the pod in whose namespace this was read.
+    pub fn of_own_pod(&self) -> Option<InterfaceStats> {
+        self.0.get(POD_INTERFACE).copied()
+    }
+
     /// The node's own interfaces, without those that lead to containers.
     pub fn of_node(&self) -> impl Iterator<Item = (&str, &InterfaceStats)> {
         let is_own = |name: &str| name != "lo" && !name.starts_with("veth") && !is_interface_name(name);
@@ -136,14 +140,10 @@ impl NodeTraffic {
     }
 }
 
-/// Opens a netlink socket in the network namespace of a process. The socket stays there when the thread that opened it
-/// ends. Enables IPv6 there if the pod needs it.
-async fn connect_in(pid: u32, needs_ipv6: bool) -> Result<Handle, Error> {
-    let path = format!("/proc/{pid}/ns/net");
-    let namespace = File::open(&path).map_err(io_error(format!("open {path}")))?;
+/// Opens a netlink socket in a pod's network namespace. Enables IPv6 there if the pod needs it.
+async fn connect_in(namespace: &NetworkNamespace, needs_ipv6: bool) -> Result<Handle, Error> {
     let runtime = tokio::runtime::Handle::current();
     let open = move || {
-        setns(namespace.as_fd(), CloneFlags::CLONE_NEWNET).map_err(io::Error::from)?;
         if needs_ipv6 && fs::read_to_string(DISABLE_IPV6)?.trim() != "0" {
             fs::write(DISABLE_IPV6, "0")?;
         }
@@ -152,16 +152,7 @@ async fn connect_in(pid: u32, needs_ipv6: bool) -> Result<Handle, Error> {
         tasks::spawn(connection);
         Ok(handle)
     };
-    // Uses a new thread: one that has changed its namespace must not run other tasks.
-    let (sender, receiver) = tokio::sync::oneshot::channel();
-    std::thread::Builder::new()
-        .name("pod netns".to_owned())
-        .spawn(move || {
-            let _ = sender.send(open());
-        })
-        .map_err(io_error("start a thread for the pod's network namespace"))?;
-    let opened = receiver.await.map_err(|_| Error::Refused(format!("the thread for {path} panicked")))?;
-    opened.map_err(io_error(format!("enter {path}")))
+    namespace.run(open).await.map_err(io_error("enter the pod's network namespace"))
 }
 
 fn interface_name(uid: &str) -> String {
@@ -268,9 +259,10 @@ impl VethPairs {
     }
 
     /// Connects a pod. Does nothing if it is already connected.
-    pub async fn attach(&self, uid: &str, pid: u32, ips: &[IpAddr]) -> Result<(), Error> {
+    pub async fn attach(&self, uid: &str, namespace: &NetworkNamespace, ips: &[IpAddr]) -> Result<(), Error> {
         let node_end = interface_name(uid);
-        let inside = connect_in(pid, ips.iter().any(IpAddr::is_ipv6)).await?;
+        let file = namespace.open().map_err(io_error("connect the pod"))?;
+        let inside = connect_in(namespace, ips.iter().any(IpAddr::is_ipv6)).await?;
         if let Some(link) = link(&self.handle, &node_end).await? {
             let is_complete = alias(&link) == Some(self.alias(uid).as_str());
             if is_complete && self::link(&inside, POD_INTERFACE).await?.is_some() {
@@ -279,7 +271,7 @@ impl VethPairs {
             // The pod's end disappeared with an earlier sandbox, or an earlier kubelet ended during the setup.
             self.remove(&link).await?;
         }
-        self.add_pair(&node_end, pid, ips).await?;
+        self.add_pair(&node_end, &file, ips).await?;
         let created = link(&self.handle, &node_end).await?;
         let created =
             created.ok_or_else(|| Error::Refused(format!("{node_end} disappeared: was the sandbox stopped?")))?;
@@ -308,11 +300,11 @@ impl VethPairs {
         format!("forestay pod {} ", self.net)
     }
 
-    async fn add_pair(&self, node_end: &str, pid: u32, ips: &[IpAddr]) -> Result<(), Error> {
+    async fn add_pair(&self, node_end: &str, namespace: &File, ips: &[IpAddr]) -> Result<(), Error> {
         let mtu = self.mtu();
         let peer = LinkMessageBuilder::<LinkUnspec>::new().name(POD_INTERFACE).address(pod_mac(ips).to_vec());
         // The pod's end is created directly in its namespace: moving an interface takes tens of milliseconds.
-        let peer = mtu.into_iter().fold(peer, LinkMessageBuilder::mtu).setns_by_pid(pid).build();
+        let peer = mtu.into_iter().fold(peer, LinkMessageBuilder::mtu).setns_by_fd(namespace.as_raw_fd()).build();
         let pair = LinkMessageBuilder::<LinkVeth>::new(node_end, POD_INTERFACE)
             .address(NODE_MAC.to_vec())
             .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)));

@@ -30,7 +30,7 @@ pub fn missing_features() -> Vec<MissingFeature> {
         (
             "Overlay",
             has_module("overlay"),
-            "Docker stores images with it: load the module overlay, or install a kernel that has it",
+            "the container runtime stores images with it: load the module overlay, or install a kernel that has it",
         ),
         (
             "Veth",

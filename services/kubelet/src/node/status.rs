@@ -20,7 +20,7 @@ use crate::{
     node_ips::NodeIps,
     pressure::Pressures,
     retry::Retry,
-    runtime::{Image, Runtime},
+    runtime::{Image, Runtime, network_status::NetworkProblem},
 };
 
 /// Delay before a failed update is retried.
@@ -30,6 +30,7 @@ const RETRY: Duration = Duration::from_secs(1);
 pub struct HealthSources {
     /// Why the container runtime is unavailable; None if it is available.
     pub runtime_error: watch::Receiver<Option<String>>,
+    pub network_problem: NetworkProblem,
     pub kernel_check: KernelCheck,
     pub pressures: watch::Receiver<Pressures>,
     pub devices: watch::Receiver<DeviceCounts>,
@@ -40,7 +41,8 @@ pub struct HealthSources {
 
 impl HealthSources {
     fn health(&self, options: &Options) -> Health {
-        Health::of(options, self.kernel_check, self.runtime_error.borrow().clone(), self.pressures.borrow().clone())
+        let not_ready = self.runtime_error.borrow().clone().or_else(|| self.network_problem.borrow().clone());
+        Health::of(options, self.kernel_check, not_ready, self.pressures.borrow().clone())
     }
 
     /// # Errors
@@ -48,6 +50,8 @@ impl HealthSources {
     async fn changed(&mut self) -> Result<(), watch::error::RecvError> {
         tokio::select! {
             changed = self.runtime_error.changed() => changed,
+            // Nobody follows a network without plugins.
+            Ok(()) = self.network_problem.changed() => Ok(()),
             changed = self.pressures.changed() => changed,
             changed = self.devices.changed() => changed,
             () = self.ips.changed() => Ok(()),

@@ -13,13 +13,13 @@ use std::{
 };
 
 use async_trait::async_trait;
-use hyper_util::rt::TokioIo;
 use process_runtime::shutdown::Shutdown;
 use prost::Message;
-use tokio::{net::UnixStream, sync::watch, task::JoinSet};
-use tonic::transport::{Channel, Endpoint};
+use tokio::{sync::watch, task::JoinSet};
+use tonic::transport::Channel;
 use tracing::{info, warn};
 
+pub use crate::grpc::client::connect;
 use crate::{
     grpc::client::unary,
     plugin_api::pluginregistration::{InfoRequest, PluginInfo, RegistrationStatus, registration_server::SERVICE_NAME},
@@ -175,16 +175,6 @@ async fn call<A: Message + Default>(channel: &Channel, method: &str, request: im
         Ok(answer) => answer.map_err(|status| status.message().to_owned()),
         Err(_) => Err(format!("no answer within {ANSWER_MAX:?}")),
     }
-}
-
-/// A connection to the gRPC server at a Unix socket. It is made by the first call, and again after it broke.
-pub fn connect(socket: &Path) -> Channel {
-    let socket = socket.to_owned();
-    let connector = tower::service_fn(move |_: http::Uri| {
-        let socket = socket.clone();
-        async move { UnixStream::connect(socket).await.map(TokioIo::new) }
-    });
-    Endpoint::from_static("http://localhost").connect_with_connector_lazy(connector)
 }
 
 #[cfg(test)]

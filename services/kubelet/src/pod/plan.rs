@@ -233,7 +233,8 @@ pub fn restarts_all<'a>(snapshot: &Snapshot<'a>, sandbox: &Sandbox) -> Option<&'
     })
 }
 
-/// Stops all containers, then the sandbox: the next one starts all of them. It gets the same address and volumes.
+/// Stops all containers, then the sandbox: the next one starts all of them. It gets the same volumes, and
+/// in the built-in network the same address.
 fn restart_all(snapshot: &Snapshot, sandbox: &Sandbox, ended: &Container) -> Vec<Action> {
     let stops = stop_all(snapshot, StopReason::PodRestarts);
     if !stops.is_empty() {
@@ -368,7 +369,9 @@ fn remove_old_attempts(snapshot: &Snapshot, actions: &mut Vec<Action>) {
     let names: BTreeSet<&str> = state.containers.iter().map(|container| container.name.as_str()).collect();
     let dead = names.iter().flat_map(|name| state.attempts(name).skip(2)).filter(|container| container.is_dead());
     actions.extend(dead.map(|container| Action::RemoveContainer { id: container.id.clone() }));
-    let old = state.sandboxes.iter().skip(1).filter(|sandbox| !sandbox.running);
+    // A runtime may remove the containers of a sandbox with it.
+    let is_empty = |sandbox: &Sandbox| state.containers.iter().all(|container| container.sandbox_id != sandbox.id);
+    let old = state.sandboxes.iter().skip(1).filter(|sandbox| !sandbox.running && is_empty(sandbox));
     actions.extend(old.map(|sandbox| Action::RemoveContainer { id: sandbox.id.clone() }));
 }
 

@@ -8,7 +8,10 @@ use std::{
 
 use api_client::events::EventCause;
 use prost::Message;
-use proto::k8s::core::v1::{Container, Pod, PodSpec};
+use proto::{
+    Kind,
+    k8s::core::v1::{Container, ContainerPort, Pod, PodSpec},
+};
 use sha2::{Digest, Sha256};
 
 use super::{
@@ -16,13 +19,16 @@ use super::{
     expansion::{Allowance, PATH_BYTES_MAX, PROGRAM_BYTES_MAX, TooLarge, expand},
     image_user::ID_MAX,
     resources,
-    security::security,
+    security::{self, security},
     snapshot::{key, spec},
 };
 use crate::{
     cgroup::Limits,
     network::host_ports,
-    runtime::{CgroupDriver, ContainerConfig, Device, DiscardedLimits, Image, Mount, RecursiveReadOnly, SandboxConfig},
+    runtime::{
+        CgroupDriver, ContainerConfig, Device, DiscardedLimits, Image, Mount, PortMapping, RecursiveReadOnly,
+        SandboxConfig,
+    },
 };
 
 /// Properties of the node that all containers depend on.
@@ -67,7 +73,22 @@ pub fn sandbox_config(pod: &Pod, node: &NodeConfig, attempt: u32, ips: Vec<IpAdd
     let (spec, key) = (spec(pod), key(pod));
     host_ports::check(spec).map_err(|error| error.to_string())?;
     let sysctls = spec.security_context.as_ref().map(|context| context.sysctls.as_slice()).unwrap_or_default();
+    let se_linux = spec.security_context.as_ref().and_then(|context| context.se_linux_options.as_ref());
+    let is_privileged = |container: &Container| container.security_context.as_ref().is_some_and(|own| own.privileged());
+    let mapping = |port: &ContainerPort| PortMapping {
+        protocol: if port.protocol.is_empty() { "tcp".to_owned() } else { port.protocol.to_lowercase() },
+        host_port: port.host_port,
+        container_port: port.container_port,
+        host_ip: port.host_ip.clone(),
+    };
     Ok(SandboxConfig {
+        labels: pod.meta().labels.clone(),
+        annotations: pod.meta().annotations.clone(),
+        port_mappings: host_ports::forwarded(spec).map(mapping).collect(),
+        share_pid: spec.share_process_namespace(),
+        privileged: spec.init_containers.iter().chain(&spec.containers).any(is_privileged)
+            || super::snapshot::ephemeral_containers(spec).any(|container| is_privileged(&container)),
+        se_linux: se_linux.map(security::label).unwrap_or_default(),
         attempt,
         hostname: dns::hostname(pod, &node.cluster_domain)?,
         host_ports: host_ports::to_label(&ips.iter().flat_map(|ip| host_ports::of_pod(spec, *ip)).collect()),
@@ -203,6 +224,7 @@ pub fn container_config(
         sandbox_id: attempt.sandbox_id,
         target_id: attempt.target_id,
         image: container.image.clone(),
+        image_id: image.id.clone(),
         image_digest: image.digest_for(&container.image).cloned().unwrap_or_default(),
         command: expand_all(&container.command)?,
         args: expand_all(&container.args)?,
@@ -215,8 +237,6 @@ pub fn container_config(
         stdin: container.stdin,
         stdin_once: container.stdin_once,
         tty: container.tty,
-        share_pid: spec.share_process_namespace(),
-        host_pid: spec.host_pid,
         stop_signal: lifecycle.and_then(|lifecycle| lifecycle.stop_signal.clone()).unwrap_or_default(),
         grace_seconds: spec.termination_grace_period_seconds,
         pod: key,

@@ -40,6 +40,7 @@ pub fn security(pod: &Pod, container: &Container, image: &Image, profiles: &Path
         capabilities_drop: capabilities.drop,
         read_only_root: own.read_only_root_filesystem(),
         no_new_privileges: own.allow_privilege_escalation == Some(false),
+        has_unmasked_proc: own.proc_mount() == "Unmasked" && spec(pod).host_users == Some(false),
         seccomp: seccomp((of_pod, own), profiles)?,
         app_armor: app_armor((of_pod, own))?,
         se_linux: own.se_linux_options.as_ref().or(of_pod.se_linux_options.as_ref()).map(label).unwrap_or_default(),
@@ -114,7 +115,7 @@ pub fn needs_app_armor(pod: &Pod) -> bool {
     profiles.flatten().any(|profile| profile.r#type != "Unconfined")
 }
 
-fn label(options: &SeLinuxOptions) -> Vec<String> {
+pub fn label(options: &SeLinuxOptions) -> Vec<String> {
     let SeLinuxOptions { user, role, r#type, level } = options;
     let parts = [("user", user), ("role", role), ("type", r#type), ("level", level)];
     parts.iter().filter(|(_, part)| !part.is_empty()).map(|(name, part)| format!("{name}:{part}")).collect()

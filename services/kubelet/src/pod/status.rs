@@ -504,7 +504,11 @@ fn waiting((reason, message): (String, String)) -> ContainerState {
 pub(super) fn termination_reason(dead: &Container) -> &'static str {
     match dead {
         c if c.oom_killed => reason::OOM_KILLED,
-        c if !c.error.is_empty() && c.started_at.is_none() => reason::CONTAINER_CANNOT_RUN,
+        // As containerd and Docker say it. Under Docker such a container stays created.
+        c if !c.error.is_empty() && c.started_at.is_none() => match c.state {
+            crate::runtime::ContainerState::Exited => reason::START_ERROR,
+            _ => reason::CONTAINER_CANNOT_RUN,
+        },
         c if c.exit_code == 0 => reason::COMPLETED,
         _ => reason::ERROR,
     }
@@ -526,7 +530,7 @@ fn terminated(snapshot: &Snapshot, container: &Container) -> ContainerState {
 }
 
 pub(super) fn container_id(container: &Container) -> String {
-    format!("docker://{}", container.id)
+    format!("{}://{}", container.runtime, container.id)
 }
 
 fn probe_results(snapshot: &Snapshot, container: &Container) -> ProbeResults {

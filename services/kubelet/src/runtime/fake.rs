@@ -21,7 +21,7 @@ use tokio_stream::wrappers::BroadcastStream;
 
 use super::{
     Container, ContainerConfig, ContainerState, ContainerSummary, Error, Event, ExecResult, Image, LogOptions, Output,
-    PodKey, PodState, RegistryCredentials, Resources, Runtime, Sandbox, SandboxConfig, Session, SessionId, Stats,
+    PodKey, PodState, RegistryCredentials, Resources, Runtime, Sandbox, SandboxConfig, Session, SessionControl, Stats,
     Streams, Version,
     labels::{container_name, sandbox_name},
 };
@@ -325,7 +325,7 @@ impl Runtime for Fake {
                         id: id.clone(),
                         attempt: config.attempt,
                         running: true,
-                        pid: 0,
+                        network_namespace: super::namespace::NetworkNamespace::Own,
                         ips: config.ips.clone(),
                         created_at: Timestamp::now(),
                     },
@@ -338,6 +338,14 @@ impl Runtime for Fake {
         };
         self.send_event(&config.pod.uid);
         Ok(sandbox)
+    }
+
+    async fn stop_sandbox(&self, id: &str) -> Result<(), Error> {
+        self.stop_container(id, Duration::ZERO).await
+    }
+
+    async fn remove_sandbox(&self, id: &str) -> Result<(), Error> {
+        self.remove_container(id).await
     }
 
     async fn create_container(&self, config: &ContainerConfig) -> Result<String, Error> {
@@ -357,6 +365,8 @@ impl Runtime for Fake {
                 0,
                 Container {
                     id: id.clone(),
+                    // What hollow nodes have always reported.
+                    runtime: "docker".to_owned(),
                     name: config.name.clone(),
                     attempt: config.attempt,
                     sandbox_id: config.sandbox_id.clone(),
@@ -525,20 +535,12 @@ impl Runtime for Fake {
         Ok(Session {
             output: futures::stream::iter([Ok(Output::Stdout(said))]).boxed(),
             input: None,
-            id: SessionId::Exec(String::new()),
+            control: Arc::new(EndedSession),
         })
     }
 
     async fn attach(&self, id: &str, streams: &Streams) -> Result<Session, Error> {
         self.exec(id, &[], streams).await
-    }
-
-    async fn resize(&self, _session: &SessionId, _width: u16, _height: u16) -> Result<(), Error> {
-        Ok(())
-    }
-
-    async fn exit_code(&self, _session: &SessionId) -> Result<i32, Error> {
-        Ok(0)
     }
 
     async fn exec_wait(&self, _id: &str, command: &[String], limit: Duration) -> Result<ExecResult, Error> {
@@ -558,5 +560,18 @@ impl Runtime for Fake {
 
     async fn disk_use(&self, _id: &str) -> Result<FileUse, Error> {
         Ok(FileUse::default())
+    }
+}
+
+struct EndedSession;
+
+#[async_trait]
+impl SessionControl for EndedSession {
+    async fn resize(&self, _width: u16, _height: u16) -> Result<(), Error> {
+        Ok(())
+    }
+
+    async fn exit_code(&self) -> Result<i32, Error> {
+        Ok(0)
     }
 }

@@ -11,7 +11,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 pub enum InUse {
     #[error(
         "container {id} of pod {pod} still runs. If this machine had another node name when it started, go back to that with \
-         --node-name, or remove it: docker rm -f {id}"
+         --node-name, or remove it: docker rm -f {id}, or under containerd: crictl rm -f {id}"
     )]
     Running { pod: PodKey, id: String },
     #[error("cannot tell whether a container of the pod runs: {0}")]

@@ -2,17 +2,26 @@
 //!
 //! A runtime has no desired state and restarts nothing by itself. It executes calls and reports the actual state.
 
+mod archive;
+pub mod cni;
+mod containerd;
+pub mod cri;
 pub mod docker;
 pub(crate) mod events;
 pub mod fake;
+mod image_mount;
 pub(crate) mod in_use;
 mod labels;
+pub(crate) mod logs;
+pub mod namespace;
+pub(crate) mod network_status;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     path::{Path, PathBuf},
     pin::Pin,
+    sync::Arc,
     time::Duration,
 };
 
@@ -20,13 +29,27 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use jiff::Timestamp;
+use objects::ip_family::{Cidrs, Family};
 use tokio::io::AsyncWrite;
 
 use crate::disk_use::FileUse;
 pub use labels::ContainerSummary;
+use namespace::NetworkNamespace;
 
 /// Killing the pause container would stop the whole pod.
 pub const SANDBOX_OOM_SCORE_ADJ: i32 = -998;
+
+/// The user ids, and the group ids, of a pod with a user namespace.
+pub const IDS_PER_POD: u32 = 65_536;
+/// What [`Runtime::exec_wait`] keeps of a command's output.
+const EXEC_OUTPUT_BYTES_MAX: usize = 10 * 1024;
+
+/// A pod's addresses among those of its interface: the first of each IP family, that of the `primary` one first.
+fn one_of_each_family(ips: impl IntoIterator<Item = IpAddr>, primary: Family) -> Vec<IpAddr> {
+    let ips: Vec<IpAddr> = ips.into_iter().collect();
+    let first_of = |family| ips.iter().copied().find(|ip| Family::of(*ip) == family);
+    [primary, primary.other()].into_iter().filter_map(first_of).collect()
+}
 
 /// Identifies a pod. A later pod of the same name has another uid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -77,14 +100,13 @@ impl PodState {
     }
 }
 
-/// The pause container that holds the pod's namespaces.
+/// What holds the pod's namespaces.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Sandbox {
     pub id: String,
     pub attempt: u32,
     pub running: bool,
-    /// The process whose namespaces the pod has; 0 if the sandbox is not running.
-    pub pid: u32,
+    pub network_namespace: NetworkNamespace,
     /// The pod's IP addresses, one of each family that it has; none in the host's network.
     pub ips: Vec<IpAddr>,
     pub created_at: Timestamp,
@@ -103,6 +125,8 @@ pub enum ContainerState {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Container {
     pub id: String,
+    /// The name of its runtime, which stands before its id in the pod's status.
+    pub runtime: String,
     pub name: String,
     pub attempt: u32,
     pub sandbox_id: String,
@@ -154,16 +178,40 @@ pub struct SandboxConfig {
     pub pod: PodKey,
     pub attempt: u32,
     pub hostname: String,
+    pub labels: BTreeMap<String, String>,
+    pub annotations: BTreeMap<String, String>,
+    /// Empty in the host's network, and where CNI plugins choose them.
     pub ips: Vec<IpAddr>,
+    /// Host ports, for CNI plugins.
+    pub port_mappings: Vec<PortMapping>,
     /// See `network::host_ports::to_label`.
     pub host_ports: String,
     pub host_network: bool,
     pub host_pid: bool,
     pub host_ipc: bool,
+    /// Its containers see each other's processes.
+    pub share_pid: bool,
+    /// The node's id for the root of the pod's user namespace; None: the pod has the node's users.
+    pub first_host_id: Option<u32>,
+    /// One of its containers is privileged.
+    pub privileged: bool,
+    /// As in [`Security`].
+    pub se_linux: Vec<String>,
     pub cgroup_parent: String,
     pub sysctls: BTreeMap<String, String>,
     /// The runtime's name for what runs the pod; empty: its default.
     pub runtime_handler: String,
+}
+
+/// A port of the node that leads to the pod.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PortMapping {
+    /// "tcp", "udp" or "sctp".
+    pub protocol: String,
+    pub host_port: i32,
+    pub container_port: i32,
+    /// Empty: all addresses.
+    pub host_ip: String,
 }
 
 /// Whether submounts of a read-only mount are read-only, too.
@@ -205,9 +253,11 @@ pub struct ContainerConfig {
     pub hash: String,
     pub failures: u32,
     pub sandbox_id: String,
+    pub sandbox: SandboxConfig,
     /// The container whose processes this one sees; empty: its own, or those of the pod.
     pub target_id: String,
     pub image: String,
+    pub image_id: String,
     /// The image as a registry has it, "web@sha256:..."; empty if none has it.
     pub image_digest: String,
     /// Replaces the image's entrypoint unless empty.
@@ -228,13 +278,9 @@ pub struct ContainerConfig {
     pub stdin: bool,
     pub stdin_once: bool,
     pub tty: bool,
-    pub share_pid: bool,
-    pub host_pid: bool,
     pub stop_signal: String,
     /// The time that it gets when the runtime itself stops it, as at a shutdown of the machine.
     pub grace_seconds: Option<i64>,
-    /// That of the sandbox.
-    pub runtime_handler: String,
 }
 
 /// What a container gets with its devices.
@@ -297,6 +343,8 @@ pub struct Security {
     pub capabilities_drop: Vec<String>,
     pub read_only_root: bool,
     pub no_new_privileges: bool,
+    /// No part of /proc is hidden or read-only. Only for pods with a user namespace.
+    pub has_unmasked_proc: bool,
     pub seccomp: Seccomp,
     /// Name of the AppArmor profile; None: the runtime's default.
     pub app_armor: Option<String>,
@@ -360,7 +408,7 @@ pub struct Version {
     /// "20.10.24"
     pub version: String,
     pub cgroup_driver: CgroupDriver,
-    /// The runtime's own directory, with the logs of containers.
+    /// A directory of the runtime's own.
     pub root_dir: PathBuf,
     /// Directory of images and of what containers write.
     pub image_dir: PathBuf,
@@ -419,14 +467,15 @@ pub enum Output {
 pub struct Session {
     pub output: BoxStream<'static, Result<Output, Error>>,
     pub input: Option<Pin<Box<dyn AsyncWrite + Send>>>,
-    /// For [`Runtime::resize`] and [`Runtime::exit_code`].
-    pub id: SessionId,
+    pub control: Arc<dyn SessionControl>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SessionId {
-    Exec(String),
-    Container(String),
+#[async_trait]
+pub trait SessionControl: Send + Sync {
+    /// Sets the size of the terminal.
+    async fn resize(&self, width: u16, height: u16) -> Result<(), Error>;
+    /// Known once the output has ended.
+    async fn exit_code(&self) -> Result<i32, Error>;
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -519,6 +568,21 @@ pub trait Runtime: Send + Sync + 'static {
     /// Returns at once if the runtime is healthy.
     async fn ping(&self) -> Result<(), Error>;
 
+    /// Whether sandboxes are connected by CNI plugins while they start. Else they start without a network.
+    fn calls_network_plugins(&self) -> bool {
+        false
+    }
+
+    /// Why these plugins cannot connect a pod now; None if they can.
+    async fn network_problem(&self) -> Result<Option<String>, Error> {
+        Ok(None)
+    }
+
+    /// Tells the node's pod CIDR, for the plugins that ask for it.
+    async fn set_pod_cidr(&self, _cidrs: Cidrs) -> Result<(), Error> {
+        Ok(())
+    }
+
     /// Lists the containers and sandboxes of all pods, in one cheap call.
     async fn pods(&self) -> Result<Vec<ContainerSummary>, Error>;
 
@@ -537,6 +601,12 @@ pub trait Runtime: Send + Sync + 'static {
     /// Creates and starts a sandbox, or returns the existing one of that name.
     async fn start_sandbox(&self, config: &SandboxConfig) -> Result<Sandbox, Error>;
 
+    /// Stops a sandbox, and has plugins release its network, also if it has ended by itself. A missing one is no error.
+    async fn stop_sandbox(&self, id: &str) -> Result<(), Error>;
+
+    /// Stops and removes a sandbox. Its containers may go with it. A missing one is no error.
+    async fn remove_sandbox(&self, id: &str) -> Result<(), Error>;
+
     /// Creates a container, or returns the existing one of that name.
     async fn create_container(&self, config: &ContainerConfig) -> Result<String, Error>;
 
@@ -548,7 +618,7 @@ pub trait Runtime: Send + Sync + 'static {
     /// Sends the stop signal, and kills the container after `grace`. Returns when it has stopped or is gone.
     async fn stop_container(&self, id: &str, grace: Duration) -> Result<(), Error>;
 
-    /// Removes a container or sandbox, running or not. A missing one is no error.
+    /// Removes a container, running or not. A missing one is no error.
     async fn remove_container(&self, id: &str) -> Result<(), Error>;
 
     async fn image(&self, name: &str) -> Result<Option<Image>, Error>;
@@ -556,7 +626,7 @@ pub trait Runtime: Send + Sync + 'static {
     async fn images(&self) -> Result<Vec<Image>, Error>;
     /// Ids of the images that a container has, running or not, whoever made it.
     async fn images_in_use(&self) -> Result<BTreeSet<String>, Error>;
-    /// Removes a name of an image, and with its last name the image. Fails while a container uses it.
+    /// Removes a name of an image, and with its last name the image, or all its names at once. Fails while a container uses it.
     async fn delete_image(&self, name: &str) -> Result<(), Error>;
     /// Mounts the files of an image read-only on an existing folder. The image is in use as long as they are mounted.
     async fn mount_image(&self, id: &str, target: &Path) -> Result<(), Error>;
@@ -581,9 +651,6 @@ pub trait Runtime: Send + Sync + 'static {
     async fn logs(&self, id: &str, options: &LogOptions) -> Result<BoxStream<'static, Result<Bytes, Error>>, Error>;
     async fn exec(&self, id: &str, command: &[String], streams: &Streams) -> Result<Session, Error>;
     async fn attach(&self, id: &str, streams: &Streams) -> Result<Session, Error>;
-    async fn resize(&self, session: &SessionId, width: u16, height: u16) -> Result<(), Error>;
-    /// The exit code of a finished session.
-    async fn exit_code(&self, session: &SessionId) -> Result<i32, Error>;
 
     /// Runs a command to its end. Kills it once it has run for `limit`. A runtime that does not even accept it in time
     /// counts as unavailable.

@@ -64,7 +64,7 @@ use crate::{
         runtime_config::NodeConfig,
         snapshot::{spec, status},
     },
-    runtime::{Container, Error, Runtime, Sandbox},
+    runtime::{Container, Error, Runtime, Sandbox, namespace::NetworkNamespace},
     static_pods::NodePods,
 };
 
@@ -243,7 +243,7 @@ fn container_name(pod: &Pod, target: &Target) -> Result<String, Status> {
 
 /// The pod's IP address; localhost where the runtime has no network namespaces.
 fn pod_ip(pod: &Pod, sandbox: &Sandbox) -> Result<IpAddr, Status> {
-    if sandbox.pid == 0 {
+    if sandbox.network_namespace == NetworkNamespace::Own {
         return Ok(Ipv4Addr::LOCALHOST.into());
     }
     // A pod in the host's network has the node's address.
@@ -287,7 +287,7 @@ impl Node for NodeService {
         let container = self.running(&start.target.clone().unwrap_or_default()).await?;
         let session = self.runtime.exec(&container.id, &start.command, &streaming::streams(&start)).await;
         let session = session.map_err(|error| to_status(&error))?;
-        Ok(Response::new(streaming::run(self.runtime.clone(), session, input)))
+        Ok(Response::new(streaming::run(session, input)))
     }
 
     async fn attach(&self, request: Request<Streaming<StreamRequest>>) -> Result<Response<Self::AttachStream>, Status> {
@@ -296,7 +296,7 @@ impl Node for NodeService {
         let container = self.running(&start.target.clone().unwrap_or_default()).await?;
         let session = self.runtime.attach(&container.id, &streaming::streams(&start)).await;
         let session = session.map_err(|error| to_status(&error))?;
-        Ok(Response::new(streaming::run(self.runtime.clone(), session, input)))
+        Ok(Response::new(streaming::run(session, input)))
     }
 
     async fn port_forward(
@@ -319,7 +319,7 @@ impl Node for NodeService {
             }
             false => vec![Ipv4Addr::LOCALHOST.into()],
         };
-        let connected = streaming::connect_in(sandbox.pid, &addresses, first.port).await?;
+        let connected = streaming::connect_in(&sandbox.network_namespace, &addresses, first.port).await?;
         Ok(Response::new(streaming::forward(connected, first, input)))
     }
 

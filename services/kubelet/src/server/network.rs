@@ -11,7 +11,10 @@ use proto::forestay::node::v1::{
 use tonic::{Request, Response, Status};
 
 use super::{NodeService, to_status};
-use crate::network::connectivity::{Probe, probe};
+use crate::{
+    network::connectivity::{Probe, probe},
+    runtime::namespace::NetworkNamespace,
+};
 
 /// Probes in one request.
 const PROBES_MAX: usize = 64;
@@ -25,24 +28,25 @@ impl Network for NodeService {
             return Err(Status::invalid_argument(format!("probes: {} are more than {PROBES_MAX}", probes.len())));
         }
         let probes = probes.into_iter().map(|wanted| self.read(wanted)).collect::<Result<Vec<_>, _>>()?;
-        let pid = match pod {
-            Some(pod) => self.process_of(&pod).await?,
-            None => 0,
+        let namespace = match pod {
+            Some(pod) => self.namespace_of(&pod).await?,
+            None => NetworkNamespace::Own,
         };
-        let results = try_join_all(probes.into_iter().map(|wanted| probe(pid, wanted))).await;
+        let results = try_join_all(probes.into_iter().map(|wanted| probe(&namespace, wanted))).await;
         let results = results.map_err(|error| Status::internal(format!("try the network: {error}")))?;
         Ok(Response::new(ProbeResponse { results }))
     }
 }
 
 impl NodeService {
-    /// A process in the network namespace of a pod.
-    async fn process_of(&self, target: &Target) -> Result<u32, Status> {
+    async fn namespace_of(&self, target: &Target) -> Result<NetworkNamespace, Status> {
         let pod = self.pod(target)?;
         let state = self.runtime.pod(&proto::Kind::meta(&*pod).uid).await.map_err(|error| to_status(&error))?;
-        match state.live_sandbox().map(|sandbox| sandbox.pid) {
-            Some(0) => Err(Status::failed_precondition("the pods of this node have no network of their own")),
-            Some(pid) => Ok(pid),
+        match state.live_sandbox().map(|sandbox| sandbox.network_namespace.clone()) {
+            Some(NetworkNamespace::Own) => {
+                Err(Status::failed_precondition("the pods of this node have no network of their own"))
+            }
+            Some(namespace) => Ok(namespace),
             None => Err(Status::failed_precondition("the pod is not running")),
         }
     }

@@ -154,7 +154,12 @@ impl StatsProvider {
             let containers = containers.remove(&key(pod).uid).unwrap_or_default();
             self.measured_pod(pod, containers, &traffic)
         });
-        let pods = pods.collect();
+        let mut pods: Vec<MeasuredPod> = pods.collect();
+        if self.runtime.calls_network_plugins() {
+            for measured in pods.iter_mut().filter(|it| it.traffic.is_none() && !it.containers.is_empty()) {
+                measured.traffic = self.traffic_inside(&measured.pod).await;
+            }
+        }
         let answer = Arc::new(Measurement { node, node_cpu_ns: usage::cpu_ns(), traffic, pods, is_incomplete });
         (last.samples, last.metered_at) = (samples, Instant::now());
         last.answer = Some((Instant::now(), answer.clone()));
@@ -172,6 +177,15 @@ impl StatsProvider {
             traffic: traffic.of_pod(&uid),
             containers,
         }
+    }
+
+    /// For an interface that a CNI plugin has made: its other end is not known.
+    async fn traffic_inside(&self, pod: &Pod) -> Option<InterfaceStats> {
+        if spec(pod).host_network {
+            return None;
+        }
+        let state = self.runtime.pod(&key(pod).uid).await.ok()?;
+        state.live_sandbox()?.network_namespace.run(|| Ok(NodeTraffic::read())).await.ok()?.of_own_pod()
     }
 
     /// Running containers; None if the runtime does not answer.

@@ -1,15 +1,12 @@
 //! Streaming in both directions: exec, attach and port-forward.
 
 use std::{
-    fs::File,
     net::{IpAddr, SocketAddr},
-    os::fd::AsFd,
     sync::Arc,
 };
 
 use bytes::Bytes;
 use futures::StreamExt;
-use nix::sched::{CloneFlags, setns};
 use proto::forestay::node::v1::{
     PortForwardRequest, PortForwardResponse, StreamRequest, StreamResponse, StreamStart, TerminalSize,
     stream_request::Input, stream_response::Output as StreamOutput,
@@ -24,7 +21,7 @@ use tonic::{Status, Streaming};
 
 use super::{ResponseStream, to_status};
 use crate::{
-    runtime::{Output, Runtime, Session, SessionId, Streams},
+    runtime::{Output, Session, SessionControl, Streams, namespace::NetworkNamespace},
     tasks,
 };
 
@@ -45,14 +42,10 @@ pub fn streams(start: &StreamStart) -> Streams {
 }
 
 /// Forwards input and output until the command ends. The last message has its exit code.
-pub fn run(
-    runtime: Arc<dyn Runtime>,
-    session: Session,
-    input: Streaming<StreamRequest>,
-) -> ResponseStream<StreamResponse> {
+pub fn run(session: Session, input: Streaming<StreamRequest>) -> ResponseStream<StreamResponse> {
     let (sender, receiver) = mpsc::channel(BUFFERED_MESSAGES_MAX);
-    let Session { mut output, input: stdin, id } = session;
-    let input_task = tasks::spawn(forward_input(runtime.clone(), id.clone(), stdin, input));
+    let Session { mut output, input: stdin, control } = session;
+    let input_task = tasks::spawn(forward_input(control.clone(), stdin, input));
     tasks::spawn(async move {
         let answer = |chunk| Ok(StreamResponse { output: Some(chunk) });
         while let Some(chunk) = output.next().await {
@@ -66,7 +59,7 @@ pub fn run(
             }
         }
         input_task.abort();
-        let code = runtime.exit_code(&id).await;
+        let code = control.exit_code().await;
         // Fails if the client is gone.
         let _ = sender
             .send(code.map_err(|error| to_status(&error)).and_then(|code| answer(StreamOutput::ExitCode(code))))
@@ -76,8 +69,7 @@ pub fn run(
 }
 
 async fn forward_input(
-    runtime: Arc<dyn Runtime>,
-    id: SessionId,
+    control: Arc<dyn SessionControl>,
     mut stdin: Option<std::pin::Pin<Box<dyn tokio::io::AsyncWrite + Send>>>,
     mut input: Streaming<StreamRequest>,
 ) {
@@ -94,7 +86,7 @@ async fn forward_input(
             Some(Input::Resize(TerminalSize { width, height })) => {
                 let side = |cells: u32| u16::try_from(cells).unwrap_or(u16::MAX);
                 // Fails if the command has just ended.
-                if let Err(error) = runtime.resize(&id, side(width), side(height)).await {
+                if let Err(error) = control.resize(side(width), side(height)).await {
                     tracing::debug!(%error, "cannot resize the terminal");
                 }
             }
@@ -112,8 +104,8 @@ async fn close(stdin: Option<std::pin::Pin<Box<dyn tokio::io::AsyncWrite + Send>
     }
 }
 
-/// Connects to an address in the network namespace of a process; 0 stands for the kubelet's own.
-pub async fn connect_in(pid: u32, addresses: &[IpAddr], port: u32) -> Result<TcpStream, Status> {
+/// Connects to an address in a network namespace.
+pub async fn connect_in(namespace: &NetworkNamespace, addresses: &[IpAddr], port: u32) -> Result<TcpStream, Status> {
     let port = u16::try_from(port).map_err(|_| Status::invalid_argument(format!("port {port} is not a port")))?;
     let addresses: Vec<SocketAddr> = addresses.iter().map(|address| SocketAddr::new(*address, port)).collect();
     let connect_error = |error: std::io::Error| {
@@ -124,23 +116,8 @@ pub async fn connect_in(pid: u32, addresses: &[IpAddr], port: u32) -> Result<Tcp
         }
         status
     };
-    let connect = move || {
-        if pid != 0 {
-            let namespace = File::open(format!("/proc/{pid}/ns/net"))?;
-            setns(namespace.as_fd(), CloneFlags::CLONE_NEWNET).map_err(std::io::Error::from)?;
-        }
-        std::net::TcpStream::connect(addresses.as_slice())
-    };
-    // Uses a new thread: one that has changed its namespace must not run other tasks.
-    let (sender, receiver) = tokio::sync::oneshot::channel();
-    std::thread::Builder::new()
-        .name("port forward".to_owned())
-        .spawn(move || {
-            let _ = sender.send(connect());
-        })
-        .map_err(connect_error)?;
     let connected =
-        receiver.await.map_err(|_| Status::internal("the connecting thread panicked"))?.map_err(connect_error)?;
+        namespace.run(move || std::net::TcpStream::connect(addresses.as_slice())).await.map_err(connect_error)?;
     connected.set_nonblocking(true).map_err(connect_error)?;
     TcpStream::from_std(connected).map_err(connect_error)
 }

@@ -34,8 +34,8 @@ impl Host for HollowHost {
         Ok(Arc::new(self.runtime.clone()))
     }
 
-    async fn open_network(&self, _: &Options, pod_cidr: Cidrs) -> anyhow::Result<Network> {
-        Ok(Network::hollow(pod_cidr))
+    async fn open_network(&self, _: &Context<'_>, pod_cidr: Cidrs) -> anyhow::Result<Option<Arc<Network>>> {
+        Ok(Some(Arc::new(Network::hollow(pod_cidr))))
     }
 
     fn add_watches(&self, builder: Builder, node: &str) -> Builder {

@@ -34,7 +34,8 @@ pub trait Host: Send + Sync {
         shutdown: &Shutdown,
     ) -> anyhow::Result<Arc<dyn Runtime>>;
 
-    async fn open_network(&self, options: &Options, pod_cidr: Cidrs) -> anyhow::Result<Network>;
+    /// The built-in network; None where CNI plugins connect the pods.
+    async fn open_network(&self, context: &Context<'_>, pod_cidr: Cidrs) -> anyhow::Result<Option<Arc<Network>>>;
 
     /// Adds what is watched besides the node's pods: at least its own Node.
     fn add_watches(&self, builder: Builder, node: &str) -> Builder;

@@ -35,7 +35,7 @@ const CONFIG_CHANGES_MAX: usize = 256;
 /// The container runtime is not available at the start, or the node cannot be set up.
 pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow::Result<()> {
     let host: Box<dyn Host> = match &options.runtime {
-        RuntimeChoice::Docker { socket } => Box::new(RealHost { docker_socket: socket.clone() }),
+        RuntimeChoice::Docker { .. } | RuntimeChoice::Cri { .. } => Box::new(RealHost),
         RuntimeChoice::Fake(fake) => Box::new(HollowHost { runtime: fake.clone() }),
     };
     let shutdown = shutdown.child();
@@ -70,7 +70,8 @@ async fn start(
     host.start_volume_cleaner(&context);
 
     let pressures = watch::Sender::new(host.pressures(&context));
-    let registered = node::start(host, &context, &pressures).await;
+    let network_problem = network::start_status(&context).await;
+    let registered = node::start(host, &context, &pressures, &network_problem).await;
     let has_address = !context.profile.ips.get().is_empty();
     anyhow::ensure!(has_address, "detect the node's address: set it with --advertise-address");
     let network = network::start(host, &context, &registered).await?;
@@ -78,10 +79,9 @@ async fn start(
     let (config_sender, config_changes) = mpsc::channel(CONFIG_CHANGES_MAX);
     let (eviction_sender, evictions) = mpsc::channel(EVICTIONS_MAX);
     let (runtime_error_sender, runtime_error) = watch::channel(None);
-    let executor = pods::start_executor(host, &context, network, pressures, config_sender).await;
+    let executor = pods::start_executor(host, &context, network, network_problem, pressures, config_sender).await;
     node::start_status(host, &context, &executor, registered.pod_cidr, runtime_error);
     host.start_eviction(&context, &executor, registered.node, eviction_sender);
-    network::start_firewall_monitor(&context, executor.clone());
     if let Some(listener) = listener {
         server::start(&context, &executor, listener, registered.pod_cidr);
     }

@@ -7,19 +7,25 @@ use proto::{Kind, k8s::core::v1::Node};
 
 use super::{Context, Host, node::RegisteredNode};
 use crate::{
-    executor::PodExecutor,
     network::{
         Network,
         host_ports::{self, PodPorts},
         wireguard::{LocalNode, WireguardController},
     },
     pod::snapshot::spec,
-    runtime::ContainerSummary,
+    runtime::{
+        ContainerSummary,
+        network_status::{self, NetworkProblem},
+    },
     static_pods::NodePods,
 };
 
-pub async fn start(host: &dyn Host, context: &Context<'_>, node: &RegisteredNode) -> anyhow::Result<Network> {
-    let network = host.open_network(context.options, node.pod_cidr).await?;
+pub async fn start(
+    host: &dyn Host,
+    context: &Context<'_>,
+    node: &RegisteredNode,
+) -> anyhow::Result<Option<Arc<Network>>> {
+    let Some(network) = host.open_network(context, node.pod_cidr).await? else { return Ok(None) };
     if context.options.wireguard {
         start_wireguard(context, &network, node).await?;
     } else {
@@ -31,15 +37,28 @@ pub async fn start(host: &dyn Host, context: &Context<'_>, node: &RegisteredNode
     network.detach_all_except(&uids).await.context("remove network interfaces of deleted pods")?;
     let ports = open_host_ports(&summaries, &context.pods);
     network.restore_host_ports(&ports).await.context("apply the NAT rules for pods")?;
-    Ok(network)
+    start_firewall_monitor(context, network.clone());
+    Ok(Some(network))
 }
 
-pub fn start_firewall_monitor(context: &Context, executor: Arc<PodExecutor>) {
+/// Follows whether CNI plugins can connect pods. The built-in network needs none, unless the runtime calls it as one.
+pub async fn start_status(context: &Context<'_>) -> NetworkProblem {
+    let (sender, problem) = tokio::sync::watch::channel(None);
+    if context.runtime.calls_network_plugins() {
+        network_status::update(context.runtime.as_ref(), &sender).await;
+        context
+            .tasks
+            .spawn("network status", network_status::follow(context.runtime.clone(), sender, context.shutdown.clone()));
+    }
+    problem
+}
+
+fn start_firewall_monitor(context: &Context, network: Arc<Network>) {
     let shutdown = context.shutdown.clone();
     context.tasks.spawn("firewall monitor", async move {
         tokio::select! {
             () = shutdown.triggered() => {}
-            () = executor.network.monitor_firewall() => {}
+            () = network.monitor_firewall() => {}
         }
     });
 }

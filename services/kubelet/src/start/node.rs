@@ -24,7 +24,7 @@ use crate::{
     },
     pressure::Pressures,
     retry::Retry,
-    runtime::Runtime,
+    runtime::{Runtime, network_status::NetworkProblem},
 };
 
 const REGISTER_RETRY: Duration = Duration::from_millis(500);
@@ -44,9 +44,15 @@ pub async fn profile(host: &dyn Host, options: &Options, runtime: &dyn Runtime, 
 }
 
 /// Registers the node, starts its heartbeat and waits for its pod CIDR.
-pub async fn start(host: &dyn Host, context: &Context<'_>, pressures: &watch::Sender<Pressures>) -> RegisteredNode {
+pub async fn start(
+    host: &dyn Host,
+    context: &Context<'_>,
+    pressures: &watch::Sender<Pressures>,
+    network_problem: &NetworkProblem,
+) -> RegisteredNode {
     let Context { options, client, profile, reflector, events, tasks, shutdown, .. } = context;
-    let mut health = Health::of(options, host.kernel_check(), None, pressures.borrow().clone());
+    let mut health =
+        Health::of(options, host.kernel_check(), network_problem.borrow().clone(), pressures.borrow().clone());
     // IP forwarding is enabled later, with the pod network.
     health.missing_features.retain(|missing| missing.feature != FORWARDING);
     let (node, has_api) = register_or_recall(options, profile, client, &health).await;
@@ -77,6 +83,7 @@ pub fn start_status(
 ) {
     let sources = HealthSources {
         runtime_error,
+        network_problem: executor.network_problem.clone(),
         kernel_check: host.kernel_check(),
         pressures: executor.pressures.subscribe(),
         devices: executor.devices.counts(),

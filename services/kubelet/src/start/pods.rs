@@ -19,6 +19,7 @@ use crate::{
     pod_workers::{ChangeSources, PodWorkers, RuntimeTimings},
     pressure::Pressures,
     resource_claims::{ClaimManager, DraPluginHandler},
+    runtime::network_status::NetworkProblem,
     server::pod_resources::PodResourcesService,
     static_pods::{Change, folder::ManifestFolder, mirrors::MirrorPods},
     volume::{
@@ -33,7 +34,8 @@ use crate::{
 pub async fn start_executor(
     host: &dyn Host,
     context: &Context<'_>,
-    network: Network,
+    network: Option<Arc<Network>>,
+    network_problem: NetworkProblem,
     pressures: watch::Sender<Pressures>,
     changed: mpsc::Sender<String>,
 ) -> Arc<PodExecutor> {
@@ -61,6 +63,7 @@ pub async fn start_executor(
         client: client.clone(),
         runtime: context.runtime.clone(),
         network,
+        network_problem,
         volumes: host.volumes(options),
         claimed_volumes,
         config_watcher,

@@ -1,6 +1,6 @@
-//! A real node: its pods run on Docker, with the machine's network, disks and cgroups.
+//! A real node: its pods run on a container runtime, with the machine's network, disks and cgroups.
 
-use std::{path::PathBuf, sync::Arc};
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use api_client::{Builder, Cache, Selection, events::Recorder};
@@ -16,13 +16,13 @@ use tracing::warn;
 
 use super::{Context, Host};
 use crate::{
-    Options,
+    Options, PodNetwork,
     events::{ContainerEvents, Events},
     eviction::{Eviction, EvictionManager, Machine, Threshold},
     executor::PodExecutor,
     image::{collector::ImageCollector, pull_records::PullRecords},
     machine_info,
-    network::{Network, wireguard},
+    network::{Network, cni_plugin, wireguard},
     node::{
         missing_features::{KernelCheck, missing_features},
         usage::Meter,
@@ -32,8 +32,12 @@ use crate::{
     probe::{ProbeCounts, Prober},
     runtime::{
         Runtime,
-        docker::{Docker, LogFolders, PodLogs},
+        cri::Cri,
+        docker::{Docker, PodLogs},
+        events::with_timeout,
+        logs::LogFolders,
     },
+    setup::{RuntimeKind, Setup},
     volume::{
         Volumes,
         csi::{self, CsiVolumes},
@@ -42,9 +46,9 @@ use crate::{
     },
 };
 
-pub struct RealHost {
-    pub docker_socket: PathBuf,
-}
+const CONNECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
+
+pub struct RealHost;
 
 #[async_trait]
 impl Host for RealHost {
@@ -58,29 +62,28 @@ impl Host for RealHost {
         if options.wireguard {
             wireguard::check_kernel().await?;
         }
-        let docker = Docker::connect(&self.docker_socket, &options.node_name, &options.pause_image).await;
-        let docker = docker.context("connect to Docker")?.with_log_driver(options.log_driver);
-        let docker = docker.with_pause_binary(options.pause_binary.clone());
-        docker.check_support().await.context("check Docker")?;
-        docker.ensure_pause_image(options.pause_binary.as_ref()).await.context("create the pause image")?;
-        let folders = LogFolders::new(&options.root_dir);
-        match options.pod_logs.clone() {
-            Some(pods_dir) => {
-                let logs = PodLogs::new(docker.clone(), pods_dir, folders);
-                tasks.spawn("pod logs", logs.run(options.relist_interval, shutdown.clone()));
-            }
-            None => {
-                _ = folders.remove_all().inspect_err(|error| warn!(%error, "cannot remove the copies of pods' logs"))
-            }
+        let setup = Setup::wanted(options).context("a real node needs a container runtime")?;
+        match setup.runtime {
+            RuntimeKind::Docker => open_docker(setup, options, tasks, shutdown).await,
+            RuntimeKind::Cri => open_cri(setup, options, tasks, shutdown).await,
         }
-        Ok(Arc::new(docker))
     }
 
-    async fn open_network(&self, options: &Options, pod_cidr: Cidrs) -> anyhow::Result<Network> {
+    async fn open_network(&self, context: &Context<'_>, pod_cidr: Cidrs) -> anyhow::Result<Option<Arc<Network>>> {
+        let Context { options, runtime, tasks, shutdown, .. } = context;
+        if options.pod_network == PodNetwork::Cni {
+            runtime.set_pod_cidr(pod_cidr).await.context("tell the runtime the node's pod CIDR")?;
+            return Ok(None);
+        }
         if !options.wireguard {
             wireguard::clean_up().await.context("turn WireGuard off")?;
         }
-        Network::install(pod_cidr, &options.network()).await.context("set up the pod network")
+        let network = Arc::new(Network::install(pod_cidr, &options.network()).await.context("set up the pod network")?);
+        if let Some(setup) = Setup::recorded(options)?.filter(Setup::has_own_plugin) {
+            let requests = cni_plugin::install(&setup.cni, &options.root_dir).context("install the CNI plugin")?;
+            tasks.spawn("cni plugin", requests.serve(network.clone(), shutdown.clone()));
+        }
+        Ok(Some(network))
     }
 
     fn add_watches(&self, builder: Builder, node: &str) -> Builder {
@@ -199,6 +202,54 @@ impl Host for RealHost {
         };
         tasks.spawn("eviction", manager.run(shutdown.clone()));
     }
+}
+
+async fn open_docker(
+    setup: Setup,
+    options: &Options,
+    tasks: &Tasks,
+    shutdown: &Shutdown,
+) -> anyhow::Result<Arc<dyn Runtime>> {
+    let docker = Docker::connect(&setup.socket, &options.node_name, &options.pause_image).await;
+    let docker = docker.context("connect to Docker")?.with_log_driver(options.log_driver);
+    let docker = docker.with_pause_binary(options.pause_binary.clone());
+    let docker = docker.with_cni(options.cni_caller(setup.pod_network, &setup.cni));
+    docker.check_support().await.context("check Docker")?;
+    setup.adopt(options).await?;
+    docker.ensure_pause_image(options.pause_binary.as_ref()).await.context("create the pause image")?;
+    let folders = LogFolders::new(&options.root_dir);
+    match options.pod_logs.clone() {
+        Some(pods_dir) => {
+            let logs = PodLogs::new(docker.clone(), pods_dir, folders);
+            tasks.spawn("pod logs", logs.run(options.relist_interval, shutdown.clone()));
+        }
+        None => _ = folders.remove_all().inspect_err(|error| warn!(%error, "cannot remove the copies of pods' logs")),
+    }
+    if docker.calls_network_plugins() {
+        tasks.spawn(
+            "removed sandboxes",
+            docker.clone().keep_disconnecting_removed(options.relist_interval, shutdown.clone()),
+        );
+    }
+    Ok(Arc::new(docker))
+}
+
+async fn open_cri(
+    mut setup: Setup,
+    options: &Options,
+    tasks: &Tasks,
+    shutdown: &Shutdown,
+) -> anyhow::Result<Arc<dyn Runtime>> {
+    let connect = async {
+        let cri = Cri::connect(&setup.socket, options.cri_node()).await?;
+        Ok((cri.settings().await?, cri))
+    };
+    let (settings, cri) = with_timeout(CONNECT_TIMEOUT, connect).await.context("connect to the container runtime")?;
+    setup.cni.bin_dirs = settings.cni_bin_dir.map_or(setup.cni.bin_dirs, |folder| vec![folder]);
+    setup.cni.conf_dir = settings.cni_conf_dir.unwrap_or(setup.cni.conf_dir);
+    setup.adopt(options).await?;
+    tasks.spawn("log rotation", cri.clone().rotate_logs(options.relist_interval, shutdown.clone()));
+    Ok(Arc::new(cri))
 }
 
 fn machine(Context { options, profile, .. }: &Context) -> Machine {

@@ -16,6 +16,7 @@ mod ownership;
 pub mod payload;
 pub mod subpath;
 pub mod tokens;
+mod user_namespace;
 
 use std::{
     collections::BTreeMap,

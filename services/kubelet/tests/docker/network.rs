@@ -150,7 +150,7 @@ fn dns_answers_in_a_pod_follow_the_specification() {
 }
 
 /// Creates a Service with endpoints, each with its host name.
-fn put_service(testbed: &Testbed, name: &str, cluster_ip: &str, endpoints: &[(&str, &str)]) {
+pub fn put_service(testbed: &Testbed, name: &str, cluster_ip: &str, endpoints: &[(&str, &str)]) {
     let port = ServicePort { name: "http".into(), port: 80, protocol: "TCP".into(), ..Default::default() };
     let spec = ServiceSpec { cluster_ip: cluster_ip.into(), ports: vec![port], ..Default::default() };
     let endpoint = |(address, hostname): &(&str, &str)| Endpoint {

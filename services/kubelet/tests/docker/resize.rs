@@ -24,7 +24,7 @@ fn limits_of_a_whole_pod_bound_its_containers_and_are_resized_without_a_restart(
         let web = testbed.until_ready("web").await;
         let container_id = |pod: &Pod| objects::pod::status(pod).container_statuses[0].container_id.clone();
         let of_pod = format!("burstable/pod{}", web.meta().uid);
-        let of_container = format!("{of_pod}/{}", container_id(&web).trim_start_matches("docker://"));
+        let of_container = format!("{of_pod}/{}", crate::testbed::container_id(&web));
         let limits = |cgroup: &str| {
             let quota = testbed.cgroup(cgroup, "cpu", "cpu.cfs_quota_us", "cpu.max");
             let memory = testbed.cgroup(cgroup, "memory", "memory.limit_in_bytes", "memory.max");

@@ -2,12 +2,12 @@
 
 use proto::{
     Kind,
-    k8s::core::v1::{EmptyDirVolumeSource, Node, Pod, ResourceRequirements, VolumeSource},
+    k8s::core::v1::{EmptyDirVolumeSource, Pod, ResourceRequirements, VolumeSource},
 };
 
 use crate::{
     builders::{exec, first, probe, quantities, share},
-    testbed::{IMAGE, Testbed, in_testbed, pod, sh},
+    testbed::{IMAGE, Testbed, in_testbed, is_node_ready, pod, sh},
 };
 
 #[test]
@@ -123,15 +123,11 @@ fn a_docker_that_hangs_makes_the_node_not_ready_and_touches_no_container() {
     in_testbed(async |testbed: &Testbed| {
         testbed.client.create(&pod("web", &[("a", "sleep 1000")])).await.unwrap();
         let before = testbed.until_ready("web").await;
-        let is_ready = |api: &client_testing::fake::FakeApi| {
-            let conditions = api.get::<Node>("", "n1").unwrap().status.unwrap().conditions;
-            conditions.into_iter().find(|condition| condition.r#type == "Ready").unwrap().status == "True"
-        };
-        testbed.until_api("the node is ready", is_ready).await;
-        kill(testbed.dockerd(), Signal::SIGSTOP).unwrap();
-        testbed.until_api("the node is not ready", |api| !is_ready(api)).await;
-        kill(testbed.dockerd(), Signal::SIGCONT).unwrap();
-        testbed.until_api("the node is ready again", is_ready).await;
+        testbed.until_api("the node is ready", is_node_ready).await;
+        kill(testbed.engine_pid(), Signal::SIGSTOP).unwrap();
+        testbed.until_api("the node is not ready", |api| !is_node_ready(api)).await;
+        kill(testbed.engine_pid(), Signal::SIGCONT).unwrap();
+        testbed.until_api("the node is ready again", is_node_ready).await;
         testbed.client.create(&pod("later", &[("a", "sleep 1000")])).await.unwrap();
         testbed.until_ready("later").await;
         let after = testbed.api.get::<Pod>("default", "web").unwrap();
@@ -175,7 +171,7 @@ fn files_stay_while_a_container_runs_under_another_node_name() {
         running.await.unwrap().unwrap();
         assert!(pods.join(uid).exists());
 
-        kubelet::clean_up(&testbed.options(), kubelet::UnreachableDocker::Fail).await.unwrap();
+        kubelet::clean_up(&testbed.options(), kubelet::UnreachableRuntime::Fail).await.unwrap();
         assert!(!pods.join(uid).exists() && !testbed.docker(&["ps", "-aq", "--no-trunc"]).contains(id.trim()));
     });
 }

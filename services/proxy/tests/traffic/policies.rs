@@ -436,7 +436,14 @@ fn the_kubelet_names_interfaces_as_policies_expect() {
             nix::unistd::gettid().as_raw()
         });
         let uid = "0f2e4a52-8f0e-4c7d-9f3e-0a1b2c3d4e5f";
-        veths.attach(uid, u32::try_from(thread).unwrap(), &[[10, 200, 1, 2].into()]).await.unwrap();
+        veths
+            .attach(
+                uid,
+                &kubelet::runtime::namespace::NetworkNamespace::of_process(u32::try_from(thread).unwrap()),
+                &[[10, 200, 1, 2].into()],
+            )
+            .await
+            .unwrap();
         assert!(testbed::has_interface(&proxy::policy::objects::interface_name(uid)));
     });
 }

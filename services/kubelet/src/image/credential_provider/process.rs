@@ -2,39 +2,23 @@
 
 use std::{io, path::Path, process::Stdio, time::Duration};
 
-use nix::{
-    sys::signal::{Signal, killpg},
-    unistd::Pid,
-};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     process::{Child, Command},
 };
 
 use super::config::ProviderConfig;
-use crate::duration::go_duration;
+use crate::{duration::go_duration, process_group::ProcessGroup};
 
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 
-/// A plugin in a process group of its own. If it is given up, so is all that it has started.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // A child has an id only until it is reaped, and so long no other group can get that number.
-        if let Some(id) = self.0.id().and_then(|id| i32::try_from(id).ok()) {
-            let _ = killpg(Pid::from_raw(id), Signal::SIGKILL);
-        }
-    }
-}
-
 /// The plugin's standard output. Follows `ExecPlugin`, but drops standard error, where a plugin may print passwords.
 pub async fn run(program: &Path, config: &ProviderConfig, request: &str) -> io::Result<Vec<u8>> {
     let mut command = Command::new(program);
-    command.args(&config.args).envs(config.env.clone()).process_group(0).kill_on_drop(true);
+    command.args(&config.args).envs(config.env.clone());
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
-    let mut running = Running(command.spawn()?);
+    let mut running = ProcessGroup::spawn(&mut command)?;
     match tokio::time::timeout(TIMEOUT, converse(&mut running.0, request)).await {
         Ok(output) => output,
         Err(_) => Err(io::Error::other(format!("killed: no answer within {}", go_duration(TIMEOUT)))),

@@ -86,13 +86,13 @@ pub fn container(
     let host = HostConfig {
         network_mode: Some(sandbox.clone()),
         ipc_mode: Some(sandbox.clone()),
-        pid_mode: match (config.host_pid, config.share_pid) {
+        pid_mode: match (config.sandbox.host_pid, config.sandbox.share_pid) {
             (true, _) => Some("host".to_owned()),
             (false, true) => Some(sandbox),
             (false, false) if config.target_id.is_empty() => None,
             (false, false) => Some(format!("container:{}", config.target_id)),
         },
-        runtime: text(&config.runtime_handler),
+        runtime: text(&config.sandbox.runtime_handler),
         cgroup_parent: Some(config.cgroup_parent.clone()),
         cpu_shares: Some(config.resources.cpu_shares),
         cpu_period: has_quota.then_some(QUOTA_PERIOD_US),

@@ -1,4 +1,4 @@
-//! Converts Docker's responses and errors to the kubelet's types. Pure.
+//! Converts Docker's responses and errors to the kubelet's types.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +15,7 @@ use crate::runtime::{
     Container, ContainerState, ContainerSummary, DiskStats, Error, Image, MemoryStats, PodState, Resources, Sandbox,
     Stats, Throttling, User,
     labels::{CONTAINER_HASH, FAILURES, IMAGE_DIGEST, SANDBOX_ID, number},
+    namespace::NetworkNamespace,
 };
 
 /// Classifies Docker's errors by what they mean for the caller.
@@ -89,13 +90,15 @@ pub fn add_to_pod(found: ContainerInspectResponse, user: Option<User>, into: &mu
     let created_at = found.created.and_then(|at| time(&at.to_string())).unwrap_or_default();
     let finished_at = state.finished_at.as_deref().and_then(time);
     let Some(name) = summary.container else {
+        let pid =
+            state.pid.and_then(|pid| u32::try_from(pid).ok()).filter(|pid| super::support::is_process_of(&id, *pid));
         into.sandboxes.push(Sandbox {
             id,
             attempt: summary.attempt,
             // A sandbox that was restarted has new namespaces without a network, and the pod's containers are not in
             // them.
             running: running && finished_at.is_none(),
-            pid: state.pid.and_then(|pid| u32::try_from(pid).ok()).unwrap_or_default(),
+            network_namespace: pid.map(NetworkNamespace::of_process).unwrap_or_default(),
             ips: summary.ips,
             created_at,
         });
@@ -114,6 +117,7 @@ pub fn add_to_pod(found: ContainerInspectResponse, user: Option<User>, into: &mu
     });
     into.containers.push(Container {
         id,
+        runtime: super::NAME.to_owned(),
         name,
         attempt: summary.attempt,
         sandbox_id: labels.get(SANDBOX_ID).cloned().unwrap_or_default(),

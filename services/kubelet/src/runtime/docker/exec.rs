@@ -1,7 +1,8 @@
 //! Exec and attach.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+use async_trait::async_trait;
 use bollard::{
     Docker as Engine,
     container::LogOutput,
@@ -12,7 +13,7 @@ use futures::{Stream, StreamExt};
 use tokio::time::{sleep, timeout};
 
 use super::convert::runtime_error;
-use crate::runtime::{Error, ExecResult, Output, Session, SessionId, Streams};
+use crate::runtime::{EXEC_OUTPUT_BYTES_MAX, Error, ExecResult, Output, Session, SessionControl, Streams};
 
 /// How long Docker may take to start a command, or to tell its exit code, beside the command's own time.
 pub const DELAY_MAX: Duration = Duration::from_secs(30);
@@ -34,7 +35,13 @@ fn outputs(
     chunk.map(output).boxed()
 }
 
-pub async fn exec(engine: &Engine, id: &str, command: &[String], streams: &Streams) -> Result<Session, Error> {
+/// Also returns Docker's id of the command.
+pub async fn exec(
+    engine: &Engine,
+    id: &str,
+    command: &[String],
+    streams: &Streams,
+) -> Result<(Session, String), Error> {
     let options = CreateExecOptions {
         attach_stdin: Some(streams.stdin),
         attach_stdout: Some(streams.stdout || streams.tty),
@@ -47,7 +54,8 @@ pub async fn exec(engine: &Engine, id: &str, command: &[String], streams: &Strea
     let start = StartExecOptions { detach: false, tty: streams.tty, output_capacity: None };
     match engine.start_exec(&exec, Some(start)).await.map_err(runtime_error)? {
         StartExecResults::Attached { output, input } => {
-            Ok(Session { output: outputs(output), input: streams.stdin.then_some(input), id: SessionId::Exec(exec) })
+            let control = Arc::new(Control { engine: engine.clone(), target: Target::Exec(exec.clone()) });
+            Ok((Session { output: outputs(output), input: streams.stdin.then_some(input), control }, exec))
         }
         StartExecResults::Detached => Err(Error::Refused("Docker started the command without attaching to it".into())),
     }
@@ -65,19 +73,18 @@ pub async fn attach(engine: &Engine, id: &str, streams: &Streams) -> Result<Sess
     Ok(Session {
         output: outputs(attached.output),
         input: streams.stdin.then_some(attached.input),
-        id: SessionId::Container(id.to_owned()),
+        control: Arc::new(Control { engine: engine.clone(), target: Target::Container(id.to_owned()) }),
     })
 }
 
 /// Waits for the command to finish, at most for `limit` after its start. Keeps only the beginning of its output.
-pub async fn collect(engine: &Engine, session: &mut Session, limit: Duration) -> Result<ExecResult, Error> {
-    const KEPT_BYTES_MAX: usize = 10 * 1024;
-    let (chunks, id) = (&mut session.output, &session.id);
+pub async fn collect(engine: &Engine, session: &mut Session, exec: &str, limit: Duration) -> Result<ExecResult, Error> {
+    let (chunks, control) = (&mut session.output, &session.control);
     let read = async move {
         let mut output = Vec::new();
         while let Some(chunk) = chunks.next().await {
             let (Output::Stdout(bytes) | Output::Stderr(bytes)) = chunk?;
-            let remaining = KEPT_BYTES_MAX - output.len();
+            let remaining = EXEC_OUTPUT_BYTES_MAX - output.len();
             output.extend_from_slice(&bytes[..bytes.len().min(remaining)]);
         }
         Ok::<Vec<u8>, Error>(output)
@@ -85,9 +92,9 @@ pub async fn collect(engine: &Engine, session: &mut Session, limit: Duration) ->
     let output = tokio::select! {
         biased;
         output = read => output?,
-        () = overdue(Box::pin(started(engine, id)), limit) => return Err(Error::Timeout { what: "the command", limit }),
+        () = overdue(Box::pin(started(engine, exec)), limit) => return Err(Error::Timeout { what: "the command", limit }),
     };
-    let code = timeout(DELAY_MAX, exit_code(engine, id)).await;
+    let code = timeout(DELAY_MAX, control.exit_code()).await;
     let code = code.map_err(|_| Error::Unavailable(format!("no exit code within {DELAY_MAX:?}")))??;
     Ok(ExecResult { exit_code: code, output })
 }
@@ -99,8 +106,7 @@ async fn overdue(start: impl Future<Output = ()>, limit: Duration) {
 }
 
 /// Ends once the command has a process, or will get none. Docker answers the call that starts it before that.
-async fn started(engine: &Engine, session: &SessionId) {
-    let SessionId::Exec(exec) = session else { return };
+async fn started(engine: &Engine, exec: &str) {
     loop {
         sleep(START_POLL).await;
         let Ok(found) = engine.inspect_exec(exec).await else { return };
@@ -111,8 +117,7 @@ async fn started(engine: &Engine, session: &SessionId) {
 }
 
 /// Kills a command that timed out. Docker would leave it running, and each further probe would start another.
-pub async fn kill(engine: &Engine, container: &str, session: &SessionId) {
-    let SessionId::Exec(exec) = session else { return };
+pub async fn kill(engine: &Engine, container: &str, exec: &str) {
     let found = engine.inspect_exec(exec).await.ok().filter(|found| found.running == Some(true));
     let Some(pid) = found.and_then(|found| found.pid).and_then(|pid| i32::try_from(pid).ok()) else { return };
     if pid > 1 && super::support::is_process_of(container, pid.unsigned_abs()) {
@@ -121,26 +126,40 @@ pub async fn kill(engine: &Engine, container: &str, session: &SessionId) {
     }
 }
 
-pub async fn resize(engine: &Engine, session: &SessionId, width: u16, height: u16) -> Result<(), Error> {
-    let resized = match session {
-        SessionId::Exec(id) => engine.resize_exec(id, ResizeExecOptions { width, height }).await,
-        SessionId::Container(id) => {
-            let options = ResizeContainerTTYOptions { w: i32::from(width), h: i32::from(height) };
-            engine.resize_container_tty(id, options).await
-        }
-    };
-    resized.map_err(runtime_error)
+enum Target {
+    Exec(String),
+    Container(String),
 }
 
-pub async fn exit_code(engine: &Engine, session: &SessionId) -> Result<i32, Error> {
-    let code = match session {
-        SessionId::Exec(id) => engine.inspect_exec(id).await.map_err(runtime_error)?.exit_code,
-        SessionId::Container(id) => {
-            let found = engine.inspect_container(id, None::<InspectContainerOptions>).await.map_err(runtime_error)?;
-            found.state.and_then(|state| state.exit_code)
-        }
-    };
-    Ok(code.and_then(|code| i32::try_from(code).ok()).unwrap_or_default())
+struct Control {
+    engine: Engine,
+    target: Target,
+}
+
+#[async_trait]
+impl SessionControl for Control {
+    async fn resize(&self, width: u16, height: u16) -> Result<(), Error> {
+        let resized = match &self.target {
+            Target::Exec(id) => self.engine.resize_exec(id, ResizeExecOptions { width, height }).await,
+            Target::Container(id) => {
+                let options = ResizeContainerTTYOptions { w: i32::from(width), h: i32::from(height) };
+                self.engine.resize_container_tty(id, options).await
+            }
+        };
+        resized.map_err(runtime_error)
+    }
+
+    async fn exit_code(&self) -> Result<i32, Error> {
+        let code = match &self.target {
+            Target::Exec(id) => self.engine.inspect_exec(id).await.map_err(runtime_error)?.exit_code,
+            Target::Container(id) => {
+                let found =
+                    self.engine.inspect_container(id, None::<InspectContainerOptions>).await.map_err(runtime_error)?;
+                found.state.and_then(|state| state.exit_code)
+            }
+        };
+        Ok(code.and_then(|code| i32::try_from(code).ok()).unwrap_or_default())
+    }
 }
 
 #[cfg(test)]

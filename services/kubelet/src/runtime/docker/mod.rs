@@ -3,14 +3,13 @@
 //! Docker neither restarts containers nor connects them to a network: the kubelet does. Containers are found by their
 //! labels. Their names are unique, so that no container is created twice.
 
-mod archive;
 mod cdi;
+mod cni_network;
 mod config;
 mod convert;
 mod exec;
-mod image_mount;
 mod image_store;
-mod logs;
+mod log_driver;
 mod pod_logs;
 mod progress;
 mod se_linux;
@@ -38,22 +37,29 @@ use bollard::{
 };
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, future::join_all, stream::BoxStream};
+use objects::ip_family::Cidrs;
 use parking_lot::RwLock;
 use tokio::sync::{OnceCell, broadcast};
 
 use super::{
     CgroupDriver, ContainerConfig, ContainerSummary, DiscardedLimits, Error, Event, ExecResult, Image, LogOptions,
     Mount, PodState, PullProgress, RecursiveReadOnly, RegistryCredentials, Resources, Runtime, Sandbox, SandboxConfig,
-    Seccomp, Session, SessionId, Stats, Streams, Version,
+    Seccomp, Session, Stats, Streams, Version, archive,
+    cni::Cni,
+    image_mount,
     labels::{self, NODE, POD_UID},
+    logs::{self, LogFormat},
+    namespace::NetworkNamespace,
 };
 use crate::{
     disk_use::{FileUse, disk_use},
     tasks,
 };
 use convert::{runtime_error, split_tag};
-pub use logs::LogDriver;
-pub(crate) use pod_logs::{LogFolders, PodLogs};
+pub use log_driver::LogDriver;
+pub(crate) use pod_logs::PodLogs;
+
+const NAME: &str = "docker";
 
 /// Timeout of API calls. Calls that wait for a container have their own.
 const CALL_TIMEOUT_SECONDS: u64 = 120;
@@ -88,6 +94,8 @@ pub struct Docker {
     root_dir: Arc<OnceCell<PathBuf>>,
     /// Gets the id of each container that is started.
     starts: broadcast::Sender<String>,
+    /// None: the kubelet connects sandboxes itself.
+    cni: Option<Arc<Cni>>,
 }
 
 /// A client that speaks the newest version of the API that both sides know.
@@ -121,6 +129,7 @@ impl Docker {
             log_driver: LogDriver::default(),
             root_dir: Arc::default(),
             starts: broadcast::Sender::new(STARTS_MAX),
+            cni: None,
         })
     }
 
@@ -204,7 +213,7 @@ impl Docker {
     }
 
     /// The format and the newest file of a container's log; None if the kubelet cannot read it.
-    async fn log_file(&self, container: &ContainerInspectResponse) -> Option<(LogDriver, PathBuf)> {
+    async fn log_file(&self, container: &ContainerInspectResponse) -> Option<(LogFormat, PathBuf)> {
         let name = container.host_config.as_ref()?.log_config.as_ref()?.typ.as_ref()?;
         let driver = LogDriver::ALL.into_iter().find(|driver| driver.name() == name)?;
         let path = match driver {
@@ -216,7 +225,7 @@ impl Docker {
                 root.join("containers").join(container.id.as_ref()?).join("local-logs/container.log")
             }
         };
-        Some((driver, path))
+        Some((driver.format(), path))
     }
 
     /// Gives mounts the label that Docker has chosen for a container's files. Docker does that only for mounts of an older
@@ -309,7 +318,7 @@ impl Runtime for Docker {
             has_registry_digests: !image_store::is_containerd(&info),
             has_recursive_read_only: (api.major_version, api.minor_version) >= RECURSIVE_READ_ONLY_SINCE,
             has_se_linux: info.security_options.iter().flatten().any(|option| option == "name=selinux"),
-            name: "docker".to_owned(),
+            name: NAME.to_owned(),
             version: info.server_version.unwrap_or_default(),
             cgroup_driver: match info.cgroup_driver {
                 Some(SystemInfoCgroupDriverEnum::SYSTEMD) => CgroupDriver::Systemd,
@@ -327,6 +336,20 @@ impl Runtime for Docker {
 
     async fn ping(&self) -> Result<(), Error> {
         self.engine().ping().await.map(drop).map_err(runtime_error)
+    }
+
+    fn calls_network_plugins(&self) -> bool {
+        self.cni.is_some()
+    }
+
+    async fn network_problem(&self) -> Result<Option<String>, Error> {
+        let Some(cni) = &self.cni else { return Ok(None) };
+        Ok(cni.check().await.err().map(|why| format!("NetworkReady=false reason:NetworkPluginNotReady message:{why}")))
+    }
+
+    async fn set_pod_cidr(&self, cidrs: Cidrs) -> Result<(), Error> {
+        self.cni.iter().for_each(|cni| cni.set_pod_cidr(cidrs));
+        Ok(())
     }
 
     async fn pods(&self) -> Result<Vec<ContainerSummary>, Error> {
@@ -365,9 +388,13 @@ impl Runtime for Docker {
                 Err(error) => return Err(error),
             }
         }
-        for sandbox in state.sandboxes.iter_mut().filter(|sandbox| !support::is_process_of(&sandbox.id, sandbox.pid)) {
-            sandbox.pid = 0;
-        }
+        let has_plugins =
+            |id: &str| found.iter().any(|(listed, _, labels)| listed == id && labels.contains_key(cni_network::LABEL));
+        state
+            .sandboxes
+            .iter_mut()
+            .filter(|sandbox| has_plugins(&sandbox.id))
+            .try_for_each(|it| self.add_addresses(it))?;
         Ok(state.newest_first())
     }
 
@@ -390,7 +417,14 @@ impl Runtime for Docker {
     }
 
     async fn start_sandbox(&self, config: &SandboxConfig) -> Result<Sandbox, Error> {
-        let labels = labels::sandbox_labels(&self.node, config);
+        if config.first_host_id.is_some() {
+            let message =
+                "hostUsers: false: Docker has no user namespaces for single pods: use a node with --runtime cri";
+            return Err(Error::Refused(message.to_owned()));
+        }
+        let cni = self.cni.as_ref().filter(|_| !config.host_network);
+        let mut labels = labels::sandbox_labels(&self.node, config);
+        labels.extend(cni.map(|_| (cni_network::LABEL.to_owned(), String::new())));
         let body = config::sandbox(config, &self.pause_image, labels, self.may_lower_oom_score);
         let id = match self.create(labels::sandbox_name(config), body.clone()).await {
             // `docker image prune -a` removes it from a node without pods.
@@ -407,14 +441,33 @@ impl Runtime for Docker {
         let sandbox = sandbox.ok_or_else(|| {
             Error::Refused("the sandbox exited at once: is the pause program built for this architecture?".into())
         })?;
-        if !config.host_network && !support::is_process_of(&id, sandbox.pid) {
+        if !config.host_network && sandbox.network_namespace == NetworkNamespace::Unknown {
             self.remove_container(&id).await?;
-            return Err(Error::Refused(format!(
-                "process {} is not that of the sandbox: run forestay on Docker's machine, in the PID namespace of dockerd",
-                sandbox.pid
-            )));
+            let message =
+                "the sandbox's process is not here: run forestay on Docker's machine, in the PID namespace of dockerd";
+            return Err(Error::Refused(message.to_owned()));
         }
-        Ok(sandbox)
+        let Some(cni) = cni else { return Ok(sandbox) };
+        match cni.add(&id, &sandbox.network_namespace, config).await {
+            Ok(ips) => Ok(Sandbox { ips, ..sandbox }),
+            Err(error) => {
+                // If it stays, it counts as stopped, and is removed before the next one starts.
+                if let Err(error) = self.remove_sandbox(&id).await {
+                    tracing::warn!(%error, "cannot remove a sandbox without a network");
+                }
+                Err(Error::Refused(format!("failed to setup network for sandbox: {error}")))
+            }
+        }
+    }
+
+    async fn stop_sandbox(&self, id: &str) -> Result<(), Error> {
+        self.disconnect(id).await?;
+        self.stop_container(id, Duration::ZERO).await
+    }
+
+    async fn remove_sandbox(&self, id: &str) -> Result<(), Error> {
+        self.disconnect(id).await?;
+        self.remove_container(id).await
     }
 
     async fn create_container(&self, config: &ContainerConfig) -> Result<String, Error> {
@@ -597,8 +650,8 @@ impl Runtime for Docker {
     async fn logs(&self, id: &str, options: &LogOptions) -> Result<BoxStream<'static, Result<Bytes, Error>>, Error> {
         // Reports a missing container as an error instead of an empty log.
         let found = self.inspect(id).await?;
-        if let Some((driver, path)) = self.log_file(&found).await {
-            match logs::read(driver, path, options, wait_for_exit(self.clone(), id.to_owned())).await {
+        if let Some((format, path)) = self.log_file(&found).await {
+            match logs::read(format, path, options, wait_for_exit(self.clone(), id.to_owned())).await {
                 Ok(log) => return Ok(log),
                 // Docker may run in another mount namespace.
                 Err(error) => tracing::debug!(id, %error, "cannot read the log file, using Docker's log API"),
@@ -620,19 +673,11 @@ impl Runtime for Docker {
     }
 
     async fn exec(&self, id: &str, command: &[String], streams: &Streams) -> Result<Session, Error> {
-        exec::exec(&self.engine(), id, command, streams).await
+        Ok(exec::exec(&self.engine(), id, command, streams).await?.0)
     }
 
     async fn attach(&self, id: &str, streams: &Streams) -> Result<Session, Error> {
         exec::attach(&self.engine(), id, streams).await
-    }
-
-    async fn resize(&self, session: &SessionId, width: u16, height: u16) -> Result<(), Error> {
-        exec::resize(&self.engine(), session, width, height).await
-    }
-
-    async fn exit_code(&self, session: &SessionId) -> Result<i32, Error> {
-        exec::exit_code(&self.engine(), session).await
     }
 
     async fn exec_wait(&self, id: &str, command: &[String], limit: Duration) -> Result<ExecResult, Error> {
@@ -640,12 +685,12 @@ impl Runtime for Docker {
         let engine = self.engine();
         let start = exec::exec(&engine, id, command, &streams);
         let started = tokio::time::timeout(exec::DELAY_MAX, start).await;
-        let mut session = started
+        let (mut session, exec) = started
             .map_err(|_| Error::Unavailable(format!("no command was started within {:?}", exec::DELAY_MAX)))??;
-        let result = exec::collect(&engine, &mut session, limit).await;
+        let result = exec::collect(&engine, &mut session, &exec, limit).await;
         if matches!(result, Err(Error::Timeout { .. })) {
             // Do not wait for an engine that hangs.
-            let kill = exec::kill(&engine, id, &session.id);
+            let kill = exec::kill(&engine, id, &exec);
             let _ = tokio::time::timeout(KILL_TIMEOUT, kill).await;
         }
         result

@@ -1,18 +1,22 @@
-//! Testbed for the kubelet: a network namespace with its own dockerd, a fake API and clean-up.
+//! Testbed for the kubelet: a network namespace with its own container runtime, a fake API and clean-up.
+
+mod engine;
 
 use std::{
     fs::{self, File},
     os::fd::AsFd,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use client_testing::fake::FakeApi;
 use kubelet::{
-    Options, RuntimeChoice, UnreachableDocker, eviction::EvictionOptions, pod::backoff::BackoffPolicy,
-    runtime::Runtime, runtime::docker::Docker,
+    Options, PodNetwork, RuntimeChoice, UnreachableRuntime,
+    eviction::EvictionOptions,
+    pod::backoff::BackoffPolicy,
+    runtime::{Error, Runtime, cni::CniFolders, cri::Cri, docker::Docker},
 };
 use nix::sched::{CloneFlags, setns, unshare};
 use process_runtime::shutdown::Shutdown;
@@ -21,28 +25,47 @@ use proto::{
     forestay::node::v1::node_client::NodeClient,
     k8s::core::v1::{Container, EnvVar, EnvVarSource, Event, Namespace, Node, ObjectFieldSelector, Pod, PodSpec},
 };
+use serde_json::{Value, json};
+
+pub use engine::saved_image;
+use engine::{Engine, PLUGINS};
 
 pub const IMAGE: &str = "fskubelet/busybox:1";
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Environment variable with additional dockerd arguments, such as `--exec-opt native.cgroupdriver=cgroupfs`.
-const DOCKERD_ARGS: &str = "FORESTAY_LAB_DOCKERD";
+/// Environment variable that has all tests run on containerd, if it is set. Those that call `docker` fail then.
+const ON_CONTAINERD: &str = "FORESTAY_LAB_CONTAINERD";
+
+/// A runtime and a pod network.
+#[derive(Clone, Copy)]
+pub struct Variant {
+    pub is_containerd: bool,
+    /// CNI's reference plugins connect the pods.
+    pub has_plugins: bool,
+}
+
+impl Variant {
+    pub const DOCKER: Self = Self { is_containerd: false, has_plugins: false };
+    pub const DOCKER_WITH_PLUGINS: Self = Self { is_containerd: false, has_plugins: true };
+    pub const CONTAINERD: Self = Self { is_containerd: true, has_plugins: false };
+    pub const CONTAINERD_WITH_PLUGINS: Self = Self { is_containerd: true, has_plugins: true };
+}
 
 pub struct Testbed {
     pub client: api_client::Client,
     pub api: FakeApi,
-    engine: Engine,
+    pub variant: Variant,
+    dir: PathBuf,
+    engine: Mutex<Engine>,
     running: Mutex<Option<(Shutdown, tokio::task::JoinHandle<anyhow::Result<()>>)>>,
 }
 
-/// A dockerd that is stopped, with its containers and files removed, on drop.
-struct Engine {
-    dir: PathBuf,
-    process: Child,
+/// Runs a test in its own testbed, on Docker with the built-in network.
+pub fn in_testbed(test: impl AsyncFnOnce(&Testbed)) {
+    in_variant(if std::env::var_os(ON_CONTAINERD).is_some() { Variant::CONTAINERD } else { Variant::DOCKER }, test);
 }
 
-/// Runs a test in its own testbed.
-pub fn in_testbed(test: impl AsyncFnOnce(&Testbed)) {
+pub fn in_variant(variant: Variant, test: impl AsyncFnOnce(&Testbed)) {
     if let Err(why) = can_run() {
         skips::skip("docker", format_args!("no Docker here: {why}"));
         return;
@@ -60,7 +83,7 @@ pub fn in_testbed(test: impl AsyncFnOnce(&Testbed)) {
         .build()
         .unwrap();
     runtime.block_on(async {
-        let testbed = Testbed::start().await;
+        let testbed = Testbed::start(variant).await;
         let outcome = std::panic::AssertUnwindSafe(test(&testbed));
         let outcome = futures::FutureExt::catch_unwind(outcome).await;
         if outcome.is_err() {
@@ -83,7 +106,9 @@ fn can_run() -> Result<(), String> {
         Ok(_) => Ok(()),
         Err(error) => Err(format!("{program}: {error}")),
     };
-    ["dockerd", "docker", "nft", "ip"].into_iter().try_for_each(has)?;
+    ["dockerd", "docker", "containerd", "ctr", "nft", "ip", &format!("{PLUGINS}/bridge")]
+        .into_iter()
+        .try_for_each(has)?;
     if !nix::unistd::geteuid().is_root() {
         return Err("not root".into());
     }
@@ -95,95 +120,114 @@ pub fn sh(script: &str) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-impl Engine {
-    fn start() -> Self {
-        let dir = std::env::temp_dir().join(format!("fskubelet-{}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
-        let log = File::create(dir.join("dockerd.log")).unwrap();
-        let process = Command::new("dockerd")
-            .arg("-H")
-            .arg(format!("unix://{}", dir.join("docker.sock").display()))
-            .arg("--data-root")
-            .arg(dir.join("data"))
-            .arg("--exec-root")
-            .arg(dir.join("exec"))
-            .arg("--pidfile")
-            .arg(dir.join("docker.pid"))
-            .args(["--bridge", "none"])
-            .args(std::env::var(DOCKERD_ARGS).unwrap_or_default().split_whitespace())
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log)
-            .spawn()
-            .unwrap();
-        Self { dir, process }
-    }
-
-    fn socket(&self) -> PathBuf {
-        self.dir.join("docker.sock")
-    }
-
-    fn docker(&self, words: &[&str]) -> std::process::Output {
-        let host = format!("unix://{}", self.socket().display());
-        Command::new("docker").args(["-H", &host]).args(words).stdin(Stdio::null()).output().unwrap()
-    }
-}
-
-impl Drop for Engine {
-    fn drop(&mut self) {
-        let ids = String::from_utf8(self.docker(&["ps", "-aq"]).stdout).unwrap_or_default();
-        let ids: Vec<&str> = ids.split_whitespace().collect();
-        if !ids.is_empty() {
-            self.docker(&[&["rm", "-f"][..], &ids[..]].concat());
-        }
-        let pid = nix::unistd::Pid::from_raw(i32::try_from(self.process.id()).unwrap());
-        let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM);
-        let _ = self.process.wait();
-        let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-        for path in mounts.lines().rev().filter_map(|line| line.split(' ').nth(1)) {
-            if Path::new(path).starts_with(&self.dir) {
-                let _ = nix::mount::umount2(path, nix::mount::MntFlags::MNT_DETACH);
-            }
-        }
-        let _ = kubelet::file_tree::remove(&self.dir);
-    }
-}
-
 impl Testbed {
-    async fn start() -> Self {
-        let engine = Engine::start();
-        let wait = async {
-            while Docker::connect(&engine.socket(), "n1", "none").await.is_err() {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        if tokio::time::timeout(WAIT_MAX, wait).await.is_err() {
-            panic!("dockerd does not answer: {}", fs::read_to_string(engine.dir.join("dockerd.log")).unwrap());
-        }
-        import_busybox(&engine);
+    async fn start(variant: Variant) -> Self {
+        let engine = Engine::start(variant.is_containerd);
         let (client, api) = FakeApi::start().await;
         for namespace in ["default", "kube-node-lease"] {
             let mut object = Namespace::default();
             object.meta_mut().name = namespace.into();
             api.put(&object);
         }
-        let testbed = Self { client, api, engine, running: Mutex::new(None) };
+        let (dir, engine) = (engine.dir.clone(), Mutex::new(engine));
+        let testbed = Self { client, api, variant, dir, engine, running: Mutex::new(None) };
+        let (runtime, layer) = (testbed.runtime().await, busybox(testbed.dir()));
+        let archive = |bytes: Vec<u8>| futures::StreamExt::boxed(futures::stream::iter([bytes.into()]));
+        if variant.is_containerd {
+            runtime.load_images(archive(engine::sandbox_image())).await.unwrap();
+            runtime.load_images(archive(saved_image(IMAGE, &layer, &json!({})))).await.unwrap();
+        } else {
+            runtime.import_image(IMAGE, &[], archive(layer)).await.unwrap();
+        }
+        if variant.has_plugins {
+            testbed.put_network(&[]);
+        }
         testbed.start_kubelet();
         testbed.api.until("the node is registered", |api| api.get::<Node>("", "n1").is_some()).await;
         testbed
     }
 
     pub fn dir(&self) -> &Path {
-        &self.engine.dir
+        &self.dir
+    }
+
+    /// Waits until the runtime answers.
+    pub async fn runtime(&self) -> Box<dyn Runtime> {
+        let options = self.options();
+        let socket = self.engine.lock().unwrap().socket();
+        let connect = async || -> Result<Box<dyn Runtime>, Error> {
+            Ok(match self.variant.is_containerd {
+                true => Box::new(Cri::connect(&socket, options.cri_node()).await?) as Box<dyn Runtime>,
+                false => Box::new(Docker::connect(&socket, "n1", "none").await?),
+            })
+        };
+        let wait = async {
+            let mut polls = tokio::time::interval(Duration::from_millis(20));
+            loop {
+                polls.tick().await;
+                if let Ok(runtime) = connect().await {
+                    return runtime;
+                }
+            }
+        };
+        let log = || fs::read_to_string(self.dir.join("engine.log")).unwrap();
+        tokio::time::timeout(WAIT_MAX, wait).await.unwrap_or_else(|_| panic!("the runtime does not answer: {}", log()))
+    }
+
+    /// Configures a bridge with host ports, and then these plugins.
+    pub fn put_network(&self, more: &[Value]) {
+        for plugin in ["loopback", "bridge", "host-local", "portmap", "bandwidth", "firewall"] {
+            let link = self.dir.join("cni/bin").join(plugin);
+            if !link.is_symlink() {
+                std::os::unix::fs::symlink(Path::new(PLUGINS).join(plugin), link).unwrap();
+            }
+        }
+        let ipam = json!({
+            "type": "host-local", "dataDir": self.dir.join("leases"),
+            "subnet": "10.244.9.0/24", "routes": [{"dst": "0.0.0.0/0"}],
+        });
+        let plugins = [
+            json!({"type": "bridge", "bridge": "cni0", "isGateway": true, "hairpinMode": true, "ipam": ipam}),
+            json!({"type": "portmap", "capabilities": {"portMappings": true}}),
+            json!({"type": "firewall", "backend": "iptables"}),
+        ];
+        let config = json!({"cniVersion": "1.0.0", "name": "test", "plugins": ([&plugins, more].concat())});
+        fs::write(self.dir.join("network"), config.to_string()).unwrap();
+        fs::rename(self.dir.join("network"), self.dir.join("cni/net.d/10-test.conflist")).unwrap();
+    }
+
+    /// The addresses that the plugins have given out.
+    pub fn leases(&self) -> Vec<String> {
+        let files = fs::read_dir(self.dir.join("leases/test")).into_iter().flatten().flatten();
+        files.filter_map(|file| file.file_name().into_string().ok()).filter(|name| name.starts_with("10.")).collect()
+    }
+
+    /// Kills a container or a sandbox behind the kubelet's back.
+    pub fn kill(&self, id: &str) {
+        match self.variant.is_containerd {
+            true => self.client_output(&["tasks", "kill", "--signal=SIGKILL", id]),
+            false => self.client_output(&["kill", id]),
+        };
+    }
+
+    pub fn restart_engine(&self) {
+        self.engine.lock().unwrap().restart();
     }
 
     pub fn options(&self) -> Options {
+        let socket = self.engine.lock().unwrap().socket();
         Options {
             node_name: "n1".into(),
-            runtime: RuntimeChoice::Docker { socket: self.engine.socket() },
-            root_dir: self.engine.dir.join("kubelet"),
-            plugin_root: Some(self.engine.dir.join("plugins")),
-            pod_logs: Some(self.engine.dir.join("log/pods")),
+            runtime: if self.variant.is_containerd {
+                RuntimeChoice::Cri { socket }
+            } else {
+                RuntimeChoice::Docker { socket }
+            },
+            pod_network: if self.variant.has_plugins { PodNetwork::Cni } else { PodNetwork::Builtin },
+            cni: CniFolders { bin_dirs: vec![self.dir.join("cni/bin")], conf_dir: self.dir.join("cni/net.d") },
+            root_dir: self.dir.join("kubelet"),
+            plugin_root: Some(self.dir.join("plugins")),
+            pod_logs: Some(self.dir.join("log/pods")),
             listen: Some(([127, 0, 0, 1], 0).into()),
             node_ips: vec![[192, 0, 2, 10].into()],
             pod_cidr: Some("10.244.9.0/24".parse().unwrap()),
@@ -216,13 +260,13 @@ impl Testbed {
         tokio::time::timeout(WAIT_MAX, connect).await.expect("the kubelet answers")
     }
 
-    pub fn dockerd(&self) -> nix::unistd::Pid {
-        nix::unistd::Pid::from_raw(i32::try_from(self.engine.process.id()).unwrap())
+    pub fn engine_pid(&self) -> nix::unistd::Pid {
+        nix::unistd::Pid::from_raw(i32::try_from(self.engine.lock().unwrap().process.id()).unwrap())
     }
 
     /// Whether Docker uses the systemd cgroup driver.
     pub fn has_slices(&self) -> bool {
-        self.docker(&["info", "--format", "{{.CgroupDriver}}"]).trim() == "systemd"
+        !self.variant.is_containerd && self.docker(&["info", "--format", "{{.CgroupDriver}}"]).trim() == "systemd"
     }
 
     /// Reads a value of a pod cgroup from the file of cgroup v1 or v2.
@@ -271,7 +315,7 @@ impl Testbed {
             node_name: "n1".into(),
             node_ip: Some([192, 0, 2, 10].into()),
             mode: proxy::Mode::Nftables,
-            state_dir: self.engine.dir.join("proxy"),
+            state_dir: self.dir.join("proxy"),
             dns: Some(proxy::dns::Options::default()),
             ..proxy::Options::default()
         };
@@ -296,7 +340,7 @@ impl Testbed {
 
     async fn stop(self) {
         self.stop_kubelet().await;
-        if let Err(error) = kubelet::clean_up(&self.options(), UnreachableDocker::LeaveContainers).await {
+        if let Err(error) = kubelet::clean_up(&self.options(), UnreachableRuntime::LeaveContainers).await {
             eprintln!("clean up: {error:#}");
         }
     }
@@ -311,8 +355,13 @@ impl Testbed {
     }
 
     pub fn docker(&self, words: &[&str]) -> String {
-        let output = self.engine.docker(words);
-        assert!(output.status.success(), "docker {words:?}: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(!self.variant.is_containerd, "this test needs Docker");
+        self.client_output(words)
+    }
+
+    fn client_output(&self, words: &[&str]) -> String {
+        let output = self.engine.lock().unwrap().client(words);
+        assert!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
     }
 
@@ -336,12 +385,11 @@ impl Testbed {
 
     /// Runs a shell command in a container and returns its output.
     pub async fn shell(&self, pod: &str, container: &str, line: &str) -> String {
-        let docker = Docker::connect(&self.engine.socket(), "n1", "none").await.unwrap();
         let pod = self.api.get::<Pod>("default", pod).unwrap();
         let status = objects::pod::container_status(&pod, container).unwrap();
-        let id = status.container_id.strip_prefix("docker://").unwrap();
+        let id = status.container_id.split_once("://").unwrap().1;
         let command = ["/bin/sh", "-c", line].map(str::to_owned);
-        let result = docker.exec_wait(id, &command, WAIT_MAX).await.unwrap();
+        let result = self.runtime().await.exec_wait(id, &command, WAIT_MAX).await.unwrap();
         String::from_utf8_lossy(&result.output).into_owned()
     }
 
@@ -406,11 +454,20 @@ pub fn busybox(dir: &Path) -> Vec<u8> {
     archive.stdout
 }
 
-fn import_busybox(engine: &Engine) {
-    let archive = engine.dir.join("busybox.tar");
-    fs::write(&archive, busybox(&engine.dir)).unwrap();
-    let imported = engine.docker(&["import", &archive.display().to_string(), IMAGE]);
-    assert!(imported.status.success(), "import the image: {}", String::from_utf8_lossy(&imported.stderr));
+/// The runtime's id of a pod's first container.
+pub fn container_id(pod: &Pod) -> String {
+    objects::pod::status(pod).container_statuses[0].container_id.split_once("://").unwrap().1.to_owned()
+}
+
+/// Why the node is not ready; empty if it is.
+pub fn node_problem(api: &FakeApi) -> String {
+    let conditions = api.get::<Node>("", "n1").unwrap().status.unwrap().conditions;
+    let ready = conditions.into_iter().find(|condition| condition.r#type == "Ready").unwrap();
+    if ready.status == "True" { String::new() } else { ready.message }
+}
+
+pub fn is_node_ready(api: &FakeApi) -> bool {
+    node_problem(api).is_empty()
 }
 
 /// A pod whose containers each run a shell script.

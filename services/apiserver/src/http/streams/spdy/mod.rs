@@ -2,23 +2,20 @@
 //!
 //! One reader serves all streams, as in client-go: a stream whose data nobody takes stops the others.
 
-mod frame;
-mod headers;
-
 use std::{collections::HashMap, io, pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use futures::StreamExt;
 use parking_lot::Mutex;
 use process_runtime::shutdown::Shutdown;
+use spdy::frame::{self, Frame, FrameDecoder};
+pub use spdy::headers::Headers;
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt},
     sync::mpsc,
 };
 use tokio_util::{codec::FramedRead, sync::CancellationToken};
 
-use self::frame::{Frame, FrameDecoder};
-pub use self::headers::Headers;
 use super::{Channel, Message, Output, QUEUE, wait_for_close};
 
 /// Open streams of a connection. Port-forward needs two per forwarded connection.
@@ -141,6 +138,7 @@ impl Receiver {
                 }
                 // A full queue shows by itself that the connection is alive. The server sends no pings of its own.
                 Frame::Ping { id } => drop(self.replies.try_send(frame::ping(id))),
+                Frame::Reply { .. } => {}
                 Frame::GoAway => return,
             }
         }
@@ -188,7 +186,8 @@ pub mod tests {
 
     use tokio::io::{ReadHalf, WriteHalf};
 
-    use super::{frame::tests::open, headers::tests::HeaderEncoder, *};
+    use super::*;
+    use spdy::{frame::open, headers::HeaderEncoder};
 
     /// A client, which sends and receives frames.
     pub struct Client<C> {
@@ -202,7 +201,7 @@ pub mod tests {
         pub fn new(connection: C) -> Self {
             let (from_server, to_server) = tokio::io::split(connection);
             let frames = FramedRead::new(from_server, FrameDecoder::default());
-            Self { to_server, frames, headers: HeaderEncoder::new(), next: 1 }
+            Self { to_server, frames, headers: HeaderEncoder::default(), next: 1 }
         }
 
         async fn write(&mut self, frame: Bytes) {
@@ -226,11 +225,21 @@ pub mod tests {
             self.write(frame::end(stream)).await;
         }
 
+        /// The next frame that is no reply to an opened stream.
+        async fn next(&mut self) -> Frame {
+            loop {
+                match self.frames.next().await.expect("the connection goes on").unwrap() {
+                    Frame::Reply { .. } => {}
+                    frame => return frame,
+                }
+            }
+        }
+
         /// What the server sends on each stream until these have ended.
         pub async fn received(&mut self, streams: &[u32]) -> BTreeMap<u32, String> {
             let (mut texts, mut open) = (BTreeMap::<u32, String>::new(), streams.to_vec());
             while !open.is_empty() {
-                match self.frames.next().await.expect("the streams end before the connection").unwrap() {
+                match self.next().await {
                     Frame::Data { stream, bytes, is_last } => {
                         *texts.entry(stream).or_default() += &String::from_utf8_lossy(&bytes);
                         open.retain(|open| !is_last || *open != stream);
@@ -276,7 +285,7 @@ pub mod tests {
         let client = async {
             let mut client = Client::new(near);
             client.write(frame::ping(1)).await;
-            assert_eq!(client.frames.next().await.unwrap().unwrap(), Frame::Ping { id: 1 });
+            assert_eq!(client.next().await, Frame::Ping { id: 1 });
             let (one, two) = (client.open(&[("name", "one")]).await, client.open(&[("name", "two")]).await);
             client.send(two, "b").await;
             client.send(one, "a").await;
@@ -329,7 +338,7 @@ pub mod tests {
                 client.open(&[]).await;
             }
             let refused = Frame::Reset { stream: client.next - 2 };
-            assert_eq!(client.frames.next().await.unwrap().unwrap(), refused);
+            assert_eq!(client.next().await, refused);
         };
         assert_eq!(tokio::join!(connection, session, client).1, STREAMS_MAX);
     }

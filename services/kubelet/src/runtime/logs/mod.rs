@@ -1,11 +1,12 @@
-//! Container logs, read from the files of Docker's log drivers `local` and `json-file`.
+//! Container logs, read from the files that the runtime writes.
 //!
 //! Docker's own log stream loses and repeats lines when the files are rotated.
 
 mod copy;
-mod driver;
 mod entry;
 mod files;
+mod folders;
+mod format;
 
 use std::{
     fs, io,
@@ -23,10 +24,11 @@ use crate::{
     runtime::{Error, LogOptions},
     tasks,
 };
-pub use copy::{LogCopy, rotated};
-pub use driver::LogDriver;
+pub use copy::{FILE_BYTES_MAX, LogCopy, rotated};
 use entry::Lines;
 use files::LogFiles;
+pub use folders::{LogFolders, log_path};
+pub use format::LogFormat;
 
 /// What a log takes of the disk, with its rotated files.
 pub fn disk_use(log: &Path) -> FileUse {
@@ -47,13 +49,13 @@ const WAITING_MAX: usize = 2;
 /// # Errors
 /// The files cannot be opened.
 pub async fn read(
-    driver: LogDriver,
+    format: LogFormat,
     path: PathBuf,
     options: &LogOptions,
     ended: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<BoxStream<'static, Result<Bytes, Error>>> {
     let tail = options.tail_lines.map(|lines| usize::try_from(lines).unwrap_or(0));
-    let files = tasks::blocking(move || LogFiles::open(driver, path, tail)).await.map_err(io::Error::other)??;
+    let files = tasks::blocking(move || LogFiles::open(format, path, tail)).await.map_err(io::Error::other)??;
     let log = Log { files, lines: Lines::new(options.timestamps, options.since), tracked_at: Instant::now() };
     let (sender, receiver) = mpsc::channel(WAITING_MAX);
     let follow = options.follow;
@@ -83,7 +85,7 @@ impl Log {
         Ok(text)
     }
 
-    /// Opens new files before Docker removes them, even if the reader is slow.
+    /// Opens new files before they are removed, even if the reader is slow.
     fn track(&mut self) -> io::Result<()> {
         self.tracked_at = Instant::now();
         self.files.track()
@@ -140,20 +142,20 @@ mod tests {
 
     /// Writes logs as Docker does: an entry for each line, with rotation.
     pub struct Writer {
-        pub driver: LogDriver,
+        pub format: LogFormat,
         pub path: PathBuf,
         written: usize,
     }
 
     impl Writer {
-        pub fn new(driver: LogDriver, dir: &Path) -> Self {
-            let path = dir.join(driver.name()).with_extension("log");
+        pub fn new(format: LogFormat, dir: &Path) -> Self {
+            let path = dir.join(format!("{format:?}")).with_extension("log");
             fs::write(&path, "").unwrap();
-            Self { driver, path, written: 0 }
+            Self { format, path, written: 0 }
         }
 
         pub fn write_entry(&self, text: &str, second: u32) {
-            self.write(&self.driver.encode(text, format!("2026-01-01T00:00:{second:02}.5Z").parse().unwrap()));
+            self.write(&self.format.encode(text, format!("2026-01-01T00:00:{second:02}.5Z").parse().unwrap()));
         }
 
         fn write(&self, bytes: &[u8]) {
@@ -176,12 +178,12 @@ mod tests {
     }
 
     async fn text(writer: &Writer, options: LogOptions) -> String {
-        let log = read(writer.driver, writer.path.clone(), &options, std::future::pending()).await.unwrap();
+        let log = read(writer.format, writer.path.clone(), &options, std::future::pending()).await.unwrap();
         String::from_utf8(log.map(Result::unwrap).collect::<Vec<_>>().await.concat()).unwrap()
     }
 
     fn log(writer: &Writer) -> Log {
-        let files = LogFiles::open(writer.driver, writer.path.clone(), None).unwrap();
+        let files = LogFiles::open(writer.format, writer.path.clone(), None).unwrap();
         Log { files, lines: Lines::new(false, None), tracked_at: Instant::now() }
     }
 
@@ -189,7 +191,7 @@ mod tests {
     #[test]
     fn a_followed_log_has_every_line_once_across_rotations() {
         let dir = tempfile::tempdir().unwrap();
-        let mut writer = Writer::new(LogDriver::Local, dir.path());
+        let mut writer = Writer::new(LogFormat::Local, dir.path());
         writer.count(1000);
         writer.rotate();
         writer.count(1000);
@@ -216,7 +218,7 @@ mod tests {
     #[test]
     fn lines_that_were_lost_are_an_error() {
         let dir = tempfile::tempdir().unwrap();
-        let mut writer = Writer::new(LogDriver::Local, dir.path());
+        let mut writer = Writer::new(LogFormat::Local, dir.path());
         let mut log = log(&writer);
         for _ in 0..3 {
             writer.count(1);
@@ -228,18 +230,18 @@ mod tests {
     #[tokio::test]
     async fn a_followed_log_ends_with_its_container() {
         let dir = tempfile::tempdir().unwrap();
-        let mut writer = Writer::new(LogDriver::Local, dir.path());
+        let mut writer = Writer::new(LogFormat::Local, dir.path());
         writer.count(3);
         let options = LogOptions { follow: true, ..Default::default() };
-        let log = read(writer.driver, writer.path.clone(), &options, std::future::ready(())).await.unwrap();
+        let log = read(writer.format, writer.path.clone(), &options, std::future::ready(())).await.unwrap();
         assert_eq!(log.map(Result::unwrap).collect::<Vec<_>>().await.concat(), b"1\n2\n3\n");
     }
 
     #[tokio::test]
     async fn tail_counts_lines_across_files_and_partial_entries() {
         let dir = tempfile::tempdir().unwrap();
-        for driver in LogDriver::ALL {
-            let mut writer = Writer::new(driver, dir.path());
+        for format in LogFormat::ALL {
+            let mut writer = Writer::new(format, dir.path());
             writer.count(20_000);
             writer.rotate();
             writer.write_entry("long ", 1);
@@ -257,8 +259,8 @@ mod tests {
     #[tokio::test]
     async fn timestamps_are_printed_and_filter_lines() {
         let dir = tempfile::tempdir().unwrap();
-        for driver in LogDriver::ALL {
-            let writer = Writer::new(driver, dir.path());
+        for format in LogFormat::ALL {
+            let writer = Writer::new(format, dir.path());
             writer.write_entry("one\n", 1);
             writer.write_entry("tw", 2);
             writer.write_entry("o\n", 3);
@@ -271,10 +273,10 @@ mod tests {
     #[tokio::test]
     async fn invalid_entries_after_a_power_failure_are_skipped() {
         let dir = tempfile::tempdir().unwrap();
-        for driver in LogDriver::ALL {
-            let writer = Writer::new(driver, dir.path());
+        for format in LogFormat::ALL {
+            let writer = Writer::new(format, dir.path());
             writer.write_entry("one\n", 1);
-            let truncated = driver.encode("half\n", jiff::Timestamp::UNIX_EPOCH);
+            let truncated = format.encode("half\n", jiff::Timestamp::UNIX_EPOCH);
             writer.write(&[&truncated[..12], b"\n\0\0\0"].concat());
             writer.write_entry("two\n", 2);
             writer.write(&truncated[..12]);

@@ -1,4 +1,4 @@
-//! The file formats of Docker's log drivers. Pure.
+//! The file formats of logs: those of Docker's log drivers, and that of CRI. Pure.
 
 use std::borrow::Cow;
 
@@ -6,14 +6,15 @@ use jiff::Timestamp;
 use prost::Message;
 use serde::Deserialize;
 
-/// How Docker stores the output of a container.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum LogDriver {
-    /// Protobuf messages, each with its length before and after it. Keeps every byte.
-    #[default]
+/// How a runtime stores the output of a container.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogFormat {
+    /// Protobuf messages, each with its length before and after it.
     Local,
-    /// A JSON object a line. Docker replaces what is no UTF-8, and characters that it cuts in two in a long line.
+    /// A JSON object a line.
     JsonFile,
+    /// Lines of `TIME STREAM F|P TEXT`. After a P the line goes on in the next one.
+    Cri,
 }
 
 /// A line, or a part of a long or unfinished one.
@@ -78,21 +79,26 @@ fn message(raw: &[u8]) -> Option<&[u8]> {
     (before == after && entry_size(before) == Some(raw.len()) && message.starts_with(MESSAGE_START)).then_some(message)
 }
 
-/// A file is read in pieces. Each is an entry, or damage: a power failure leaves truncated entries and zeros.
-impl LogDriver {
-    pub const ALL: [Self; 2] = [Self::Local, Self::JsonFile];
-
-    /// Docker's name for it.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Local => "local",
-            Self::JsonFile => "json-file",
-        }
+/// Follows `parseCRILog` of Kubernetes' client of CRI.
+fn cri_entry(line: &[u8]) -> Option<Entry> {
+    let start = line.iter().position(|byte| *byte != 0)?;
+    let mut parts = line[start..].strip_suffix(b"\n")?.splitn(4, |byte| *byte == b' ');
+    let time = str::from_utf8(parts.next()?).ok()?.parse().ok()?;
+    let (stream, tags, mut text) = (parts.next()?, parts.next()?, parts.next()?.to_vec());
+    if tags.split(|byte| *byte == b':').next() != Some(b"P") {
+        text.push(b'\n');
     }
+    Some(Entry { text, time, is_stderr: stream == STDERR.as_bytes() })
+}
+
+/// A file is read in pieces. Each is an entry, or damage: a power failure leaves truncated entries and zeros.
+impl LogFormat {
+    #[cfg(test)]
+    pub const ALL: [Self; 3] = [Self::Local, Self::JsonFile, Self::Cri];
 
     /// The size of the first piece; None if it takes later bytes to tell.
     pub(super) fn first_size(self, bytes: &[u8]) -> Option<usize> {
-        if self == Self::JsonFile {
+        if self != Self::Local {
             return bytes.iter().position(|byte| *byte == b'\n').map(|newline| newline + 1);
         }
         let start = bytes.get(LENGTH_BYTES..LENGTH_BYTES + MESSAGE_START.len())?;
@@ -106,7 +112,7 @@ impl LogDriver {
     /// file has.
     pub(super) fn last_size(self, bytes: &[u8], earlier: u64) -> Option<usize> {
         let (_, before_last) = bytes.split_last()?;
-        if self == Self::JsonFile {
+        if self != Self::Local {
             let newline = before_last.iter().rposition(|byte| *byte == b'\n');
             return newline.map(|newline| before_last.len() - newline).or((earlier == 0).then_some(bytes.len()));
         }
@@ -120,6 +126,9 @@ impl LogDriver {
 
     /// None for damage.
     pub(super) fn parse(self, piece: &[u8]) -> Option<Entry> {
+        if self == Self::Cri {
+            return cri_entry(piece);
+        }
         if self == Self::JsonFile {
             let start = piece.iter().position(|byte| *byte != 0)?;
             let entry: JsonEntry = serde_json::from_slice(piece[start..].strip_suffix(b"\n")?).ok()?;
@@ -134,9 +143,13 @@ impl LogDriver {
         Some(Entry { text, time, is_stderr: source == STDERR })
     }
 
-    /// An entry as Docker writes it.
+    /// An entry as a runtime writes it.
     #[cfg(test)]
     pub(super) fn encode(self, text: &str, time: Timestamp) -> Vec<u8> {
+        if self == Self::Cri {
+            let (tag, text) = text.strip_suffix('\n').map_or(('P', text), |text| ('F', text));
+            return format!("{time} stdout {tag} {text}\n").into_bytes();
+        }
         if self == Self::JsonFile {
             let entry = serde_json::json!({ "log": text, "stream": "stdout", "time": time.to_string() });
             return format!("{entry}\n").into_bytes();
@@ -158,12 +171,12 @@ mod tests {
 
     #[test]
     fn damaged_entries_are_read_or_left_out() {
-        let entries = LogDriver::ALL.map(|driver| driver.encode("a\u{e9}\n", Timestamp::UNIX_EPOCH));
+        let entries = LogFormat::ALL.map(|format| format.encode("a\u{e9}\n", Timestamp::UNIX_EPOCH));
         fuzzing::fuzz(&entries, &["\0", "\\ud800", "-009999", "+25:00", "\"log\":"], |bytes| {
-            LogDriver::ALL.iter().any(|driver| {
-                let sizes = [driver.first_size(bytes), driver.last_size(bytes, 0), driver.last_size(bytes, 1)];
+            LogFormat::ALL.iter().any(|format| {
+                let sizes = [format.first_size(bytes), format.last_size(bytes, 0), format.last_size(bytes, 1)];
                 assert!(sizes.iter().flatten().all(|size| (1..=bytes.len()).contains(size)));
-                driver.parse(bytes).is_some()
+                format.parse(bytes).is_some()
             })
         });
     }

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::super::logs::rotated;
+use super::rotated;
 use crate::runtime::ContainerSummary;
 
 /// The longest name of a file.
@@ -26,13 +26,18 @@ impl LogFolders {
     }
 
     /// The ids of the containers that have a log file.
-    pub(super) fn ids(&self) -> Vec<String> {
+    pub fn ids(&self) -> Vec<String> {
         let entries = fs::read_dir(&self.index).into_iter().flatten().flatten();
         entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
     }
 
+    /// The log file of a container.
+    pub fn path(&self, id: &str) -> Option<PathBuf> {
+        fs::read_link(self.index.join(id)).ok()
+    }
+
     /// Makes the folder of a container's log file, and the link to it. Removes the file of an earlier container at that path.
-    pub(super) fn add(&self, id: &str, path: &Path) -> io::Result<()> {
+    pub fn add(&self, id: &str, path: &Path) -> io::Result<()> {
         let is_at_path = |id: &str| fs::read_link(self.index.join(id)).is_ok_and(|known| known == path);
         if !is_at_path(id) {
             self.remove(id)?;
@@ -48,7 +53,7 @@ impl LogFolders {
     }
 
     /// Removes the files of a container, and its pod's folder with the last of them.
-    pub(super) fn remove(&self, id: &str) -> io::Result<()> {
+    pub fn remove(&self, id: &str) -> io::Result<()> {
         let entry = self.index.join(id);
         let Ok(path) = fs::read_link(&entry) else { return Ok(()) };
         // A name that is too long was never made.
@@ -73,7 +78,7 @@ fn unless(harmless: io::ErrorKind, outcome: io::Result<()>) -> io::Result<()> {
 }
 
 /// Kubernetes' `BuildContainerLogsDirectory`. None for a sandbox. Pure.
-pub(super) fn log_path(pods_dir: &Path, summary: &ContainerSummary) -> Option<PathBuf> {
+pub fn log_path(pods_dir: &Path, summary: &ContainerSummary) -> Option<PathBuf> {
     let ContainerSummary { pod, container, attempt, .. } = summary;
     let (folder, container) = (format!("{}_{}_{}", pod.namespace, pod.name, pod.uid), container.as_ref()?);
     let is_name = |name: &str| !name.contains('/') && !name.starts_with('.') && !name.is_empty();

@@ -2,8 +2,6 @@
 //!
 //! See docs/design/0035.
 
-mod layout;
-
 use std::{
     collections::{HashMap, HashSet},
     path::PathBuf,
@@ -17,12 +15,14 @@ use tokio::{
 };
 use tracing::{debug, warn};
 
-use super::{Docker, LogDriver, logs::LogCopy};
+use super::Docker;
 use crate::{
-    runtime::{ContainerSummary, Runtime},
+    runtime::{
+        ContainerSummary, Runtime,
+        logs::{LogCopy, LogFolders, LogFormat, log_path},
+    },
     tasks,
 };
-pub use layout::LogFolders;
 
 /// How often open logs are read.
 const POLL: Duration = Duration::from_millis(250);
@@ -128,12 +128,12 @@ impl PodLogs {
     }
 
     /// Docker's log of a container, and its copy. None while the container has no log.
-    async fn paths(&self, id: &str) -> Option<(LogDriver, PathBuf, PathBuf)> {
+    async fn paths(&self, id: &str) -> Option<(LogFormat, PathBuf, PathBuf)> {
         let found = self.docker.inspect(id).await.ok()?;
         found.state.as_ref()?.started_at.as_deref().and_then(super::convert::time)?;
         let summary = ContainerSummary::from_labels(id, true, found.config.as_ref()?.labels.as_ref()?)?;
         let (driver, source) = self.docker.log_file(&found).await?;
-        Some((driver, source, layout::log_path(&self.pods_dir, &summary)?))
+        Some((driver, source, log_path(&self.pods_dir, &summary)?))
     }
 
     async fn advance(&mut self) {

@@ -3,7 +3,7 @@
 use std::{io, sync::LazyLock};
 
 use bytes::{Buf, BufMut};
-use flate2::{Decompress, FlushDecompress, Status};
+use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
 
 /// Largest decompressed block. The headers of Kubernetes' streams have a hundred bytes.
 const BLOCK_BYTES_MAX: usize = 16 << 10;
@@ -93,6 +93,31 @@ impl HeaderDecoder {
     }
 }
 
+/// Compresses the header blocks of one connection, as clients do.
+pub struct HeaderEncoder(Compress);
+
+impl Default for HeaderEncoder {
+    fn default() -> Self {
+        let mut compress = Compress::new(Compression::best(), true);
+        compress.set_dictionary(&DICTIONARY).expect("a new stream takes a dictionary");
+        Self(compress)
+    }
+}
+
+impl HeaderEncoder {
+    pub(crate) fn encode(&mut self, headers: &[(&str, &str)]) -> Vec<u8> {
+        let mut plain = Vec::new();
+        plain.put_u32(u32::try_from(headers.len()).expect("headers are few"));
+        for (name, value) in headers {
+            put_text(&mut plain, name);
+            put_text(&mut plain, value);
+        }
+        let mut block = Vec::with_capacity(plain.len() + 128);
+        self.0.compress_vec(&plain, &mut block, FlushCompress::Sync).expect("the stream never ends");
+        block
+    }
+}
+
 fn text(rest: &mut &[u8]) -> io::Result<String> {
     let length = rest.try_get_u32()? as usize;
     let (text, after) = rest.split_at_checked(length).ok_or_else(|| invalid("a header ends early"))?;
@@ -108,43 +133,18 @@ fn put_text(out: &mut Vec<u8>, text: &str) {
 /// A block without headers, compressed: the server has none to send. The first of a connection begins the zlib stream.
 ///
 /// It is stored as it is, followed by an empty part, at which decompressors deliver what they have.
-pub fn empty_block(is_first: bool) -> &'static [u8] {
+pub(crate) fn empty_block(is_first: bool) -> &'static [u8] {
     const BLOCKS: &[u8] = b"\x78\x01\x00\x04\x00\xfb\xff\0\0\0\0\0\0\0\xff\xff";
     &BLOCKS[if is_first { 0 } else { 2 }..]
 }
 
-pub fn invalid(reason: &str) -> io::Error {
+pub(crate) fn invalid(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
 #[cfg(test)]
-pub mod tests {
-    use flate2::{Compress, Compression, FlushCompress};
-
+mod tests {
     use super::*;
-
-    /// Compresses header blocks as clients do.
-    pub struct HeaderEncoder(Compress);
-
-    impl HeaderEncoder {
-        pub fn new() -> Self {
-            let mut compress = Compress::new(Compression::best(), true);
-            compress.set_dictionary(&DICTIONARY).unwrap();
-            Self(compress)
-        }
-
-        pub fn encode(&mut self, headers: &[(&str, &str)]) -> Vec<u8> {
-            let mut plain = Vec::new();
-            plain.put_u32(headers.len().try_into().unwrap());
-            for (name, value) in headers {
-                put_text(&mut plain, name);
-                put_text(&mut plain, value);
-            }
-            let mut block = Vec::with_capacity(plain.len() + 128);
-            self.0.compress_vec(&plain, &mut block, FlushCompress::Sync).unwrap();
-            block
-        }
-    }
 
     fn bytes(hex: &str) -> Vec<u8> {
         (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
@@ -173,7 +173,7 @@ pub mod tests {
     #[test]
     fn headers_that_grow_without_bound_are_refused() {
         let value = "a".repeat(1 << 20);
-        let block = HeaderEncoder::new().encode(&[("bomb", &value)]);
+        let block = HeaderEncoder::default().encode(&[("bomb", &value)]);
         assert!(block.len() < BLOCK_BYTES_MAX, "{}", block.len());
         assert_eq!(HeaderDecoder::default().decode(&block).unwrap_err().to_string(), "the headers are too large");
     }

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use jiff::Timestamp;
 
-use super::driver::Entry;
+use super::format::Entry;
 
 /// Filters lines by time and adds timestamps.
 pub struct Lines {

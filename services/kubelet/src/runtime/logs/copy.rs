@@ -10,12 +10,12 @@ use std::{
 };
 
 use super::{
-    driver::{Entry, LogDriver},
     files::LogFiles,
+    format::{Entry, LogFormat},
 };
 
 /// The size from which on a copy is rotated: Kubernetes' `containerLogMaxSize`.
-const FILE_BYTES_MAX: u64 = 10 << 20;
+pub const FILE_BYTES_MAX: u64 = 10 << 20;
 /// Chunks of 64 KiB that one call reads, so that one container does not take all of the kubelet's time.
 const CHUNKS_MAX: usize = 32;
 /// Holds the last lines of a copy: Docker splits lines at 16 KiB.
@@ -30,7 +30,7 @@ pub struct LogCopy {
 
 impl LogCopy {
     /// Opens the copy at `path`, and Docker's log where the copy ends.
-    pub fn open(driver: LogDriver, source: PathBuf, path: PathBuf) -> io::Result<Self> {
+    pub fn open(format: LogFormat, source: PathBuf, path: PathBuf) -> io::Result<Self> {
         let file = open(&path)?;
         let (bytes, mut last) = last_line(&file)?;
         // A crash may have left a part of a line.
@@ -41,10 +41,10 @@ impl LogCopy {
             (_, last) = last_line(&open(&rotated(&path))?)?;
         }
         let source = match last.is_empty() {
-            true => LogFiles::open(driver, source, None),
-            false => LogFiles::open_after(driver, source, |entry| {
+            true => LogFiles::open(format, source, None),
+            false => LogFiles::open_after(format, source, |entry| {
                 let mut lines = Vec::new();
-                format(entry, &mut lines);
+                to_cri(entry, &mut lines);
                 lines.ends_with(&last)
             }),
         };
@@ -56,7 +56,7 @@ impl LogCopy {
         self.source.track()?;
         let mut lines = Vec::new();
         for _ in 0..CHUNKS_MAX {
-            if !self.source.read(true, |entry| format(entry, &mut lines))? {
+            if !self.source.read(true, |entry| to_cri(entry, &mut lines))? {
                 return Ok(true);
             }
             if self.bytes >= FILE_BYTES_MAX && !lines.is_empty() {
@@ -104,7 +104,7 @@ fn last_line(file: &File) -> io::Result<(u64, Vec<u8>)> {
 }
 
 /// Follows `parseCRILog` of Kubernetes' client of CRI. Pure.
-fn format(entry: &Entry, lines: &mut Vec<u8>) {
+fn to_cri(entry: &Entry, lines: &mut Vec<u8>) {
     let stream = if entry.is_stderr { "stderr" } else { "stdout" };
     for part in entry.text.split_inclusive(|byte| *byte == b'\n') {
         let (tag, text) = part.strip_suffix(b"\n").map_or(('P', part), |text| ('F', text));
@@ -119,7 +119,7 @@ mod tests {
     use super::{super::tests::Writer, *};
 
     fn copy(writer: &Writer, path: &Path) {
-        let mut copy = LogCopy::open(writer.driver, writer.path.clone(), path.to_owned()).unwrap();
+        let mut copy = LogCopy::open(writer.format, writer.path.clone(), path.to_owned()).unwrap();
         while !copy.advance().unwrap() {}
     }
 
@@ -130,9 +130,9 @@ mod tests {
 
     #[test]
     fn entries_of_both_drivers_become_full_and_partial_lines() {
-        for driver in LogDriver::ALL {
+        for format in LogFormat::ALL {
             let dir = tempfile::tempdir().unwrap();
-            let (writer, path) = (Writer::new(driver, dir.path()), dir.path().join("0.log"));
+            let (writer, path) = (Writer::new(format, dir.path()), dir.path().join("0.log"));
             for text in ["one\n", "\n", "tw", "o\n"] {
                 writer.write_entry(text, 1);
             }
@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn a_copy_that_was_cut_anywhere_goes_on_with_each_line_once() {
         let dir = tempfile::tempdir().unwrap();
-        let (mut writer, path) = (Writer::new(LogDriver::Local, dir.path()), dir.path().join("0.log"));
+        let (mut writer, path) = (Writer::new(LogFormat::Local, dir.path()), dir.path().join("0.log"));
         writer.count(2);
         writer.rotate();
         writer.count(1);
@@ -174,7 +174,7 @@ mod tests {
     #[test]
     fn a_copy_has_two_files_of_limited_size() {
         let dir = tempfile::tempdir().unwrap();
-        let (writer, path) = (Writer::new(LogDriver::Local, dir.path()), dir.path().join("0.log"));
+        let (writer, path) = (Writer::new(LogFormat::Local, dir.path()), dir.path().join("0.log"));
         for number in 0..1500 {
             writer.write_entry(&format!("{number:016000}\n"), 0);
         }
@@ -188,9 +188,9 @@ mod tests {
     #[test]
     fn a_link_in_the_place_of_a_copy_is_not_followed() {
         let dir = tempfile::tempdir().unwrap();
-        let (writer, path) = (Writer::new(LogDriver::Local, dir.path()), dir.path().join("0.log"));
+        let (writer, path) = (Writer::new(LogFormat::Local, dir.path()), dir.path().join("0.log"));
         std::os::unix::fs::symlink(dir.path().join("other"), &path).unwrap();
-        assert!(LogCopy::open(writer.driver, writer.path, path).is_err());
+        assert!(LogCopy::open(writer.format, writer.path, path).is_err());
         assert!(!dir.path().join("other").exists());
     }
 }

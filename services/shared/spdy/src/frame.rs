@@ -5,7 +5,7 @@ use std::io;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio_util::codec::Decoder;
 
-use super::headers::{HeaderDecoder, Headers, empty_block, invalid};
+use crate::headers::{HeaderDecoder, HeaderEncoder, Headers, empty_block, invalid};
 
 const SYN_STREAM: u16 = 1;
 const SYN_REPLY: u16 = 2;
@@ -28,10 +28,11 @@ const DATA_BYTES_MAX: usize = 1 << 20;
 pub const PROTOCOL_ERROR: u32 = 1;
 pub const REFUSED_STREAM: u32 = 3;
 
-/// What a client sends.
+/// What the other side sends.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Frame {
     Open { stream: u32, headers: Headers, is_last: bool },
+    Reply { stream: u32 },
     Data { stream: u32, bytes: Bytes, is_last: bool },
     Reset { stream: u32 },
     Ping { id: u32 },
@@ -103,9 +104,9 @@ impl FrameDecoder {
             }
             // Every header block belongs to the compressed stream, also those that nobody reads.
             SYN_REPLY | HEADERS => {
-                payload.try_get_u32()?;
+                let stream = payload.try_get_u32()?;
                 self.headers.decode(payload)?;
-                None
+                (kind == SYN_REPLY).then_some(Frame::Reply { stream })
             }
             RST_STREAM => Some(Frame::Reset { stream: payload.try_get_u32()? }),
             PING => Some(Frame::Ping { id: payload.try_get_u32()? }),
@@ -132,9 +133,14 @@ fn control(kind: u16, payload: &[&[u8]]) -> Bytes {
     let mut frame = BytesMut::with_capacity(HEADER_BYTES + length);
     frame.put_u16(IS_CONTROL | VERSION);
     frame.put_u16(kind);
-    frame.put_u32(u32::try_from(length).expect("replies are short"));
+    frame.put_u32(u32::try_from(length).expect("control frames are short"));
     payload.iter().for_each(|part| frame.put_slice(part));
     frame.freeze()
+}
+
+/// The frame by which a client opens a stream.
+pub fn open(stream: u32, headers: &mut HeaderEncoder, named: &[(&str, &str)]) -> Bytes {
+    control(SYN_STREAM, &[&stream.to_be_bytes(), &[0; 6], &headers.encode(named)])
 }
 
 /// Accepts a stream.
@@ -175,15 +181,10 @@ pub fn end(stream: u32) -> Bytes {
 }
 
 #[cfg(test)]
-pub mod tests {
+mod tests {
     use expect_test::expect;
 
-    use super::{super::headers::tests::HeaderEncoder, *};
-
-    /// The frame by which a client opens a stream.
-    pub fn open(stream: u32, headers: &mut HeaderEncoder, named: &[(&str, &str)]) -> Bytes {
-        control(SYN_STREAM, &[&stream.to_be_bytes(), &[0; 6], &headers.encode(named)])
-    }
+    use super::*;
 
     fn decode(decoder: &mut FrameDecoder, received: &mut BytesMut) -> io::Result<Vec<Frame>> {
         std::iter::from_fn(|| decoder.decode(received).transpose()).collect()
@@ -191,7 +192,7 @@ pub mod tests {
 
     #[test]
     fn frames_are_decoded_wherever_the_stream_is_cut() {
-        let mut headers = HeaderEncoder::new();
+        let mut headers = HeaderEncoder::default();
         let sent = [
             open(1, &mut headers, &[("streamtype", "error")]),
             control(4, &[&[0; 4]]),
@@ -228,7 +229,7 @@ pub mod tests {
 
     #[test]
     fn damaged_frames_are_errors_or_frames_no_larger_than_what_was_received() {
-        let mut headers = HeaderEncoder::new();
+        let mut headers = HeaderEncoder::default();
         let sent = [
             open(1, &mut headers, &[("streamtype", "data"), ("port", "80")]),
             data(1, &[7; 40]),

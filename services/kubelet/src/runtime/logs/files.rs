@@ -12,12 +12,12 @@ use std::{
     time::Duration,
 };
 
-use super::driver::{Entry, LogDriver};
+use super::format::{Entry, LogFormat};
 
 const CHUNK_BYTES: usize = 64 * 1024;
 /// Longer entries are the result of a power failure.
 const ENTRY_BYTES_MAX: usize = 1024 * 1024;
-/// Limits the open files (10 MiB each) for a slow reader: Docker has removed most of them.
+/// Limits the open files (10 MiB each) for a slow reader: most of them have been removed.
 const HELD_MAX: usize = 8;
 
 /// Device and inode.
@@ -41,7 +41,7 @@ fn id(metadata: &std::fs::Metadata) -> FileId {
 }
 
 pub struct LogFiles {
-    driver: LogDriver,
+    format: LogFormat,
     path: PathBuf,
     /// Oldest first, never empty. The first one is being read.
     files: VecDeque<LogFile>,
@@ -53,12 +53,12 @@ pub struct LogFiles {
 
 impl LogFiles {
     /// Opens the log at its beginning, or `tail` lines before its end.
-    pub fn open(driver: LogDriver, path: PathBuf, tail: Option<usize>) -> io::Result<Self> {
+    pub fn open(format: LogFormat, path: PathBuf, tail: Option<usize>) -> io::Result<Self> {
         let Some(lines) = tail else {
-            return Ok(Self { driver, files: open_all(&path)?.into(), path, offset: 0, part: Vec::new() });
+            return Ok(Self { format, files: open_all(&path)?.into(), path, offset: 0, part: Vec::new() });
         };
         let (mut found, mut is_newest) = (0, true);
-        Self::open_after(driver, path, |entry| {
+        Self::open_after(format, path, |entry| {
             // The newest line may be incomplete.
             found += usize::from(std::mem::take(&mut is_newest) || entry.ends_line());
             found > lines
@@ -66,17 +66,17 @@ impl LogFiles {
     }
 
     /// Opens the log after the newest entry that `is_last` accepts, or else at its beginning.
-    pub fn open_after(driver: LogDriver, path: PathBuf, mut is_last: impl FnMut(&Entry) -> bool) -> io::Result<Self> {
+    pub fn open_after(format: LogFormat, path: PathBuf, mut is_last: impl FnMut(&Entry) -> bool) -> io::Result<Self> {
         let mut files = open_all(&path)?;
         let (mut first, mut offset) = (0, 0);
         for (index, file) in files.iter().enumerate().rev() {
-            if let Some(end) = find_backwards(driver, &file.file, &mut is_last)? {
+            if let Some(end) = find_backwards(format, &file.file, &mut is_last)? {
                 (first, offset) = (index, end);
                 break;
             }
         }
         files.drain(..first);
-        Ok(Self { driver, path, files: files.into(), offset, part: Vec::new() })
+        Ok(Self { format, path, files: files.into(), offset, part: Vec::new() })
     }
 
     /// Reads a chunk and passes on the entries that are complete. False if there is nothing more to read for now.
@@ -90,8 +90,8 @@ impl LogFiles {
         self.offset += size as u64;
         self.part.extend_from_slice(&chunk[..size]);
         let mut whole = 0;
-        while let Some(size) = self.driver.first_size(&self.part[whole..]) {
-            if let Some(entry) = self.driver.parse(&self.part[whole..whole + size]) {
+        while let Some(size) = self.format.first_size(&self.part[whole..]) {
+            if let Some(entry) = self.format.parse(&self.part[whole..whole + size]) {
                 each(&entry);
             }
             whole += size;
@@ -105,11 +105,15 @@ impl LogFiles {
 
     /// Continues with the next file. False if there is none.
     fn next_file(&mut self, follow: bool) -> io::Result<bool> {
-        // Docker closes a file before it creates the next one, so the first file is complete.
-        if self.files.len() > 1 {
-            self.files.pop_front();
-            (self.offset, self.part) = (0, Vec::new());
-            return Ok(true);
+        if let (Some(first), Some(next)) = (self.files.front(), self.files.get(1)) {
+            // Containerd creates the next file before it closes this one, but writes to only one at a time.
+            if self.files.len() > 2 || next.file.metadata()?.len() > 0 {
+                if first.file.metadata()?.len() <= self.offset {
+                    self.files.pop_front();
+                    (self.offset, self.part) = (0, Vec::new());
+                }
+                return Ok(true);
+            }
         }
         if !follow {
             return Ok(false);
@@ -119,8 +123,9 @@ impl LogFiles {
             (self.offset, self.part) = (0, Vec::new());
             return Ok(true);
         }
+        let known = self.files.len();
         self.track()?;
-        Ok(self.files.len() > 1)
+        Ok(self.files.len() > known)
     }
 
     /// Opens the files created since the last call.
@@ -179,7 +184,7 @@ fn open_all(path: &Path) -> io::Result<Vec<LogFile>> {
 
 /// Where the last entry of a file ends that `is_wanted` accepts.
 fn find_backwards(
-    driver: LogDriver,
+    format: LogFormat,
     file: &File,
     mut is_wanted: impl FnMut(&Entry) -> bool,
 ) -> io::Result<Option<u64>> {
@@ -187,8 +192,8 @@ fn find_backwards(
     // Data after `start` that has not been passed on.
     let mut left: Vec<u8> = Vec::new();
     loop {
-        while let Some(size) = driver.last_size(&left, start) {
-            let entry = driver.parse(&left[left.len() - size..]);
+        while let Some(size) = format.last_size(&left, start) {
+            let entry = format.parse(&left[left.len() - size..]);
             if entry.is_some_and(|entry| is_wanted(&entry)) {
                 return Ok(Some(start + left.len() as u64));
             }

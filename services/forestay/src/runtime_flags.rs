@@ -1,0 +1,139 @@
+//! Flags for containerd and for CNI plugins.
+
+use std::path::PathBuf;
+
+use anyhow::{Result, ensure};
+use clap::{Args, ValueEnum};
+use kubelet::{PodNetwork, runtime::cni::CniFolders};
+
+use crate::settings::absolute;
+
+const CONTAINERD_SOCKET: &str = "/run/containerd/containerd.sock";
+
+#[derive(Clone, Debug, Args)]
+pub struct RuntimeFlags {
+    /// The socket of the runtime, for --runtime cri [default: unix:///run/containerd/containerd.sock]
+    #[arg(long, value_name = "URL", value_parser = socket)]
+    pub container_runtime_endpoint: Option<PathBuf>,
+
+    /// Who connects the pods. The same on all nodes
+    #[arg(long, value_enum, value_name = "NETWORK", default_value_t = PodNetworkChoice::Builtin)]
+    pub pod_network: PodNetworkChoice,
+
+    /// Folders with CNI plugins, for --pod-network cni on Docker [default: /opt/cni/bin,/usr/lib/cni]
+    #[arg(long, value_name = "PATHS", value_delimiter = ',', value_parser = absolute())]
+    pub cni_bin_dir: Vec<PathBuf>,
+
+    /// Folder with their configuration [default: /etc/cni/net.d]
+    #[arg(long, value_name = "PATH", value_parser = absolute())]
+    pub cni_conf_dir: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum PodNetworkChoice {
+    /// Forestay's own
+    Builtin,
+    /// The CNI plugins that are installed on the node
+    Cni,
+}
+
+fn socket(text: &str) -> Result<PathBuf, String> {
+    let path = PathBuf::from(text.strip_prefix("unix://").unwrap_or(text));
+    if path.is_absolute() { Ok(path) } else { Err(format!("name a Unix socket, as in unix://{CONTAINERD_SOCKET}")) }
+}
+
+/// The other flags that these depend on: each list has the names of those that are given.
+pub struct Beside<'a> {
+    pub is_cri: bool,
+    pub only_for_docker: &'a [&'a str],
+    pub only_for_builtin_network: &'a [&'a str],
+}
+
+impl RuntimeFlags {
+    /// # Errors
+    /// A flag would have no effect.
+    pub fn check(&self, beside: &Beside) -> Result<()> {
+        let is_cni = self.pod_network == PodNetworkChoice::Cni;
+        ensure!(
+            beside.is_cri || self.container_runtime_endpoint.is_none(),
+            "--container-runtime-endpoint needs --runtime cri"
+        );
+        ensure!(
+            (self.cni_bin_dir.is_empty() && self.cni_conf_dir.is_none()) || (is_cni && !beside.is_cri),
+            "--cni-bin-dir and --cni-conf-dir are for --pod-network cni on Docker: containerd has bin_dir and conf_dir \
+             in its own configuration"
+        );
+        let (for_docker, for_builtin) = (beside.only_for_docker.join(", "), beside.only_for_builtin_network.join(", "));
+        ensure!(
+            !beside.is_cri || for_docker.is_empty(),
+            "{for_docker}: only for Docker: leave it out with --runtime cri"
+        );
+        ensure!(
+            !is_cni || for_builtin.is_empty(),
+            "{for_builtin}: only for the built-in network: with --pod-network cni, configure the network add-on instead"
+        );
+        Ok(())
+    }
+
+    pub fn cri_socket(&self) -> PathBuf {
+        self.container_runtime_endpoint.clone().unwrap_or_else(|| CONTAINERD_SOCKET.into())
+    }
+
+    pub fn pod_network(&self) -> PodNetwork {
+        match self.pod_network {
+            PodNetworkChoice::Builtin => PodNetwork::Builtin,
+            PodNetworkChoice::Cni => PodNetwork::Cni,
+        }
+    }
+
+    pub fn cni_folders(&self) -> CniFolders {
+        let default = CniFolders::default();
+        CniFolders {
+            bin_dirs: if self.cni_bin_dir.is_empty() { default.bin_dirs } else { self.cni_bin_dir.clone() },
+            conf_dir: self.cni_conf_dir.clone().unwrap_or(default.conf_dir),
+        }
+    }
+
+    /// The same flags for another process on this machine.
+    pub fn to_flags(&self) -> Vec<String> {
+        let paths = self.container_runtime_endpoint.iter().map(|path| ("--container-runtime-endpoint", path));
+        let paths = paths.chain(self.cni_bin_dir.iter().map(|path| ("--cni-bin-dir", path)));
+        let paths = paths.chain(self.cni_conf_dir.iter().map(|path| ("--cni-conf-dir", path)));
+        let network = (self.pod_network == PodNetworkChoice::Cni).then(|| "--pod-network=cni".to_owned());
+        paths.map(|(flag, path)| format!("{flag}={}", path.display())).chain(network).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::tests::settings;
+
+    #[test]
+    fn a_flag_without_effect_is_refused() {
+        for (given, flag) in [
+            (&["--container-runtime-endpoint=/run/a.sock"][..], "--container-runtime-endpoint"),
+            (&["--cni-conf-dir=/etc/a"], "--cni-bin-dir and"),
+            (&["--runtime=cri", "--pod-network=cni", "--cni-bin-dir=/opt/a"], "--cni-bin-dir and"),
+            (&["--runtime=cri", "--container-log-driver=json-file"], "--container-log-driver"),
+            (&["--pod-network=cni", "--always-tunnel"], "--always-tunnel"),
+        ] {
+            let error = settings(given).check_runtime().unwrap_err().to_string();
+            assert!(error.starts_with(flag), "{error}");
+        }
+        assert!(socket("tcp://localhost:3735").is_err());
+    }
+
+    #[test]
+    fn another_process_gets_the_same_flags() {
+        let given =
+            ["--pod-network=cni", "--cni-bin-dir=/a,/b", "--cni-conf-dir=/c", "--container-runtime-endpoint=unix:///d"];
+        let flags = settings(&given).kubelet.to_flags();
+        let again = settings(&flags.iter().map(String::as_str).collect::<Vec<_>>()).kubelet.runtime_flags;
+        let folders = CniFolders { bin_dirs: vec!["/a".into(), "/b".into()], conf_dir: "/c".into() };
+        assert_eq!(
+            (again.pod_network(), again.cni_folders(), again.cri_socket()),
+            (PodNetwork::Cni, folders, "/d".into())
+        );
+    }
+}

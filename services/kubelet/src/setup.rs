@@ -1,0 +1,116 @@
+//! The runtime and the pod network that a node's pods were started with. A kubelet with others would not find these pods,
+//! and start them a second time.
+
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, ensure};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Options, PodNetwork, RuntimeChoice, cgroup,
+    network::{self, cni_plugin},
+    pod::resources,
+    runtime::{CgroupDriver, cni::CniFolders},
+    state_file,
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum RuntimeKind {
+    Docker,
+    Cri,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Setup {
+    pub runtime: RuntimeKind,
+    pub socket: PathBuf,
+    pub pod_network: PodNetwork,
+    /// Those of the runtime, if it calls the plugins.
+    pub cni: CniFolders,
+}
+
+impl fmt::Display for Setup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let runtime = if self.runtime == RuntimeKind::Docker { "docker" } else { "cri" };
+        let network = if self.pod_network == PodNetwork::Builtin { "builtin" } else { "cni" };
+        write!(f, "--runtime {runtime} --pod-network {network}")
+    }
+}
+
+fn path(folder: &Path) -> PathBuf {
+    folder.join("runtime.json")
+}
+
+impl Setup {
+    /// What the options ask for; None for a hollow node.
+    pub fn wanted(options: &Options) -> Option<Self> {
+        let (runtime, socket) = match &options.runtime {
+            RuntimeChoice::Docker { socket } => (RuntimeKind::Docker, socket.clone()),
+            RuntimeChoice::Cri { socket } => (RuntimeKind::Cri, socket.clone()),
+            RuntimeChoice::Fake(_) => return None,
+        };
+        Some(Self { runtime, socket, pod_network: options.pod_network, cni: options.cni.clone() })
+    }
+
+    /// That of the last kubelet; None if none has recorded it.
+    pub fn recorded(options: &Options) -> anyhow::Result<Option<Self>> {
+        let path = path(&options.root_dir);
+        state_file::read(&path).with_context(|| format!("read {}", path.display()))
+    }
+
+    /// Records this as the node's setup, and removes the network of an earlier one.
+    ///
+    /// # Errors
+    /// Pods of another setup still run.
+    pub async fn adopt(&self, options: &Options) -> anyhow::Result<()> {
+        // Versions that kept no record had only this.
+        let unrecorded = || Self { runtime: RuntimeKind::Docker, pod_network: PodNetwork::Builtin, ..self.clone() };
+        let before = Self::recorded(options)?.or_else(|| options.root_dir.join("pods").exists().then(unrecorded));
+        if let Some(before) = before {
+            if (before.runtime, before.pod_network) != (self.runtime, self.pod_network) {
+                ensure!(
+                    !has_running_pods(options),
+                    "this node's pods run with {before}: go back to that, or drain the node and run \
+                     `forestay reset --keep-data` before you change to {self}"
+                );
+                before.remove_network(options).await?;
+            } else if before.cni != self.cni {
+                before.remove_plugin()?;
+            }
+        }
+        let path = path(&options.root_dir);
+        state_file::write(&path, self).with_context(|| format!("write {}", path.display()))
+    }
+
+    /// Removes what the kubelet has made for the pod network. What plugins have made for the node stays.
+    pub async fn remove_network(&self, options: &Options) -> anyhow::Result<()> {
+        self.remove_plugin()?;
+        match self.pod_network {
+            PodNetwork::Builtin => network::clean_up(&options.network()).await.context("remove the pod network"),
+            PodNetwork::Cni => Ok(()),
+        }
+    }
+
+    /// Whether the runtime reaches the built-in network through [`cni_plugin`].
+    pub fn has_own_plugin(&self) -> bool {
+        (self.runtime, self.pod_network) == (RuntimeKind::Cri, PodNetwork::Builtin)
+    }
+
+    fn remove_plugin(&self) -> anyhow::Result<()> {
+        if self.has_own_plugin() { cni_plugin::uninstall(&self.cni).context("remove the CNI plugin") } else { Ok(()) }
+    }
+}
+
+/// The cgroup of all pods, as each driver names it.
+pub fn root_cgroups(options: &Options) -> [String; 2] {
+    [CgroupDriver::Cgroupfs, CgroupDriver::Systemd].map(|driver| resources::root_cgroup(driver, &options.cgroup_root))
+}
+
+pub fn has_running_pods(options: &Options) -> bool {
+    root_cgroups(options).iter().any(|cgroup| cgroup::has_processes(cgroup))
+}

@@ -1,0 +1,75 @@
+//! The node's user and group ids that stand for those of a pod with `hostUsers: false`.
+//!
+//! Each such pod has a block of its own. The file `userns` in its folder says which, in the format of Kubernetes' kubelet.
+
+use std::{collections::BTreeSet, io};
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::Volumes;
+use crate::{runtime::IDS_PER_POD, state_file};
+
+/// Held from the search for a free block until it is recorded.
+static ALLOCATION: Mutex<()> = Mutex::new(());
+
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Record {
+    uid_mappings: [Mapping; 1],
+    gid_mappings: [Mapping; 1],
+}
+
+#[derive(Clone, Copy, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Mapping {
+    host_id: u32,
+    container_id: u32,
+    length: u32,
+}
+
+impl Volumes {
+    /// The id that stands for the pod's root. It is the pod's until its folder is removed.
+    ///
+    /// # Errors
+    /// A record cannot be read or written, or no block is free.
+    pub fn first_host_id(&self, uid: &str) -> io::Result<u32> {
+        let path = |uid: &str| self.pod_dir(uid).join("userns");
+        let recorded = |uid: &str| {
+            let failed = |error| io::Error::other(format!("{}: {error}", path(uid).display()));
+            state_file::read::<Record>(&path(uid))
+                .map(|found| found.map(|it| it.uid_mappings[0].host_id))
+                .map_err(failed)
+        };
+        let _held = ALLOCATION.lock();
+        if let Some(first) = recorded(uid)? {
+            return Ok(first);
+        }
+        let used: BTreeSet<Option<u32>> = self.uids().iter().map(|other| recorded(other)).collect::<Result<_, _>>()?;
+        // The first block is the node's own, and the last has the id that means none.
+        let mut blocks = (1..u32::MAX / IDS_PER_POD).map(|block| block * IDS_PER_POD);
+        let host_id =
+            blocks.find(|first| !used.contains(&Some(*first))).ok_or_else(|| io::Error::other("no ids are free"))?;
+        let mapping = [Mapping { host_id, container_id: 0, length: IDS_PER_POD }];
+        super::create_dir(&self.pod_dir(uid), 0o750).map_err(io::Error::other)?;
+        state_file::write(&path(uid), &Record { uid_mappings: mapping, gid_mappings: mapping })?;
+        Ok(host_id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_two_pods_share_ids_and_a_pod_keeps_its_own() {
+        let dir = tempfile::tempdir().unwrap();
+        let volumes = Volumes::new(dir.path().to_owned(), Default::default(), dir.path().join("none"));
+        assert_eq!(["a", "b", "a"].map(|uid| volumes.first_host_id(uid).unwrap()), [65_536, 131_072, 65_536]);
+        crate::file_tree::remove(&volumes.pod_dir("a")).unwrap();
+        assert_eq!(volumes.first_host_id("c").unwrap(), 65_536);
+        // Its block might be given out twice.
+        std::fs::write(volumes.pod_dir("b").join("userns"), "{").unwrap();
+        assert!(volumes.first_host_id("d").unwrap_err().to_string().contains("b/userns"));
+    }
+}

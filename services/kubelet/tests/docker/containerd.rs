@@ -1,0 +1,117 @@
+//! What only a runtime of CRI has.
+
+use std::{fs, time::Duration};
+
+use kubelet::Options;
+use nix::sys::signal::{Signal, kill};
+use proto::{
+    Kind,
+    forestay::node::v1::LogsRequest,
+    k8s::{
+        core::v1::{EmptyDirVolumeSource, Pod, PodSecurityContext, VolumeSource},
+        meta::v1::DeleteOptions,
+    },
+};
+
+use crate::{
+    builders::{first, phase, share},
+    contract::target,
+    testbed::{Testbed, Variant, container_id, in_variant, is_node_ready, node_problem, pod},
+};
+
+#[test]
+fn a_followed_log_is_complete_across_rotations_and_goes_with_its_pod() {
+    const LINES: usize = 200_000;
+    in_variant(Variant::CONTAINERD, async |testbed: &Testbed| {
+        testbed.stop_kubelet().await;
+        testbed.start_kubelet_with(Options { relist_interval: Duration::from_millis(200), ..testbed.options() });
+        let write = |from: usize| format!("busybox seq -f 'line %020.0f' {} {} >/proc/1/fd/1", from + 1, from + LINES);
+        testbed.client.create(&pod("web", &[("main", "sleep 1000")])).await.unwrap();
+        let web = testbed.until_ready("web").await;
+        let request = LogsRequest { target: target("web"), follow: true, ..Default::default() };
+        let mut log = testbed.node().await.logs(request).await.unwrap().into_inner();
+        let link = testbed.dir().join(format!("log/containers/web_default_main-{}.log", container_id(&web)));
+        let file = testbed.dir().join(format!("log/pods/default_web_{}/main/0.log", web.meta().uid));
+        assert_eq!(fs::read_link(&link).unwrap(), file);
+        let writes = async {
+            testbed.shell("web", "main", &write(0)).await;
+            testbed.until("the log is rotated", || file.with_extension("log.1").exists()).await;
+            testbed.shell("web", "main", &write(LINES)).await;
+        };
+        let expected: String = (1..=2 * LINES).map(|number| format!("line {number:020}\n")).collect();
+        let reads = async {
+            let mut output = Vec::new();
+            while !output.ends_with(&expected.as_bytes()[expected.len() - 20..]) {
+                output.extend_from_slice(&log.message().await.unwrap().unwrap().chunk);
+            }
+            output
+        };
+        let output = tokio::join!(writes, reads).1;
+        assert_eq!((output.len(), output == expected.as_bytes()), (expected.len(), true));
+
+        testbed.client.delete::<Pod>("default", "web", DeleteOptions::default()).await.unwrap();
+        let is_empty = |name: &&str| fs::read_dir(testbed.dir().join(name)).unwrap().next().is_none();
+        testbed.until("the files are gone", || ["log/pods", "log/containers"].iter().all(is_empty)).await;
+    });
+}
+
+#[test]
+fn a_containerd_that_hangs_or_is_killed_touches_no_container() {
+    in_variant(Variant::CONTAINERD, async |testbed: &Testbed| {
+        testbed.client.create(&pod("web", &[("a", "sleep 1000")])).await.unwrap();
+        let before = testbed.until_ready("web").await;
+        testbed.until_api("the node is ready", is_node_ready).await;
+        kill(testbed.engine_pid(), Signal::SIGSTOP).unwrap();
+        let noticed = testbed.api.until("it hangs", |api| node_problem(api).starts_with("container runtime is down"));
+        let noticed = tokio::time::timeout(Duration::from_secs(60), noticed).await;
+        testbed.restart_engine();
+        noticed.unwrap();
+        testbed.until_api("the node is ready again", is_node_ready).await;
+        testbed.client.create(&pod("later", &[("a", "sleep 1000")])).await.unwrap();
+        let later = testbed.until_ready("later").await.status.unwrap().pod_ip;
+        assert!(testbed.shell("web", "a", &format!("ping -c 1 -W 5 {later}")).await.contains(" 0% packet loss"));
+        assert_eq!(testbed.until_ready("web").await.meta().resource_version, before.meta().resource_version);
+    });
+}
+
+/// Containerd 1.6 would run these pods without what they ask for.
+#[test]
+fn what_needs_containerd_2_takes_effect_or_is_refused() {
+    in_variant(Variant::CONTAINERD, async |testbed: &Testbed| {
+        let mut users = pod("users", &[("a", "sleep 1000")]);
+        users.spec.as_mut().unwrap().host_users = Some(false);
+        let empty_dir = Some(EmptyDirVolumeSource::default());
+        share(&mut users, "data", VolumeSource { empty_dir, ..Default::default() }, "/data");
+        let mut groups = pod("groups", &[("a", "sleep 1000")]);
+        let strict = PodSecurityContext { supplemental_groups_policy: Some("Strict".into()), ..Default::default() };
+        groups.spec.as_mut().unwrap().security_context = Some(strict);
+        testbed.client.create(&users).await.unwrap();
+        testbed.client.create(&groups).await.unwrap();
+        if testbed.runtime().await.version().await.unwrap().version.starts_with("1.") {
+            testbed.until_event("FailedCreatePodSandBox", "hostUsers: false: containerd 1.").await;
+            return testbed.until_event("Failed", "supplementalGroupsPolicy: Strict: containerd 1.").await;
+        }
+        testbed.until_ready("users").await;
+        let script = "echo $(cat /proc/self/uid_map); touch /data/a; busybox stat -c %u /data/a /etc/hosts";
+        assert_eq!(testbed.shell("users", "a", script).await, "0 65536 65536\n0\n0\n");
+        let user = testbed.until_ready("groups").await.status.unwrap().container_statuses[0].user.clone();
+        assert_eq!(user.unwrap().linux.unwrap().supplemental_groups, [0]);
+    });
+}
+
+#[test]
+fn a_missing_program_is_a_start_error() {
+    in_variant(Variant::CONTAINERD, async |testbed: &Testbed| {
+        let mut once = pod("once", &[("a", "")]);
+        once.spec.as_mut().unwrap().restart_policy = "Never".into();
+        first(&mut once).command = vec!["/no/such/program".into()];
+        testbed.client.create(&once).await.unwrap();
+        let once = testbed.until_pod("once", "the pod fails", |pod| phase(pod) == "Failed").await;
+        let ended = once.status.unwrap().container_statuses[0].state.clone().unwrap().terminated.unwrap();
+        assert_eq!((ended.exit_code, ended.reason.as_str()), (128, "StartError"));
+        assert!(
+            ended.message.contains("/no/such/program") && ended.container_id.starts_with("containerd://"),
+            "{ended:?}"
+        );
+    });
+}

@@ -225,9 +225,12 @@ async fn open_mode(mode: Mode, ranges: Ranges, state_dir: &Path) -> anyhow::Resu
 }
 
 async fn detect_dataplane(ranges: Ranges, state_dir: &Path) -> anyhow::Result<Box<dyn Dataplane>> {
-    match Ipvs::open(ranges, state_dir).await {
-        Ok(dataplane) => return Ok(Box::new(dataplane)),
-        Err(error) => info!(reason = format!("{error:#}"), "IPVS is not available; trying nftables"),
+    // A change of the mode would cut the open connections.
+    if ipvs::is_in_use(state_dir) {
+        match Ipvs::open(ranges, state_dir).await {
+            Ok(dataplane) => return Ok(Box::new(dataplane)),
+            Err(error) => info!(reason = format!("{error:#}"), "IPVS is no longer available; trying nftables"),
+        }
     }
     match Nftables::probe(ranges).await {
         Ok(dataplane) => Ok(Box::new(dataplane)),

@@ -251,6 +251,11 @@ pub async fn remove(state_dir: &Path) -> anyhow::Result<()> {
     fs::remove_file(&marker).with_context(|| format!("remove {}", marker.display()))
 }
 
+/// Whether the last proxy was in this mode.
+pub fn is_in_use(state_dir: &Path) -> bool {
+    marker(state_dir).exists()
+}
+
 /// This file marks the virtual services as ours, and holds the original timeouts.
 fn marker(state_dir: &Path) -> PathBuf {
     state_dir.join("ipvs-is-ours")

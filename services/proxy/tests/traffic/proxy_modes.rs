@@ -55,15 +55,26 @@ fn auto_takes_the_best_mode_that_the_kernel_has() {
     in_namespace(async move |testbed: &mut Testbed| {
         testbed.pods(&["a"]);
         testbed.service("web", VIP, &["a"], |_| ());
-        testbed.start_as(Mode::Auto).await;
-        until("the service answers", || ask("10.96.0.10:80").is_ok());
-        let has_chains = testbed::packet_filter().iter().any(|rule| rule.contains("FORESTAY-SERVICES"));
-        let found = (!testbed::virtual_services().is_empty(), has_chains);
-        assert_eq!(found, (best == "ipvs", best == "iptables"));
+        let mut start = async |mode| {
+            testbed.start_as(mode).await;
+            until("the service answers", || ask("10.96.0.10:80").is_ok());
+            let has_chains = testbed::packet_filter().iter().any(|rule| rule.contains("FORESTAY-SERVICES"));
+            let found = (!testbed::virtual_services().is_empty(), has_chains);
+            testbed.stop().await;
+            found
+        };
+        assert_eq!(start(Mode::Auto).await, (false, best == "iptables"));
+        if best == "ipvs" {
+            assert_eq!(
+                [start(Mode::Ipvs).await, start(Mode::Auto).await],
+                [(true, false); 2],
+                "a node stays with IPVS"
+            );
+        }
     });
 }
 
-/// Runs the tests whose names contain one of these words, or all, in a guest where `auto` must detect this mode.
+/// Runs the tests whose names contain one of these words, or all, in this mode, in a guest that is made for it.
 fn holds_in_a_guest(auto: &str, mut files: Vec<File>, prepare: &str, words: &str) {
     if std::env::var_os(testbed::MODE).is_some() {
         return skips::skip("other-proxy-mode", "this run is for one mode");

@@ -75,7 +75,7 @@ pub fn explain(snapshot: &Snapshot, node: &Node, steps: &mut Steps) -> Option<Ca
 /// A kubelet reports that it is not ready while its container runtime does not answer, or CNI plugins cannot connect pods.
 fn not_ready(node: &Node, reason: &str, message: &str) -> Cause {
     let name = &node.meta().name;
-    if reason != "KubeletNotReady" {
+    if reason != "KubeletNotReady" || message == "node is shutting down" {
         return Cause::new(format!("{name} is not ready: {}.", quoted(message))).run(LOG.0, LOG.1);
     }
     if message.contains("NetworkReady=false") {

@@ -5,6 +5,8 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, ValueEnum};
 use kubelet::{
+    ShutdownGrace,
+    cpu_manager::ReservedCpus,
     eviction::{EvictionOptions, threshold::ThresholdFlags},
     image::{CollectionPolicy, ImageOptions, Verification, credential_provider::CredentialProviders},
     runtime::docker::LogDriver,
@@ -12,6 +14,7 @@ use kubelet::{
 use objects::resources::{Amount, Resources};
 
 use crate::{
+    cpu_flags::CpuFlags,
     registration_flags::RegistrationFlags,
     runtime_flags::RuntimeFlags,
     settings::{absolute, duration},
@@ -25,6 +28,17 @@ pub struct KubeletFlags {
 
     #[command(flatten)]
     pub runtime_flags: RuntimeFlags,
+
+    #[command(flatten)]
+    pub cpus: CpuFlags,
+
+    /// How long a shutdown of the machine waits for pods to end, as in 30s. Needs systemd-logind
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
+    pub shutdown_grace_period: Duration,
+
+    /// The last part of that time, in which the critical pods end
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
+    pub shutdown_grace_period_critical_pods: Duration,
 
     /// Folder or file with manifests of static pods, which the node runs with or without an API server
     #[arg(long, value_name = "PATH", value_parser = absolute())]
@@ -171,7 +185,22 @@ impl KubeletFlags {
         self.registration.parse()?;
         self.credential_providers()?;
         self.eviction()?;
-        self.reserved().map(drop)
+        let ShutdownGrace { total, critical_pods } = self.shutdown_grace();
+        ensure!(
+            critical_pods <= total,
+            "--shutdown-grace-period-critical-pods {critical_pods:?} is a part of --shutdown-grace-period {total:?}: raise that"
+        );
+        self.exclusive_cpus().map(drop)
+    }
+
+    pub fn shutdown_grace(&self) -> ShutdownGrace {
+        ShutdownGrace { total: self.shutdown_grace_period, critical_pods: self.shutdown_grace_period_critical_pods }
+    }
+
+    /// # Errors
+    /// Where the policy `static` has no reserved CPU.
+    pub fn exclusive_cpus(&self) -> Result<Option<ReservedCpus>> {
+        self.cpus.reserved(self.reserved()?.get("cpu"))
     }
 
     /// # Errors
@@ -220,6 +249,9 @@ impl KubeletFlags {
                 let amount = amount.with_context(|| format!("{flag}: {part:?} has no valid amount"))?;
                 sum.add(&Resources([(name.to_owned(), amount)].into()));
             }
+        }
+        if let Some(cpus) = &self.cpus.reserved_cpus {
+            sum.set("cpu", Amount::count(i64::try_from(cpus.len())?));
         }
         Ok(sum.0.into_iter().map(|(name, amount)| (name, amount.to_string())).collect())
     }
@@ -287,6 +319,7 @@ impl KubeletFlags {
         }
         flags.extend(self.registration.to_flags());
         flags.extend(self.runtime_flags.to_flags());
+        flags.extend(self.cpus.to_flags());
         flags.extend(self.pod_max_pids.map(|max| format!("--pod-max-pids={max}")));
         flags.extend(self.eviction_hard.iter().map(|hard| format!("--eviction-hard={hard}")));
         flags.extend([
@@ -300,6 +333,8 @@ impl KubeletFlags {
             format!("--single-process-oom-kill={}", self.single_process_oom_kill),
             format!("--allowed-unsafe-sysctls={}", self.allowed_unsafe_sysctls.join(",")),
             format!("--container-log-driver={}", self.log_driver().name()),
+            format!("--shutdown-grace-period={}s", self.shutdown_grace_period.as_secs()),
+            format!("--shutdown-grace-period-critical-pods={}s", self.shutdown_grace_period_critical_pods.as_secs()),
             format!("--write-pod-logs={}", self.write_pod_logs),
             format!("--enable-system-log-handler={}", self.enable_system_log_handler),
         ]);
@@ -334,6 +369,9 @@ mod tests {
             "--register-with-taints=gpu=a100:NoSchedule",
             "--provider-id=cloud://7",
             "--cloud-provider=external",
+            "--cpu-manager-policy=static",
+            "--shutdown-grace-period=30s",
+            "--shutdown-grace-period-critical-pods=10s",
         ];
         let first = settings(&given).kubelet;
         first.check().unwrap();
@@ -346,7 +384,8 @@ mod tests {
         assert!(second.single_process_oom_kill && second.pod_max_pids == Some(99));
         assert_eq!(second.allowed_unsafe_sysctls.concat(), "");
         assert_eq!((second.log_driver(), second.system_logs()), (LogDriver::JsonFile, None));
-        assert_eq!(second.pod_logs(), None);
+        assert_eq!((second.pod_logs(), second.exclusive_cpus().unwrap()), (None, Some(ReservedCpus::Count(1))));
+        assert_eq!(second.shutdown_grace(), first.shutdown_grace());
         let node = second.registration.parse().unwrap();
         assert_eq!((node.labels.len(), &*node.taints[0].value, &*node.provider_id), (2, "a100", "cloud://7"));
         assert!(node.has_cloud_provider);
@@ -365,6 +404,8 @@ mod tests {
             &["--image-pull-credentials-verification-policy=NeverVerifyAllowlistedImages"],
             &["--eviction-hard=memory<1Gi"],
             &["--system-reserved=pid=5"],
+            &["--cpu-manager-policy=static"],
+            &["--shutdown-grace-period-critical-pods=10s"],
             &["--kube-reserved=cpu=-1"],
             &["--node-labels=node-role.kubernetes.io/worker="],
             &["--register-with-taints=a=1:NoSchedule,a=2:NoSchedule"],

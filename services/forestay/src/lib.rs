@@ -14,6 +14,7 @@ mod cluster_flags;
 pub mod command_flags;
 pub mod config_file;
 mod console_routes;
+mod cpu_flags;
 mod diagnostics;
 mod flag_values;
 pub mod help;

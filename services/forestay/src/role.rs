@@ -375,6 +375,8 @@ impl ProcessContext {
             tls: Some(Arc::new(self.kubelet_tls(&Role::Kubelet)?)),
             is_beside_control_plane: self.store.is_some(),
             registration: settings.kubelet.registration.parse()?,
+            exclusive_cpus: settings.kubelet.exclusive_cpus()?,
+            shutdown_grace: settings.kubelet.shutdown_grace(),
             credential_providers: Arc::new(settings.kubelet.credential_providers()?),
             ..kubelet_options(settings)
         };

@@ -81,7 +81,7 @@ pub async fn clean_up(options: &Options, unreachable: UnreachableRuntime) -> any
     if let Some(root) = &options.plugin_root {
         remove_plugin_folders(root);
     }
-    Ok(())
+    crate::node_shutdown::logind::remove_settings().context("remove the settings for logind")
 }
 
 /// Removes the folders in which plugins look for a kubelet, unless another one uses them. Those with files of plugins stay.

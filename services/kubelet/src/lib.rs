@@ -8,16 +8,17 @@
 //!
 //! 1. Basics: `tasks`, `grpc`, `retry`, `panics`, `process_group`, `state_file`, `plugin_api`, `duration`, `pressure`, `node_ips`, `node_registration`.
 //! 2. The machine: `file_tree`, `disk_use`, `machine_info`, `cgroup`, `runtime`, `spans`, `network`.
-//! 3. Plugins: `plugin_registration`, `devices`, `resource_claims`.
+//! 3. Plugins: `plugin_registration`, `devices`, `resource_claims`, `cpu_manager`.
 //! 4. The decisions about a pod: `pod`.
 //! 5. What pods need: `events`, `probe`, `image`, `volume`, `config_watcher`, `static_pods`.
-//! 6. Running pods: `eviction`, `executor`, `pod_workers`.
+//! 6. Running pods: `eviction`, `node_shutdown`, `executor`, `pod_workers`.
 //! 7. The node as a whole: `options`, `setup`, `node`, `server`, `start`, `clean_up`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod cgroup;
 mod clean_up;
 mod config_watcher;
+pub mod cpu_manager;
 pub mod devices;
 mod disk_use;
 mod duration;
@@ -33,6 +34,7 @@ pub mod network;
 pub mod node;
 mod node_ips;
 pub mod node_registration;
+mod node_shutdown;
 mod options;
 mod panics;
 pub mod plugin_api;
@@ -57,5 +59,6 @@ pub mod volume;
 pub use clean_up::{UnreachableRuntime, clean_up, find_runtime, remove_containers};
 pub use machine_info::lasting_ipv6_addresses;
 pub use node_ips::NodeIps;
+pub use node_shutdown::ShutdownGrace;
 pub use options::{IsRevoked, Options, PodNetwork, RuntimeChoice, ServerTls};
 pub use start::run;

@@ -7,10 +7,12 @@ use objects::ip_family::{Cidrs, Family};
 use tokio::sync::{Semaphore, watch};
 
 use crate::{
+    cpu_manager::ReservedCpus,
     eviction::EvictionOptions,
     image::{ImageOptions, credential_provider::CredentialProviders},
     network,
     node_registration::Registration,
+    node_shutdown::ShutdownGrace,
     pod::{backoff::BackoffPolicy, dns::ClusterDns},
     runtime::{
         cni::{Cni, CniFolders},
@@ -93,6 +95,9 @@ pub struct Options {
     pub capacity: BTreeMap<String, String>,
     /// Resources reserved for the system, such as "memory": "200Mi".
     pub reserved: BTreeMap<String, String>,
+    /// Turns the CPU manager's policy `static` on, with the CPUs that stay shared.
+    pub exclusive_cpus: Option<ReservedCpus>,
+    pub shutdown_grace: ShutdownGrace,
     /// Root cgroup of all pods.
     pub cgroup_root: String,
     /// Image of the pod sandboxes.
@@ -177,6 +182,8 @@ impl Default for Options {
             pods_max: 110,
             capacity: BTreeMap::new(),
             reserved: BTreeMap::new(),
+            exclusive_cpus: None,
+            shutdown_grace: ShutdownGrace::default(),
             cgroup_root: "kubepods".to_owned(),
             pause_image: concat!("forestay/pause:", env!("CARGO_PKG_VERSION")).to_owned(),
             pause_binary: None,
@@ -211,6 +218,7 @@ impl Options {
 
     pub(crate) fn volumes(&self) -> Volumes {
         Volumes::new(self.root_dir.clone(), self.dns(), self.resolv_conf.clone())
+            .with_plugin_root(self.plugin_root.clone())
     }
 
     /// That of a pod's first address.

@@ -38,7 +38,7 @@ impl fmt::Display for Setup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let runtime = if self.runtime == RuntimeKind::Docker { "docker" } else { "cri" };
         let network = if self.pod_network == PodNetwork::Builtin { "builtin" } else { "cni" };
-        write!(f, "--runtime {runtime} --pod-network {network}")
+        write!(f, "--runtime {runtime} --pod-network {network} (at {})", self.socket.display())
     }
 }
 
@@ -72,7 +72,9 @@ impl Setup {
         let unrecorded = || Self { runtime: RuntimeKind::Docker, pod_network: PodNetwork::Builtin, ..self.clone() };
         let before = Self::recorded(options)?.or_else(|| options.root_dir.join("pods").exists().then(unrecorded));
         if let Some(before) = before {
-            if (before.runtime, before.pod_network) != (self.runtime, self.pod_network) {
+            let real = |socket: &Path| socket.canonicalize().unwrap_or_else(|_| socket.to_owned());
+            let is_other_cri = self.runtime == RuntimeKind::Cri && real(&before.socket) != real(&self.socket);
+            if is_other_cri || (before.runtime, before.pod_network) != (self.runtime, self.pod_network) {
                 ensure!(
                     !has_running_pods(options),
                     "this node's pods run with {before}: go back to that, or drain the node and run \

@@ -161,6 +161,18 @@ impl Cluster {
         Ok(())
     }
 
+    /// Copies the administrator's kubeconfig from the first master again, as after a rotation of the authorities.
+    ///
+    /// # Errors
+    /// The master does not answer.
+    pub async fn renew_kubeconfig(&self) -> anyhow::Result<()> {
+        let old = tokio::fs::read_to_string(&self.admin.kubeconfig).await?;
+        let api = old.lines().find_map(|line| line.split_once("https://")?.1.parse().ok());
+        let config = self.testbed().machine(&self.masters[0])?.shell(&format!("cat {ADMIN}")).await?;
+        Ok(tokio::fs::write(&self.admin.kubeconfig, with_server(&config, api.context("find the API's address")?))
+            .await?)
+    }
+
     async fn install_workers(&self) -> anyhow::Result<()> {
         let join = join_arguments(self.testbed().machine(&self.masters[0])?, "node").await?;
         try_join_all(self.workers.iter().map(async |name| {

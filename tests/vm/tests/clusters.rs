@@ -116,7 +116,54 @@ spec:
         // The kernel's default for this memory size is a few thousand.
         assert_eq!(shell(&cluster, "w1", "cat /proc/sys/net/netfilter/nf_conntrack_max").await, "131072\n");
         let service = cluster.admin.get("service web").await.unwrap();
-        check_service_reaches_every_pod(&cluster, &pods, service["spec"]["clusterIP"].as_str().unwrap()).await;
+        let address = service["spec"]["clusterIP"].as_str().unwrap();
+        check_service_reaches_every_pod(&cluster, &pods, address).await;
+        configure_node(&cluster, "{proxy-mode: ipvs}").await;
+        let is_on_ipvs = async || shell(&cluster, "w1", "ipvsadm -Ln").await.contains(address).then_some(());
+        cluster.until("the Service is in IPVS", is_on_ipvs).await.unwrap();
+        check_service_reaches_every_pod(&cluster, &pods, address).await;
+    }
+
+    /// Restarts w1's node with these flags, a map of YAML.
+    async fn configure_node(cluster: &Cluster, flags: &str) {
+        let write = format!("mkdir -p /etc/forestay && echo 'node: {flags}' >/etc/forestay/config.yaml");
+        shell(cluster, "w1", &format!("{write} && systemctl restart forestay-node")).await;
+    }
+
+    #[tokio::test]
+    async fn pods_end_in_order_before_their_machine_shuts_down() {
+        let Some(cluster) = cluster(1, 1, 0).await else { return };
+        shell(&cluster, "w1", "systemctl unmask systemd-logind.service 2>&1 && systemctl start systemd-logind").await;
+        configure_node(&cluster, "{shutdown-grace-period: 180s, shutdown-grace-period-critical-pods: 60s}").await;
+        let pod = |name: &str, more: &str| {
+            pod_with_volume(name, "emptyDir: {}")
+                .replace("terminationGracePeriodSeconds: 1", &format!("terminationGracePeriodSeconds: 100{more}"))
+                .replace("[sleep, '9999']", "[sh, -c, 'trap \"sleep 8; exit 7\" TERM; sleep 9999 & wait']")
+        };
+        let manifests = pod("ordinary", "") + &pod("critical", "\n  priorityClassName: system-node-critical");
+        cluster.admin.stay(&["apply", "-f", "-"], &manifests).await.unwrap();
+        cluster.ready_pods("app=volumes", 2).await.unwrap();
+        shell(
+            &cluster,
+            "w1",
+            "systemd-inhibit --list | grep Forestay && systemd-run --on-active=2 systemctl poweroff 2>&1",
+        )
+        .await;
+
+        let mut ends = Vec::new();
+        for name in ["ordinary", "critical"] {
+            let ended = async || {
+                cluster.admin.get(&format!("pod {name}")).await.ok().filter(|pod| pod["status"]["phase"] == "Failed")
+            };
+            let status = cluster.until("the pod has ended", ended).await.unwrap()["status"].clone();
+            let end = &status["containerStatuses"][0]["state"]["terminated"];
+            assert!(status["reason"] == "Terminated" && end["exitCode"] == 7, "{status}");
+            assert!(status["conditions"].to_string().contains("DisruptionTarget"), "{status}");
+            let second = shell(&cluster, "m1", &format!("date -d {} +%s", end["finishedAt"])).await;
+            ends.push(second.trim().parse::<i64>().unwrap());
+        }
+        assert!(ends[1] - ends[0] >= 8, "the critical pod gets its signal after the other's end: {ends:?}");
+        assert!(cluster.admin.get("node w1").await.unwrap().to_string().contains("node is shutting down"));
     }
 
     #[tokio::test]
@@ -166,12 +213,14 @@ spec:
         for machine in &cluster.workers {
             // Endpoints and rules follow the readiness of pods.
             let has_all_pods = async || {
-                let table = shell(cluster, machine, &format!("ipvsadm -Ln -t {service}:80 2>&1; true")).await;
-                let is_listed =
-                    |pod: &Value| table.contains(&format!("-> {}:", pod["status"]["podIP"].as_str().unwrap()));
+                let list = format!("ipvsadm -Ln -t {service}:80 2>&1; nft list table ip forestay_proxy 2>&1; true");
+                let table = shell(cluster, machine, &list).await;
+                let words: BTreeSet<&str> =
+                    table.split(|letter: char| !letter.is_ascii_digit() && letter != '.').collect();
+                let is_listed = |pod: &Value| words.contains(pod["status"]["podIP"].as_str().unwrap());
                 pods.iter().all(is_listed).then_some(())
             };
-            cluster.until(&format!("the virtual server on {machine} has all pods"), has_all_pods).await.unwrap();
+            cluster.until(&format!("the rules on {machine} have all pods"), has_all_pods).await.unwrap();
             check(machine, &shell(cluster, machine, &curl(service)).await);
         }
         for pod in pods {
@@ -242,6 +291,7 @@ spec:
             eprintln!("{}", shell(&cluster, "m1", "forestay keys rotate-authorities --timeout 10m").await);
         })
         .await;
+        cluster.renew_kubeconfig().await.unwrap();
 
         cluster.testbed_mut().inject(&Fault::PowerCut { machines: vec!["m1".into()] }).await.unwrap();
         let scale = ["scale", "rc", "web", "--replicas=4"];
@@ -451,10 +501,7 @@ spec:
     #[tokio::test]
     async fn pods_keep_their_network_and_limits_through_reloads_of_firewalld_and_systemd() {
         let Some(cluster) = cluster(1, 1, 0).await else { return };
-        let prepare = "mkdir -p /etc/forestay
-            echo 'node: {pod-max-pids: 200, node-labels: [disk=ssd, topology.kubernetes.io/zone=a]}' >/etc/forestay/config.yaml
-            systemctl restart forestay-node";
-        shell(&cluster, "w1", prepare).await;
+        configure_node(&cluster, "{pod-max-pids: 200, node-labels: [disk=ssd, topology.kubernetes.io/zone=a]}").await;
         let privileged = pod_with_volume("daemon", "emptyDir: {}")
             .replace("volumeMounts:", "securityContext: {privileged: true}, volumeMounts:")
             .replace("[sleep, '9999']", "[sh, -c, 'echo hello; exec sleep 9999']");
@@ -517,6 +564,7 @@ spec:
 version = 2
 [plugins."io.containerd.grpc.v1.cri"]
 sandbox_image = "$pause"
+cni.bin_dir = "/usr/lib/cni"
 containerd.runtimes.runc = { runtime_type = "io.containerd.runc.v2", options = { SystemdCgroup = true } }
 END
             systemctl restart containerd
@@ -535,7 +583,7 @@ END
 
         shell(&cluster, "w1", "systemctl stop forestay-node; forestay reset").await;
         let left =
-            "find /opt/cni/bin /etc/cni/net.d /var/log/pods -mindepth 1; ctr --namespace k8s.io containers list -q";
+            "find /usr/lib/cni /etc/cni/net.d /var/log/pods -mindepth 1; ctr --namespace k8s.io containers list -q";
         assert_eq!(shell(&cluster, "w1", left).await, "");
     }
 

@@ -103,6 +103,7 @@ impl PodExecutor {
         let ended: BTreeSet<&str> =
             pods.iter().filter(|pod| objects::pod::is_terminal(pod)).map(|pod| pod.meta().uid.as_str()).collect();
         self.devices.retain(|uid| is_known(uid) && !ended.contains(uid));
+        self.cpus.iter().for_each(|cpus| cpus.retain(|uid| is_known(uid) && !ended.contains(uid)));
         self.claims.unprepare_unknown(&is_known);
         let Some(volumes) = &self.volumes else { return };
         let left: Vec<String> = volumes.uids().into_iter().filter(|uid| !is_known(uid)).collect();

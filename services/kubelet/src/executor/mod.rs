@@ -33,6 +33,7 @@ use tracing::{debug, warn};
 use crate::{
     cgroup,
     config_watcher::{ConfigObjects, ConfigWatcher},
+    cpu_manager::CpuManager,
     devices::DeviceManager,
     events::Events,
     network::Network,
@@ -82,6 +83,8 @@ pub struct PodExecutor {
     pub services: Option<Cache<Service>>,
     pub pods: NodePods,
     pub devices: Arc<DeviceManager>,
+    /// None: all containers share all CPUs.
+    pub cpus: Option<Arc<CpuManager>>,
     pub claims: Arc<ClaimManager>,
     /// This node, and perhaps others.
     pub nodes: Cache<Node>,
@@ -97,6 +100,7 @@ pub struct PodExecutor {
     pub allocatable: BTreeMap<String, Quantity>,
     /// What the node is short of.
     pub pressures: watch::Sender<Pressures>,
+    pub is_shutting_down: watch::Sender<bool>,
 }
 
 /// Files and variables that were read a shorter time ago need not be read again before a container starts.
@@ -237,7 +241,21 @@ impl PodExecutor {
         let values = self.sources(pod, ips, &referenced);
         let sources = FileSources { values, tokens: &referenced.tokens, certificates: &referenced.certificates };
         let mounted = volumes.prepare(&sources, mounted).map_err(failed)?;
+        self.publish_volumes(volumes, pod, &mounted).await;
         Ok((referenced, mounted))
+    }
+
+    /// The pod runs without this, too.
+    async fn publish_volumes(&self, volumes: &Volumes, pod: &Pod, mounted: &BTreeMap<String, PodVolume>) {
+        let (uid, mut folders) = (key(pod).uid, self.claimed_volumes.places(pod));
+        let empty_dirs = mounted.iter().filter(|(name, volume)| volume.path == volumes.empty_dir(&uid, name));
+        folders.extend(
+            empty_dirs.map(|(name, volume)| ((volume::published::EMPTY_DIR, name.clone()), volume.path.clone())),
+        );
+        if let Err(error) = volumes.publish(&uid, folders).await {
+            let message = format!("Backup tools do not find the pod's volumes below /var/lib/kubelet: {error}");
+            self.events.warning(pod, "FailedPublishVolumes", &message);
+        }
     }
 
     fn mount_error(&self, pod: &Pod, error: &volume::Error) -> ActionError {
@@ -319,6 +337,9 @@ impl PodExecutor {
         config.sandbox = sandbox.map_err(|message| fail(FailureReason::Config, message))?;
         let mut sub_paths = Vec::new();
         if let Some(volumes) = &self.volumes {
+            if let runtime::Seccomp::Profile(path) = &mut config.security.seccomp {
+                *path = volumes.seccomp_profile(path);
+            }
             let termination_log = volumes.termination_log(&key(pod).uid, &container.name, number);
             let sub_path_dir = volumes.sub_paths(&key(pod).uid, &container.name);
             (config.mounts, sub_paths) = mounts(container, &config.env, &files, &termination_log, &sub_path_dir)
@@ -334,6 +355,10 @@ impl PodExecutor {
         }
         config.add_devices(prepared);
         config.cdi_devices.extend(self.claims.devices(pod, container));
+        if let Some(cpus) = &self.cpus {
+            config.cpus =
+                cpus.prepare(pod, &container.name).await.map_err(|message| fail(FailureReason::Create, message))?;
+        }
         let slot = self.start_slots.acquire(Start::Container).await;
         let id = self.runtime.create_container(&config).await;
         let id = id.map_err(|error| fail(FailureReason::Create, error.to_string()))?;
@@ -346,6 +371,7 @@ impl PodExecutor {
         started.map_err(|error| fail(FailureReason::Run, error.to_string()))?;
         self.events.container(pod, container, "Started", &format!("Container started: {}", container.name));
         drop((slot, sub_paths));
+        self.cpus.iter().for_each(|cpus| cpus.started());
         if self.volumes.is_some() && !self.node_config.single_process_oom_kill {
             cgroup::kill_as_a_whole(&config.cgroup_parent, &id);
         }

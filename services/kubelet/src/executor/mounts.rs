@@ -43,6 +43,7 @@ pub fn mounts(
     write(termination_log).map_err(|error| format!("make {}: {error}", termination_log.display()))?;
     let allow_all = std::os::unix::fs::PermissionsExt::from_mode(0o666);
     std::fs::set_permissions(termination_log, allow_all).map_err(|error| format!("open {path} to all: {error}"))?;
+    let has_read_only_root = container.security_context.as_ref().is_some_and(|own| own.read_only_root_filesystem());
     let own = [
         (files.hosts.as_path(), "/etc/hosts"),
         (files.resolv_conf.as_path(), "/etc/resolv.conf"),
@@ -53,6 +54,8 @@ pub fn mounts(
             mounts.push(Mount {
                 host_path: host_path.to_owned(),
                 container_path: container_path.to_owned(),
+                // As containerd mounts it for Kubernetes.
+                read_only: host_path == files.resolv_conf && has_read_only_root,
                 propagation: "rprivate",
                 relabel: true,
                 ..Default::default()

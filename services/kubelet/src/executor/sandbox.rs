@@ -105,7 +105,10 @@ impl PodExecutor {
     }
 
     /// Plugins keep the addresses and host ports of a sandbox that has ended by itself, until it is stopped.
-    async fn release_ended_sandboxes(&self, state: &PodState) -> Result<(), String> {
+    ///
+    /// # Errors
+    /// A plugin fails.
+    pub async fn release_ended_sandboxes(&self, state: &PodState) -> Result<(), String> {
         for sandbox in state.sandboxes.iter().filter(|sandbox| !sandbox.running && self.runtime.calls_network_plugins())
         {
             let stopped = self.runtime.stop_sandbox(&sandbox.id).await;
@@ -117,12 +120,9 @@ impl PodExecutor {
     /// Checks and repairs the network of a pod that was running before the kubelet started.
     ///
     /// # Errors
-    /// The kernel or a plugin refuses.
+    /// The kernel refuses.
     pub async fn restore_network(&self, pod: &Pod, state: &PodState) -> Result<(), String> {
-        let Some(sandbox) = state.live_sandbox() else {
-            // Other pods do so when their next sandbox starts, once the plugins are ready.
-            return if objects::pod::is_terminal(pod) { self.release_ended_sandboxes(state).await } else { Ok(()) };
-        };
+        let Some(sandbox) = state.live_sandbox() else { return Ok(()) };
         self.set_cgroup_limits(pod).await;
         self.connect_sandbox(pod, sandbox).await.map_err(|error| error.to_string())
     }

@@ -53,6 +53,7 @@ impl PodExecutor {
             .map(Cow::into_owned)
             .unwrap_or_else(|| ContainerSpec { name: name.to_owned(), ..Default::default() });
         let message = match reason {
+            StopReason::UnknownState => format!("Container {name} is in an unknown state, will be restarted"),
             StopReason::Resized => format!("Container {name} resize requires restart"),
             StopReason::PodRestarts => format!("Stopping container {name}: all containers of the pod start anew"),
             StopReason::Deleted | StopReason::PodFinished | StopReason::LostSandbox => {
@@ -129,6 +130,7 @@ impl PodExecutor {
         }
         self.detach(pod).await.map_err(action_error(FailureReason::Sandbox))?;
         self.devices.release(&key(pod).uid);
+        self.cpus.iter().for_each(|cpus| cpus.retain(|uid| uid != key(pod).uid));
         self.claims.unprepare(&key(pod).uid).await.map_err(action_error(FailureReason::Sandbox))?;
         // Files that stay must not hold up the rest. They are tried again when the disk is full.
         let failed = |error| ActionError {
@@ -156,6 +158,7 @@ impl PodExecutor {
         }
         self.detach(pod).await.map_err(failed)?;
         self.devices.release(&key.uid);
+        self.cpus.iter().for_each(|cpus| cpus.retain(|uid| uid != key.uid));
         self.claims.unprepare(&key.uid).await.map_err(failed)?;
         self.prober.forget(&key.uid);
         if let Some(volumes) = &self.volumes {

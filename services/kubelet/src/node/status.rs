@@ -31,6 +31,7 @@ pub struct HealthSources {
     /// Why the container runtime is unavailable; None if it is available.
     pub runtime_error: watch::Receiver<Option<String>>,
     pub network_problem: NetworkProblem,
+    pub is_shutting_down: watch::Receiver<bool>,
     pub kernel_check: KernelCheck,
     pub pressures: watch::Receiver<Pressures>,
     pub devices: watch::Receiver<DeviceCounts>,
@@ -41,7 +42,9 @@ pub struct HealthSources {
 
 impl HealthSources {
     fn health(&self, options: &Options) -> Health {
-        let not_ready = self.runtime_error.borrow().clone().or_else(|| self.network_problem.borrow().clone());
+        let not_ready = self.is_shutting_down.borrow().then(|| crate::node_shutdown::NOT_READY.to_owned());
+        let not_ready =
+            not_ready.or_else(|| self.runtime_error.borrow().clone()).or_else(|| self.network_problem.borrow().clone());
         Health::of(options, self.kernel_check, not_ready, self.pressures.borrow().clone())
     }
 
@@ -52,6 +55,7 @@ impl HealthSources {
             changed = self.runtime_error.changed() => changed,
             // Nobody follows a network without plugins.
             Ok(()) = self.network_problem.changed() => Ok(()),
+            changed = self.is_shutting_down.changed() => changed,
             changed = self.pressures.changed() => changed,
             changed = self.devices.changed() => changed,
             () = self.ips.changed() => Ok(()),

@@ -58,6 +58,8 @@ pub enum StopReason {
     FailedStartup,
     FailedPostStart,
     SpecChanged,
+    /// The runtime does not know whether it runs.
+    UnknownState,
     /// Its new resources need a restart.
     Resized,
     /// Another container has ended so that all have to start anew.
@@ -74,7 +76,7 @@ impl StopReason {
     /// Whether the container starts again even if its own end is no reason to.
     pub fn restarts(self, policy: RestartPolicy) -> bool {
         match self {
-            Self::SpecChanged | Self::Resized => true,
+            Self::SpecChanged | Self::Resized | Self::UnknownState => true,
             Self::FailedLiveness | Self::FailedStartup => policy != RestartPolicy::Never,
             _ => false,
         }
@@ -352,7 +354,9 @@ fn adjust(snapshot: &Snapshot, container: &Container, spec: &ContainerSpec) -> O
 
 fn stop_reason(snapshot: &Snapshot, container: &Container, spec: &ContainerSpec) -> Option<StopReason> {
     let results = snapshot.probes.get(&container.id).copied().unwrap_or_default();
-    if results.startup == ProbeResult::Failure {
+    if container.is_unknown {
+        Some(StopReason::UnknownState)
+    } else if results.startup == ProbeResult::Failure {
         Some(StopReason::FailedStartup)
     } else if results.liveness == ProbeResult::Failure {
         Some(StopReason::FailedLiveness)

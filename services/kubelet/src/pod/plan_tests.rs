@@ -107,7 +107,7 @@ fn a_rule_can_restart_the_whole_pod_in_a_new_sandbox() {
     crashing.state.containers.iter_mut().for_each(|container| container.failures = 3);
     assert!(crashing.status().contains("a: waiting CrashLoopBackOff"), "{}", crashing.status());
     let again = stopped.sandbox();
-    check(&again, expect!["start i 1 after 1\nremove s0"]);
+    check(&again, expect!["start i 1 after 1"]);
     assert!(again.status().contains("AllContainersRestarting=False"));
 }
 
@@ -124,7 +124,7 @@ fn a_rule_of_a_sidecar_restarts_a_pod_that_never_restarts_otherwise() {
     check(&stopped, expect!["kill s0"]);
     assert!(stopped.status().contains("AllContainersRestarting=True"), "{}", stopped.status());
     let again = stopped.sandbox().exited("i", 0).running("s");
-    check(&again, expect!["start a 1 after 1\nremove s0"]);
+    check(&again, expect!["start a 1 after 1"]);
     let status = again.status();
     assert!(status.contains("i: terminated 0 Completed; last terminated 0 Completed"), "{status}");
     assert!(status.contains("a: waiting PodInitializing; last terminated 143 Error"), "{status}");
@@ -200,7 +200,18 @@ fn a_lost_sandbox_takes_its_containers_with_it() {
     let mut stopped = lost();
     stopped.state.containers[0].state = crate::runtime::ContainerState::Exited;
     check(&stopped, expect!["start sandbox 1"]);
-    check(&stopped.sandbox(), expect!["start a 1 after 1\nremove s0"]);
+    // The old sandbox stays as long as a container of it.
+    let mut replaced = stopped.sandbox();
+    check(&replaced, expect!["start a 1 after 1"]);
+    replaced.state.containers.clear();
+    check(&replaced, expect!["start a 0 after 0\nremove s0"]);
+}
+
+#[test]
+fn a_container_that_the_runtime_has_lost_is_stopped() {
+    let mut fixture = pod(&["a"]).sandbox().running("a");
+    fixture.state.containers[0].is_unknown = true;
+    check(&fixture, expect!["stop a in 30s UnknownState"]);
 }
 
 #[test]

@@ -50,6 +50,23 @@ impl PendingResize {
         Some(Self { generation: pod.meta().generation, reason, message })
     }
 
+    /// For a pod whose containers would get another number of CPUs for themselves.
+    pub fn of_exclusive_cpus(pod: &Pod, given: &Pod) -> Option<Self> {
+        let counts = |pod| {
+            Vec::from_iter(
+                crate::cpu_manager::exclusive_counts(pod)
+                    .into_iter()
+                    .map(|(container, count)| (&container.name, count)),
+            )
+        };
+        let message = "Resize is infeasible for Guaranteed Pods alongside CPU Manager policy \"static\"".to_owned();
+        (counts(pod) != counts(given)).then(|| Self {
+            generation: pod.meta().generation,
+            reason: reason::INFEASIBLE,
+            message,
+        })
+    }
+
     /// Whether it deserves an Event after another one. The message alone changes with every pod of the node.
     pub fn is_news_after(&self, known: Option<&Self>) -> bool {
         known.is_none_or(|known| (known.generation, known.reason) != (self.generation, self.reason))

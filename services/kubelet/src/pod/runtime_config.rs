@@ -225,6 +225,7 @@ pub fn container_config(
         target_id: attempt.target_id,
         image: container.image.clone(),
         image_id: image.id.clone(),
+        image_user: image.user.clone(),
         image_digest: image.digest_for(&container.image).cloned().unwrap_or_default(),
         command: expand_all(&container.command)?,
         args: expand_all(&container.args)?,

@@ -278,7 +278,8 @@ impl PodWorkers {
         }
         let others = self.other_pods(&pod.meta().uid);
         let others = others.iter().map(|other| &**other);
-        let Some(pending) = PendingResize::of(&pod, others, &self.executor.allocatable) else {
+        let pinned = self.executor.cpus.as_ref().and_then(|_| PendingResize::of_exclusive_cpus(&pod, &given));
+        let Some(pending) = pinned.or_else(|| PendingResize::of(&pod, others, &self.executor.allocatable)) else {
             self.executor.events.pod(&pod, "ResizeStarted", &resize::event_message(&pod, "started", ""));
             return Desired::new(pod);
         };
@@ -357,6 +358,9 @@ impl PodWorkers {
         let node = self.executor.nodes.get("", &self.executor.node_name);
         let checked = node
             .map_or(Ok(()), |node| admission::check_placement(&desired.pod, &node))
+            .and_then(|()| {
+                if *self.executor.is_shutting_down.borrow() { Err(crate::node_shutdown::rejection()) } else { Ok(()) }
+            })
             .and_then(|()| admission::check_pressures(&desired.pod, &pressures))
             .and_then(|()| admission::check_app_armor(&desired.pod, self.executor.node_config.has_app_armor))
             .and_then(|()| admission::check_se_linux(&desired.pod, self.executor.node_config.has_se_linux))

@@ -150,6 +150,7 @@ pub fn spawn(
         panic_retry: Retry::new(RETRY, RETRY_MAX),
         has_restored_probes: false,
         is_network_restored: false,
+        released_sandbox: None,
         network_retry: Retry::new(RETRY, RETRY_MAX),
         probes: HashMap::new(),
         probe_tasks: HashMap::new(),
@@ -225,6 +226,8 @@ struct Worker {
     has_restored_probes: bool,
     /// The network of a pod that was running before the kubelet started has been checked.
     is_network_restored: bool,
+    /// The newest sandbox, once it has ended and its network is released.
+    released_sandbox: Option<String>,
     network_retry: Retry,
     probes: HashMap<String, ProbeResults>,
     /// Running probes by container id and kind.
@@ -404,16 +407,11 @@ impl Worker {
                 self.refresh_files();
             }
         }
-        if !self.is_network_restored {
-            match self.executor.restore_network(&self.pod, &self.state).await {
-                Ok(()) => self.is_network_restored = true,
-                Err(error) => {
-                    if self.network_retry.should_log(&error) {
-                        warn!(%error, "cannot restore the pod's network, retrying");
-                    }
-                    self.retry_at = Some(Instant::now() + self.network_retry.wait());
-                }
+        if let Err(error) = self.tend_network().await {
+            if self.network_retry.should_log(&error) {
+                warn!(%error, "cannot restore or release the pod's network, retrying");
             }
+            self.retry_at = Some(Instant::now() + self.network_retry.wait());
         }
         self.messages.retain(|id, _| self.state.containers.iter().any(|container| container.id == *id));
         let new_dead: Vec<Container> = self
@@ -428,6 +426,24 @@ impl Worker {
             let message = self.executor.termination_message(&self.pod, &dead).await;
             self.messages.insert(dead.id, message);
         }
+    }
+
+    /// Restores the network of a sandbox that ran before this kubelet, and releases that of one that has ended by itself: a
+    /// pod that has finished gets no next one.
+    async fn tend_network(&mut self) -> Result<(), String> {
+        if !self.is_network_restored {
+            self.executor.restore_network(&self.pod, &self.state).await?;
+            self.is_network_restored = true;
+        }
+        let is_quiet =
+            !self.busy.contains(&Target::Sandbox) && !self.state.containers.iter().any(Container::is_running);
+        let ended =
+            self.state.sandboxes.first().filter(|newest| is_quiet && !newest.running).map(|newest| newest.id.clone());
+        if ended.is_some() && ended != self.released_sandbox {
+            self.executor.release_ended_sandboxes(&self.state).await?;
+            self.released_sandbox = ended;
+        }
+        Ok(())
     }
 
     fn retry_inspect(&mut self, error: &runtime::Error) {

@@ -410,6 +410,10 @@ impl Runtime for Fake {
         Ok(())
     }
 
+    async fn set_cpus(&self, id: &str, _cpus: &str) -> Result<(), Error> {
+        self.0.fake.lock().container(id).map(drop)
+    }
+
     async fn stop_container(&self, id: &str, grace: Duration) -> Result<(), Error> {
         let (uid, ignores_stop_signal) = {
             let mut fake = self.0.fake.lock();

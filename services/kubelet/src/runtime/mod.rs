@@ -138,6 +138,8 @@ pub struct Container {
     pub finished_at: Option<Timestamp>,
     pub exit_code: i32,
     pub oom_killed: bool,
+    /// The runtime has lost track of it. It counts as running until it is stopped.
+    pub is_unknown: bool,
     /// Why the container could not be started; empty if it could.
     pub error: String,
     /// Hash of the container's spec.
@@ -258,6 +260,8 @@ pub struct ContainerConfig {
     pub target_id: String,
     pub image: String,
     pub image_id: String,
+    /// As in [`Image`].
+    pub image_user: String,
     /// The image as a registry has it, "web@sha256:..."; empty if none has it.
     pub image_digest: String,
     /// Replaces the image's entrypoint unless empty.
@@ -273,6 +277,8 @@ pub struct ContainerConfig {
     /// For what runs the container, not for the kubelet.
     pub annotations: BTreeMap<String, String>,
     pub resources: Resources,
+    /// The CPUs that it may run on, as "0,2"; empty: all.
+    pub cpus: String,
     pub cgroup_parent: String,
     pub security: Security,
     pub stdin: bool,
@@ -614,6 +620,9 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// Changes what a running container may use. Its OOM score stays.
     async fn update_resources(&self, id: &str, resources: &Resources) -> Result<(), Error>;
+
+    /// Moves a running container to these CPUs.
+    async fn set_cpus(&self, id: &str, cpus: &str) -> Result<(), Error>;
 
     /// Sends the stop signal, and kills the container after `grace`. Returns when it has stopped or is gone.
     async fn stop_container(&self, id: &str, grace: Duration) -> Result<(), Error>;

@@ -27,6 +27,7 @@ use tonic::{Request, Response, Status, service::Routes};
 use tracing::{info, warn};
 
 use crate::{
+    cpu_manager::CpuManager,
     devices::{
         DeviceManager,
         ledger::{Ledger, NumaNodes},
@@ -55,12 +56,18 @@ pub struct PodResourcesService {
     pods: NodePods,
     devices: Arc<DeviceManager>,
     claims: Arc<ClaimManager>,
+    cpus: Option<Arc<CpuManager>>,
     limit: Mutex<RateLimit>,
 }
 
 impl PodResourcesService {
-    pub fn new(pods: NodePods, devices: Arc<DeviceManager>, claims: Arc<ClaimManager>) -> Self {
-        Self { pods, devices, claims, limit: Mutex::new(RateLimit { full_at: Instant::now() }) }
+    pub fn new(
+        pods: NodePods,
+        devices: Arc<DeviceManager>,
+        claims: Arc<ClaimManager>,
+        cpus: Option<Arc<CpuManager>>,
+    ) -> Self {
+        Self { pods, devices, claims, cpus, limit: Mutex::new(RateLimit { full_at: Instant::now() }) }
     }
 
     /// Serves in `folder` until `shutdown`. It replaces any socket there, so only the kubelet that has the machine's
@@ -84,7 +91,16 @@ impl PodResourcesService {
 
     fn resources(&self, pods: &[Arc<Pod>]) -> Vec<PodResources> {
         let claims = self.claims.prepared();
-        self.devices.with_ledger(|ledger| pods.iter().filter_map(|pod| of_pod(pod, ledger, &claims)).collect())
+        let with_cpus = |pod: &Pod, mut found: PodResources| {
+            for container in &mut found.containers {
+                let cpus = self.cpus.as_ref().and_then(|cpus| cpus.exclusive(&pod.meta().uid, &container.name));
+                container.cpu_ids = cpus.into_iter().flatten().map(i64::from).collect();
+            }
+            found
+        };
+        self.devices.with_ledger(|ledger| {
+            pods.iter().filter_map(|pod| Some(with_cpus(pod, of_pod(pod, ledger, &claims)?))).collect()
+        })
     }
 }
 
@@ -101,7 +117,8 @@ impl PodResourcesLister for PodResourcesService {
     ) -> Result<Response<AllocatableResourcesResponse>, Status> {
         self.admit()?;
         let devices = self.devices.with_ledger(allocatable);
-        Ok(Response::new(AllocatableResourcesResponse { devices, ..Default::default() }))
+        let cpu_ids = self.cpus.iter().flat_map(|cpus| cpus.allocatable()).map(i64::from).collect();
+        Ok(Response::new(AllocatableResourcesResponse { devices, cpu_ids, ..Default::default() }))
     }
 
     async fn get(&self, request: Request<GetPodResourcesRequest>) -> Result<Response<GetPodResourcesResponse>, Status> {

@@ -83,6 +83,7 @@ pub fn start_status(
 ) {
     let sources = HealthSources {
         runtime_error,
+        is_shutting_down: executor.is_shutting_down.subscribe(),
         network_problem: executor.network_problem.clone(),
         kernel_check: host.kernel_check(),
         pressures: executor.pressures.subscribe(),

@@ -8,12 +8,15 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use super::{Context, Host};
 use crate::{
     config_watcher::ConfigWatcher,
+    cpu_manager::{CpuManager, topology::Topology},
     devices::{
         DeviceManager,
         registration::{self, DevicePluginHandler},
     },
+    eviction::Eviction,
     executor::{PodExecutor, image_pull::ImagePulls, runtime_class::KnownHandlers, start_slots::StartSlots},
     network::Network,
+    node_shutdown::ShutdownManager,
     plugin_registration::{self, PluginHandler},
     pod::{runtime_config::NodeConfig, terminations::Terminations},
     pod_workers::{ChangeSources, PodWorkers, RuntimeTimings},
@@ -38,11 +41,12 @@ pub async fn start_executor(
     network_problem: NetworkProblem,
     pressures: watch::Sender<Pressures>,
     changed: mpsc::Sender<String>,
-) -> Arc<PodExecutor> {
+) -> anyhow::Result<Arc<PodExecutor>> {
     let Context { options, client, profile, tasks, shutdown, .. } = context;
     let tokens = Arc::new(PodTokens::new(client.clone(), clock::system()));
     let csi_volumes = host.csi_volumes(context, &tokens);
-    let (devices, claims) = start_plugins(context, csi_volumes.as_ref(), &changed);
+    let cpus = start_cpu_manager(context)?;
+    let (devices, claims) = start_plugins(context, cpus.clone(), csi_volumes.as_ref(), &changed);
     let image_pulls = ImagePulls {
         records: Arc::new(host.pull_records(context).await),
         verification: options.images.verification.clone(),
@@ -59,7 +63,7 @@ pub async fn start_executor(
     let claimed_volumes = Arc::new(claimed_volumes.with_drivers(csi_volumes));
     tasks.spawn("claimed volumes", claimed_volumes.clone().run(changed, shutdown.clone()));
 
-    Arc::new(PodExecutor {
+    Ok(Arc::new(PodExecutor {
         client: client.clone(),
         runtime: context.runtime.clone(),
         network,
@@ -85,7 +89,33 @@ pub async fn start_executor(
         node_ips: profile.ips.clone(),
         allocatable: profile.allocatable.clone(),
         pressures,
-    })
+        cpus,
+        is_shutting_down: watch::Sender::new(false),
+    }))
+}
+
+fn start_cpu_manager(
+    Context { options, runtime, tasks, shutdown, .. }: &Context,
+) -> anyhow::Result<Option<Arc<CpuManager>>> {
+    let checkpoint = options.root_dir.join("cpus.json");
+    let Some(reserved) = &options.exclusive_cpus else {
+        // It would be out of date when the policy is turned on again.
+        let _ = std::fs::remove_file(checkpoint);
+        return Ok(None);
+    };
+    let cpus = Arc::new(CpuManager::open(Topology::read(), reserved, runtime.clone(), checkpoint)?);
+    tasks.spawn("cpu manager", cpus.clone().run(shutdown.clone()));
+    Ok(Some(cpus))
+}
+
+pub fn start_shutdown_manager(context: &Context, executor: &PodExecutor, evictions: mpsc::Sender<Eviction>) {
+    let Context { options, pods, runtime, tasks, shutdown, .. } = context;
+    if !options.shutdown_grace.total.is_zero() {
+        let (grace, is_shutting_down) = (options.shutdown_grace, executor.is_shutting_down.clone());
+        let manager =
+            ShutdownManager { grace, pods: pods.clone(), runtime: runtime.clone(), evictions, is_shutting_down };
+        tasks.spawn("node shutdown", manager.run(shutdown.clone()));
+    }
 }
 
 /// Follows the manifests of static pods, and shows these pods in the API. Returns their changes.
@@ -121,6 +151,7 @@ pub fn start_workers(
 /// Finds programs that extend the node, such as device plugins, in the folders where they expect Kubernetes' kubelet.
 fn start_plugins(
     context: &Context,
+    cpus: Option<Arc<CpuManager>>,
     csi_volumes: Option<&Arc<CsiVolumes>>,
     changed: &mpsc::Sender<String>,
 ) -> (Arc<DeviceManager>, Arc<ClaimManager>) {
@@ -139,7 +170,7 @@ fn start_plugins(
     tasks.spawn("devices of former drivers", claims.clone().withdraw_at_start());
     let registry = plugin_registration::run(root.join("plugins_registry"), handlers, shutdown.clone());
     tasks.spawn("plugin registration", registry);
-    let pod_resources = PodResourcesService::new(context.pods.clone(), devices.clone(), claims.clone());
+    let pod_resources = PodResourcesService::new(context.pods.clone(), devices.clone(), claims.clone(), cpus);
     let beside = pod_resources.serve(root.join("pod-resources"), shutdown.clone());
     let registration = registration::serve(root.join("device-plugins"), devices.clone(), beside, shutdown.clone());
     tasks.spawn("device plugin registration", registration);

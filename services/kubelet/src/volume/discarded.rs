@@ -21,8 +21,9 @@ impl Volumes {
     /// # Errors
     /// A mount is in use, or the files can be neither moved nor removed.
     pub async fn discard(&self, uid: &str) -> io::Result<()> {
-        let (dir, folder) = (self.pod_dir(uid), self.discarded());
+        let (dir, folder, published) = (self.pod_dir(uid), self.discarded(), self.published_dir(uid));
         blocking(move || {
+            super::published::withdraw(published.as_deref())?;
             unmount_pod(&dir)?;
             let target = folder.join(format!("{:032x}", rand::random::<u128>()));
             // A full disk has no room for the new name.

@@ -14,6 +14,7 @@ mod mount_points;
 mod nfs;
 mod ownership;
 pub mod payload;
+pub mod published;
 pub mod subpath;
 pub mod tokens;
 mod user_namespace;
@@ -82,6 +83,10 @@ pub struct Volumes {
     resolv_conf: PathBuf,
     /// Held while discarded files are being removed.
     removing: Arc<tokio::sync::Mutex<()>>,
+    /// Where plugins expect a kubelet's files; None: nowhere.
+    plugin_root: Option<PathBuf>,
+    /// Held while places for [`Self::publish`] are made.
+    publishing: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// Paths of a pod's files.
@@ -94,7 +99,7 @@ pub struct PodFiles {
 
 impl Volumes {
     pub fn new(root: PathBuf, dns: ClusterDns, resolv_conf: PathBuf) -> Self {
-        Self { root, dns, resolv_conf, removing: Arc::default() }
+        Self { root, dns, resolv_conf, removing: Arc::default(), plugin_root: None, publishing: Arc::default() }
     }
 
     pub fn pod_dir(&self, uid: &str) -> PathBuf {
@@ -214,9 +219,12 @@ impl Volumes {
     /// # Errors
     /// A mount is in use, or a file cannot be removed.
     pub async fn remove(&self, uid: &str) -> io::Result<()> {
-        let dir = self.pod_dir(uid);
-        blocking(move || if dir.exists() { unmount_pod(&dir).and_then(|()| file_tree::remove(&dir)) } else { Ok(()) })
-            .await
+        let (dir, published) = (self.pod_dir(uid), self.published_dir(uid));
+        blocking(move || {
+            published::withdraw(published.as_deref())?;
+            if dir.exists() { unmount_pod(&dir).and_then(|()| file_tree::remove(&dir)) } else { Ok(()) }
+        })
+        .await
     }
 
     /// Frees the disk of what the containers of a pod have written, once they have ended for good: removes volumes of type
@@ -225,8 +233,9 @@ impl Volumes {
     /// # Errors
     /// A mount is in use, or a file cannot be removed.
     pub async fn remove_written_files(&self, uid: &str) -> io::Result<()> {
-        let dir = self.pod_dir(uid);
+        let (dir, published) = (self.pod_dir(uid), self.published_dir(uid));
         blocking(move || {
+            published::withdraw(published.as_deref())?;
             let local = dir.join("volumes").join(LOCAL);
             if local.exists() {
                 unmount_below(&local)?;

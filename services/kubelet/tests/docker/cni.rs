@@ -6,10 +6,7 @@ use kubelet::{Options, PodNetwork, UnreachableRuntime};
 use proto::{Kind, k8s::core::v1::Pod};
 use serde_json::json;
 
-use crate::{
-    builders::first,
-    testbed::{Testbed, Variant, in_variant, is_node_ready, node_problem, pod, sh},
-};
+use crate::testbed::{Testbed, Variant, in_variant, is_node_ready, node_problem, pod, sh};
 
 /// A plugin that runs `add` for ADD, then passes on the result of the one before it.
 fn put_plugin(testbed: &Testbed, version: &str, add: &str) {
@@ -98,16 +95,13 @@ fn no_address_leaks_when_the_kubelet_ends_among_the_plugins_or_a_sandbox_is_remo
 #[test]
 fn the_bandwidth_of_a_pod_is_limited_and_services_are_reached_over_a_bridge() {
     in_variant(Variant::DOCKER_WITH_PLUGINS, async |testbed: &Testbed| {
-        let request = testbed.dir().join("request");
-        put_plugin(testbed, VERSIONS, &format!("cat > {0}; exec < {0}", request.display()));
-        testbed.put_network(&[json!({"type": "last", "capabilities": {"bandwidth": true}})]);
+        testbed.put_network(&[json!({"type": "bandwidth", "capabilities": {"bandwidth": true}})]);
         let (stop_proxy, proxy) = testbed.start_proxy();
         let mut web = pod("web", &[("a", "mkdir /www; echo found > /www/index.html; httpd -f -p 8080 -h /www")]);
         web.meta_mut().annotations.insert("kubernetes.io/ingress-bandwidth".into(), "8M".into());
-        first(&mut web).env.clear();
         testbed.client.create(&web).await.unwrap();
         let ip = testbed.until_ready("web").await.status.unwrap().pod_ip;
-        assert!(fs::read_to_string(request).unwrap().contains("\"ingressRate\":8000000"));
+        assert!(sh("tc qdisc").contains("rate 8Mbit"), "{}", sh("tc qdisc"));
         testbed.client.create(&pod("client", &[("a", "sleep 1000")])).await.unwrap();
         testbed.until_ready("client").await;
         crate::network::put_service(testbed, "hello", "10.96.0.20", &[(&ip, "")]);
@@ -126,7 +120,7 @@ fn the_network_changes_only_once_no_pod_runs() {
         let changed = Options { pod_network: PodNetwork::Cni, ..testbed.options() };
         let refused = kubelet::run(changed.clone(), testbed.client.clone(), process_runtime::shutdown::Shutdown::new());
         let error = refused.await.unwrap_err().to_string();
-        assert!(error.starts_with("this node's pods run with --runtime cri --pod-network builtin: "), "{error}");
+        assert!(error.starts_with("this node's pods run with --runtime cri --pod-network builtin "), "{error}");
 
         // As `forestay reset --keep-data` does, without the node's flags.
         let runtime = Options::default().runtime;

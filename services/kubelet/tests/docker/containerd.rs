@@ -25,7 +25,11 @@ fn a_followed_log_is_complete_across_rotations_and_goes_with_its_pod() {
     in_variant(Variant::CONTAINERD, async |testbed: &Testbed| {
         testbed.stop_kubelet().await;
         testbed.start_kubelet_with(Options { relist_interval: Duration::from_millis(200), ..testbed.options() });
-        let write = |from: usize| format!("busybox seq -f 'line %020.0f' {} {} >/proc/1/fd/1", from + 1, from + LINES);
+        let write = |from: usize| {
+            format!(
+                "busybox awk 'BEGIN {{ for (n = 1; n <= {LINES}; n++) printf \"line %020d\\n\", {from} + n }}' >/proc/1/fd/1"
+            )
+        };
         testbed.client.create(&pod("web", &[("main", "sleep 1000")])).await.unwrap();
         let web = testbed.until_ready("web").await;
         let request = LogsRequest { target: target("web"), follow: true, ..Default::default() };
@@ -113,5 +117,30 @@ fn a_missing_program_is_a_start_error() {
             ended.message.contains("/no/such/program") && ended.container_id.starts_with("containerd://"),
             "{ended:?}"
         );
+    });
+}
+
+/// Containerd 1.6 is listed each second, and such a container was created in one list and had exited in the next.
+#[test]
+fn the_end_of_each_short_container_is_noticed() {
+    in_variant(Variant::CONTAINERD, async |testbed: &Testbed| {
+        let names = ["a", "b", "c", "d", "e", "f", "g", "h"];
+        let mut job = pod("job", &names.map(|name| (name, "sleep 0.2")));
+        job.spec.as_mut().unwrap().restart_policy = "Never".into();
+        testbed.client.create(&job).await.unwrap();
+        testbed.until_pod("job", "all have ended", |pod| phase(pod) == "Succeeded").await;
+    });
+}
+
+#[test]
+fn a_pod_that_ends_with_its_sandbox_releases_its_address() {
+    in_variant(Variant::CONTAINERD_WITH_PLUGINS, async |testbed: &Testbed| {
+        let mut job = pod("job", &[("a", "sleep 1000")]);
+        job.spec.as_mut().unwrap().restart_policy = "Never".into();
+        testbed.client.create(&job).await.unwrap();
+        let uid = testbed.until_ready("job").await.meta().uid.clone();
+        testbed.kill(&testbed.runtime().await.pod(&uid).await.unwrap().sandboxes[0].id);
+        testbed.until_pod("job", "it has failed", |pod| phase(pod) == "Failed").await;
+        testbed.until("the address is released", || testbed.leases().is_empty()).await;
     });
 }

@@ -19,6 +19,7 @@ use tokio::io::AsyncWriteExt;
 
 use crate::{
     builders::{first, phase, quantities, share},
+    cpus::a_guaranteed_container_has_its_cpu_for_itself,
     registry,
     testbed::{self, IMAGE, Testbed, container_id, is_node_ready, pod, saved_image, sh},
 };
@@ -38,11 +39,13 @@ macro_rules! contract {
 contract! {
     docker: DOCKER [
         a_pod_has_its_network_through_restarts_and_leaves_nothing, commands_have_input_a_terminal_and_an_exit_code,
-        a_container_is_confined_and_limited, images_are_loaded_pulled_mounted_and_kept_while_in_use
+        a_container_is_confined_and_limited, images_are_loaded_pulled_mounted_and_kept_while_in_use,
+        a_guaranteed_container_has_its_cpu_for_itself
     ];
     containerd: CONTAINERD [
         a_pod_has_its_network_through_restarts_and_leaves_nothing, commands_have_input_a_terminal_and_an_exit_code,
-        a_container_is_confined_and_limited, images_are_loaded_pulled_mounted_and_kept_while_in_use
+        a_container_is_confined_and_limited, images_are_loaded_pulled_mounted_and_kept_while_in_use,
+        a_guaranteed_container_has_its_cpu_for_itself
     ];
     docker_with_plugins: DOCKER_WITH_PLUGINS [a_pod_has_its_network_through_restarts_and_leaves_nothing];
     containerd_with_plugins: CONTAINERD_WITH_PLUGINS [a_pod_has_its_network_through_restarts_and_leaves_nothing];
@@ -85,8 +88,8 @@ async fn a_pod_has_its_network_through_restarts_and_leaves_nothing(testbed: &Tes
     assert!(first_ip.starts_with("10.244.9."), "{first_ip}");
 
     let payload = b"GET / HTTP/1.0\r\n\r\n".to_vec().into();
-    let request = PortForwardRequest { target: target("web"), port: 81, payload, ..Default::default() };
-    let forwarded = testbed.node().await.port_forward(stream::iter([request]).chain(stream::pending())).await;
+    let request = PortForwardRequest { target: target("web"), port: 81, payload, close: true, ..Default::default() };
+    let forwarded = testbed.node().await.port_forward(stream::iter([request])).await;
     let answer = forwarded.unwrap().into_inner().map(|part| part.unwrap().payload).collect::<Vec<_>>().await.concat();
     assert!(answer.ends_with(b"here\n"));
 
@@ -108,7 +111,9 @@ async fn a_pod_has_its_network_through_restarts_and_leaves_nothing(testbed: &Tes
         testbed.until_gone(name).await;
     }
     assert_eq!((testbed.runtime().await.pods().await.unwrap(), testbed.leases()), (vec![], vec![]));
-    assert_eq!(sh("ip -o link show type veth; nft list ruleset | grep 8099; iptables-save | grep 8099"), "");
+    assert_eq!(sh("nft list ruleset | grep 8099; iptables-save | grep 8099"), "");
+    // The kernel removes the interface of a killed sandbox a moment after its namespace.
+    testbed.until("no interface is left", || sh("ip -o link show type veth").is_empty()).await;
 }
 
 /// The output, the errors and the exit code.
@@ -124,7 +129,10 @@ async fn finish(mut session: Session) -> (Vec<u8>, Vec<u8>, i32) {
 }
 
 async fn commands_have_input_a_terminal_and_an_exit_code(testbed: &Testbed) {
-    let mut web = pod("web", &[("a", "read line; echo got $line; printf 'caf\\351\\0\\n'")]);
+    let mut web = pod(
+        "web",
+        &[("a", "while read line && [ $line = ping ]; do echo pong; done; echo got $line; printf 'caf\\351\\0\\n'")],
+    );
     (first(&mut web).stdin, web.spec.as_mut().unwrap().restart_policy) = (true, "Never".into());
     testbed.client.create(&web).await.unwrap();
     let (id, runtime) = (container_id(&testbed.until_ready("web").await), testbed.runtime().await);
@@ -146,18 +154,24 @@ async fn commands_have_input_a_terminal_and_an_exit_code(testbed: &Testbed) {
     session.control.resize(100, 30).await.unwrap();
     assert!(finish(session).await.0.ends_with(b"sized\r\n"));
 
-    let late = runtime.exec_wait(&id, &shell("exec sleep 777"), std::time::Duration::from_secs(1)).await;
+    let late = runtime.exec_wait(&id, &shell("sleep 777; true"), std::time::Duration::from_secs(1)).await;
     assert!(matches!(late, Err(Error::Timeout { .. })), "{late:?}");
 
     let followed = log(testbed, LogsRequest { target: target("web"), follow: true, ..Default::default() });
     let attached = async {
         let mut session = runtime.attach(&id, &piped).await.unwrap();
         let mut input = session.input.take().unwrap();
+        // Containerd connects the input before the output.
+        input.write_all(b"ping\n").await.unwrap();
+        while tokio::time::timeout(std::time::Duration::from_millis(200), session.output.next()).await.is_err() {
+            input.write_all(b"ping\n").await.unwrap();
+        }
         input.write_all(b"this\n").await.unwrap();
         finish(session).await.0
     };
-    let expected = b"got this\ncaf\xe9\0\n".to_vec();
-    assert_eq!(tokio::join!(followed, attached), (expected.clone(), expected));
+    for output in <[Vec<u8>; 2]>::from(tokio::join!(followed, attached)) {
+        assert!(output.ends_with(b"got this\ncaf\xe9\0\n"), "{}", output.escape_ascii());
+    }
 }
 
 async fn a_container_is_confined_and_limited(testbed: &Testbed) {
@@ -186,6 +200,7 @@ async fn a_container_is_confined_and_limited(testbed: &Testbed) {
         testbed.shell("web", "a", status).await,
         "101\n102\n0000000000000001\n1\n2\ntouch: /tmp/a: Read-only file system\n"
     );
+    assert_eq!(testbed.shell("web", "a", "grep -c ' /etc/resolv.conf [a-z0-9]* ro,' /proc/mounts").await, "1\n");
     let protected = "grep -cE ' /sys/firmware tmpfs | /proc/sys proc ro' /proc/mounts; ps | grep -c '[w]hile true'";
     assert_eq!(testbed.shell("web", "root", protected).await, "2\n0\n");
 

@@ -8,6 +8,7 @@ mod cni;
 mod containerd;
 mod containers;
 mod contract;
+mod cpus;
 mod csi;
 mod deletion;
 mod devices;

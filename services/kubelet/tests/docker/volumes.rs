@@ -193,3 +193,44 @@ fn the_data_of_a_claim_outlives_pods_and_goes_with_its_volume() {
         assert!(!folder.exists());
     });
 }
+
+/// As Velero's node agent does: its pod mounts the kubelet's folder of pods, and looks for `UID/volumes/*/NAME`.
+#[test]
+fn a_backup_agent_finds_and_restores_the_files_of_a_claim_and_of_an_empty_dir() {
+    in_testbed(async |testbed: &Testbed| {
+        let (pods, folder) = (testbed.dir().join("plugins/pods"), put_bound_claim(testbed, "data"));
+        // As systemd has all mounts.
+        for shared in [pods.as_path(), folder.parent().unwrap()] {
+            sh(&format!("mkdir -p {0} && mount --bind {0} {0} && mount --make-rshared {0}", shared.display()));
+        }
+        let mut agent = pod("agent", &[("a", "sleep 1000")]);
+        share(&mut agent, "pods", host_path(&pods), "/host_pods");
+        first(&mut agent).volume_mounts[0].mount_propagation = Some("HostToContainer".into());
+        testbed.client.create(&agent).await.unwrap();
+        testbed.until_ready("agent").await;
+
+        let mut db = pod("db", &[("a", "echo rows > /data/file; echo temporary > /scratch/file; sleep 1000")]);
+        let claim =
+            proto::k8s::core::v1::PersistentVolumeClaimVolumeSource { claim_name: "data".into(), read_only: false };
+        share(&mut db, "data", VolumeSource { persistent_volume_claim: Some(claim), ..Default::default() }, "/data");
+        let empty_dir = Some(EmptyDirVolumeSource::default());
+        share(&mut db, "scratch", VolumeSource { empty_dir, ..Default::default() }, "/scratch");
+        testbed.client.create(&db).await.unwrap();
+        let uid = proto::Kind::meta(&testbed.until_ready("db").await).uid.clone();
+        let volume = "pvc-1";
+        let places = format!("cd /host_pods/{uid}/volumes; set -- */{volume} */scratch");
+        let found =
+            format!("kubernetes.io~local-volume/{volume}/file:rows\nkubernetes.io~empty-dir/scratch/file:temporary\n");
+        testbed.until_shell_prints("agent", "a", &format!("{places}; grep . $1/file $2/file"), &found).await;
+        testbed.shell("agent", "a", &format!("{places}; echo restored > $1/file")).await;
+        assert_eq!(testbed.shell("db", "a", "cat /data/file").await, "restored\n");
+
+        sh(&format!("cd {} && mkdir disk && mount -t tmpfs disk disk && touch disk/file", folder.display()));
+        testbed.restart_kubelet().await;
+        testbed.client.delete::<Pod>("default", "db", DeleteOptions::default()).await.unwrap();
+        testbed.until_gone("db").await;
+        assert_eq!(std::fs::read_dir(&pods).unwrap().count(), 0);
+        assert!(folder.join("disk/file").exists(), "what the node has mounted in the volume stays");
+        assert_eq!(std::fs::read_to_string(folder.join("file")).unwrap(), "restored\n");
+    });
+}

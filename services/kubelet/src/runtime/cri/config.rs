@@ -114,7 +114,7 @@ pub fn container(node: &Node, config: &ContainerConfig, has_recursive_read_only:
     };
     let security = api::LinuxContainerSecurityContext {
         namespace_options: Some(namespaces(&config.sandbox, &config.target_id)),
-        ..security(node, &config.security)
+        ..security(node, &config.security, &config.image_user)
     };
     api::ContainerConfig {
         metadata: Some(api::ContainerMetadata { name: config.name.clone(), attempt: config.attempt }),
@@ -133,7 +133,10 @@ pub fn container(node: &Node, config: &ContainerConfig, has_recursive_read_only:
         stdin_once: config.stdin_once,
         tty: config.tty,
         linux: Some(api::LinuxContainerConfig {
-            resources: Some(resources(&config.resources)),
+            resources: Some(api::LinuxContainerResources {
+                cpuset_cpus: config.cpus.clone(),
+                ..resources(&config.resources)
+            }),
             security_context: Some(security),
         }),
         cdi_devices: config.cdi_devices.iter().cloned().map(|name| api::CdiDevice { name }).collect(),
@@ -141,6 +144,7 @@ pub fn container(node: &Node, config: &ContainerConfig, has_recursive_read_only:
     }
 }
 
+/// Without a limit of swap: containerd then allows none where the kernel can count it.
 pub fn resources(resources: &Resources) -> api::LinuxContainerResources {
     api::LinuxContainerResources {
         cpu_period: QUOTA_PERIOD_US,
@@ -148,8 +152,7 @@ pub fn resources(resources: &Resources) -> api::LinuxContainerResources {
         cpu_shares: resources.cpu_shares,
         memory_limit_in_bytes: resources.memory_bytes,
         oom_score_adj: resources.oom_score_adj.into(),
-        // The limit of memory and swap together: pods do not swap.
-        memory_swap_limit_in_bytes: resources.memory_bytes,
+        cpuset_cpus: String::new(),
     }
 }
 
@@ -212,9 +215,11 @@ fn se_linux(parts: &[String]) -> Option<api::SeLinuxOption> {
     })
 }
 
-fn security(node: &Node, security: &Security) -> api::LinuxContainerSecurityContext {
+fn security(node: &Node, security: &Security, image_user: &str) -> api::LinuxContainerSecurityContext {
     let id = |text: &str| text.parse().ok().map(|value| api::Int64Value { value });
-    let (user, group) = security.user.split_once(':').unwrap_or((&security.user, ""));
+    // Without a user, containerd 1.6.20 would give that of the image the groups of root.
+    let user = if security.user.is_empty() { image_user } else { &security.user };
+    let (user, group) = user.split_once(':').unwrap_or((user, ""));
     let is_masked = |_: &String| !security.has_unmasked_proc;
     let masked = MASKED_PATHS.map(str::to_owned).into_iter().chain(node.thermal_folders.clone());
     let bare = |names: &[String]| names.iter().map(|name| name.trim_start_matches("CAP_").to_owned()).collect();
@@ -265,10 +270,10 @@ mod tests {
     #[test]
     fn users_are_given_by_id_or_by_name() {
         let given = |user: &str| {
-            let made = security(&Node::default(), &Security { user: user.into(), ..Default::default() });
+            let made = security(&Node::default(), &Security { user: user.into(), ..Default::default() }, "101");
             (made.run_as_user.map(|id| id.value), made.run_as_username, made.run_as_group.map(|id| id.value))
         };
-        assert_eq!(given(""), (None, String::new(), None));
+        assert_eq!(given(""), (Some(101), String::new(), None));
         assert_eq!(given("0:7"), (Some(0), String::new(), Some(7)));
         assert_eq!(given("web:7"), (None, "web".to_owned(), Some(7)));
     }

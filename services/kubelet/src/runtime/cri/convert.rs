@@ -93,6 +93,7 @@ pub fn container(runtime: &str, status: api::ContainerStatus) -> Option<Containe
         finished_at: time(status.finished_at),
         exit_code: status.exit_code,
         oom_killed: status.reason == reason::OOM_KILLED,
+        is_unknown: status.state > CONTAINER_EXITED,
         error: status.message,
         hash: label(CONTAINER_HASH),
         failures: labels::number(&labels, FAILURES),

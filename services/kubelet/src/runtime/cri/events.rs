@@ -9,15 +9,18 @@ use super::{
     Cri,
     api::{Empty, runtime_service_client::RuntimeServiceClient},
 };
-use crate::runtime::{Error, Event, Runtime};
+use crate::runtime::{
+    Error, Event,
+    labels::{NODE, POD_UID},
+};
 
 /// How often a runtime without events is listed, such as containerd 1.6. Kubernetes' kubelet does so each second.
 const POLL: Duration = Duration::from_secs(1);
 
 type Events = BoxStream<'static, Result<Event, Error>>;
 
-/// The uid of the pod, the id, and whether it runs.
-type Listed = BTreeSet<(String, String, bool)>;
+/// The uid of the pod, the id, and the state: a container may go from created to exited between two lists.
+type Listed = BTreeSet<(String, String, i32)>;
 
 pub fn follow(cri: Cri) -> Events {
     let client = cri.client.clone();
@@ -41,7 +44,11 @@ fn poll(cri: Cri) -> Events {
         if before.is_some() {
             tokio::time::sleep(POLL).await;
         }
-        let now: Listed = cri.pods().await?.into_iter().map(|one| (one.pod.uid, one.id, one.running)).collect();
+        let (containers, sandboxes) = cri.list_all(&[(NODE, &cri.node.name)]).await?;
+        let containers = containers.into_iter().map(|one| (one.labels, one.id, one.state));
+        let all = containers.chain(sandboxes.into_iter().map(|one| (one.labels, one.id, one.state)));
+        let now: Listed =
+            all.filter_map(|(mut labels, id, state)| Some((labels.remove(POD_UID)?, id, state))).collect();
         let events = before.map_or_else(|| vec![Event::Resync], |before| changed(&before, &now));
         Ok::<_, Error>(Some((stream::iter(events).map(Ok), (cri, Some(now)))))
     });

@@ -39,7 +39,7 @@ use log_rotation::file_error;
 pub use settings::Settings;
 
 /// How long the runtime may take to start a command and to end it, beside the command's own time.
-const EXEC_DELAY_MAX: Duration = Duration::from_secs(30);
+const EXEC_DELAY_MAX: Duration = Duration::from_secs(10);
 /// How often the runtime is asked whether a container with a followed log has ended, or whether it knows a loaded image.
 const POLL: Duration = Duration::from_millis(250);
 
@@ -113,14 +113,19 @@ impl Cri {
     }
 
     /// Containers, then sandboxes, that have these labels.
-    async fn list(&self, labels: &[(&str, &str)]) -> Result<Vec<ContainerSummary>, Error> {
+    async fn list_all(&self, labels: &[(&str, &str)]) -> Result<(Vec<api::Container>, Vec<api::PodSandbox>), Error> {
         let label_selector: BTreeMap<_, _> = labels.iter().map(|&(key, value)| (key.into(), value.into())).collect();
         // In this order a container's sandbox is listed, too.
         let containers = self.list_containers(label_selector.clone()).await?;
         let request = api::ListPodSandboxRequest { filter: Some(api::PodSandboxFilter { label_selector }) };
         let sandboxes: api::ListPodSandboxResponse = self.client.runtime("ListPodSandbox", request).await?;
+        Ok((containers, sandboxes.items))
+    }
+
+    async fn list(&self, labels: &[(&str, &str)]) -> Result<Vec<ContainerSummary>, Error> {
+        let (containers, sandboxes) = self.list_all(labels).await?;
         let containers = containers.into_iter().filter_map(convert::container_summary);
-        Ok(containers.chain(sandboxes.items.into_iter().filter_map(convert::sandbox_summary)).collect())
+        Ok(containers.chain(sandboxes.into_iter().filter_map(convert::sandbox_summary)).collect())
     }
 
     /// The id of this attempt of a container, or of the sandbox.
@@ -317,6 +322,12 @@ impl Runtime for Cri {
         self.client.runtime::<api::Empty>("UpdateContainerResources", request).await.map(drop)
     }
 
+    async fn set_cpus(&self, id: &str, cpus: &str) -> Result<(), Error> {
+        let linux = Some(api::LinuxContainerResources { cpuset_cpus: cpus.to_owned(), ..Default::default() });
+        let request = api::UpdateContainerResourcesRequest { container_id: id.to_owned(), linux };
+        self.client.runtime::<api::Empty>("UpdateContainerResources", request).await.map(drop)
+    }
+
     async fn stop_container(&self, id: &str, grace: Duration) -> Result<(), Error> {
         // Containerd counts it in nanoseconds.
         let seconds = i32::try_from(grace.as_secs()).unwrap_or(i32::MAX);
@@ -384,8 +395,8 @@ impl Runtime for Cri {
             }
             Ok::<(), Error>(())
         };
-        let late = |_| Error::Timeout { what: "the runtime's listing of a loaded image", limit: EXEC_DELAY_MAX };
-        tokio::time::timeout(EXEC_DELAY_MAX, known).await.map_err(late)??;
+        let late = |_| Error::Timeout { what: "the runtime's listing of a loaded image", limit: CALL_TIMEOUT };
+        tokio::time::timeout(CALL_TIMEOUT, known).await.map_err(late)??;
         Ok(names)
     }
 
@@ -452,7 +463,13 @@ impl Runtime for Cri {
                 return Err(Error::Timeout { what: "the command", limit });
             }
             Ok(Err(status)) => return Err(self.client.error(&status)),
-            Err(_) => return Err(Error::Unavailable(format!("no end of a command {EXEC_DELAY_MAX:?} after its time"))),
+            // Containerd 1.6 kills only the command, and waits for its children.
+            Err(_) => {
+                return Err(match tokio::time::timeout(EXEC_DELAY_MAX, self.ping()).await {
+                    Ok(Ok(())) => Error::Timeout { what: "the command", limit },
+                    _ => Error::Unavailable(format!("no end of a command {EXEC_DELAY_MAX:?} after its time")),
+                });
+            }
         };
         let output = answer.stdout.into_iter().chain(answer.stderr).take(EXEC_OUTPUT_BYTES_MAX).collect();
         Ok(ExecResult { exit_code: answer.exit_code, output })

@@ -14,8 +14,8 @@ const TICK_NS: u64 = 10_000_000;
 pub fn read(id: &str, found: &api::ContainerStats) -> Stats {
     let parent = found.attributes.as_ref().and_then(|attributes| attributes.labels.get(CGROUP_PARENT));
     let folders = parent.map(|parent| cgroup::container_paths(parent, id)).unwrap_or_default();
-    let file = |name: &str| folders.iter().find_map(|folder| std::fs::read_to_string(folder.join(name)).ok());
-    stats(found, &|name| file(name).unwrap_or_default())
+    // A machine with both versions of cgroups has a `cpu.stat` in each.
+    stats(found, &|name| folders.iter().filter_map(|folder| std::fs::read_to_string(folder.join(name)).ok()).collect())
 }
 
 /// `file` reads a file of the cgroup, v1 or v2, and is empty for a missing one. Pure.

@@ -95,6 +95,7 @@ pub fn container(
         runtime: text(&config.sandbox.runtime_handler),
         cgroup_parent: Some(config.cgroup_parent.clone()),
         cpu_shares: Some(config.resources.cpu_shares),
+        cpuset_cpus: text(&config.cpus),
         cpu_period: has_quota.then_some(QUOTA_PERIOD_US),
         cpu_quota: has_quota.then_some(config.resources.cpu_quota_us),
         memory,

@@ -133,6 +133,7 @@ pub fn add_to_pod(found: ContainerInspectResponse, user: Option<User>, into: &mu
         finished_at,
         exit_code: state.exit_code.and_then(|code| i32::try_from(code).ok()).unwrap_or_default(),
         oom_killed: state.oom_killed.unwrap_or_default(),
+        is_unknown: false,
         error: state.error.unwrap_or_default(),
         hash: labels.get(CONTAINER_HASH).cloned().unwrap_or_default(),
         failures: number(&labels, FAILURES),

@@ -529,6 +529,11 @@ impl Runtime for Docker {
         updated.map_err(runtime_error)
     }
 
+    async fn set_cpus(&self, id: &str, cpus: &str) -> Result<(), Error> {
+        let update = bollard::models::ContainerUpdateBody { cpuset_cpus: Some(cpus.to_owned()), ..Default::default() };
+        self.engine().update_container(id, update).await.map_err(runtime_error)
+    }
+
     async fn stop_container(&self, id: &str, grace: Duration) -> Result<(), Error> {
         let seconds = i32::try_from(grace.as_secs()).unwrap_or(i32::MAX);
         let engine = self.engine().with_timeout(grace + Duration::from_secs(CALL_TIMEOUT_SECONDS));

@@ -22,12 +22,15 @@ pub fn configuration(options: &Options, pod_cidr: Cidrs, port: u16, cgroup_drive
         "cgroupRoot": options.cgroup_root,
         "clusterDNS": options.cluster_dns,
         "clusterDomain": options.cluster_domain,
+        "cpuManagerPolicy": if options.exclusive_cpus.is_some() { "static" } else { "none" },
         "enableSystemLogHandler": options.system_logs.is_some(),
         "maxPods": options.pods_max,
         "nodeLeaseDurationSeconds": options.lease_duration.as_secs(),
         "nodeStatusReportFrequency": seconds(options.status_interval),
         "podCIDR": pod_cidr.to_string(),
         "resolvConf": options.resolv_conf,
+        "shutdownGracePeriod": seconds(options.shutdown_grace.total),
+        "shutdownGracePeriodCriticalPods": seconds(options.shutdown_grace.critical_pods),
         "systemReserved": options.reserved,
     } })
 }

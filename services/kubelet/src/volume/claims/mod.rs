@@ -35,6 +35,7 @@ use super::{
     Error, LOCAL,
     csi::{CsiVolume, CsiVolumes},
     host_path, is_used, local_folder, nfs, ownership,
+    published::{self, Place},
 };
 use crate::{
     pod::{
@@ -80,11 +81,13 @@ struct Prepared {
     /// The local device whose file system it is.
     device: Option<PathBuf>,
     followed: Option<FollowedClaim>,
+    /// Where Kubernetes has its files, if not in a driver's folder or at a hostPath.
+    place: Option<Place>,
 }
 
 impl Prepared {
     fn new(volume: PodVolume) -> Self {
-        Self { volume, csi_volume: None, device: None, followed: None }
+        Self { volume, csi_volume: None, device: None, followed: None, place: None }
     }
 
     fn files(path: PathBuf, read_only: bool) -> Self {
@@ -229,7 +232,11 @@ impl ClaimedVolumes {
             let failed = |why| Error::Volume { volume: volume.name.clone(), why };
             if let Some(share) = volume.volume_source.as_ref().and_then(|source| source.nfs.as_ref()) {
                 let mounted = nfs::mount(share, &[], &nfs::folder(pod_dir).join(&volume.name)).await;
-                remember(&volume.name, Prepared::files(mounted.map_err(failed)?, share.read_only));
+                let place = Some((published::NFS, volume.name.clone()));
+                remember(
+                    &volume.name,
+                    Prepared { place, ..Prepared::files(mounted.map_err(failed)?, share.read_only) },
+                );
             } else if let Some(csi_volume) = CsiVolume::ephemeral(pod, volume) {
                 remember(&volume.name, self.mount_csi(pod, csi_volume, pod_dir).await.map_err(failed)?);
             }
@@ -285,6 +292,7 @@ impl ClaimedVolumes {
             let prepared = Prepared::new(PodVolume { path, read_only, may_relabel: false, is_block: true });
             return Ok(self.follow(&pod.meta().uid, prepared, &claim).await);
         }
+        let name = volume.meta().name.clone();
         let mut prepared = if local::is_local(&volume) {
             Prepared::files(local_folder::ensure(&self.client, volume, &self.folders).await?, read_only)
         } else if let Some(local) = &source.local {
@@ -295,11 +303,13 @@ impl ClaimedVolumes {
             return Ok(Prepared::files(host_path(source)?, read_only));
         } else if let Some(share) = &source.nfs {
             let target = nfs::folder(pod_dir).join(&used.volume);
-            return Ok(Prepared::files(nfs::mount(share, &options, &target).await?, read_only || share.read_only));
+            let mounted = Prepared::files(nfs::mount(share, &options, &target).await?, read_only || share.read_only);
+            return Ok(Prepared { place: Some((published::NFS, name)), ..mounted });
         } else {
             return Err(unsupported(&source, "k8s.api.core.v1.PersistentVolumeSource"));
         };
         prepared.volume.may_relabel = !prepared.volume.read_only;
+        prepared.place = Some((published::LOCAL, name));
         if let (Some(group), false) = (pod_group(pod)?, prepared.volume.read_only) {
             let context = spec(pod).security_context.clone().unwrap_or_default();
             let (path, policy) = (prepared.volume.path.clone(), context.fs_group_change_policy.unwrap_or_default());
@@ -319,6 +329,12 @@ impl ClaimedVolumes {
         let mounted =
             mounted.filter(|(_, known)| !pod.is_released || known.csi_volume.is_none() && known.device.is_none());
         mounted.map(|(name, known)| (name.clone(), known.volume.path.clone())).collect()
+    }
+
+    /// The folders of a pod's volumes that Kubernetes has below the pod's own.
+    pub fn places(&self, pod: &Pod) -> Vec<(Place, PathBuf)> {
+        let known = Some(self.known(pod)).filter(|known| !known.is_released).unwrap_or_default();
+        known.volumes.into_values().filter_map(|prepared| Some((prepared.place?, prepared.volume.path))).collect()
     }
 
     /// Forgets a pod whose files are removed.

@@ -192,8 +192,10 @@ impl Testbed {
             json!({"type": "firewall", "backend": "iptables"}),
         ];
         let config = json!({"cniVersion": "1.0.0", "name": "test", "plugins": ([&plugins, more].concat())});
-        fs::write(self.dir.join("network"), config.to_string()).unwrap();
-        fs::rename(self.dir.join("network"), self.dir.join("cni/net.d/10-test.conflist")).unwrap();
+        // Containerd 1.6 does not notice a file that is moved in from another folder.
+        let draft = self.dir.join("cni/net.d/10-test.new");
+        fs::write(&draft, config.to_string()).unwrap();
+        fs::rename(&draft, draft.with_extension("conflist")).unwrap();
     }
 
     /// The addresses that the plugins have given out.

@@ -54,10 +54,13 @@ fn auto_takes_the_best_mode_that_the_kernel_has() {
     let Ok(best) = std::env::var(testbed::AUTO) else { return skips::skip("other-kernel", "only in a guest") };
     in_namespace(async move |testbed: &mut Testbed| {
         testbed.pods(&["a"]);
-        testbed.service("web", VIP, &["a"], |_| ());
+        let mut addresses = [VIP, "10.96.0.21", "10.96.0.22"].into_iter().enumerate();
         let mut start = async |mode| {
+            // A new one: the rules of the last proxy still answer for the others.
+            let (number, address) = addresses.next().unwrap();
+            testbed.service(&format!("web-{number}"), address, &["a"], |_| ());
             testbed.start_as(mode).await;
-            until("the service answers", || ask("10.96.0.10:80").is_ok());
+            until("the service answers", || ask(&format!("{address}:80")).is_ok());
             let has_chains = testbed::packet_filter().iter().any(|rule| rule.contains("FORESTAY-SERVICES"));
             let found = (!testbed::virtual_services().is_empty(), has_chains);
             testbed.stop().await;

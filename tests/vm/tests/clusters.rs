@@ -556,18 +556,21 @@ spec:
         let change = r#"set -e
             systemctl stop forestay-node
             pause=$(docker images --format '{{.Repository}}:{{.Tag}}' forestay/pause)
-            docker save "$pause" vm/busybox:1 | ctr --namespace k8s.io images import - >/dev/null
+            docker save "$pause" vm/busybox:1 >/run/images.tar
             mkdir -p /etc/forestay && echo 'node: {runtime: cri}' >/etc/forestay/config.yaml
             forestay reset --keep-data 2>&1
             systemctl stop docker.socket docker
             cat >/etc/containerd/config.toml <<END
 version = 2
+# The root file system is an overlay itself.
+root = "/var/lib/docker/cri"
 [plugins."io.containerd.grpc.v1.cri"]
 sandbox_image = "$pause"
 cni.bin_dir = "/usr/lib/cni"
 containerd.runtimes.runc = { runtime_type = "io.containerd.runc.v2", options = { SystemdCgroup = true } }
 END
             systemctl restart containerd
+            ctr --namespace k8s.io images import /run/images.tar >/dev/null
             systemctl start forestay-node"#;
         shell(&cluster, "w1", change).await;
         let ask = "timeout 10 wget -q -O /dev/null http://web/cgi-bin/who";

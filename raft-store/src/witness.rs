@@ -11,7 +11,7 @@ use proto::forestay::raft::v1::{Joiner, LogId, Peer, WitnessState, change_member
 use sha2::{Digest, Sha256};
 use tonic::Status;
 
-pub use crate::consensus::witness::Witness;
+pub use crate::consensus::witness::{Witness, server_name};
 use crate::{
     consensus::{
         Timing,
@@ -23,11 +23,14 @@ use crate::{
 const FORMAT: u32 = 1;
 
 /// The witness in the membership.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WitnessMember {
     pub id: u64,
     pub name: String,
+    /// Where this member reaches it.
     pub url: String,
+    /// What the membership has.
+    pub agreed_url: String,
     pub votes: bool,
 }
 
@@ -35,7 +38,26 @@ impl Member {
     /// It is not among [`Member::members`], which clients get.
     pub fn witness(&self) -> Option<WitnessMember> {
         let (id, peer, is_learner) = self.raft_node().witness()?;
-        Some(WitnessMember { id, url: url_of(&peer)?.to_owned(), name: peer.name, votes: !is_learner })
+        let url = self.relocation()?.peers().witness_url(id, &peer)?;
+        Some(WitnessMember { id, url, agreed_url: url_of(&peer)?.to_owned(), name: peer.name, votes: !is_learner })
+    }
+
+    /// Reaches the witness at `url` from now on, which needs no quorum. The caller has seen it there.
+    pub fn witness_found_at(&self, id: u64, url: &str) {
+        let agreed = self.raft_node().witness().filter(|(present, ..)| *present == id);
+        if let Some((relocation, (_, agreed, _))) = self.relocation().zip(agreed) {
+            relocation.peers().set_moved(id, &agreed, vec![url.to_owned()]);
+        }
+    }
+
+    /// Puts the URL at which the witness was found into the membership.
+    ///
+    /// # Errors
+    /// There is no quorum, or it has been removed.
+    pub async fn commit_witness_url(&self, WitnessMember { id, url, .. }: &WitnessMember) -> Result<(), Status> {
+        let peer = Peer { peer_urls: vec![format!("{URL_PREFIX}{url}")], ..Peer::default() };
+        self.change_members(Change::Update(Joiner { member_id: *id, peer: Some(peer) })).await?;
+        Ok(())
     }
 
     /// Whether a witness that requires this entry could vote for this member.
@@ -188,7 +210,8 @@ mod tests {
     fn one_witness_joins_an_even_number_of_voters() {
         let members = [1, 2, 3].map(|id| (id, Peer { name: format!("m{id}"), ..Peer::default() }, false));
         let refusal = |name: &str, count: usize, votes: Option<bool>| {
-            let present = votes.map(|votes| WitnessMember { id: 9, name: "w".into(), url: String::new(), votes });
+            let present =
+                votes.map(|votes| WitnessMember { id: 9, name: "w".into(), votes, ..WitnessMember::default() });
             check_admission(name, &members[..count], present.as_ref()).err().map(|status| status.code())
         };
         assert_eq!([refusal("w", 2, None), refusal("w", 2, Some(false))], [None; 2]);

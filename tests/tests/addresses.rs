@@ -271,6 +271,52 @@ fn masters_that_swap_addresses_find_each_other_unaided() {
 }
 
 #[test]
+fn a_witness_votes_at_its_new_address_also_for_a_master_without_a_quorum() {
+    in_testbed(async |bed| {
+        bed.start(&[("m1", 1), ("m2", 1), ("pi", 1)]);
+        start(bed, "m1", "master --init");
+        api_at(bed, "10.88.1.1").await;
+        let (as_master, as_witness) = (join_line(bed, "master").await, join_line(bed, "witness").await);
+        start(bed, "m2", &as_master);
+        start(bed, "pi", &as_witness);
+        let until_it_votes = async |bed: &Testbed| {
+            let expected = format!("https://{}:2380", bed.machine("pi").address);
+            let votes = |line: &str| line.starts_with("pi\t") && !line.contains("learns") && line.contains(&expected);
+            let listed = || ready(output(bed, "m1", "forestay", "members").lines().any(votes).then_some(()));
+            eventually(&format!("the membership has {expected}"), listed).await;
+        };
+        let known = |bed: &Testbed| {
+            fs::read_to_string(bed.machine("pi").path(DATA_DIR).join("witness/settings.json")).unwrap_or_default()
+        };
+        let until_it_knows = async |bed: &Testbed, text: &str| {
+            eventually(&format!("the witness knows {text}"), || ready(known(bed).contains(text).then_some(()))).await;
+        };
+        until_it_votes(bed).await;
+        until_it_knows(bed, r#""https://10.88.1.1:6443","https://10.88.1.2:6443""#).await;
+        renumber(bed, "pi", 13);
+        until_it_votes(bed).await;
+
+        // All at once: the witness's announcements reach nobody.
+        for (machine, host) in [("m1", 21), ("m2", 22), ("pi", 23)] {
+            renumber(bed, machine, host);
+        }
+        for machine in ["m1", "pi"] {
+            forestay(bed, machine, "reconnect 10.88.1.21,10.88.1.22").await;
+        }
+        until_it_votes(bed).await;
+        until_it_knows(bed, r#"["https://10.88.1.21:6443","https://10.88.1.22:6443"]"#).await;
+
+        let client = api_at(bed, "10.88.1.21").await;
+        kill(bed.machine("m2").process("forestay"));
+        renumber(bed, "pi", 33);
+        until_it_votes(bed).await;
+        let written = || async { client.create(&tests::load::config_map("after")).await.ok() };
+        eventually("one master and the witness commit a write", written).await;
+        assert_eq!(log(bed, "pi").matches("witness serving").count(), 1, "it has restarted");
+    });
+}
+
+#[test]
 fn the_virtual_address_leaves_a_master_that_is_cut_off_or_killed() {
     in_testbed(async |bed| {
         three_masters(bed, &format!("--virtual-address={VIRTUAL}")).await;

@@ -9,10 +9,18 @@ use std::{
     },
 };
 
-use process_runtime::{shutdown::Shutdown, tls::Identity};
-use proto::{Kind, k8s::core::v1::ConfigMap};
+use process_runtime::{
+    shutdown::Shutdown,
+    tls::{self, ClientTls, Identity},
+};
+use proto::{
+    Kind,
+    forestay::cluster::v1::{AnnounceWitnessRequest, cluster_client::ClusterClient},
+    k8s::core::v1::ConfigMap,
+};
 use raft_store::{PeerTls, Peering, membership_requests};
 use tests::{
+    builds::Build,
     cluster::{FAKE_NODE, Process, admin_client, arguments, settings_on, spaced_free_ports},
     eventually,
     load::{config_map, write},
@@ -134,6 +142,48 @@ async fn two_masters_and_a_witness_without_data_survive_the_loss_of_any_one() {
     assert_eq!(stored.matches("BEGIN PRIVATE KEY").count(), 1, "it has no key but its own");
     assert!(is_answered(&first, &first.settings.directories().pki().join("store.crt")).await);
     assert!(!is_answered(&first, &own.join("witness.crt")).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_witness_takes_part_in_upgrades_and_follows_settings() {
+    let folder = tempfile::tempdir().unwrap();
+    let [a, mut b, mut witness] = two_masters_and_a_witness(folder.path(), &[]).await;
+    let own = witness.settings.data_dir.join("witness");
+    let upgrade = |build: &Build, flags: &[&str], code: i32, text: &str| {
+        let (said, exit) = a.stay(&[&["upgrade", &build.archive, "--min-ready=0s"], flags].concat());
+        assert!(exit == Some(code) && said.contains(text), "{said}");
+    };
+    let (faulty, sound) = (Build::faulty("witness", "return 7"), Build::sound("sound"));
+    upgrade(&faulty, &[], 1, "witness/w: the new build exited");
+    until_stay_says(&a, "doctor", 0, "").await;
+    upgrade(&sound, &[], 0, "witness/w is healthy");
+
+    witness.process.kill();
+    eventually("the build ends with its guard", || async {
+        std::net::TcpListener::bind(witness.peer()).ok().map(drop)
+    })
+    .await;
+    let flags = [FAKE_NODE.as_slice(), &["--allow-upgrades=false"]].concat();
+    witness.process = Process::forestay(&arguments("witness", &witness.settings, &flags), &witness.log);
+    until_stay_says(&a, "doctor", 0, "").await;
+    let variables = fs::read_to_string(format!("/proc/{}/environ", witness.process.id())).unwrap();
+    assert!(variables.contains(&format!("FORESTAY_BUILD={}", sound.program_sha256)), "it has lost the build");
+    upgrade(&faulty, &["--dry-run"], 1, "witness/w: it has --allow-upgrades=false");
+    upgrade(&faulty, &["--dry-run", "--skip-witness"], 0, "can start");
+
+    let (state, starts) = (own.join("settings.json"), witness.log_text().matches("witness serving").count());
+    a.run(&["settings", "set", "store-election-timeout=900ms"]);
+    eventually("the witness has the setting", || async {
+        fs::read_to_string(&state).unwrap().contains("--store-election-timeout=900ms").then_some(())
+    })
+    .await;
+    assert_eq!(witness.log_text().matches("witness serving").count(), starts);
+    kill_under_writes(&mut b, &a).await;
+
+    let authority = fs::read_to_string(a.settings.directories().pki().join("ca.crt")).unwrap();
+    let channel = tls::channel(&[a.server()], &ClientTls { ca_pem: authority, identity: None }).unwrap();
+    let guess = AnnounceWitnessRequest { address: "127.0.0.1:9".to_owned(), ..AnnounceWitnessRequest::default() };
+    assert_eq!(ClusterClient::new(channel).announce_witness(guess).await.unwrap_err().code(), tonic::Code::NotFound);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

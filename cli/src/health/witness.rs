@@ -30,7 +30,7 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     let remove = format!("`forestay members --remove {name}` on a master");
     if !silence.is_empty() {
         let remedy = format!(
-            "start it, and open that port to the masters; if it is gone or has moved, {remove}, then join a new one"
+            "start it, and open that port to the masters; if they have moved, run `forestay reconnect` on it; if it is gone, {remove}, then join a new one"
         );
         return vec![error(format!("witness {name} does not answer at {url}: {silence}"), remedy)];
     }
@@ -87,7 +87,8 @@ fn of_itself(cluster: &Cluster, witness: &WitnessStatus, now: Timestamp) -> Vec<
     // After the plus sign stands the version of the state machine, which a witness lacks.
     if !cluster.answering().any(|master| master.version.split('+').next() == Some(version.as_str())) {
         let what = format!("witness {name} has another version than the masters: {version}");
-        problems.push(warning(what, "install their package on it, and restart it"));
+        problems
+            .push(warning(what, "run `stay upgrade` with their build, or install their package on it and restart it"));
     }
     problems
 }

@@ -30,7 +30,7 @@ const ATTACH_TIMEOUT: Duration = Duration::from_secs(60);
 
 type Masters = UpgradesClient<Channel>;
 
-/// Roll a build over the masters, then the nodes, one at a time; all go back if one is not healthy with it
+/// Roll a build over the masters, the witness and the nodes, one at a time; all go back if one is not healthy with it
 #[derive(Debug, clap::Args)]
 pub struct Upgrade {
     /// A release's .tar.gz, or the program `forestay`; one for each architecture
@@ -45,6 +45,10 @@ pub struct Upgrade {
     /// Leave this node out; repeat for several
     #[arg(long, value_name = "NAME", conflicts_with_all = ["resume", "abort"])]
     skip_node: Vec<String>,
+    /// Leave the witness out
+    #[arg(long, conflicts_with_all = ["resume", "abort"])]
+    #[arg(num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    skip_witness: bool,
     /// How long a machine may take to become healthy with the new build
     #[arg(long, value_name = "SPAN", default_value = "3m", value_parser = seconds, conflicts_with_all = ["resume", "abort"])]
     timeout: u32,
@@ -72,23 +76,23 @@ impl Upgrade {
         let upgrade = if self.resume || self.abort {
             attach(&mut masters, self.abort).await.map_err(refused)?
         } else {
-            self.start(&mut masters, streams).await?
+            self.start(session, &mut masters, streams).await?
         };
         let ended = follow(&mut masters, upgrade, streams).await?;
         for error in &ended.errors {
             writeln!(streams.err, "error: {error}")?;
-        }
-        if ended.phase() == Phase::Succeeded
-            && let Some(wire::WitnessStatus { name, version, .. }) = witness(session).await
-        {
-            writeln!(streams.out, "witness {name} is left out, and keeps version {version}: upgrade it by package")?;
         }
         writeln!(streams.out, "{}", progress::outcome(&ended))?;
         let is_as_asked = (ended.phase() == Phase::Succeeded || self.abort) && progress::unconfirmed(&ended).is_empty();
         Ok(u8::from(!is_as_asked))
     }
 
-    async fn start(&self, masters: &mut Masters, streams: &mut Streams<'_>) -> anyhow::Result<wire::Upgrade> {
+    async fn start(
+        &self,
+        session: &Session,
+        masters: &mut Masters,
+        streams: &mut Streams<'_>,
+    ) -> anyhow::Result<wire::Upgrade> {
         ensure!(
             self.min_ready < self.timeout,
             "--min-ready {}s must be less than --timeout {}s",
@@ -103,6 +107,10 @@ impl Upgrade {
             skip: self.skip_node.iter().map(|name| format!("node/{name}")).collect(),
             ..self.trust.verify(&self.builds)?
         };
+        if self.skip_witness {
+            let witness = witness(session).await.context("--skip-witness: the cluster reports no witness")?;
+            spec.skip.push(format!("witness/{}", witness.name));
+        }
         for (path, build) in self.builds.iter().zip(&mut spec.builds) {
             writeln!(streams.out, "{}: for {}, sha256 {}", path.display(), build.architecture, build.file_sha256)?;
             streams.out.flush()?;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
 use hyper_util::client::legacy::connect::HttpConnector;
 use parking_lot::Mutex;
-use process_runtime::tls::{ClientTls, Connector};
+use process_runtime::tls::{ClientTls, Connector, PeerCertificate};
 use proto::forestay::raft::v1::{
     ChangeMembersRequest, FingerprintRequest, FingerprintResponse, LeaseRequest, LeaseResponse, Peer, ProposeRequest,
     Proposed, ReadIndexRequest, RefillRequest, Route, SnapshotChunk, VoteResponse, WitnessRequest,
@@ -20,8 +20,9 @@ use proto::forestay::raft::v1::{
 };
 use tonic::{
     Status,
-    transport::{Channel, Endpoint},
+    transport::{Channel, Endpoint, Uri},
 };
+use tower::ServiceExt;
 
 use super::log_compaction::SnapshotTransfers;
 use crate::{traffic::Traffic, witness};
@@ -128,6 +129,12 @@ impl Peers {
         self.inner.moves.lock().get(&id).filter(|found| found.from == agreed.peer_urls).map(|found| found.to.clone())
     }
 
+    /// Where the witness is reached; `None` if `agreed` is another member.
+    pub fn witness_url(&self, id: u64, agreed: &Peer) -> Option<String> {
+        let url = witness::url_of(agreed)?.to_owned();
+        Some(self.moved_urls(id, agreed).and_then(|mut urls| urls.pop()).unwrap_or(url))
+    }
+
     /// Snapshot transfers from this member to others.
     pub fn snapshot_transfers(&self) -> &SnapshotTransfers {
         &self.inner.snapshot_transfers
@@ -165,6 +172,14 @@ impl Peers {
             .max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
+    /// A connection of its own to whichever member with data is at `url`.
+    ///
+    /// # Errors
+    /// The URL is not usable.
+    pub fn channel_to_member_at(&self, url: &str) -> Result<Channel, String> {
+        connect(&[url.to_owned()], false, &self.inner)
+    }
+
     fn channel(&self, to: u64, peer: &Peer, urls: &[String], kind: ConnectionKind) -> Result<Channel, String> {
         let mut connections = self.inner.connections.lock();
         if let Some(known) = connections.get(&(to, kind))
@@ -172,14 +187,15 @@ impl Peers {
         {
             return Ok(known.channel.clone());
         }
-        let channel = connect(urls, self.inner.tls.as_ref(), &self.inner.traffic, self.inner.timeout)
+        let channel = connect(urls, witness::is_witness(peer), &self.inner)
             .map_err(|error| format!("connect to member {to:x} ({}): {error}", peer.name))?;
         connections.insert((to, kind), Connection { urls: urls.to_vec(), channel: channel.clone() });
         Ok(channel)
     }
 }
 
-fn connect(urls: &[String], tls: Option<&ClientTls>, traffic: &Traffic, timeout: Duration) -> Result<Channel, String> {
+fn connect(urls: &[String], is_witness: bool, Inner { tls, traffic, timeout, .. }: &Inner) -> Result<Channel, String> {
+    let (tls, timeout) = (tls.as_ref(), *timeout);
     let first = urls.first().ok_or("it has no peer URL")?;
     let endpoint = Endpoint::from_shared(first.clone())
         .map_err(|error| format!("parse the peer URL {first:?}: {error}"))?
@@ -200,6 +216,16 @@ fn connect(urls: &[String], tls: Option<&ClientTls>, traffic: &Traffic, timeout:
         )
     })?;
     let connector = Connector::new(urls, tls).map_err(|error| error.to_string())?;
+    // A witness has certificates for the addresses at which it has been, and must not get the data as another member.
+    let connector =
+        connector.map_result(move |connected: std::io::Result<<Connector as tower::Service<Uri>>::Response>| {
+            let connection = connected?;
+            let certificate = connection.inner().get_ref().1.peer_certificates().and_then(<[_]>::first);
+            if !is_witness && certificate.is_some_and(|it| witness::is_of_witness(&PeerCertificate::new(it))) {
+                return Err(std::io::Error::other("a witness is at that address"));
+            }
+            Ok(connection)
+        });
     Ok(endpoint.connect_with_connector_lazy(traffic.by(connector)))
 }
 
@@ -267,7 +293,8 @@ impl PeerClient for Peers {
     }
 
     async fn ask_witness(&self, to: u64, peer: &Peer, request: WitnessRequest) -> Result<VoteResponse, Status> {
-        let urls = Vec::from_iter(witness::url_of(peer).map(str::to_owned));
+        let current = self.current(to);
+        let urls = Vec::from_iter(self.witness_url(to, current.as_ref().unwrap_or(peer)));
         let channel = self.channel(to, peer, &urls, ConnectionKind::Urgent).map_err(Status::failed_precondition)?;
         let answer = WitnessClient::new(channel).ask(WitnessRequest { route: Some(self.route(to)), ..request }).await;
         match &answer {
@@ -275,5 +302,36 @@ impl PeerClient for Peers {
             Err(status) => self.answered(to, peer, Some(&status.message())),
         }
         Ok(answer?.into_inner())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use process_runtime::{
+        grpc,
+        shutdown::Shutdown,
+        tls::{self, Ca, ClientAuth, Subject},
+    };
+    use tonic::{Code, service::RoutesBuilder};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_server_with_the_certificate_of_a_witness_gets_no_request_for_a_member() {
+        let (authority, shutdown) = (Ca::create("store").unwrap(), Shutdown::new());
+        let peers = Peers::new(1, 1, Some(ClientTls { ca_pem: authority.cert_pem().to_owned(), identity: None }));
+        // The server has no methods, and says so if it is asked.
+        for (id, name, expected) in
+            [(2, "m2".to_owned(), Code::Unimplemented), (3, witness::server_name(9), Code::Unavailable)]
+        {
+            let subject = Subject::server("peer", ["127.0.0.1".to_owned(), name]);
+            let identity = authority.issue(&subject, Duration::from_secs(3600)).unwrap();
+            let config = tls::server_config(&identity, authority.cert_pem(), ClientAuth::Optional, &["h2"]).unwrap();
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let peer =
+                Peer { peer_urls: vec![format!("https://{}", listener.local_addr().unwrap())], ..Peer::default() };
+            tokio::spawn(grpc::serve(listener, config, RoutesBuilder::default(), shutdown.clone()));
+            assert_eq!(peers.read_index(id, &peer).await.unwrap_err().code(), expected);
+        }
     }
 }

@@ -13,7 +13,6 @@ use std::{
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use process_runtime::tls;
 use proto::forestay::raft::v1::{
     Joiner, LocateRequest, LocateResponse, Location, Peer, change_members_request::Change,
     discovery_client::DiscoveryClient,
@@ -21,7 +20,7 @@ use proto::forestay::raft::v1::{
 use tokio::time::{Instant, timeout};
 use tracing::{debug, info};
 
-use super::{Member, Peering};
+use super::Member;
 use crate::consensus::{Peers, RaftNode};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -50,6 +49,10 @@ struct Answer {
 impl Relocation {
     pub(super) fn new(peers: Peers, own_urls: Vec<String>) -> Relocation {
         Relocation { peers, own_urls: Arc::new(Mutex::new(own_urls)), hints: Arc::default() }
+    }
+
+    pub(crate) fn peers(&self) -> &Peers {
+        &self.peers
     }
 
     fn own_urls(&self) -> Vec<String> {
@@ -123,6 +126,10 @@ impl Member {
         }
     }
 
+    pub(crate) fn relocation(&self) -> Option<&Relocation> {
+        self.inner.relocation.as_ref()
+    }
+
     /// Gives this member other peer URLs, which [`Member::follow_moves`] makes known. Its certificate must be valid for them.
     pub fn move_to(&self, peer_urls: Vec<String>) {
         if let Some(relocation) = &self.inner.relocation {
@@ -163,10 +170,9 @@ impl Member {
 
     async fn ask_who(&self, relocation: &Relocation, url: &str, asked: &BTreeSet<String>) -> Option<Answer> {
         // Without TLS anybody could answer.
-        let tls = self.options().peering.as_ref().and_then(Peering::client_tls);
-        let tls = tls.filter(|_| url.starts_with("https://"))?;
+        url.starts_with("https://").then_some(())?;
         let tried = [url.trim_end_matches('/').to_owned()];
-        let mut client = DiscoveryClient::new(tls::channel(&tried, &tls).ok()?);
+        let mut client = DiscoveryClient::new(relocation.peers.channel_to_member_at(&tried[0]).ok()?);
         let request = LocateRequest { cluster_id: self.cluster_id(), sender: Some(relocation.own_location()) };
         let response = timeout(ANSWER_TIMEOUT, client.locate(request)).await.ok()?.ok()?.into_inner();
         let Location { member_id: id, peer_urls: urls } = response.responder?;

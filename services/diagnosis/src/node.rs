@@ -75,10 +75,10 @@ pub fn explain(snapshot: &Snapshot, node: &Node, steps: &mut Steps) -> Option<Ca
 /// A kubelet reports that it is not ready while its container runtime does not answer, or CNI plugins cannot connect pods.
 fn not_ready(node: &Node, reason: &str, message: &str) -> Cause {
     let name = &node.meta().name;
-    if reason != "KubeletNotReady" || message == "node is shutting down" {
+    if reason != "KubeletNotReady" || message == condition::NODE_IS_SHUTTING_DOWN {
         return Cause::new(format!("{name} is not ready: {}.", quoted(message))).run(LOG.0, LOG.1);
     }
-    if message.contains("NetworkReady=false") {
+    if message.contains(condition::NETWORK_NOT_READY) {
         return Cause::new(format!("{name} is not ready: its CNI plugins cannot connect pods."))
             .run("Install a network add-on, or look at its pod on this node", "stay get pods -A -o wide");
     }

@@ -114,7 +114,7 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
         ],
         "revocations" | "signing-keys" => vec![client],
         "recover" => vec![machine, names("store-peer-port")],
-        "witness" => vec![machine, names("store-peer-port store-election-timeout")],
+        "witness" => vec![machine, names("store-peer-port store-election-timeout allow-upgrades upgrade-public-key")],
         "reconnect" => vec![names("data-dir api-port")],
         "members" => vec![names("data-dir bind-address advertise-address store-peer-port")],
         "reset" => vec![names("data-dir node-name runtime docker-socket proxy-mode")],

@@ -86,7 +86,7 @@ enum Command {
     Restore(Box<RestoreFlags>),
     /// List the masters and the witness, or remove one from the cluster
     Members(Box<MembersFlags>),
-    /// Tell the master or node of this machine, running or stopped, the new addresses of the masters
+    /// Tell the master, node or witness of this machine, running or stopped, the new addresses of the masters
     Reconnect(Box<ReconnectFlags>),
     /// Create this machine's certificates, for roles that run as separate processes
     Init(Box<Settings>),
@@ -149,7 +149,7 @@ fn purpose(command: &Command) -> Option<Purpose> {
         Command::Up(flags) => (flags.masters == 1 && flags.nodes.is_none()).then_some(Purpose::Master),
         Command::Master(_) => Some(Purpose::Master),
         Command::Node(_) => Some(Purpose::Node),
-        Command::Witness(_) => None,
+        Command::Witness(_) => Some(Purpose::Witness),
         _ => Some(Purpose::Tool),
     }
 }

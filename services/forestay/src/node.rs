@@ -213,7 +213,7 @@ async fn is_ready(client: &Client, name: &str) -> bool {
     let mut conditions = node.status.into_iter().flat_map(|status| status.conditions);
     conditions.any(|found| {
         found.r#type == condition::READY
-            && (found.status == condition::TRUE || found.message.contains("NetworkReady=false"))
+            && (found.status == condition::TRUE || found.message.contains(condition::NETWORK_NOT_READY))
     })
 }
 

@@ -135,6 +135,8 @@ pub struct ProcessContext {
     heartbeats: Arc<apiserver::Heartbeats>,
     /// Notifies once this master has applied a new keyring.
     pub(crate) keyring_changes: watch::Sender<()>,
+    /// Where the witness has last said that it is.
+    pub(crate) announced_witness: watch::Sender<Option<SocketAddr>>,
     hollow_starts: Arc<Semaphore>,
 }
 
@@ -151,6 +153,7 @@ impl ProcessContext {
             is_supervised: false,
             heartbeats: Arc::default(),
             keyring_changes: watch::Sender::new(()),
+            announced_witness: watch::Sender::new(None),
             hollow_starts: crate::hollow::start_slots(),
         }
     }

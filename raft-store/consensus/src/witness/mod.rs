@@ -9,6 +9,7 @@ mod network;
 mod voter;
 
 use openraft::async_runtime::watch::WatchReceiver;
+use process_runtime::tls::PeerCertificate;
 use proto::forestay::raft::v1::{LogId, Membership, Peer, change_members_request::Change};
 
 pub(crate) use self::network::WithWitness;
@@ -19,6 +20,18 @@ use state_machine::EtcdError;
 /// Before the peer URL of a witness. Older builds keep it when they store the membership, which they would not do with a new
 /// field, and cannot connect to it, so they never send it data.
 pub const URL_PREFIX: &str = "witness+";
+
+/// The end of a DNS name that the certificates of witnesses have, and no others.
+const NAME_SUFFIX: &str = ".witness.forestay.invalid";
+
+/// By this name in its certificate, a witness is known at a new address, and told from its predecessors.
+pub fn server_name(id: u64) -> String {
+    format!("w{id:x}{NAME_SUFFIX}")
+}
+
+pub(crate) fn is_of_witness(certificate: &PeerCertificate) -> bool {
+    certificate.names().unwrap_or_default().iter().any(|name| name.ends_with(NAME_SUFFIX))
+}
 
 /// Where `peer` listens, if it is a witness.
 pub fn url_of(peer: &Peer) -> Option<&str> {

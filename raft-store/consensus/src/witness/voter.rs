@@ -28,7 +28,7 @@ struct Inner {
     leader_contact: Mutex<Option<Instant>>,
     started: Instant,
     /// For so long after a leader's request, nobody else gets a vote.
-    leader_lease: Duration,
+    leader_lease: Mutex<Duration>,
 }
 
 /// The state after granting `request`; `None` if it is refused.
@@ -59,8 +59,12 @@ impl Witness {
             disk: tokio::sync::Mutex::new(disk),
             leader_contact: Mutex::default(),
             started: Instant::now(),
-            leader_lease: timing.election_max,
+            leader_lease: Mutex::new(timing.election_max),
         }))
+    }
+
+    pub fn set_timing(&self, timing: &Timing) {
+        *self.0.leader_lease.lock() = timing.election_max;
     }
 
     pub fn state(&self) -> WitnessState {
@@ -81,8 +85,9 @@ impl Witness {
                 before.member_id, before.cluster_id, route.to_member, route.cluster_id
             )));
         }
+        let lease = *self.0.leader_lease.lock();
         // It may have confirmed a leader just before a restart.
-        let has_leader = self.has_heard_leader(self.0.leader_lease) || self.0.started.elapsed() < self.0.leader_lease;
+        let has_leader = self.has_heard_leader(lease) || self.0.started.elapsed() < lease;
         let granted = match decide(before, &request, has_leader) {
             Some(after) if after != before => {
                 let saved = self.update(move |state| decide(state, &request, has_leader)).await;

@@ -40,6 +40,8 @@ pub enum ProcessKind {
     ControlPlane,
     /// With a kubelet's client, a loss of the address is noted on its Node.
     Node(Option<Box<Client>>),
+    /// The masters issue its certificate once they have found it.
+    Witness,
     /// The parent process of `up --masters`, whose children have the address in their flags.
     Supervisor,
 }

@@ -11,7 +11,7 @@ use raft_store::Member;
 use tracing::warn;
 
 use super::follow;
-use crate::{address_flags::alternative_name, join::master_url, known_masters::Master, settings::Settings};
+use crate::{address_flags::alternative_name, join::master_url, known_masters::Master, settings::Settings, witness};
 
 /// File with the URLs of API servers, one per line.
 const MOVED_MASTERS: &str = "moved-masters";
@@ -27,7 +27,7 @@ pub struct ReconnectFlags {
     pub masters: Vec<String>,
 }
 
-/// Saves the addresses for the master and the node of this machine.
+/// Saves the addresses for the master, the node and the witness of this machine.
 ///
 /// # Errors
 /// Where one is no address, or the machine belongs to no cluster.
@@ -36,13 +36,19 @@ pub fn run(ReconnectFlags { settings, masters }: &ReconnectFlags) -> Result<Stri
         masters.iter().map(|text| parse(text, settings.ports.api_port)).collect::<Result<_>>()?;
     let mut folders = vec![settings.directories(), settings.directories().node_beside_master()];
     folders.retain(|folder| folder.pki().exists());
+    let witness = Some(witness::Files::of(settings)).filter(witness::Files::has_joined);
+    let folders: Vec<&Path> = folders
+        .iter()
+        .map(|folder| folder.root.as_path())
+        .chain(witness.as_ref().map(witness::Files::folder))
+        .collect();
     ensure!(
         !folders.is_empty(),
-        "{} holds no master or node, or you may not read it: run this as root, with their --data-dir",
+        "{} holds no master, node or witness, or you may not read it: run this as root, with their --data-dir",
         settings.data_dir.display()
     );
-    for folder in &folders {
-        save(&folder.root, &masters)?;
+    for folder in folders {
+        save(folder, &masters)?;
     }
     let listed: Vec<String> = masters.iter().map(|(host, port)| authority(host, *port)).collect();
     Ok(format!(
@@ -78,9 +84,9 @@ pub(crate) fn saved(data_dir: &Path) -> Vec<Master> {
     masters_in(&data_dir.join(MOVED_MASTERS))
 }
 
-/// For a node to which the cluster has listed all of them.
+/// For a node or witness to which the cluster has listed all of them.
 pub(crate) fn forget(data_dir: &Path) {
-    // If the file stays, the node merely knows these masters twice.
+    // If the file stays, the machine merely knows these masters twice.
     let _ = fs::remove_file(data_dir.join(MOVED_MASTERS));
 }
 
@@ -119,7 +125,7 @@ mod tests {
         let tell = |second: &str| {
             run(&ReconnectFlags { settings: settings.clone(), masters: vec!["10.0.0.1".into(), second.into()] })
         };
-        assert!(tell("m2").unwrap_err().to_string().contains("holds no master or node"));
+        assert!(tell("m2").unwrap_err().to_string().contains("holds no master, node or witness"));
         let node = settings.directories().node_beside_master();
         fs::create_dir_all(node.pki()).unwrap();
         for bad in ["", "10.0.0.256", "http://a", "a:port", "a:1/b", "10.0.0.0/24"] {

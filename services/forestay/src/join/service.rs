@@ -338,6 +338,14 @@ impl Cluster for ClusterService {
         witness::on_master::admit(&self.context, &name, (address, source), &signing_request).await.map(Response::new)
     }
 
+    async fn announce_witness(
+        &self,
+        request: Request<api::AnnounceWitnessRequest>,
+    ) -> Result<Response<api::AnnounceWitnessResponse>, Status> {
+        witness::search::note(&self.context, request.get_ref())?;
+        Ok(Response::new(api::AnnounceWitnessResponse {}))
+    }
+
     async fn fetch_keyring(
         &self,
         request: Request<api::FetchKeyringRequest>,

@@ -1,4 +1,5 @@
-//! A machine's part in an upgrade: it watches its task at the masters, does it, and reports. All connections go outwards.
+//! A machine's part in an upgrade: it watches its task at the masters, does it, and reports. All connections go outwards, but
+//! for a witness.
 //!
 //! Every task may be repeated or interrupted: what counts is in the state file.
 
@@ -24,7 +25,8 @@ use tracing::{debug, info, warn};
 use super::{
     builds::{self, Builds, Installed, Selection, Stage, Trial},
     health, launcher,
-    plan::{self, MASTER, NODE},
+    mailbox::Mailbox,
+    plan::{self, MASTER, NODE, WITNESS},
     record, staging, transfer,
 };
 use crate::{
@@ -38,11 +40,17 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 const DOWNLOAD_ATTEMPTS: u32 = 6;
 
+/// How tasks, builds and reports travel.
+enum Link {
+    Api(Channel),
+    Witness(Mailbox),
+}
+
 struct Agent {
     context: ProcessContext,
     machine: String,
     builds: Builds,
-    channel: Channel,
+    link: Link,
     has_kubelet: bool,
     has_proxy: bool,
     started: Timestamp,
@@ -51,51 +59,61 @@ struct Agent {
 
 /// Takes part in upgrades, for a process that is about to start these roles.
 pub fn follow(context: &ProcessContext, roles: &[Role]) -> BoxFuture<'static, Infallible> {
-    let agent = Agent::new(context, roles)
-        .inspect_err(|error| warn!(error = format!("{error:#}"), "cannot take part in upgrades"));
+    let (name, data_dir) = (context.settings.node_name(), &context.settings.data_dir);
+    let (machine, builds, holder) = match context.store {
+        Some(_) => (format!("{MASTER}{name}"), Builds::of_master(data_dir), Holder::Admin),
+        None if roles.contains(&Role::Kubelet) => {
+            (format!("{NODE}{name}"), Builds::of_node(data_dir), Holder::Node(name))
+        }
+        None => return Box::pin(pending()),
+    };
+    run(context.channel_as(&holder).and_then(|channel| Agent::new(context, machine, builds, Link::Api(channel), roles)))
+}
+
+/// The data directory of `context` is the witness's folder.
+pub fn follow_as_witness(context: &ProcessContext, mailbox: Mailbox) -> BoxFuture<'static, Infallible> {
+    let (name, builds) = (context.settings.node_name(), Builds::of_witness(&context.settings.data_dir));
+    run(Agent::new(context, format!("{WITNESS}{name}"), builds, Link::Witness(mailbox), &[]))
+}
+
+fn run(agent: Result<Agent>) -> BoxFuture<'static, Infallible> {
+    let agent = agent.inspect_err(|error| warn!(error = format!("{error:#}"), "cannot take part in upgrades"));
     Box::pin(async move {
-        let Ok(Some(agent)) = agent else { return pending().await };
+        let Ok(agent) = agent else { return pending().await };
+        let channel = match &agent.link {
+            Link::Api(channel) => channel,
+            Link::Witness(mailbox) => return agent.work(mailbox.tasks.subscribe()).await,
+        };
         let tasks = watch::Sender::new(None);
         tokio::select! {
-            never = agent.watch(&tasks) => never,
+            never = agent.watch(channel, &tasks) => never,
             never = agent.work(tasks.subscribe()) => never,
         }
     })
 }
 
 impl Agent {
-    fn new(context: &ProcessContext, roles: &[Role]) -> Result<Option<Self>> {
-        let (name, data_dir) = (context.settings.node_name(), &context.settings.data_dir);
-        let has_kubelet = roles.contains(&Role::Kubelet);
-        let (machine, builds, holder) = match context.store {
-            Some(_) => (format!("{MASTER}{name}"), Builds::of_master(data_dir), Holder::Admin),
-            None if has_kubelet => (format!("{NODE}{name}"), Builds::of_node(data_dir), Holder::Node(name)),
-            None => return Ok(None),
-        };
+    fn new(context: &ProcessContext, machine: String, builds: Builds, link: Link, roles: &[Role]) -> Result<Self> {
         if launcher::is_superseded(&builds.read()?) {
             info!("another program was installed: removing the builds of earlier upgrades");
             builds.write(Selection::default())?;
             builds.prune();
         }
-        Ok(Some(Self {
+        Ok(Self {
             context: context.clone(),
             machine,
             builds,
-            channel: context.channel_as(&holder)?,
-            has_kubelet,
+            link,
+            has_kubelet: roles.contains(&Role::Kubelet),
             has_proxy: roles.contains(&Role::Proxy),
             started: Timestamp::now(),
             own_sha256: OnceCell::new(),
-        }))
+        })
     }
 
-    fn client(&self) -> Client {
-        Client::from_channel(self.channel.clone())
-    }
-
-    async fn watch(&self, tasks: &watch::Sender<Option<UpgradeTask>>) -> Infallible {
+    async fn watch(&self, channel: &Channel, tasks: &watch::Sender<Option<UpgradeTask>>) -> Infallible {
         loop {
-            let ended = self.watch_once(tasks).await;
+            let ended = self.watch_once(channel.clone(), tasks).await;
             debug!(?ended, "the watch of upgrades ended");
             let lasts = |status: Status| {
                 matches!(status.code(), Code::Unimplemented | Code::PermissionDenied | Code::Unauthenticated)
@@ -104,9 +122,9 @@ impl Agent {
         }
     }
 
-    async fn watch_once(&self, tasks: &watch::Sender<Option<UpgradeTask>>) -> Result<(), Status> {
+    async fn watch_once(&self, channel: Channel, tasks: &watch::Sender<Option<UpgradeTask>>) -> Result<(), Status> {
         let request = WatchUpgradeRequest { machine: self.machine.clone() };
-        let mut stream = UpgradesClient::new(self.channel.clone()).watch(request).await?.into_inner();
+        let mut stream = UpgradesClient::new(channel).watch(request).await?.into_inner();
         while let Some(task) = stream.message().await? {
             tasks.send_if_modified(|known| known.replace(task) != *known);
         }
@@ -152,7 +170,10 @@ impl Agent {
         if matches!(report.state(), State::Failed | State::Reverted | State::Committed) {
             self.builds.prune();
         }
-        let mut masters = UpgradesClient::new(self.channel.clone());
+        let mut masters = match &self.link {
+            Link::Api(channel) => UpgradesClient::new(channel.clone()),
+            Link::Witness(mailbox) => return mailbox.leave(report),
+        };
         while !matches!(timeout(health::TIMEOUT, masters.report(report.clone())).await, Ok(Ok(_))) {
             sleep(RETRY_DELAY).await;
         }
@@ -244,12 +265,16 @@ impl Agent {
     }
 
     async fn download_once(&self, build: &Build) -> Result<()> {
-        let channel = if self.context.store.is_some() {
-            let mut source = self.context.clone();
-            source.servers = Some(Servers::new(slice::from_ref(&build.source))?);
-            source.channel_as(&Holder::Admin)?
-        } else {
-            self.channel.clone()
+        let channel = match &self.link {
+            Link::Witness(mailbox) => {
+                return transfer::receive(&self.builds, build, mailbox.ask_for(build).await?).await;
+            }
+            Link::Api(_) if self.context.store.is_some() => {
+                let mut source = self.context.clone();
+                source.servers = Some(Servers::new(slice::from_ref(&build.source))?);
+                source.channel_as(&Holder::Admin)?
+            }
+            Link::Api(channel) => channel.clone(),
         };
         let request = DownloadBuildRequest { file_sha256: build.file_sha256.clone(), machine: self.machine.clone() };
         let response = UpgradesClient::new(channel).download(request).await;
@@ -276,8 +301,9 @@ impl Agent {
         let installed = spawn_blocking(identify).await??;
         let mut trial =
             Trial { upgrade: upgrade.to_owned(), build, timeout_seconds: spec.timeout_seconds, ..Trial::default() };
-        if self.has_kubelet {
-            let pods = health::pods_on(&self.client(), &self.context.settings.node_name()).await;
+        if let (Link::Api(channel), true) = (&self.link, self.has_kubelet) {
+            let pods =
+                health::pods_on(&Client::from_channel(channel.clone()), &self.context.settings.node_name()).await;
             trial.pods = health::stable(&pods.context("list the node's pods")?, Timestamp::now());
         }
         self.builds.change(|selection| {
@@ -323,14 +349,17 @@ impl Agent {
     }
 
     async fn check_health(&self, trial: &Trial) -> Result<()> {
-        let settings = &self.context.settings;
+        let (settings, client) = match &self.link {
+            Link::Api(channel) => (&self.context.settings, Client::from_channel(channel.clone())),
+            Link::Witness(mailbox) => return mailbox.check_health().await,
+        };
         if let Some(store) = &self.context.store {
             // A linearizable read: this member has caught up with a quorum.
             record::read(store).await.context("read from the store")?;
-            health::pods_on(&self.client(), &settings.node_name()).await.context("ask its API server")?;
+            health::pods_on(&client, &settings.node_name()).await.context("ask its API server")?;
         }
         if self.has_kubelet {
-            health::of_kubelet(&self.client(), &settings.node_name(), self.started, &trial.pods).await?;
+            health::of_kubelet(&client, &settings.node_name(), self.started, &trial.pods).await?;
         }
         if self.has_proxy { health::of_proxy(settings).await } else { Ok(()) }
     }

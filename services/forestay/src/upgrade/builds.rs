@@ -1,4 +1,4 @@
-//! The builds of one master or node in its data directory, and which of them is to run.
+//! The builds of one master, node or witness in its data directory, and which of them is to run.
 //!
 //! The installed program is never written: it belongs to the package manager, and a master's unit makes it read-only.
 //! It reads `state.json` as later builds write it, so that format only ever gains fields.
@@ -130,6 +130,11 @@ impl Builds {
 
     pub fn of_node(data_dir: &Path) -> Self {
         Self { root: data_dir.join("builds/node") }
+    }
+
+    /// Its unit can write only its own folder.
+    pub fn of_witness(folder: &Path) -> Self {
+        Self { root: folder.join("builds") }
     }
 
     /// A build as it was uploaded.

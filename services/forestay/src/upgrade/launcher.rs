@@ -18,7 +18,7 @@ use super::{
     guard::{self, Ending},
     privilege::{self, Program},
 };
-use crate::restart;
+use crate::{restart, witness};
 
 /// The argument at which a build that can take part in upgrades prints the version of its store's state machine.
 pub(super) const PROBE: &str = "--upgrade-probe";
@@ -29,6 +29,7 @@ pub enum Purpose {
     /// Also `forestay up` in one process.
     Master,
     Node,
+    Witness,
     /// Any other command: it runs the build that has written the data, unless that is confined to a sandbox.
     Tool,
 }
@@ -134,7 +135,11 @@ pub fn retry_with_current_build() {
         pair[1].strip_prefix("--data-dir=").or_else(|| (pair[0] == "--data-dir").then_some(pair[1].as_str()))
     });
     let data_dir = given.map(PathBuf::from).or_else(|| env::var_os("FORESTAY_DATA_DIR").map(PathBuf::from));
-    let purpose = if arguments.get(1).is_some_and(|command| command == "node") { Purpose::Node } else { Purpose::Tool };
+    let purpose = match arguments.get(1).map(String::as_str) {
+        Some("node") => Purpose::Node,
+        Some("witness") => Purpose::Witness,
+        _ => Purpose::Tool,
+    };
     let builds = builds_for(purpose, &data_dir.unwrap_or_else(|| ports_and_paths::DATA_DIR.into()));
     if let (None, Ok(Selection { current: Some(build), .. })) = (builds::running(), selected(&builds)) {
         // If that fails, the caller's error stands.
@@ -144,8 +149,12 @@ pub fn retry_with_current_build() {
 
 fn builds_for(purpose: Purpose, data_dir: &Path) -> Builds {
     let of_master = Builds::of_master(data_dir);
-    let is_master = purpose == Purpose::Master || (purpose == Purpose::Tool && of_master.root.exists());
-    if is_master { of_master } else { Builds::of_node(data_dir) }
+    match purpose {
+        Purpose::Master => of_master,
+        Purpose::Tool if of_master.root.exists() => of_master,
+        Purpose::Node | Purpose::Tool => Builds::of_node(data_dir),
+        Purpose::Witness => Builds::of_witness(witness::Files::in_data_dir(data_dir).folder()),
+    }
 }
 
 fn selected(builds: &Builds) -> Result<Selection> {

@@ -10,6 +10,7 @@ use proto::forestay::cluster::v1::{
 /// What the names of machines begin with.
 pub const MASTER: &str = "master/";
 pub const NODE: &str = "node/";
+pub const WITNESS: &str = "witness/";
 /// One for each architecture.
 pub const BUILDS_MAX: usize = 2;
 /// A machine that knows upgrades answers the checks at once.
@@ -177,9 +178,9 @@ fn advance(upgrade: &mut Upgrade, leader: &str) {
     }
 }
 
-/// Masters before nodes, and the leader as the last of them: the lead then changes once.
+/// Masters, the witness, nodes. The leader is the last of the masters: the lead then changes once.
 pub fn order(machines: &mut [String], leader: &str) {
-    machines.sort_by_key(|name| (name.starts_with(NODE), name == leader));
+    machines.sort_by_key(|name| (name.starts_with(NODE), name.starts_with(WITNESS), name == leader));
 }
 
 /// Gives up: the machines that have switched go back.

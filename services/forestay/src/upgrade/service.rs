@@ -39,16 +39,16 @@ use tracing::info;
 use super::{
     builds::Builds,
     coordinator,
-    plan::{self, MASTER, NODE},
+    plan::{self, MASTER, NODE, WITNESS},
     record::{self, Record},
-    transfer,
+    relay, transfer,
 };
 use crate::{
     certificates::{Holder, NODES},
     role::ProcessContext,
 };
 
-const MESSAGE_BYTES_MAX: usize = (1 << 20) + 1024;
+pub(super) const MESSAGE_BYTES_MAX: usize = (1 << 20) + 1024;
 const ERROR_CHARS_MAX: usize = 600;
 const VERSION_CHARS_MAX: usize = 64;
 /// Open watches and downloads of one machine. Those of a lost connection take a while to end.
@@ -82,6 +82,7 @@ impl UpgradesService {
             tokio::select! {
                 never = record::follow(store, &self.view) => never,
                 never = coordinator::run(&self.context, store, &client, &self.view) => never,
+                never = relay::run(&self.context, store, &self.view) => never,
             }
         })
     }
@@ -119,8 +120,11 @@ impl UpgradesService {
         let is_up = store.options().peering.is_none();
         let nodes = nodes.iter().filter(|node| has_kubelet(node) && !(is_up && node.meta().name == own));
         let mut machines: Vec<String> = nodes.map(|node| format!("{NODE}{}", node.meta().name)).collect();
+        machines.extend(store.witness().map(|witness| format!("{WITNESS}{}", witness.name)));
         if let Some(unknown) = skip.iter().find(|name| !machines.contains(name)) {
-            return Err(Status::invalid_argument(format!("skip: {unknown} is no node with a process of its own")));
+            return Err(Status::invalid_argument(format!(
+                "skip: {unknown} is no node with a process of its own, and no witness"
+            )));
         }
         machines.retain(|name| !skip.contains(name));
         let (leader_id, mut leader) = (store.status().await?.leader, String::new());
@@ -199,9 +203,17 @@ fn refused(error: anyhow::Error) -> Status {
     Status::failed_precondition(format!("{error:#}"))
 }
 
-/// A node's words end on an administrator's terminal.
-fn printable(text: &str, chars_max: usize) -> String {
-    text.chars().take(chars_max).map(|char| if char.is_control() { ' ' } else { char }).collect()
+/// A machine's words end on an administrator's terminal.
+pub(super) fn printable_report(report: UpgradeReport) -> UpgradeReport {
+    let printable = |text: &str, chars_max| -> String {
+        text.chars().take(chars_max).map(|char| if char.is_control() { ' ' } else { char }).collect()
+    };
+    UpgradeReport {
+        error: printable(&report.error, ERROR_CHARS_MAX),
+        version: printable(&report.version, VERSION_CHARS_MAX),
+        id: printable(&report.id, VERSION_CHARS_MAX),
+        ..report
+    }
 }
 
 #[tonic::async_trait]
@@ -250,7 +262,7 @@ impl Upgrades for UpgradesService {
         };
         if let Some(machine) = plan::uncommitted(&last.upgrade, &upgrade.machines) {
             return Err(Status::failed_precondition(format!(
-                "{machine} has not confirmed the last upgrade: start it, remove it, or leave a node out with --skip-node"
+                "{machine} has not confirmed the last upgrade: start it, remove it, or leave it out with --skip-node or --skip-witness"
             )));
         }
         record::write(store, &last, &upgrade).await?;
@@ -303,11 +315,8 @@ impl Upgrades for UpgradesService {
 
     async fn report(&self, request: Request<UpgradeReport>) -> Result<Response<wire::UpgradeReportResponse>, Status> {
         require_machine(&request, &request.get_ref().machine)?;
-        let mut report = request.into_inner();
+        let report = printable_report(request.into_inner());
         self.upgrade_of(&report.machine)?;
-        report.error = printable(&report.error, ERROR_CHARS_MAX);
-        report.version = printable(&report.version, VERSION_CHARS_MAX);
-        report.id = printable(&report.id, VERSION_CHARS_MAX);
         record::report(self.store()?, &report).await?;
         Ok(Response::new(wire::UpgradeReportResponse {}))
     }

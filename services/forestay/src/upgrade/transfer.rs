@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 use futures::{
-    StreamExt,
+    Stream, StreamExt,
     stream::{self, BoxStream},
 };
 use prost::bytes::Bytes;
@@ -43,13 +43,13 @@ impl Drop for Partial {
 
 /// # Errors
 /// Where the file cannot be opened.
-pub async fn send(path: &Path) -> io::Result<Pieces> {
+pub async fn send(path: &Path) -> io::Result<impl Stream<Item = Result<Bytes, Status>> + Send + use<>> {
     let next = |mut file: File| async move {
         let mut piece = Vec::with_capacity(build_files::PIECE_BYTES);
         let count = file.read_buf(&mut piece).await?;
         Ok::<_, Status>((count > 0).then(|| (Bytes::from(piece), file)))
     };
-    Ok(stream::try_unfold(File::open(path).await?, next).boxed())
+    Ok(stream::try_unfold(File::open(path).await?, next))
 }
 
 /// Stores the file of `build`.

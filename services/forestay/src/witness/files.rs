@@ -2,16 +2,17 @@
 
 use std::{
     fs::{self, File},
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
 use anyhow::{Context, Result, ensure};
 use nix::fcntl::Flock;
 use process_runtime::tls::{self, ClientAuth, Identity, Request, write_private};
-use proto::forestay::cluster::v1::WitnessCredentials;
+use proto::forestay::cluster::v1::{WitnessCredentials, WitnessSettings};
 use raft_store::witness::WitnessFile;
 use rustls::ServerConfig;
+use serde_json::json;
 use tracing::warn;
 
 use crate::{settings::Settings, up};
@@ -19,13 +20,22 @@ use crate::{settings::Settings, up};
 /// With its key, so that both change at once.
 const CERTIFICATE: &str = "witness.crt";
 const AUTHORITIES: &str = "store-ca.crt";
+const SETTINGS: &str = "settings.json";
 
 #[derive(Clone)]
 pub struct Files(PathBuf);
 
 impl Files {
     pub fn of(settings: &Settings) -> Self {
-        Self(settings.data_dir.join("witness"))
+        Self::in_data_dir(&settings.data_dir)
+    }
+
+    pub fn in_data_dir(data_dir: &Path) -> Self {
+        Self(data_dir.join("witness"))
+    }
+
+    pub fn folder(&self) -> &Path {
+        &self.0
     }
 
     pub fn exist(&self) -> bool {
@@ -76,6 +86,31 @@ impl Files {
     pub(super) fn authorities(&self) -> Result<String> {
         let path = self.0.join(AUTHORITIES);
         fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))
+    }
+
+    /// Empty until a master has brought them.
+    pub(super) fn settings(&self) -> Result<WitnessSettings> {
+        #[derive(serde::Deserialize)]
+        struct Stored {
+            flags: Vec<String>,
+            masters: Vec<String>,
+            api_authorities: String,
+        }
+        let path = self.0.join(SETTINGS);
+        if !path.exists() {
+            return Ok(WitnessSettings::default());
+        }
+        let read = || anyhow::Ok(serde_json::from_slice(&fs::read(&path)?)?);
+        let Stored { flags, masters, api_authorities } = read().with_context(|| format!("read {}", path.display()))?;
+        Ok(WitnessSettings { flags, masters, api_authorities })
+    }
+
+    pub(super) fn save_settings(
+        &self,
+        WitnessSettings { flags, masters, api_authorities }: &WitnessSettings,
+    ) -> Result<()> {
+        let stored = json!({"flags": flags, "masters": masters, "api_authorities": api_authorities});
+        Ok(write_private(&self.0.join(SETTINGS), &stored.to_string())?)
     }
 
     /// # Errors

@@ -7,34 +7,39 @@ use std::{
 
 use process_runtime::tls;
 use proto::forestay::cluster::v1::{
-    DescribeWitnessRequest, DescribeWitnessResponse, RenewWitnessResponse, WitnessCredentials,
-    witness_maintenance_server::WitnessMaintenance,
+    ConfigureWitnessResponse, DescribeWitnessRequest, DescribeWitnessResponse, RenewWitnessResponse,
+    WitnessCredentials, WitnessSettings, witness_maintenance_server::WitnessMaintenance,
 };
-use raft_store::witness::Witness;
-use tokio::{sync::Mutex, task::spawn_blocking};
+use raft_store::{consensus::Timing, witness::Witness};
+use tokio::{
+    sync::{Mutex, watch},
+    task::spawn_blocking,
+};
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-use super::Files;
+use super::{Files, LEADER_SILENCE_MAX, settings};
+use crate::{addresses::reconnect, settings::Settings};
 
-/// A leader that has been silent for longer is gone.
-const LEADER_SILENCE_MAX: Duration = Duration::from_secs(2);
 /// Whoever polls the cluster's status must not wear out the disk.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 pub struct Maintenance {
     files: Files,
     voter: Witness,
+    /// Locked while it is replaced, with its file.
+    current: Arc<Mutex<watch::Sender<Arc<Settings>>>>,
     /// Each renewal replaces it, so that one which a master began earlier fails, and brings back no older authorities.
     next_key: Arc<Mutex<tls::Request>>,
     disk_passed: Mutex<Option<Instant>>,
 }
 
 impl Maintenance {
-    pub fn new(files: Files, voter: Witness) -> anyhow::Result<Self> {
+    pub fn new(files: Files, voter: Witness, current: watch::Sender<Arc<Settings>>) -> anyhow::Result<Self> {
         Ok(Self {
             files,
             voter,
+            current: Arc::new(Mutex::new(current)),
             next_key: Arc::new(Mutex::new(tls::Request::create()?)),
             disk_passed: Mutex::default(),
         })
@@ -73,7 +78,25 @@ impl WitnessMaintenance for Maintenance {
             disk_error: disk_error.map(|error| error.to_string()).unwrap_or_default(),
             credentials: Some(credentials),
             signing_request: next_key.request_pem.clone(),
+            // The masters replace a file that is damaged.
+            settings: self.files.settings().ok(),
         }))
+    }
+
+    async fn configure(&self, request: Request<WitnessSettings>) -> Result<Response<ConfigureWitnessResponse>, Status> {
+        let (files, voter, current) = (self.files.clone(), self.voter.clone(), self.current.clone().lock_owned().await);
+        let saving = spawn_blocking(move || {
+            let known = request.get_ref();
+            let changed = settings::applied(&current.borrow(), known)?;
+            files.save_settings(known)?;
+            reconnect::forget(files.folder());
+            voter.set_timing(&Timing::with_election_timeout(changed.store_election_timeout));
+            current.send_replace(changed.into());
+            info!(flags = ?known.flags, masters = ?known.masters, "took the cluster's settings");
+            anyhow::Ok(())
+        });
+        saving.await.map_err(|error| failed(error.into()))?.map_err(failed)?;
+        Ok(Response::new(ConfigureWitnessResponse {}))
     }
 
     async fn renew(&self, request: Request<WitnessCredentials>) -> Result<Response<RenewWitnessResponse>, Status> {

@@ -1,13 +1,16 @@
 //! `forestay witness`: the third vote beside two masters (docs/design/0032).
 //!
-//! After it has joined, it only answers. Its certificate is a server's, so no store and no API accepts it from a client, and the
-//! masters bring it new ones.
+//! Its certificate is a server's, so no store and no API accepts it from a client. The masters bring it certificates, settings
+//! and builds; it only ever tells them its address.
 
+mod announce;
 mod files;
 mod maintenance;
 pub(crate) mod on_master;
+pub(crate) mod search;
+mod settings;
 
-use std::{convert::Infallible, net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use process_runtime::{grpc, sd_notify, shutdown::Shutdown, tls::Request};
@@ -15,7 +18,7 @@ use proto::forestay::{
     cluster::v1::{JoinWitnessRequest, witness_maintenance_server::WitnessMaintenanceServer},
     raft::v1::witness_server::WitnessServer,
 };
-use raft_store::{consensus::Timing, witness::Witness};
+use raft_store::consensus::Timing;
 use tokio::net::TcpListener;
 use tonic::service::RoutesBuilder;
 use tracing::{info, warn};
@@ -23,14 +26,17 @@ use tracing::{info, warn};
 pub(crate) use self::files::Files;
 use self::maintenance::Maintenance;
 use crate::{
+    addresses::follow::{OwnAddress, ProcessKind},
     command_flags::{JoinFlags, WitnessFlags},
     join, master,
+    role::ProcessContext,
     settings::Settings,
+    upgrade,
 };
 
 const REPLACE: &str = "remove this witness with `forestay members --remove` on a master, run `forestay reset --witness` here, and join again";
-/// Without a leader for so long, it warns.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// A leader that has been silent for longer is gone.
+pub(crate) const LEADER_SILENCE_MAX: Duration = Duration::from_secs(2);
 /// Certificates with their chains are the largest requests.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
 
@@ -49,6 +55,9 @@ pub async fn witness(WitnessFlags { settings, joining }: WitnessFlags, shutdown:
         "{folder} holds no witness: `forestay token create --for witness --print-join-command` on a master says how to join"
     );
     let _lock = files.lock(&settings)?;
+    settings.upgrades.public_keys()?;
+    let mut settings = with_cluster_flags(Settings { data_dir: files.folder().to_owned(), ..settings }, &files);
+    let own_address = OwnAddress::settle(&mut settings);
     let address = settings.listen(settings.ports.store_peer_port);
     let listener =
         TcpListener::bind(address).await.with_context(|| format!("listen on {address} (--store-peer-port)"))?;
@@ -58,25 +67,48 @@ pub async fn witness(WitnessFlags { settings, joining }: WitnessFlags, shutdown:
     }
     let voter = files.vote().open(&Timing::with_election_timeout(settings.store_election_timeout));
     let voter = voter.with_context(|| format!("read {} (if it is lost, {REPLACE})", files.vote().0.display()))?;
-    let (identity, advertised) = (files.identity()?, settings.advertise_address());
+    let identity = files.identity()?;
     if identity.validity()?.has_expired() {
         warn!("the certificate has expired: unless this machine's clock is wrong, {REPLACE}");
-    } else if !identity.is_valid_for(&advertised.to_string()) {
-        warn!("the masters know this witness by another address than {advertised}: if it has moved, {REPLACE}");
     }
     let tls = files::server_config(&identity, &files.authorities()?)?;
-    let maintenance = WitnessMaintenanceServer::new(Maintenance::new(files, voter.clone())?);
+    let context = ProcessContext::new(settings);
+    let _following = own_address.follow(context.current.subscribe(), ProcessKind::Witness);
+    let maintenance = Maintenance::new(files.clone(), voter.clone(), context.current.clone())?;
+    let upgrades = upgrade::Mailbox::new(voter.clone());
     let mut routes = RoutesBuilder::default();
     routes
         .add_service(WitnessServer::new(voter.clone()).max_decoding_message_size(REQUEST_BYTES_MAX))
-        .add_service(maintenance.max_decoding_message_size(REQUEST_BYTES_MAX));
+        .add_service(WitnessMaintenanceServer::new(maintenance).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(upgrades.server());
     info!(%address, "witness serving");
     sd_notify::ready();
     // All that it has answered is on disk, so it need not wait for connections to close.
     tokio::select! {
         ended = grpc::serve(listener, tls, routes, shutdown.clone()) => ended.context("serve the masters"),
-        never = warn_without_leader(&voter) => match never {},
+        never = announce::run(&context.settings, &files, &voter) => match never {},
+        never = upgrade::follow_as_witness(&context, upgrades) => match never {},
         () = shutdown.triggered() => Ok(()),
+    }
+}
+
+/// A damaged file must not keep it from voting.
+fn with_cluster_flags(own: Settings, files: &Files) -> Settings {
+    match files.settings().and_then(|known| settings::applied(&own, &known)) {
+        Ok(settings) => {
+            let (given, used) = (own.store_election_timeout, settings.store_election_timeout);
+            if given != used && given != Timing::default().election_max {
+                warn!(
+                    ?used,
+                    "--store-election-timeout has no effect, since the cluster has another value: change it with `forestay settings set`"
+                );
+            }
+            settings
+        }
+        Err(error) => {
+            warn!(error = format!("{error:#}"), "starting without the cluster's settings, until a master brings them");
+            own
+        }
     }
 }
 
@@ -103,22 +135,6 @@ async fn join_once(settings: &Settings, joining: &JoinFlags, files: &Files) -> R
     vote.create(joined.cluster_id, joined.member_id).with_context(|| format!("write {}", vote.0.display()))?;
     info!(witness = settings.node_name(), "joined the cluster");
     Ok(())
-}
-
-async fn warn_without_leader(voter: &Witness) -> Infallible {
-    let mut had_leader = true;
-    loop {
-        tokio::time::sleep(SILENCE_MAX).await;
-        let has_leader = voter.has_heard_leader(SILENCE_MAX);
-        match (had_leader, has_leader) {
-            (true, false) => warn!(
-                "no leader contacts this witness: the masters are down, cannot reach it, or go on without it; see `stay doctor`"
-            ),
-            (false, true) => info!("a leader contacts this witness again"),
-            _ => {}
-        }
-        had_leader = has_leader;
-    }
 }
 
 #[cfg(test)]

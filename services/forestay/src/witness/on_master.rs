@@ -1,19 +1,28 @@
-//! What a master does for the witness: admits it, renews its certificate, and reports on it.
+//! What a master does for the witness: admits it, keeps its certificate, settings and address current, and reports on it.
 
 use std::{convert::Infallible, fs, net::SocketAddr, time::Duration};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use jiff::Timestamp;
-use process_runtime::tls::{self, ClientTls, PeerCertificate, Subject, Validity, is_signed_by, write_private};
+use process_runtime::tls::{
+    self, ClientTls, PeerCertificate, Subject, Transport, Validity, is_signed_by, write_private,
+};
 use proto::forestay::cluster::v1::{
     Certificate, DescribeWitnessRequest, DescribeWitnessResponse, JoinWitnessResponse, WitnessCredentials,
     WitnessStatus, witness_maintenance_client::WitnessMaintenanceClient,
 };
-use raft_store::{Member, witness::WitnessMember};
+use raft_store::{
+    Member,
+    witness::{WitnessMember, server_name},
+};
 use tokio::time::{Instant, timeout};
 use tonic::{Response, Status, transport::Channel};
 use tracing::{debug, info, warn};
 
+use super::{
+    search,
+    settings::{self, MasterView},
+};
 use crate::{
     certificates::{Certificates, Holder},
     join,
@@ -33,6 +42,14 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 type Client = WitnessMaintenanceClient<Channel>;
 
+/// Which certificate the server must have.
+#[derive(Clone, Copy)]
+pub enum Expect {
+    ThisAddress,
+    /// That of the witness with this id, for any address.
+    Member(u64),
+}
+
 /// Adds a witness whose token is valid, and which has connected from `source`.
 pub async fn admit(
     context: &ProcessContext,
@@ -47,20 +64,31 @@ pub async fn admit(
     if !problems.is_empty() {
         return Err(Status::invalid_argument(format!("invalid --node-name {name:?}: {}", problems.join("; "))));
     }
-    let urls: Vec<String> = store.members()?.into_iter().flat_map(|member| member.peer_ur_ls).collect();
     let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-    check_address(address, source, &tls::endpoints(&urls).unwrap_or_default())?;
+    check_address(address, source, &master_endpoints(&context.settings, store))?;
     let keyring = context.certificates().keyring().map_err(|error| Status::internal(format!("{error:#}")))?;
     let url = format!("https://{address}");
-    let issued = issue(&keyring.store, &url, signing_request, context.settings.certificate_lifetime());
-    let credentials = issued.map_err(|error| Status::invalid_argument(format!("{error:#}")))?;
+    let issued = |id| {
+        let issued = issue(&keyring.store, (id, &url), signing_request, context.settings.certificate_lifetime());
+        issued.map_err(|error| Status::invalid_argument(format!("{error:#}")))
+    };
+    // A faulty request must add no member.
+    issued(0)?;
     let member_id = store.add_witness(name, &url).await?;
+    let credentials = issued(member_id)?;
     info!(witness = name, url, "added a witness");
     Ok(JoinWitnessResponse { cluster_id: store.cluster_id(), member_id, credentials: Some(credentials) })
 }
 
+/// This master is where it is now: without the witness it may lack the quorum to change the membership.
+pub(super) fn master_endpoints(settings: &Settings, store: &Member) -> Vec<(String, u16)> {
+    let others = store.members().unwrap_or_default().into_iter().filter(|member| member.id != store.member_id());
+    let urls = others.flat_map(|member| member.peer_ur_ls).chain([settings.peer_url()]);
+    urls.flat_map(|url| tls::endpoints(&[url]).unwrap_or_default()).collect()
+}
+
 /// With a certificate for a master's address, the witness could answer in its place and receive the data.
-fn check_address(address: SocketAddr, source: SocketAddr, masters: &[(String, u16)]) -> Result<(), Status> {
+pub(super) fn check_address(address: SocketAddr, source: SocketAddr, masters: &[(String, u16)]) -> Result<(), Status> {
     let (ip, host) = (address.ip(), address.ip().to_string());
     let is_unfit = match ip.is_loopback() {
         // A trial on one machine.
@@ -77,11 +105,11 @@ fn check_address(address: SocketAddr, source: SocketAddr, masters: &[(String, u1
 
 fn issue(
     authorities: &Authorities,
-    url: &str,
+    (id, url): (u64, &str),
     signing_request: &str,
     lifetime: Duration,
 ) -> Result<WitnessCredentials> {
-    let hosts = tls::endpoints(&[url.to_owned()])?.into_iter().map(|(host, _)| host);
+    let hosts = tls::endpoints(&[url.to_owned()])?.into_iter().map(|(host, _)| host).chain([server_name(id)]);
     let certificate =
         authorities.signer.open()?.certify(signing_request, &Subject::server("witness", hosts), lifetime)?;
     Ok(WitnessCredentials {
@@ -90,33 +118,37 @@ fn issue(
     })
 }
 
-fn is_current(credentials: &WitnessCredentials, authorities: &Authorities) -> bool {
+fn is_current(id: u64, credentials: &WitnessCredentials, authorities: &Authorities) -> bool {
     credentials.authorities == authorities.trusted_pem()
         && is_signed_by(&credentials.certificate, &authorities.signer.certificate)
+        && PeerCertificate::from_pem(&credentials.certificate).is_ok_and(|own| own.is_valid_for(&server_name(id)))
 }
 
 fn validity(credentials: &WitnessCredentials) -> Option<Validity> {
     PeerCertificate::from_pem(&credentials.certificate).ok()?.validity()
 }
 
-/// Keeps the witness's certificate and authorities current. Every master does, also without a quorum.
+/// Every master does this, also without a quorum.
 pub async fn maintain(context: &ProcessContext, store: &Member) -> Infallible {
     let (mut changes, path) = (context.keyring_changes.subscribe(), context.settings.data_dir.join(KNOWN_WITNESS));
-    let (mut saved, mut due) = (fs::read_to_string(&path).unwrap_or_default(), Instant::now());
+    let (mut announced, mut saved) =
+        (context.announced_witness.subscribe(), fs::read_to_string(&path).unwrap_or_default());
+    let (mut seen, mut due) = (None, Instant::now());
     loop {
-        if timeout(RETRY_DELAY, changes.changed()).await.is_ok() {
-            due = Instant::now();
-        }
+        let has_new_keyring = timeout(RETRY_DELAY, changes.changed()).await.is_ok();
         let Some(witness) = store.witness() else { continue };
         if saved != witness.url {
-            (saved, due) = (witness.url.clone(), Instant::now());
+            saved.clone_from(&witness.url);
             if let Err(error) = write_private(&path, &saved) {
                 warn!(%error, "cannot save the address of the witness");
             }
         }
-        if due <= Instant::now() {
-            match Box::pin(renew_if_due(context, store, &witness)).await {
-                Ok(()) => due = Instant::now() + CHECK_INTERVAL.min(context.settings.certificate_lifetime() / 20),
+        let view = view_of(context, store).await;
+        let has_changed = seen.replace((witness.clone(), view.clone())) != seen;
+        if has_new_keyring || has_changed || announced.borrow_and_update().has_changed() || due <= Instant::now() {
+            due = Instant::now();
+            match Box::pin(look_after(context, store, &witness, &view)).await {
+                Ok(()) => due += CHECK_INTERVAL.min(context.settings.certificate_lifetime() / 20),
                 // The store logs that it is unreachable, and `stay doctor` that its certificate is overdue.
                 Err(error) => debug!(error = format!("{error:#}"), "cannot maintain the witness; retrying"),
             }
@@ -124,20 +156,63 @@ pub async fn maintain(context: &ProcessContext, store: &Member) -> Infallible {
     }
 }
 
-async fn renew_if_due(context: &ProcessContext, store: &Member, witness: &WitnessMember) -> Result<()> {
-    let (mut client, described) = describe(&context.settings, witness, DescribeWitnessRequest::default()).await?;
+async fn view_of(context: &ProcessContext, store: &Member) -> MasterView {
+    let (latest, leads) =
+        (context.latest(), store.status().await.is_ok_and(|status| status.leader == store.member_id()));
+    MasterView {
+        api_url: format!("https://{}", SocketAddr::new(latest.advertise_address(), latest.ports.api_port)),
+        hosts: master_endpoints(&context.settings, store).into_iter().map(|(host, _)| host).collect(),
+        flags: leads.then(|| settings::flags(&latest)),
+    }
+}
+
+async fn look_after(
+    context: &ProcessContext,
+    store: &Member,
+    witness: &WitnessMember,
+    view: &MasterView,
+) -> Result<()> {
+    let described = describe(&context.settings, witness, Expect::ThisAddress, DescribeWitnessRequest::default()).await;
+    let (mut client, described) = match described {
+        Ok(described) => described,
+        Err(error) => return search::run(context, store, witness).await.with_context(|| format!("{error:#}")),
+    };
     if !described.has_leader && is_ahead(&described, store) {
         warn!(
             "this master lacks writes that another one has committed with the witness, and cannot lead: start that master; if it is gone for good, `forestay recover --force` continues without those writes"
         );
     }
-    // Read after the signing request: see `Maintenance::next_key`.
-    let (authorities, present) = (context.certificates().keyring()?.store, described.credentials.unwrap_or_default());
-    if is_current(&present, &authorities) && validity(&present).is_some_and(|time| !time.is_due(Timestamp::now())) {
-        return Ok(());
+    let (authorities, present) =
+        (context.certificates().keyring()?.store, described.credentials.clone().unwrap_or_default());
+    if !is_current(witness.id, &present, &authorities)
+        || validity(&present).is_none_or(|time| time.is_due(Timestamp::now()))
+    {
+        renew(context, &mut client, witness, &described).await?;
     }
-    let lifetime = context.settings.certificate_lifetime();
-    answer(client.renew(issue(&authorities, &witness.url, &described.signing_request, lifetime)?)).await?;
+    if witness.url != witness.agreed_url {
+        timeout(ANSWER_TIMEOUT, store.commit_witness_url(witness)).await.context("the store has no quorum")??;
+        info!(witness = witness.name, url = witness.url, "the membership has the witness's new address");
+    }
+    let present = described.settings.unwrap_or_default();
+    let wanted = settings::wanted(&present, view, &context.certificates().cluster_ca()?);
+    if wanted != present {
+        answer(client.configure(wanted)).await?;
+        // The other master may have written at the same time.
+        return Err(anyhow!("its settings have yet to be read back"));
+    }
+    Ok(())
+}
+
+pub(super) async fn renew(
+    context: &ProcessContext,
+    client: &mut Client,
+    witness: &WitnessMember,
+    described: &DescribeWitnessResponse,
+) -> Result<()> {
+    // Read after the signing request: see `Maintenance::next_key`.
+    let (authorities, lifetime) = (context.certificates().keyring()?.store, context.settings.certificate_lifetime());
+    answer(client.renew(issue(&authorities, (witness.id, &witness.url), &described.signing_request, lifetime)?))
+        .await?;
     info!(witness = witness.name, "renewed the certificate of the witness");
     Ok(())
 }
@@ -150,7 +225,8 @@ fn is_ahead(described: &DescribeWitnessResponse, store: &Member) -> bool {
 pub async fn status(context: &ProcessContext) -> Option<WitnessStatus> {
     let store = context.store.as_ref()?;
     let witness = store.witness()?;
-    let described = describe(&context.settings, &witness, DescribeWitnessRequest { check_disk: true }).await;
+    let described =
+        describe(&context.settings, &witness, Expect::ThisAddress, DescribeWitnessRequest { check_disk: true }).await;
     let known =
         WitnessStatus { name: witness.name, url: witness.url, votes: witness.votes, ..WitnessStatus::default() };
     let described = match described {
@@ -166,7 +242,7 @@ pub async fn status(context: &ProcessContext) -> Option<WitnessStatus> {
             issued: issued.as_second(),
             ends: ends.as_second(),
         }),
-        has_current_authorities: keyring.is_ok_and(|keyring| is_current(&credentials, &keyring.store)),
+        has_current_authorities: keyring.is_ok_and(|keyring| is_current(witness.id, &credentials, &keyring.store)),
         is_ahead,
         disk_error: described.disk_error,
         ..known
@@ -176,29 +252,36 @@ pub async fn status(context: &ProcessContext) -> Option<WitnessStatus> {
 /// What the witness of this cluster says, if there is one and it answers. It needs no running store.
 pub async fn describe_known(settings: &Settings, cluster_id: u64) -> Option<DescribeWitnessResponse> {
     let url = fs::read_to_string(settings.data_dir.join(KNOWN_WITNESS)).ok()?;
-    let mut client = connect(settings, &url).ok()?;
+    let mut client = Client::new(connect(settings, &url, Expect::ThisAddress).ok()?);
     let described = answer(client.describe(DescribeWitnessRequest::default())).await.ok()?;
     (described.state?.cluster_id == cluster_id).then_some(described)
 }
 
-async fn describe(
+pub(super) async fn describe(
     settings: &Settings,
     witness: &WitnessMember,
+    expect: Expect,
     request: DescribeWitnessRequest,
 ) -> Result<(Client, DescribeWitnessResponse)> {
-    let mut client = connect(settings, &witness.url)?;
+    let mut client = Client::new(connect(settings, &witness.url, expect)?);
     let described = answer(client.describe(request)).await?;
     ensure!(described.state.unwrap_or_default().member_id == witness.id, "another witness runs at its address");
     Ok((client, described))
 }
 
-fn connect(settings: &Settings, url: &str) -> Result<Client> {
+/// # Errors
+/// Where this master's certificates cannot be read.
+pub fn connect(settings: &Settings, url: &str, expect: Expect) -> Result<Channel> {
     let certificates = Certificates::of(&settings.directories());
-    let own = ClientTls { ca_pem: certificates.store_ca()?, identity: Some(certificates.identity(&Holder::Store)?) };
-    Ok(Client::new(tls::channel(&[url.to_owned()], &own)?))
+    let server_name = if let Expect::Member(id) = expect { Some(server_name(id)) } else { None };
+    let identity =
+        certificates.identity(&Holder::Store)?.with_transport(Transport { server_name, ..Transport::default() });
+    Ok(tls::channel(&[url.to_owned()], &ClientTls { ca_pem: certificates.store_ca()?, identity: Some(identity) })?)
 }
 
-async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T> {
+/// # Errors
+/// Where the witness refuses, or is slow.
+pub async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T> {
     let answer = timeout(ANSWER_TIMEOUT, call).await.ok();
     let answer = answer.with_context(|| format!("no answer within {} s", ANSWER_TIMEOUT.as_secs()))?;
     answer.map(Response::into_inner).map_err(|status| anyhow!("{}", join::status_text(&status)))

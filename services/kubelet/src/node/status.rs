@@ -42,7 +42,7 @@ pub struct HealthSources {
 
 impl HealthSources {
     fn health(&self, options: &Options) -> Health {
-        let not_ready = self.is_shutting_down.borrow().then(|| crate::node_shutdown::NOT_READY.to_owned());
+        let not_ready = self.is_shutting_down.borrow().then(|| objects::condition::NODE_IS_SHUTTING_DOWN.to_owned());
         let not_ready =
             not_ready.or_else(|| self.runtime_error.borrow().clone()).or_else(|| self.network_problem.borrow().clone());
         Health::of(options, self.kernel_check, not_ready, self.pressures.borrow().clone())

@@ -19,8 +19,6 @@ use crate::{
     static_pods::NodePods,
 };
 
-/// The message of the node's condition Ready.
-pub const NOT_READY: &str = "node is shutting down";
 const POLL: Duration = Duration::from_millis(250);
 const RETRY: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);

@@ -21,6 +21,10 @@ pub const TRUE: &str = "True";
 pub const FALSE: &str = "False";
 pub const UNKNOWN: &str = "Unknown";
 
+// What the message of a node's condition Ready says, in the words of Kubernetes' kubelet.
+pub const NETWORK_NOT_READY: &str = "NetworkReady=false";
+pub const NODE_IS_SHUTTING_DOWN: &str = "node is shutting down";
+
 /// [`TRUE`] or [`FALSE`].
 pub const fn status_of(holds: bool) -> &'static str {
     if holds { TRUE } else { FALSE }

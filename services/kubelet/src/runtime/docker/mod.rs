@@ -344,7 +344,11 @@ impl Runtime for Docker {
 
     async fn network_problem(&self) -> Result<Option<String>, Error> {
         let Some(cni) = &self.cni else { return Ok(None) };
-        Ok(cni.check().await.err().map(|why| format!("NetworkReady=false reason:NetworkPluginNotReady message:{why}")))
+        Ok(cni
+            .check()
+            .await
+            .err()
+            .map(|why| format!("{} reason:NetworkPluginNotReady message:{why}", objects::condition::NETWORK_NOT_READY)))
     }
 
     async fn set_pod_cidr(&self, cidrs: Cidrs) -> Result<(), Error> {

@@ -8,6 +8,7 @@
 //! A separate process waits for the end of the test, even after a crash, and cleans up.
 
 pub mod cluster;
+pub mod containerd;
 
 use std::{
     collections::BTreeMap,

@@ -54,7 +54,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("apiserver-request", &["objects", "proto"]),
     ("apiserver-storage", &["apiserver-request", "objects", "process-runtime", "proto"]),
     ("apiserver-kinds", &["apiserver-request", "expressions", "model", "objects", "process-runtime", "proto"]),
-    ("apiserver-outbound", &["apiserver-request", "apiserver-storage", "objects", "process-runtime", "proto"]),
+    ("apiserver-outbound", &["apiserver-request", "apiserver-storage", "objects", "process-runtime", "proto", "spdy"]),
     (
         "apiserver-auth",
         &[

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
 use api_client::Config;
 use futures::{StreamExt as _, future::join_all, stream};
 use jiff::Timestamp;
+use objects::node::{has_stock_kubelet, kubelet_port};
 use prost::Message;
 use proto::{
     Kind as _,
@@ -70,23 +71,18 @@ pub async fn of_nodes(session: &Session, nodes: &[Node]) -> Inspections {
     let mut found: Inspections = nodes().map(|node| (node.meta().name.clone(), Err(late.clone()))).collect();
     let asked = nodes().map(|node| async move {
         let (name, limit) = (&node.meta().name, if is_ready(node) { PATIENCE } else { ANSWER_WITHIN });
-        (name.clone(), timed(limit, ask_kubelet(session, name)).await)
+        (name.clone(), timed(limit, ask_kubelet(session, node)).await)
     });
     let answers = stream::iter(asked).buffer_unordered(REQUESTS_MAX).take_until(sleep(NODES_WITHIN));
     found.extend(answers.collect::<Vec<_>>().await);
     found
 }
 
-/// `None` for hollow nodes, which do not listen.
-pub fn kubelet_port(node: &Node) -> Option<i32> {
-    let port = node.status.as_ref()?.daemon_endpoints.as_ref()?.kubelet_endpoint.as_ref()?.port;
-    (port > 0).then_some(port)
-}
-
-async fn ask_kubelet(session: &Session, node: &str) -> Result<Machine, Failure> {
-    let answer = Call::get(format!("/api/v1/nodes/{node}/proxy/debug/machine")).bytes(session).await;
+async fn ask_kubelet(session: &Session, node: &Node) -> Result<Machine, Failure> {
+    let answer = Call::get(format!("/api/v1/nodes/{}/proxy/debug/machine", node.meta().name)).bytes(session).await;
     let body =
         answer.map_err(|error| match error.downcast_ref::<api_client::Error>().map(|error| error.status().code) {
+            Some(404) if has_stock_kubelet(node) => Failure::Refused("it runs Kubernetes' kubelet".to_owned()),
             Some(404) => Failure::Refused(ANOTHER_BUILD.to_owned()),
             Some(400 | 403 | 429) => Failure::Refused(error.to_string()),
             _ => Failure::Unreachable(error.to_string()),

@@ -1,21 +1,22 @@
 //! Nodes that are not ready, are short of something, or whose kernel lacks a feature.
 
 use jiff::Timestamp;
+use objects::node::{has_stock_kubelet, kubelet_port};
 use proto::{Kind as _, k8s::core::v1::Node};
 
-use super::{
-    Cluster, Problem, conditions, error, is_ready, lacks,
-    machines::{Failure, kubelet_port},
-    warning,
-};
+use super::{Cluster, Problem, conditions, error, is_ready, lacks, machines::Failure, warning};
 
 pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     if cluster.api.is_none() && cluster.nodes.is_empty() {
         let remedy = "join one: `forestay token create --print-join-command` on a master says how";
         return vec![warning("no node is there to run pods", remedy)];
     }
-    let of_kubelet = |(name, port, why): (&str, i32, &str)| {
+    let of_kubelet = |(name, port, why): (&str, u16, &str)| {
+        let is_stock = cluster.nodes.iter().any(|node| node.meta().name == name && has_stock_kubelet(node));
         let remedy = match why.to_lowercase().contains("certificate") {
+            true if is_stock => {
+                "give it `serverTLSBootstrap: true`, and approve its request: `kubectl get csr` lists it".to_owned()
+            }
             true => "compare its clock with the masters', and read in its log why its certificate was not renewed"
                 .to_owned(),
             false => format!("if it runs, a firewall or NAT is in the way: open its TCP port {port} to the masters"),
@@ -26,7 +27,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
 }
 
 /// Kubelets that the API server does not reach though they seem to run: node, port and reason.
-pub fn unreachable(cluster: &Cluster) -> impl Iterator<Item = (&str, i32, &str)> {
+pub fn unreachable(cluster: &Cluster) -> impl Iterator<Item = (&str, u16, &str)> {
     cluster.nodes.iter().filter_map(|node| {
         let name = node.meta().name.as_str();
         let Err(Failure::Unreachable(why)) = cluster.examined.nodes.get(name)? else { return None };
@@ -40,7 +41,8 @@ fn of_node(node: &Node) -> Vec<Problem> {
     let lack = |(feature, remedy)| warning(format!("the kernel of {name} lacks {feature}"), remedy);
     let mut problems: Vec<Problem> = lacks(node).map(lack).collect();
     if !is_ready(node) {
-        let remedy = format!("start `forestay node` and its container runtime on it; `stay why node {name}` says more");
+        let program = if has_stock_kubelet(node) { "its kubelet" } else { "`forestay node`" };
+        let remedy = format!("start {program} and its container runtime on it; `stay why node {name}` says more");
         problems.push(error(format!("node {name} is not ready"), remedy));
         return problems;
     }

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use objects::{
+    node::has_stock_kubelet,
     pod::{is_live, is_ready, spec, status},
     selector::Labels,
 };
@@ -100,7 +101,7 @@ pub fn peers(nodes: &[Node], pods: &[Pod], policies: &[NetworkPolicy]) -> Vec<Pe
         let info = status.node_info.as_ref()?;
         let port = status.daemon_endpoints.as_ref()?.kubelet_endpoint.as_ref()?.port;
         let address = status.addresses.iter().find(|address| address.r#type == "InternalIP")?.address.clone();
-        let is_own_network = !info.container_runtime_version.starts_with("fake:");
+        let is_own_network = !info.container_runtime_version.starts_with("fake:") && !has_stock_kubelet(node);
         let is_reachable =
             |pod: &&Pod| spec(pod).node_name == name && is_ready(pod) && is_live(pod) && !spec(pod).host_network;
         let pod = pods.iter().filter(is_reachable).find(|pod| !is_restricted(pod));

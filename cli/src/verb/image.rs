@@ -97,12 +97,12 @@ impl Image {
 }
 
 impl ImageNodes {
-    /// The named nodes, or all that have a kubelet.
+    /// The named nodes, or all that have a kubelet of Forestay.
     async fn read(&self, session: &Session) -> anyhow::Result<Vec<Node>> {
         let client = session.client()?;
         if self.nodes.is_empty() {
             let (nodes, _) = client.list::<Node>("", Selection::default()).await?;
-            let nodes: Vec<Node> = nodes.into_iter().filter(has_kubelet).collect();
+            let nodes: Vec<Node> = nodes.into_iter().filter(objects::node::serves_grpc).collect();
             if nodes.is_empty() {
                 bail!("no node has a kubelet that can be reached");
             }
@@ -114,12 +114,6 @@ impl ImageNodes {
         }
         Ok(nodes)
     }
-}
-
-/// Hollow nodes have none.
-fn has_kubelet(node: &Node) -> bool {
-    let endpoints = node.status.as_ref().and_then(|status| status.daemon_endpoints.as_ref());
-    endpoints.and_then(|endpoints| endpoints.kubelet_endpoint).is_some_and(|kubelet| kubelet.port > 0)
 }
 
 impl ListImages {

@@ -25,7 +25,7 @@ use super::doctor;
 use crate::{
     health::{
         Cluster, Problem, is_ready,
-        machines::{PATIENCE, channel_to, kubelet_port},
+        machines::{PATIENCE, channel_to},
     },
     output::Streams,
     session::{
@@ -175,7 +175,7 @@ async fn masters(session: &Session, cluster: &Cluster) -> Vec<Process> {
 
 /// Those that answer first, and among them those that are not ready.
 async fn nodes(session: &Session, cluster: &Cluster) -> Vec<Process> {
-    let mut nodes: Vec<_> = cluster.nodes.iter().filter(|node| kubelet_port(node).is_some()).collect();
+    let mut nodes: Vec<_> = cluster.nodes.iter().filter(|node| objects::node::serves_grpc(node)).collect();
     nodes.sort_by_key(|node| {
         (!cluster.examined.nodes.get(&node.meta().name).is_some_and(Result::is_ok), is_ready(node))
     });

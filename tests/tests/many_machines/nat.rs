@@ -1,31 +1,23 @@
 //! Nodes behind NAT: every master reaches their kubelets and pods through the connections that they open.
 
 use std::{
-    convert::Infallible,
     future::ready,
     io::Write,
     process::{Command, Stdio},
-    time::Duration,
 };
 
 use api_client::{Client, Config};
-use base64::{Engine, prelude::BASE64_STANDARD};
-use bytes::Bytes;
 use forestay::certificates::{Certificates, Holder};
 use futures::{StreamExt, stream};
-use http_body_util::{BodyExt, Full};
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::TokioIo;
 use objects::annotation::WIREGUARD_KEY;
 use process_runtime::{
     ports_and_paths::Directories,
-    tls::{self, Ca, ClientAuth, ClientTls, Subject},
+    tls::{self, ClientTls},
 };
 use proto::forestay::{
     cluster::v1::{TunnelMessage, tunnels_client::TunnelsClient},
     node::v1::{Container, PortForwardRequest, StreamRequest, StreamStart, stream_request::Input},
 };
-use serde_json::{Value, json};
 use tests::{
     TIMEOUT,
     cluster::binary,
@@ -38,7 +30,7 @@ use tests::{
     within,
 };
 
-use super::ways::until_stay_says;
+use super::{ways::until_stay_says, webhook};
 
 const KUBECONFIG: &str = "/var/lib/forestay/admin.kubeconfig";
 
@@ -183,72 +175,13 @@ async fn a_certificate_opens_tunnels_for_its_own_node_and_names_no_address(clust
     }
 }
 
-/// The test serves in the network of a pod, whose image has no TLS.
 async fn webhooks_and_aggregated_apis_answer(cluster: &Cluster<'_>) {
     let mut pod = web_on("w2", "hook", "hook");
     pod.spec.as_mut().unwrap().host_network = true;
     cluster.client.create(&pod).await.unwrap();
-    let authority = serve_https(cluster.testbed.machine("w2").process("forestay")).await;
-    let server =
-        format!("caBundle: {}, service: {{namespace: default, name: hook}}", BASE64_STANDARD.encode(authority));
-    let objects = format!(
-        "apiVersion: v1
-kind: Service
-metadata: {{name: hook}}
-spec: {{selector: {{app: hook}}, ports: [{{port: 443, targetPort: 9443}}]}}
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingWebhookConfiguration
-metadata: {{name: hook}}
-webhooks:
-- name: hook.example.com
-  admissionReviewVersions: [v1]
-  sideEffects: None
-  clientConfig: {{{server}}}
-  rules: [{{apiGroups: [''], apiVersions: [v1], operations: [CREATE], resources: [resourcequotas]}}]
----
-apiVersion: apiregistration.k8s.io/v1
-kind: APIService
-metadata: {{name: v1.example.com}}
-spec: {{group: example.com, version: v1, groupPriorityMinimum: 100, versionPriority: 10, {server}}}
-"
-    );
+    let objects = webhook::serve(cluster.testbed.machine("w2").process("forestay"), PRIVATE_ADDRESS).await;
     let created = kubectl(cluster, "m1", "create --validate=false -f -", &objects);
     assert_eq!(created.matches(" created").count(), 3, "{created}");
-    until_says(cluster, "m1", "create quota some --dry-run=server", "greetings from w2").await;
-    until_says(cluster, "m2", "get --raw /apis/example.com/v1/things", "greetings from w2").await;
-}
-
-/// Answers every request with a refusing AdmissionReview. Returns the server's authority.
-async fn serve_https(beside_process: u32) -> String {
-    let authority = Ca::create("hook").unwrap();
-    let identity = authority.issue(&Subject::server("hook", ["hook.default.svc"]), Duration::from_secs(3600)).unwrap();
-    let config = tls::server_config(&identity, authority.cert_pem(), ClientAuth::Optional, &["http/1.1"]).unwrap();
-    let config = rustls::ServerConfig::builder_with_provider(config.crypto_provider().clone())
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_no_client_auth()
-        .with_cert_resolver(config.cert_resolver.clone());
-    let acceptor = tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(config));
-    let bind = || std::net::TcpListener::bind((PRIVATE_ADDRESS, 9443));
-    let listener = kubelet::runtime::namespace::NetworkNamespace::of_process(beside_process).run(bind).await.unwrap();
-    listener.set_nonblocking(true).unwrap();
-    let listener = tokio::net::TcpListener::from_std(listener).unwrap();
-    tokio::spawn(async move {
-        while let Ok((connection, _)) = listener.accept().await {
-            if let Ok(connection) = acceptor.accept(connection).await {
-                tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(connection), service_fn(refuse)));
-            }
-        }
-    });
-    authority.cert_pem().to_owned()
-}
-
-async fn refuse(request: http::Request<Incoming>) -> Result<http::Response<Full<Bytes>>, Infallible> {
-    let review: Value =
-        serde_json::from_slice(&request.into_body().collect().await.unwrap().to_bytes()).unwrap_or_default();
-    let response =
-        json!({"uid": review["request"]["uid"], "allowed": false, "status": {"message": "greetings from w2"}});
-    let review = json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response});
-    Ok(http::Response::builder().header("content-type", "application/json").body(review.to_string().into()).unwrap())
+    until_says(cluster, "m1", "create quota some --dry-run=server", webhook::ANSWER).await;
+    until_says(cluster, "m2", "get --raw /apis/example.com/v1/things", webhook::ANSWER).await;
 }

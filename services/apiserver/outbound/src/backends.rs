@@ -9,7 +9,7 @@ use anyhow::anyhow;
 use apiserver_request::status_error::{Result, StatusError};
 use apiserver_storage::{Entry, Objects, keys};
 use futures::StreamExt;
-use objects::label;
+use objects::{label, node::has_stock_kubelet};
 use prost::Message as _;
 use proto::{
     Kind, Resource,
@@ -45,8 +45,16 @@ const REQUEST_QUEUE: usize = 8;
 /// A port of a pod, or another address.
 pub struct Endpoint {
     pub address: SocketAddr,
-    /// The pod with this address, and the kubelet that connects to it. `None`: this server connects itself.
-    pub pod: Option<(Box<NodeClient<Channel>>, Container)>,
+    /// `None`: this server connects itself.
+    pub pod: Option<Box<ThroughKubelet>>,
+}
+
+/// The pod with an address, and the kubelet that connects to it.
+pub struct ThroughKubelet {
+    kubelet: NodeClient<Channel>,
+    pub pod: Container,
+    /// Kubernetes' kubelet connects to the pod's localhost instead, where ports may be that the pod offers to nobody.
+    pub reaches_localhost: bool,
 }
 
 /// Reads Services and pods from the store, and has the clients of all kubelets.
@@ -141,7 +149,10 @@ impl Backends {
             uid: meta.uid.clone(),
             ..Container::default()
         };
-        Ok(Endpoint { address, pod: Some((Box::new(kubelet), pod)) })
+        Ok(Endpoint {
+            address,
+            pod: Some(Box::new(ThroughKubelet { kubelet, pod, reaches_localhost: has_stock_kubelet(&node) })),
+        })
     }
 
     /// Reads an object.
@@ -161,15 +172,16 @@ impl Endpoint {
     /// Nobody accepts the connection.
     pub async fn connect(self) -> anyhow::Result<Box<dyn Stream>> {
         Ok(match self.pod {
-            Some((kubelet, pod)) => Box::new(connect_to_pod(*kubelet, pod, self.address.port()).await?),
+            Some(through) => Box::new(connect_to_pod(*through, self.address.port()).await?),
             None => Box::new(tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(self.address)).await??),
         })
     }
 }
 
-/// Connects to a port at the pod's IP address, through its kubelet.
-async fn connect_to_pod(mut kubelet: NodeClient<Channel>, pod: Container, port: u16) -> anyhow::Result<DuplexStream> {
-    let first = PortForwardRequest { target: Some(pod), port: port.into(), at_pod_ip: true, ..Default::default() };
+/// Connects to a port of the pod, through its kubelet.
+async fn connect_to_pod(through: ThroughKubelet, port: u16) -> anyhow::Result<DuplexStream> {
+    let (ThroughKubelet { mut kubelet, pod, reaches_localhost }, port) = (through, port.into());
+    let first = PortForwardRequest { target: Some(pod), port, at_pod_ip: !reaches_localhost, ..Default::default() };
     let (sender, requests) = mpsc::channel(REQUEST_QUEUE);
     let requests = futures::stream::once(async { first }).chain(ReceiverStream::new(requests));
     let responses = kubelet.port_forward(requests).await;

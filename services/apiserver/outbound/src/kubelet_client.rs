@@ -15,7 +15,7 @@ use apiserver_request::{
     user::NODE_USER,
 };
 use hyper_util::rt::TokioIo;
-use objects::label;
+use objects::{label, node::has_stock_kubelet};
 use parking_lot::Mutex;
 use process_runtime::tls::{self, ClientTls, Connector, peer_subject};
 use proto::{Kind, forestay::node::v1::node_client::NodeClient, k8s::core::v1::Node};
@@ -27,6 +27,7 @@ use tower::ServiceExt;
 
 use crate::{
     address::{not_allowed, reachable},
+    stock_kubelet,
     stream::Stream,
     tunnels::{self, Tunnels},
 };
@@ -38,17 +39,34 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// Of TLS through a tunnel.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// What this server holds for a client that does not read. The other streams of a node go on until 256 clients do so.
-const STREAM_WINDOW_BYTES: u32 = 512 << 10;
-const CONNECTION_WINDOW_BYTES: u32 = 256 * STREAM_WINDOW_BYTES;
+pub(crate) const STREAM_WINDOW_BYTES: u32 = 512 << 10;
+pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 256 * STREAM_WINDOW_BYTES;
 
 /// Open channels to kubelets.
 pub struct KubeletClients {
     tls: Option<ClientTls>,
     /// The address that this API server advertises.
     own: watch::Receiver<Option<SocketAddr>>,
-    /// By the name of the node, with the address that they connect to; `None`: they use tunnels.
-    channels: Mutex<HashMap<String, (Option<SocketAddr>, Channel)>>,
+    /// By the name of the node.
+    channels: Mutex<HashMap<String, (Way, Channels)>>,
     tunnels: Arc<Tunnels>,
+}
+
+/// How a kubelet is reached.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Way {
+    Direct(SocketAddr),
+    Tunnel,
+    /// It is Kubernetes' own.
+    Stock(SocketAddr),
+}
+
+#[derive(Clone)]
+struct Channels {
+    /// To the kubelet's port.
+    http: Channel,
+    /// For `forestay.node.v1.Node`.
+    node: Channel,
 }
 
 impl KubeletClients {
@@ -67,7 +85,7 @@ impl KubeletClients {
     /// # Errors
     /// As [`KubeletClients::address`], and 503 if this server has no client certificate.
     pub fn client(&self, name: &str, node: &Node) -> Result<NodeClient<Channel>> {
-        Ok(NodeClient::new(self.channel(name, node)?).max_decoding_message_size(MESSAGE_BYTES_MAX))
+        Ok(NodeClient::new(self.channels(name, node)?.node).max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 
     /// The channel to the kubelet of a node, which also carries plain HTTP requests.
@@ -75,20 +93,47 @@ impl KubeletClients {
     /// # Errors
     /// As [`KubeletClients::client`].
     pub fn channel(&self, name: &str, node: &Node) -> Result<Channel> {
+        Ok(self.channels(name, node)?.http)
+    }
+
+    fn channels(&self, name: &str, node: &Node) -> Result<Channels> {
         let address = self.address(name, node)?;
         let tls = self.tls.as_ref().ok_or_else(|| {
             StatusError::unavailable("this apiserver was started without a client certificate for kubelets")
         })?;
-        let tunnels = is_behind_nat(node).then(|| self.tunnels());
-        let direct = tunnels.is_none().then_some(address);
-        let mut channels = self.channels.lock();
-        if let Some((_, channel)) = channels.get(name).filter(|(known, _)| *known == direct) {
-            return Ok(channel.clone());
+        let way = match (is_behind_nat(node), has_stock_kubelet(node)) {
+            (true, _) => Way::Tunnel,
+            (false, true) => Way::Stock(address),
+            (false, false) => Way::Direct(address),
+        };
+        let mut known = self.channels.lock();
+        if let Some((_, channels)) = known.get(name).filter(|(known, _)| *known == way) {
+            return Ok(channels.clone());
         }
-        let channel = channel_to(name, address, tunnels, tls)
-            .map_err(|error| StatusError::unavailable(format!("reach node {name:?} at {address}: {error}")))?;
-        channels.insert(name.to_owned(), (direct, channel.clone()));
-        Ok(channel)
+        let open = || {
+            let http = channel_to(name, address, self.dialer(way, tls)?)?;
+            let node = match way {
+                Way::Stock(_) => stock_kubelet::channel(name, address, http.clone(), tls)?,
+                Way::Direct(_) | Way::Tunnel => http.clone(),
+            };
+            Ok(Channels { http, node })
+        };
+        let channels = open().map_err(|error: tls::Error| {
+            StatusError::unavailable(format!("reach node {name:?} at {address}: {error}"))
+        })?;
+        known.insert(name.to_owned(), (way, channels.clone()));
+        Ok(channels)
+    }
+
+    fn dialer(&self, way: Way, tls: &ClientTls) -> Result<Dialer, tls::Error> {
+        let connector = |address: SocketAddr| Connector::new(&[format!("https://{address}")], tls);
+        Ok(match way {
+            Way::Direct(address) => Dialer::Direct(connector(address)?),
+            Way::Stock(address) => Dialer::Stock(connector(address)?),
+            Way::Tunnel => {
+                Dialer::Tunnel(self.tunnels(), tls::client_config(&tls.ca_pem, tls.identity.as_ref())?.into())
+            }
+        })
     }
 
     /// Where the kubelet of a node listens.
@@ -119,6 +164,7 @@ pub fn is_behind_nat(node: &Node) -> bool {
 #[derive(Clone)]
 enum Dialer {
     Direct(Connector),
+    Stock(Connector),
     Tunnel(Arc<Tunnels>, TlsConnector),
 }
 
@@ -126,6 +172,10 @@ impl Dialer {
     async fn connect(self, node: String, address: SocketAddr, uri: http::Uri) -> io::Result<TokioIo<Box<dyn Stream>>> {
         match self {
             Self::Direct(connector) => verified(connector.oneshot(uri).await?.into_inner(), &node, address),
+            Self::Stock(connector) => {
+                let connected = connector.oneshot(uri).await.map_err(stock_kubelet::with_remedy)?;
+                verified(connected.into_inner(), &node, address)
+            }
             Self::Tunnel(tunnels, tls) => {
                 let name = ServerName::try_from(tunnels::SERVER_NAME).map_err(io::Error::other)?;
                 let tunnel = tunnels.connect(&node).await?;
@@ -137,7 +187,7 @@ impl Dialer {
 }
 
 /// Nothing is sent to a server without the certificate of this node.
-fn verified<S: Stream + 'static>(
+pub(crate) fn verified<S: Stream + 'static>(
     stream: TlsStream<S>,
     node: &str,
     address: SocketAddr,
@@ -151,18 +201,9 @@ fn verified<S: Stream + 'static>(
     Ok(TokioIo::new(Box::new(stream)))
 }
 
-/// With `tunnels`, the address only names the server.
-fn channel_to(
-    node: &str,
-    address: SocketAddr,
-    tunnels: Option<Arc<Tunnels>>,
-    tls: &ClientTls,
-) -> Result<Channel, tls::Error> {
+/// Through a tunnel, the address only names the server.
+fn channel_to(node: &str, address: SocketAddr, dialer: Dialer) -> Result<Channel, tls::Error> {
     let (url, node) = (format!("https://{address}"), node.to_owned());
-    let dialer = match tunnels {
-        Some(tunnels) => Dialer::Tunnel(tunnels, tls::client_config(&tls.ca_pem, tls.identity.as_ref())?.into()),
-        None => Dialer::Direct(Connector::new(std::slice::from_ref(&url), tls)?),
-    };
     let connect = tower::service_fn(move |uri: http::Uri| dialer.clone().connect(node.clone(), address, uri));
     let endpoint = Endpoint::from_shared(url.clone()).map_err(|_| tls::Error::Address { address: url })?;
     let endpoint = endpoint
@@ -180,10 +221,8 @@ fn channel_to(
 /// 503 if the node does not report them.
 pub fn endpoint<'a>(name: &str, node: &'a Node) -> Result<(&'a str, u16)> {
     let reported = || {
-        let status = node.status.as_ref()?;
-        let port = status.daemon_endpoints.as_ref()?.kubelet_endpoint.as_ref()?.port;
-        let host = &status.addresses.iter().find(|address| address.r#type == "InternalIP")?.address;
-        Some((host.as_str(), u16::try_from(port).ok().filter(|port| *port > 0)?))
+        let host = &node.status.as_ref()?.addresses.iter().find(|address| address.r#type == "InternalIP")?.address;
+        Some((host.as_str(), objects::node::kubelet_port(node)?))
     };
     reported().ok_or_else(|| {
         StatusError::unavailable(format!(

@@ -7,6 +7,7 @@ pub mod backends;
 pub mod kubelet_client;
 pub mod kubelet_stats;
 pub mod service_client;
+mod stock_kubelet;
 mod stream;
 pub mod tunnels;
 pub mod webhook;

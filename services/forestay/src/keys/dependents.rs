@@ -109,6 +109,11 @@ fn of_api_service(service: &ApiService, seconds: i64) -> Option<Pending> {
 
 fn of_node(node: &Node, stage: Stage, wanted: &str) -> Option<Pending> {
     let meta = node.meta();
+    // Whatever the annotation says: a service proxy beside it writes that.
+    if objects::node::has_stock_kubelet(node) {
+        let reason = "runs Kubernetes' kubelet, which does not follow: drain it, use --force, and let it join again";
+        return (stage == Stage::NewSigns).then(|| Pending::optional(format!("node {}", meta.name), reason));
+    }
     if meta.labels.contains_key(HOLLOW) || meta.annotations.get(AUTHORITIES).is_some_and(|has| has == wanted) {
         return None;
     }

@@ -118,7 +118,7 @@ impl UpgradesService {
         let (nodes, _) = listed.map_err(|error| Status::unavailable(format!("list the nodes: {error}")))?;
         // The node of `forestay up` is the same process as its master.
         let is_up = store.options().peering.is_none();
-        let nodes = nodes.iter().filter(|node| has_kubelet(node) && !(is_up && node.meta().name == own));
+        let nodes = nodes.iter().filter(|node| objects::node::serves_grpc(node) && !(is_up && node.meta().name == own));
         let mut machines: Vec<String> = nodes.map(|node| format!("{NODE}{}", node.meta().name)).collect();
         machines.extend(store.witness().map(|witness| format!("{WITNESS}{}", witness.name)));
         if let Some(unknown) = skip.iter().find(|name| !machines.contains(name)) {
@@ -166,12 +166,6 @@ impl UpgradesService {
         };
         Ok(Response::new(stream.take_until(ended).boxed()))
     }
-}
-
-/// Hollow nodes have none.
-fn has_kubelet(node: &Node) -> bool {
-    let endpoints = node.status.as_ref().and_then(|status| status.daemon_endpoints.as_ref());
-    endpoints.and_then(|endpoints| endpoints.kubelet_endpoint).is_some_and(|kubelet| kubelet.port > 0)
 }
 
 /// The user, if that is the one of the connection's certificate, and both are in `group`.

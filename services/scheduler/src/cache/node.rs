@@ -86,6 +86,8 @@ pub struct NodeInfo {
     pub pods_max: i64,
     /// Whether its kubelet would start a pod without the devices that are claimed for its extended resources.
     pub ignores_extended_claims: bool,
+    /// Such a kubelet makes no folders for built-in claims.
+    pub has_stock_kubelet: bool,
     pub allocated: Allocated,
     /// `None` until the node's kubelet has reported it.
     pub measured_usage: Option<CpuMemory>,
@@ -121,6 +123,7 @@ impl NodeInfo {
             allocatable: allocatable.map(Resources::of).unwrap_or_default(),
             pods_max: allocatable.and_then(|list| list.get(PODS)).map(Quantity::value).unwrap_or_default(),
             ignores_extended_claims: is_before_0_3(node),
+            has_stock_kubelet: objects::node::has_stock_kubelet(node),
             allocated,
             measured_usage,
             images: Arc::new(images.collect()),
@@ -137,6 +140,7 @@ impl NodeInfo {
         } else if self.allocatable != before.allocatable
             || self.pods_max != before.pods_max
             || self.ignores_extended_claims != before.ignores_extended_claims
+            || self.has_stock_kubelet != before.has_stock_kubelet
         {
             NodeChange::Capacity
         } else {

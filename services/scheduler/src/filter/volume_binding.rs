@@ -182,7 +182,8 @@ impl<'a> VolumeState<'a> {
 
 fn can_provision(class: &StorageClass, node: &NodeInfo) -> bool {
     let has_provisioner = !class.provisioner.is_empty() && class.provisioner != NO_PROVISIONER;
-    has_provisioner && is_in_topology(&class.allowed_topologies, &node.labels)
+    let lacks_folders = node.has_stock_kubelet && objects::volume::local::is_provisioner(&class.provisioner);
+    has_provisioner && !lacks_folders && is_in_topology(&class.allowed_topologies, &node.labels)
 }
 
 pub fn check<'a>(state: &CycleState<'a>, node: &'a NodeInfo, reasons: &mut Vec<Reason<'a>>) {

@@ -1,9 +1,9 @@
-//! Which nodes a pod may run on: node selectors, taints and tolerations.
+//! Which nodes a pod may run on: node selectors, taints and tolerations. Which kubelet a node has.
 
 use std::collections::BTreeMap;
 
 use proto::k8s::core::v1::{
-    NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, NodeStatus, PodSpec, Taint, Toleration,
+    Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, NodeStatus, PodSpec, Taint, Toleration,
 };
 
 /// The effects of taints.
@@ -13,6 +13,23 @@ pub mod effect {
 
 /// The node's name as a field of `matchFields`.
 pub const NAME_FIELD: &str = "metadata.name";
+
+/// `None` for hollow nodes, which do not listen.
+pub fn kubelet_port(node: &Node) -> Option<u16> {
+    let port = node.status.as_ref()?.daemon_endpoints.as_ref()?.kubelet_endpoint.as_ref()?.port;
+    u16::try_from(port).ok().filter(|port| *port > 0)
+}
+
+/// Whether the node runs Kubernetes' own kubelet, by its report. That has none of Forestay's gRPC services.
+pub fn has_stock_kubelet(node: &Node) -> bool {
+    let info = node.status.as_ref().and_then(|status| status.node_info.as_ref());
+    info.is_some_and(|info| !info.kubelet_version.is_empty() && !info.kubelet_version.contains("+forestay"))
+}
+
+/// Whether the node has a kubelet of Forestay that can be asked.
+pub fn serves_grpc(node: &Node) -> bool {
+    kubelet_port(node).is_some() && !has_stock_kubelet(node)
+}
 
 /// Whether a node meets a pod's `nodeSelector` and its required node affinity.
 pub fn is_selected(spec: &PodSpec, name: &str, labels: &BTreeMap<String, String>) -> bool {

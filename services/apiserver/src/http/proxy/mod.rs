@@ -56,6 +56,7 @@ pub fn serve<'a>(
         let location = location(&path.proxied)?;
         let backend = api.proxy_backend(state, verb(&parts.method, path)?, path.target(), &location).await?;
         api.admit_proxy(state, path.target(), &location).await?;
+        api.admit_backend(state, &backend).await?;
         let client = if headers::is_upgrade(&parts.headers) { parts.extensions.remove::<OnUpgrade>() } else { None };
         if client.is_none() && location.is_empty() && matches!(parts.method, Method::GET | Method::HEAD) {
             return redirect_to_root(&parts.uri);

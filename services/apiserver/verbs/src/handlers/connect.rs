@@ -149,12 +149,18 @@ impl Api {
         self.connections.backends.kubelets.client(node, &self.node(node).await?)
     }
 
-    /// A connection to the kubelet of a node.
+    /// A connection to the kubelet of a node, for the services that only Forestay's has.
     ///
     /// # Errors
-    /// As [`Api::kubelet`].
-    pub async fn kubelet_channel(&self, node: &str) -> Result<Channel> {
-        self.connections.backends.kubelets.channel(node, &self.node(node).await?)
+    /// As [`Api::kubelet`], and 405 for Kubernetes' kubelet.
+    pub async fn kubelet_channel(&self, name: &str) -> Result<Channel> {
+        let node = self.node(name).await?;
+        if objects::node::has_stock_kubelet(&node) {
+            let why =
+                format!("node {name:?} runs Kubernetes' kubelet, which cannot do this: use the tools on its machine");
+            return Err(StatusError::new(405, "MethodNotAllowed", why));
+        }
+        self.connections.backends.kubelets.channel(name, &node)
     }
 
     async fn node(&self, node: &str) -> Result<Node> {

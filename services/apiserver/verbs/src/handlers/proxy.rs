@@ -10,6 +10,7 @@ use apiserver_outbound::{
 };
 use apiserver_request::{
     RequestContext, Target,
+    state::RequestState,
     status_error::{Result, StatusError},
     verbs::Verb,
 };
@@ -17,7 +18,7 @@ use futures::future::BoxFuture;
 use proto::k8s::core::v1::{Node, Pod, Service};
 use tonic::transport::Channel;
 
-use super::Api;
+use super::{Api, connect::Session};
 
 /// What a kubelet measures. The right to `nodes/stats` suffices for it, as at the kubelet itself.
 const SUMMARY: &str = "/stats/summary";
@@ -105,6 +106,28 @@ impl Api {
                 "services" => self.service_backend(target, &requested).await,
                 _ => self.node_backend(&requested, location).await,
             }
+        })
+    }
+
+    /// The right to `proxy` is for the ports at a pod's address. A way to its localhost has to be allowed as a port-forward, too.
+    ///
+    /// # Errors
+    /// The refusal of authorization or admission.
+    pub async fn admit_backend(&self, state: &RequestState, backend: &Backend) -> Result<()> {
+        let Route::Endpoint(Endpoint { pod: Some(through), address }) = &backend.route else { return Ok(()) };
+        if !through.reaches_localhost {
+            return Ok(());
+        }
+        let (pods, pod) = (self.catalog.find("", "pods").ok_or_else(StatusError::unknown_resource)?, &through.pod);
+        let target =
+            Target { resource: pods.info, namespace: &pod.namespace, name: &pod.pod, subresource: "portforward" };
+        let allowed = self.connect(state, target, "", Session::PortForward(&[address.port()])).await.map(drop);
+        allowed.map_err(|refusal| match refusal.code() {
+            403 => {
+                let why = "the pod's node runs Kubernetes' kubelet, where a proxied request is a port-forward";
+                StatusError::new(403, "Forbidden", format!("{refusal}: {why}"))
+            }
+            _ => refusal,
         })
     }
 

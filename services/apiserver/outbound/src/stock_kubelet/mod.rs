@@ -1,0 +1,213 @@
+//! Kubernetes' own kubelet as a server of `forestay.node.v1.Node` (docs/design/0037).
+//!
+//! The service runs in this process, behind a channel in memory, and makes the kubelet's HTTPS requests. So no caller tells the two
+//! kinds of kubelets apart.
+
+mod paths;
+mod sessions;
+mod summary;
+
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+
+use futures::{StreamExt, TryStreamExt, stream};
+use http::StatusCode;
+use http_body_util::{BodyExt, Limited};
+use hyper_util::rt::TokioIo;
+use process_runtime::tls::{self, ClientTls};
+use proto::forestay::node::v1::{
+    self as wire, StreamRequest, StreamResponse,
+    node_server::{Node, NodeServer},
+    stream_request::Input,
+};
+use socket2::{SockRef, TcpKeepalive};
+use spdy::{
+    client::{self, Target},
+    command::Streams,
+};
+use tokio::{net::TcpStream, time::timeout};
+use tokio_rustls::TlsConnector;
+use tonic::{
+    Request, Response, Status, Streaming,
+    body::Body,
+    transport::{Channel, Endpoint, Server},
+};
+use tower::ServiceExt;
+
+use self::sessions::Responses;
+use crate::{
+    kubelet_client::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, verified},
+    stream::Stream,
+};
+
+/// Until a session's streams are open.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Of silence on a session's connection before TCP asks, and between its questions.
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
+const PIPE_BYTES: usize = 64 << 10;
+/// As in kube-apiserver.
+const REFUSAL_BYTES_MAX: usize = 50_000;
+const SUMMARY_BYTES_MAX: usize = 4 << 20;
+
+#[derive(Clone)]
+struct StockKubelet {
+    node: String,
+    address: SocketAddr,
+    /// For requests that switch no protocol.
+    http2: Channel,
+    http1: TlsConnector,
+}
+
+/// `http2` leads to the kubelet of `node` at `address`.
+pub fn channel(node: &str, address: SocketAddr, http2: Channel, tls: &ClientTls) -> Result<Channel, tls::Error> {
+    let mut config = Arc::unwrap_or_clone(tls::client_config(&tls.ca_pem, tls.identity.as_ref())?);
+    config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    let kubelet = StockKubelet { node: node.to_owned(), address, http2, http1: Arc::new(config).into() };
+    let connect = tower::service_fn(move |_: http::Uri| {
+        let (near, far) = tokio::io::duplex(PIPE_BYTES);
+        let mut server = Server::builder()
+            .max_concurrent_streams(u32::MAX)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+        // The server ends when it has accepted this connection, which it serves until the channel is dropped.
+        let incoming = stream::iter([io::Result::Ok(far)]);
+        tokio::spawn(server.add_service(NodeServer::new(kubelet.clone())).serve_with_incoming(incoming));
+        std::future::ready(io::Result::Ok(TokioIo::new(near)))
+    });
+    let endpoint = Endpoint::from_static("http://kubelet")
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+    Ok(endpoint.connect_with_connector_lazy(connect))
+}
+
+/// For a failed handshake: without a certificate a kubelet ends it with an internal error, and by default it signs its own.
+pub fn with_remedy(error: io::Error) -> io::Error {
+    // That is how rustls reports them.
+    if error.kind() != io::ErrorKind::InvalidData {
+        return error;
+    }
+    io::Error::other(format!(
+        "{error}: Kubernetes' kubelet needs `serverTLSBootstrap: true`, and its request for a serving certificate must be approved (`kubectl get csr`)"
+    ))
+}
+
+fn refusal(status: StatusCode, message: String) -> Status {
+    match status {
+        StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY => Status::invalid_argument(message),
+        StatusCode::NOT_FOUND => Status::not_found(message),
+        StatusCode::METHOD_NOT_ALLOWED => Status::unimplemented(message),
+        StatusCode::UNAUTHORIZED => Status::internal(
+            "its kubelet refuses the API server's certificate: set authentication.x509.clientCAFile to the cluster's ca.crt",
+        ),
+        _ => Status::internal(message),
+    }
+}
+
+fn unreachable(error: impl Into<anyhow::Error>) -> Status {
+    Status::unavailable(error.into().root_cause().to_string())
+}
+
+impl StockKubelet {
+    async fn get(&self, path: &str) -> Result<Body, Status> {
+        let request = http::Request::get(path)
+            .body(Body::empty())
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let (head, body) = self.http2.clone().oneshot(request).await.map_err(unreachable)?.into_parts();
+        if head.status.is_success() {
+            return Ok(body);
+        }
+        let text = Limited::new(body, REFUSAL_BYTES_MAX).collect().await.unwrap_or_default().to_bytes();
+        Err(refusal(head.status, String::from_utf8_lossy(&text).into_owned()))
+    }
+
+    /// A connection of its own, for a session. It has no timeout for unacknowledged data: a command may leave its input unread.
+    async fn connect(&self) -> io::Result<Box<dyn Stream>> {
+        let stream = TcpStream::connect(self.address).await?;
+        stream.set_nodelay(true)?;
+        SockRef::from(&stream)
+            .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEP_ALIVE).with_interval(KEEP_ALIVE))?;
+        let stream = self.http1.connect(self.address.ip().into(), stream).await.map_err(with_remedy)?;
+        verified(stream, &self.node, self.address).map(TokioIo::into_inner)
+    }
+
+    async fn run_command(
+        &self,
+        root: &str,
+        mut requests: Streaming<StreamRequest>,
+    ) -> Result<Response<Responses<StreamResponse>>, Status> {
+        let Some(Input::Start(start)) = requests.message().await?.and_then(|request| request.input) else {
+            return Err(Status::invalid_argument("the first request carries `start`"));
+        };
+        let is_silent = !start.stdin && !start.stdout && !start.stderr;
+        // A terminal has no separate errors.
+        let (stdout, stderr) = (start.stdout || is_silent || start.tty, (start.stderr || is_silent) && !start.tty);
+        let streams = Streams { stdin: start.stdin, stdout, stderr, tty: start.tty };
+        let (authority, path) = (
+            self.address.to_string(),
+            paths::command(root, &start.target.unwrap_or_default(), streams, &start.command),
+        );
+        let target = Target { authority: &authority, path: &path };
+        let session = opened(async { spdy::command::open(self.connect().await?, target, streams).await }).await?;
+        Ok(Response::new(sessions::of_command(session, requests, streams)))
+    }
+}
+
+async fn opened<T>(opening: impl Future<Output = Result<T, client::Error>>) -> Result<T, Status> {
+    timeout(OPEN_TIMEOUT, opening).await.map_err(unreachable)?.map_err(|error| match error {
+        client::Error::Refused { status, message } => refusal(status, message),
+        client::Error::Io(error) => unreachable(error),
+    })
+}
+
+#[tonic::async_trait]
+impl Node for StockKubelet {
+    type LogsStream = Responses<wire::LogsResponse>;
+    type ExecStream = Responses<StreamResponse>;
+    type AttachStream = Responses<StreamResponse>;
+    type PortForwardStream = Responses<wire::PortForwardResponse>;
+
+    async fn logs(&self, request: Request<wire::LogsRequest>) -> Result<Response<Self::LogsStream>, Status> {
+        let chunks = self.get(&paths::logs(request.get_ref())).await?.into_data_stream();
+        Ok(Response::new(chunks.map_ok(|chunk| wire::LogsResponse { chunk }).boxed()))
+    }
+
+    async fn exec(&self, request: Request<Streaming<StreamRequest>>) -> Result<Response<Self::ExecStream>, Status> {
+        self.run_command("exec", request.into_inner()).await
+    }
+
+    async fn attach(&self, request: Request<Streaming<StreamRequest>>) -> Result<Response<Self::AttachStream>, Status> {
+        self.run_command("attach", request.into_inner()).await
+    }
+
+    async fn port_forward(
+        &self,
+        request: Request<Streaming<wire::PortForwardRequest>>,
+    ) -> Result<Response<Self::PortForwardStream>, Status> {
+        let mut requests = request.into_inner();
+        let first = requests.message().await?.unwrap_or_default();
+        if first.at_pod_ip {
+            return Err(Status::unimplemented("at_pod_ip: Kubernetes' kubelet connects only to a pod's localhost"));
+        }
+        let port = u16::try_from(first.port).ok().filter(|port| *port > 0);
+        let port =
+            port.ok_or_else(|| Status::invalid_argument(format!("port: {} is not between 1 and 65535", first.port)))?;
+        let (authority, path) =
+            (self.address.to_string(), paths::port_forward(&first.target.clone().unwrap_or_default()));
+        let target = Target { authority: &authority, path: &path };
+        let session = opened(async { spdy::port_forward::open(self.connect().await?, target, port).await }).await?;
+        Ok(Response::new(sessions::of_port(session, first, requests)))
+    }
+
+    async fn stats(&self, _: Request<wire::StatsRequest>) -> Result<Response<wire::StatsResponse>, Status> {
+        let unreadable = |error: &dyn std::fmt::Display| Status::internal(format!("read its summary: {error}"));
+        let json = Limited::new(self.get(paths::SUMMARY).await?, SUMMARY_BYTES_MAX).collect().await;
+        let json = json.map_err(|error| unreadable(&error))?.to_bytes();
+        summary::read(&json).map(Response::new).map_err(|error| unreadable(&error))
+    }
+
+    async fn import_image(
+        &self,
+        _: Request<Streaming<wire::ImportImageRequest>>,
+    ) -> Result<Response<wire::ImportImageResponse>, Status> {
+        Err(Status::unimplemented("Kubernetes' kubelet imports no images: use `ctr` on its machine"))
+    }
+}

@@ -1,0 +1,195 @@
+//! Kubernetes' own kubelet joins as docs/stock-kubelet.md says, and is used like any other node.
+
+use std::{
+    env, fs,
+    future::ready,
+    io::Write,
+    net::Ipv4Addr,
+    path::{Path, PathBuf},
+    process::Stdio,
+};
+
+use process_runtime::ports_and_paths::DATA_DIR;
+use tests::{
+    TIMEOUT,
+    cluster::binary,
+    eventually,
+    machines::{Testbed, containerd, in_testbed},
+    within,
+};
+
+use super::webhook;
+
+const GUIDE: &str = include_str!("../../../docs/stock-kubelet.md");
+/// The kubelet sets these for the whole kernel, so it gets files in their place.
+const ISOLATE: &str = r#"
+    for name in vm/overcommit_memory vm/panic_on_oom kernel/panic kernel/panic_on_oops kernel/keys/root_maxkeys kernel/keys/root_maxbytes; do
+        copy=$(mktemp -p /run); cat "/proc/sys/$name" >"$copy"; mount --bind "$copy" "/proc/sys/$name"
+    done
+    mkdir -p /run/etc/upper /run/etc/work
+    mount -t overlay machine -o lowerdir=/etc,upperdir=/run/etc/upper,workdir=/run/etc/work /etc
+    mkdir -p /etc/kubernetes"#;
+/// What a machine that is only namespaces needs beyond the guide.
+const SETTINGS: &str = "failSwapOn: false\nfailCgroupV1: false\noomScoreAdj: 0\nvolumePluginDir: /run/volume-plugins\n\
+                        evictionHard: {nodefs.available: 1Mi}\nimageGCHighThresholdPercent: 100\n";
+
+pub fn program() -> Option<PathBuf> {
+    env::split_paths(&env::var_os("PATH")?).map(|folder| folder.join("kubelet")).find(|path| path.exists())
+}
+
+/// Runs a line as the administrator on m1. Returns what it prints, also if it fails.
+pub fn shell(testbed: &Testbed, line: &str, input: &str) -> String {
+    let mut command = testbed.machine("m1").command(Path::new("timeout"), &["100", "sh", "-c", line]);
+    let path = format!("{}:{}", binary("stay").parent().unwrap().display(), env::var("PATH").unwrap());
+    command.env("KUBECONFIG", format!("{DATA_DIR}/admin.kubeconfig")).env("HOME", testbed.folder()).env("PATH", path);
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+    let output = child.wait_with_output().unwrap();
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
+pub async fn until_says(testbed: &Testbed, line: &str, expected: &str) {
+    let mut said = String::new();
+    let is_said = within(2 * TIMEOUT, || {
+        said = shell(testbed, line, "");
+        ready(said.contains(expected).then_some(()))
+    });
+    assert!(is_said.await.is_some(), "{line}: not {expected:?}, but {said}");
+}
+
+/// The master m1, and w1 with containerd and `forestay node` with these flags.
+pub async fn start_cluster(testbed: &mut Testbed, flags: &str) {
+    testbed.start(&[("m1", 0), ("w1", 0)]);
+    testbed.machine_mut("m1").start(binary("forestay"), &["master", "--init"]);
+    containerd::start(testbed, "w1").await;
+    until_says(testbed, "stay get serviceaccount default -o name", "serviceaccount/default").await;
+    let line = testbed.machine("m1").run(binary("forestay"), &["token", "create", "--print-join-command"]);
+    let words: Vec<&str> = line.split_whitespace().skip(1).chain(flags.split(' ')).collect();
+    testbed.machine_mut("w1").start(binary("forestay"), &words);
+}
+
+/// Steps 1 to 3 of the guide.
+pub async fn start_with_stock_kubelet(testbed: &mut Testbed) {
+    start_cluster(testbed, "--runtime none --pod-network cni").await;
+    let blocks: Vec<&str> =
+        GUIDE.split("```").skip(1).step_by(2).map(|block| block.split_once('\n').unwrap().1).collect();
+    let [token, bindings, bootstrap, settings, start] = blocks[..] else { panic!("the guide has five blocks") };
+    let created = shell(testbed, &format!("kubectl create -f -; {bindings}"), &token.replace("2027-", "2127-"));
+    assert_eq!(created.matches(" created").count(), 4, "{created}");
+    let (master, node) = (testbed.machine("m1"), testbed.machine("w1"));
+    eventually("the service proxy has joined", || ready(node.path(DATA_DIR).join("pki/ca.crt").exists().then_some(())))
+        .await;
+    node.run("sh", &["-ec", ISOLATE]);
+    let folder = node.path("/etc/kubernetes");
+    fs::copy(master.path(DATA_DIR).join("pki/ca.crt"), folder.join("ca.crt")).unwrap();
+    fs::write(folder.join("bootstrap.conf"), bootstrap.replace("10.0.0.1", &master.address.to_string())).unwrap();
+    fs::write(folder.join("kubelet.yaml"), format!("{settings}{SETTINGS}")).unwrap();
+    testbed.machine_mut("w1").start("sh", &["-c", start]);
+    until_says(testbed, "kubectl get node w1", " Ready").await;
+}
+
+/// Step 4.
+pub async fn approve(testbed: &Testbed) {
+    let requests = "kubectl get csr --field-selector spec.signerName=kubernetes.io/kubelet-serving -o name";
+    until_says(testbed, &format!("kubectl certificate approve $({requests})"), "approved").await;
+    until_says(testbed, "kubectl get --raw /api/v1/nodes/w1/proxy/healthz | grep -x ok | wc -l", "1").await;
+}
+
+#[test]
+fn a_stock_kubelet_joins_and_its_pods_are_reached() {
+    if program().is_none() {
+        return skips::skip("kubelet", "Kubernetes' kubelet is not in PATH");
+    }
+    in_testbed(async |testbed| {
+        start_with_stock_kubelet(testbed).await;
+        let run = "kubectl run --image web:1 --image-pull-policy Never";
+        let script = "httpd -h /www; echo first; echo second; while read line; do echo got $line; done";
+        shell(testbed, &format!("{run} web --port 80 --expose -i --attach=false --command -- sh -c '{script}'"), "");
+        shell(testbed, &format!(r#"{run} hook -l app=hook --overrides '{{"spec": {{"hostNetwork": true}}}}'"#), "");
+        until_says(testbed, "kubectl get pod web", "1/1").await;
+        for line in ["kubectl logs web", "kubectl exec web -- true", "stay doctor"] {
+            until_says(testbed, line, "serverTLSBootstrap: true").await;
+        }
+        approve(testbed).await;
+
+        sessions_work(testbed).await;
+        ports_are_reached(testbed).await;
+        until_says(testbed, "kubectl exec web -- wget -q -O - http://web/", "ready").await;
+        until_says(testbed, "kubectl top pod web --containers --no-headers", "Mi").await;
+        until_says(testbed, "kubectl top node w1 --no-headers", "%").await;
+        what_it_cannot_do_is_left_out_or_said(testbed).await;
+    });
+}
+
+async fn sessions_work(testbed: &Testbed) {
+    until_says(testbed, "kubectl logs web", "first\nsecond\n").await;
+    let large = "head -c 5000000 /dev/urandom >/run/f; kubectl exec -i web -- sh -c 'sleep 6; cat' </run/f | cmp - /run/f; echo $?";
+    for (line, expected) in [
+        ("kubectl logs web --tail=1 --limit-bytes=3", "sec"),
+        ("stay logs web --tail=1", "second\n"),
+        (
+            "kubectl exec web -- sh -c 'echo \"$0\"; echo no >&2; exit 3' 'a&b =%' 2>/run/e; echo $?; head -n 1 /run/e",
+            "a&b =%\n3\nno\n",
+        ),
+        ("echo 'echo $HOSTNAME' | stay exec -i web -- sh", "web\n"),
+        (
+            "script -qc 'stty rows 11 cols 77; kubectl exec -it web -- sh -c \"until stty size 2>&1 | grep 77; do :; done\"' /dev/null </dev/null | grep -ao '11 77'",
+            "11 77\n",
+        ),
+        (large, "0\n"),
+    ] {
+        assert_eq!(shell(testbed, line, ""), expected, "{line}");
+    }
+    for (line, expected) in [
+        ("kubectl logs web --previous", "(BadRequest): previous terminated container \"web\" in pod \"web\" not found"),
+        ("kubectl exec web -- /none", "no such file or directory"),
+        ("echo word | timeout 5 kubectl attach -i web; kubectl logs web", "got word"),
+    ] {
+        until_says(testbed, line, expected).await;
+    }
+}
+
+async fn ports_are_reached(testbed: &Testbed) {
+    let forward = |port| {
+        format!(
+            "timeout 10 kubectl port-forward pod/web :{port} | {{ read -r _ _ at _; busybox wget -q -O - http://$at/; cat; }}"
+        )
+    };
+    until_says(testbed, &forward(80), "ready").await;
+    until_says(testbed, &forward(81), "connection refused").await;
+    let proxied = "kubectl get --raw /api/v1/namespaces/default/services/web:80/proxy/index.html";
+    until_says(testbed, proxied, "ready").await;
+    for (resource, expected) in
+        [("services/proxy", "a proxied request is a port-forward"), ("pods/portforward", "ready")]
+    {
+        let grant = format!(
+            "name=$(echo {resource} | tr / -); kubectl create role $name --verb get,create --resource {resource}; \
+             kubectl create rolebinding $name --role $name --user guest"
+        );
+        shell(testbed, &grant, "");
+        until_says(testbed, &format!("{proxied} --as guest"), expected).await;
+    }
+    let objects = webhook::serve(testbed.machine("w1").process("forestay"), Ipv4Addr::UNSPECIFIED).await;
+    shell(testbed, "kubectl create --validate=false -f -", &objects);
+    until_says(testbed, "kubectl create quota some --dry-run=server", webhook::ANSWER).await;
+    until_says(testbed, "kubectl get --raw /apis/example.com/v1/things", webhook::ANSWER).await;
+    shell(testbed, "kubectl delete -f -", &objects);
+}
+
+async fn what_it_cannot_do_is_left_out_or_said(testbed: &Testbed) {
+    let claim = "---\n{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data}, \
+                 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}}\n\
+                 ---\n{apiVersion: v1, kind: Pod, metadata: {name: db}, \
+                 spec: {containers: [{name: a, image: 'web:1'}], volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]}}";
+    let build = tests::builds::Build::sound("next");
+    for (line, expected) in [
+        ("stay doctor; echo exit $?", "exit 0"),
+        ("stay image list --node w1", "runs Kubernetes' kubelet"),
+        (&format!("stay upgrade --dry-run {}", build.archive), "can start"),
+        ("forestay keys rotate-authorities --timeout=5s", "node w1 runs Kubernetes' kubelet"),
+    ] {
+        until_says(testbed, line, expected).await;
+    }
+    shell(testbed, "kubectl create -f -", claim);
+    until_says(testbed, "kubectl describe pod db", "didn't find available persistent volumes").await;
+}

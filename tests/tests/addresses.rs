@@ -184,6 +184,10 @@ fn a_node_follows_the_master_on_its_machine() {
             format!("{} {} --data-dir={DATA_DIR}/node", binary("forestay").display(), join_line(bed, "node").await);
         bed.machine_mut("m1").start("env", &line.split_whitespace().chain(FAKE_NODE).collect::<Vec<_>>());
         until_node_at(&client, "m1", "10.88.1.1").await;
+        eventually("the master gives its node the role", || async {
+            client.get::<Node>("", "m1").await.ok()?.metadata?.labels.remove(objects::label::CONTROL_PLANE_ROLE)
+        })
+        .await;
         renumber(bed, "m1", 41);
         until_node_at(&api_at(bed, "10.88.1.41").await, "m1", "10.88.1.41").await;
     });

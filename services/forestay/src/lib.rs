@@ -43,6 +43,7 @@ pub mod revocations;
 mod revocations_at_nodes;
 mod revoked_nodes;
 pub mod role;
+mod role_label;
 mod runtime_flags;
 pub mod settings;
 pub mod shared_settings;

@@ -58,7 +58,7 @@ fn first_line(text: std::io::Result<String>) -> Option<String> {
     text.ok()?.lines().next().map(|line| line.trim().to_owned()).filter(|name| !name.is_empty())
 }
 
-fn saved_name(directories: &Directories) -> Option<String> {
+pub(crate) fn saved_name(directories: &Directories) -> Option<String> {
     first_line(fs::read_to_string(directories.root.join(FILE)))
 }
 

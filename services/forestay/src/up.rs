@@ -203,6 +203,7 @@ async fn run_others(
     ready_within: Duration,
     shutdown: &Shutdown,
 ) -> Result<()> {
+    let started = jiff::Timestamp::now();
     tokio::select! {
         ready = tokio::time::timeout(ready_within, apiserver_ready(context)) => {
             ready.context("the API server did not become ready")??;
@@ -219,8 +220,11 @@ async fn run_others(
     }
 
     // Aborted when it is dropped.
-    let mut backups = JoinSet::new();
-    backups.spawn(crate::backup::schedule::run(context.clone(), shutdown.clone()));
+    let mut chores = JoinSet::new();
+    chores.spawn(crate::backup::schedule::run(context.clone(), shutdown.clone()));
+    if !context.is_supervised {
+        chores.spawn(crate::role_label::add(context.clone(), roles.contains(&Role::Kubelet), started));
+    }
     let stop = shutdown.child();
     let running = async {
         let ended = run_until_first_exit(context, roles, shutdown).await;

@@ -1,0 +1,39 @@
+//! Gives the node of a control plane machine its role. A node may not do that itself, so the master goes by its own files.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use api_client::{Backoff, PatchKind};
+use jiff::Timestamp;
+use objects::label::CONTROL_PLANE_ROLE;
+use proto::{Kind, k8s::core::v1::Node};
+use serde_json::json;
+use tracing::debug;
+
+use crate::{certificates::Holder, node_name, role::ProcessContext};
+
+/// Waits for the node, which is in this process or beside it. Only one that is new `since` then gets the label: on another one it
+/// could move pods, or undo what an administrator has decided.
+pub async fn add(context: ProcessContext, is_in_process: bool, since: Timestamp) {
+    let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
+    loop {
+        let beside = || node_name::saved_name(&context.settings.directories().node_beside_master());
+        if let Some(name) = is_in_process.then(|| context.settings.node_name()).or_else(beside) {
+            match add_if_new(&context, &name, since).await {
+                Ok(()) => return,
+                Err(error) => debug!(node = name, error = format!("{error:#}"), "cannot give the node its role yet"),
+            }
+        }
+        tokio::time::sleep(backoff.wait()).await;
+    }
+}
+
+async fn add_if_new(context: &ProcessContext, name: &str, since: Timestamp) -> Result<()> {
+    let client = context.client_as(&Holder::Admin)?;
+    let node = client.get::<Node>("", name).await?;
+    if node.meta().creation_timestamp.is_some_and(|created| created.seconds >= since.as_second()) {
+        let patch = json!({"metadata": {"labels": {CONTROL_PLANE_ROLE: ""}}}).to_string();
+        client.patch::<Node>("", name, "", PatchKind::Merge, patch.as_bytes()).await?;
+    }
+    Ok(())
+}

@@ -8,10 +8,13 @@ mod many_machines {
     mod crashes;
     mod ip_families;
     mod keys;
+    mod kubelet_answers;
     mod load_balancers;
     mod nat;
+    mod stock_kubelet;
     mod upgrades;
     mod ways;
+    mod webhook;
     mod why;
     mod workloads;
 

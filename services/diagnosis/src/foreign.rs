@@ -118,9 +118,10 @@ fn classify<T: Copy>(classes: Phrases<T>, text: &str) -> Option<T> {
     classes.iter().find(|(_, phrases)| phrases.iter().any(|phrase| lower.contains(phrase))).map(|(class, _)| *class)
 }
 
-/// The error of the kernel in a chain of errors: `Connection refused (os error 111)`.
+/// The error of the kernel in a chain of errors: `Connection refused (os error 111)`, or as Go says it.
 pub fn os_error(text: &str) -> Option<&str> {
-    text.split(": ").find(|part| part.contains("(os error "))
+    let of_go = text.rsplit_once(": connect: ").map(|(_, error)| error);
+    text.split(": ").find(|part| part.contains("(os error ")).or(of_go)
 }
 
 /// The line of a log that says most: the last one with a telling word, with the next one where it ends in a colon. Lines of

@@ -49,7 +49,8 @@ impl Events {
 
     /// Records that a pod is not admitted, or evicted.
     pub fn rejected(&self, pod: &Pod, rejection: &Rejection) {
-        let record = EventRecord::new(pod, WARNING, &rejection.reason, &rejection.message);
+        let message = rejection.message.strip_prefix("Pod was rejected: ").unwrap_or(&rejection.message);
+        let record = EventRecord::new(pod, WARNING, &rejection.reason, message);
         self.recorder.record_with_cause(record, rejection.cause.as_deref().cloned());
     }
 

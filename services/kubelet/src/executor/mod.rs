@@ -362,14 +362,14 @@ impl PodExecutor {
         let slot = self.start_slots.acquire(Start::Container).await;
         let id = self.runtime.create_container(&config).await;
         let id = id.map_err(|error| fail(FailureReason::Create, error.to_string()))?;
-        self.events.container(pod, container, "Created", &format!("Container created: {}", container.name));
+        self.events.container(pod, container, "Created", "Container created");
         if number > 0 {
             // It may restart for a resize, and must fit into the pod's limits.
             self.set_cgroup_limits(pod).await;
         }
         let started = self.runtime.start_container(&id).await;
         started.map_err(|error| fail(FailureReason::Run, error.to_string()))?;
-        self.events.container(pod, container, "Started", &format!("Container started: {}", container.name));
+        self.events.container(pod, container, "Started", "Container started");
         drop((slot, sub_paths));
         self.cpus.iter().for_each(|cpus| cpus.started());
         if self.volumes.is_some() && !self.node_config.single_process_oom_kill {
@@ -384,9 +384,10 @@ impl PodExecutor {
         let Some(hook) = container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.post_start.as_ref()) else {
             return;
         };
-        if let Err(message) = self.prober.run_hook(hook, container, id, ip, POST_START_TIMEOUT).await {
-            let message = format!("PostStartHook failed: {message}");
-            self.events.container_warning(pod, container, "FailedPostStartHook", &message);
+        if let Err(error) = self.prober.run_hook(hook, container, id, ip, POST_START_TIMEOUT).await {
+            // Not in the Event: its output may have secrets.
+            warn!(container = container.name, error = ?error.to_string(), "the postStart hook failed");
+            self.events.container_warning(pod, container, "FailedPostStartHook", "PostStartHook failed");
             let grace_seconds = spec(pod).termination_grace_period_seconds.unwrap_or(30);
             let mut stop = Stop { grace_seconds, reason: StopReason::FailedPostStart, is_hook_due: true };
             let mut retry = Retry::new(STOP_RETRY, STOP_RETRY_MAX);

@@ -11,14 +11,14 @@ use proto::k8s::{
     core::v1::{Container as ContainerSpec, Pod},
     meta::v1::{DeleteOptions, Preconditions},
 };
-use tracing::info;
+use tracing::{info, warn};
 
 use super::{ActionError, PodExecutor, action_error, stop_error};
 use crate::{
     file_tree,
     pod::{
         plan::{self, StopReason},
-        snapshot::{FailureReason, container, key, spec},
+        snapshot::{FailureReason, container, key, restart_policy_of, spec},
     },
     runtime::{self, ContainerSummary, PodState, in_use::check_unused},
     volume::{self, TERMINATION_MESSAGE_BYTES_MAX},
@@ -52,6 +52,7 @@ impl PodExecutor {
         let container = container(spec(pod), name)
             .map(Cow::into_owned)
             .unwrap_or_else(|| ContainerSpec { name: name.to_owned(), ..Default::default() });
+        let then = if reason.restarts(restart_policy_of(spec(pod), &container)) { ", will be restarted" } else { "" };
         let message = match reason {
             StopReason::UnknownState => format!("Container {name} is in an unknown state, will be restarted"),
             StopReason::Resized => format!("Container {name} resize requires restart"),
@@ -59,8 +60,8 @@ impl PodExecutor {
             StopReason::Deleted | StopReason::PodFinished | StopReason::LostSandbox => {
                 format!("Stopping container {name}")
             }
-            StopReason::FailedLiveness => format!("Container {name} failed liveness probe, will be restarted"),
-            StopReason::FailedStartup => format!("Container {name} failed startup probe, will be restarted"),
+            StopReason::FailedLiveness => format!("Container {name} failed liveness probe{then}"),
+            StopReason::FailedStartup => format!("Container {name} failed startup probe{then}"),
             StopReason::FailedPostStart => "FailedPostStartHook".to_owned(),
             StopReason::SpecChanged => format!("Container {name} definition changed, will be restarted"),
             StopReason::Superseded => format!("Stopping an earlier attempt of container {name} that was started again"),
@@ -91,9 +92,10 @@ impl PodExecutor {
         let Some(container) = container(spec(pod), name).filter(|_| !grace.is_zero()) else { return grace };
         let Some(hook) = container.lifecycle.as_ref().and_then(|hooks| hooks.pre_stop.as_ref()) else { return grace };
         let start = Instant::now();
-        if let Err(message) = self.prober.run_hook(hook, &container, id, ip, grace).await {
-            let message = format!("PreStopHook failed: {message}");
-            self.events.container_warning(pod, &container, "FailedPreStopHook", &message);
+        if let Err(error) = self.prober.run_hook(hook, &container, id, ip, grace).await {
+            // Not in the Event: its output may have secrets.
+            warn!(container = name, error = ?error.to_string(), "the preStop hook failed");
+            self.events.container_warning(pod, &container, "FailedPreStopHook", "PreStopHook failed");
         }
         grace.saturating_sub(start.elapsed()).max(GRACE_AFTER_HOOK_MIN)
     }

@@ -90,7 +90,9 @@ pub fn hosts(pod: &Pod, ips: &[IpAddr], cluster_domain: &str) -> String {
 
 /// The lines for the pod's `hostAliases`. Pods in the host's network get them, too.
 pub fn host_aliases(pod: &Pod) -> String {
-    spec(pod).host_aliases.iter().map(|alias| format!("{}\t{}\n", alias.ip, alias.hostnames.join("\t"))).collect()
+    let lines = spec(pod).host_aliases.iter().map(|alias| format!("{}\t{}\n", alias.ip, alias.hostnames.join("\t")));
+    let lines: String = lines.collect();
+    if lines.is_empty() { lines } else { format!("\n# Entries added by HostAliases.\n{lines}") }
 }
 
 /// The cluster's DNS service.

@@ -238,6 +238,11 @@ pub fn restart_policy(spec: &PodSpec) -> RestartPolicy {
     parse_policy(&spec.restart_policy)
 }
 
+/// The container's own, or the pod's.
+pub fn restart_policy_of(pod: &PodSpec, container: &ContainerSpec) -> RestartPolicy {
+    parse_policy(container.restart_policy.as_ref().unwrap_or(&pod.restart_policy))
+}
+
 fn parse_policy(policy: &str) -> RestartPolicy {
     match policy {
         "Never" => RestartPolicy::Never,

@@ -77,6 +77,9 @@ pub fn status(snapshot: &Snapshot) -> PodStatus {
         nominated_node_name: known.nominated_node_name.clone(),
         ..known.clone()
     };
+    if is_terminal(phase) {
+        end_waiting_containers(&mut status);
+    }
     // The pod has its own new resources only once its containers have theirs.
     let is_resizing = spec.resources.is_some() && resize::progress(snapshot).is_some();
     if !is_resizing || status.resources.is_none() {
@@ -84,6 +87,23 @@ pub fn status(snapshot: &Snapshot) -> PodStatus {
     }
     status.conditions = conditions(snapshot, &status);
     status
+}
+
+/// In a pod that has ended, nothing waits whose turn had come. Follows `TerminatePod`.
+fn end_waiting_containers(status: &mut PodStatus) {
+    let waits = |container: &ContainerStatus| container.state.as_ref().is_none_or(|state| state.waiting.is_some());
+    let has_run = |container: &ContainerStatus| {
+        !waits(container) || container.last_state.as_ref().is_some_and(|last| last.terminated.is_some())
+    };
+    let has_succeeded = |container: &ContainerStatus| terminated_state(container).is_some_and(|end| end.exit_code == 0);
+    let PodStatus { init_container_statuses: inits, container_statuses: mains, .. } = status;
+    let has_initialized = inits.last().is_none_or(has_succeeded) || mains.iter().any(has_run);
+    // The first one's turn comes at once.
+    let reached = inits.iter().rposition(has_run).unwrap_or(0) + 1;
+    let mains = mains.iter_mut().filter(|_| has_initialized);
+    for container in inits.iter_mut().take(reached).chain(mains).filter(|container| waits(container)) {
+        container.state = Some(unknown_termination(""));
+    }
 }
 
 /// The pod failed before this node, or an earlier kubelet, did anything for it.
@@ -333,7 +353,7 @@ fn container_status(snapshot: &Snapshot, spec: &ContainerSpec, role: Role) -> Co
         container_id: newest.map(container_id).unwrap_or_default(),
         started: (role != Role::Ephemeral).then_some(is_started),
         allocated_resources: spec.resources.as_ref().map(|r| r.requests.clone()).unwrap_or_default(),
-        resources: (role != Role::Ephemeral).then(|| resources(snapshot, spec, newest)),
+        resources: (role != Role::Ephemeral && newest.is_some()).then(|| resources(snapshot, spec, newest)),
         allocated_resources_status: snapshot.devices.get(&spec.name).cloned().unwrap_or_default(),
         volume_mounts: spec
             .volume_mounts
@@ -521,8 +541,8 @@ fn terminated(snapshot: &Snapshot, container: &Container) -> ContainerState {
         signal: 0,
         reason: termination_reason(container).to_owned(),
         message: if message.is_empty() { container.error.clone() } else { message },
-        // A container that could not start has no timestamps.
-        started_at: Some(time(container.started_at.unwrap_or(container.created_at))),
+        started_at: container.started_at.map(time),
+        // Under Docker, a container that could not start has none.
         finished_at: Some(time(container.finished_at.unwrap_or(container.created_at))),
         container_id: container_id(container),
     };

@@ -38,7 +38,7 @@ use crate::{
         plan::{self, Action},
         resize::{self, PendingResize},
         snapshot::{
-            self, Failure, FailureReason, NodeIdentity, ProbeResult, ProbeResults, Snapshot, Target, restart_policy,
+            self, Failure, FailureReason, NodeIdentity, ProbeResult, ProbeResults, Snapshot, Target, restart_policy_of,
         },
         start_order, status,
         status_change::{StatusChange, is_current, status_change},
@@ -164,6 +164,7 @@ pub fn spawn(
         pre_stopped: BTreeSet::new(),
         pending_resize: first.pending_resize,
         is_resizing: false,
+        has_recorded_deadline: false,
         is_cgroup_outdated: false,
         before_resize: BTreeMap::new(),
         kill_at: None,
@@ -246,6 +247,7 @@ struct Worker {
     pending_resize: Option<PendingResize>,
     /// Containers have other resources than they should.
     is_resizing: bool,
+    has_recorded_deadline: bool,
     /// The pod's own cgroup has to follow a resize.
     is_cgroup_outdated: bool,
     /// By name, the resources of containers that are being resized. Docker shows the new ones before the kernel has them.
@@ -307,7 +309,7 @@ impl Worker {
                 message: format!("Pod was rejected: Allocate failed due to {error}, which is unexpected"),
                 ..Rejection::default()
             };
-            executor.events.warning(&self.pod, &rejection.reason, &rejection.message);
+            executor.events.rejected(&self.pod, &rejection);
             self.rejection = Some(rejection);
         }
     }
@@ -326,6 +328,7 @@ impl Worker {
         };
         self.record_back_offs(&wanted);
         self.record_resize(&wanted);
+        self.record_deadline(&wanted);
         self.update_cgroup();
         let change = match (self.orphaned, self.is_publishing) {
             (true, _) => StatusChange::None,
@@ -604,6 +607,17 @@ impl Worker {
         }
     }
 
+    /// Records an Event when the pod has passed its `activeDeadlineSeconds`.
+    fn record_deadline(&mut self, wanted: &PodStatus) {
+        let is_new = wanted.reason != snapshot::status(&self.pod).reason;
+        if wanted.reason == objects::reason::DEADLINE_EXCEEDED
+            && is_new
+            && !std::mem::replace(&mut self.has_recorded_deadline, true)
+        {
+            self.executor.events.pod(&self.pod, &wanted.reason, &wanted.message);
+        }
+    }
+
     /// Records an Event for each container whose back-off has begun.
     fn record_back_offs(&mut self, wanted: &PodStatus) {
         let backoffs = status::backoffs(wanted);
@@ -638,9 +652,10 @@ impl Worker {
             Finished::Action(target, action, outcome) => {
                 self.release(&target);
                 self.needs_inspect = true;
-                if let Action::StopContainer { id, reason, .. } = &action
+                let spec = snapshot::spec(&self.pod);
+                if let Action::StopContainer { name, id, reason, .. } = &action
                     && outcome.is_ok()
-                    && reason.restarts(restart_policy(snapshot::spec(&self.pod)))
+                    && snapshot::container(spec, name).is_some_and(|it| reason.restarts(restart_policy_of(spec, &it)))
                 {
                     self.restarting.insert(id.clone());
                 }

@@ -122,7 +122,7 @@ async fn send_request(
     headers: &[HttpHeader],
     server: Server,
 ) -> Result<Result<Response, ProbeError>, BoxError> {
-    let stream = tokio::net::TcpStream::connect((url.host.as_str(), url.port)).await?;
+    let stream = super::dial(&url.host, url.port).await?;
     let stream: Box<dyn Stream> =
         if url.is_https { Box::new(connect_unverified(&url.host, stream).await?) } else { Box::new(stream) };
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;

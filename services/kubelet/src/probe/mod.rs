@@ -250,9 +250,9 @@ impl Prober {
         };
         match result.exit_code {
             0 => Ok(()),
-            code => Err(ProbeError::Failed(match String::from_utf8_lossy(&result.output).trim() {
-                "" => format!("command {:?} exited with {code}", action.command),
-                output => output.to_owned(),
+            code => Err(ProbeError::Failed(match String::from_utf8_lossy(&result.output) {
+                output if output.trim().is_empty() => format!("command {:?} exited with {code}", action.command),
+                output => output.into_owned(),
             })),
         }
     }
@@ -293,12 +293,19 @@ impl Prober {
             host => host.to_owned(),
         };
         let port = port(action.port.as_ref(), &target.container)?;
-        let connect = async {
-            let connected = tokio::net::TcpStream::connect((host.as_str(), port)).await;
-            connected.map(drop).map_err(|error| format!("dial tcp {}: {error}", authority(&host, port)).into())
-        };
-        within(timeout, connect).await
+        within(timeout, async { dial(&host, port).await.map(drop).map_err(ProbeError::from) }).await
     }
+}
+
+/// The error is in the words of Go, by which people search for it.
+async fn dial(host: &str, port: u16) -> Result<tokio::net::TcpStream, String> {
+    tokio::net::TcpStream::connect((host, port)).await.map_err(|error| {
+        let text = error.to_string();
+        let cause = text
+            .split_once(" (os error ")
+            .map_or(text.clone(), |(cause, _)| format!("connect: {}", cause.to_lowercase()));
+        format!("dial tcp {}: {cause}", authority(host, port))
+    })
 }
 
 async fn within<T>(limit: Duration, answer: impl Future<Output = Result<T, ProbeError>>) -> Result<T, ProbeError> {

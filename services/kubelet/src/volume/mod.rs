@@ -608,7 +608,9 @@ mod tests {
             PodFiles { hosts: dir.path().join("hosts"), resolv_conf: dir.path().join("r"), ..Default::default() };
         volumes.write_network_files(&pod, &[], &made).unwrap();
         let node = fs::read_to_string("/etc/hosts").unwrap_or_default();
-        let expected = format!("# Kubernetes-managed hosts file (host network).\n{node}192.0.2.9\tdb\tdb.example\n");
+        let expected = format!(
+            "# Kubernetes-managed hosts file (host network).\n{node}\n# Entries added by HostAliases.\n192.0.2.9\tdb\tdb.example\n"
+        );
         assert_eq!(fs::read_to_string(&made.hosts).unwrap(), expected);
     }
 

@@ -86,7 +86,7 @@ fn hooks_run_after_the_start_and_before_the_stop() {
         });
         testbed.client.create(&web).await.unwrap();
         let log = || std::fs::read_to_string(kept.join("log")).unwrap_or_default();
-        testbed.until_event("Started", "Container started: a").await;
+        testbed.until_event("Started", "Container started").await;
         testbed.until_pod("web", "the container waits for its hook", |pod| waits_for(pod) == "ContainerCreating").await;
         while log() != "main\n" {
             tokio::task::yield_now().await;

@@ -30,7 +30,7 @@ pub const WARNING: &str = "Warning";
 const WAITING_MAX: usize = 4096;
 /// Number of event series whose repetitions are counted.
 const SERIES_MAX: usize = 4096;
-/// Rate limit per object: this many events at once, then one per refill time.
+/// Rate limit per object and type of event: this many events at once, then one per refill time.
 const BURST: f64 = 25.0;
 const REFILL: Duration = Duration::from_secs(300);
 
@@ -106,16 +106,16 @@ impl Recorder {
     }
 }
 
-/// Events with the same object, type, reason and message are one series.
-type Series = (String, String, String, String);
+/// Events with the same object, part of it, type, reason and message are one series.
+type Series = [String; 5];
 
 struct Writer {
     client: Client,
     source: EventSource,
     series: HashMap<Series, Event>,
     order: VecDeque<Series>,
-    /// Token buckets by object uid: remaining tokens, and when they were counted.
-    budgets: HashMap<String, (f64, Instant)>,
+    /// Token buckets by object uid and type of event: remaining tokens, and when they were counted.
+    budgets: HashMap<(String, String), (f64, Instant)>,
     /// The time in the newest event's name, in nanoseconds.
     named_at: i128,
 }
@@ -154,7 +154,8 @@ impl Writer {
         } else {
             record.regarding.uid.clone()
         };
-        let series = (about, record.r#type.clone(), record.reason.clone(), record.message.clone());
+        let series =
+            [&about, &record.regarding.field_path, &record.r#type, &record.reason, &record.message].map(String::clone);
         if let Some(mut event) = self.series.get(&series).cloned() {
             event.count += 1;
             event.last_timestamp = Some(now);
@@ -221,7 +222,8 @@ impl Writer {
         if self.budgets.len() > SERIES_MAX {
             self.budgets.retain(|_, (_, at)| now.duration_since(*at) < REFILL);
         }
-        let (budget, at) = self.budgets.entry(record.regarding.uid.clone()).or_insert((BURST, now));
+        let (budget, at) =
+            self.budgets.entry((record.regarding.uid.clone(), record.r#type.clone())).or_insert((BURST, now));
         let earned = now.duration_since(*at).as_secs_f64() / REFILL.as_secs_f64();
         *budget = (*budget + earned).min(BURST);
         *at = now;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_client::events::{EventRecord, NORMAL, Recorder};
+use api_client::events::{EventRecord, NORMAL, Recorder, WARNING};
 use client_testing::FakeApi;
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
@@ -45,4 +45,22 @@ async fn events_are_listed_as_they_happened() {
     assert_eq!(listed, reasons);
     shutdown.trigger();
     tasks.join(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn each_container_has_its_own_events_and_normal_ones_crowd_out_no_warning() {
+    let (client, fake) = FakeApi::start().await;
+    let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
+    let recorder = Recorder::start(client, "test", "", &tasks, shutdown.clone());
+    let mut pod = Pod::default();
+    (pod.meta_mut().namespace, pod.meta_mut().name) = ("default".into(), "web".into());
+    for container in 0..30 {
+        let mut record = EventRecord::new(&pod, NORMAL, "Started", "Container started");
+        record.regarding.field_path = format!("spec.containers{{c{container}}}");
+        recorder.record(record);
+    }
+    recorder.event(&pod, WARNING, "Unhealthy", "it fails");
+    fake.until("the warning is written", |fake| fake.list::<Event>().iter().any(|event| event.r#type == WARNING)).await;
+    assert_eq!(fake.list::<Event>().len(), 26);
+    shutdown.trigger();
 }

@@ -81,7 +81,12 @@ pub fn container(runtime: &str, status: api::ContainerStatus) -> Option<Containe
         name: summary.container?,
         attempt: summary.attempt,
         sandbox_id: label(SANDBOX_ID),
-        image: label(config::IMAGE),
+        // As in Kubernetes: the runtime's name for it, with the registry.
+        image: status
+            .image
+            .map(|image| image.image)
+            .filter(|name| !name.is_empty())
+            .unwrap_or_else(|| label(config::IMAGE)),
         image_id: Some(label(IMAGE_DIGEST)).filter(|digest| !digest.is_empty()).unwrap_or(status.image_ref),
         state: match status.state {
             CONTAINER_CREATED => ContainerState::Created,

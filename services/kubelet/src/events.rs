@@ -77,6 +77,13 @@ impl Events {
         self.record(pod, container, WARNING, reason, &message, cause);
     }
 
+    /// Records that a probe could not run.
+    pub fn probe_error(&self, pod: &Pod, container: &Container, probe: ProbeType, detail: &str) {
+        let message = format!("{} probe errored and resulted in unknown state: {detail}", probe.as_str());
+        let cause = EventCause::ProbeFailed { probe, failure: ProbeFailure::Other };
+        self.record(pod, container, WARNING, UNHEALTHY, &message, Some(cause));
+    }
+
     /// Records that a container is being stopped, and for which probe if it has failed one.
     pub fn killing(&self, pod: &Pod, container: &Container, failed_probe: Option<ProbeType>, message: &str) {
         self.record(pod, container, NORMAL, KILLING, message, failed_probe.map(EventCause::KilledByProbe));

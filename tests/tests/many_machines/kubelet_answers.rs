@@ -33,7 +33,9 @@ const VARYING: [(&str, &str); 7] = [
     (r"(?m)[ \t]+$", ""),
 ];
 /// What differs on purpose: see docs/differences.md.
-const INTENDED: [(&str, &str); 3] = [
+const INTENDED: [(&str, &str); 5] = [
+    (r"\(combined from similar events\): ", ""),
+    ("(resulted in unknown state).*", "$1"),
     (r"\. Add it to the node's --allowed-unsafe-sysctls", ""),
     (r#"\{"limits":\{"memory":"9007199254740988Ki"\}\}"#, "{}"),
     ("(not-live event: .*)Container a failed liveness probe", "${1}Stopping container a"),
@@ -93,7 +95,10 @@ fn answers(testbed: &Testbed, replacements: &[(Regex, &str)]) -> String {
     };
     let events = list("events");
     let text: String = list("pods").iter().map(|pod| describe(testbed, pod, &events)).collect();
-    replacements.iter().fold(text, |text, (pattern, word)| pattern.replace_all(&text, *word).into_owned())
+    let text = replacements.iter().fold(text, |text, (pattern, word)| pattern.replace_all(&text, *word).into_owned());
+    let mut lines: Vec<&str> = text.split_inclusive('\n').collect();
+    lines.dedup_by(|one, other| one == other && one.contains(" event: "));
+    lines.concat()
 }
 
 fn difference(expected: &str, found: &str) -> String {

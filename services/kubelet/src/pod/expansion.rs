@@ -42,6 +42,18 @@ impl Allowance {
 /// # Errors
 /// The result does not fit the allowance.
 pub fn expand(text: &str, variables: &HashMap<String, String>, allowance: &mut Allowance) -> Result<String, TooLarge> {
+    expand_with(text, |name| variables.get(name).map(String::as_str), allowance)
+}
+
+/// As [`expand`], with the values that `value_of` gives.
+///
+/// # Errors
+/// The result does not fit the allowance.
+pub fn expand_with<'a>(
+    text: &'a str,
+    mut value_of: impl FnMut(&'a str) -> Option<&'a str>,
+    allowance: &mut Allowance,
+) -> Result<String, TooLarge> {
     let mut out = String::new();
     let mut push = |part: &str| allowance.take(part.len()).map(|()| out.push_str(part));
     // No reference begins in these last bytes. Without this, each `$(` there would search all of them.
@@ -52,7 +64,7 @@ pub fn expand(text: &str, variables: &HashMap<String, String>, allowance: &mut A
         let (whole, after) = (&rest[at..], &rest[at + 1..]);
         let open = after.strip_prefix('(').filter(|open| open.len() > unclosed);
         if let Some((name, after)) = open.and_then(|open| open.split_once(')')) {
-            push(variables.get(name).map_or(&whole[..whole.len() - after.len()], String::as_str))?;
+            push(value_of(name).unwrap_or(&whole[..whole.len() - after.len()]))?;
             rest = after;
         } else {
             push("$")?;

@@ -157,6 +157,8 @@ pub enum ConfigError {
     Command(#[source] TooLarge),
     #[error("volumeMounts \"{0}\": subPathExpr has {1}: use a shorter path")]
     SubPath(String, TooLarge),
+    #[error("missing value for {0}")]
+    MissingVariables(String),
     #[error(
         "volumeMounts \"{0}\": mountPropagation Bidirectional is only for privileged containers: use HostToContainer"
     )]
@@ -263,8 +265,7 @@ pub fn volume_mounts(
         }
         let sub_path = match mount.sub_path_expr.as_str() {
             "" => mount.sub_path.clone(),
-            expression => expand(expression, &known, &mut Allowance::new(PATH_BYTES_MAX))
-                .map_err(|error| ConfigError::SubPath(mount.name.clone(), error))?,
+            expression => expanded_sub_path(&mount.name, expression, &known)?,
         };
         let propagation = match mount.mount_propagation.as_deref() {
             Some("HostToContainer") => "rslave",
@@ -335,6 +336,19 @@ pub fn pull_policy(container: &Container) -> PullPolicy {
             _ => PullPolicy::Always,
         },
     }
+}
+
+/// Without a value, pods that are to have a folder each would share one.
+fn expanded_sub_path(volume: &str, expression: &str, known: &HashMap<String, String>) -> Result<String, ConfigError> {
+    let mut missing = std::collections::BTreeSet::new();
+    let value_of = |name| {
+        let value = known.get(name).map(String::as_str).filter(|value| !value.is_empty());
+        missing.extend(value.is_none().then_some(name));
+        value
+    };
+    let path = super::expansion::expand_with(expression, value_of, &mut Allowance::new(PATH_BYTES_MAX));
+    let path = path.map_err(|error| ConfigError::SubPath(volume.to_owned(), error))?;
+    if missing.is_empty() { Ok(path) } else { Err(ConfigError::MissingVariables(Vec::from_iter(missing).join(", "))) }
 }
 
 #[cfg(test)]

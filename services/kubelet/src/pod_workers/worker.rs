@@ -779,11 +779,15 @@ impl Worker {
     }
 
     fn handle_probe_update(&mut self, update: ProbeUpdate) {
-        let ProbeUpdate { container_id, container, kind, result, message, failure } = update;
+        let ProbeUpdate { container_id, container, kind, result, is_unknown, message, failure } = update;
         if !message.is_empty()
             && let Some(spec) = snapshot::container(snapshot::spec(&self.pod), &container)
         {
-            self.executor.events.probe(&self.pod, &spec, kind.into(), failure, &message);
+            if is_unknown {
+                self.executor.events.probe_error(&self.pod, &spec, kind.into(), &message);
+            } else {
+                self.executor.events.probe(&self.pod, &spec, kind.into(), failure, &message);
+            }
         }
         if let Some(result) = result {
             let results = self.probes.entry(container_id).or_default();

@@ -11,6 +11,9 @@ pub enum ProbeError {
     /// The container failed the probe in another way.
     #[error("{0}")]
     Failed(String),
+    /// The probe cannot run as it is written. As in Kubernetes, that says nothing about the container.
+    #[error("{0}")]
+    Unknown(String),
     /// The runtime did not answer, so the container was not probed.
     #[error("{0}")]
     RuntimeUnavailable(String),
@@ -22,7 +25,7 @@ impl ProbeError {
         match self {
             Self::HttpStatus(code) => ProbeFailure::HttpStatus(*code),
             Self::Timeout(_) => ProbeFailure::Timeout,
-            Self::Failed(_) | Self::RuntimeUnavailable(_) => ProbeFailure::Other,
+            Self::Failed(_) | Self::Unknown(_) | Self::RuntimeUnavailable(_) => ProbeFailure::Other,
         }
     }
 }

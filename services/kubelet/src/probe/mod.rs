@@ -70,6 +70,8 @@ pub struct ProbeUpdate {
     pub kind: ProbeKind,
     /// None: another failure, below the threshold.
     pub result: Option<ProbeResult>,
+    /// The probe could not run, and does not count.
+    pub is_unknown: bool,
     /// The error or warning; empty after a success.
     pub message: String,
     /// None: the probe succeeded, perhaps with a warning.
@@ -135,6 +137,7 @@ impl Prober {
                 continue;
             }
             self.count(&pod, &target.container.name, kind, &answer);
+            let is_unknown = matches!(answer, Err(ProbeError::Unknown(_)));
             let (message, failure) = match answer {
                 Ok(warning) => (warning, None),
                 // This says nothing about the container.
@@ -149,7 +152,7 @@ impl Prober {
                 }
                 Err(error) => (error.to_string(), Some(error.failure())),
             };
-            let result = counter.count(failure.is_none());
+            let result = if is_unknown { None } else { counter.count(failure.is_none()) };
             if result.is_none() && message.is_empty() {
                 continue;
             }
@@ -160,6 +163,7 @@ impl Prober {
                 result,
                 message,
                 failure,
+                is_unknown,
             };
             let is_last = match kind {
                 ProbeKind::Startup => result.is_some(),
@@ -176,7 +180,7 @@ impl Prober {
         let Self::Real { counts, .. } = self else { return };
         let result = match answer {
             Ok(_) => "successful",
-            Err(ProbeError::RuntimeUnavailable(_)) => "unknown",
+            Err(ProbeError::Unknown(_) | ProbeError::RuntimeUnavailable(_)) => "unknown",
             Err(_) => "failed",
         };
         counts.add(ProbeOutcome { pod: pod.clone(), container: container.to_owned(), kind, result });
@@ -246,7 +250,7 @@ impl Prober {
             Ok(result) => result,
             Err(error @ Error::Unavailable(_)) => return Err(ProbeError::RuntimeUnavailable(error.to_string())),
             Err(error @ Error::Timeout { .. }) => return Err(ProbeError::Timeout(message(error))),
-            Err(error) => return Err(ProbeError::Failed(message(error))),
+            Err(error) => return Err(ProbeError::Unknown(message(error))),
         };
         match result.exit_code {
             0 => Ok(()),
@@ -269,7 +273,7 @@ impl Prober {
             ("", None) => (node_ip.to_string(), http::Server::Other),
             (host, _) => (host.to_owned(), http::Server::Other),
         };
-        let port = port(action.port.as_ref(), &target.container)?;
+        let port = port(action.port.as_ref(), &target.container).map_err(ProbeError::Unknown)?;
         within(timeout, http::get(action, &host, port, server)).await
     }
 
@@ -292,7 +296,7 @@ impl Prober {
             "" => target.ip.unwrap_or(node_ip).to_string(),
             host => host.to_owned(),
         };
-        let port = port(action.port.as_ref(), &target.container)?;
+        let port = port(action.port.as_ref(), &target.container).map_err(ProbeError::Unknown)?;
         within(timeout, async { dial(&host, port).await.map(drop).map_err(ProbeError::from) }).await
     }
 }

@@ -153,7 +153,7 @@ fn config_map(
     let content =
         |key: &str| binary_data.get(key).map(|value| &value[..]).or_else(|| data.get(key).map(String::as_bytes));
     let keys = data.keys().chain(binary_data.keys());
-    select(&format!("configmap \"{name}\""), keys, content, items, optional, mode, files)
+    select("configmap references non-existent config key", keys, content, items, optional, mode, files)
 }
 
 fn secret(
@@ -166,7 +166,7 @@ fn secret(
 ) -> Result<(), String> {
     let Some(Secret { data, .. }) = sources.secrets.get(name) else { return missing("secret", name, optional) };
     let content = |key: &str| data.get(key).map(|value| &value[..]);
-    select(&format!("secret \"{name}\""), data.keys(), content, items, optional, mode, files)
+    select("references non-existent secret key", data.keys(), content, items, optional, mode, files)
 }
 
 fn missing(kind: &str, name: &str, optional: bool) -> Result<(), String> {
@@ -175,7 +175,7 @@ fn missing(kind: &str, name: &str, optional: bool) -> Result<(), String> {
 
 /// All keys, or those in `items` at their paths.
 fn select<'a>(
-    from: &str,
+    missing_key: &str,
     keys: impl Iterator<Item = &'a String>,
     content: impl Fn(&str) -> Option<&'a [u8]>,
     items: &[KeyToPath],
@@ -197,7 +197,7 @@ fn select<'a>(
                 files.insert(checked(&item.path)?, File { content: content.to_vec(), mode, owner: None })?;
             }
             None if optional => {}
-            None => return Err(format!("{from} has no key \"{}\"", item.key)),
+            None => return Err(format!("{missing_key}: {}", item.key)),
         }
     }
     Ok(())

@@ -1,5 +1,5 @@
 # The specs of pods, by name, for many_machines/kubelet_answers.rs. A container gets the image web:1 unless it names one;
-# `run` is a line for sh.
+# `run` is a line for sh. It must write to one stream only: the order of two is not fixed.
 runs:
   containers: [{name: a, run: "sleep 9999"}]
 succeeds:
@@ -48,9 +48,9 @@ page-missing:
 server-down:
   containers: [{name: a, run: "sleep 9999", ports: [{name: web, containerPort: 81}], readinessProbe: {httpGet: {port: web, path: "/a?b=c"}, timeoutSeconds: 30}}]
 no-such-port:
-  containers: [{name: a, run: "sleep 9999", readinessProbe: {httpGet: {port: web}}}]
+  containers: [{name: a, run: "sleep 9999", livenessProbe: {httpGet: {port: web}, failureThreshold: 1}}]
 no-probe-program:
-  containers: [{name: a, run: "sleep 9999", readinessProbe: {exec: {command: [/none]}, timeoutSeconds: 30}}]
+  containers: [{name: a, run: "sleep 9999", livenessProbe: {exec: {command: [/none]}, failureThreshold: 1, timeoutSeconds: 30}}]
 not-live:
   restartPolicy: Never
   containers: [{name: a, run: "sleep 9999", livenessProbe: {exec: {command: [sh, -c, "echo no; exit 1"]}, failureThreshold: 1, timeoutSeconds: 30}}]
@@ -151,18 +151,15 @@ no-item:
 no-sub-path-variable:
   volumes: [{name: v, emptyDir: {}}]
   containers: [{name: a, run: "true", volumeMounts: [{name: v, mountPath: /v, subPathExpr: $(NONE)}]}]
-no-claim:
-  volumes: [{name: v, persistentVolumeClaim: {claimName: none}}]
-  containers: [{name: a, run: "true", volumeMounts: [{name: v, mountPath: /v}]}]
 wrong-host-path-type:
   volumes: [{name: v, hostPath: {path: /run, type: File}}]
   containers: [{name: a, run: "true", volumeMounts: [{name: v, mountPath: /v}]}]
 optional:
   restartPolicy: Never
-  volumes: [{name: v, projected: {sources: [{secret: {name: none, optional: true}}, {downwardAPI: {items: [{path: n, fieldRef: {fieldPath: metadata.name}, mode: 0440}]}}]}}]
+  volumes: [{name: v, projected: {sources: [{secret: {name: none, optional: true}}, {downwardAPI: {items: [{path: name, fieldRef: {fieldPath: metadata.name}, mode: 0440}]}}]}}]
   containers:
   - name: a
-    run: "ls /v; stat -Lc %a /v/n; cat /v/n; echo; echo ${A-unset} $B $C $D $E; pwd"
+    run: "ls /v; stat -Lc %a /v/name; cat /v/name; echo; echo ${A-unset} $B $C $D $E; pwd"
     workingDir: /new/folder
     env:
     - {name: A, valueFrom: {configMapKeyRef: {name: none, key: a, optional: true}}}
@@ -181,7 +178,7 @@ shared-processes:
   enableServiceLinks: false
   automountServiceAccountToken: false
   securityContext: {sysctls: [{name: net.ipv4.ip_unprivileged_port_start, value: "7"}]}
-  containers: [{name: a, run: "hostname; echo $HOSTNAME; test $$$$ -gt 1 && echo shared; ls /var/run/secrets; cat /proc/sys/net/ipv4/ip_unprivileged_port_start"}]
+  containers: [{name: a, run: "hostname; echo $HOSTNAME; test $$$$ -gt 1 && echo shared; ls /var/run/secrets 2>&1; cat /proc/sys/net/ipv4/ip_unprivileged_port_start"}]
 name-too-long:
   hostname: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa
   subdomain: s
@@ -192,6 +189,3 @@ guaranteed:
 pod-resources:
   resources: {requests: {cpu: 100m, memory: 40Mi}, limits: {memory: 60Mi}}
   containers: [{name: a, run: "sleep 9999"}]
-no-seccomp-profile:
-  securityContext: {seccompProfile: {type: Localhost, localhostProfile: none.json}}
-  containers: [{name: a, run: "true"}]

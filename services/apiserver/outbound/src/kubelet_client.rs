@@ -10,23 +10,21 @@ use std::{
     time::Duration,
 };
 
-use apiserver_request::{
-    status_error::{Result, StatusError},
-    user::NODE_USER,
-};
+use apiserver_request::status_error::{Result, StatusError};
 use hyper_util::rt::TokioIo;
 use objects::{label, node::has_stock_kubelet};
 use parking_lot::Mutex;
-use process_runtime::tls::{self, ClientTls, Connector, peer_subject};
+use process_runtime::tls::{self, ClientTls, Connector};
 use proto::{Kind, forestay::node::v1::node_client::NodeClient, k8s::core::v1::Node};
 use rustls::pki_types::ServerName;
 use tokio::sync::watch;
-use tokio_rustls::{TlsConnector, client::TlsStream};
+use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
 use crate::{
     address::{not_allowed, reachable},
+    kubelet_connection::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, verified},
     stock_kubelet,
     stream::Stream,
     tunnels::{self, Tunnels},
@@ -38,9 +36,6 @@ const MESSAGE_BYTES_MAX: usize = 64 << 20;
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// Of TLS through a tunnel.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// What this server holds for a client that does not read. The other streams of a node go on until 256 clients do so.
-pub(crate) const STREAM_WINDOW_BYTES: u32 = 512 << 10;
-pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 256 * STREAM_WINDOW_BYTES;
 
 /// Open channels to kubelets.
 pub struct KubeletClients {
@@ -184,21 +179,6 @@ impl Dialer {
             }
         }
     }
-}
-
-/// Nothing is sent to a server without the certificate of this node.
-pub(crate) fn verified<S: Stream + 'static>(
-    stream: TlsStream<S>,
-    node: &str,
-    address: SocketAddr,
-) -> io::Result<TokioIo<Box<dyn Stream>>> {
-    let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-    let peer = certificate.and_then(|certificate| peer_subject(certificate)).unwrap_or_default().common_name;
-    let user = format!("{NODE_USER}{node}");
-    if peer != user {
-        return Err(io::Error::other(format!("the server at {address} is {peer:?}, not {user:?}")));
-    }
-    Ok(TokioIo::new(Box::new(stream)))
 }
 
 /// Through a tunnel, the address only names the server.

@@ -5,6 +5,7 @@
 pub mod address;
 pub mod backends;
 pub mod kubelet_client;
+mod kubelet_connection;
 pub mod kubelet_stats;
 pub mod service_client;
 mod stock_kubelet;

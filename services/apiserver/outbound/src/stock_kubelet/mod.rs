@@ -35,7 +35,7 @@ use tower::ServiceExt;
 
 use self::sessions::Responses;
 use crate::{
-    kubelet_client::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, verified},
+    kubelet_connection::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, verified},
     stream::Stream,
 };
 

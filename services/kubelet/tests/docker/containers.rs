@@ -233,11 +233,17 @@ fn requests_and_limits_set_cgroups_and_an_oom_kill_is_reported() {
             check();
         }
 
-        let mut glutton = pod("glutton", &[("a", "tail /dev/zero")]);
+        // The runtime may miss a kill that comes right after the start.
+        let mut glutton =
+            pod("glutton", &[("a", "while ! test -e /kept/go; do sleep 0.05; done; exec tail /dev/zero")]);
+        let kept = testbed.dir().join("kept");
+        share(&mut glutton, "kept", host_path(&kept), "/kept");
         glutton.spec.as_mut().unwrap().restart_policy = "Never".into();
         let limits = quantities(&[("memory", "16Mi")]);
         first(&mut glutton).resources = Some(ResourceRequirements { limits, ..Default::default() });
         testbed.client.create(&glutton).await.unwrap();
+        testbed.until_ready("glutton").await;
+        std::fs::write(kept.join("go"), "").unwrap();
         let glutton = testbed.until_pod("glutton", "it is killed", |pod| phase(pod) == "Failed").await;
         let ended = glutton.status.unwrap().container_statuses[0].state.clone().unwrap().terminated.unwrap();
         assert_eq!((ended.exit_code, ended.reason.as_str()), (137, "OOMKilled"));

@@ -43,7 +43,7 @@ pub struct KubeletClients {
     /// The address that this API server advertises.
     own: watch::Receiver<Option<SocketAddr>>,
     /// By the name of the node.
-    channels: Mutex<HashMap<String, (Way, Channels)>>,
+    channels: Mutex<HashMap<String, (Way, Channel)>>,
     tunnels: Arc<Tunnels>,
 }
 
@@ -54,14 +54,6 @@ enum Way {
     Tunnel,
     /// It is Kubernetes' own.
     Stock(SocketAddr),
-}
-
-#[derive(Clone)]
-struct Channels {
-    /// To the kubelet's port.
-    http: Channel,
-    /// For `forestay.node.v1.Node`.
-    node: Channel,
 }
 
 impl KubeletClients {
@@ -80,7 +72,7 @@ impl KubeletClients {
     /// # Errors
     /// As [`KubeletClients::address`], and 503 if this server has no client certificate.
     pub fn client(&self, name: &str, node: &Node) -> Result<NodeClient<Channel>> {
-        Ok(NodeClient::new(self.channels(name, node)?.node).max_decoding_message_size(MESSAGE_BYTES_MAX))
+        Ok(NodeClient::new(self.channel(name, node)?).max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 
     /// The channel to the kubelet of a node, which also carries plain HTTP requests.
@@ -88,10 +80,6 @@ impl KubeletClients {
     /// # Errors
     /// As [`KubeletClients::client`].
     pub fn channel(&self, name: &str, node: &Node) -> Result<Channel> {
-        Ok(self.channels(name, node)?.http)
-    }
-
-    fn channels(&self, name: &str, node: &Node) -> Result<Channels> {
         let address = self.address(name, node)?;
         let tls = self.tls.as_ref().ok_or_else(|| {
             StatusError::unavailable("this apiserver was started without a client certificate for kubelets")
@@ -102,33 +90,25 @@ impl KubeletClients {
             (false, false) => Way::Direct(address),
         };
         let mut known = self.channels.lock();
-        if let Some((_, channels)) = known.get(name).filter(|(known, _)| *known == way) {
-            return Ok(channels.clone());
+        if let Some((_, channel)) = known.get(name).filter(|(known, _)| *known == way) {
+            return Ok(channel.clone());
         }
-        let open = || {
-            let http = channel_to(name, address, self.dialer(way, tls)?)?;
-            let node = match way {
-                Way::Stock(_) => stock_kubelet::channel(name, address, http.clone(), tls)?,
-                Way::Direct(_) | Way::Tunnel => http.clone(),
-            };
-            Ok(Channels { http, node })
-        };
-        let channels = open().map_err(|error: tls::Error| {
-            StatusError::unavailable(format!("reach node {name:?} at {address}: {error}"))
-        })?;
-        known.insert(name.to_owned(), (way, channels.clone()));
-        Ok(channels)
+        let channel = self
+            .open(name, address, way, tls)
+            .map_err(|error| StatusError::unavailable(format!("reach node {name:?} at {address}: {error}")))?;
+        known.insert(name.to_owned(), (way, channel.clone()));
+        Ok(channel)
     }
 
-    fn dialer(&self, way: Way, tls: &ClientTls) -> Result<Dialer, tls::Error> {
-        let connector = |address: SocketAddr| Connector::new(&[format!("https://{address}")], tls);
-        Ok(match way {
-            Way::Direct(address) => Dialer::Direct(connector(address)?),
-            Way::Stock(address) => Dialer::Stock(connector(address)?),
+    fn open(&self, name: &str, address: SocketAddr, way: Way, tls: &ClientTls) -> Result<Channel, tls::Error> {
+        let dialer = match way {
+            Way::Stock(_) => return stock_kubelet::channel(name, address, tls),
+            Way::Direct(_) => Dialer::Direct(Connector::new(&[format!("https://{address}")], tls)?),
             Way::Tunnel => {
                 Dialer::Tunnel(self.tunnels(), tls::client_config(&tls.ca_pem, tls.identity.as_ref())?.into())
             }
-        })
+        };
+        channel_to(name, address, dialer)
     }
 
     /// Where the kubelet of a node listens.
@@ -159,7 +139,6 @@ pub fn is_behind_nat(node: &Node) -> bool {
 #[derive(Clone)]
 enum Dialer {
     Direct(Connector),
-    Stock(Connector),
     Tunnel(Arc<Tunnels>, TlsConnector),
 }
 
@@ -167,10 +146,6 @@ impl Dialer {
     async fn connect(self, node: String, address: SocketAddr, uri: http::Uri) -> io::Result<TokioIo<Box<dyn Stream>>> {
         match self {
             Self::Direct(connector) => verified(connector.oneshot(uri).await?.into_inner(), &node, address),
-            Self::Stock(connector) => {
-                let connected = connector.oneshot(uri).await.map_err(stock_kubelet::with_remedy)?;
-                verified(connected.into_inner(), &node, address)
-            }
             Self::Tunnel(tunnels, tls) => {
                 let name = ServerName::try_from(tunnels::SERVER_NAME).map_err(io::Error::other)?;
                 let tunnel = tunnels.connect(&node).await?;

@@ -9,8 +9,9 @@ mod summary;
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
-use futures::{StreamExt, TryStreamExt, stream};
-use http::StatusCode;
+use axum::{body::Body, response::IntoResponse};
+use futures::{StreamExt, stream};
+use http::{StatusCode, header};
 use http_body_util::{BodyExt, Limited};
 use hyper_util::rt::TokioIo;
 use process_runtime::tls::{self, ClientTls};
@@ -28,10 +29,9 @@ use tokio::{net::TcpStream, time::timeout};
 use tokio_rustls::TlsConnector;
 use tonic::{
     Request, Response, Status, Streaming,
-    body::Body,
+    service::Routes,
     transport::{Channel, Endpoint, Server},
 };
-use tower::ServiceExt;
 
 use self::sessions::Responses;
 use crate::{
@@ -41,6 +41,8 @@ use crate::{
 
 /// Until a session's streams are open.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+/// With the TLS handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Of silence on a session's connection before TCP asks, and between its questions.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 const PIPE_BYTES: usize = 64 << 10;
@@ -52,16 +54,15 @@ const SUMMARY_BYTES_MAX: usize = 4 << 20;
 struct StockKubelet {
     node: String,
     address: SocketAddr,
-    /// For requests that switch no protocol.
-    http2: Channel,
-    http1: TlsConnector,
+    tls: TlsConnector,
 }
 
-/// `http2` leads to the kubelet of `node` at `address`.
-pub fn channel(node: &str, address: SocketAddr, http2: Channel, tls: &ClientTls) -> Result<Channel, tls::Error> {
+/// It also carries plain HTTP requests to the kubelet.
+pub fn channel(node: &str, address: SocketAddr, tls: &ClientTls) -> Result<Channel, tls::Error> {
     let mut config = Arc::unwrap_or_clone(tls::client_config(&tls.ca_pem, tls.identity.as_ref())?);
+    // Not every kubelet offers HTTP/2.
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    let kubelet = StockKubelet { node: node.to_owned(), address, http2, http1: Arc::new(config).into() };
+    let kubelet = StockKubelet { node: node.to_owned(), address, tls: Arc::new(config).into() };
     let connect = tower::service_fn(move |_: http::Uri| {
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
         let mut server = Server::builder()
@@ -70,7 +71,9 @@ pub fn channel(node: &str, address: SocketAddr, http2: Channel, tls: &ClientTls)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         // The server ends when it has accepted this connection, which it serves until the channel is dropped.
         let incoming = stream::iter([io::Result::Ok(far)]);
-        tokio::spawn(server.add_service(NodeServer::new(kubelet.clone())).serve_with_incoming(incoming));
+        let (routes, kubelet) = (Routes::new(NodeServer::new(kubelet.clone())).into_axum_router(), kubelet.clone());
+        let routes = routes.fallback(move |request: http::Request<Body>| kubelet.pass_on(request));
+        tokio::spawn(server.add_routes(routes.into()).serve_with_incoming(incoming));
         std::future::ready(io::Result::Ok(TokioIo::new(near)))
     });
     let endpoint = Endpoint::from_static("http://kubelet")
@@ -80,7 +83,7 @@ pub fn channel(node: &str, address: SocketAddr, http2: Channel, tls: &ClientTls)
 }
 
 /// For a failed handshake: without a certificate a kubelet ends it with an internal error, and by default it signs its own.
-pub fn with_remedy(error: io::Error) -> io::Error {
+fn with_remedy(error: io::Error) -> io::Error {
     // That is how rustls reports them.
     if error.kind() != io::ErrorKind::InvalidData {
         return error;
@@ -107,11 +110,34 @@ fn unreachable(error: impl Into<anyhow::Error>) -> Status {
 }
 
 impl StockKubelet {
+    async fn send(&self, mut request: http::Request<Body>) -> anyhow::Result<http::Response<Body>> {
+        let connection = timeout(CONNECT_TIMEOUT, self.connect()).await??;
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(connection)).await?;
+        // It ends with the response, or when that is dropped.
+        tokio::spawn(connection);
+        *request.uri_mut() = request.uri().path_and_query().cloned().map(Into::into).unwrap_or_default();
+        *request.version_mut() = http::Version::HTTP_11;
+        request.headers_mut().insert(header::HOST, self.address.to_string().parse()?);
+        Ok(sender.send_request(request).await?.map(Body::new))
+    }
+
+    /// For `nodes/proxy`.
+    async fn pass_on(self, request: http::Request<Body>) -> http::Response<Body> {
+        self.send(request).await.unwrap_or_else(|error| {
+            let status = serde_json::json!({
+                "kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": "ServiceUnavailable", "code": 503,
+                "message": format!("error trying to reach service: {error:#}"),
+            });
+            (StatusCode::SERVICE_UNAVAILABLE, [(header::CONTENT_TYPE, "application/json")], status.to_string())
+                .into_response()
+        })
+    }
+
     async fn get(&self, path: &str) -> Result<Body, Status> {
         let request = http::Request::get(path)
             .body(Body::empty())
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let (head, body) = self.http2.clone().oneshot(request).await.map_err(unreachable)?.into_parts();
+        let (head, body) = self.send(request).await.map_err(unreachable)?.into_parts();
         if head.status.is_success() {
             return Ok(body);
         }
@@ -119,13 +145,13 @@ impl StockKubelet {
         Err(refusal(head.status, String::from_utf8_lossy(&text).into_owned()))
     }
 
-    /// A connection of its own, for a session. It has no timeout for unacknowledged data: a command may leave its input unread.
+    /// A connection for one request or session. It has no timeout for unacknowledged data: a command may leave its input unread.
     async fn connect(&self) -> io::Result<Box<dyn Stream>> {
         let stream = TcpStream::connect(self.address).await?;
         stream.set_nodelay(true)?;
         SockRef::from(&stream)
             .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEP_ALIVE).with_interval(KEEP_ALIVE))?;
-        let stream = self.http1.connect(self.address.ip().into(), stream).await.map_err(with_remedy)?;
+        let stream = self.tls.connect(self.address.ip().into(), stream).await.map_err(with_remedy)?;
         verified(stream, &self.node, self.address).map(TokioIo::into_inner)
     }
 
@@ -167,7 +193,7 @@ impl Node for StockKubelet {
 
     async fn logs(&self, request: Request<wire::LogsRequest>) -> Result<Response<Self::LogsStream>, Status> {
         let chunks = self.get(&paths::logs(request.get_ref())).await?.into_data_stream();
-        Ok(Response::new(chunks.map_ok(|chunk| wire::LogsResponse { chunk }).boxed()))
+        Ok(Response::new(chunks.map(|chunk| Ok(wire::LogsResponse { chunk: chunk.map_err(unreachable)? })).boxed()))
     }
 
     async fn exec(&self, request: Request<Streaming<StreamRequest>>) -> Result<Response<Self::ExecStream>, Status> {

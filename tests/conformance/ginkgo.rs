@@ -9,7 +9,7 @@ use std::{
 use anyhow::Context;
 use serde_json::Value;
 
-use crate::{cluster::NODES, report::Results, verbose_log};
+use crate::{Flags, report::Results, verbose_log};
 
 /// What one call wrote, without the paths of this machine.
 pub struct Output {
@@ -31,8 +31,9 @@ impl Output {
     }
 }
 
-/// Runs ginkgo with these flags, and adds its output to `log.txt` in `folder`.
-pub fn run(programs: &Path, flags: &[String], kubeconfig: &Path, folder: &Path) -> anyhow::Result<Output> {
+/// Runs ginkgo with these arguments, and adds its output to `log.txt` in `folder`.
+pub fn run(flags: &Flags, words: &[String], kubeconfig: &Path, folder: &Path) -> anyhow::Result<Output> {
+    let programs = &flags.programs;
     let (log_file, report_file) = (folder.join("log.txt"), folder.join("report.json"));
     // That of an earlier call must not pass for this one's.
     if report_file.exists() {
@@ -44,13 +45,13 @@ pub fn run(programs: &Path, flags: &[String], kubeconfig: &Path, folder: &Path) 
     Command::new(programs.join("ginkgo"))
         .args(["--no-color", "--json-report=report.json"])
         .arg(format!("--output-dir={}", folder.display()))
-        .args(flags)
+        .args(words)
         .arg(programs.join("e2e.test"))
         .arg("--")
         .arg(format!("-kubeconfig={}", kubeconfig.display()))
         .arg(format!("-kubectl-path={}", programs.join("kubectl").display()))
         // Without it, specs that need several nodes skip themselves.
-        .arg(format!("-num-nodes={}", NODES.len()))
+        .arg(format!("-num-nodes={}", flags.nodes().len()))
         .args(["-provider=skeleton", "-minStartupPods=0", "-allowed-not-ready-nodes=-1"])
         .args(["-node-schedulable-timeout=20s", "-system-pods-startup-timeout=20s"])
         .args(["-disable-log-dump", "-dump-logs-on-failure=false"])

@@ -1,17 +1,20 @@
-//! Runs Kubernetes' end-to-end specs on clusters of one master and three nodes: `tests/conformance/run`.
+//! Runs Kubernetes' end-to-end specs on clusters of their own: `tests/conformance/run`.
 //!
 //! Some specs dial made-up addresses, so everything runs in a network without a way out. The nodes pull their images
 //! from a registry of their own.
 #![allow(clippy::unwrap_used)]
 
-mod cluster;
 mod ginkgo;
 mod known;
+mod kubectl;
+mod namespaces;
+mod node;
 mod plan;
 mod registry;
 mod report;
 mod selection;
 mod verbose_log;
+mod vms;
 
 use std::{
     fs,
@@ -30,6 +33,7 @@ use anyhow::{Context, ensure};
 use clap::Parser;
 use jiff::Timestamp;
 
+use node::NodeFlags;
 use report::Results;
 use selection::Selection;
 
@@ -44,6 +48,11 @@ struct Flags {
     images: Vec<PathBuf>,
     #[command(flatten)]
     selection: Selection,
+    #[command(flatten)]
+    node: NodeFlags,
+    /// Run the cluster in virtual machines with systemd, cgroup v2 and firewalld, not in namespaces
+    #[arg(long, conflicts_with = "clusters")]
+    in_vms: bool,
     /// Number of specs at a time
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u8).range(1..))]
     parallel: u8,
@@ -64,6 +73,17 @@ struct Flags {
     output: PathBuf,
 }
 
+impl Flags {
+    fn nodes(&self) -> &'static [&'static str] {
+        if self.in_vms { &vms::NODES } else { &namespaces::NODES }
+    }
+
+    /// The registry's files.
+    fn images_folder(&self) -> PathBuf {
+        self.output.join("registry")
+    }
+}
+
 fn main() -> anyhow::Result<()> {
     let mut flags = Flags::parse();
     flags.selection.with_serial |= flags.record && !flags.selection.serial;
@@ -77,28 +97,37 @@ fn main() -> anyhow::Result<()> {
     }
     fs::create_dir_all(&flags.output)?;
     (flags.programs, flags.output) = (flags.programs.canonicalize()?, flags.output.canonicalize()?);
+    flags.node.runtime_prefix =
+        flags.node.runtime_prefix.map(fs::canonicalize).transpose().context("--runtime-prefix")?;
+    println!("{} images", registry::fill(&flags.images_folder(), &flags.images)?);
 
     let excluded = flags.selection.excluded(&known)?;
     let listing = [flags.selection.ginkgo_flags(&[]), vec!["--dry-run".to_owned()]].concat();
     let mut results =
-        Results::of_dry_run(&ginkgo::run(&flags.programs, &listing, Path::new("/dev/null"), &flags.output)?.report);
+        Results::of_dry_run(&ginkgo::run(&flags, &listing, Path::new("/dev/null"), &flags.output)?.report);
     let left_out = results.leave_out(&excluded);
     ensure!(!results.0.is_empty(), "no spec is selected");
     let names: Vec<&str> = results.0.keys().map(String::as_str).collect();
-    let calls = plan::calls(&names, &flags.selection.ginkgo_flags(&excluded), flags.parallel, plan::SERIAL_CALLS);
+    let calls = plan::calls(
+        &names,
+        &flags.selection.ginkgo_flags(&excluded),
+        flags.parallel,
+        plan::serial_calls(flags.clusters),
+    );
     println!("{} specs; logs: {}/cluster-*/log.txt", names.len(), flags.output.display());
-    let docker = run_calls(&flags, &calls, &mut results).context("no cluster started")?;
+    let runtime = run_calls(&flags, &calls, &mut results).context("no cluster started")?;
 
     let table = Path::new("tests/conformance/results.tsv");
     print!("{}", results.changes(&Results::of_table(&fs::read_to_string(table).unwrap_or_default()), &known));
+    let (minutes, cores) = (Timestamp::now().duration_since(began).as_mins(), thread::available_parallelism()?);
+    let circumstances = format!("in {minutes} minutes on {cores} cores, with {runtime}");
+    println!("{circumstances}");
     if let Some(commit) = commit {
         ensure!(results.not_reached() < results.0.len(), "no spec ran, and nothing is recorded: the logs say why");
         let run = format!(
-            "One run of commit `{commit}` on {}, in {} minutes on {} cores, with Docker {docker}:\n\n    \
+            "One run of commit `{commit}` on {}, {circumstances}:\n\n    \
              tests/conformance/run{}{} --parallel {} --clusters {}",
             began.strftime("%F"),
-            Timestamp::now().duration_since(began).as_mins(),
-            thread::available_parallelism()?,
             if flags.release { " --release" } else { "" },
             flags.selection.words(),
             flags.parallel,
@@ -112,9 +141,9 @@ fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Each cluster takes the next call until none is left or the time is over. Returns the version of the nodes' Docker.
+/// Each cluster takes the next call until none is left or the time is over. Returns the description of the runtime.
 fn run_calls(flags: &Flags, calls: &[Vec<String>], results: &mut Results) -> Option<String> {
-    let (docker, deadline, next) = (OnceLock::new(), OnceLock::new(), AtomicUsize::new(0));
+    let (runtime, deadline, next) = (OnceLock::new(), OnceLock::new(), AtomicUsize::new(0));
     let planned = results.clone();
     let take = || {
         let left = deadline.get_or_init(|| Instant::now() + flags.timeout).checked_duration_since(Instant::now())?;
@@ -123,15 +152,23 @@ fn run_calls(flags: &Flags, calls: &[Vec<String>], results: &mut Results) -> Opt
     };
     let serve = |number: usize, done: mpsc::Sender<Results>| {
         let folder = flags.output.join(format!("cluster-{number}"));
-        cluster::run(flags, &folder, &docker, |kubeconfig| {
+        fs::create_dir_all(&folder).unwrap();
+        let work = |kubeconfig: &Path, description: &str| {
+            runtime.get_or_init(|| description.to_owned());
+            kubectl::prepare_cluster(&flags.programs, kubeconfig, flags.nodes());
             while let Some(call) = take() {
-                match ginkgo::run(&flags.programs, &call, kubeconfig, &folder).and_then(|it| it.results(&planned)) {
+                match ginkgo::run(flags, &call, kubeconfig, &folder).and_then(|it| it.results(&planned)) {
                     Ok(results) => done.send(results).unwrap(),
                     // It would fail all further calls, too.
                     Err(error) => return println!("cluster {number} is given up: {error:#}"),
                 }
             }
-        });
+        };
+        if flags.in_vms {
+            vms::run(flags, work).unwrap();
+        } else {
+            namespaces::run(flags, &folder, work);
+        }
     };
     thread::scope(|scope| {
         let (done, parts) = mpsc::channel();
@@ -148,7 +185,7 @@ fn run_calls(flags: &Flags, calls: &[Vec<String>], results: &mut Results) -> Opt
             let _ = cluster.join();
         }
     });
-    docker.into_inner()
+    runtime.into_inner()
 }
 
 /// The commit of this build, which `tests/conformance/run` has just made from the work tree.

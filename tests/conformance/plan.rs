@@ -2,8 +2,11 @@
 
 /// Specs with one of these in their name need a cluster for themselves. Those on autoscaling measure CPU use.
 const SERIAL: [&str; 3] = ["[Serial]", "[Disruptive]", "[Feature:HPA]"];
-/// Enough for the clusters to end at about the same time. Each call's start costs seconds.
-pub const SERIAL_CALLS: usize = 31;
+
+/// Enough calls of serial specs for the clusters to end at about the same time. Each call's start costs seconds.
+pub fn serial_calls(clusters: u8) -> usize {
+    (usize::from(clusters).pow(2) + usize::from(clusters) - 1).min(31)
+}
 
 /// Ginkgo's flags for each call, the longest first. `selecting` are the flags that select all of `names`.
 pub fn calls(names: &[&str], selecting: &[String], parallel: u8, serial_calls: usize) -> Vec<Vec<String>> {

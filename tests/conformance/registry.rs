@@ -1,53 +1,126 @@
-//! An image registry on every node, under the names that the specs use.
+//! The files of an image registry, which every node serves to itself under the names that the specs use.
 
 use std::{
-    collections::BTreeSet,
-    fs,
+    collections::BTreeMap,
+    fs::{self, File},
+    io,
     path::{Path, PathBuf},
 };
 
-use tests::machines::Testbed;
+use anyhow::Context;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
 /// Registries that the specs' images come from.
-const HOSTS: [&str; 4] = ["registry.k8s.io", "gcr.io", "k8s.gcr.io", "quay.io"];
+pub const HOSTS: [&str; 4] = ["registry.k8s.io", "gcr.io", "k8s.gcr.io", "quay.io"];
+const MEDIA_TYPE: &str = "application/vnd.oci.image";
 
-/// Starts them. All nodes share one folder of images. Docker accepts any certificate from a registry at a loopback
-/// address. Port 80 stays free for the specs' pods with `hostNetwork`.
-pub fn start(testbed: &mut Testbed, nodes: &[&str], folder: &Path) {
-    fs::create_dir_all(folder).unwrap();
-    let (certificate, key) = (testbed.folder().join("registry.crt"), testbed.folder().join("registry.key"));
-    let signed = rcgen::generate_simple_self_signed(HOSTS.map(String::from)).unwrap();
-    fs::write(&certificate, signed.cert.pem()).unwrap();
-    fs::write(&key, signed.signing_key.serialize_pem()).unwrap();
-    let config = testbed.folder().join("registry.yml");
-    let text = format!(
-        "version: 0.1\nlog: {{level: warn, accesslog: {{disabled: true}}}}\nstorage:\n  filesystem: {{rootdirectory: {}}}\n\
-         http:\n  addr: \"127.0.0.1:443\"\n  tls: {{certificate: {}, key: {}}}\n",
-        folder.display(),
-        certificate.display(),
-        key.display()
-    );
-    fs::write(&config, text).unwrap();
-    let hosts = format!("127.0.0.1 localhost {}\n", HOSTS.join(" "));
-    for node in nodes {
-        let machine = testbed.machine_mut(node);
-        fs::write(machine.path("/run/hosts"), &hosts).unwrap();
-        machine.run("mount", &["--bind", "/run/hosts", "/etc/hosts"]);
-        machine.start("docker-registry", &["serve", &config.display().to_string()]);
+/// Writes the images of archives from `docker save` into `folder`, as `docker-registry` stores them. Returns their number.
+pub fn fill(folder: &Path, archives: &[PathBuf]) -> anyhow::Result<usize> {
+    let store = Store(folder.join("docker/registry/v2"));
+    let add = |archive: &PathBuf| store.add(archive).with_context(|| format!("--images {}", archive.display()));
+    archives.iter().map(add).sum()
+}
+
+struct Store(PathBuf);
+
+/// A file in the store.
+#[derive(Clone)]
+struct Blob {
+    hash: String,
+    size: u64,
+}
+
+impl Blob {
+    fn descriptor(&self, kind: &str) -> Value {
+        json!({"mediaType": format!("{MEDIA_TYPE}.{kind}"), "digest": format!("sha256:{}", self.hash), "size": self.size})
     }
 }
 
-/// Loads the archives on one node and pushes their images into the registry. The node has them then; the others pull
-/// them.
-pub fn fill(testbed: &Testbed, node: &str, archives: &[PathBuf]) {
-    let machine = testbed.machine(node);
-    let mut images = BTreeSet::new();
-    for archive in archives {
-        let output = machine.run("docker", &["load", "--quiet", "--input", &archive.display().to_string()]);
-        images.extend(output.lines().filter_map(|line| line.strip_prefix("Loaded image: ")).map(str::to_owned));
+impl Store {
+    fn add(&self, archive: &Path) -> anyhow::Result<usize> {
+        // Unpacked first: an archive may have a layer as a link to another one.
+        let unpacked = tempfile::tempdir()?;
+        tar::Archive::new(File::open(archive)?).unpack(&unpacked)?;
+        let images: Vec<Value> = serde_json::from_slice(&fs::read(unpacked.path().join("manifest.json"))?)?;
+        let mut blobs: BTreeMap<String, Blob> = BTreeMap::new();
+        let mut blob = |path: &Value| {
+            let path = path.as_str().context("manifest.json lacks the name of a file")?;
+            if !blobs.contains_key(path) {
+                blobs.insert(path.to_owned(), self.put(&unpacked.path().join(path))?);
+            }
+            anyhow::Ok(blobs[path].clone())
+        };
+        let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+        for image in &images {
+            let layers = list(&image["Layers"]).iter().map(&mut blob).collect::<anyhow::Result<Vec<_>>>()?;
+            let config = blob(&image["Config"])?;
+            let manifest = json!({
+                "schemaVersion": 2,
+                "mediaType": format!("{MEDIA_TYPE}.manifest.v1+json"),
+                "config": config.descriptor("config.v1+json"),
+                "layers": layers.iter().map(|layer| layer.descriptor("layer.v1.tar")).collect::<Vec<_>>(),
+            });
+            let file = unpacked.path().join("one-manifest.json");
+            fs::write(&file, manifest.to_string())?;
+            let manifest = self.put(&file)?;
+            for (repository, tag) in list(&image["RepoTags"]).iter().filter_map(|name| served_as(name.as_str()?)) {
+                for blob in layers.iter().chain([&config]) {
+                    self.link(&format!("{repository}/_layers/sha256/{}", blob.hash), blob)?;
+                }
+                self.link(&format!("{repository}/_manifests/revisions/sha256/{}", manifest.hash), &manifest)?;
+                self.link(&format!("{repository}/_manifests/tags/{tag}/current"), &manifest)?;
+            }
+        }
+        Ok(images.len())
     }
-    for image in images.iter().filter(|image| HOSTS.iter().any(|host| image.starts_with(&format!("{host}/")))) {
-        machine.run("docker", &["push", "--quiet", image]);
+
+    fn put(&self, file: &Path) -> io::Result<Blob> {
+        let mut hasher = Sha256::new();
+        let size = io::copy(&mut File::open(file)?, &mut hasher)?;
+        let hash = hex::encode(hasher.finalize());
+        let folder = self.0.join("blobs/sha256").join(&hash[..2]).join(&hash);
+        fs::create_dir_all(&folder)?;
+        fs::copy(file, folder.join("data"))?;
+        Ok(Blob { hash, size })
     }
-    println!("{} images", images.len());
+
+    fn link(&self, place: &str, blob: &Blob) -> io::Result<()> {
+        let folder = self.0.join("repositories").join(place);
+        fs::create_dir_all(&folder)?;
+        fs::write(folder.join("link"), format!("sha256:{}", blob.hash))
+    }
+}
+
+/// Repository and tag; None for an image of another registry.
+fn served_as(name: &str) -> Option<(&str, &str)> {
+    let (host, rest) = name.split_once('/')?;
+    rest.rsplit_once(':').filter(|_| HOSTS.contains(&host))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tag_leads_to_the_layers_of_its_image() {
+        let folder = tempfile::tempdir().unwrap();
+        let images =
+            r#"[{"Config": "c", "Layers": ["l"], "RepoTags": ["registry.k8s.io/a/web:1", "example.com/db:1"]}]"#;
+        let archive = folder.path().join("images.tar");
+        let mut packed = tar::Builder::new(File::create(&archive).unwrap());
+        for (name, content) in [("manifest.json", images), ("c", "{}"), ("l", "layer")] {
+            fs::write(folder.path().join(name), content).unwrap();
+            packed.append_path_with_name(folder.path().join(name), name).unwrap();
+        }
+        packed.finish().unwrap();
+        assert_eq!(fill(folder.path(), &[archive]).unwrap(), 1);
+
+        let read = |path: &str| fs::read_to_string(folder.path().join("docker/registry/v2").join(path));
+        let blob = |digest: &str| read(&format!("blobs/sha256/{}/{}/data", &digest[7..9], &digest[7..])).unwrap();
+        let manifest: Value =
+            blob(&read("repositories/a/web/_manifests/tags/1/current/link").unwrap()).parse().unwrap();
+        assert_eq!(blob(manifest["layers"][0]["digest"].as_str().unwrap()), "layer");
+        assert!(read("repositories/db/_manifests/tags/1/current/link").is_err());
+    }
 }

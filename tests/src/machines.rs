@@ -310,12 +310,16 @@ impl Machine {
     /// Starts a program in the background. Its log is printed if the test fails.
     pub fn start(&mut self, program: impl AsRef<Path>, words: &[&str]) {
         let program = program.as_ref();
-        let name = program.file_name().unwrap().to_string_lossy().into_owned();
+        self.start_as(&program.file_name().unwrap().to_string_lossy(), program, words);
+    }
+
+    /// Like [`Machine::start`], under another name than that of the program's file.
+    pub fn start_as(&mut self, name: &str, program: &Path, words: &[&str]) {
         let log = self.logs.join(format!("{}.{name}.log", self.name));
         let log = File::options().create(true).append(true).open(log).unwrap();
         let mut command = self.command(program, words);
         let running = command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
-        self.programs.insert(name, running);
+        self.programs.insert(name.to_owned(), running);
     }
 
     /// The process id of a started program on the host.

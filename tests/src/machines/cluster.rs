@@ -65,8 +65,7 @@ impl<'testbed> Cluster<'testbed> {
     /// join with the commands that it prints.
     pub async fn start(testbed: &'testbed mut Testbed, masters: &[&str], nodes: &[&str], flags: &[&str]) -> Self {
         for node in nodes {
-            // Kubernetes' specs on RuntimeClasses expect this handler.
-            testbed.machine_mut(node).start("dockerd", &["--add-runtime=test-handler=runc"]);
+            testbed.machine_mut(node).start("dockerd", &[]);
         }
         let servers =
             masters.iter().map(|master| format!("https://{}:{}", testbed.machine(master).address, API.default));

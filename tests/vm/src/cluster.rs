@@ -109,8 +109,11 @@ impl Cluster {
     }
 
     /// Installs a cluster on running machines, and waits until its nodes are ready. A machine may be in both lists.
+    ///
+    /// # Errors
+    /// As [`Cluster::up`].
     #[expect(deprecated, reason = "code outside of this file uses `testbed()`")]
-    pub(crate) async fn install(
+    pub async fn install(
         mut testbed: Testbed,
         masters: Vec<String>,
         workers: Vec<String>,
@@ -121,13 +124,11 @@ impl Cluster {
             .map(|name| Ok((name.as_str(), SocketAddr::from((testbed.machine(name)?.address(), API_PORT)))));
         let api = testbed.forward_port(&servers.collect::<anyhow::Result<Vec<_>>>()?).await?;
         let admin = Admin { kubeconfig: testbed.folder().join(KUBECONFIG) };
-        let cluster = Self { rack: testbed, admin, masters, workers };
+        let mut cluster = Self { rack: testbed, admin, masters, workers: Vec::new() };
         cluster.install_masters(api, flags).await?;
-        cluster.install_workers().await?;
+        try_join_all(workers.iter().map(async |name| import_image(cluster.testbed().machine(name)?).await)).await?;
+        cluster.join_nodes(&workers.iter().map(String::as_str).collect::<Vec<_>>(), "").await?;
         cluster.until_healthy().await?;
-        for name in &cluster.workers {
-            cluster.until_ready(name, true).await?;
-        }
         Ok(cluster)
     }
 
@@ -173,14 +174,17 @@ impl Cluster {
             .await?)
     }
 
-    async fn install_workers(&self) -> anyhow::Result<()> {
-        let join = join_arguments(self.testbed().machine(&self.masters[0])?, "node").await?;
-        try_join_all(self.workers.iter().map(async |name| {
-            let machine = self.testbed().machine(name)?;
-            import_image(machine).await?;
-            install(machine, &join).await
-        }))
-        .await?;
+    /// Installs nodes with further `flags` on running machines, and waits until they are ready.
+    ///
+    /// # Errors
+    /// As [`Cluster::up`].
+    pub async fn join_nodes(&mut self, names: &[&str], flags: &str) -> anyhow::Result<()> {
+        let join = format!("{} {flags}", join_arguments(self.testbed().machine(&self.masters[0])?, "node").await?);
+        try_join_all(names.iter().map(async |name| install(self.testbed().machine(name)?, &join).await)).await?;
+        for &name in names {
+            self.until_ready(name, true).await?;
+            self.workers.push(name.to_owned());
+        }
         Ok(())
     }
 

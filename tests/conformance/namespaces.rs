@@ -1,16 +1,18 @@
-//! The cluster that specs run on: one master and three nodes, in a network without a way out.
+//! The cluster in namespaces: one master and three nodes, in a network without a way out.
 
 use std::{
     fs,
+    future::ready,
     path::{Path, PathBuf},
-    process::Command,
-    sync::OnceLock,
 };
 
 use process_runtime::ports_and_paths::{API, DATA_DIR};
-use tests::machines::{Machine, Testbed, cluster::Cluster, in_testbed, ip};
+use tests::{
+    eventually,
+    machines::{Machine, Testbed, cluster::Cluster, in_testbed, ip},
+};
 
-use crate::{Flags, registry};
+use crate::{Flags, node::FOLDER};
 
 const MASTER: &str = "master";
 /// Each is in a zone of its own: the specs on traffic distribution need three.
@@ -22,30 +24,47 @@ const ADDRESSES: [&str; 3] = [
     "--load-balancer-addresses=10.88.0.200-10.88.0.250",
 ];
 
-/// Starts a cluster, calls `work` in its network with the administrator's kubeconfig, and keeps the logs in `folder`.
-/// The first cluster that is ready fills the registry of all, and sets `docker` to the version of its Docker.
-pub fn run(flags: &Flags, folder: &Path, docker: &OnceLock<String>, work: impl FnOnce(&Path)) {
-    fs::create_dir_all(folder).unwrap();
+/// Starts a cluster, calls `work` in its network with the administrator's kubeconfig and the description of the runtime, and
+/// keeps the logs in `folder`.
+pub fn run(flags: &Flags, folder: &Path, work: impl FnOnce(&Path, &str)) {
     in_testbed(async |testbed| {
         testbed.start(&[MASTER].into_iter().chain(NODES).map(|name| (name, 0)).collect::<Vec<_>>());
+        let mut description = String::new();
         for node in NODES {
-            prepare_for_csi(testbed.machine(node), testbed.folder());
+            prepare_for_volumes(testbed.machine(node), testbed.folder());
+            description = start_runtime(testbed.machine_mut(node), flags).await;
         }
         prefer(testbed.machine(MASTER));
         route_to_load_balancers();
-        registry::start(testbed, &NODES, &flags.output.join("registry"));
-        let cluster = Cluster::start(testbed, &[MASTER], &NODES, &ADDRESSES).await;
-        docker.get_or_init(|| {
-            registry::fill(cluster.testbed, NODES[0], &flags.images);
-            let node = cluster.testbed.machine(NODES[0]);
-            node.run("docker", &["version", "--format", "{{.Server.Version}}"]).trim().to_owned()
-        });
-        let kubeconfig = kubeconfig(cluster.testbed);
-        label_zones(&flags.programs.join("kubectl"), &kubeconfig);
-        publish_cluster_info(&flags.programs.join("kubectl"), &kubeconfig);
-        work(&kubeconfig);
+        let mut cluster = Cluster::start(testbed, &[MASTER], &[], &ADDRESSES).await;
+        cluster.add_node_flag(flags.node.node_flag());
+        for node in NODES {
+            cluster.start_node(node);
+        }
+        for node in NODES {
+            cluster.until_node(node, true).await;
+        }
+        work(&kubeconfig(cluster.testbed), &description);
         keep_logs(cluster.testbed.folder(), folder);
     });
+}
+
+/// Starts it with its registry. Returns its description.
+async fn start_runtime(machine: &mut Machine, flags: &Flags) -> String {
+    for (name, text) in flags.node.files(&flags.images_folder(), false) {
+        let path = machine.path(FOLDER).join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    machine.run("mount", &["--bind", &format!("{FOLDER}/hosts"), "/etc/hosts"]);
+    machine.start("docker-registry", &["serve", &format!("{FOLDER}/registry.json")]);
+    let (daemon, flag) = flags.node.daemon();
+    machine.start_as(daemon, Path::new("env"), &[&format!("PATH={}", flags.node.path()), daemon, &flag]);
+    eventually("the runtime answers", || {
+        let output = machine.command(Path::new("sh"), &["-c", &flags.node.describe()]).output().unwrap();
+        ready(output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned()))
+    })
+    .await
 }
 
 /// The administrator's, with the master's address on the lab's network.
@@ -71,14 +90,17 @@ fn prefer(master: &Machine) {
     }
 }
 
-fn prepare_for_csi(node: &Machine, folder: &Path) {
+fn prepare_for_volumes(node: &Machine, folder: &Path) {
     // On the disk: the hostpath driver allocates block volumes in full, ten of 1 GiB for one spec.
     let (disk, data) = (format!("{}/disks/{}", folder.display(), node.name), "/var/lib/csi-hostpath-data");
     node.run("mkdir", &["-p", &disk, data]);
     node.run("mount", &["--bind", &disk, data]);
     // In the overlay around it a file has another device number than its folder, and drivers take it for a mount.
-    node.run("mkdir", &["-p", "/var/lib/kubelet"]);
-    node.run("mount", &["-t", "tmpfs", "kubelet", "/var/lib/kubelet"]);
+    // Nor has it the id-mapped mounts that pods with user namespaces need.
+    for folder in ["/var/lib/kubelet", DATA_DIR] {
+        node.run("mkdir", &["-p", folder]);
+        node.run("mount", &["-t", "tmpfs", "kubelet", folder]);
+    }
     // As systemd does. Drivers mount volumes in their containers, for the node.
     node.run("mount", &["--make-rshared", "/"]);
 }
@@ -87,26 +109,6 @@ fn prepare_for_csi(node: &Machine, folder: &Path) {
 fn route_to_load_balancers() {
     ip("address add 10.89.0.1/32 dev switch0");
     ip("route add 10.88.0.192/26 dev switch0 src 10.89.0.1");
-}
-
-fn label_zones(kubectl: &Path, kubeconfig: &Path) {
-    for node in NODES {
-        let label = format!("topology.kubernetes.io/zone=zone-of-{node}");
-        let output =
-            Command::new(kubectl).env("KUBECONFIG", kubeconfig).args(["label", "node", node, &label]).output().unwrap();
-        assert!(output.status.success(), "labelling {node}: {}", String::from_utf8_lossy(&output.stderr));
-    }
-}
-
-/// The ConfigMap that bootstrap tokens sign. In Kubernetes, too, it is made by whatever installs the cluster.
-fn publish_cluster_info(kubectl: &Path, kubeconfig: &Path) {
-    let output = Command::new(kubectl)
-        .env("KUBECONFIG", kubeconfig)
-        .args(["create", "configmap", "cluster-info", "--namespace=kube-public"])
-        .arg("--from-literal=kubeconfig={apiVersion: v1, kind: Config}")
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "creating cluster-info: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// What the machines' programs logged, beside the specs' log: the reason of a failure often stands there.

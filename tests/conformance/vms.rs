@@ -1,0 +1,80 @@
+//! The cluster in virtual machines, each with systemd and cgroup v2, and the nodes with firewalld.
+
+use std::{fs, path::Path, process::Command};
+
+use anyhow::{Context, ensure};
+use futures::future::try_join_all;
+use nix::sched::{CloneFlags, unshare};
+use tests::machines::ip;
+use vm::{
+    Machine, MachineSpec,
+    cluster::{Cluster, master, new_testbed, worker},
+};
+
+use crate::{
+    Flags,
+    node::{FOLDER, NodeFlags},
+};
+
+/// The least that the conformance specs take.
+pub const NODES: [&str; 2] = ["w1", "w2"];
+const MASTER: &str = "m1";
+/// The ports of docs/ports.md that others reach on a node, and those of NodePort Services.
+const OPEN_PORTS: &str = "--add-port 10250/tcp --add-port 30000-32767/tcp --add-port 30000-32767/udp";
+
+/// Starts a cluster, and calls `work` with the administrator's kubeconfig and the description of the runtime.
+pub fn run(flags: &Flags, work: impl FnOnce(&Path, &str)) -> anyhow::Result<()> {
+    // The specs reach the API server through a port of this loopback, and nothing else.
+    unshare(CloneFlags::CLONE_NEWNET).context("leave the host's network")?;
+    ip("link set lo up");
+    // The machines' network is served by its threads, also during `work`.
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let (cluster, description) = runtime.block_on(start(flags))?;
+    work(&cluster.admin.kubeconfig, &description);
+    Ok(())
+}
+
+async fn start(flags: &Flags) -> anyhow::Result<(Cluster, String)> {
+    let mut testbed = new_testbed().await?;
+    let node = |name| MachineSpec { memory_mb: 4096, disk_mb: 16_384, ..worker(name, 0) };
+    testbed.add(NODES.map(node).into_iter().chain([master(MASTER)]).collect()).await?;
+    let images = flags.images_folder();
+    let copied =
+        [Path::new("/usr/bin/docker-registry"), &images].into_iter().chain(flags.node.runtime_prefix.as_deref());
+    let archive = Command::new("tar").arg("-cP").args(copied).output()?;
+    ensure!(archive.status.success(), "pack the nodes' files: {}", String::from_utf8_lossy(&archive.stderr));
+    let prepared = NODES.map(async |name| prepare(testbed.machine(name)?, &flags.node, &images, &archive.stdout).await);
+    let description = try_join_all(prepared).await?.remove(0);
+
+    let mut cluster = Cluster::install(testbed, vec![MASTER.to_owned()], Vec::new(), &[]).await?;
+    cluster.join_nodes(&NODES, flags.node.node_flag()).await?;
+    for name in NODES.into_iter().chain([MASTER]) {
+        let log = flags.output.join(format!("{name}.log"));
+        let _ = fs::remove_file(&log);
+        std::os::unix::fs::symlink(cluster.testbed().machine(name)?.console_log().canonicalize()?, log)?;
+    }
+    Ok((cluster, description))
+}
+
+/// Replaces Debian's Docker by the runtime of the flags. Returns its description.
+async fn prepare(machine: &Machine, node: &NodeFlags, images: &Path, archive: &[u8]) -> anyhow::Result<String> {
+    let agent = machine.agent()?;
+    let unpacked = agent.run(&["tar", "-xP"], archive.to_vec()).await?;
+    ensure!(unpacked.code == 0, "unpack the node's files: {}", String::from_utf8_lossy(&unpacked.errors));
+    for (name, text) in node.files(images, true) {
+        agent.put(&format!("{FOLDER}/{name}"), text).await?;
+    }
+    let ((daemon, flag), path) = (node.daemon(), node.path());
+    let start = format!(
+        "set -e; export PATH={path}
+        systemctl mask --now docker.socket docker.service containerd.service
+        rm -rf /var/lib/docker/*
+        cat {FOLDER}/hosts >>/etc/hosts
+        firewall-offline-cmd {OPEN_PORTS}; systemctl start firewalld
+        systemd-run docker-registry serve {FOLDER}/registry.json
+        systemd-run --unit runtime --setenv PATH -p Type=notify -p Delegate=yes -p KillMode=process -p TasksMax=infinity \
+            {daemon} {flag}"
+    );
+    machine.shell(&start).await?;
+    Ok(machine.shell(&node.describe()).await?.trim().to_owned())
+}

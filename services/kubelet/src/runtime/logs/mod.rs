@@ -54,11 +54,9 @@ pub async fn read(
     options: &LogOptions,
     ended: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<BoxStream<'static, Result<Bytes, Error>>> {
-    let tail = options.tail_lines.map(|lines| usize::try_from(lines).unwrap_or(0));
-    let files = tasks::blocking(move || LogFiles::open(format, path, tail)).await.map_err(io::Error::other)??;
-    let log = Log { files, lines: Lines::new(options.timestamps, options.since), tracked_at: Instant::now() };
+    let (follow, options) = (options.follow, options.clone());
+    let log = tasks::blocking(move || Log::open(format, path, &options)).await.map_err(io::Error::other)??;
     let (sender, receiver) = mpsc::channel(WAITING_MAX);
-    let follow = options.follow;
     tasks::spawn(async move {
         if let Err(error) = send(log, follow, ended, &sender).await {
             // The error is lost if the reader is gone.
@@ -71,17 +69,37 @@ pub async fn read(
 struct Log {
     files: LogFiles,
     lines: Lines,
+    /// Keeps a tail at its length while the log grows, as in Kubernetes' `ReadLogs`. None: no limit.
+    lines_left: Option<usize>,
     tracked_at: Instant,
 }
 
 impl Log {
+    fn open(format: LogFormat, path: PathBuf, options: &LogOptions) -> io::Result<Self> {
+        let tail = options.tail_lines.map(|lines| usize::try_from(lines).unwrap_or(0));
+        Ok(Self {
+            files: LogFiles::open(format, path, tail)?,
+            lines: Lines::new(options.timestamps, options.since),
+            lines_left: tail.filter(|_| !options.follow),
+            tracked_at: Instant::now(),
+        })
+    }
+
     /// The next lines; empty if there are none for now.
     fn next(&mut self, follow: bool) -> io::Result<Vec<u8>> {
         if follow && self.tracked_at.elapsed() >= POLL {
             self.track()?;
         }
         let mut text = Vec::new();
-        while text.is_empty() && self.files.read(follow, |entry| self.lines.push(entry, &mut text))? {}
+        let mut has_more = true;
+        while text.is_empty() && has_more && self.lines_left != Some(0) {
+            has_more = self.files.read(follow, |entry| {
+                if self.lines_left != Some(0) {
+                    self.lines.push(entry, &mut text);
+                    self.lines_left = self.lines_left.map(|left| left - usize::from(entry.ends_line()));
+                }
+            })?;
+        }
         Ok(text)
     }
 
@@ -183,8 +201,20 @@ mod tests {
     }
 
     fn log(writer: &Writer) -> Log {
-        let files = LogFiles::open(writer.format, writer.path.clone(), None).unwrap();
-        Log { files, lines: Lines::new(false, None), tracked_at: Instant::now() }
+        Log::open(writer.format, writer.path.clone(), &LogOptions::default()).unwrap()
+    }
+
+    #[test]
+    fn a_tail_grows_with_the_log_only_if_it_is_followed() {
+        for (follow, expected) in [(false, "2\n3\n"), (true, "2\n3\n4\n5\n")] {
+            let dir = tempfile::tempdir().unwrap();
+            let mut writer = Writer::new(LogFormat::Local, dir.path());
+            writer.count(3);
+            let options = LogOptions { tail_lines: Some(2), follow, ..Default::default() };
+            let mut log = Log::open(writer.format, writer.path.clone(), &options).unwrap();
+            writer.count(2);
+            assert_eq!([log.next(follow).unwrap(), log.next(follow).unwrap()].concat(), expected.as_bytes());
+        }
     }
 
     /// Docker's own stream lost or repeated lines at each rotation.

@@ -51,15 +51,13 @@ pub fn run(flags: &Flags, folder: &Path, work: impl FnOnce(&Path, &str)) {
 
 /// Starts it with its registry. Returns its description.
 async fn start_runtime(machine: &mut Machine, flags: &Flags) -> String {
+    fs::create_dir(machine.path(FOLDER)).unwrap();
     for (name, text) in flags.node.files(&flags.images_folder(), false) {
-        let path = machine.path(FOLDER).join(name);
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, text).unwrap();
+        fs::write(machine.path(FOLDER).join(name), text).unwrap();
     }
     machine.run("mount", &["--bind", &format!("{FOLDER}/hosts"), "/etc/hosts"]);
     machine.start("docker-registry", &["serve", &format!("{FOLDER}/registry.json")]);
-    let (daemon, flag) = flags.node.daemon();
-    machine.start_as(daemon, Path::new("env"), &[&format!("PATH={}", flags.node.path()), daemon, &flag]);
+    machine.start_as("runtime", Path::new("env"), &flags.node.daemon().each_ref().map(String::as_str));
     eventually("the runtime answers", || {
         let output = machine.command(Path::new("sh"), &["-c", &flags.node.describe()]).output().unwrap();
         ready(output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned()))

@@ -31,8 +31,7 @@ pub struct NodeFlags {
 }
 
 impl NodeFlags {
-    /// The nodes' PATH.
-    pub fn path(&self) -> String {
+    fn path(&self) -> String {
         let first = self.runtime_prefix.iter().map(|prefix| format!("{}/bin:", prefix.display()));
         first.collect::<String>() + "/usr/sbin:/usr/bin:/sbin:/bin"
     }
@@ -42,12 +41,13 @@ impl NodeFlags {
         if self.runtime == Runtime::Containerd { "--runtime=cri" } else { "--runtime=docker" }
     }
 
-    /// The name of the runtime's daemon, and its flag.
-    pub fn daemon(&self) -> (&'static str, String) {
-        match self.runtime {
+    /// The arguments of `env` that start the runtime's daemon.
+    pub fn daemon(&self) -> [String; 4] {
+        let (program, flag) = match self.runtime {
             Runtime::Containerd => ("containerd", format!("--config={FOLDER}/containerd.toml")),
             _ => ("dockerd", format!("--config-file={FOLDER}/docker.json")),
-        }
+        };
+        [format!("PATH={}", self.path()), format!("SSL_CERT_FILE={FOLDER}/registry.crt"), program.to_owned(), flag]
     }
 
     /// A line of shell that fails until the daemon answers, and then prints what runs the pods.
@@ -65,7 +65,7 @@ impl NodeFlags {
     }
 
     /// Names and contents of the files in [`FOLDER`]. `images` is the node's path of the registry's files.
-    pub fn files(&self, images: &Path, has_systemd: bool) -> Vec<(String, String)> {
+    pub fn files(&self, images: &Path, has_systemd: bool) -> [(&'static str, String); 6] {
         let signed = rcgen::generate_simple_self_signed(HOSTS.map(String::from)).unwrap();
         // Port 80 stays free for the specs' pods with `hostNetwork`.
         let registry = json!({
@@ -77,21 +77,18 @@ impl NodeFlags {
                 "tls": {"certificate": format!("{FOLDER}/registry.crt"), "key": format!("{FOLDER}/registry.key")},
             },
         });
-        // Docker accepts any certificate from a registry at a loopback address.
         let docker = json!({
             "runtimes": {HANDLER: {"path": "runc"}},
             "features": {"containerd-snapshotter": self.runtime == Runtime::DockerContainerdStore},
         });
-        let files = [
+        [
             ("registry.crt", signed.cert.pem()),
             ("registry.key", signed.signing_key.serialize_pem()),
             ("registry.json", registry.to_string()),
             ("hosts", format!("127.0.0.1 localhost {}\n", HOSTS.join(" "))),
             ("docker.json", docker.to_string()),
             ("containerd.toml", containerd_config(has_systemd)),
-        ];
-        let trusted = HOSTS.map(|host| (format!("registries/{host}/ca.crt"), signed.cert.pem()));
-        files.into_iter().map(|(name, text)| (name.to_owned(), text)).chain(trusted).collect()
+        ]
     }
 }
 
@@ -107,7 +104,6 @@ fn containerd_config(has_systemd: bool) -> String {
         sandbox_image = "registry.k8s.io/pause:3.10.2"
         restrict_oom_score_adj = true
         cni = {{ bin_dir = "{FOLDER}/cni/bin", conf_dir = "{FOLDER}/cni/net.d" }}
-        registry.config_path = "{FOLDER}/registries"
         containerd.runtimes.runc = {handler}
         containerd.runtimes.{HANDLER} = {handler}
         "#

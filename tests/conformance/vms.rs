@@ -1,14 +1,14 @@
 //! The cluster in virtual machines, each with systemd and cgroup v2, and the nodes with firewalld.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use anyhow::{Context, ensure};
 use futures::future::try_join_all;
 use nix::sched::{CloneFlags, unshare};
 use tests::machines::ip;
 use vm::{
-    Machine, MachineSpec,
-    cluster::{Cluster, master, new_testbed, worker},
+    File, Machine, MachineSpec,
+    cluster::{Cluster, master, new_testbed_with, worker},
 };
 
 use crate::{
@@ -35,15 +35,13 @@ pub fn run(flags: &Flags, work: impl FnOnce(&Path, &str)) -> anyhow::Result<()> 
 }
 
 async fn start(flags: &Flags) -> anyhow::Result<(Cluster, String)> {
-    let mut testbed = new_testbed().await?;
+    let files =
+        [(Path::new("/usr/bin/docker-registry").to_owned(), "docker-registry"), (flags.images_folder(), "images")];
+    let files = files.into_iter().chain(flags.node.runtime_prefix.clone().map(|prefix| (prefix, "runtime")));
+    let mut testbed = new_testbed_with(files.map(|(from, to)| File { from, to: to.to_owned() }).collect()).await?;
     let node = |name| MachineSpec { memory_mb: 4096, disk_mb: 16_384, ..worker(name, 0) };
     testbed.add(NODES.map(node).into_iter().chain([master(MASTER)]).collect()).await?;
-    let images = flags.images_folder();
-    let copied =
-        [Path::new("/usr/bin/docker-registry"), &images].into_iter().chain(flags.node.runtime_prefix.as_deref());
-    let archive = Command::new("tar").arg("-cP").args(copied).output()?;
-    ensure!(archive.status.success(), "pack the nodes' files: {}", String::from_utf8_lossy(&archive.stderr));
-    let prepared = NODES.map(async |name| prepare(testbed.machine(name)?, &flags.node, &images, &archive.stdout).await);
+    let prepared = NODES.map(async |name| prepare(testbed.machine(name)?, &flags.node).await);
     let description = try_join_all(prepared).await?.remove(0);
 
     let mut cluster = Cluster::install(testbed, vec![MASTER.to_owned()], Vec::new(), &[]).await?;
@@ -57,23 +55,26 @@ async fn start(flags: &Flags) -> anyhow::Result<(Cluster, String)> {
 }
 
 /// Replaces Debian's Docker by the runtime of the flags. Returns its description.
-async fn prepare(machine: &Machine, node: &NodeFlags, images: &Path, archive: &[u8]) -> anyhow::Result<String> {
+async fn prepare(machine: &Machine, node: &NodeFlags) -> anyhow::Result<String> {
     let agent = machine.agent()?;
-    let unpacked = agent.run(&["tar", "-xP"], archive.to_vec()).await?;
-    ensure!(unpacked.code == 0, "unpack the node's files: {}", String::from_utf8_lossy(&unpacked.errors));
-    for (name, text) in node.files(images, true) {
+    if let Some(prefix) = &node.runtime_prefix {
+        // Under its own path, by which its programs may find their libraries.
+        let link = r#"mkdir -p "${0%/*}/" && ln -s /opt/runtime "$0""#;
+        let linked = agent.run(&["sh", "-c", link, &prefix.to_string_lossy()], "").await?;
+        ensure!(linked.code == 0, "--runtime-prefix: {}", String::from_utf8_lossy(&linked.errors));
+    }
+    for (name, text) in node.files(Path::new("/opt/images"), true) {
         agent.put(&format!("{FOLDER}/{name}"), text).await?;
     }
-    let ((daemon, flag), path) = (node.daemon(), node.path());
+    let daemon = node.daemon().join(" ");
     let start = format!(
-        "set -e; export PATH={path}
+        "set -e
         systemctl mask --now docker.socket docker.service containerd.service
         rm -rf /var/lib/docker/*
         cat {FOLDER}/hosts >>/etc/hosts
         firewall-offline-cmd {OPEN_PORTS}; systemctl start firewalld
-        systemd-run docker-registry serve {FOLDER}/registry.json
-        systemd-run --unit runtime --setenv PATH -p Type=notify -p Delegate=yes -p KillMode=process -p TasksMax=infinity \
-            {daemon} {flag}"
+        systemd-run /opt/docker-registry serve {FOLDER}/registry.json
+        systemd-run --unit runtime -p Type=notify -p Delegate=yes -p KillMode=process -p TasksMax=infinity env {daemon}"
     );
     machine.shell(&start).await?;
     Ok(machine.shell(&node.describe()).await?.trim().to_owned())

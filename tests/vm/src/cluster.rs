@@ -277,6 +277,14 @@ pub fn worker(name: &str, segment: u8) -> MachineSpec {
 /// # Errors
 /// If a program was not built.
 pub async fn new_testbed() -> anyhow::Result<Testbed> {
+    new_testbed_with(Vec::new()).await
+}
+
+/// Like [`new_testbed`], with further files and folders below `/opt`.
+///
+/// # Errors
+/// Also if they take more than a gigabyte.
+pub async fn new_testbed_with(further: Vec<File>) -> anyhow::Result<Testbed> {
     let packed = tempfile::tempdir()?;
     let image = packed.path().join(IMAGE_FILE);
     pack_image(packed.path(), &image).await?;
@@ -288,7 +296,7 @@ pub async fn new_testbed() -> anyhow::Result<Testbed> {
         Ok(File { from, to: format!("forestay/{path}") })
     });
     let image = Ok(File { from: image, to: IMAGE_FILE.to_owned() });
-    Testbed::new(&copied.chain([image]).collect::<anyhow::Result<Vec<_>>>()?).await
+    Testbed::new(&copied.chain([image]).chain(further.into_iter().map(Ok)).collect::<anyhow::Result<Vec<_>>>()?).await
 }
 
 /// Imports [`POD_IMAGE`] into a machine's Docker.

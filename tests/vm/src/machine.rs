@@ -247,8 +247,8 @@ impl Machine {
         match self.image.accelerator {
             Accelerator::Kvm => command.args(["-accel", "kvm", "-cpu", "host"]),
             // With less room for translated code, a machine with Docker translates the same again and again. Emulating wider
-            // vector instructions is slower.
-            Accelerator::Emulation => command.args(["-accel", "tcg,tb-size=768", "-cpu", "Westmere"]),
+            // vector instructions is slower. QEMU 7.2 crashes Linux 6.12 after `cmpxchg16b`.
+            Accelerator::Emulation => command.args(["-accel", "tcg,tb-size=768", "-cpu", "Westmere,-cx16"]),
         };
         command
             .args(["-smp", "1", "-m", &self.spec().memory_mb.to_string()])

@@ -19,7 +19,7 @@ use crate::{
 /// The least that the conformance specs take.
 pub const NODES: [&str; 2] = ["w1", "w2"];
 const MASTER: &str = "m1";
-/// The ports of docs/ports.md that others reach on a node, and those of NodePort Services.
+/// The ports that others reach on a node, and those of NodePort Services.
 const OPEN_PORTS: &str = "--add-port 10250/tcp --add-port 30000-32767/tcp --add-port 30000-32767/udp";
 
 /// Starts a cluster, and calls `work` with the administrator's kubeconfig and the description of the runtime.

@@ -129,6 +129,10 @@ pub struct KubeletFlags {
     #[arg(long, value_name = "NAMES", value_delimiter = ',', default_value = "*")]
     pub allowed_unsafe_sysctls: Vec<String>,
 
+    /// A folder on the disk of images, which eviction and image collection watch. Default: the one that the runtime names
+    #[arg(long, value_name = "FOLDER")]
+    pub image_fs_dir: Option<PathBuf>,
+
     /// How Docker stores the output of new containers
     #[arg(long, value_enum, value_name = "DRIVER", default_value_t = LogDriverChoice::Local)]
     pub container_log_driver: LogDriverChoice,
@@ -182,6 +186,9 @@ impl KubeletFlags {
             "--preloaded-images-verification-allowlist and --image-pull-credentials-verification-policy \
              NeverVerifyAllowlistedImages need each other"
         );
+        if let Some(folder) = self.image_fs_dir.as_ref().filter(|folder| !folder.is_absolute() || !folder.is_dir()) {
+            anyhow::bail!("--image-fs-dir {}: give the absolute path of a folder that exists", folder.display());
+        }
         self.registration.parse()?;
         self.credential_providers()?;
         self.eviction()?;
@@ -312,6 +319,7 @@ impl KubeletFlags {
         }
         for (flag, path) in [
             ("--pod-manifest-path", &self.pod_manifest_path),
+            ("--image-fs-dir", &self.image_fs_dir),
             ("--image-credential-provider-config", &self.image_credential_provider_config),
             ("--image-credential-provider-bin-dir", &self.image_credential_provider_bin_dir),
         ] {
@@ -353,6 +361,7 @@ mod tests {
             "--max-pods=7",
             "--pod-manifest-path=/etc/kubernetes/manifests",
             "--pod-max-pids=99",
+            "--image-fs-dir=/",
             "--image-gc-low-threshold=10",
             "--image-maximum-gc-age=168h",
             "--image-pull-credentials-verification-policy=NeverVerifyAllowlistedImages",
@@ -380,6 +389,7 @@ mod tests {
         assert_eq!((second.max_pods, second.images()), (7, first.images()));
         assert_eq!(second.eviction().unwrap(), first.eviction().unwrap());
         assert_eq!(first.eviction().unwrap().thresholds.len(), 2, "of the node, and of its pods");
+        assert_eq!(second.image_fs_dir, Some("/".into()));
         assert_eq!(second.pod_manifest_path, Some("/etc/kubernetes/manifests".into()));
         assert!(second.single_process_oom_kill && second.pod_max_pids == Some(99));
         assert_eq!(second.allowed_unsafe_sysctls.concat(), "");
@@ -410,6 +420,7 @@ mod tests {
             &["--node-labels=node-role.kubernetes.io/worker="],
             &["--register-with-taints=a=1:NoSchedule,a=2:NoSchedule"],
             &["--image-credential-provider-bin-dir=/opt/plugins"],
+            &["--image-fs-dir=/no/such/folder"],
         ] {
             assert!(settings(given).kubelet.check().is_err(), "{given:?}");
         }

@@ -578,6 +578,7 @@ pub fn kubelet_options(settings: &Settings) -> kubelet::Options {
         single_process_oom_kill: settings.kubelet.single_process_oom_kill,
         pod_pids_max: settings.kubelet.pod_max_pids,
         log_driver: settings.kubelet.log_driver(),
+        image_dir: settings.kubelet.image_fs_dir.clone(),
         pod_logs: settings.kubelet.pod_logs(),
         system_logs: settings.kubelet.system_logs().filter(|_| settings.runtime.runs_containers()),
         ..kubelet::Options::default()

@@ -119,6 +119,8 @@ pub struct Options {
     pub log_driver: LogDriver,
     /// Where log collectors find the logs of containers, with links in `containers` beside it; None: nowhere.
     pub pod_logs: Option<PathBuf>,
+    /// A folder on the disk of images; None: the one that the runtime names.
+    pub image_dir: Option<PathBuf>,
     /// The folder that `/logs` shows; None: it is turned off.
     pub system_logs: Option<PathBuf>,
     /// Whether the control plane runs in this process. `/debug/log` then leaves out its records.
@@ -196,6 +198,7 @@ impl Default for Options {
             allowed_unsafe_sysctls: vec!["*".to_owned()],
             log_driver: LogDriver::default(),
             pod_logs: None,
+            image_dir: None,
             system_logs: None,
             is_beside_control_plane: false,
             pod_pids_max: None,

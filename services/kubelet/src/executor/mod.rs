@@ -9,6 +9,7 @@ mod image_volumes;
 mod mounts;
 pub mod runtime_class;
 mod sandbox;
+pub mod start_counts;
 pub mod start_slots;
 mod stop;
 
@@ -91,6 +92,7 @@ pub struct PodExecutor {
     pub events: Events,
     pub prober: Prober,
     pub terminations: Terminations,
+    pub starts: start_counts::StartCounts,
     pub start_slots: StartSlots,
     pub image_pulls: ImagePulls,
     pub runtime_handlers: KnownHandlers,
@@ -138,6 +140,19 @@ impl PodExecutor {
     /// # Errors
     /// Gives the reason and message for the container's waiting state.
     pub async fn perform(
+        &self,
+        pod: &Pod,
+        state: &PodState,
+        orphaned: bool,
+        action: &Action,
+        deleted: &CancellationToken,
+    ) -> Result<(), ActionError> {
+        let outcome = self.carry_out(pod, state, orphaned, action, deleted).await;
+        self.starts.add(action, spec(pod).host_users == Some(false), outcome.is_err());
+        outcome
+    }
+
+    async fn carry_out(
         &self,
         pod: &Pod,
         state: &PodState,

@@ -104,6 +104,15 @@ pub fn conditions(known: &[NodeCondition], health: &Health, now: Timestamp) -> V
     own.chain(others).collect()
 }
 
+/// Leaves the other conditions as they are.
+pub fn set_not_ready(known: &mut Vec<NodeCondition>, why: &str, now: Timestamp) {
+    let is_ready = |one: &NodeCondition| one.r#type == condition::READY;
+    let health = Health { not_ready: Some(why.to_owned()), ..Health::default() };
+    let ready = conditions(known, &health, now).into_iter().find(is_ready);
+    known.retain(|one| !is_ready(one));
+    known.extend(ready);
+}
+
 /// The reasons of the Node Events for a change of health. Pure.
 pub fn event_reasons(before: Option<&Health>, now: &Health) -> Vec<&'static str> {
     let reasons = |health: &Health| {

@@ -16,8 +16,8 @@ use proto::{
     Kind, codec,
     k8s::{
         core::v1::{
-            ContainerImage, DaemonEndpoint, Node, NodeAddress, NodeDaemonEndpoints, NodeSpec, NodeStatus,
-            NodeSystemInfo,
+            ContainerImage, DaemonEndpoint, Node, NodeAddress, NodeDaemonEndpoints, NodeFeatures, NodeRuntimeHandler,
+            NodeRuntimeHandlerFeatures, NodeSpec, NodeStatus, NodeSystemInfo,
         },
         resource::Quantity,
     },
@@ -33,7 +33,7 @@ use crate::{
     node_ips::NodeIps,
     node_registration::Registration,
     pod::resources::node_limits,
-    runtime::{Image, Version},
+    runtime::{Handler, Image, Version},
 };
 pub use conditions::Health;
 use conditions::conditions;
@@ -188,6 +188,8 @@ impl Profile {
             }),
             node_info: Some(self.node_info()),
             images: reported_images(images),
+            runtime_handlers: reported_handlers(&self.version.handlers),
+            features: self.version.has_strict_groups.map(|has| NodeFeatures { supplemental_groups_policy: Some(has) }),
             ..known.clone()
         }
     }
@@ -290,6 +292,16 @@ impl Profile {
     }
 }
 
+/// Has an existing Node say why its kubelet cannot start.
+///
+/// # Errors
+/// The API refuses, or has no such Node.
+pub async fn report_failed_start(client: &Client, name: &str, why: &str) -> Result<(), api_client::Error> {
+    let mut node = client.get::<Node>("", name).await?;
+    conditions::set_not_ready(&mut node.status.get_or_insert_default().conditions, why, Timestamp::now());
+    client.update_status(&node).await.map(drop)
+}
+
 /// What a hard threshold keeps free of a resource.
 fn kept_free(thresholds: &[Threshold], signal: Signal, whole: u64) -> u64 {
     let threshold = thresholds.iter().find(|threshold| threshold.signal == signal && threshold.is_hard());
@@ -323,6 +335,20 @@ fn is_equivalent(one: &NodeStatus, other: &NodeStatus) -> bool {
         message.and_then(|message| codec::canonical(message, &encoded).ok()).unwrap_or(encoded)
     };
     as_stored(one) == as_stored(other)
+}
+
+/// By name: runtimes list them in any order.
+fn reported_handlers(handlers: &[Handler]) -> Vec<NodeRuntimeHandler> {
+    let reported = |handler: &Handler| NodeRuntimeHandler {
+        name: handler.name.clone(),
+        features: Some(NodeRuntimeHandlerFeatures {
+            recursive_read_only_mounts: Some(handler.has_recursive_read_only),
+            user_namespaces: Some(handler.has_user_namespaces),
+        }),
+    };
+    let mut reported: Vec<_> = handlers.iter().map(reported).collect();
+    reported.sort_by(|one, other| one.name.cmp(&other.name));
+    reported
 }
 
 /// The largest images that have a name: with all of them the Node object could outgrow its limit.

@@ -65,6 +65,8 @@ pub struct PodVolume {
     pub may_relabel: bool,
     /// It is a device and has no files.
     pub is_block: bool,
+    /// As in [`Mount`].
+    pub is_image: bool,
 }
 
 /// # Errors
@@ -282,6 +284,7 @@ pub fn volume_mounts(
             },
             read_only: mount.read_only || volume.read_only,
             relabel: volume.may_relabel,
+            is_image: volume.is_image,
             recursive_read_only: match mount.recursive_read_only.as_deref() {
                 Some("Enabled") => RecursiveReadOnly::Enabled,
                 Some("IfPossible") => RecursiveReadOnly::IfPossible,

@@ -235,6 +235,8 @@ pub struct Mount {
     pub propagation: &'static str,
     /// Its files get the container's SELinux label.
     pub relabel: bool,
+    /// It has the files of an image. Their overlay has no id-mapped mounts.
+    pub is_image: bool,
 }
 
 /// A device of the node that a container has.
@@ -425,6 +427,19 @@ pub struct Version {
     pub has_recursive_read_only: bool,
     /// Containers have SELinux labels.
     pub has_se_linux: bool,
+    /// Empty if the runtime does not name them.
+    pub handlers: Vec<Handler>,
+    /// It has `supplementalGroupsPolicy: Strict`. None if it does not say so.
+    pub has_strict_groups: Option<bool>,
+}
+
+/// What runs the pods of a RuntimeClass.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Handler {
+    /// Empty: the default one.
+    pub name: String,
+    pub has_recursive_read_only: bool,
+    pub has_user_namespaces: bool,
 }
 
 /// Limits that containers do not get, because the kernel lacks what they need. The runtime forgets them.

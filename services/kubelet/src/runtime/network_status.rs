@@ -15,6 +15,11 @@ const INTERVAL_NOT_READY: Duration = Duration::from_millis(500);
 /// Why the pod network is not ready; None if it is.
 pub type NetworkProblem = watch::Receiver<Option<String>>;
 
+/// In the words of a runtime of CRI.
+pub fn plugin_not_ready(why: impl std::fmt::Display) -> String {
+    format!("{} reason:NetworkPluginNotReady message:{why}", objects::condition::NETWORK_NOT_READY)
+}
+
 /// Asks the runtime once. An outage of the runtime itself changes nothing here.
 pub async fn update(runtime: &dyn Runtime, problem: &watch::Sender<Option<String>>) {
     let Ok(now) = runtime.network_problem().await else { return };

@@ -11,6 +11,7 @@ mod server;
 
 use std::time::Duration;
 
+use anyhow::Context as _;
 use api_client::Client;
 use process_runtime::shutdown::{Shutdown, Tasks};
 use tokio::sync::{mpsc, watch};
@@ -63,9 +64,19 @@ async fn start(
         Some(slots) => Some(slots.acquire().await?),
         None => None,
     };
-    let runtime = host.open_runtime(options, tasks, shutdown).await?;
+    let opened = async {
+        let runtime = host.open_runtime(options, tasks, shutdown).await?;
+        anyhow::Ok((runtime.version().await.context("read the version of the container runtime")?, runtime))
+    };
+    let (version, runtime) = match opened.await {
+        Ok(opened) => opened,
+        Err(error) => {
+            node::report_runtime_error(&client, options, &error).await;
+            return Err(error);
+        }
+    };
     let listener = server::listen(options).await?;
-    let profile = node::profile(host, options, runtime.as_ref(), server::port(listener.as_ref())).await?;
+    let profile = node::profile(host, options, version, server::port(listener.as_ref()));
     let (context, changes) = Context::start(host, options, client, runtime, profile, tasks, shutdown);
     host.start_volume_cleaner(&context);
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use anyhow::Context as _;
 use api_client::{Client, Reflector};
 use objects::ip_family::Cidrs;
 use proto::k8s::core::v1::{Node, NodeSpec};
@@ -19,16 +18,17 @@ use crate::{
         Health, Profile,
         lease::{self, LeaseConfig},
         missing_features::FORWARDING,
-        remembered,
+        remembered, report_failed_start,
         status::{self, HealthSources},
     },
     pressure::Pressures,
     retry::Retry,
-    runtime::{Runtime, network_status::NetworkProblem},
+    runtime::{self, Version, network_status::NetworkProblem},
 };
 
 const REGISTER_RETRY: Duration = Duration::from_millis(500);
 const REGISTER_RETRY_MAX: Duration = Duration::from_secs(5);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub struct RegisteredNode {
     pub node: Node,
@@ -37,10 +37,23 @@ pub struct RegisteredNode {
     pub has_api: bool,
 }
 
-pub async fn profile(host: &dyn Host, options: &Options, runtime: &dyn Runtime, port: u16) -> anyhow::Result<Profile> {
-    let version = runtime.version().await.context("read the version of the container runtime")?;
+pub fn profile(host: &dyn Host, options: &Options, mut version: Version, port: u16) -> Profile {
+    version.image_dir = options.image_dir.clone().unwrap_or(version.image_dir);
     let machine = MachineInfo::read(&version.root_dir, &options.node_ips, options.cluster_cidr.families());
-    Ok(Profile::new(options, host.thresholds(options), machine, version, port))
+    Profile::new(options, host.thresholds(options), machine, version, port)
+}
+
+/// If the kubelet ends because of its runtime, its Node shows the reason, for those who do not read this machine's log.
+pub async fn report_runtime_error(client: &Client, options: &Options, error: &anyhow::Error) {
+    if !error.is::<runtime::Error>() {
+        return;
+    }
+    let why = format!("container runtime is down: {error:#}");
+    match tokio::time::timeout(REPORT_TIMEOUT, report_failed_start(client, &options.node_name, &why)).await {
+        Ok(Err(error)) if !error.is_not_found() => warn!(%error, "cannot report that the node is not ready"),
+        Err(_) => warn!("cannot report that the node is not ready: no API server answers"),
+        Ok(_) => {}
+    }
 }
 
 /// Registers the node, starts its heartbeat and waits for its pod CIDR.

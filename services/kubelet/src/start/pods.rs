@@ -81,6 +81,7 @@ pub async fn start_executor(
         events: context.events.clone(),
         prober: host.prober(context),
         terminations: Terminations::default(),
+        starts: Default::default(),
         start_slots: StartSlots::new(options.starts_max.max(1)),
         image_pulls,
         runtime_handlers: KnownHandlers::default(),

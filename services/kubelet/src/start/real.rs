@@ -245,9 +245,13 @@ async fn open_cri(
         Ok((cri.settings().await?, cri))
     };
     let (settings, cri) = with_timeout(CONNECT_TIMEOUT, connect).await.context("connect to the container runtime")?;
-    setup.cni.bin_dirs = settings.cni_bin_dir.map_or(setup.cni.bin_dirs, |folder| vec![folder]);
+    let names_folders = !settings.cni_bin_dirs.is_empty() && settings.cni_conf_dir.is_some();
+    if !settings.cni_bin_dirs.is_empty() {
+        setup.cni.bin_dirs = settings.cni_bin_dirs;
+    }
     setup.cni.conf_dir = settings.cni_conf_dir.unwrap_or(setup.cni.conf_dir);
     setup.adopt(options).await?;
+    let cri = cri.with_plugins(options.cni_caller(setup.pod_network, &setup.cni).filter(|_| names_folders));
     tasks.spawn("log rotation", cri.clone().rotate_logs(options.relist_interval, shutdown.clone()));
     Ok(Arc::new(cri))
 }

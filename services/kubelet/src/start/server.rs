@@ -39,6 +39,7 @@ pub fn start(context: &Context, executor: &PodExecutor, listener: TcpListener, p
         claims: ClaimMeter::new(executor.claimed_volumes.clone()),
         probes: executor.prober.counts(),
         terminations: executor.terminations.clone(),
+        starts: executor.starts.clone(),
         is_beside_control_plane: options.is_beside_control_plane,
         system_logs: options.system_logs.clone().map(SystemLogs::new),
         config: configuration(options, pod_cidr, profile.port, profile.version.cgroup_driver),

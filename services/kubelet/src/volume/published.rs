@@ -83,3 +83,19 @@ pub(super) fn withdraw(dir: Option<&Path>) -> io::Result<()> {
     let _ = dir.ancestors().take(2).try_for_each(fs::remove_dir);
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_seccomp_profile_may_lie_in_kubernetes_folder() {
+        let dir = tempfile::tempdir().unwrap();
+        let (root_dir, plugins) = (dir.path().join("own"), dir.path().join("kubelet"));
+        let (own, other) = (root_dir.join("seccomp/a.json"), plugins.join("seccomp/a.json"));
+        let volumes = crate::Options { root_dir, plugin_root: Some(plugins), ..Default::default() }.volumes();
+        assert_eq!(volumes.seccomp_profile(&own), own);
+        for path in [&other, &own] {
+            crate::state_file::replace(path, b"{}", 0o600).unwrap();
+            assert_eq!(volumes.seccomp_profile(&own), *path);
+        }
+    }
+}

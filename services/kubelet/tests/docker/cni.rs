@@ -47,23 +47,59 @@ fn containerd_waits_for_a_network_add_on() {
     in_variant(Variant::CONTAINERD_WITH_PLUGINS, only_pods_in_the_hosts_network_start_without_an_add_on);
 }
 
+async fn a_plugin_that_is_missing_or_talks_nonsense_makes_the_node_not_ready_and_removes_nothing(testbed: &Testbed) {
+    testbed.client.create(&pod("web", &[("a", "sleep 1000")])).await.unwrap();
+    let before = testbed.until_ready("web").await;
+    testbed.put_network(&[json!({"type": "last"})]);
+    testbed.until_api("it is missing", |api| node_problem(api).contains("failed to find plugin \"last\"")).await;
+    put_plugin(testbed, "nonsense", "true");
+    testbed.until_api("it is quoted", |api| node_problem(api).contains("no JSON: \"nonsense\"")).await;
+    put_plugin(testbed, VERSIONS, r#"echo '{"code": 7, "msg": "no room"}'; exit 1"#);
+    testbed.until_api("the node is ready", is_node_ready).await;
+    testbed.client.create(&pod("later", &[("a", "sleep 1000")])).await.unwrap();
+    testbed.until_event("FailedCreatePodSandBox", "no room").await;
+    put_plugin(testbed, VERSIONS, "true");
+    testbed.until_ready("later").await;
+    assert_eq!(testbed.leases().len(), 2);
+    assert_eq!(testbed.until_ready("web").await.meta().resource_version, before.meta().resource_version);
+}
+
 #[test]
-fn a_plugin_that_is_missing_or_talks_nonsense_makes_the_node_not_ready_and_removes_nothing() {
+fn docker_is_not_ready_with_a_broken_plugin() {
+    in_variant(
+        Variant::DOCKER_WITH_PLUGINS,
+        a_plugin_that_is_missing_or_talks_nonsense_makes_the_node_not_ready_and_removes_nothing,
+    );
+}
+
+#[test]
+fn containerd_is_not_ready_with_a_broken_plugin() {
+    in_variant(
+        Variant::CONTAINERD_WITH_PLUGINS,
+        a_plugin_that_is_missing_or_talks_nonsense_makes_the_node_not_ready_and_removes_nothing,
+    );
+}
+
+#[test]
+fn a_pod_starts_once_a_mistake_in_the_configuration_is_corrected() {
     in_variant(Variant::DOCKER_WITH_PLUGINS, async |testbed: &Testbed| {
+        // The bridge fails DEL, too.
+        sh(&format!("sed -i s/host-local/host-locl/ {}/cni/net.d/10-test.conflist", testbed.dir().display()));
         testbed.client.create(&pod("web", &[("a", "sleep 1000")])).await.unwrap();
-        let before = testbed.until_ready("web").await;
-        testbed.put_network(&[json!({"type": "last"})]);
-        testbed.until_api("it is missing", |api| node_problem(api).contains("failed to find plugin \"last\"")).await;
-        put_plugin(testbed, "nonsense", "true");
-        testbed.until_api("it is quoted", |api| node_problem(api).contains("no JSON: \"nonsense\"")).await;
-        put_plugin(testbed, VERSIONS, r#"echo '{"code": 7, "msg": "no room"}'; exit 1"#);
-        testbed.until_api("the node is ready", is_node_ready).await;
-        testbed.client.create(&pod("later", &[("a", "sleep 1000")])).await.unwrap();
-        testbed.until_event("FailedCreatePodSandBox", "plugin \"last\" failed (ADD): no room").await;
-        put_plugin(testbed, VERSIONS, "true");
-        testbed.until_ready("later").await;
-        assert_eq!(testbed.leases().len(), 2);
-        assert_eq!(testbed.until_ready("web").await.meta().resource_version, before.meta().resource_version);
+        testbed.until_event("FailedCreatePodSandBox", "host-locl").await;
+        testbed.put_network(&[]);
+        testbed.until_ready("web").await;
+    });
+}
+
+#[test]
+fn a_plugin_whose_status_fails_makes_the_node_not_ready() {
+    in_variant(Variant::DOCKER_WITH_PLUGINS, async |testbed: &Testbed| {
+        let failing_status = r#"true ;; STATUS) echo '{"code": 50, "msg": "no agent"}'; exit 1"#;
+        put_plugin(testbed, r#"{"supportedVersions": ["1.1.0"]}"#, failing_status);
+        let config = json!({"cniVersion": "1.1.0", "name": "first", "type": "last"});
+        fs::write(testbed.dir().join("cni/net.d/00-first.conf"), config.to_string()).unwrap();
+        testbed.until_api("it is quoted", |api| node_problem(api).contains("failed (STATUS): no agent")).await;
     });
 }
 

@@ -8,7 +8,7 @@ use proto::{
     Kind,
     forestay::node::v1::LogsRequest,
     k8s::{
-        core::v1::{EmptyDirVolumeSource, Pod, PodSecurityContext, VolumeSource},
+        core::v1::{EmptyDirVolumeSource, ImageVolumeSource, Node, Pod, PodSecurityContext, VolumeSource},
         meta::v1::DeleteOptions,
     },
 };
@@ -16,7 +16,7 @@ use proto::{
 use crate::{
     builders::{first, phase, share},
     contract::target,
-    testbed::{Testbed, Variant, container_id, in_variant, is_node_ready, node_problem, pod},
+    testbed::{IMAGE, Testbed, Variant, container_id, in_variant, is_node_ready, node_problem, pod},
 };
 
 #[test]
@@ -86,6 +86,8 @@ fn what_needs_containerd_2_takes_effect_or_is_refused() {
         users.spec.as_mut().unwrap().host_users = Some(false);
         let empty_dir = Some(EmptyDirVolumeSource::default());
         share(&mut users, "data", VolumeSource { empty_dir, ..Default::default() }, "/data");
+        let image = Some(ImageVolumeSource { reference: IMAGE.into(), pull_policy: "Never".into() });
+        share(&mut users, "tools", VolumeSource { image, ..Default::default() }, "/tools");
         let mut groups = pod("groups", &[("a", "sleep 1000")]);
         let strict = PodSecurityContext { supplemental_groups_policy: Some("Strict".into()), ..Default::default() };
         groups.spec.as_mut().unwrap().security_context = Some(strict);
@@ -98,6 +100,9 @@ fn what_needs_containerd_2_takes_effect_or_is_refused() {
         testbed.until_ready("users").await;
         let script = "echo $(cat /proc/self/uid_map); touch /data/a; busybox stat -c %u /data/a /etc/hosts";
         assert_eq!(testbed.shell("users", "a", script).await, "0 65536 65536\n0\n0\n");
+        assert_eq!(testbed.shell("users", "a", "/tools/bin/busybox echo runs").await, "runs\n");
+        let node = testbed.api.get::<Node>("", "n1").unwrap().status.unwrap();
+        assert!(node.runtime_handlers[0].features.unwrap().user_namespaces());
         let user = testbed.until_ready("groups").await.status.unwrap().container_statuses[0].user.clone();
         assert_eq!(user.unwrap().linux.unwrap().supplemental_groups, [0]);
     });

@@ -1,13 +1,15 @@
 //! Restarts and outages of the kubelet and of Docker.
 
+use kubelet::{Options, RuntimeChoice};
+use process_runtime::shutdown::Shutdown;
 use proto::{
     Kind,
-    k8s::core::v1::{EmptyDirVolumeSource, Pod, ResourceRequirements, VolumeSource},
+    k8s::core::v1::{EmptyDirVolumeSource, Node, Pod, ResourceRequirements, VolumeSource},
 };
 
 use crate::{
     builders::{exec, first, probe, quantities, share},
-    testbed::{IMAGE, Testbed, in_testbed, is_node_ready, pod, sh},
+    testbed::{IMAGE, Testbed, Variant, in_testbed, in_variant, is_node_ready, node_problem, pod, sh},
 };
 
 #[test]
@@ -154,8 +156,8 @@ fn files_stay_while_a_container_runs_under_another_node_name() {
         let pods = testbed.options().root_dir.join("pods");
         std::fs::create_dir_all(pods.join(uid)).unwrap();
         testbed.stop_kubelet().await;
-        let options = kubelet::Options { relist_interval: std::time::Duration::from_millis(100), ..testbed.options() };
-        let shutdown = process_runtime::shutdown::Shutdown::new();
+        let options = Options { relist_interval: std::time::Duration::from_millis(100), ..testbed.options() };
+        let shutdown = Shutdown::new();
         let running = tokio::spawn(kubelet::run(options, testbed.client.clone(), shutdown.clone()));
         // The second is removed by a later round than the first, which has looked at all folders by then.
         for unused in ["first", "second"] {
@@ -173,5 +175,27 @@ fn files_stay_while_a_container_runs_under_another_node_name() {
 
         kubelet::clean_up(&testbed.options(), kubelet::UnreachableRuntime::Fail).await.unwrap();
         assert!(!pods.join(uid).exists() && !testbed.docker(&["ps", "-aq", "--no-trunc"]).contains(id.trim()));
+    });
+}
+
+#[test]
+fn a_node_names_its_handlers_and_the_runtime_that_it_misses_at_its_start() {
+    in_variant(Variant::DOCKER, async |testbed: &Testbed| {
+        testbed.stop_kubelet().await;
+        let status = testbed.api.get::<Node>("", "n1").unwrap().status.unwrap();
+        let handlers: Vec<&str> = status.runtime_handlers.iter().map(|handler| handler.name.as_str()).collect();
+        assert!(handlers[0].is_empty() && handlers.contains(&"runc"), "{handlers:?}");
+        assert!(status.features.unwrap().supplemental_groups_policy());
+
+        let socket = testbed.dir().join("none.sock");
+        for (runtime, question) in [
+            (RuntimeChoice::Docker { socket: socket.clone() }, "is dockerd running?"),
+            (RuntimeChoice::Cri { socket }, "is containerd running?"),
+        ] {
+            let options = Options { runtime, ..testbed.options() };
+            kubelet::run(options, testbed.client.clone(), Shutdown::new()).await.unwrap_err();
+            let problem = node_problem(&testbed.api);
+            assert!(problem.starts_with("container runtime is down: ") && problem.ends_with(question), "{problem}");
+        }
     });
 }

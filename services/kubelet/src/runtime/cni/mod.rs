@@ -90,23 +90,35 @@ impl Cni {
     /// Why no pod can be connected now.
     pub async fn check(&self) -> Result<(), String> {
         let network = self.network()?;
+        self.check_programs(&network).await?;
+        for plugin in network.plugins.iter().filter(|_| network.is_at_least("1.1.0")) {
+            let request = network.request(plugin, &Map::new(), None);
+            self.call(program(plugin), "STATUS", &[], &request, CHECK_TIMEOUT).await?;
+        }
+        Ok(())
+    }
+
+    /// For a runtime that calls the plugins itself: it judges their configuration and status, but not their programs.
+    pub async fn problem_of_programs(&self) -> Option<String> {
+        self.check_programs(&self.network().ok()?).await.err()
+    }
+
+    /// Each plugin is there, and answers VERSION well. It is asked again once its file has changed.
+    async fn check_programs(&self, network: &NetworkConfig) -> Result<(), String> {
         let mut now: Checked = (network.cni_version.clone(), Vec::new());
         for plugin in &network.plugins {
             let path = plugin::find(&self.folders.bin_dirs, program(plugin))?;
             let changed = fs::metadata(&path).and_then(|file| file.modified()).ok();
             now.1.push((path, changed));
         }
-        let (version, is_known) = (json!(network.cni_version), *self.checked.lock() == now);
-        for plugin in &network.plugins {
-            let name = program(plugin);
-            if !is_known {
-                let answer = self.call(name, "VERSION", &[], &json!({"cniVersion": version}), CHECK_TIMEOUT).await?;
-                if !answer["supportedVersions"].as_array().is_some_and(|versions| versions.contains(&version)) {
-                    return Err(format!("plugin {name:?} does not support cniVersion {version}: upgrade it"));
-                }
-            }
-            if network.is_at_least("1.1.0") {
-                self.call(name, "STATUS", &[], &network.request(plugin, &Map::new(), None), CHECK_TIMEOUT).await?;
+        if *self.checked.lock() == now {
+            return Ok(());
+        }
+        let version = json!(network.cni_version);
+        for name in network.plugins.iter().map(program) {
+            let answer = self.call(name, "VERSION", &[], &json!({"cniVersion": version}), CHECK_TIMEOUT).await?;
+            if !answer["supportedVersions"].as_array().is_some_and(|versions| versions.contains(&version)) {
+                return Err(format!("plugin {name:?} does not support cniVersion {version}: upgrade it"));
             }
         }
         *self.checked.lock() = now;
@@ -161,14 +173,24 @@ impl Cni {
     /// A plugin is missing or fails. The record stays for another try.
     pub async fn delete(&self, id: &str, namespace: &NetworkNamespace) -> Result<(), Error> {
         let Some(record) = self.record(id)? else { return Ok(()) };
-        let result = record.result.as_ref().filter(|_| record.network.is_at_least("0.4.0"));
-        for plugin in record.network.plugins.iter().rev() {
-            self.call_for(id, namespace, &record, plugin, "DEL", result).await?;
+        if let Err(error) = self.undo(id, namespace, &record).await {
+            // A mistake in the configuration fails DEL as it has failed ADD, until the corrected one is used.
+            let is_corrected = |now: &NetworkConfig| record.result.is_none() && *now != record.network;
+            let network = self.network().ok().filter(is_corrected).ok_or(error)?;
+            self.undo(id, namespace, &Record { network, ..record }).await?;
         }
         match fs::remove_file(self.path(id)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(self.record_error(id, &error)),
             _ => Ok(()),
         }
+    }
+
+    async fn undo(&self, id: &str, namespace: &NetworkNamespace, record: &Record) -> Result<(), Error> {
+        let result = record.result.as_ref().filter(|_| record.network.is_at_least("0.4.0"));
+        for plugin in record.network.plugins.iter().rev() {
+            self.call_for(id, namespace, record, plugin, "DEL", result).await?;
+        }
+        Ok(())
     }
 
     /// None unless the sandbox is connected.

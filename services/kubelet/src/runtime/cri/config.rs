@@ -183,6 +183,7 @@ fn id_mappings(pod: &SandboxConfig) -> Vec<api::IdMapping> {
 }
 
 fn mount(mount: &Mount, pod: &SandboxConfig, has_recursive_read_only: bool) -> api::Mount {
+    let ids = if mount.is_image { Vec::new() } else { id_mappings(pod) };
     api::Mount {
         container_path: mount.container_path.clone(),
         host_path: text(&mount.host_path),
@@ -193,8 +194,8 @@ fn mount(mount: &Mount, pod: &SandboxConfig, has_recursive_read_only: bool) -> a
             "rshared" => 2,
             _ => 0,
         },
-        uid_mappings: id_mappings(pod),
-        gid_mappings: id_mappings(pod),
+        uid_mappings: ids.clone(),
+        gid_mappings: ids,
         recursive_read_only: mount.read_only
             && has_recursive_read_only
             && mount.recursive_read_only != RecursiveReadOnly::Disabled,

@@ -28,10 +28,13 @@ use objects::ip_family::{Cidrs, Family};
 
 use super::{
     CgroupDriver, ContainerConfig, ContainerSummary, DiscardedLimits, EXEC_OUTPUT_BYTES_MAX, Error, Event, ExecResult,
-    Image, LogOptions, Mount, PodState, PullProgress, RecursiveReadOnly, RegistryCredentials, Resources, Runtime,
-    Sandbox, SandboxConfig, Session, Stats, Streams, Version, archive, image_mount,
+    Handler, Image, LogOptions, Mount, PodState, PullProgress, RecursiveReadOnly, RegistryCredentials, Resources,
+    Runtime, Sandbox, SandboxConfig, Session, Stats, Streams, Version, archive,
+    cni::Cni,
+    image_mount,
     labels::{NODE, POD_UID},
     logs::{self, LogFolders, LogFormat},
+    network_status,
 };
 use crate::{disk_use::FileUse, plugin_api::runtime::v1 as api, tasks};
 use client::{CALL_TIMEOUT, Client, IMAGES, RUNTIME, unless_gone};
@@ -53,6 +56,8 @@ pub struct Cri {
     node: Arc<config::Node>,
     log_folders: LogFolders,
     primary_family: Family,
+    /// The runtime's plugins, to check their programs. None: they are not known, or are the kubelet's own.
+    plugins: Option<Arc<Cni>>,
 }
 
 /// Where a node is, for [`Cri::connect`].
@@ -68,6 +73,15 @@ pub struct CriNode<'a> {
 
 fn by_id(id: &str) -> api::Id {
     api::Id { id: id.to_owned(), verbose: false }
+}
+
+fn handler(handler: &api::RuntimeHandler) -> Handler {
+    let features = handler.features.unwrap_or_default();
+    Handler {
+        name: handler.name.clone(),
+        has_recursive_read_only: features.recursive_read_only_mounts,
+        has_user_namespaces: features.user_namespaces,
+    }
 }
 
 /// None if it was removed after it was listed.
@@ -94,7 +108,13 @@ impl Cri {
             }),
             log_folders: LogFolders::new(node.root_dir),
             primary_family: node.primary_family,
+            plugins: None,
         })
+    }
+
+    #[must_use]
+    pub fn with_plugins(self, plugins: Option<Cni>) -> Self {
+        Self { plugins: plugins.map(Arc::new), ..self }
     }
 
     /// # Errors
@@ -194,6 +214,8 @@ impl Runtime for Cri {
             has_registry_digests: false,
             has_recursive_read_only: settings::features(&status, "").recursive_read_only_mounts,
             has_se_linux: settings.has_se_linux,
+            handlers: status.runtime_handlers.iter().map(handler).collect(),
+            has_strict_groups: status.features.map(|has| has.supplemental_groups_policy),
         })
     }
 
@@ -206,7 +228,10 @@ impl Runtime for Cri {
     }
 
     async fn network_problem(&self) -> Result<Option<String>, Error> {
-        Ok(settings::problem(&self.status(false).await?, "NetworkReady"))
+        Ok(match (settings::problem(&self.status(false).await?, "NetworkReady"), &self.plugins) {
+            (None, Some(plugins)) => plugins.problem_of_programs().await.map(network_status::plugin_not_ready),
+            (problem, _) => problem,
+        })
     }
 
     async fn set_pod_cidr(&self, cidrs: Cidrs) -> Result<(), Error> {

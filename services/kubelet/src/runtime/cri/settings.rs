@@ -16,7 +16,7 @@ pub struct Settings {
     pub has_cdi: bool,
     /// Empty if it is not named.
     pub sandbox_image: String,
-    pub cni_bin_dir: Option<PathBuf>,
+    pub cni_bin_dirs: Vec<PathBuf>,
     pub cni_conf_dir: Option<PathBuf>,
 }
 
@@ -27,13 +27,15 @@ impl Settings {
         let (containerd, cni) = (&config["containerd"], &config["cni"]);
         let handler = &containerd["runtimes"][containerd["defaultRuntimeName"].as_str().unwrap_or_default()];
         let is_systemd = handler["options"]["SystemdCgroup"] == true || config["systemdCgroup"] == true;
+        let bin_dirs = cni["binDirs"].as_array().filter(|folders| !folders.is_empty());
+        let bin_dirs = bin_dirs.map_or(std::slice::from_ref(&cni["binDir"]), Vec::as_slice);
         Self {
             cgroup_driver: if is_systemd { CgroupDriver::Systemd } else { CgroupDriver::Cgroupfs },
             has_se_linux: config["enableSelinux"] == true,
             // Containerd 1.6 has its settings, and not this one.
             has_cdi: config["enableCDI"].as_bool().unwrap_or(config["sandboxImage"].is_null()),
             sandbox_image: text(&config["sandboxImage"]).unwrap_or_default(),
-            cni_bin_dir: text(&cni["binDirs"][0]).or_else(|| text(&cni["binDir"])).map(PathBuf::from),
+            cni_bin_dirs: bin_dirs.iter().filter_map(text).map(PathBuf::from).collect(),
             cni_conf_dir: text(&cni["confDir"]).map(PathBuf::from),
         }
     }
@@ -76,6 +78,15 @@ mod tests {
         };
         assert_eq!(settings(&config("runc")).cgroup_driver, CgroupDriver::Systemd);
         assert_eq!(settings(&config("runsc")).cgroup_driver, CgroupDriver::Cgroupfs);
+    }
+
+    #[test]
+    fn containerd_1_names_one_folder_of_plugins_and_containerd_2_several() {
+        assert_eq!(settings(r#"{"cni": {"binDir": "/a", "binDirs": null}}"#).cni_bin_dirs, [PathBuf::from("/a")]);
+        assert_eq!(
+            settings(r#"{"cni": {"binDir": "", "binDirs": ["/a", "/b"]}}"#).cni_bin_dirs,
+            ["/a", "/b"].map(PathBuf::from)
+        );
     }
 
     #[test]

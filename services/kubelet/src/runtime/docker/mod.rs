@@ -313,10 +313,20 @@ impl Runtime for Docker {
             tracing::warn!(%error, "cannot find containerd's image store: watching the disk of Docker's folder instead");
             None
         });
+        let has_recursive_read_only = (api.major_version, api.minor_version) >= RECURSIVE_READ_ONLY_SINCE;
+        let handler = |name| super::Handler { name, has_recursive_read_only, has_user_namespaces: false };
         Ok(Version {
+            handlers: info
+                .runtimes
+                .iter()
+                .flat_map(|all| all.keys().cloned())
+                .chain([String::new()])
+                .map(handler)
+                .collect(),
+            has_strict_groups: Some(true),
             // Containerd's image store gives images a digest when they are built or loaded.
             has_registry_digests: !image_store::is_containerd(&info),
-            has_recursive_read_only: (api.major_version, api.minor_version) >= RECURSIVE_READ_ONLY_SINCE,
+            has_recursive_read_only,
             has_se_linux: info.security_options.iter().flatten().any(|option| option == "name=selinux"),
             name: NAME.to_owned(),
             version: info.server_version.unwrap_or_default(),
@@ -344,11 +354,7 @@ impl Runtime for Docker {
 
     async fn network_problem(&self) -> Result<Option<String>, Error> {
         let Some(cni) = &self.cni else { return Ok(None) };
-        Ok(cni
-            .check()
-            .await
-            .err()
-            .map(|why| format!("{} reason:NetworkPluginNotReady message:{why}", objects::condition::NETWORK_NOT_READY)))
+        Ok(cni.check().await.err().map(super::network_status::plugin_not_ready))
     }
 
     async fn set_pod_cidr(&self, cidrs: Cidrs) -> Result<(), Error> {

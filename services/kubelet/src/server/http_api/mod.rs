@@ -43,6 +43,7 @@ use super::{
     summary::{NodeInfo, summary},
 };
 use crate::{
+    executor::start_counts::StartCounts,
     grpc::server::{is_grpc, tls_client},
     inspection,
     machine_info::{DiskSpace, MachineInfo, boot_time},
@@ -68,6 +69,7 @@ pub struct NodeDetails {
     pub claims: ClaimMeter,
     pub probes: ProbeCounts,
     pub terminations: Terminations,
+    pub starts: StartCounts,
     /// None if they are not served.
     pub system_logs: Option<SystemLogs>,
     pub is_beside_control_plane: bool,
@@ -172,7 +174,8 @@ impl HttpApi {
         };
         let containers =
             RunningContainers { pods: count(false, true), running: count(true, true), exited: count(true, false) };
-        metrics::kubelet(&self.details.name, containers, &self.details.terminations, &self.claims().await)
+        let starts = self.details.starts.get();
+        metrics::kubelet(&self.details.name, containers, starts, &self.details.terminations, &self.claims().await)
     }
 
     async fn summary(&self, uri: &Uri) -> serde_json::Value {

@@ -68,6 +68,7 @@ async fn kubelet() -> Kubelet {
         claims: ClaimMeter::new(Arc::new(volumes)),
         probes: ProbeCounts::default(),
         terminations: Terminations::default(),
+        starts: Default::default(),
         is_beside_control_plane: false,
         system_logs: Some(SystemLogs::new(logs.path().into())),
         config: serde_json::json!({ "kubeletconfig": {} }),

@@ -6,7 +6,8 @@ use prometheus::{core::Collector, process_collector::ProcessCollector};
 
 use super::{Definition, Metrics, Sample};
 use crate::{
-    machine_info::DiskSpace, pod::terminations::Terminations, probe::ProbeCounts, server::claim_usage::ClaimUsage,
+    executor::start_counts::Starts, machine_info::DiskSpace, pod::terminations::Terminations, probe::ProbeCounts,
+    server::claim_usage::ClaimUsage,
 };
 
 /// How many containers the runtime has.
@@ -29,7 +30,13 @@ const OF_VOLUMES: &[Definition<DiskSpace>] = &[
     ("kubelet_volume_stats_used_bytes", "Used bytes of the claim's file system.", |space| space.used_bytes() as f64),
 ];
 
-pub fn kubelet(node: &str, containers: RunningContainers, ends: &Terminations, claims: &[ClaimUsage]) -> String {
+pub fn kubelet(
+    node: &str,
+    containers: RunningContainers,
+    starts: Starts,
+    ends: &Terminations,
+    claims: &[ClaimUsage],
+) -> String {
     let mut metrics = Metrics::default();
     metrics.gauge("kubelet_node_name", "The node's name. Always 1.", [Sample::now(vec![("node", node)], 1.0)]);
     let by_state = [("exited", containers.exited), ("running", containers.running)];
@@ -37,6 +44,22 @@ pub fn kubelet(node: &str, containers: RunningContainers, ends: &Terminations, c
     metrics.gauge("kubelet_running_containers", "Containers by state.", by_state);
     let pods = [Sample::now(Vec::new(), containers.pods as f64)];
     metrics.gauge("kubelet_running_pods", "Pods with a running sandbox.", pods);
+    for (name, help, count) in [
+        ("kubelet_started_pods_errors_total", "Sandboxes that failed to start.", starts.errors),
+        ("kubelet_started_pods_total", "Attempts to start a sandbox.", starts.pods),
+        (
+            "kubelet_started_user_namespaced_pods_errors_total",
+            "Failed starts of pods with a user namespace.",
+            starts.user_namespaced_errors,
+        ),
+        (
+            "kubelet_started_user_namespaced_pods_total",
+            "Attempts to start a pod with a user namespace.",
+            starts.user_namespaced_pods,
+        ),
+    ] {
+        metrics.counter(name, help, [Sample::now(Vec::new(), count as f64)]);
+    }
     let ends: Vec<_> = ends.all().into_iter().map(|(end, count)| (end, end.exit_code.to_string(), count)).collect();
     let ends = ends.iter().map(|(end, code, count)| {
         let labels = vec![("container_type", end.container_type), ("exit_code", code.as_str()), ("reason", end.reason)];
@@ -98,7 +121,9 @@ mod tests {
         };
         let ends = Terminations::default();
         ends.add(&Default::default(), &Container { exit_code: 139, ..Default::default() });
-        let text = kubelet("n1", RunningContainers { pods: 1, running: 2, exited: 3 }, &ends, &[usage.clone(), usage]);
+        let starts = Starts { pods: 7, errors: 6, user_namespaced_pods: 5, user_namespaced_errors: 4 };
+        let text =
+            kubelet("n1", RunningContainers { pods: 1, running: 2, exited: 3 }, starts, &ends, &[usage.clone(), usage]);
         let is_shown = |line: &&str| line.starts_with("kubelet_") && !line.starts_with("kubelet_pod_panics");
         let samples: Vec<&str> = text.lines().filter(is_shown).collect();
         expect![[r#"
@@ -106,6 +131,10 @@ mod tests {
             kubelet_running_containers{container_state="exited"} 3
             kubelet_running_containers{container_state="running"} 2
             kubelet_running_pods 1
+            kubelet_started_pods_errors_total 6
+            kubelet_started_pods_total 7
+            kubelet_started_user_namespaced_pods_errors_total 4
+            kubelet_started_user_namespaced_pods_total 5
             kubelet_terminated_containers_total{container_type="container",exit_code="139",reason="Error"} 1
             kubelet_volume_stats_available_bytes{namespace="shop",persistentvolumeclaim="data"} 60
             kubelet_volume_stats_capacity_bytes{namespace="shop",persistentvolumeclaim="data"} 100

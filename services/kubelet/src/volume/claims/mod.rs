@@ -91,7 +91,7 @@ impl Prepared {
     }
 
     fn files(path: PathBuf, read_only: bool) -> Self {
-        Self::new(PodVolume { path, read_only, may_relabel: false, is_block: false })
+        Self::new(PodVolume { path, read_only, may_relabel: false, is_block: false, is_image: false })
     }
 }
 
@@ -289,7 +289,8 @@ impl ClaimedVolumes {
                 ));
             };
             let path = raw_device(Path::new(&local.path))?;
-            let prepared = Prepared::new(PodVolume { path, read_only, may_relabel: false, is_block: true });
+            let prepared =
+                Prepared::new(PodVolume { path, read_only, may_relabel: false, is_block: true, is_image: false });
             return Ok(self.follow(&pod.meta().uid, prepared, &claim).await);
         }
         let name = volume.meta().name.clone();

@@ -2,7 +2,7 @@
 //!
 //! Each such pod has a block of its own. The file `userns` in its folder says which, in the format of Kubernetes' kubelet.
 
-use std::{collections::BTreeSet, io};
+use std::{collections::BTreeSet, io, ops::Range};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::Volumes;
 use crate::{runtime::IDS_PER_POD, state_file};
 
+/// The first block is the node's own, and the last has the id that means none.
+const BLOCKS: Range<u32> = 1..u32::MAX / IDS_PER_POD;
 /// Held from the search for a free block until it is recorded.
 static ALLOCATION: Mutex<()> = Mutex::new(());
 
@@ -26,6 +28,12 @@ struct Mapping {
     host_id: u32,
     container_id: u32,
     length: u32,
+}
+
+/// The first id of the next block from `start` on that is not used.
+fn free_block(start: u32, used: &BTreeSet<Option<u32>>) -> Option<u32> {
+    let blocks = (start..BLOCKS.end).chain(BLOCKS.start..start);
+    blocks.map(|block| block * IDS_PER_POD).find(|first| !used.contains(&Some(*first)))
 }
 
 impl Volumes {
@@ -46,10 +54,9 @@ impl Volumes {
             return Ok(first);
         }
         let used: BTreeSet<Option<u32>> = self.uids().iter().map(|other| recorded(other)).collect::<Result<_, _>>()?;
-        // The first block is the node's own, and the last has the id that means none.
-        let mut blocks = (1..u32::MAX / IDS_PER_POD).map(|block| block * IDS_PER_POD);
+        // At random, as in Kubernetes' `allocateOne`: pods of other nodes, and earlier ones, then rarely had the same ids.
         let host_id =
-            blocks.find(|first| !used.contains(&Some(*first))).ok_or_else(|| io::Error::other("no ids are free"))?;
+            free_block(rand::random_range(BLOCKS), &used).ok_or_else(|| io::Error::other("no ids are free"))?;
         let mapping = [Mapping { host_id, container_id: 0, length: IDS_PER_POD }];
         super::create_dir(&self.pod_dir(uid), 0o750).map_err(io::Error::other)?;
         state_file::write(&path(uid), &Record { uid_mappings: mapping, gid_mappings: mapping })?;
@@ -62,12 +69,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_search_goes_on_at_the_first_block_after_the_nodes_own() {
+        let last = BLOCKS.end - 1;
+        assert_eq!(free_block(last, &BTreeSet::new()), Some(4_294_836_224));
+        assert_eq!(free_block(last, &[Some(4_294_836_224), Some(65_536)].into()), Some(131_072));
+        assert_eq!(free_block(7, &BLOCKS.map(|block| Some(block * IDS_PER_POD)).collect()), None);
+    }
+
+    #[test]
     fn no_two_pods_share_ids_and_a_pod_keeps_its_own() {
         let dir = tempfile::tempdir().unwrap();
         let volumes = Volumes::new(dir.path().to_owned(), Default::default(), dir.path().join("none"));
-        assert_eq!(["a", "b", "a"].map(|uid| volumes.first_host_id(uid).unwrap()), [65_536, 131_072, 65_536]);
-        crate::file_tree::remove(&volumes.pod_dir("a")).unwrap();
-        assert_eq!(volumes.first_host_id("c").unwrap(), 65_536);
+        let [a, b, c, again] = ["a", "b", "c", "a"].map(|uid| volumes.first_host_id(uid).unwrap());
+        assert_eq!((BTreeSet::from([a, b, c]).len(), again), (3, a));
+        assert_ne!([a, b, c], [1, 2, 3].map(|block| block * IDS_PER_POD), "every node would give out the same");
         // Its block might be given out twice.
         std::fs::write(volumes.pod_dir("b").join("userns"), "{").unwrap();
         assert!(volumes.first_host_id("d").unwrap_err().to_string().contains("b/userns"));

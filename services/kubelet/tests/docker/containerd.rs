@@ -98,8 +98,8 @@ fn what_needs_containerd_2_takes_effect_or_is_refused() {
             return testbed.until_event("Failed", "supplementalGroupsPolicy: Strict: containerd 1.").await;
         }
         testbed.until_ready("users").await;
-        let script = "echo $(cat /proc/self/uid_map); touch /data/a; busybox stat -c %u /data/a /etc/hosts";
-        assert_eq!(testbed.shell("users", "a", script).await, "0 65536 65536\n0\n0\n");
+        let script = "busybox awk '{ print $1, ($2 >= 65536), $3 }' /proc/self/uid_map; touch /data/a; busybox stat -c %u /data/a /etc/hosts";
+        assert_eq!(testbed.shell("users", "a", script).await, "0 1 65536\n0\n0\n");
         assert_eq!(testbed.shell("users", "a", "/tools/bin/busybox echo runs").await, "runs\n");
         let node = testbed.api.get::<Node>("", "n1").unwrap().status.unwrap();
         assert!(node.runtime_handlers[0].features.unwrap().user_namespaces());

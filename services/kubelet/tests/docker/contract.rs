@@ -159,7 +159,8 @@ async fn commands_have_input_a_terminal_and_an_exit_code(testbed: &Testbed) {
 
     let followed = log(testbed, LogsRequest { target: target("web"), follow: true, ..Default::default() });
     let attached = async {
-        let mut session = runtime.attach(&id, &piped).await.unwrap();
+        // Containerd drops what is left of the output if the errors end first.
+        let mut session = runtime.attach(&id, &Streams { stderr: false, ..piped }).await.unwrap();
         let mut input = session.input.take().unwrap();
         // Containerd connects the input before the output.
         input.write_all(b"ping\n").await.unwrap();

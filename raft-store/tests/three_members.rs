@@ -625,10 +625,14 @@ async fn a_member_that_was_added_again_and_founds_a_store_is_told_which_flag_is_
     cluster.wait_until_published().await;
     let lost = cluster.followers().await[0];
     let other = cluster.followers().await[1];
+    let remove = |cluster: &TestCluster, id: &str| {
+        let removed = etcdctl(cluster, other, &["member", "remove", id]);
+        assert!(removed.contains("removed from cluster"), "{removed}");
+    };
     let id = format!("{:x}", cluster.status(lost).await.unwrap().header.unwrap().member_id);
     cluster.kill(lost);
     std::fs::remove_dir_all(cluster.data(lost)).unwrap();
-    etcdctl(&cluster, other, &["member", "remove", &id]);
+    remove(&cluster, &id);
 
     let (name, elsewhere) = (format!("n{lost}"), format!("http://127.0.0.1:{}", crate::test_cluster::free_ports(1)[0]));
     for url in [cluster.peer_url(lost), elsewhere] {
@@ -651,7 +655,7 @@ async fn a_member_that_was_added_again_and_founds_a_store_is_told_which_flag_is_
         eventually("the member is back", async || cluster.get(lost, "k").await.is_ok()).await;
 
         let id = format!("{:x}", cluster.status(lost).await.unwrap().header.unwrap().member_id);
-        etcdctl(&cluster, other, &["member", "remove", &id]);
+        remove(&cluster, &id);
         assert!(cluster.ended(lost).await.status.success());
         std::fs::remove_dir_all(cluster.data(lost)).unwrap();
     }

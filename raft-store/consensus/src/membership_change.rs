@@ -10,6 +10,7 @@ use openraft::{
     alias::LogIdOf,
     async_runtime::watch::WatchReceiver,
     errors::{ChangeMembershipError, ClientWriteError, RaftError},
+    metrics::WaitError,
 };
 use proto::forestay::raft::v1::{Membership, Peer, change_members_request::Change};
 
@@ -34,7 +35,7 @@ struct ClusterView {
 const REPLACED_LEADER_GRACE: Duration = Duration::from_millis(200);
 
 /// How long a change waits for the previous one.
-const PREVIOUS_CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
+const PREVIOUS_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A member that has been silent for this long counts as down when another one is to be removed.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
@@ -162,20 +163,20 @@ impl RaftNode {
     /// # Errors
     /// As [`RaftNode::change_members`].
     pub async fn change_members_as_leader(&self, change: Change) -> Result<Option<u64>, EtcdError> {
-        // The previous change may still be finishing just after it was answered.
-        let one_at_a_time = |metrics: &_| !is_changing(metrics);
-        let waited = self
-            .raft()
-            .wait(Some(PREVIOUS_CHANGE_TIMEOUT))
-            .metrics(one_at_a_time, "the previous membership change is committed")
-            .await;
+        // The leader promotes learners by itself, which must not make an operator's change fail.
+        let turn = tokio::time::timeout(PREVIOUS_CHANGE_TIMEOUT, async {
+            let turn = self.inner.membership_change.lock().await;
+            // A change whose caller has given up, or that of an earlier leader, may still be in progress.
+            let wait = self.raft().wait(None);
+            wait.metrics(|metrics| !is_changing(metrics), "the previous membership change is committed").await?;
+            Ok::<_, WaitError>(turn)
+        })
+        .await;
         let view = self.view();
         if !self.is_leader() {
             return Ok(None);
         }
-        if waited.is_err() {
-            return Err(EtcdError::Unhealthy);
-        }
+        let Ok(Ok(_turn)) = turn else { return Err(EtcdError::Unhealthy) };
         let decided = decide(&view, change.clone())?;
         let stored = self.raft().metrics().borrow_watched().membership_config.clone();
         let membership = convert::membership_to_proto(stored.membership());
@@ -184,7 +185,12 @@ impl RaftNode {
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *stored.log_id() };
         let precondition = witness::is_involved(&membership, &change).then_some(unchanged);
         match self.raft().change_membership_if(decided, false, precondition).await {
-            Ok(changed) => Ok(Some(changed.log_id.index())),
+            Ok(changed) => {
+                // The next change is decided on the metrics, which lag.
+                let (index, wait) = (changed.log_id.index(), self.raft().wait(Some(PREVIOUS_CHANGE_TIMEOUT)));
+                let _ = wait.applied_index_at_least(Some(index), "the metrics show the membership change").await;
+                Ok(Some(index))
+            }
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Ok(None),
             Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error))) => {
                 tracing::info!(%error, "membership change refused");

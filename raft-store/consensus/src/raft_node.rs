@@ -70,6 +70,8 @@ pub(super) struct Inner {
     leader_contact: LeaderContact,
     /// A healthy member answers a heartbeat within this time.
     pub(super) silence_max: Duration,
+    /// Held by the leader from the decision on a membership change to its last entry.
+    pub(super) membership_change: tokio::sync::Mutex<()>,
     /// Sends requests to the leader; none for a single member.
     forwarder: Option<Forwarder>,
     /// The newest term seen, for response headers. Cached, since openraft's metrics take a lock.
@@ -201,6 +203,7 @@ impl RaftNode {
             ended,
             leader_contact,
             silence_max: timing.election_max,
+            membership_change: tokio::sync::Mutex::new(()),
             forwarder: None,
             term,
             threads,

@@ -9,7 +9,7 @@ use std::{
 use openraft::{EntryPayload, Membership};
 use proto::{
     etcdserverpb::{PutRequest, RangeRequest},
-    forestay::raft::v1::{Command, Peer, command::Action},
+    forestay::raft::v1::{Command, Joiner, Peer, change_members_request::Change, command::Action},
 };
 
 use super::{
@@ -308,4 +308,19 @@ async fn a_member_that_stops_lets_go_of_those_who_wait_for_an_entry() {
     cluster.stop().await;
     let outcome = tokio::time::timeout(PATIENCE, waiting).await.expect("it waits for ever").unwrap();
     assert_eq!(outcome, Err(EtcdError::Stopped));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_of_the_members_that_come_together_are_made_one_after_the_other() {
+    let mut cluster = TestCluster::launch(seed(), Timing::default(), memory).await;
+    cluster.write(&[1, 2, 3], "w", 16).await;
+    let leader = cluster.leader_among(&[1, 2, 3]).await;
+    let raft_node = &cluster.raft_nodes[&leader];
+    let peer = Some(Peer { peer_urls: vec!["http://m4".into()], ..Peer::default() });
+    let removed = others(leader)[0];
+    let changes = [Change::Remove(removed), Change::Add(Joiner { member_id: 4, peer }), Change::Remove(4)];
+    let outcomes = futures::future::join_all(changes.map(|change| raft_node.change_members_as_leader(change))).await;
+    assert!(outcomes.iter().all(|outcome| matches!(outcome, Ok(Some(_)))), "{outcomes:?}");
+    assert_eq!([removed, 4, leader].map(|id| raft_node.is_member(id)), [false, false, true]);
+    cluster.stop().await;
 }

@@ -99,7 +99,8 @@ fn main() -> anyhow::Result<()> {
     (flags.programs, flags.output) = (flags.programs.canonicalize()?, flags.output.canonicalize()?);
     flags.node.runtime_prefix =
         flags.node.runtime_prefix.map(fs::canonicalize).transpose().context("--runtime-prefix")?;
-    println!("{} images", registry::fill(&flags.images_folder(), &flags.images)?);
+    let images = registry::fill(&flags.images_folder(), &flags.images)?;
+    println!("{} images", images.len());
 
     let excluded = flags.selection.excluded(&known)?;
     let listing = [flags.selection.ginkgo_flags(&[]), vec!["--dry-run".to_owned()]].concat();
@@ -115,7 +116,7 @@ fn main() -> anyhow::Result<()> {
         plan::serial_calls(flags.clusters),
     );
     println!("{} specs; logs: {}/cluster-*/log.txt", names.len(), flags.output.display());
-    let runtime = run_calls(&flags, &calls, &mut results).context("no cluster started")?;
+    let runtime = run_calls(&flags, &images, &calls, &mut results).context("no cluster started")?;
 
     let table = Path::new("tests/conformance/results.tsv");
     print!("{}", results.changes(&Results::of_table(&fs::read_to_string(table).unwrap_or_default()), &known));
@@ -142,7 +143,12 @@ fn main() -> anyhow::Result<()> {
 }
 
 /// Each cluster takes the next call until none is left or the time is over. Returns the description of the runtime.
-fn run_calls(flags: &Flags, calls: &[Vec<String>], results: &mut Results) -> Option<String> {
+fn run_calls(
+    flags: &Flags,
+    images: &[registry::Image],
+    calls: &[Vec<String>],
+    results: &mut Results,
+) -> Option<String> {
     let (runtime, deadline, next) = (OnceLock::new(), OnceLock::new(), AtomicUsize::new(0));
     let planned = results.clone();
     let take = || {
@@ -165,7 +171,7 @@ fn run_calls(flags: &Flags, calls: &[Vec<String>], results: &mut Results) -> Opt
             }
         };
         if flags.in_vms {
-            vms::run(flags, work).unwrap();
+            vms::run(flags, images, work).unwrap();
         } else {
             namespaces::run(flags, &folder, work);
         }

@@ -64,6 +64,12 @@ impl NodeFlags {
         format!("export PATH={}; runtime=$({runtime}) && echo \"$runtime and {starter}\"", self.path())
     }
 
+    /// A line of shell that pulls an image.
+    pub fn pull(&self, image: &str) -> String {
+        let client = if self.runtime == Runtime::Containerd { "ctr --namespace k8s.io images" } else { "docker" };
+        format!("PATH={} SSL_CERT_FILE={FOLDER}/registry.crt {client} pull {image} >/dev/null", self.path())
+    }
+
     /// Names and contents of the files in [`FOLDER`]. `images` is the node's path of the registry's files.
     pub fn files(&self, images: &Path, has_systemd: bool) -> [(&'static str, String); 6] {
         let signed = rcgen::generate_simple_self_signed(HOSTS.map(String::from)).unwrap();

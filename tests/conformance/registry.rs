@@ -15,11 +15,18 @@ use sha2::{Digest, Sha256};
 pub const HOSTS: [&str; 4] = ["registry.k8s.io", "gcr.io", "k8s.gcr.io", "quay.io"];
 const MEDIA_TYPE: &str = "application/vnd.oci.image";
 
-/// Writes the images of archives from `docker save` into `folder`, as `docker-registry` stores them. Returns their number.
-pub fn fill(folder: &Path, archives: &[PathBuf]) -> anyhow::Result<usize> {
+/// Writes the images of archives from `docker save` into `folder`, as `docker-registry` stores them.
+pub fn fill(folder: &Path, archives: &[PathBuf]) -> anyhow::Result<Vec<Image>> {
     let store = Store(folder.join("docker/registry/v2"));
     let add = |archive: &PathBuf| store.add(archive).with_context(|| format!("--images {}", archive.display()));
-    archives.iter().map(add).sum()
+    Ok(archives.iter().map(add).collect::<anyhow::Result<Vec<_>>>()?.concat())
+}
+
+/// An image that the registry serves.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Image {
+    pub name: String,
+    pub bytes: u64,
 }
 
 struct Store(PathBuf);
@@ -38,7 +45,7 @@ impl Blob {
 }
 
 impl Store {
-    fn add(&self, archive: &Path) -> anyhow::Result<usize> {
+    fn add(&self, archive: &Path) -> anyhow::Result<Vec<Image>> {
         // Unpacked first: an archive may have a layer as a link to another one.
         let unpacked = tempfile::tempdir()?;
         tar::Archive::new(File::open(archive)?).unpack(&unpacked)?;
@@ -52,6 +59,7 @@ impl Store {
             anyhow::Ok(blobs[path].clone())
         };
         let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+        let mut served = Vec::new();
         for image in &images {
             let layers = list(&image["Layers"]).iter().map(&mut blob).collect::<anyhow::Result<Vec<_>>>()?;
             let config = blob(&image["Config"])?;
@@ -64,7 +72,9 @@ impl Store {
             let file = unpacked.path().join("one-manifest.json");
             fs::write(&file, manifest.to_string())?;
             let manifest = self.put(&file)?;
-            for (repository, tag) in list(&image["RepoTags"]).iter().filter_map(|name| served_as(name.as_str()?)) {
+            for name in list(&image["RepoTags"]).iter().filter_map(Value::as_str) {
+                let Some((repository, tag)) = served_as(name) else { continue };
+                served.push(Image { name: name.to_owned(), bytes: layers.iter().map(|layer| layer.size).sum() });
                 for blob in layers.iter().chain([&config]) {
                     self.link(&format!("{repository}/_layers/sha256/{}", blob.hash), blob)?;
                 }
@@ -72,7 +82,7 @@ impl Store {
                 self.link(&format!("{repository}/_manifests/tags/{tag}/current"), &manifest)?;
             }
         }
-        Ok(images.len())
+        Ok(served)
     }
 
     fn put(&self, file: &Path) -> io::Result<Blob> {
@@ -114,7 +124,8 @@ mod tests {
             packed.append_path_with_name(folder.path().join(name), name).unwrap();
         }
         packed.finish().unwrap();
-        assert_eq!(fill(folder.path(), &[archive]).unwrap(), 1);
+        let served = Image { name: "registry.k8s.io/a/web:1".into(), bytes: 5 };
+        assert_eq!(fill(folder.path(), &[archive]).unwrap(), [served]);
 
         let read = |path: &str| fs::read_to_string(folder.path().join("docker/registry/v2").join(path));
         let blob = |digest: &str| read(&format!("blobs/sha256/{}/{}/data", &digest[7..9], &digest[7..])).unwrap();

@@ -14,6 +14,7 @@ use vm::{
 use crate::{
     Flags,
     node::{FOLDER, NodeFlags},
+    registry::Image,
 };
 
 /// The least that the conformance specs take.
@@ -21,27 +22,30 @@ pub const NODES: [&str; 2] = ["w1", "w2"];
 const MASTER: &str = "m1";
 /// The ports that others reach on a node, and those of NodePort Services.
 const OPEN_PORTS: &str = "--add-port 10250/tcp --add-port 30000-32767/tcp --add-port 30000-32767/udp";
+/// Without KVM a spec may time out before such an image is pulled.
+const LARGE_IMAGE_BYTES: u64 = 80 << 20;
 
 /// Starts a cluster, and calls `work` with the administrator's kubeconfig and the description of the runtime.
-pub fn run(flags: &Flags, work: impl FnOnce(&Path, &str)) -> anyhow::Result<()> {
+pub fn run(flags: &Flags, images: &[Image], work: impl FnOnce(&Path, &str)) -> anyhow::Result<()> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(vm::build_image())?;
     // The specs reach the API server through a port of this loopback, and nothing else.
     unshare(CloneFlags::CLONE_NEWNET).context("leave the host's network")?;
     ip("link set lo up");
     // The machines' network is served by its threads, also during `work`.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let (cluster, description) = runtime.block_on(start(flags))?;
+    let (cluster, description) = runtime.block_on(start(flags, images))?;
     work(&cluster.admin.kubeconfig, &description);
     Ok(())
 }
 
-async fn start(flags: &Flags) -> anyhow::Result<(Cluster, String)> {
+async fn start(flags: &Flags, images: &[Image]) -> anyhow::Result<(Cluster, String)> {
     let files =
         [(Path::new("/usr/bin/docker-registry").to_owned(), "docker-registry"), (flags.images_folder(), "images")];
     let files = files.into_iter().chain(flags.node.runtime_prefix.clone().map(|prefix| (prefix, "runtime")));
     let mut testbed = new_testbed_with(files.map(|(from, to)| File { from, to: to.to_owned() }).collect()).await?;
     let node = |name| MachineSpec { memory_mb: 4096, disk_mb: 16_384, ..worker(name, 0) };
     testbed.add(NODES.map(node).into_iter().chain([master(MASTER)]).collect()).await?;
-    let prepared = NODES.map(async |name| prepare(testbed.machine(name)?, &flags.node).await);
+    let prepared = NODES.map(async |name| prepare(testbed.machine(name)?, &flags.node, images).await);
     let description = try_join_all(prepared).await?.remove(0);
 
     let mut cluster = Cluster::install(testbed, vec![MASTER.to_owned()], Vec::new(), &[]).await?;
@@ -54,8 +58,8 @@ async fn start(flags: &Flags) -> anyhow::Result<(Cluster, String)> {
     Ok((cluster, description))
 }
 
-/// Replaces Debian's Docker by the runtime of the flags. Returns its description.
-async fn prepare(machine: &Machine, node: &NodeFlags) -> anyhow::Result<String> {
+/// Replaces Debian's Docker by the runtime of the flags, with the large images. Returns its description.
+async fn prepare(machine: &Machine, node: &NodeFlags, images: &[Image]) -> anyhow::Result<String> {
     let agent = machine.agent()?;
     if let Some(prefix) = &node.runtime_prefix {
         // Under its own path, by which its programs may find their libraries.
@@ -77,5 +81,8 @@ async fn prepare(machine: &Machine, node: &NodeFlags) -> anyhow::Result<String> 
         systemd-run --unit runtime -p Type=notify -p Delegate=yes -p KillMode=process -p TasksMax=infinity env {daemon}"
     );
     machine.shell(&start).await?;
+    for image in images.iter().filter(|image| image.bytes >= LARGE_IMAGE_BYTES) {
+        machine.shell(&node.pull(&image.name)).await?;
+    }
     Ok(machine.shell(&node.describe()).await?.trim().to_owned())
 }

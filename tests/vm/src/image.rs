@@ -34,6 +34,14 @@ pub(crate) enum Accelerator {
     Emulation,
 }
 
+/// Builds the machines' image ahead of the first testbed, for a program that leaves the host's network before that.
+///
+/// # Errors
+/// If Debian's packages cannot be fetched.
+pub async fn build_image() -> anyhow::Result<()> {
+    Image::prepare().await.map(drop)
+}
+
 impl Image {
     /// Builds the image if it does not exist; that takes minutes.
     pub(crate) async fn prepare() -> anyhow::Result<Self> {

@@ -39,6 +39,7 @@ use std::path::PathBuf;
 
 pub use deprecated::*;
 pub use guest::{Guest, GuestOutput};
+pub use image::build_image;
 pub use kernel::{File, Kernel};
 pub use machine::{Machine, MachineSpec};
 pub use switch::Link;

@@ -52,7 +52,7 @@ pub fn status(snapshot: &Snapshot) -> PodStatus {
         return refused(snapshot, reason, message);
     }
     let phase = reported_phase(snapshot);
-    let ips = pod_ips(snapshot);
+    let ips = pod_ips(snapshot, phase);
     let mut status = PodStatus {
         observed_generation: snapshot.pod.meta().generation,
         phase: phase.to_owned(),
@@ -205,7 +205,7 @@ pub fn connected_sandbox<'a>(snapshot: &Snapshot<'a>) -> Option<&'a Sandbox> {
     snapshot.state.live_sandbox().filter(|sandbox| !snapshot.is_busy(&Target::Sandbox) || has_run(sandbox))
 }
 
-fn pod_ips(snapshot: &Snapshot) -> Vec<String> {
+fn pod_ips(snapshot: &Snapshot, phase: &str) -> Vec<String> {
     if snapshot.spec().host_network {
         return snapshot.node.ips.iter().map(ToString::to_string).collect();
     }
@@ -213,9 +213,11 @@ fn pod_ips(snapshot: &Snapshot) -> Vec<String> {
     match ips {
         [_, ..] => ips.iter().map(ToString::to_string).collect(),
         // A finished pod keeps its IP addresses in the status.
-        [] if is_terminal(snapshot.known_phase()) => {
-            known_status(snapshot.pod).pod_ips.iter().map(|ip| ip.ip.clone()).collect()
-        }
+        [] if is_terminal(phase) => match (&known_status(snapshot.pod).pod_ips[..], snapshot.state.sandboxes.first()) {
+            // It has ended before a status had them.
+            ([], Some(last)) => last.ips.iter().map(ToString::to_string).collect(),
+            (known, _) => known.iter().map(|ip| ip.ip.clone()).collect(),
+        },
         [] => Vec::new(),
     }
 }

@@ -459,6 +459,9 @@ fn a_pod_has_its_ip_from_its_connection_to_its_end() {
     assert_eq!(summary(&pod(&["a"]).sandbox()), "True Pending 10.244.0.5");
     let ending = pod(&["a"]).policy("Never").sandbox().exited("a", 0).busy(Target::Sandbox);
     assert_eq!(summary(&ending), "True Succeeded 10.244.0.5");
+    let mut ended_at_once = pod(&["a"]).policy("Never").sandbox().exited("a", 0);
+    ended_at_once.state.sandboxes[0].running = false;
+    assert_eq!(summary(&ended_at_once), "False Succeeded 10.244.0.5");
 }
 
 #[test]

@@ -18,11 +18,12 @@ use proto::k8s::{
     meta::v1::{DeleteOptions, ObjectMeta},
 };
 use tests::cluster::binary;
+use tests::until;
 use tokio::{io::AsyncWriteExt, process::Command};
 
 use crate::{
     median,
-    server::{NodeMode, Server, until},
+    server::{NodeMode, Server},
 };
 
 const IMAGE: &str = "forestay/hello:1";

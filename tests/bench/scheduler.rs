@@ -28,12 +28,13 @@ use proto::{
     },
 };
 use scheduler::{Configuration, Options, profile::Profile};
+use tests::until;
 use tests::{cluster::Process, usage::cpu_seconds};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
     median, placements,
-    server::{NodeMode, Server, until},
+    server::{NodeMode, Server},
 };
 use workloads::{NAMESPACES, PRIORITY_CLASS, SERVICE, WORKLOADS, Workload, node};
 

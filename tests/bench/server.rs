@@ -5,24 +5,20 @@ use std::{
     time::{Duration, Instant},
 };
 
-use api_client::{Client, WatchRequest, WatchSet};
+use api_client::Client;
 use forestay::{
     certificates::{Certificates, Holder},
     role::ProcessContext,
     settings::Settings,
 };
-use futures::StreamExt;
 use http_body_util::{BodyExt, Empty};
 use hyper::{Request, body::Bytes, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use proto::{
-    Resource,
-    forestay::api::v1::watch_event::Type,
-    k8s::core::v1::{Namespace, Node},
-};
+use proto::k8s::core::v1::{Namespace, Node};
 use tempfile::TempDir;
 use tests::{
     cluster::{FAKE_NODE, Process, arguments, binary, settings},
+    until,
     usage::{cpu_seconds, memory_mib},
 };
 
@@ -147,24 +143,4 @@ impl Drop for Server {
             }
         }
     }
-}
-
-/// Watches one object until `condition` is true; it gets `None` if the object does not exist.
-pub async fn until<K: Resource>(client: &Client, namespace: &str, name: &str, condition: impl Fn(Option<&K>) -> bool) {
-    let set = WatchSet { target: Some(api_client::target::<K>(namespace, name)), ..WatchSet::default() };
-    let mut changes = client.watch(WatchRequest { sets: vec![set] }).await.unwrap();
-    let mut object: Option<K> = None;
-    let mut is_synced = false;
-    while let Some(response) = changes.next().await {
-        let response = response.unwrap();
-        is_synced |= response.synced;
-        for event in response.events {
-            let exists = event.r#type() != Type::Deleted;
-            object = event.object.filter(|_| exists).map(|object| object.decode_as().unwrap());
-        }
-        if is_synced && condition(object.as_ref()) {
-            return;
-        }
-    }
-    panic!("the watch of {name} ended");
 }

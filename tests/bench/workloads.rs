@@ -10,11 +10,9 @@ use proto::k8s::{
     core::v1::{Container, PodSpec, PodTemplateSpec},
     meta::v1::{LabelSelector, ObjectMeta},
 };
+use tests::until;
 
-use crate::{
-    median,
-    server::{Server, until},
-};
+use crate::{median, server::Server};
 
 pub const REPLICAS: i32 = 1000;
 const CRON_JOBS: usize = 500;

@@ -37,7 +37,7 @@ pub fn run(flags: &Flags, folder: &Path, work: impl FnOnce(&Path, &str)) {
         prefer(testbed.machine(MASTER));
         route_to_load_balancers();
         let mut cluster = Cluster::start(testbed, &[MASTER], &[], &ADDRESSES).await;
-        cluster.add_node_flag(flags.node.node_flag());
+        flags.node.node_flags().iter().for_each(|flag| cluster.add_node_flag(flag));
         for node in NODES {
             cluster.start_node(node);
         }
@@ -51,13 +51,16 @@ pub fn run(flags: &Flags, folder: &Path, work: impl FnOnce(&Path, &str)) {
 
 /// Starts it with its registry. Returns its description.
 async fn start_runtime(machine: &mut Machine, flags: &Flags) -> String {
-    fs::create_dir(machine.path(FOLDER)).unwrap();
     for (name, text) in flags.node.files(&flags.images_folder(), false) {
-        fs::write(machine.path(FOLDER).join(name), text).unwrap();
+        let path = machine.path(FOLDER).join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
     }
     machine.run("mount", &["--bind", &format!("{FOLDER}/hosts"), "/etc/hosts"]);
     machine.start("docker-registry", &["serve", &format!("{FOLDER}/registry.json")]);
-    machine.start_as("runtime", Path::new("env"), &flags.node.daemon().each_ref().map(String::as_str));
+    if let Some(daemon) = flags.node.daemon() {
+        machine.start_as("runtime", Path::new("env"), &daemon.each_ref().map(String::as_str));
+    }
     eventually("the runtime answers", || {
         let output = machine.command(Path::new("sh"), &["-c", &flags.node.describe()]).output().unwrap();
         ready(output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned()))

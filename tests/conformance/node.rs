@@ -18,6 +18,8 @@ pub enum Runtime {
     /// Docker with containerd's image store
     DockerContainerdStore,
     Containerd,
+    /// The kubelet's own, with conmon and an OCI runtime
+    Builtin,
 }
 
 #[derive(Args)]
@@ -37,17 +39,38 @@ impl NodeFlags {
     }
 
     /// Of `forestay node`.
-    pub fn node_flag(&self) -> &'static str {
-        if self.runtime == Runtime::Containerd { "--runtime=cri" } else { "--runtime=docker" }
+    pub fn node_flags(&self) -> Vec<String> {
+        match self.runtime {
+            Runtime::Docker | Runtime::DockerContainerdStore => vec!["--runtime=docker".to_owned()],
+            Runtime::Containerd => vec!["--runtime=cri".to_owned()],
+            Runtime::Builtin => vec![
+                "--runtime=builtin".to_owned(),
+                format!("--registry-certs-dir={FOLDER}/certs.d"),
+                format!("--oci-runtime={}", self.oci_runtime()),
+                format!("--oci-runtime={HANDLER}={}", self.oci_runtime()),
+            ],
+        }
     }
 
-    /// The arguments of `env` that start the runtime's daemon.
-    pub fn daemon(&self) -> [String; 4] {
+    /// The path of what starts the containers.
+    fn oci_runtime(&self) -> String {
+        let default = if self.runtime == Runtime::Builtin { "/usr/bin/crun" } else { "runc" };
+        self.runtime_prefix.as_ref().map_or(default.to_owned(), |prefix| format!("{}/bin/runc", prefix.display()))
+    }
+
+    /// The arguments of `env` that start the runtime's daemon, if it has one.
+    pub fn daemon(&self) -> Option<[String; 4]> {
         let (program, flag) = match self.runtime {
+            Runtime::Builtin => return None,
             Runtime::Containerd => ("containerd", format!("--config={FOLDER}/containerd.toml")),
             _ => ("dockerd", format!("--config-file={FOLDER}/docker.json")),
         };
-        [format!("PATH={}", self.path()), format!("SSL_CERT_FILE={FOLDER}/registry.crt"), program.to_owned(), flag]
+        Some([
+            format!("PATH={}", self.path()),
+            format!("SSL_CERT_FILE={FOLDER}/registry.crt"),
+            program.to_owned(),
+            flag,
+        ])
     }
 
     /// A line of shell that fails until the daemon answers, and then prints what runs the pods.
@@ -59,8 +82,9 @@ impl NodeFlags {
                  docker version --format \"Docker {{.Server.Version}} with containerd's image store\""
             }
             Runtime::Containerd => "ctr version >/dev/null && containerd --version | cut -d' ' -f1,3",
+            Runtime::Builtin => "conmon --version | sed -n '1s/conmon version/the built-in runtime with conmon/p'",
         };
-        let starter = "$(runc --version | sed -n '1s/ version//p')";
+        let starter = format!("$({} --version | sed -n '1s/ version//p')", self.oci_runtime());
         format!("export PATH={}; runtime=$({runtime}) && echo \"$runtime and {starter}\"", self.path())
     }
 
@@ -71,7 +95,7 @@ impl NodeFlags {
     }
 
     /// Names and contents of the files in [`FOLDER`]. `images` is the node's path of the registry's files.
-    pub fn files(&self, images: &Path, has_systemd: bool) -> [(&'static str, String); 6] {
+    pub fn files(&self, images: &Path, has_systemd: bool) -> Vec<(String, String)> {
         let signed = rcgen::generate_simple_self_signed(HOSTS.map(String::from)).unwrap();
         // Port 80 stays free for the specs' pods with `hostNetwork`.
         let registry = json!({
@@ -87,14 +111,16 @@ impl NodeFlags {
             "runtimes": {HANDLER: {"path": "runc"}},
             "features": {"containerd-snapshotter": self.runtime == Runtime::DockerContainerdStore},
         });
-        [
+        let trusted = HOSTS.map(|host| (format!("certs.d/{host}/ca.crt"), signed.cert.pem()));
+        let files = [
             ("registry.crt", signed.cert.pem()),
             ("registry.key", signed.signing_key.serialize_pem()),
             ("registry.json", registry.to_string()),
             ("hosts", format!("127.0.0.1 localhost {}\n", HOSTS.join(" "))),
             ("docker.json", docker.to_string()),
             ("containerd.toml", containerd_config(has_systemd)),
-        ]
+        ];
+        files.map(|(name, text)| (name.to_owned(), text)).into_iter().chain(trusted).collect()
     }
 }
 

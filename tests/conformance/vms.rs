@@ -49,7 +49,7 @@ async fn start(flags: &Flags, images: &[Image]) -> anyhow::Result<(Cluster, Stri
     let description = try_join_all(prepared).await?.remove(0);
 
     let mut cluster = Cluster::install(testbed, vec![MASTER.to_owned()], Vec::new(), &[]).await?;
-    cluster.join_nodes(&NODES, flags.node.node_flag()).await?;
+    cluster.join_nodes(&NODES, &flags.node.node_flags().join(" ")).await?;
     for name in NODES.into_iter().chain([MASTER]) {
         let log = flags.output.join(format!("{name}.log"));
         let _ = fs::remove_file(&log);
@@ -70,19 +70,21 @@ async fn prepare(machine: &Machine, node: &NodeFlags, images: &[Image]) -> anyho
     for (name, text) in node.files(Path::new("/opt/images"), true) {
         agent.put(&format!("{FOLDER}/{name}"), text).await?;
     }
-    let daemon = node.daemon().join(" ");
     let start = format!(
         "set -e
         systemctl mask --now docker.socket docker.service containerd.service
         rm -rf /var/lib/docker/*
         cat {FOLDER}/hosts >>/etc/hosts
         firewall-offline-cmd {OPEN_PORTS}; systemctl start firewalld
-        systemd-run /opt/docker-registry serve {FOLDER}/registry.json
-        systemd-run --unit runtime -p Type=notify -p Delegate=yes -p KillMode=process -p TasksMax=infinity env {daemon}"
+        systemd-run /opt/docker-registry serve {FOLDER}/registry.json"
     );
     machine.shell(&start).await?;
-    for image in images.iter().filter(|image| image.bytes >= LARGE_IMAGE_BYTES) {
-        machine.shell(&node.pull(&image.name)).await?;
+    if let Some(daemon) = node.daemon() {
+        let unit = "--unit runtime -p Type=notify -p Delegate=yes -p KillMode=process -p TasksMax=infinity";
+        machine.shell(&format!("systemd-run {unit} env {}", daemon.join(" "))).await?;
+        for image in images.iter().filter(|image| image.bytes >= LARGE_IMAGE_BYTES) {
+            machine.shell(&node.pull(&image.name)).await?;
+        }
     }
     Ok(machine.shell(&node.describe()).await?.trim().to_owned())
 }

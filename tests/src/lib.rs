@@ -8,6 +8,7 @@ pub mod machines;
 pub mod masters;
 pub mod stores;
 pub mod usage;
+mod watch;
 
 use std::{future::Future, path::PathBuf, time::Duration};
 
@@ -16,6 +17,8 @@ use proto::{
     Kind,
     k8s::core::v1::{Event, Node, Pod},
 };
+
+pub use watch::until;
 
 /// Timeout for conditions in tests; long enough for a busy machine.
 pub const TIMEOUT: Duration = Duration::from_secs(60);

@@ -551,6 +551,7 @@ pub fn kubelet_options(settings: &Settings) -> kubelet::Options {
         runtime: match settings.runtime {
             RuntimeChoice::Docker => kubelet::RuntimeChoice::Docker { socket: settings.docker_socket.clone() },
             RuntimeChoice::Cri => kubelet::RuntimeChoice::Cri { socket: settings.kubelet.runtime_flags.cri_socket() },
+            RuntimeChoice::Builtin => kubelet::RuntimeChoice::Builtin(settings.kubelet.runtime_flags.builtin()),
             RuntimeChoice::Fake | RuntimeChoice::None => kubelet::RuntimeChoice::Fake(Fake::default()),
         },
         pod_network: settings.kubelet.runtime_flags.pod_network(),

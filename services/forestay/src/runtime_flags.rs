@@ -1,14 +1,19 @@
-//! Flags for containerd and for CNI plugins.
+//! Flags for containerd, for the built-in runtime and for CNI plugins.
 
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
-use kubelet::{PodNetwork, runtime::cni::CniFolders};
+use kubelet::{
+    PodNetwork,
+    runtime::{builtin, cni::CniFolders},
+};
 
 use crate::settings::absolute;
 
 const CONTAINERD_SOCKET: &str = "/run/containerd/containerd.sock";
+/// Where the authorities of registries are looked for.
+const CERTIFICATE_FOLDERS: [&str; 2] = ["/etc/forestay/certs.d", "/etc/docker/certs.d"];
 
 #[derive(Clone, Debug, Args)]
 pub struct RuntimeFlags {
@@ -16,11 +21,25 @@ pub struct RuntimeFlags {
     #[arg(long, value_name = "URL", value_parser = socket)]
     pub container_runtime_endpoint: Option<PathBuf>,
 
+    /// The OCI runtime for --runtime builtin, or for the RuntimeClasses with this handler. May be repeated [default: crun, or
+    /// else runc]
+    #[arg(long, value_name = "[HANDLER=]PATH", value_parser = oci_runtime)]
+    pub oci_runtime: Vec<(String, PathBuf)>,
+
+    /// A server that is asked for a registry's images first, for --runtime builtin. May be repeated
+    #[arg(long, value_name = "REGISTRY=URL")]
+    pub registry_mirror: Vec<builtin::Mirror>,
+
+    /// Folder with the authorities of registries as HOST[:PORT]/*.crt, for --runtime builtin [default: /etc/forestay/certs.d and
+    /// /etc/docker/certs.d]
+    #[arg(long, value_name = "PATH", value_parser = absolute())]
+    pub registry_certs_dir: Option<PathBuf>,
+
     /// Who connects the pods. The same on all nodes
     #[arg(long, value_enum, value_name = "NETWORK", default_value_t = PodNetworkChoice::Builtin)]
     pub pod_network: PodNetworkChoice,
 
-    /// Folders with CNI plugins, for --pod-network cni on Docker [default: /opt/cni/bin,/usr/lib/cni]
+    /// Folders with CNI plugins, for --pod-network cni without containerd [default: /opt/cni/bin,/usr/lib/cni]
     #[arg(long, value_name = "PATHS", value_delimiter = ',', value_parser = absolute())]
     pub cni_bin_dir: Vec<PathBuf>,
 
@@ -42,9 +61,18 @@ fn socket(text: &str) -> Result<PathBuf, String> {
     if path.is_absolute() { Ok(path) } else { Err(format!("name a Unix socket, as in unix://{CONTAINERD_SOCKET}")) }
 }
 
+fn oci_runtime(text: &str) -> Result<(String, PathBuf), String> {
+    let (handler, path) = text.split_once('=').filter(|_| !text.starts_with('/')).unwrap_or(("", text));
+    match path.starts_with('/') {
+        true => Ok((handler.to_owned(), path.into())),
+        false => Err("name a program by its absolute path, as in /usr/bin/runc or other=/usr/bin/runc".into()),
+    }
+}
+
 /// The other flags that these depend on: each list has the names of those that are given.
 pub struct Beside<'a> {
     pub is_cri: bool,
+    pub is_builtin: bool,
     pub only_for_docker: &'a [&'a str],
     pub only_for_builtin_network: &'a [&'a str],
 }
@@ -64,9 +92,18 @@ impl RuntimeFlags {
              in its own configuration"
         );
         let (for_docker, for_builtin) = (beside.only_for_docker.join(", "), beside.only_for_builtin_network.join(", "));
+        let runtime = if beside.is_cri { "cri" } else { "builtin" };
         ensure!(
-            !beside.is_cri || for_docker.is_empty(),
-            "{for_docker}: only for Docker: leave it out with --runtime cri"
+            !(beside.is_cri || beside.is_builtin) || for_docker.is_empty(),
+            "{for_docker}: only for Docker: leave it out with --runtime {runtime}"
+        );
+        ensure!(
+            beside.is_builtin
+                || (self.oci_runtime.is_empty()
+                    && self.registry_mirror.is_empty()
+                    && self.registry_certs_dir.is_none()),
+            "--oci-runtime, --registry-mirror and --registry-certs-dir need --runtime builtin: Docker and containerd have \
+             their own configuration"
         );
         ensure!(
             !is_cni || for_builtin.is_empty(),
@@ -77,6 +114,16 @@ impl RuntimeFlags {
 
     pub fn cri_socket(&self) -> PathBuf {
         self.container_runtime_endpoint.clone().unwrap_or_else(|| CONTAINERD_SOCKET.into())
+    }
+
+    pub fn builtin(&self) -> builtin::Settings {
+        let certificate_folders = self
+            .registry_certs_dir
+            .clone()
+            .map_or_else(|| CERTIFICATE_FOLDERS.map(PathBuf::from).into(), |it| vec![it]);
+        let mirrors = self.registry_mirror.clone();
+        let handlers = self.oci_runtime.iter().cloned().collect();
+        builtin::Settings { handlers, sources: builtin::Sources { mirrors, certificate_folders } }
     }
 
     pub fn pod_network(&self) -> PodNetwork {
@@ -99,8 +146,16 @@ impl RuntimeFlags {
         let paths = self.container_runtime_endpoint.iter().map(|path| ("--container-runtime-endpoint", path));
         let paths = paths.chain(self.cni_bin_dir.iter().map(|path| ("--cni-bin-dir", path)));
         let paths = paths.chain(self.cni_conf_dir.iter().map(|path| ("--cni-conf-dir", path)));
+        let paths = paths.chain(self.registry_certs_dir.iter().map(|path| ("--registry-certs-dir", path)));
         let network = (self.pod_network == PodNetworkChoice::Cni).then(|| "--pod-network=cni".to_owned());
-        paths.map(|(flag, path)| format!("{flag}={}", path.display())).chain(network).collect()
+        let runtimes = self.oci_runtime.iter().map(|(name, path)| format!("--oci-runtime={name}={}", path.display()));
+        let mirrors = self.registry_mirror.iter().map(|mirror| format!("--registry-mirror={mirror}"));
+        paths
+            .map(|(flag, path)| format!("{flag}={}", path.display()))
+            .chain(network)
+            .chain(runtimes)
+            .chain(mirrors)
+            .collect()
     }
 }
 
@@ -116,12 +171,24 @@ mod tests {
             (&["--cni-conf-dir=/etc/a"], "--cni-bin-dir and"),
             (&["--runtime=cri", "--pod-network=cni", "--cni-bin-dir=/opt/a"], "--cni-bin-dir and"),
             (&["--runtime=cri", "--container-log-driver=json-file"], "--container-log-driver"),
+            (&["--runtime=builtin", "--pause-binary=/a"], "--pause-binary"),
+            (&["--runtime=cri", "--oci-runtime=/usr/bin/runc"], "--oci-runtime"),
             (&["--pod-network=cni", "--always-tunnel"], "--always-tunnel"),
         ] {
             let error = settings(given).check_runtime().unwrap_err().to_string();
             assert!(error.starts_with(flag), "{error}");
         }
         assert!(socket("tcp://localhost:3735").is_err());
+    }
+
+    #[test]
+    fn another_process_gets_the_settings_of_the_builtin_runtime() {
+        let given = ["--oci-runtime=/a=b", "--oci-runtime=other=/c", "--registry-mirror=docker.io=http://mirror:5000"];
+        let flags = settings(&given).kubelet.to_flags();
+        let again = settings(&flags.iter().map(String::as_str).collect::<Vec<_>>()).kubelet.runtime_flags.builtin();
+        assert_eq!(again.handlers, [(String::new(), "/a=b".into()), ("other".to_owned(), "/c".into())].into());
+        assert_eq!(again.sources.mirrors[0].to_string(), "docker.io=http://mirror:5000/");
+        assert!(oci_runtime("runc").is_err() && "docker.io=https://mirror/v2".parse::<builtin::Mirror>().is_err());
     }
 
     #[test]

@@ -224,6 +224,8 @@ pub enum RuntimeChoice {
     Docker,
     /// containerd, through the Container Runtime Interface
     Cri,
+    /// No daemon: the kubelet keeps the images, and starts containers through conmon and crun
+    Builtin,
     /// No containers: pods only appear to run
     Fake,
     /// No kubelet on this machine
@@ -232,7 +234,7 @@ pub enum RuntimeChoice {
 
 impl RuntimeChoice {
     pub fn runs_containers(self) -> bool {
-        matches!(self, Self::Docker | Self::Cri)
+        matches!(self, Self::Docker | Self::Cri | Self::Builtin)
     }
 }
 
@@ -514,6 +516,7 @@ impl Settings {
         let has_log_driver = self.kubelet.log_driver() != Default::default();
         self.kubelet.runtime_flags.check(&crate::runtime_flags::Beside {
             is_cri: self.runtime == RuntimeChoice::Cri,
+            is_builtin: self.runtime == RuntimeChoice::Builtin,
             only_for_docker: &given(&[
                 ("--pause-binary", self.pause_binary.is_some()),
                 ("--container-log-driver", has_log_driver),

@@ -137,7 +137,8 @@ pub fn processes(cgroup: &str) -> Option<u64> {
 /// Makes the kernel kill a container as a whole when its memory runs out. Only cgroup v2 can: elsewhere one process
 /// ends. Systemd undoes this at each reload.
 pub fn kill_as_a_whole(parent: &str, container_id: &str) {
-    for path in container_paths(parent, container_id) {
+    // Under systemd, crun puts the processes and their limit into a cgroup below the scope.
+    for path in container_paths(parent, container_id).into_iter().flat_map(|path| [path.join("container"), path]) {
         let file = path.join("memory.oom.group");
         if differs(&file, "1")
             && let Err(error) = fs::write(&file, "1")
@@ -145,6 +146,14 @@ pub fn kill_as_a_whole(parent: &str, container_id: &str) {
             debug!(path = %file.display(), %error, "cannot have a container killed as a whole");
         }
     }
+}
+
+/// Whether the kernel has killed a process of the container for lack of memory.
+pub fn has_oom_kills(parent: &str, container_id: &str) -> bool {
+    let folders = container_paths(parent, container_id);
+    let files = folders.iter().flat_map(|folder| ["memory.events", "memory.oom_control"].map(|name| folder.join(name)));
+    let has_kills = |text: String| text.lines().any(|line| line.strip_prefix("oom_kill ").is_some_and(|it| it != "0"));
+    files.filter_map(|file| fs::read_to_string(file).ok()).any(has_kills)
 }
 
 /// The directories of a container's cgroup, one in each hierarchy.

@@ -34,6 +34,7 @@ async fn connect(options: &Options, setup: &Setup) -> Result<Box<dyn Runtime>, E
             Box::new(docker.with_cni(options.cni_caller(setup.pod_network, &setup.cni)))
         }
         RuntimeKind::Cri => Box::new(Cri::connect(&setup.socket, options.cri_node()).await?),
+        RuntimeKind::Builtin => Box::new(options.open_builtin(setup.pod_network, &setup.cni).await?),
     })
 }
 
@@ -50,8 +51,11 @@ pub async fn find_runtime(
         Ok(runtime) => return Ok(Some(runtime)),
         Err(error) => error,
     };
-    let name = if setup.runtime == RuntimeKind::Docker { "Docker" } else { "containerd" };
-    let remedy = format!("start {name} (`systemctl start {}`), and try again", name.to_lowercase());
+    let (name, remedy) = match setup.runtime {
+        RuntimeKind::Docker => ("Docker", "start Docker (`systemctl start docker`), and try again"),
+        RuntimeKind::Cri => ("containerd", "start containerd (`systemctl start containerd`), and try again"),
+        RuntimeKind::Builtin => ("the built-in runtime", "give it what it lacks, and try again"),
+    };
     ensure!(!has_running_pods(options), "pods are still running, and only {name} can stop them: {remedy} ({error})");
     // A master without pods needs no runtime.
     let pods = options.volumes().uids().len();

@@ -15,6 +15,7 @@ use crate::{
     node_shutdown::ShutdownGrace,
     pod::{backoff::BackoffPolicy, dns::ClusterDns},
     runtime::{
+        builtin,
         cni::{Cni, CniFolders},
         cri::CriNode,
         docker::LogDriver,
@@ -30,6 +31,8 @@ pub enum RuntimeChoice {
     Docker { socket: PathBuf },
     /// A runtime that serves CRI at this Unix socket, such as containerd.
     Cri { socket: PathBuf },
+    /// No daemon: the kubelet starts containers through an OCI runtime.
+    Builtin(builtin::Settings),
     /// A hollow node: containers are only simulated.
     Fake(Fake),
 }
@@ -232,6 +235,22 @@ impl Options {
     pub fn cri_node(&self) -> CriNode<'_> {
         let (name, root_dir, pod_logs) = (&self.node_name, &self.root_dir, self.pod_logs.as_deref());
         CriNode { name, root_dir, pod_logs, primary_family: self.primary_family() }
+    }
+
+    /// Opens the built-in runtime, with its settings if it is the chosen one.
+    ///
+    /// # Errors
+    /// As [`builtin::Builtin::open`].
+    pub async fn open_builtin(
+        &self,
+        network: PodNetwork,
+        cni: &CniFolders,
+    ) -> Result<builtin::Builtin, crate::runtime::Error> {
+        let settings = match &self.runtime {
+            RuntimeChoice::Builtin(settings) => settings,
+            _ => &builtin::Settings::default(),
+        };
+        builtin::Builtin::open(self.cri_node(), settings, self.cni_caller(network, cni)).await
     }
 
     /// The caller of plugins for a runtime that has none; None in the built-in network.

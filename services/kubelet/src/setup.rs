@@ -13,7 +13,7 @@ use crate::{
     Options, PodNetwork, RuntimeChoice, cgroup,
     network::{self, cni_plugin},
     pod::resources,
-    runtime::{CgroupDriver, cni::CniFolders},
+    runtime::{CgroupDriver, builtin::Builtin, cni::CniFolders},
     state_file,
 };
 
@@ -22,12 +22,14 @@ use crate::{
 pub enum RuntimeKind {
     Docker,
     Cri,
+    Builtin,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Setup {
     pub runtime: RuntimeKind,
+    /// For the built-in runtime: its folder.
     pub socket: PathBuf,
     pub pod_network: PodNetwork,
     /// Those of the runtime, if it calls the plugins.
@@ -36,7 +38,11 @@ pub struct Setup {
 
 impl fmt::Display for Setup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let runtime = if self.runtime == RuntimeKind::Docker { "docker" } else { "cri" };
+        let runtime = match self.runtime {
+            RuntimeKind::Docker => "docker",
+            RuntimeKind::Cri => "cri",
+            RuntimeKind::Builtin => "builtin",
+        };
         let network = if self.pod_network == PodNetwork::Builtin { "builtin" } else { "cni" };
         write!(f, "--runtime {runtime} --pod-network {network} (at {})", self.socket.display())
     }
@@ -52,6 +58,7 @@ impl Setup {
         let (runtime, socket) = match &options.runtime {
             RuntimeChoice::Docker { socket } => (RuntimeKind::Docker, socket.clone()),
             RuntimeChoice::Cri { socket } => (RuntimeKind::Cri, socket.clone()),
+            RuntimeChoice::Builtin(_) => (RuntimeKind::Builtin, Builtin::folder(&options.root_dir)),
             RuntimeChoice::Fake(_) => return None,
         };
         Some(Self { runtime, socket, pod_network: options.pod_network, cni: options.cni.clone() })

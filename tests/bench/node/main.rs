@@ -8,6 +8,7 @@ mod clusters;
 mod dns;
 mod policies;
 mod rules;
+mod runtimes;
 #[allow(dead_code)]
 #[path = "../../../services/proxy/tests/testbed/mod.rs"]
 mod testbed;
@@ -50,6 +51,8 @@ enum Benchmark {
     Names,
     /// Memory and CPU time of a node's process with 0, 30 and 110 pods
     Agent,
+    /// Time to start one pod and a hundred, and the memory that each costs, on each runtime
+    Runtimes,
     /// Time to start a cluster of three masters
     Masters,
     /// Time from the loss of a node until its pods run on others
@@ -109,6 +112,10 @@ fn main() {
             }
             Benchmark::Agent => {
                 in_own_thread(move || clusters::agent(scale));
+                continue;
+            }
+            Benchmark::Runtimes => {
+                runtimes::run(flags.runs, scale);
                 continue;
             }
             Benchmark::Masters => {

@@ -7,12 +7,19 @@ use crate::eventually;
 
 const SETUP: &str = include_str!("containerd.sh");
 
-/// Pods of other machines are not reached.
-pub async fn start(testbed: &mut Testbed, name: &str) {
+/// Returns the folder with containerd's configuration and `image.tar`.
+pub fn prepare(testbed: &Testbed, name: &str) -> String {
     let folder = testbed.folder().join(format!("{name}-containerd")).display().to_string();
-    let machine = testbed.machine_mut(name);
+    let machine = testbed.machine(name);
     let subnet = format!("10.244.{}.0/24", machine.address.octets()[3]);
     machine.run("sh", &["-c", SETUP, "sh", &folder, &subnet]);
+    folder
+}
+
+/// Pods of other machines are not reached. Returns the folder of [`prepare`].
+pub async fn start(testbed: &mut Testbed, name: &str) -> String {
+    let folder = prepare(testbed, name);
+    let machine = testbed.machine_mut(name);
     machine.start("containerd", &["--config", &format!("{folder}/containerd.toml")]);
     let archive = format!("{folder}/image.tar");
     eventually("containerd takes the image", || {
@@ -20,4 +27,5 @@ pub async fn start(testbed: &mut Testbed, name: &str) {
         ready(imported.unwrap().status.success().then_some(()))
     })
     .await;
+    folder
 }

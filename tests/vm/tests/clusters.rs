@@ -591,6 +591,55 @@ END
     }
 
     #[tokio::test]
+    async fn a_node_changes_to_the_builtin_runtime_whose_containers_outlive_its_unit() {
+        let Some(cluster) = cluster(1, 1, 0).await else { return };
+        let change = r#"set -e
+            systemctl stop forestay-node
+            docker save vm/busybox:1 >/run/image.tar
+            mkdir -p /etc/forestay && echo 'node: {runtime: builtin}' >/etc/forestay/config.yaml
+            forestay reset --keep-data >&2
+            systemctl mask --now docker.socket docker containerd
+            # The root file system is an overlay itself.
+            mkdir -p /var/lib/docker/builtin /var/lib/forestay/node/kubelet/builtin
+            mount --bind /var/lib/docker/builtin /var/lib/forestay/node/kubelet/builtin
+            systemctl start forestay-node"#;
+        shell(&cluster, "w1", change).await;
+        let saved = cluster.testbed().machine("w1").unwrap().agent().unwrap().get("/run/image.tar").await.unwrap();
+        let archive = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&archive, saved).unwrap();
+        let load = async || cluster.admin.stay(&["image", "import", archive.path().to_str().unwrap()], "").await.ok();
+        cluster.until("the node takes the image", load).await.unwrap();
+        let limited = pod_with_volume("client", "emptyDir: {}")
+            .replace("command:", "resources: {limits: {memory: 64Mi}}, command:");
+        cluster
+            .admin
+            .stay(&["apply", "-f", "-"], &[WEB.replace("replicas: 3", "replicas: 1"), limited].concat())
+            .await
+            .unwrap();
+        let ask = "timeout 10 wget -q -O /dev/null http://web/cgi-bin/who";
+        cluster
+            .until("a pod reaches DNS and a Service", async || exec(&cluster, "client", ask).await.ok())
+            .await
+            .unwrap();
+
+        let confinement = "for process in 1 self; do busybox grep -E '^(NoNewPrivs|Seccomp):' /proc/$process/status; \
+                           cat /proc/$process/attr/current; done; cd /sys/fs/cgroup; cat memory.max memory.oom.group";
+        let free = "NoNewPrivs:\t0\nSeccomp:\t0\nforestay-default (enforce)\n";
+        assert_eq!(exec(&cluster, "client", confinement).await.unwrap(), format!("{free}{free}67108864\n1\n"));
+        let of_pods = "cat /sys/fs/cgroup/kubepods.slice/*-burstable.slice/*-pod*.slice/memory.max";
+        assert!(shell(&cluster, "w1", of_pods).await.contains("67108864"));
+
+        let before = shell(&cluster, "w1", "pidof sleep").await;
+        shell(&cluster, "w1", "systemctl kill --signal=KILL forestay-node; systemctl restart forestay-node").await;
+        cluster.until("the pod answers again", async || exec(&cluster, "client", ask).await.ok()).await.unwrap();
+        assert_eq!(shell(&cluster, "w1", "pidof sleep").await, before);
+
+        shell(&cluster, "w1", "systemctl stop forestay-node; forestay reset --keep-data").await;
+        let left = "pidof conmon sleep; cd /var/lib/docker/builtin; find containers sandboxes /run/forestay-oci/crun/[0-9a-f]* -mindepth 1 2>/dev/null; true";
+        assert_eq!(shell(&cluster, "w1", left).await, "");
+    }
+
+    #[tokio::test]
     async fn pods_share_an_nfs_volume_whose_files_outlast_them() {
         let Some(cluster) = cluster(1, 1, 0).await else { return };
         // The master's folder for Docker is on a disk, and empty. The server's units are masked, so that machines boot fast.

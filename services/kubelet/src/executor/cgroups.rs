@@ -22,7 +22,7 @@ use crate::{
 };
 
 impl PodExecutor {
-    /// Sets the limits of the pod's cgroup, which the runtime created with the sandbox, and of the QoS classes' cgroups.
+    /// Sets the limits of the pod's cgroup, once the runtime has created it, and of the QoS classes' cgroups.
     pub async fn set_cgroup_limits(&self, pod: &Pod) {
         if self.volumes.is_none() {
             return;

@@ -378,10 +378,8 @@ impl PodExecutor {
         let id = self.runtime.create_container(&config).await;
         let id = id.map_err(|error| fail(FailureReason::Create, error.to_string()))?;
         self.events.container(pod, container, "Created", "Container created");
-        if number > 0 {
-            // It may restart for a resize, and must fit into the pod's limits.
-            self.set_cgroup_limits(pod).await;
-        }
+        // The pod's cgroup may be new with its first container. One that restarts for a resize must fit into its limits.
+        self.set_cgroup_limits(pod).await;
         let started = self.runtime.start_container(&id).await;
         started.map_err(|error| fail(FailureReason::Run, error.to_string()))?;
         self.events.container(pod, container, "Started", "Container started");

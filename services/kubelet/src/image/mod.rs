@@ -5,8 +5,8 @@ pub mod credential_provider;
 pub mod gc_policy;
 pub mod pull_credentials;
 pub mod pull_records;
-pub mod reference;
 
+pub use crate::runtime::reference;
 pub use gc_policy::CollectionPolicy;
 pub use pull_records::Verification;
 

@@ -2,7 +2,11 @@
 //!
 //! A runtime has no desired state and restarts nothing by itself. It executes calls and reports the actual state.
 
+mod accounts;
 mod archive;
+pub mod builtin;
+mod cdi;
+mod cgroup_stats;
 pub mod cni;
 mod containerd;
 pub mod cri;
@@ -15,6 +19,8 @@ mod labels;
 pub(crate) mod logs;
 pub mod namespace;
 pub(crate) mod network_status;
+mod protected_paths;
+pub mod reference;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,6 +36,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use jiff::Timestamp;
 use objects::ip_family::{Cidrs, Family};
+use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWrite;
 
 use crate::disk_use::FileUse;
@@ -52,7 +59,7 @@ fn one_of_each_family(ips: impl IntoIterator<Item = IpAddr>, primary: Family) ->
 }
 
 /// Identifies a pod. A later pod of the same name has another uid.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PodKey {
     pub namespace: String,
     pub name: String,
@@ -155,7 +162,7 @@ pub struct Container {
 }
 
 /// Who a container's first process is started as.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
     pub uid: i64,
     pub gid: i64,
@@ -317,7 +324,8 @@ impl ContainerConfig {
     }
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub struct Resources {
     /// Relative weight; 1024 is one core.
     pub cpu_shares: i64,
@@ -580,6 +588,10 @@ impl Error {
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::NotFound(_))
     }
+}
+
+fn file_error(path: &Path) -> impl Fn(std::io::Error) -> Error {
+    move |error| Error::Refused(format!("{}: {error}", path.display()))
 }
 
 #[async_trait]

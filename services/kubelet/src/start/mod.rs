@@ -36,7 +36,7 @@ const CONFIG_CHANGES_MAX: usize = 256;
 /// The container runtime is not available at the start, or the node cannot be set up.
 pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow::Result<()> {
     let host: Box<dyn Host> = match &options.runtime {
-        RuntimeChoice::Docker { .. } | RuntimeChoice::Cri { .. } => Box::new(RealHost),
+        RuntimeChoice::Docker { .. } | RuntimeChoice::Cri { .. } | RuntimeChoice::Builtin(_) => Box::new(RealHost),
         RuntimeChoice::Fake(fake) => Box::new(HollowHost { runtime: fake.clone() }),
     };
     let shutdown = shutdown.child();

@@ -35,7 +35,7 @@ use crate::{
         cri::Cri,
         docker::{Docker, PodLogs},
         events::with_timeout,
-        logs::LogFolders,
+        logs::{LogFolders, rotate_logs},
     },
     setup::{RuntimeKind, Setup},
     volume::{
@@ -66,6 +66,7 @@ impl Host for RealHost {
         match setup.runtime {
             RuntimeKind::Docker => open_docker(setup, options, tasks, shutdown).await,
             RuntimeKind::Cri => open_cri(setup, options, tasks, shutdown).await,
+            RuntimeKind::Builtin => open_builtin(setup, options, tasks, shutdown).await,
         }
     }
 
@@ -252,8 +253,20 @@ async fn open_cri(
     setup.cni.conf_dir = settings.cni_conf_dir.unwrap_or(setup.cni.conf_dir);
     setup.adopt(options).await?;
     let cri = cri.with_plugins(options.cni_caller(setup.pod_network, &setup.cni).filter(|_| names_folders));
-    tasks.spawn("log rotation", cri.clone().rotate_logs(options.relist_interval, shutdown.clone()));
+    tasks.spawn("log rotation", rotate_logs(cri.clone(), options.relist_interval, shutdown.clone()));
     Ok(Arc::new(cri))
+}
+
+async fn open_builtin(
+    setup: Setup,
+    options: &Options,
+    tasks: &Tasks,
+    shutdown: &Shutdown,
+) -> anyhow::Result<Arc<dyn Runtime>> {
+    let builtin = options.open_builtin(setup.pod_network, &setup.cni).await.context("open the built-in runtime")?;
+    setup.adopt(options).await?;
+    tasks.spawn("log rotation", rotate_logs(builtin.clone(), options.relist_interval, shutdown.clone()));
+    Ok(Arc::new(builtin))
 }
 
 fn machine(Context { options, profile, .. }: &Context) -> Machine {

@@ -47,6 +47,12 @@ contract! {
         a_container_is_confined_and_limited, images_are_loaded_pulled_mounted_and_kept_while_in_use,
         a_guaranteed_container_has_its_cpu_for_itself
     ];
+    builtin: BUILTIN [
+        a_pod_has_its_network_through_restarts_and_leaves_nothing, commands_have_input_a_terminal_and_an_exit_code,
+        a_container_is_confined_and_limited, images_are_loaded_pulled_mounted_and_kept_while_in_use,
+        a_guaranteed_container_has_its_cpu_for_itself
+    ];
+    builtin_with_plugins: BUILTIN_WITH_PLUGINS [a_pod_has_its_network_through_restarts_and_leaves_nothing];
     docker_with_plugins: DOCKER_WITH_PLUGINS [a_pod_has_its_network_through_restarts_and_leaves_nothing];
     containerd_with_plugins: CONTAINERD_WITH_PLUGINS [a_pod_has_its_network_through_restarts_and_leaves_nothing];
 }
@@ -96,7 +102,12 @@ async fn a_pod_has_its_network_through_restarts_and_leaves_nothing(testbed: &Tes
     testbed.restart_kubelet().await;
     assert_eq!(answers(0).await, first_ip);
     let uid = testbed.until_ready("web").await.meta().uid.clone();
-    testbed.kill(&testbed.runtime().await.pod(&uid).await.unwrap().sandboxes[0].id);
+    let sandbox = testbed.runtime().await.pod(&uid).await.unwrap().sandboxes.remove(0).id;
+    match testbed.variant.is_builtin {
+        // It has no process to kill.
+        true => testbed.runtime().await.stop_sandbox(&sandbox).await.unwrap(),
+        false => testbed.kill(&sandbox),
+    }
     answers(1).await;
     let previous = log(testbed, LogsRequest { target: target("web"), previous: true, ..Default::default() }).await;
     assert_eq!(String::from_utf8(previous).unwrap(), format!("at {first_ip}\n"));

@@ -1,9 +1,10 @@
-//! Tests of the kubelet with a real Docker Engine or containerd, in a network namespace of its own, against the fake API.
+//! Tests of the kubelet with a real container runtime, in a network namespace of its own, against the fake API.
 //!
 //! Each test starts its own runtime and cleans up. The tests are skipped, with a message, where Docker cannot run.
 #![allow(clippy::unwrap_used)]
 
 mod builders;
+mod builtin;
 mod cni;
 mod containerd;
 mod containers;

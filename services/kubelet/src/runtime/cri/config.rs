@@ -10,6 +10,7 @@ use crate::{
     cgroup::{self, QUOTA_PERIOD_US},
     runtime::{
         ContainerConfig, IDS_PER_POD, Mount, RecursiveReadOnly, Resources, SandboxConfig, Seccomp, Security, labels,
+        protected_paths,
     },
 };
 
@@ -28,31 +29,14 @@ const LOCALHOST: i32 = 2;
 pub const IMAGE: &str = "forestay.dev/image";
 pub const CGROUP_PARENT: &str = "forestay.dev/cgroup-parent";
 
-/// Kubernetes' `defaultMaskedPaths` and `defaultReadonlyPaths`. A runtime protects only what it is told to.
-const MASKED_PATHS: [&str; 12] = [
-    "/proc/asound",
-    "/proc/acpi",
-    "/proc/interrupts",
-    "/proc/kcore",
-    "/proc/keys",
-    "/proc/latency_stats",
-    "/proc/timer_list",
-    "/proc/timer_stats",
-    "/proc/sched_debug",
-    "/proc/scsi",
-    "/sys/firmware",
-    "/sys/devices/virtual/powercap",
-];
-const READ_ONLY_PATHS: [&str; 5] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
-
 /// What the configurations depend on besides the pod.
 #[derive(Clone, Debug, Default)]
 pub struct Node {
     pub name: String,
     /// The folder with the logs of all pods.
     pub pod_logs: PathBuf,
-    /// The `thermal_throttle` folders of its processors, which are masked, too.
-    pub thermal_folders: Vec<String>,
+    /// A runtime protects only what it is told to.
+    pub masked_paths: Vec<String>,
 }
 
 pub fn sandbox(node: &Node, config: &SandboxConfig) -> api::PodSandboxConfig {
@@ -222,7 +206,6 @@ fn security(node: &Node, security: &Security, image_user: &str) -> api::LinuxCon
     let user = if security.user.is_empty() { image_user } else { &security.user };
     let (user, group) = user.split_once(':').unwrap_or((user, ""));
     let is_masked = |_: &String| !security.has_unmasked_proc;
-    let masked = MASKED_PATHS.map(str::to_owned).into_iter().chain(node.thermal_folders.clone());
     let bare = |names: &[String]| names.iter().map(|name| name.trim_start_matches("CAP_").to_owned()).collect();
     api::LinuxContainerSecurityContext {
         capabilities: Some(api::Capability {
@@ -239,8 +222,8 @@ fn security(node: &Node, security: &Security, image_user: &str) -> api::LinuxCon
         supplemental_groups: security.groups.iter().filter_map(|group| group.parse().ok()).collect(),
         supplemental_groups_policy: security.has_strict_groups.into(),
         no_new_privs: security.no_new_privileges,
-        masked_paths: masked.filter(is_masked).collect(),
-        readonly_paths: READ_ONLY_PATHS.map(str::to_owned).into_iter().filter(is_masked).collect(),
+        masked_paths: node.masked_paths.iter().filter(|path| is_masked(path)).cloned().collect(),
+        readonly_paths: protected_paths::READ_ONLY.map(str::to_owned).into_iter().filter(is_masked).collect(),
         seccomp: match &security.seccomp {
             Seccomp::Unconfined => profile(UNCONFINED, ""),
             Seccomp::RuntimeDefault => profile(RUNTIME_DEFAULT, ""),

@@ -7,7 +7,7 @@ use objects::{ip_family::Family, reason};
 
 use super::{api, config, settings::info, signals};
 use crate::runtime::{
-    Container, ContainerState, ContainerSummary, Image, Resources, Sandbox, User,
+    Container, ContainerState, ContainerSummary, Image, MemoryStats, Resources, Sandbox, Stats, User,
     labels::{self, CONTAINER_HASH, FAILURES, IMAGE_DIGEST, SANDBOX_ID},
     namespace::NetworkNamespace,
     one_of_each_family,
@@ -117,6 +117,24 @@ pub fn image(found: api::Image, details: &BTreeMap<String, String>) -> Image {
         digests: found.repo_digests,
         size_bytes: i64::try_from(found.size).unwrap_or(i64::MAX),
         user: whole.or(found.uid.map(|uid| uid.value.to_string())).unwrap_or(found.username),
+    }
+}
+
+/// CRI tells CPU time and memory, also of a container in a virtual machine. The rest is that of its cgroup.
+pub fn stats(found: &api::ContainerStats, of_cgroup: Stats) -> Stats {
+    let number = |value: Option<api::UInt64Value>| value.map_or(0, |value| value.value);
+    let used = found.memory.unwrap_or_default();
+    Stats {
+        cpu_ns: number(found.cpu.and_then(|cpu| cpu.usage_core_nano_seconds)),
+        memory_bytes: number(used.working_set_bytes),
+        memory: MemoryStats {
+            usage: number(used.usage_bytes),
+            rss: number(used.rss_bytes),
+            page_faults: number(used.page_faults),
+            major_page_faults: number(used.major_page_faults),
+            ..of_cgroup.memory
+        },
+        ..of_cgroup
     }
 }
 

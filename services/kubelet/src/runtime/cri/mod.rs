@@ -7,15 +7,12 @@ mod config;
 mod convert;
 mod events;
 mod images;
-mod log_rotation;
 mod settings;
 mod signals;
-mod stats;
 mod streams;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -29,16 +26,15 @@ use objects::ip_family::{Cidrs, Family};
 use super::{
     CgroupDriver, ContainerConfig, ContainerSummary, DiscardedLimits, EXEC_OUTPUT_BYTES_MAX, Error, Event, ExecResult,
     Handler, Image, LogOptions, Mount, PodState, PullProgress, RecursiveReadOnly, RegistryCredentials, Resources,
-    Runtime, Sandbox, SandboxConfig, Session, Stats, Streams, Version, archive,
+    Runtime, Sandbox, SandboxConfig, Session, Stats, Streams, Version, archive, cgroup_stats,
     cni::Cni,
-    image_mount,
+    file_error, image_mount,
     labels::{NODE, POD_UID},
-    logs::{self, LogFolders, LogFormat},
-    network_status,
+    logs::{self, LogFolders, LogFormat, LogWriter},
+    network_status, protected_paths,
 };
 use crate::{disk_use::FileUse, plugin_api::runtime::v1 as api, tasks};
 use client::{CALL_TIMEOUT, Client, IMAGES, RUNTIME, unless_gone};
-use log_rotation::file_error;
 pub use settings::Settings;
 
 /// How long the runtime may take to start a command and to end it, beside the command's own time.
@@ -95,8 +91,6 @@ impl Cri {
     pub async fn connect(socket: &Path, node: CriNode<'_>) -> Result<Self, Error> {
         let client = Client::new(socket);
         let version: api::VersionResponse = client.runtime("Version", api::Empty {}).await?;
-        let processors = fs::read_dir("/sys/devices/system/cpu").into_iter().flatten().flatten();
-        let thermal = processors.map(|entry| entry.path().join("thermal_throttle")).filter(|path| path.exists());
         Ok(Self {
             client,
             name: version.runtime_name,
@@ -104,7 +98,7 @@ impl Cri {
             node: Arc::new(config::Node {
                 name: node.name.to_owned(),
                 pod_logs: node.pod_logs.map_or_else(|| node.root_dir.join("log/pods"), Path::to_owned),
-                thermal_folders: thermal.map(|path| path.display().to_string()).collect(),
+                masked_paths: protected_paths::masked(),
             }),
             log_folders: LogFolders::new(node.root_dir),
             primary_family: node.primary_family,
@@ -190,6 +184,17 @@ impl Cri {
                 _ => tokio::time::sleep(POLL).await,
             }
         }
+    }
+}
+
+#[async_trait]
+impl LogWriter for Cri {
+    fn log_folders(&self) -> &LogFolders {
+        &self.log_folders
+    }
+
+    async fn reopen_log(&self, id: &str, _: &Path) -> Result<(), Error> {
+        self.client.runtime::<api::Empty>("ReopenContainerLog", by_id(id)).await.map(drop)
     }
 }
 
@@ -501,7 +506,9 @@ impl Runtime for Cri {
     }
 
     async fn stats(&self, id: &str) -> Result<Stats, Error> {
-        Ok(stats::read(id, &self.container_stats(id).await?))
+        let found = self.container_stats(id).await?;
+        let parent = found.attributes.as_ref().and_then(|attributes| attributes.labels.get(config::CGROUP_PARENT));
+        Ok(convert::stats(&found, parent.map(|parent| cgroup_stats::read(parent, id)).unwrap_or_default()))
     }
 
     /// The runtime measures the files every few seconds.

@@ -3,7 +3,6 @@
 //! Docker neither restarts containers nor connects them to a network: the kubelet does. Containers are found by their
 //! labels. Their names are unique, so that no container is created twice.
 
-mod cdi;
 mod cni_network;
 mod config;
 mod convert;
@@ -44,7 +43,7 @@ use tokio::sync::{OnceCell, broadcast};
 use super::{
     CgroupDriver, ContainerConfig, ContainerSummary, DiscardedLimits, Error, Event, ExecResult, Image, LogOptions,
     Mount, PodState, PullProgress, RecursiveReadOnly, RegistryCredentials, Resources, Runtime, Sandbox, SandboxConfig,
-    Seccomp, Session, Stats, Streams, Version, archive,
+    Seccomp, Session, Stats, Streams, Version, archive, cdi,
     cni::Cni,
     image_mount,
     labels::{self, NODE, POD_UID},

@@ -13,13 +13,12 @@ use bollard::models::ContainerInspectResponse;
 use super::image_store;
 use crate::runtime::{
     User,
+    accounts::{id, resolve},
     labels::{TYPE, TYPE_CONTAINER},
 };
 
 /// What is read of a file of accounts.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// A user with more groups is not reported: they would be in each status of the pod.
-const GROUPS_MAX: usize = 1024;
 
 /// None for a sandbox, and if the files of the image are needed and cannot be read.
 pub fn of(found: &ContainerInspectResponse) -> Option<User> {
@@ -66,48 +65,12 @@ fn read(layers: &[PathBuf], name: &str) -> Option<String> {
     Some(String::new())
 }
 
-fn id(text: &str) -> Option<i64> {
-    text.parse::<u32>().ok().map(i64::from)
-}
-
-/// The entries of a file of accounts: name, id, and the column after it.
-fn entries(file: &str) -> impl Iterator<Item = (&str, i64, &str)> {
-    file.lines().filter_map(|line| {
-        let mut columns = line.trim().split(':');
-        Some((columns.next()?, id(columns.nth(1)?)?, columns.next().unwrap_or_default()))
-    })
-}
-
-/// `name` is "user" or "user:group", each a name or an id; `added` are ids of further groups. Pure.
-fn resolve(name: &str, added: &[String], passwd: &str, groups: &str) -> Option<User> {
-    let (user, group) = name.split_once(':').unwrap_or((name, ""));
-    let user = if user.is_empty() { "0" } else { user };
-    let account = entries(passwd).find(|(name, uid, _)| id(user).map_or(*name == user, |wanted| wanted == *uid));
-    let uid = id(user).or(account.map(|(_, uid, _)| uid))?;
-    let gid = match group {
-        "" => account.and_then(|(.., gid)| id(gid)).unwrap_or(0),
-        group => id(group).or_else(|| entries(groups).find(|(name, ..)| *name == group).map(|(_, gid, _)| gid))?,
-    };
-    // Only a user without an explicit group gets the groups that it is a member of.
-    let member = account.filter(|_| group.is_empty()).map(|(name, ..)| name);
-    let joined = entries(groups).filter(|(.., members)| members.split(',').any(|name| Some(name) == member));
-    let mut all = vec![gid];
-    for gid in joined.map(|(_, gid, _)| gid).chain(added.iter().filter_map(|gid| id(gid))) {
-        if !all.contains(&gid) {
-            all.push(gid);
-        }
-        if all.len() > GROUPS_MAX {
-            return None;
-        }
-    }
-    Some(User { uid, gid, groups: all })
-}
-
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+    use crate::runtime::accounts::GROUPS_MAX;
 
     #[test]
     fn names_and_ids_are_looked_up_as_the_runtime_does() {

@@ -7,6 +7,7 @@ mod entry;
 mod files;
 mod folders;
 mod format;
+mod rotation;
 
 use std::{
     fs, io,
@@ -29,6 +30,7 @@ use entry::Lines;
 use files::LogFiles;
 pub use folders::{LogFolders, log_path};
 pub use format::LogFormat;
+pub use rotation::{LogWriter, rotate_logs};
 
 /// What a log takes of the disk, with its rotated files.
 pub fn disk_use(log: &Path) -> FileUse {

@@ -1,4 +1,4 @@
-//! A dockerd or containerd of one test.
+//! A dockerd or containerd of one test, or only a folder for the built-in runtime.
 
 use std::{
     fs::{self, File},
@@ -19,7 +19,7 @@ pub const SANDBOX_IMAGE: &str = "fskubelet.test/pause:1";
 pub struct Engine {
     pub dir: PathBuf,
     pub is_containerd: bool,
-    pub process: Child,
+    pub process: Option<Child>,
 }
 
 fn containerd_config(dir: &Path) -> String {
@@ -43,19 +43,36 @@ fn containerd_config(dir: &Path) -> String {
 }
 
 impl Engine {
-    pub fn start(is_containerd: bool) -> Self {
+    pub fn start(super::Variant { is_containerd, is_builtin, .. }: super::Variant) -> Self {
         let dir = std::env::temp_dir().join(format!("fskubelet-{}", std::process::id()));
         for folder in ["cni/bin", "cni/net.d"] {
             fs::create_dir_all(dir.join(folder)).unwrap();
         }
-        Self { process: spawn(&dir, is_containerd), dir, is_containerd }
+        Self { process: (!is_builtin).then(|| spawn(&dir, is_containerd)), dir, is_containerd }
     }
 
     /// Kills it, and starts it again.
     pub fn restart(&mut self) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
-        self.process = spawn(&self.dir, self.is_containerd);
+        let process = self.process.as_mut().unwrap();
+        process.kill().unwrap();
+        process.wait().unwrap();
+        *process = spawn(&self.dir, self.is_containerd);
+    }
+
+    fn stop(&mut self) {
+        let Some(mut process) = self.process.take() else { return };
+        let (list, remove) = match self.is_containerd {
+            true => (&["tasks", "list", "-q"][..], &["tasks", "rm", "-f"][..]),
+            false => (&["ps", "-aq"][..], &["rm", "-f"][..]),
+        };
+        let ids = String::from_utf8(self.client(list).stdout).unwrap_or_default();
+        let ids: Vec<&str> = ids.split_whitespace().collect();
+        if !ids.is_empty() {
+            self.client(&[remove, &ids[..]].concat());
+        }
+        let pid = nix::unistd::Pid::from_raw(i32::try_from(process.id()).unwrap());
+        let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM);
+        let _ = process.wait();
     }
 
     pub fn socket(&self) -> PathBuf {
@@ -92,18 +109,7 @@ fn spawn(dir: &Path, is_containerd: bool) -> Child {
 
 impl Drop for Engine {
     fn drop(&mut self) {
-        let (list, remove) = match self.is_containerd {
-            true => (&["tasks", "list", "-q"][..], &["tasks", "rm", "-f"][..]),
-            false => (&["ps", "-aq"][..], &["rm", "-f"][..]),
-        };
-        let ids = String::from_utf8(self.client(list).stdout).unwrap_or_default();
-        let ids: Vec<&str> = ids.split_whitespace().collect();
-        if !ids.is_empty() {
-            self.client(&[remove, &ids[..]].concat());
-        }
-        let pid = nix::unistd::Pid::from_raw(i32::try_from(self.process.id()).unwrap());
-        let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM);
-        let _ = self.process.wait();
+        self.stop();
         let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
         for path in mounts.lines().rev().filter_map(|line| line.split(' ').nth(1)) {
             if Path::new(path).starts_with(&self.dir) {

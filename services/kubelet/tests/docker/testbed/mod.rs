@@ -33,22 +33,26 @@ use engine::{Engine, PLUGINS};
 pub const IMAGE: &str = "fskubelet/busybox:1";
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Environment variable that has all tests run on containerd, if it is set. Those that call `docker` fail then.
-const ON_CONTAINERD: &str = "FORESTAY_LAB_CONTAINERD";
+/// Environment variables that have all tests run on another runtime, if they are set. Those that call `docker` fail then.
+const ON_OTHERS: [(&str, Variant); 2] =
+    [("FORESTAY_LAB_CONTAINERD", Variant::CONTAINERD), ("FORESTAY_LAB_BUILTIN", Variant::BUILTIN)];
 
 /// A runtime and a pod network.
 #[derive(Clone, Copy)]
 pub struct Variant {
     pub is_containerd: bool,
+    pub is_builtin: bool,
     /// CNI's reference plugins connect the pods.
     pub has_plugins: bool,
 }
 
 impl Variant {
-    pub const DOCKER: Self = Self { is_containerd: false, has_plugins: false };
-    pub const DOCKER_WITH_PLUGINS: Self = Self { is_containerd: false, has_plugins: true };
-    pub const CONTAINERD: Self = Self { is_containerd: true, has_plugins: false };
-    pub const CONTAINERD_WITH_PLUGINS: Self = Self { is_containerd: true, has_plugins: true };
+    pub const DOCKER: Self = Self { is_containerd: false, is_builtin: false, has_plugins: false };
+    pub const DOCKER_WITH_PLUGINS: Self = Self { has_plugins: true, ..Self::DOCKER };
+    pub const CONTAINERD: Self = Self { is_containerd: true, ..Self::DOCKER };
+    pub const CONTAINERD_WITH_PLUGINS: Self = Self { has_plugins: true, ..Self::CONTAINERD };
+    pub const BUILTIN: Self = Self { is_builtin: true, ..Self::DOCKER };
+    pub const BUILTIN_WITH_PLUGINS: Self = Self { has_plugins: true, ..Self::BUILTIN };
 }
 
 pub struct Testbed {
@@ -62,7 +66,8 @@ pub struct Testbed {
 
 /// Runs a test in its own testbed, on Docker with the built-in network.
 pub fn in_testbed(test: impl AsyncFnOnce(&Testbed)) {
-    in_variant(if std::env::var_os(ON_CONTAINERD).is_some() { Variant::CONTAINERD } else { Variant::DOCKER }, test);
+    let other = ON_OTHERS.into_iter().find(|(name, _)| std::env::var_os(name).is_some());
+    in_variant(other.map_or(Variant::DOCKER, |(_, variant)| variant), test);
 }
 
 pub fn in_variant(variant: Variant, test: impl AsyncFnOnce(&Testbed)) {
@@ -106,7 +111,7 @@ fn can_run() -> Result<(), String> {
         Ok(_) => Ok(()),
         Err(error) => Err(format!("{program}: {error}")),
     };
-    ["dockerd", "docker", "containerd", "ctr", "nft", "ip", &format!("{PLUGINS}/bridge")]
+    ["dockerd", "docker", "containerd", "ctr", "conmon", "nft", "ip", &format!("{PLUGINS}/bridge")]
         .into_iter()
         .try_for_each(has)?;
     if !nix::unistd::geteuid().is_root() {
@@ -122,7 +127,7 @@ pub fn sh(script: &str) -> String {
 
 impl Testbed {
     async fn start(variant: Variant) -> Self {
-        let engine = Engine::start(variant.is_containerd);
+        let engine = Engine::start(variant);
         let (client, api) = FakeApi::start().await;
         for namespace in ["default", "kube-node-lease"] {
             let mut object = Namespace::default();
@@ -133,12 +138,13 @@ impl Testbed {
         let testbed = Self { client, api, variant, dir, engine, running: Mutex::new(None) };
         let (runtime, layer) = (testbed.runtime().await, busybox(testbed.dir()));
         let archive = |bytes: Vec<u8>| futures::StreamExt::boxed(futures::stream::iter([bytes.into()]));
-        if variant.is_containerd {
+        if variant.is_containerd || variant.is_builtin {
             runtime.load_images(archive(engine::sandbox_image())).await.unwrap();
             runtime.load_images(archive(saved_image(IMAGE, &layer, &json!({})))).await.unwrap();
         } else {
             runtime.import_image(IMAGE, &[], archive(layer)).await.unwrap();
         }
+        drop(runtime);
         if variant.has_plugins {
             testbed.put_network(&[]);
         }
@@ -154,6 +160,9 @@ impl Testbed {
     /// Waits until the runtime answers.
     pub async fn runtime(&self) -> Box<dyn Runtime> {
         let options = self.options();
+        if self.variant.is_builtin {
+            return Box::new(options.open_builtin(options.pod_network, &options.cni).await.unwrap());
+        }
         let socket = self.engine.lock().unwrap().socket();
         let connect = async || -> Result<Box<dyn Runtime>, Error> {
             Ok(match self.variant.is_containerd {
@@ -206,10 +215,19 @@ impl Testbed {
 
     /// Kills a container or a sandbox behind the kubelet's back.
     pub fn kill(&self, id: &str) {
+        if self.variant.is_builtin {
+            return self.signal(id, nix::sys::signal::Signal::SIGKILL);
+        }
         match self.variant.is_containerd {
             true => self.client_output(&["tasks", "kill", "--signal=SIGKILL", id]),
             false => self.client_output(&["kill", id]),
         };
+    }
+
+    /// Signals a container of the built-in runtime.
+    pub fn signal(&self, id: &str, signal: nix::sys::signal::Signal) {
+        let pid = fs::read_to_string(self.dir.join("kubelet/builtin/containers").join(id).join("container.pid"));
+        nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid.unwrap().trim().parse().unwrap()), signal).unwrap();
     }
 
     pub fn restart_engine(&self) {
@@ -222,6 +240,8 @@ impl Testbed {
             node_name: "n1".into(),
             runtime: if self.variant.is_containerd {
                 RuntimeChoice::Cri { socket }
+            } else if self.variant.is_builtin {
+                RuntimeChoice::Builtin(Default::default())
             } else {
                 RuntimeChoice::Docker { socket }
             },
@@ -263,12 +283,14 @@ impl Testbed {
     }
 
     pub fn engine_pid(&self) -> nix::unistd::Pid {
-        nix::unistd::Pid::from_raw(i32::try_from(self.engine.lock().unwrap().process.id()).unwrap())
+        nix::unistd::Pid::from_raw(i32::try_from(self.engine.lock().unwrap().process.as_ref().unwrap().id()).unwrap())
     }
 
     /// Whether Docker uses the systemd cgroup driver.
     pub fn has_slices(&self) -> bool {
-        !self.variant.is_containerd && self.docker(&["info", "--format", "{{.CgroupDriver}}"]).trim() == "systemd"
+        !self.variant.is_containerd
+            && !self.variant.is_builtin
+            && self.docker(&["info", "--format", "{{.CgroupDriver}}"]).trim() == "systemd"
     }
 
     /// Reads a value of a pod cgroup from the file of cgroup v1 or v2.
@@ -357,7 +379,7 @@ impl Testbed {
     }
 
     pub fn docker(&self, words: &[&str]) -> String {
-        assert!(!self.variant.is_containerd, "this test needs Docker");
+        assert!(!self.variant.is_containerd && !self.variant.is_builtin, "this test needs Docker");
         self.client_output(words)
     }
 

@@ -104,7 +104,7 @@ pub fn apply(
 
 /// The container with the edits of its CDI devices in place of their names. `folders` has the specs of each of [`FOLDERS`].
 /// Follows `InjectDevices` of the interface's library.
-fn inject(mut config: ContainerConfig, folders: &[Vec<Spec>]) -> Result<ContainerConfig, Error> {
+pub fn inject(mut config: ContainerConfig, folders: &[Vec<Spec>]) -> Result<ContainerConfig, Error> {
     let mut seen = HashSet::new();
     for name in std::mem::take(&mut config.cdi_devices) {
         for edits in edits_of(&name, folders, &mut seen)? {

@@ -1,0 +1,148 @@
+//! Loads the images of an archive that `docker save` has written.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    fs::File,
+    io::{self, Read, Seek, SeekFrom},
+    path::{Component, Path, PathBuf},
+};
+
+use bytes::Bytes;
+use futures::{StreamExt, stream::BoxStream};
+use serde::Deserialize;
+use tokio_util::io::{StreamReader, SyncIoBridge};
+
+use crate::{
+    Digest, Error, Image, Store, blocking,
+    documents::{self, Config},
+};
+
+const ENTRIES_MAX: usize = 100_000;
+
+/// An element of `manifest.json`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Saved {
+    config: PathBuf,
+    #[serde(default, deserialize_with = "documents::or_default")]
+    repo_tags: Vec<String>,
+    #[serde(default, deserialize_with = "documents::or_default")]
+    layers: Vec<PathBuf>,
+}
+
+/// Where the content of an entry is.
+enum Place {
+    At {
+        offset: u64,
+        size: u64,
+    },
+    /// Docker saves a layer that several images have only once.
+    Link(PathBuf),
+}
+
+struct Archive {
+    file: File,
+    places: HashMap<PathBuf, Place>,
+}
+
+/// Without "." and "..". Pure.
+fn plain(path: &Path) -> PathBuf {
+    path.components().fold(PathBuf::new(), |mut plain, part| {
+        match part {
+            Component::Normal(name) => plain.push(name),
+            Component::ParentDir => _ = plain.pop(),
+            _ => {}
+        }
+        plain
+    })
+}
+
+impl Archive {
+    fn open(path: &Path) -> io::Result<Self> {
+        let (mut archive, mut places) = (tar::Archive::new(File::open(path)?), HashMap::new());
+        // Raw: long names would be read into memory, and those of a saved image are short.
+        for entry in archive.entries_with_seek()?.raw(true).take(ENTRIES_MAX) {
+            let entry = entry?;
+            let name = plain(&entry.path()?);
+            let place = match entry.link_name()? {
+                Some(target) if entry.header().entry_type().is_symlink() => Place::Link(name.with_file_name(&*target)),
+                Some(target) => Place::Link(target.into_owned()),
+                None => Place::At { offset: entry.raw_file_position(), size: entry.size() },
+            };
+            places.insert(name, place);
+        }
+        Ok(Self { file: archive.into_inner(), places })
+    }
+
+    fn entry(&self, name: &Path) -> Result<io::Take<&File>, Error> {
+        let place = match self.places.get(&plain(name)) {
+            Some(Place::Link(target)) => self.places.get(&plain(target)),
+            place => place,
+        };
+        let Some(Place::At { offset, size }) = place else {
+            return Err(Error(format!("the archive lacks {name:?}: make it with `docker save NAME`")));
+        };
+        (&self.file).seek(SeekFrom::Start(*offset)).map_err(unreadable)?;
+        Ok((&self.file).take(*size))
+    }
+
+    fn document(&self, name: &Path) -> Result<Vec<u8>, Error> {
+        let mut bytes = Vec::new();
+        self.entry(name)?.take(documents::BYTES_MAX as u64).read_to_end(&mut bytes).map_err(unreadable)?;
+        Ok(bytes)
+    }
+}
+
+fn unreadable(error: io::Error) -> Error {
+    Error(format!("read the archive: {error}"))
+}
+
+impl Store {
+    /// Returns the names of the images, or the id of one without a name. `full_name` completes and checks a name.
+    ///
+    /// # Errors
+    /// The archive is damaged. None of its images is listed then.
+    pub async fn load(
+        &self,
+        archive: BoxStream<'static, Bytes>,
+        full_name: fn(&str) -> Result<String, String>,
+    ) -> Result<Vec<String>, Error> {
+        let (store, mut content) = (self.clone(), SyncIoBridge::new(StreamReader::new(archive.map(io::Result::Ok))));
+        blocking(move || {
+            // Its list of images comes last.
+            let copy = store.draft();
+            File::create(&copy.0).and_then(|mut file| io::copy(&mut content, &mut file)).map_err(unreadable)?;
+            let loaded = store.load_from(&Archive::open(&copy.0).map_err(unreadable)?, full_name);
+            loaded.inspect_err(|_| _ = store.remove_unused_layers())
+        })
+        .await
+    }
+
+    fn load_from(
+        &self,
+        archive: &Archive,
+        full_name: fn(&str) -> Result<String, String>,
+    ) -> Result<Vec<String>, Error> {
+        let (mut images, mut claims, mut loaded) = (Vec::new(), Vec::new(), Vec::new());
+        for saved in documents::parse::<Vec<Saved>>("manifest", &archive.document(Path::new("manifest.json"))?)? {
+            let names = saved.repo_tags.iter().map(|name| full_name(name).map_err(Error));
+            let (names, config) = (names.collect::<Result<BTreeSet<_>, _>>()?, archive.document(&saved.config)?);
+            let Config { config: settings, rootfs } = Config::parse(&config, saved.layers.len())?;
+            claims.push(self.claim(&rootfs.diff_ids));
+            let mut size_bytes = 0_u64;
+            for (name, layer) in saved.layers.iter().zip(&rootfs.diff_ids) {
+                let content = archive.entry(name)?;
+                size_bytes = size_bytes.saturating_add(content.limit());
+                if !self.has_layer(layer) {
+                    self.add_layer(layer, content)?;
+                }
+            }
+            images.push(Image { id: Digest::of(&config), names, layers: rootfs.diff_ids, size_bytes, settings });
+        }
+        for image in images {
+            loaded.extend(image.names.iter().cloned().chain(image.names.is_empty().then(|| image.id.to_string())));
+            self.add(image)?;
+        }
+        Ok(loaded)
+    }
+}

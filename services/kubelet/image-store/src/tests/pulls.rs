@@ -1,0 +1,292 @@
+use std::{collections::HashMap, fs, sync::Arc};
+
+use axum::{
+    body::Body,
+    extract::{Request, State},
+    http::{StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use futures::{StreamExt, stream};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tar::EntryType::{Regular, Symlink};
+
+use super::{gzip, is_root, layer};
+use crate::{Digest, Error, Login, Name, Progress, Sources, Store, documents::ARCHITECTURE};
+
+const ANN: &str = "Basic YW5uOnNlY3JldA==";
+
+#[derive(Default)]
+struct Content {
+    /// By tag or digest.
+    files: HashMap<String, Vec<u8>>,
+    needs_token: bool,
+    /// Each answer ends after so many bytes.
+    cut_after: Option<usize>,
+    /// Blobs are at this address.
+    redirect: Option<String>,
+    /// Path, query and authorization of each request.
+    requests: Vec<String>,
+}
+
+#[derive(Clone)]
+struct Registry {
+    host: String,
+    content: Arc<Mutex<Content>>,
+}
+
+async fn answer(State(registry): State<Registry>, request: Request) -> Response {
+    let header = |name| request.headers().get(name).map_or("", |value| value.to_str().unwrap());
+    let (mut content, path, login) = (registry.content.lock(), request.uri().path(), header(header::AUTHORIZATION));
+    content.requests.push(format!("{} {login}", request.uri()));
+    match path {
+        "/token" if login == ANN => return json!({"access_token": "granted"}).to_string().into_response(),
+        _ if content.needs_token && login != "Bearer granted" => {
+            let challenge = format!(r#"Bearer realm="http://{}/token",service="test""#, registry.host);
+            return (StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, challenge)]).into_response();
+        }
+        _ => {}
+    }
+    if let Some(address) = content.redirect.as_ref().filter(|_| path.contains("/blobs/")) {
+        let location = format!("{address}/{}", path.rsplit('/').next().unwrap());
+        return (StatusCode::TEMPORARY_REDIRECT, [(header::LOCATION, location)]).into_response();
+    }
+    let Some(file) = content.files.get(path.rsplit('/').next().unwrap()) else {
+        return (StatusCode::NOT_FOUND, json!({"errors": [{"message": "it is unknown"}]}).to_string()).into_response();
+    };
+    let offset = header(header::RANGE).trim_start_matches("bytes=").trim_end_matches('-').parse().unwrap_or(0);
+    let part = file[offset..].iter().copied().take(content.cut_after.unwrap_or(usize::MAX));
+    (if offset > 0 { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK }, Body::from(Vec::from_iter(part)))
+        .into_response()
+}
+
+fn config(layers: &[Vec<u8>]) -> Vec<u8> {
+    let layers: Vec<Digest> = layers.iter().map(|layer| Digest::of(layer)).collect();
+    json!({"config": {"User": "7", "Cmd": null}, "rootfs": {"diff_ids": layers}}).to_string().into_bytes()
+}
+
+fn file(text: &str) -> Vec<u8> {
+    layer(&[(Regular, "file", text)])
+}
+
+impl Registry {
+    async fn start() -> Self {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let registry = Self { host: listener.local_addr().unwrap().to_string(), content: Arc::default() };
+        let router = axum::Router::new().fallback(answer).with_state(registry.clone());
+        tokio::spawn(async { axum::serve(listener, router).await });
+        registry
+    }
+
+    fn put(&self, bytes: Vec<u8>) -> Value {
+        let descriptor = json!({"digest": Digest::of(&bytes), "size": bytes.len()});
+        self.content.lock().files.insert(Digest::of(&bytes).to_string(), bytes);
+        descriptor
+    }
+
+    /// Returns the digest of its index.
+    fn push(&self, tag: &str, layers: &[Vec<u8>]) -> Digest {
+        let blobs: Vec<Value> = layers.iter().map(|layer| self.put(gzip(layer))).collect();
+        let manifest = json!({"config": self.put(config(layers)), "layers": blobs});
+        let (mut own, mut other) = (self.put(manifest.to_string().into()), self.put(b"other".into()));
+        own["platform"] = json!({"os": "linux", "architecture": ARCHITECTURE});
+        other["platform"] = json!({"os": "linux", "architecture": ARCHITECTURE, "variant": "v9"});
+        let index = json!({"manifests": [other, own]}).to_string().into_bytes();
+        self.content.lock().files.insert(tag.to_owned(), index.clone());
+        self.put(index.clone());
+        Digest::of(&index)
+    }
+
+    async fn pull_with(&self, store: &Store, tag: &str, sources: &Sources, password: &str) -> Result<(), Error> {
+        let (repository, login) =
+            (format!("{}/web", self.host), Login { username: "ann".into(), password: password.into() });
+        store
+            .pull(sources, Name { repository: &repository, tag_or_digest: tag }, Some(&login), &Progress::default())
+            .await
+    }
+
+    async fn pull(&self, store: &Store, tag: &str) -> Result<(), Error> {
+        self.pull_with(store, tag, &Sources::default(), "secret").await
+    }
+
+    fn requests_for(&self, part: &str) -> usize {
+        self.content.lock().requests.iter().filter(|request| request.contains(part)).count()
+    }
+}
+
+/// The text of each layer of an image, the topmost first.
+fn texts(store: &Store, name: &str) -> Vec<String> {
+    let folders = store.layer_folders(&store.image(name).unwrap());
+    folders.iter().map(|folder| fs::read_to_string(folder.join("file")).unwrap()).collect()
+}
+
+fn count(dir: &tempfile::TempDir, folder: &str) -> usize {
+    fs::read_dir(dir.path().join(folder)).unwrap().count()
+}
+
+#[tokio::test]
+async fn images_share_layers_which_go_with_the_last_of_them() {
+    if !is_root() {
+        return;
+    }
+    let (registry, dir) = (Registry::start().await, tempfile::tempdir().unwrap());
+    let store = Store::open(dir.path()).unwrap();
+    let index = registry.push("1", &[file("base"), file("one"), file("base")]);
+    registry.push("2", &[file("base"), file("two")]);
+    tokio::try_join!(registry.pull(&store, "1"), registry.pull(&store, "2")).unwrap();
+    assert_eq!(registry.requests_for(Digest::of(&gzip(&file("base"))).as_str()), 1);
+
+    fs::create_dir(dir.path().join("drafts/of-a-crash")).unwrap();
+    let (store, name) = (Store::open(dir.path()).unwrap(), |end: &str| format!("{}/web{end}", registry.host));
+    assert_eq!(texts(&store, &name(&format!("@{index}"))), ["base", "one"]);
+    let first = store.image(&name(":1")).unwrap();
+    assert_eq!((&*first.settings.user, count(&dir, "layers"), count(&dir, "drafts")), ("7", 3, 0));
+
+    registry.push("1", &[file("base"), file("two")]);
+    registry.pull(&store, "1").await.unwrap();
+    assert_eq!(texts(&store, &name(":1")), ["two", "base"]);
+    store.remove(&first.id).unwrap();
+    assert_eq!((store.images().len(), count(&dir, "layers"), count(&dir, "drafts")), (1, 2, 0));
+}
+
+#[tokio::test]
+async fn a_login_is_exchanged_for_a_token_and_does_not_reach_a_mirror() {
+    if !is_root() {
+        return;
+    }
+    let (registry, mirror, dir) = (Registry::start().await, Registry::start().await, tempfile::tempdir().unwrap());
+    let store = Store::open(dir.path()).unwrap();
+    let mirrors = vec![format!("{}=http://{}", registry.host, mirror.host).parse().unwrap()];
+    let sources = Sources { mirrors, ..Default::default() };
+    registry.push("1", &[file("one")]);
+    mirror.push("2", &[file("two")]);
+    registry.pull_with(&store, "2", &sources, "secret").await.unwrap();
+    assert!(registry.requests_for("") == 0 && mirror.requests_for("/v2/web/manifests/2?ns=127.0.0.1") == 1);
+
+    (registry.content.lock().needs_token, mirror.content.lock().needs_token) = (true, true);
+    registry.pull_with(&store, "1", &sources, "secret").await.unwrap();
+    assert_eq!(registry.requests_for("/token?service=test&scope=repository%3Aweb%3Apull"), 1);
+    assert_eq!((mirror.requests_for("/token"), mirror.requests_for(ANN)), (1, 0));
+    let refused = registry.pull_with(&store, "1", &sources, "wrong").await.unwrap_err().to_string();
+    assert!(refused.contains("failed to authorize: 401 Unauthorized"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_download_goes_on_where_it_was_cut() {
+    if !is_root() {
+        return;
+    }
+    let (registry, dir) = (Registry::start().await, tempfile::tempdir().unwrap());
+    let store = Store::open(dir.path()).unwrap();
+    let text: String = (0..100_u8).map(|number| Digest::of(&[number]).to_string()).collect();
+    let blob = gzip(&file(&text));
+    registry.push("1", &[file(&text)]);
+    registry.content.lock().cut_after = Some(blob.len().div_ceil(3));
+    registry.pull(&store, "1").await.unwrap();
+    assert_eq!(texts(&store, &format!("{}/web:1", registry.host)), [text]);
+    assert_eq!(registry.requests_for(Digest::of(&blob).as_str()), 3);
+}
+
+#[tokio::test]
+async fn nothing_is_kept_of_what_a_registry_has_changed() {
+    if !is_root() {
+        return;
+    }
+    let (registry, dir) = (Registry::start().await, tempfile::tempdir().unwrap());
+    let store = Store::open(dir.path()).unwrap();
+    let layers = [file("right")];
+    let index = registry.push("1", &layers);
+    // Of the right size: Zstandard skips a frame of zeros.
+    let mut other_layer = zstd::encode_all(&file("wrong")[..], 19).unwrap();
+    let zeros = vec![0; gzip(&layers[0]).len() - other_layer.len() - 8];
+    other_layer
+        .extend([&[0x50, 0x2a, 0x4d, 0x18], &u32::try_from(zeros.len()).unwrap().to_le_bytes(), &zeros[..]].concat());
+    let cases = [
+        (index.clone(), b"{}".to_vec(), "one of the image's manifests is wrong"),
+        (index.clone(), vec![b' '; 5 << 20], "more than 4 MiB"),
+        (Digest::of(&config(&layers)), config(&[file("wrong")]), "one of the image's blobs is wrong"),
+        (Digest::of(&gzip(&layers[0])), other_layer, "and should be sha256:"),
+        (Digest::of(&gzip(&layers[0])), Vec::new(), "shorter than its manifest says"),
+    ];
+    for (digest, changed, expected) in cases {
+        registry.push("1", &layers);
+        registry.content.lock().files.insert(digest.to_string(), changed);
+        let refused = registry.pull(&store, index.as_str()).await.unwrap_err().to_string();
+        assert!(refused.contains(expected), "{refused}");
+        assert_eq!((store.images().len(), count(&dir, "layers"), count(&dir, "drafts")), (0, 0, 0));
+    }
+    let missing = registry.pull(&store, "2").await.unwrap_err().to_string();
+    assert!(missing.ends_with("404 Not Found: it is unknown"), "{missing}");
+}
+
+#[tokio::test]
+async fn a_saved_archive_is_loaded_whole_or_not_at_all() {
+    if !is_root() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(dir.path()).unwrap();
+    let (one, settings) = (String::from_utf8(file("one")).unwrap(), String::from_utf8(config(&[file("one")])).unwrap());
+    let load = async |second_layer: &str| {
+        let images = json!([
+            {"Config": "c.json", "RepoTags": ["web:1"], "Layers": ["b/layer.tar"]},
+            {"Config": "c.json", "RepoTags": null, "Layers": [second_layer]},
+        ]);
+        let archive = layer(&[
+            (Regular, "a/layer.tar", &one),
+            (Symlink, "b/layer.tar", "../a/layer.tar"),
+            (Regular, "./c.json", &settings),
+            (Regular, "manifest.json", &images.to_string()),
+        ]);
+        store.load(stream::iter([archive.into()]).boxed(), |name| Ok(format!("full/{name}"))).await
+    };
+    assert!(load("/etc/passwd").await.unwrap_err().to_string().contains("the archive lacks"));
+    assert_eq!(store.images(), []);
+    assert_eq!(load("a/layer.tar").await.unwrap(), ["full/web:1", Digest::of(settings.as_bytes()).as_str()]);
+    assert_eq!((texts(&store, "full/web:1"), count(&dir, "drafts")), (vec!["one".to_owned()], 0));
+}
+
+#[tokio::test]
+async fn a_server_that_the_registry_redirects_to_gets_no_token() {
+    if !is_root() {
+        return;
+    }
+    let (registry, cdn, dir) = (Registry::start().await, Registry::start().await, tempfile::tempdir().unwrap());
+    for (server, redirect) in [(&registry, format!("http://{}/blobs", cdn.host)), (&cdn, "/files".to_owned())] {
+        server.push("1", &[file("one")]);
+        server.content.lock().redirect = Some(redirect);
+    }
+    registry.content.lock().needs_token = true;
+    registry.pull(&Store::open(dir.path()).unwrap(), "1").await.unwrap();
+    assert_eq!((cdn.requests_for("/files/"), cdn.requests_for("Bearer")), (2, 0));
+}
+
+#[tokio::test]
+async fn the_layers_of_a_failed_pull_serve_the_next_attempt_and_then_go() {
+    if !is_root() {
+        return;
+    }
+    let (registry, dir) = (Registry::start().await, tempfile::tempdir().unwrap());
+    let store = Store::open(dir.path()).unwrap();
+    registry.push("1", &[file("one")]);
+    // The image cannot be listed.
+    fs::create_dir(dir.path().join("images.json")).unwrap();
+    for _ in 0..2 {
+        registry.pull(&store, "1").await.unwrap_err();
+    }
+    assert_eq!((registry.requests_for(Digest::of(&gzip(&file("one"))).as_str()), count(&dir, "layers")), (1, 1));
+    tokio::time::pause();
+    tokio::time::sleep(2 * crate::pull::UNLISTED_KEPT).await;
+    assert_eq!(count(&dir, "layers"), 0);
+}
+
+#[test]
+fn little_is_kept_of_an_images_settings() {
+    let kept = |settings: Value| {
+        let config =
+            crate::documents::Config::parse(json!({"config": settings, "rootfs": {}}).to_string().as_bytes(), 0);
+        config.map(|config| json!(config.config.volumes)).map_err(|error| error.to_string())
+    };
+    assert_eq!(kept(json!({"Volumes": {"/data": {"deep": [[[]]]}}})), Ok(json!({"/data": {}})));
+    assert!(kept(json!({"Env": vec![""; 100_000]})).unwrap_err().contains("256 KiB of settings"));
+}

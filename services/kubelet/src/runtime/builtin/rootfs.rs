@@ -1,0 +1,98 @@
+//! A container's files: an overlay of its image's layers and a folder of its own.
+
+use std::{
+    fs::{self, File},
+    io::{self, Read},
+    os::{fd::AsRawFd, unix::fs::PermissionsExt},
+    path::{Path, PathBuf},
+};
+
+use nix::{
+    errno::Errno,
+    mount::{MntFlags, MsFlags, umount2},
+};
+use rustix::fs::{Mode, OFlags, ResolveFlags};
+
+/// Below a container's folder.
+pub const ROOT: &str = "rootfs";
+pub const WRITTEN: &str = "upper";
+pub const VOLUMES: &str = "volumes";
+/// What is read of a file of accounts.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// A path of an open file. It is short enough for all layers to fit into the options of a mount, and has none of their
+/// separators.
+pub fn short_path(file: &impl AsRawFd) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
+}
+
+/// `layers` has the topmost first.
+pub fn mount(dir: &Path, layers: &[PathBuf]) -> io::Result<()> {
+    let made = |name: &str| {
+        let path = dir.join(name);
+        fs::create_dir(&path)?;
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).map(|()| path)
+    };
+    let (root, upper, work) = (made(ROOT)?, File::open(made(WRITTEN)?)?, File::open(made("work")?)?);
+    let empty = layers.is_empty().then(|| made("empty")).transpose()?;
+    let lower: Vec<File> = layers.iter().chain(&empty).map(File::open).collect::<io::Result<_>>()?;
+    let short = |file: &File| short_path(file).display().to_string();
+    let lower_dirs = lower.iter().map(short).collect::<Vec<_>>().join(":");
+    let options = format!("lowerdir={lower_dirs},upperdir={},workdir={},index=off", short(&upper), short(&work));
+    let mount =
+        |options: &str| nix::mount::mount(Some("overlay"), &root, Some("overlay"), MsFlags::empty(), Some(options));
+    // Without `volatile`, which Linux has since 5.10, each unmount syncs the node's whole disk.
+    let mounted = mount(&format!("{options},volatile")).or_else(|_| mount(&options));
+    mounted.map_err(|error| {
+        io::Error::other(format!("mount an overlay: {error}: the kubelet's folder needs ext4, XFS or btrfs"))
+    })
+}
+
+/// Does nothing where nothing is mounted.
+pub fn unmount(path: &Path) -> io::Result<()> {
+    match umount2(path, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
+        Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Opens a path as the container would find it: its links do not lead to the node's files.
+fn open_inside(dir: &Path, path: &str, flags: OFlags) -> io::Result<File> {
+    let (root, how) = (File::open(dir.join(ROOT))?, ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS);
+    // A mount or a rename anywhere on the machine interrupts a lookup with "..".
+    let attempts =
+        std::iter::repeat_with(|| rustix::fs::openat2(&root, path, flags | OFlags::CLOEXEC, Mode::empty(), how));
+    let opened = attempts.take(64).find(|opened| !matches!(opened, Err(rustix::io::Errno::AGAIN)));
+    Ok(opened.ok_or(io::ErrorKind::Interrupted)??.into())
+}
+
+/// A file of a container that has not started; empty if there is none.
+pub fn read(dir: &Path, path: &str) -> io::Result<String> {
+    let mut text = Vec::new();
+    match open_inside(dir, path, OFlags::RDONLY | OFlags::NONBLOCK) {
+        Ok(file) if file.metadata()?.is_file() => _ = file.take(FILE_BYTES_MAX).read_to_end(&mut text)?,
+        Err(error) if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+            return Err(error);
+        }
+        _ => {}
+    }
+    Ok(String::from_utf8_lossy(&text).into_owned())
+}
+
+/// Copies what the image has at this path into a new folder, for a container that has not started.
+///
+/// The folder in the overlay must not be mounted instead: a volume of the pod above it could put a link in its place.
+pub fn image_volume(dir: &Path, path: &str, number: usize) -> io::Result<PathBuf> {
+    let copy = dir.join(VOLUMES).join(number.to_string());
+    fs::create_dir_all(&copy)?;
+    fs::set_permissions(&copy, fs::Permissions::from_mode(0o755))?;
+    let source = match open_inside(dir, path, OFlags::PATH | OFlags::DIRECTORY) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(copy),
+        opened => fs::read_link(short_path(&opened?))?,
+    };
+    let copied = std::process::Command::new("cp").arg("-a").arg(source.join(".")).arg(&copy).output()?;
+    match copied.status.success() {
+        true => Ok(copy),
+        false => Err(io::Error::other(format!("{:.300}", String::from_utf8_lossy(&copied.stderr).trim()))),
+    }
+}

@@ -1,0 +1,353 @@
+//! What only the built-in runtime has to prove.
+
+use std::{collections::BTreeSet, fs, path::PathBuf};
+
+use futures::StreamExt;
+use kubelet::runtime::builtin::Builtin;
+use nix::{sys::signal::Signal, unistd::Pid};
+use proto::{
+    Kind,
+    forestay::node::v1::LogsRequest,
+    k8s::{
+        core::v1::{
+            Capabilities, ContainerStateTerminated, EmptyDirVolumeSource, Pod, PodSecurityContext,
+            ResourceRequirements, SeccompProfile, SecurityContext, Sysctl, VolumeSource,
+        },
+        meta::v1::DeleteOptions,
+    },
+};
+use serde_json::{Value, json};
+
+use crate::{
+    builders::{first, phase, quantities, share},
+    contract::{log, target},
+    testbed::{Testbed, Variant, busybox, container_id, in_variant, pod, saved_image, sh},
+};
+
+fn folder(testbed: &Testbed) -> PathBuf {
+    Builtin::folder(&testbed.options().root_dir)
+}
+
+fn monitor(testbed: &Testbed, id: &str) -> Pid {
+    let text = fs::read_to_string(folder(testbed).join("containers").join(id).join("monitor.pid")).unwrap();
+    Pid::from_raw(text.trim().parse().unwrap())
+}
+
+fn once(name: &str, script: &str) -> Pod {
+    let mut pod = pod(name, &[("a", script)]);
+    pod.spec.as_mut().unwrap().restart_policy = "Never".into();
+    pod
+}
+
+async fn end_of(testbed: &Testbed, name: &str) -> ContainerStateTerminated {
+    let ended = testbed.until_pod(name, "it has failed", |pod| phase(pod) == "Failed").await;
+    ended.status.unwrap().container_statuses[0].state.clone().unwrap().terminated.unwrap()
+}
+
+async fn leaves_nothing(testbed: &Testbed) {
+    for pod in testbed.api.list::<Pod>() {
+        testbed.client.delete::<Pod>("default", &pod.meta().name, DeleteOptions::default()).await.unwrap();
+        testbed.until_gone(&pod.meta().name).await;
+    }
+    let left =
+        format!("cd {}; find containers sandboxes -mindepth 1; grep $PWD /proc/mounts", folder(testbed).display());
+    testbed.until("no folder and no mount is left", || sh(&left).is_empty()).await;
+}
+
+#[test]
+fn lines_and_exit_codes_are_kept_while_no_kubelet_runs() {
+    in_variant(Variant::BUILTIN, async |testbed| {
+        let script = "trap 'busybox seq 20000; exit 42' USR1; echo up; while true; do sleep 0.05; done";
+        testbed.client.create(&once("job", script)).await.unwrap();
+        testbed.client.create(&pod("web", &[("a", "sleep 1000")])).await.unwrap();
+        let (job, web) =
+            (container_id(&testbed.until_ready("job").await), container_id(&testbed.until_ready("web").await));
+        let lines = async || log(testbed, LogsRequest { target: target("job"), ..Default::default() }).await;
+        while lines().await.is_empty() {}
+        testbed.stop_kubelet().await;
+        testbed.signal(&job, Signal::SIGUSR1);
+        testbed.until("it has ended", || folder(testbed).join("containers").join(&job).join(&job).exists()).await;
+
+        testbed.start_kubelet();
+        assert_eq!(end_of(testbed, "job").await.exit_code, 42);
+        let expected: String = (1..=20_000).map(|number| format!("{number}\n")).collect();
+        assert!(lines().await == format!("up\n{expected}").as_bytes());
+        assert_eq!(container_id(&testbed.until_ready("web").await), web);
+        assert_eq!(testbed.shell("web", "a", "echo here").await, "here\n");
+        leaves_nothing(testbed).await;
+    });
+}
+
+#[test]
+fn a_container_does_not_run_on_without_its_monitor() {
+    in_variant(Variant::BUILTIN, async |testbed| {
+        testbed.client.create(&once("job", "sleep 98761")).await.unwrap();
+        let id = container_id(&testbed.until_ready("job").await);
+        nix::sys::signal::kill(monitor(testbed, &id), Signal::SIGKILL).unwrap();
+        let ended = end_of(testbed, "job").await;
+        assert!(ended.exit_code == 255 && ended.message.contains("its exit code is lost"), "{ended:?}");
+        assert_eq!(sh("pgrep -f '^(/bin/sh -c )?sleep 98761'"), "");
+        leaves_nothing(testbed).await;
+    });
+}
+
+#[test]
+fn pods_start_again_after_a_power_cut() {
+    in_variant(Variant::BUILTIN, async |testbed| {
+        for name in ["web", "damaged"] {
+            testbed.client.create(&pod(name, &[("a", "sleep 1000")])).await.unwrap();
+        }
+        let before =
+            [testbed.until_ready("web").await, testbed.until_ready("damaged").await].map(|pod| container_id(&pod));
+        testbed.stop_kubelet().await;
+        for id in &before {
+            nix::sys::signal::kill(monitor(testbed, id), Signal::SIGKILL).unwrap();
+            testbed.signal(id, Signal::SIGKILL);
+        }
+        let dir = folder(testbed).display().to_string();
+        sh(&format!(
+            "grep -o ' {dir}[^ ]*' /proc/mounts | xargs umount -l; : >{dir}/containers/{}/record.json",
+            before[1]
+        ));
+
+        testbed.start_kubelet();
+        for (name, before) in ["web", "damaged"].into_iter().zip(before) {
+            let runs_again = |pod: &Pod| {
+                let status = objects::pod::container_status(pod, "a");
+                status.is_some_and(|it| it.ready && !it.container_id.ends_with(&before))
+            };
+            testbed.until_pod(name, "it runs again", runs_again).await;
+        }
+        leaves_nothing(testbed).await;
+    });
+}
+
+#[test]
+fn a_sandbox_has_a_process_only_if_its_containers_share_them() {
+    in_variant(Variant::BUILTIN, async |testbed| {
+        let mut shared = pod("shared", &[("a", "echo one >/dev/shm/a; exec sleep 1001"), ("b", "sleep 1000")]);
+        let spec = shared.spec.as_mut().unwrap();
+        let sysctls = vec![Sysctl { name: "kernel.shm_rmid_forced".into(), value: "1".into() }];
+        (spec.share_process_namespace, spec.security_context) =
+            (Some(true), Some(PodSecurityContext { sysctls, ..Default::default() }));
+        for new in [shared, pod("plain", &[("a", "sleep 1000")])] {
+            testbed.client.create(&new).await.unwrap();
+            testbed.until_ready(&new.meta().name).await;
+        }
+        let seen =
+            "cat /proc/1/comm /dev/shm/a /etc/hostname /proc/sys/kernel/shm_rmid_forced; ps | grep -c '[s]leep 1001'";
+        testbed.until_shell_prints("shared", "b", seen, "pause\none\nshared\n1\n1\n").await;
+        assert_eq!(fs::read_dir(folder(testbed).join("containers")).unwrap().count(), 4);
+        leaves_nothing(testbed).await;
+    });
+}
+
+#[test]
+fn a_container_that_cannot_start_says_why() {
+    in_variant(Variant::BUILTIN, async |testbed| {
+        let mut job = once("job", "");
+        first(&mut job).command = vec!["no-such-program".into()];
+        testbed.client.create(&job).await.unwrap();
+        let ended = end_of(testbed, "job").await;
+        assert_eq!((ended.exit_code, ended.reason.as_str()), (128, "StartError"));
+        assert!(ended.message.contains("no-such-program"), "{}", ended.message);
+        leaves_nothing(testbed).await;
+    });
+}
+
+#[test]
+fn a_log_is_rotated_without_losing_a_line() {
+    in_variant(Variant::BUILTIN, async |testbed| {
+        testbed.stop_kubelet().await;
+        let relist_interval = std::time::Duration::from_millis(100);
+        testbed.start_kubelet_with(kubelet::Options { relist_interval, ..testbed.options() });
+        let script = "busybox seq 250000; until test -e /tmp/go; do sleep 0.05; done; echo last; exit 1";
+        testbed.client.create(&once("job", script)).await.unwrap();
+        testbed.until_ready("job").await;
+        let files = format!("ls {}/log/pods/*/a", testbed.dir().display());
+        testbed.until("the log is rotated", || sh(&files) == "0.log\n0.log.1\n").await;
+        testbed.shell("job", "a", "touch /tmp/go").await;
+        end_of(testbed, "job").await;
+        let expected: String = (1..=250_000).map(|number| format!("{number}\n")).collect();
+        let lines = log(testbed, LogsRequest { target: target("job"), ..Default::default() }).await;
+        assert!(lines == format!("{expected}last\n").as_bytes(), "{} bytes", lines.len());
+    });
+}
+
+#[test]
+fn a_container_outlives_its_log_folder_and_a_client_that_does_not_read() {
+    in_variant(Variant::BUILTIN, async |testbed| {
+        testbed.stop_kubelet().await;
+        let relist_interval = std::time::Duration::from_millis(100);
+        testbed.start_kubelet_with(kubelet::Options { relist_interval, ..testbed.options() });
+        let script = "until test -e /tmp/go; do sleep 0.05; done; head -c 5000000 /dev/zero; exit 3";
+        testbed.client.create(&once("job", script)).await.unwrap();
+        let id = container_id(&testbed.until_ready("job").await);
+        let logs = testbed.dir().join("log/pods");
+        fs::rename(&logs, logs.with_extension("gone")).unwrap();
+        testbed.until("the log is back", || sh(&format!("ls {}/*/a", logs.display())) == "0.log\n").await;
+        let streams = kubelet::runtime::Streams { stdout: true, ..Default::default() };
+        let _unread = testbed.runtime().await.attach(&id, &streams).await.unwrap();
+        testbed.shell("job", "a", "touch /tmp/go").await;
+        assert_eq!(end_of(testbed, "job").await.exit_code, 3);
+    });
+}
+
+#[test]
+fn a_volume_of_the_image_is_a_copy_that_no_link_of_the_pod_redirects() {
+    in_variant(Variant::BUILTIN, async |testbed| {
+        let root = testbed.dir().join("root");
+        fs::create_dir_all(root.join("data/kept")).unwrap();
+        fs::write(root.join("data/kept/file"), "of the image\n").unwrap();
+        let image = saved_image("volumes:1", &busybox(testbed.dir()), &json!({"Volumes": {"/data/kept": {}}}));
+        testbed.runtime().await.load_images(futures::stream::iter([image.into()]).boxed()).await.unwrap();
+        let of_node = testbed.dir().join("of-the-node");
+        fs::create_dir(&of_node).unwrap();
+        fs::write(of_node.join("file"), "of the node\n").unwrap();
+
+        let mut web =
+            pod("web", &[("a", "sleep 1000"), ("link", &format!("busybox ln -s {} /data/kept", of_node.display()))]);
+        share(
+            &mut web,
+            "data",
+            VolumeSource { empty_dir: Some(EmptyDirVolumeSource::default()), ..Default::default() },
+            "/data",
+        );
+        let spec = web.spec.as_mut().unwrap();
+        spec.init_containers.extend(spec.containers.pop());
+        first(&mut web).image = "volumes:1".into();
+        testbed.client.create(&web).await.unwrap();
+        testbed.until_ready("web").await;
+        assert_eq!(testbed.shell("web", "a", "cat /data/kept/file").await, "of the image\n");
+        leaves_nothing(testbed).await;
+    });
+}
+
+#[test]
+fn a_container_does_not_notice_the_kubelets_umask() {
+    nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
+    in_variant(Variant::BUILTIN, async |testbed| {
+        testbed.client.create(&pod("web", &[("a", "sleep 1000")])).await.unwrap();
+        testbed.until_ready("web").await;
+        let modes = "umask; grep Umask /proc/1/status; busybox stat -c %a / /etc /etc/hostname /dev/shm";
+        assert_eq!(testbed.shell("web", "a", modes).await, "0022\nUmask:\t0022\n755\n755\n644\n1777\n");
+        assert_eq!(testbed.shell("web", "a", "busybox find /sys/fs/cgroup -type d ! -perm -555").await, "");
+    });
+}
+
+/// A plain container, a confined one, a privileged one, and one in the node's namespaces.
+fn compared_pods() -> Vec<Pod> {
+    let mut pods = ["plain", "confined", "privileged", "host"].map(|name| pod(name, &[("a", "sleep 1000")]));
+    let empty_dir = VolumeSource { empty_dir: Some(EmptyDirVolumeSource::default()), ..Default::default() };
+    share(&mut pods[0], "data", empty_dir, "/data");
+    let limits = quantities(&[("cpu", "100m"), ("memory", "64Mi")]);
+    first(&mut pods[1]).resources = Some(ResourceRequirements { limits, ..Default::default() });
+    first(&mut pods[1]).security_context = Some(SecurityContext {
+        run_as_user: Some(101),
+        run_as_group: Some(102),
+        read_only_root_filesystem: Some(true),
+        allow_privilege_escalation: Some(false),
+        capabilities: Some(Capabilities { drop: vec!["NET_RAW".into()], add: vec!["SYS_TIME".into()] }),
+        seccomp_profile: Some(SeccompProfile { r#type: "RuntimeDefault".into(), ..Default::default() }),
+        ..Default::default()
+    });
+    first(&mut pods[2]).security_context = Some(SecurityContext { privileged: Some(true), ..Default::default() });
+    let host = pods[3].spec.as_mut().unwrap();
+    (host.host_network, host.host_pid, host.host_ipc) = (true, true, true);
+    pods.into()
+}
+
+/// A line for each thing that a configuration grants or forbids, without the paths and ids of its runtime.
+fn facts(name: &str, config: &Value) -> Vec<String> {
+    let items = |value: &Value| value.as_array().cloned().unwrap_or_default();
+    let (process, linux, mut facts) = (&config["process"], &config["linux"], Vec::new());
+    let mut add = |what: &str, values: Vec<Value>| facts.extend(values.iter().map(|it| format!("{name} {what} {it}")));
+    for key in ["args", "cwd", "oomScoreAdj", "rlimits"] {
+        add(key, vec![process[key].clone()]);
+    }
+    add("user", ["uid", "gid", "additionalGids"].map(|key| json!([key, process["user"][key]])).into());
+    add(
+        "confined",
+        vec![json!([
+            process["noNewPrivileges"] == true,
+            config["root"]["readonly"] == true,
+            process["apparmorProfile"].is_string()
+        ])],
+    );
+    add("env", items(&process["env"]));
+    for set in ["bounding", "effective", "permitted", "inheritable", "ambient"] {
+        add(set, items(&process["capabilities"][set]));
+    }
+    for mount in items(&config["mounts"]) {
+        add(
+            "mount",
+            items(&mount["options"]).iter().map(|it| json!([mount["destination"], mount["type"], it])).collect(),
+        );
+    }
+    add("masked", items(&linux["maskedPaths"]));
+    add("read-only", items(&linux["readonlyPaths"]));
+    // containerd names the node's namespaces through the process of the sandbox.
+    let is_own = |it: &&Value| name != "host" || it["path"].is_null();
+    add(
+        "namespace",
+        items(&linux["namespaces"]).iter().filter(is_own).map(|it| json!([it["type"], it["path"].is_null()])).collect(),
+    );
+    add(
+        "device",
+        items(&linux["devices"]).iter().map(|it| json!([it["path"], it["type"], it["major"], it["minor"]])).collect(),
+    );
+    add(
+        "device rule",
+        items(&linux["resources"]["devices"]).iter().map(|it| json!([it["allow"], it["type"], it["access"]])).collect(),
+    );
+    for (part, key) in [("cpu", "shares"), ("cpu", "quota"), ("cpu", "period"), ("memory", "limit"), ("memory", "swap")]
+    {
+        add(key, vec![linux["resources"][part][key].clone()]);
+    }
+    add("seccomp", vec![json!([linux["seccomp"]["defaultAction"], linux["seccomp"]["architectures"]])]);
+    for rule in items(&linux["seccomp"]["syscalls"]) {
+        let conditions: Vec<Value> =
+            items(&rule["args"]).iter().map(|it| json!([it["index"], it["op"], it["value"]])).collect();
+        add(
+            "call",
+            items(&rule["names"])
+                .iter()
+                .map(|call| json!([call, rule["action"], rule["errnoRet"], conditions]))
+                .collect(),
+        );
+    }
+    facts
+}
+
+/// The seccomp profile is that of a current containerd, and Debian 12 has 1.6.
+const CHANGED_SINCE_1_6: &str = "cachestat fchmodat2 futex_requeue futex_wait futex_wake getxattrat io_uring_enter \
+    io_uring_register io_uring_setup listmount listxattrat lsm_get_self_attr lsm_list_modules lsm_set_self_attr \
+    map_shadow_stack mseal name_to_handle_at process_vm_readv process_vm_writev removexattrat setxattrat socket statmount \
+    uretprobe";
+
+#[test]
+fn containers_are_configured_as_under_containerd() {
+    let [mut theirs, mut ours] = [BTreeSet::new(), BTreeSet::new()];
+    let runs = [
+        (Variant::CONTAINERD, "exec/io.containerd.runtime.v2.task/k8s.io", &mut theirs),
+        (Variant::BUILTIN, "kubelet/builtin/containers", &mut ours),
+    ];
+    for (variant, bundles, found) in runs {
+        in_variant(variant, async |testbed| {
+            for pod in compared_pods() {
+                testbed.client.create(&pod).await.unwrap();
+                let id = container_id(&testbed.until_ready(&pod.meta().name).await);
+                let config = fs::read(testbed.dir().join(bundles).join(id).join("config.json")).unwrap();
+                found.extend(facts(&pod.meta().name, &serde_json::from_slice(&config).unwrap()));
+            }
+        });
+    }
+    let is_of_newer_version =
+        |fact: &&String| CHANGED_SINCE_1_6.split_whitespace().any(|call| fact.contains(&format!("call [\"{call}\"")));
+    // The OCI runtime puts a link there.
+    let differences =
+        theirs.symmetric_difference(&ours).filter(|fact| !is_of_newer_version(fact) && !fact.contains("/dev/ptmx"));
+    let differences: Vec<_> =
+        differences.map(|fact| format!("{} {fact}", if ours.contains(fact) { '+' } else { '-' })).collect();
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+}

@@ -93,6 +93,7 @@ pub fn kind(parent: &OwnedFd, name: &OsStr) -> io::Result<Option<FileType>> {
     }
 }
 
+#[allow(clippy::disallowed_methods, reason = "unpacking limits how deep a layer is")]
 pub fn remove(parent: &OwnedFd, name: &OsStr, kind: FileType) -> io::Result<()> {
     match kind {
         FileType::Directory => fs::remove_dir_all(path_of(parent).join(name)),

@@ -42,6 +42,7 @@ pub type Turn = tokio::sync::Mutex<()>;
 pub struct Draft(pub PathBuf);
 
 impl Drop for Draft {
+    #[allow(clippy::disallowed_methods, reason = "unpacking limits how deep a layer is")]
     fn drop(&mut self) {
         // What stays goes at the next start.
         let _ = fs::remove_dir_all(&self.0).or_else(|_| fs::remove_file(&self.0));

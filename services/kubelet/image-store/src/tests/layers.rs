@@ -30,6 +30,7 @@ impl Ground {
         self.0.path().join(path)
     }
 
+    #[allow(clippy::disallowed_methods, reason = "unpacking limits how deep a layer is")]
     fn unpack_within(&self, bytes: &[u8], limits: Limits) -> io::Result<Digest> {
         let outside = || {
             let found = ["", "outside", "outside/kept"].map(|path| fs::symlink_metadata(self.at(path)).unwrap());

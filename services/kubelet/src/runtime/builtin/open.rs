@@ -23,7 +23,6 @@ use super::{
 use crate::{
     runtime::{Error, cni::Cni, cri::CriNode, logs::LogFolders},
     state_file,
-    volume::is_mount_point,
 };
 
 /// `openat2` keeps layers in their folders.
@@ -123,7 +122,7 @@ impl Shared {
         let adopted: Vec<_> = containers.into_iter().map(|(id, record)| self.adopt(id, record)).collect();
         let mut outcomes: Vec<_> = futures::stream::iter(adopted).buffer_unordered(ADOPTIONS_AT_ONCE).collect().await;
         for (id, record) in records::read_all::<SandboxRecord>(&self.dir.join("sandboxes"))? {
-            let has_mounts = is_mount_point(&self.sandbox_dir(&id).join(sandbox::SHM)).unwrap_or(false);
+            let has_mounts = super::rootfs::is_mounted(&self.sandbox_dir(&id).join(sandbox::SHM));
             let is_unknown = record.is_none();
             let record = record.unwrap_or_else(|| SandboxRecord { id: id.clone(), ..Default::default() });
             self.sandboxes.lock().insert(id.clone(), sandbox::Entry { record, has_mounts });

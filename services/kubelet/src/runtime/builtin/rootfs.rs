@@ -3,7 +3,10 @@
 use std::{
     fs::{self, File},
     io::{self, Read},
-    os::{fd::AsRawFd, unix::fs::PermissionsExt},
+    os::{
+        fd::AsRawFd,
+        unix::fs::{MetadataExt, PermissionsExt},
+    },
     path::{Path, PathBuf},
 };
 
@@ -46,6 +49,12 @@ pub fn mount(dir: &Path, layers: &[PathBuf]) -> io::Result<()> {
     mounted.map_err(|error| {
         io::Error::other(format!("mount an overlay: {error}: the kubelet's folder needs ext4, XFS or btrfs"))
     })
+}
+
+/// Whether another file system is mounted there.
+pub fn is_mounted(path: &Path) -> bool {
+    let device = |path: &Path| path.metadata().ok().map(|found| found.dev());
+    device(path).is_some_and(|own| path.parent().and_then(device) != Some(own))
 }
 
 /// Does nothing where nothing is mounted.

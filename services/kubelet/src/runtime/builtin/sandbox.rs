@@ -20,7 +20,7 @@ use socket2::{Domain, Socket, Type};
 use super::{
     Shared, blocking, file_error,
     records::{self, SandboxRecord},
-    rootfs::unmount,
+    rootfs::{is_mounted, unmount},
 };
 use crate::{
     file_tree,
@@ -221,7 +221,7 @@ impl Shared {
         self.sandboxes.lock().entry(id.to_owned()).and_modify(|entry| entry.has_mounts = false);
         self.changed(&record.pod.uid);
         if let Some(cni) = &self.cni {
-            let is_there = crate::volume::is_mount_point(&dir.join(NETWORK.1)).unwrap_or(false);
+            let is_there = is_mounted(&dir.join(NETWORK.1));
             cni.delete(id, &if is_there { self.network_namespace(&record) } else { NetworkNamespace::Unknown }).await?;
         }
         blocking(move || {

@@ -255,7 +255,8 @@ impl Runtime for Builtin {
     }
 
     async fn update_resources(&self, id: &str, resources: &Resources) -> Result<(), Error> {
-        self.0.update(id, spec::resources(&self.0.host, resources, Some(-1)), Some(*resources)).await
+        let named = spec::resources(&self.0.host, resources, &self.0.running(id)?.resources);
+        self.0.update(id, named, Some(*resources)).await
     }
 
     async fn set_cpus(&self, id: &str, cpus: &str) -> Result<(), Error> {

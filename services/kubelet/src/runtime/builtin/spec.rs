@@ -69,7 +69,7 @@ pub fn spec(inputs: &Inputs) -> Result<Value, String> {
 
     let own_cgroups = (host.has_cgroup_v2 && is_confined).then_some(("cgroup", None));
     let namespaces = inputs.namespaces.iter().cloned().chain([("mount", None)]).chain(own_cgroups);
-    let mut resources = resources(host, &config.resources, None);
+    let mut resources = resources(host, &config.resources, &Resources::default());
     resources["cpu"]["cpus"] = json!(Some(&config.cpus).filter(|cpus| !cpus.is_empty()));
     let allowed = devices.iter().filter(|_| is_confined).map(|DeviceNode { kind, number, permissions, .. }| {
         json!({"allow": true, "type": kind, "major": number.0, "minor": number.1, "access": permissions})
@@ -110,12 +110,13 @@ pub fn without_nulls(value: Value) -> Value {
     }
 }
 
-/// `unlimited` is the value for a limit that is not set: an update has to name it.
-pub fn resources(host: &Host, resources: &Resources, unlimited: Option<i64>) -> Value {
-    let limit = |value: i64| Some(value).filter(|value| *value > 0).or(unlimited);
-    let (memory, shares) = (limit(resources.memory_bytes), Some(resources.cpu_shares).filter(|shares| *shares > 0));
+/// Only a limit that the container had `before` is lifted: crun 1.8 fails to set a quota of -1.
+pub fn resources(host: &Host, resources: &Resources, before: &Resources) -> Value {
+    let limit = |value: i64, before: i64| if value > 0 { Some(value) } else { (before > 0).then_some(-1) };
+    let memory = limit(resources.memory_bytes, before.memory_bytes);
+    let quota = limit(resources.cpu_quota_us, before.cpu_quota_us);
     json!({
-        "cpu": {"shares": shares, "quota": limit(resources.cpu_quota_us), "period": QUOTA_PERIOD_US},
+        "cpu": {"shares": limit(resources.cpu_shares, 0), "quota": quota, "period": QUOTA_PERIOD_US},
         // Memory and swap together: no swap.
         "memory": {"limit": memory, "swap": memory.filter(|_| host.has_swap_limits)},
     })
@@ -228,6 +229,13 @@ mod tests {
         let cases =
             [held("", ""), held("ALL", "kill"), held("BPF UNKNOWN", "ALL"), held("CAP_BPF", "BPF"), held("ALL", "ALL")];
         assert_eq!(cases, ["CHOWN KILL", "CHOWN BPF", "BPF", "CHOWN KILL", ""]);
+    }
+
+    #[test]
+    fn an_update_lifts_only_the_limits_that_were_set() {
+        let before = Resources { memory_bytes: 7, ..Default::default() };
+        let named = without_nulls(resources(&Host::default(), &Resources::default(), &before));
+        assert_eq!(named, json!({"cpu": {"period": QUOTA_PERIOD_US}, "memory": {"limit": -1}}));
     }
 
     #[test]

@@ -104,7 +104,10 @@ fn errors_name_the_file_the_key_and_the_remedy() {
         ("reset: {force: true}", r#"unknown key "reset""#),
         ("supervised: true", r#"unknown key "supervised""#),
         ("node: {init: true}", r#"unknown key "node.init""#),
-        ("runtime: rkt", r#"c.yaml:1:10: wrong value of "runtime": "rkt": write one of docker, cri, fake, none"#),
+        (
+            "runtime: rkt",
+            r#"c.yaml:1:10: wrong value of "runtime": "rkt": write one of docker, cri, builtin, fake, none"#,
+        ),
         ("init: 1", "write one of true, false"),
         ("api-port: 70000", "is not in 0..=65535"),
         ("node-name: [a, b]", "not a list"),

@@ -212,6 +212,7 @@ impl Shared {
 
     /// Kills its containers, too.
     pub(super) async fn stop_sandbox(self: &Arc<Self>, id: &str) -> Result<(), Error> {
+        let _turn = self.turn_of(id).await;
         let Some(Entry { record, .. }) = self.sandboxes.lock().get(id).cloned() else { return Ok(()) };
         for container in self.containers(|container| container.sandbox_id == id) {
             self.stop_container(&container.id, std::time::Duration::ZERO).await?;

@@ -196,27 +196,33 @@ impl Shared {
         let (id, config, shared) = (id.to_owned(), config.clone(), self.clone());
         let bundle =
             Bundle { dir: dir.clone(), id, config, image, layers, sandbox_dir, namespaces, has_recursive_read_only };
-        let (record, log) = blocking(move || {
+        let record = blocking(move || {
             let dir = bundle.dir.clone();
             let make = || {
                 for folder in [&dir, &programs::run_dir(&record.id)] {
                     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(file_error(folder))?;
                 }
                 record.user = bundle.make(&shared.host)?;
-                records::write(&dir, &record)?;
-                let Some(log) = log_path(&shared.pod_logs, &record.summary()) else { return Ok(dir.join("log")) };
-                shared.log_folders.add(&record.id, &log).map_err(file_error(&log)).map(|()| log)
+                records::write(&dir, &record)
             };
             // What stays goes at the next start.
-            make().map(|log| (record, log)).inspect_err(|_| _ = remove_folder(&dir))
+            make().map(|()| record).inspect_err(|_| _ = remove_folder(&dir))
         })
         .await?;
 
-        let created = monitor::create(&self.host, &self.conmon, &dir, &record, &log).await;
-        let entry = Entry::new(ContainerRecord { pid: *created.as_ref().unwrap_or(&0), ..record.clone() });
+        // Listed first: the log of a container that is not listed is removed.
+        let entry = Entry::new(record.clone());
         self.containers.lock().insert(record.id.clone(), entry.clone());
-        match created {
-            Ok(_) => self.watch(entry),
+        let created = async {
+            let log = log_path(&self.pod_logs, &record.summary());
+            log.iter().try_for_each(|log| self.log_folders.add(&record.id, log).map_err(file_error(log)))?;
+            monitor::create(&self.host, &self.conmon, &dir, &record, &log.unwrap_or_else(|| dir.join("log"))).await
+        };
+        match created.await {
+            Ok(pid) => {
+                entry.record.send_modify(|record| record.pid = pid);
+                self.watch(entry);
+            }
             // Under containerd it is the start that fails, and the container counts as exited.
             Err(error) => {
                 *entry.start_error.lock() = Some(error.to_string());

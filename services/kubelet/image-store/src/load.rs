@@ -31,7 +31,7 @@ struct Saved {
 }
 
 /// Where the content of an entry is.
-enum Place {
+enum Location {
     At {
         offset: u64,
         size: u64,
@@ -42,7 +42,7 @@ enum Place {
 
 struct Archive {
     file: File,
-    places: HashMap<PathBuf, Place>,
+    locations: HashMap<PathBuf, Location>,
 }
 
 /// Without "." and "..". Pure.
@@ -59,27 +59,29 @@ fn plain(path: &Path) -> PathBuf {
 
 impl Archive {
     fn open(path: &Path) -> io::Result<Self> {
-        let (mut archive, mut places) = (tar::Archive::new(File::open(path)?), HashMap::new());
+        let (mut archive, mut locations) = (tar::Archive::new(File::open(path)?), HashMap::new());
         // Raw: long names would be read into memory, and those of a saved image are short.
         for entry in archive.entries_with_seek()?.raw(true).take(ENTRIES_MAX) {
             let entry = entry?;
             let name = plain(&entry.path()?);
-            let place = match entry.link_name()? {
-                Some(target) if entry.header().entry_type().is_symlink() => Place::Link(name.with_file_name(&*target)),
-                Some(target) => Place::Link(target.into_owned()),
-                None => Place::At { offset: entry.raw_file_position(), size: entry.size() },
+            let location = match entry.link_name()? {
+                Some(target) if entry.header().entry_type().is_symlink() => {
+                    Location::Link(name.with_file_name(&*target))
+                }
+                Some(target) => Location::Link(target.into_owned()),
+                None => Location::At { offset: entry.raw_file_position(), size: entry.size() },
             };
-            places.insert(name, place);
+            locations.insert(name, location);
         }
-        Ok(Self { file: archive.into_inner(), places })
+        Ok(Self { file: archive.into_inner(), locations })
     }
 
     fn entry(&self, name: &Path) -> Result<io::Take<&File>, Error> {
-        let place = match self.places.get(&plain(name)) {
-            Some(Place::Link(target)) => self.places.get(&plain(target)),
-            place => place,
+        let location = match self.locations.get(&plain(name)) {
+            Some(Location::Link(target)) => self.locations.get(&plain(target)),
+            location => location,
         };
-        let Some(Place::At { offset, size }) = place else {
+        let Some(Location::At { offset, size }) = location else {
             return Err(Error(format!("the archive lacks {name:?}: make it with `docker save NAME`")));
         };
         (&self.file).seek(SeekFrom::Start(*offset)).map_err(unreadable)?;

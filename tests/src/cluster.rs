@@ -183,7 +183,7 @@ pub fn binary(name: &str) -> PathBuf {
 }
 
 /// A process of a test, killed on drop.
-pub struct Process(Child);
+pub struct Process(Child, PathBuf);
 
 impl Process {
     /// Starts `forestay` with these arguments, and with its log in a file.
@@ -193,15 +193,15 @@ impl Process {
 
     /// Like [`Process::forestay`], with the program of another build.
     pub fn start(program: &Path, arguments: &[String], log: &Path) -> Self {
-        let log = std::fs::File::options().create(true).append(true).open(log).unwrap();
+        let file = std::fs::File::options().create(true).append(true).open(log).unwrap();
         let child = Command::new(program)
             .args(arguments)
             .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log)
+            .stdout(file.try_clone().unwrap())
+            .stderr(file)
             .spawn()
             .unwrap();
-        Self(child)
+        Self(child, log.to_owned())
     }
 
     pub fn id(&self) -> u32 {
@@ -239,6 +239,12 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
+        if let (true, Ok(Some(status))) = (std::thread::panicking(), self.0.try_wait()) {
+            let log = std::fs::read_to_string(&self.1).unwrap_or_default();
+            let lines: Vec<&str> = log.lines().collect();
+            let last = lines[lines.len().saturating_sub(10)..].join("\n");
+            eprintln!("--- the process of {} has ended ({status}):\n{last}", self.1.display());
+        }
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

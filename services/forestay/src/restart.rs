@@ -3,7 +3,18 @@
 //! It needs no service manager, and one that there is sees no exit. Pods and the rules of Services stay, and so do the
 //! sockets at which pods reach this node. No connection, cache or lock outlives it.
 
-use std::{env, os::unix::process::CommandExt, path::PathBuf, process::Command, sync::LazyLock, time::Duration};
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    env,
+    ffi::{CString, OsStr},
+    io,
+    os::unix::process::CommandExt,
+    path::PathBuf,
+    process::Command,
+    sync::LazyLock,
+    time::Duration,
+};
 
 use anyhow::{Context, Result, anyhow};
 use process_runtime::shutdown::Shutdown;
@@ -51,7 +62,22 @@ pub async fn run<F: Future<Output = Result<()>>>(
     }
     info!("starting again");
     let program = own_program();
-    Err(same_command(&program).exec()).with_context(|| format!("start {} again", program.display()))
+    match execute(&same_command(&program)).with_context(|| format!("start {} again", program.display()))? {}
+}
+
+/// Executes `command` in place of this process, under this process's name.
+///
+/// `Command::exec` first restores the default action of SIGPIPE. A thread that writes to a closed connection just then would
+/// end the process without a word.
+pub(crate) fn execute(command: &Command) -> io::Result<Infallible> {
+    let text = |text: &OsStr| CString::new(text.as_encoded_bytes());
+    let mut variables: BTreeMap<_, _> = env::vars_os().map(|(name, value)| (name, Some(value))).collect();
+    variables.extend(command.get_envs().map(|(name, value)| (name.to_owned(), value.map(OsStr::to_owned))));
+    let variables = variables.into_iter().filter_map(|(name, value)| Some([name, value?].join(OsStr::new("="))));
+    let variables = variables.map(|variable| text(&variable)).collect::<Result<Vec<_>, _>>()?;
+    let name = env::args_os().next().unwrap_or_default();
+    let arguments = [&*name].into_iter().chain(command.get_args()).map(text).collect::<Result<Vec<_>, _>>()?;
+    Ok(nix::unistd::execve(&text(command.get_program())?, &arguments, &variables)?)
 }
 
 /// The program that runs. Its path may lead to another one by now: a package, or a sandboxed master, can replace the file.
@@ -63,7 +89,7 @@ pub(crate) fn own_program() -> PathBuf {
 /// executed, which may be one in /proc. To be called on the main thread.
 pub fn keep_name() {
     let first = PathBuf::from(env::args_os().next().unwrap_or_default());
-    if let Some(name) = first.file_name().and_then(|name| std::ffi::CString::new(name.as_encoded_bytes()).ok()) {
+    if let Some(name) = first.file_name().and_then(|name| CString::new(name.as_encoded_bytes()).ok()) {
         let _ = nix::sys::prctl::set_name(&name);
     }
 }
@@ -76,4 +102,25 @@ pub(crate) fn same_command(program: &std::path::Path) -> Command {
     handover::pass_to(&mut command);
     config_file::handover::pass_to(&mut command);
     command
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const IS_CHILD: &str = "FORESTAY_TEST_CHILD";
+
+    #[test]
+    fn a_closed_connection_cannot_end_a_restart() {
+        if env::var_os(IS_CHILD).is_some() {
+            let script = format!("kill -PIPE $$; echo survived $ADDED ${IS_CHILD} $REMOVED.");
+            let Err(error) =
+                execute(Command::new("/bin/sh").args(["-c", &script]).env("ADDED", "a=b").env_remove("REMOVED"));
+            panic!("{error}");
+        }
+        let mut child = Command::new(own_program());
+        child.arg("a_closed_connection_cannot_end_a_restart").env(IS_CHILD, "kept").env("REMOVED", "x");
+        let said = String::from_utf8(child.output().unwrap().stdout).unwrap();
+        assert!(said.ends_with("survived a=b kept .\n"), "{said}");
+    }
 }

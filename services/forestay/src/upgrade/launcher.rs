@@ -3,7 +3,6 @@
 use std::{
     env,
     fs::File,
-    os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{self, Command},
 };
@@ -177,14 +176,15 @@ pub(super) fn is_superseded(selection: &Selection) -> bool {
 fn start_again(builds: &Builds) -> Result<()> {
     match builds.read()?.current.filter(|build| Some(build) != builds::running().as_ref()) {
         Some(build) => execute(builds, &build),
-        None => Err(restart::same_command(&restart::own_program()).exec()).context("start the previous build"),
+        None => match restart::execute(&restart::same_command(&restart::own_program()))
+            .context("start the previous build")? {},
     }
 }
 
 fn execute(builds: &Builds, build: &str) -> Result<()> {
     let start = || -> Result<()> {
         let program = Program::open(&builds.program(build))?;
-        Err(command(&program, build).exec().into())
+        match restart::execute(&command(&program, build))? {}
     };
     start().with_context(|| {
         format!(

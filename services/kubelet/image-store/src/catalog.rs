@@ -13,7 +13,7 @@ pub struct Image {
     pub id: Digest,
     /// In full, with a tag or a digest: "docker.io/library/web:1", "docker.io/library/web@sha256:...".
     pub names: BTreeSet<String>,
-    /// The lowest first.
+    /// The lowest first. The last may be one that the store has added, for folders that the others do not list.
     pub layers: Vec<Digest>,
     /// Of its layers as they were fetched.
     pub size_bytes: u64,

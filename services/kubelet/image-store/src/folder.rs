@@ -12,6 +12,8 @@ use rustix::{
     io::Errno,
 };
 
+use crate::implied;
+
 /// Deeper trees would exhaust the stack of whoever removes them.
 const DEPTH_MAX: usize = 256;
 const AS_FOLDER: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
@@ -68,6 +70,7 @@ impl Folder {
             (Err(error), Some((parent, name))) if error.kind() == io::ErrorKind::NotFound => {
                 let made = make_folder(&self.ensure(parent)?, name)?;
                 rustix::fs::fchmod(&made, Mode::from_raw_mode(0o755))?;
+                [&made, &self.root].into_iter().try_for_each(implied::mark)?;
                 self.implied += 1;
                 Ok(made)
             }

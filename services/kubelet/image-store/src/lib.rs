@@ -8,6 +8,7 @@ mod catalog;
 mod digest;
 mod documents;
 mod folder;
+mod implied;
 mod load;
 mod pull;
 mod registry;

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use crate::{
     Digest, Error, Image,
     catalog::Catalog,
-    file_error,
+    file_error, implied,
     unpack::{Limits, unpack},
 };
 
@@ -107,9 +107,24 @@ impl Store {
         let _ = file.map(|file| rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, RESERVE_BYTES));
     }
 
-    pub(crate) fn add(&self, image: Image) -> Result<(), Error> {
-        if self.image(image.id.as_str()).is_some_and(|known| known.names.is_superset(&image.names)) {
-            return Ok(());
+    pub(crate) fn add(&self, mut image: Image) -> Result<(), Error> {
+        if let Some(known) = self.image(image.id.as_str()) {
+            if known.names.is_superset(&image.names) {
+                return Ok(());
+            }
+            let _claims = self.claim(&known.layers);
+            // Unless it was removed just now.
+            if known.layers.iter().all(|layer| self.has_layer(layer)) {
+                return self.change(|catalog| catalog.add(Image { layers: known.layers, ..image }));
+            }
+        }
+        let correction = implied::correction(&self.layer_folders(&image));
+        let correction = correction.map_err(|error| Error(format!("image {}: {error}", image.id)))?;
+        let layer = correction.as_deref().map(Digest::of);
+        let _claim = self.claim(layer.as_slice());
+        if let Some((layer, content)) = layer.zip(correction) {
+            self.add_layer(&layer, &content[..])?;
+            image.layers.push(layer);
         }
         sync(&self.0.dir.join("layers"))?;
         self.change(|catalog| catalog.add(image))
@@ -165,7 +180,9 @@ impl Store {
             let folder = File::open(&draft.0)?;
             layer.check(&unpack(content, &draft.0, Limits::default())?).map_err(io::Error::other)?;
             rustix::fs::syncfs(folder)?;
-            if self.has_layer(layer) { Ok(()) } else { fs::rename(&draft.0, self.layer_folder(layer)) }
+            // Another image may have brought it meanwhile.
+            let renamed = if self.has_layer(layer) { Ok(()) } else { fs::rename(&draft.0, self.layer_folder(layer)) };
+            renamed.or_else(|error| if self.has_layer(layer) { Ok(()) } else { Err(error) })
         };
         add().map_err(|error| Error(format!("layer {layer}: {error}")))
     }

@@ -21,6 +21,7 @@ use tar::{Entry, EntryType};
 use crate::{
     digest::{Digest, Hashing},
     folder::{self, Folder},
+    implied,
 };
 
 const BUFFER_BYTES: usize = 128 << 10;
@@ -199,6 +200,9 @@ impl Unpacker {
                 if before == Some(FileType::CharacterDevice) {
                     make_opaque(&made)?;
                 }
+                if stays {
+                    implied::unmark(&made)?;
+                }
                 attributes.set(made)?;
                 self.folder_names_bytes += path.as_os_str().len() + size_of::<(PathBuf, Timestamps)>();
                 if self.folder_names_bytes <= FOLDER_NAMES_BYTES_MAX {
@@ -256,5 +260,5 @@ fn hide(parent: &OwnedFd, name: &[u8]) -> io::Result<()> {
 }
 
 fn make_opaque(folder: &OwnedFd) -> io::Result<()> {
-    Ok(rustix::fs::fsetxattr(folder, "trusted.overlay.opaque", b"y", XattrFlags::empty())?)
+    Ok(rustix::fs::fsetxattr(folder, implied::OPAQUE, b"y", XattrFlags::empty())?)
 }

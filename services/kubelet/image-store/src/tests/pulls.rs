@@ -1,4 +1,4 @@
-use std::{collections::HashMap, fs, sync::Arc};
+use std::{collections::HashMap, fs, process::Command, sync::Arc};
 
 use axum::{
     body::Body,
@@ -9,7 +9,7 @@ use axum::{
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tar::EntryType::{Regular, Symlink};
+use tar::EntryType::{Directory, Regular, Symlink};
 
 use super::{gzip, is_root, layer};
 use crate::{Digest, Error, Login, Name, Progress, Sources, Store, documents::ARCHITECTURE};
@@ -289,4 +289,57 @@ fn little_is_kept_of_an_images_settings() {
     };
     assert_eq!(kept(json!({"Volumes": {"/data": {"deep": [[[]]]}}})), Ok(json!({"/data": {}})));
     assert!(kept(json!({"Env": vec![""; 100_000]})).unwrap_err().contains("256 KiB of settings"));
+}
+
+#[tokio::test]
+async fn a_folder_that_a_layer_does_not_list_keeps_its_owner_and_mode() {
+    if !is_root() {
+        return;
+    }
+    let (dir, registry) = (tempfile::tempdir().unwrap(), Registry::start().await);
+    let store = Store::open(dir.path()).unwrap();
+    let base =
+        layer(&[(Directory, "a", ""), (Directory, "a/b", ""), (Directory, "hidden", ""), (Directory, "late", "")]);
+    let middle = layer(&[(Regular, ".wh.hidden", "")]);
+    let top = layer(&[
+        (Regular, "a/b/new/file", ""),
+        (Regular, "hidden/file", ""),
+        (Regular, "late/file", ""),
+        (Directory, "late", ""),
+    ]);
+    registry.push("1", &[base.clone(), middle, top]);
+    registry.push("2", &[base, layer(&[(Regular, "other/file", "")])]);
+    let folders = async |tag: &str| {
+        registry.pull(&store, tag).await.unwrap();
+        store.layer_folders(&store.image(&format!("{}/web:{tag}", registry.host)).unwrap())
+    };
+    let added =
+        Command::new("find").arg(&folders("1").await[0]).args(["-mindepth", "1", "-printf", "%P %U %m\n"]).output();
+    assert_eq!(String::from_utf8(added.unwrap().stdout).unwrap(), "a 7 4750\na/b 7 4750\n");
+    assert_eq!(folders("2").await.len(), 2, "nothing is added where nothing is wrong");
+}
+
+#[tokio::test]
+async fn a_registry_is_reached_through_the_proxy_of_the_environment() {
+    const NAME: &str = "a_registry_is_reached_through_the_proxy_of_the_environment";
+    if !is_root() {
+        return;
+    }
+    // Variables are those of a whole process.
+    if std::env::var_os(NAME).is_some() {
+        let (dir, name) =
+            (tempfile::tempdir().unwrap(), Name { repository: "registry.invalid/web", tag_or_digest: "1" });
+        let mirrors = vec!["registry.invalid=http://mirror.invalid".parse().unwrap()];
+        let (store, sources) = (Store::open(dir.path()).unwrap(), Sources { mirrors, ..Sources::default() });
+        store.pull(&sources, name, None, &Progress::default()).await.unwrap();
+        let error = store.pull(&Sources::default(), name, None, &Progress::default()).await.unwrap_err();
+        return assert!(error.to_string().contains("tunnel"), "{error}");
+    }
+    let proxy = Registry::start().await;
+    proxy.push("1", &[file("one")]);
+    let mut child = Command::new(std::env::current_exe().unwrap());
+    child.env_clear().arg(NAME).env(NAME, "1").envs(["HTTP_PROXY", "HTTPS_PROXY"].map(|name| (name, &proxy.host)));
+    let ended = tokio::task::spawn_blocking(move || child.output()).await.unwrap().unwrap();
+    assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stdout));
+    assert_eq!([proxy.requests_for("http://mirror.invalid/"), proxy.requests_for("registry.invalid:443")], [4, 1]);
 }

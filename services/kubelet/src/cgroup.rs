@@ -10,6 +10,7 @@ use std::{
     collections::BTreeMap,
     fs, io,
     path::{Path, PathBuf},
+    sync::LazyLock,
 };
 
 use tracing::debug;
@@ -137,6 +138,9 @@ pub fn processes(cgroup: &str) -> Option<u64> {
 /// Makes the kernel kill a container as a whole when its memory runs out. Only cgroup v2 can: elsewhere one process
 /// ends. Systemd undoes this at each reload.
 pub fn kill_as_a_whole(parent: &str, container_id: &str) {
+    if version() == Version::V1 {
+        return;
+    }
     // Under systemd, crun puts the processes and their limit into a cgroup below the scope.
     for path in container_paths(parent, container_id).into_iter().flat_map(|path| [path.join("container"), path]) {
         let file = path.join("memory.oom.group");
@@ -178,6 +182,10 @@ pub fn path(cgroup: &str) -> String {
     format!("/{}", relative_path(cgroup).display())
 }
 
+pub fn exists(cgroup: &str) -> bool {
+    !paths(&relative_path(cgroup)).is_empty()
+}
+
 /// Whether a process runs in this cgroup or in one of its children.
 pub fn has_processes(cgroup: &str) -> bool {
     paths(&relative_path(cgroup)).iter().any(|path| has_processes_below(path))
@@ -217,12 +225,11 @@ fn version() -> Version {
 
 /// The cgroup's directories: one in each v1 hierarchy that has it, or the one of v2.
 fn paths(relative_path: &Path) -> Vec<PathBuf> {
-    let root = Path::new(ROOT);
-    children(root)
-        .chain([root.to_owned()])
-        .map(|hierarchy| hierarchy.join(relative_path))
-        .filter(|path| path.is_dir())
-        .collect()
+    static HIERARCHIES: LazyLock<Vec<PathBuf>> = LazyLock::new(|| match version() {
+        Version::V1 => children(Path::new(ROOT)).collect(),
+        Version::V2 => vec![ROOT.into()],
+    });
+    HIERARCHIES.iter().map(|hierarchy| hierarchy.join(relative_path)).filter(|path| path.is_dir()).collect()
 }
 
 /// The path of a cgroup relative to its hierarchy. A slice is nested in the slices that its name begins with. Pure.

@@ -24,13 +24,20 @@ use crate::{
 impl PodExecutor {
     /// Sets the limits of the pod's cgroup, once the runtime has created it, and of the QoS classes' cgroups.
     pub async fn set_cgroup_limits(&self, pod: &Pod) {
-        if self.volumes.is_none() {
-            return;
+        if self.set_pod_limits(pod).await {
+            self.update_qos_cgroups().await;
         }
+    }
+
+    /// False if the pod has no cgroup.
+    pub(super) async fn set_pod_limits(&self, pod: &Pod) -> bool {
         let cgroup = cgroup_parent(spec(pod), &self.node_config, &key(pod).uid);
+        if self.volumes.is_none() || !cgroup::exists(&cgroup) {
+            return false;
+        }
         cgroup::set_limits(&cgroup, &resources::pod_limits(pod)).await;
         cgroup::set_counts(&cgroup, self.node_config.pod_pids_max, &resources::huge_pages(pod)).await;
-        self.update_qos_cgroups().await;
+        true
     }
 
     /// Has the kernel kill each running container as a whole, also after a reload of systemd.
@@ -135,7 +142,7 @@ impl PodExecutor {
         Ok(())
     }
 
-    async fn update_qos_cgroups(&self) {
+    pub(super) async fn update_qos_cgroups(&self) {
         let pods = self.pods.list();
         let burstable = resources::burstable_limits(pods.iter().map(|pod| &**pod));
         let NodeConfig { cgroup_driver, cgroup_root, pod_limits, .. } = &self.node_config;

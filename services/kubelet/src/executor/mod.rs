@@ -379,8 +379,13 @@ impl PodExecutor {
         let id = id.map_err(|error| fail(FailureReason::Create, error.to_string()))?;
         self.events.container(pod, container, "Created", "Container created");
         // The pod's cgroup may be new with its first container. One that restarts for a resize must fit into its limits.
-        self.set_cgroup_limits(pod).await;
-        let started = self.runtime.start_container(&id).await;
+        let has_cgroup = self.set_pod_limits(pod).await;
+        let classes = async {
+            if has_cgroup {
+                self.update_qos_cgroups().await;
+            }
+        };
+        let (started, ()) = tokio::join!(self.runtime.start_container(&id), classes);
         started.map_err(|error| fail(FailureReason::Run, error.to_string()))?;
         self.events.container(pod, container, "Started", "Container started");
         drop((slot, sub_paths));

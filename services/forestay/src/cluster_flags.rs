@@ -28,6 +28,9 @@ impl Settings {
             format!("--node-grace-seconds={}", self.node_grace_seconds),
             format!("--eviction-seconds={}", self.eviction_seconds),
         ];
+        if self.node_cidr_mask_size != crate::settings::NODE_CIDR_MASK_SIZE {
+            flags.push(format!("--node-cidr-mask-size={}", self.node_cidr_mask_size));
+        }
         if !self.cluster_dns.is_empty() {
             let addresses: Vec<String> = self.cluster_dns.iter().map(IpAddr::to_string).collect();
             flags.push(format!("--cluster-dns={}", addresses.join(",")));
@@ -61,6 +64,7 @@ impl Settings {
             let is_read = match name {
                 "--service-cidr" => set(&mut self.service_cidr, value.parse().ok()),
                 "--pod-cidr" => set(&mut self.pod_cidr, value.parse().ok()),
+                "--node-cidr-mask-size" => set(&mut self.node_cidr_mask_size, value.parse().ok()),
                 "--cluster-domain" => set(&mut self.cluster_domain, Some(value.to_owned())),
                 "--node-grace-seconds" => set(&mut self.node_grace_seconds, value.parse().ok()),
                 "--eviction-seconds" => set(&mut self.eviction_seconds, value.parse().ok()),
@@ -193,12 +197,13 @@ mod tests {
             "--pod-cidr=10.1.0.0/16",
             "--cluster-dns=10.96.0.10,9.9.9.9",
             "--eviction-seconds=7",
+            "--node-cidr-mask-size=23",
             "--load-balancer-addresses=192.168.1.240-192.168.1.250,fd00::/120",
         ];
         let (first, mut joined) = (settings(&flags), settings(&["--node-name=w1", "--pod-cidr=10.2.0.0/16"]));
         joined.apply_cluster_flags(first.cluster_flags().iter().map(String::as_str)).unwrap();
         assert_eq!(joined.cluster_flags(), first.cluster_flags());
-        assert_eq!((joined.eviction_seconds, joined.node_name().as_str()), (7, "w1"));
+        assert_eq!((joined.eviction_seconds, joined.node_cidr_mask_size, joined.node_name().as_str()), (7, 23, "w1"));
         assert_eq!(joined.load_balancer_addresses, first.load_balancer_addresses);
         joined.apply_cluster_flags(["--of-a-later-build=1"].into_iter()).unwrap();
         let error = joined.apply_cluster_flags(["--pod-cidr=all"].into_iter()).unwrap_err().to_string();

@@ -81,7 +81,9 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
         "controllers" => vec![
             machine,
             client,
-            names("controllers-port pod-cidr load-balancer-addresses node-grace-seconds eviction-seconds"),
+            names(
+                "controllers-port pod-cidr node-cidr-mask-size load-balancer-addresses node-grace-seconds eviction-seconds",
+            ),
         ],
         "scheduler" => vec![machine, client, names("scheduler-port scheduler-config")],
         "kubelet" => vec![

@@ -331,6 +331,7 @@ impl ProcessContext {
         let options = controllers::Options {
             deferred_renewals: Arc::new(move |node| heartbeats.node_renewal(node)),
             pod_cidr: settings.pod_cidr,
+            node_prefix: settings.node_cidr_mask_size,
             load_balancer_addresses: settings.load_balancer_addresses.clone(),
             node_monitor_grace: Duration::from_secs(settings.node_grace_seconds),
             eviction_after: Duration::from_secs(settings.eviction_seconds),
@@ -548,12 +549,7 @@ pub fn kubelet_options(settings: &Settings) -> kubelet::Options {
     let lease = Duration::from_secs(settings.node_grace_seconds.max(1));
     kubelet::Options {
         node_name: settings.node_name(),
-        runtime: match settings.runtime {
-            RuntimeChoice::Docker => kubelet::RuntimeChoice::Docker { socket: settings.docker_socket.clone() },
-            RuntimeChoice::Cri => kubelet::RuntimeChoice::Cri { socket: settings.kubelet.runtime_flags.cri_socket() },
-            RuntimeChoice::Builtin => kubelet::RuntimeChoice::Builtin(settings.kubelet.runtime_flags.builtin()),
-            RuntimeChoice::Fake | RuntimeChoice::None => kubelet::RuntimeChoice::Fake(Fake::default()),
-        },
+        runtime: crate::runtime_flags::choose(settings),
         pod_network: settings.kubelet.runtime_flags.pod_network(),
         cni: settings.kubelet.runtime_flags.cni_folders(),
         root_dir: settings.directories().kubelet(),

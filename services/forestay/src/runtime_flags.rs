@@ -1,16 +1,17 @@
-//! Flags for containerd, for the built-in runtime and for CNI plugins.
+//! The choice of a runtime, and the flags for containerd, for the built-in runtime and for CNI plugins.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 use kubelet::{
-    PodNetwork,
-    runtime::{builtin, cni::CniFolders},
+    PodNetwork, RuntimeKind,
+    runtime::{builtin, cni::CniFolders, fake::Fake},
 };
 
-use crate::settings::absolute;
+use crate::settings::{RuntimeChoice, Settings, absolute};
 
+pub const DOCKER_SOCKET: &str = "/var/run/docker.sock";
 const CONTAINERD_SOCKET: &str = "/run/containerd/containerd.sock";
 /// Where the authorities of registries are looked for.
 const CERTIFICATE_FOLDERS: [&str; 2] = ["/etc/forestay/certs.d", "/etc/docker/certs.d"];
@@ -69,6 +70,43 @@ fn oci_runtime(text: &str) -> Result<(String, PathBuf), String> {
     }
 }
 
+/// The runtime of this machine's kubelet.
+pub fn choose(settings: &Settings) -> kubelet::RuntimeChoice {
+    let remembered = kubelet::remembered_runtime(&settings.directories().kubelet());
+    decide(settings, remembered, kubelet::has_docker(&settings.docker_socket))
+}
+
+/// Pure.
+fn decide(
+    settings: &Settings,
+    remembered: Option<(RuntimeKind, Option<PathBuf>)>,
+    has_docker: bool,
+) -> kubelet::RuntimeChoice {
+    let (flags, docker_socket) = (&settings.kubelet.runtime_flags, settings.docker_socket.clone());
+    // Such a Docker may start later, and a master may have the configuration file of its nodes.
+    let is_docker_meant =
+        has_docker || docker_socket != Path::new(DOCKER_SOCKET) || !settings.flags_only_for_docker().is_empty();
+    let (kind, last_socket) = match settings.runtime {
+        RuntimeChoice::Auto => {
+            remembered.unwrap_or((if is_docker_meant { RuntimeKind::Docker } else { RuntimeKind::Builtin }, None))
+        }
+        RuntimeChoice::Docker => (RuntimeKind::Docker, None),
+        RuntimeChoice::Cri => (RuntimeKind::Cri, None),
+        RuntimeChoice::Builtin => (RuntimeKind::Builtin, None),
+        RuntimeChoice::Fake | RuntimeChoice::None => return kubelet::RuntimeChoice::Fake(Fake::default()),
+    };
+    match kind {
+        RuntimeKind::Docker => kubelet::RuntimeChoice::Docker { socket: docker_socket },
+        RuntimeKind::Cri => {
+            let socket = flags.container_runtime_endpoint.clone().or(last_socket);
+            kubelet::RuntimeChoice::Cri { socket: socket.unwrap_or_else(|| CONTAINERD_SOCKET.into()) }
+        }
+        RuntimeKind::Builtin => {
+            kubelet::RuntimeChoice::Builtin(builtin::Settings { docker_socket: Some(docker_socket), ..flags.builtin() })
+        }
+    }
+}
+
 /// The other flags that these depend on: each list has the names of those that are given.
 pub struct Beside<'a> {
     pub is_cri: bool,
@@ -112,18 +150,14 @@ impl RuntimeFlags {
         Ok(())
     }
 
-    pub fn cri_socket(&self) -> PathBuf {
-        self.container_runtime_endpoint.clone().unwrap_or_else(|| CONTAINERD_SOCKET.into())
-    }
-
-    pub fn builtin(&self) -> builtin::Settings {
+    fn builtin(&self) -> builtin::Settings {
         let certificate_folders = self
             .registry_certs_dir
             .clone()
             .map_or_else(|| CERTIFICATE_FOLDERS.map(PathBuf::from).into(), |it| vec![it]);
         let mirrors = self.registry_mirror.clone();
         let handlers = self.oci_runtime.iter().cloned().collect();
-        builtin::Settings { handlers, sources: builtin::Sources { mirrors, certificate_folders } }
+        builtin::Settings { handlers, sources: builtin::Sources { mirrors, certificate_folders }, docker_socket: None }
     }
 
     pub fn pod_network(&self) -> PodNetwork {
@@ -165,6 +199,34 @@ mod tests {
     use crate::settings::tests::settings;
 
     #[test]
+    fn a_node_keeps_its_runtime_and_a_new_one_takes_docker_if_it_is_installed() {
+        let had = |kind| Some((kind, Some(PathBuf::from("/last"))));
+        for (given, remembered, has_docker, expected) in [
+            (&[][..], None, true, "Docker"),
+            (&[], None, false, "Builtin"),
+            (&["--docker-socket=/late.sock"], None, false, "Docker"),
+            (&["--container-log-driver=json-file"], None, false, "Docker"),
+            (&[], had(RuntimeKind::Docker), false, "Docker"),
+            (&[], had(RuntimeKind::Builtin), true, "Builtin"),
+            (&[], had(RuntimeKind::Cri), true, r#"Cri { socket: "/last""#),
+            (&["--container-runtime-endpoint=/new"], had(RuntimeKind::Cri), true, r#"Cri { socket: "/new""#),
+            (&["--runtime=cri"], had(RuntimeKind::Docker), true, r#"Cri { socket: "/run/containerd/"#),
+            (&["--runtime=docker"], had(RuntimeKind::Builtin), false, "Docker"),
+        ] {
+            let chosen = format!("{:?}", decide(&settings(given), remembered, has_docker));
+            assert!(chosen.starts_with(expected), "{given:?}: {chosen}");
+        }
+    }
+
+    #[test]
+    fn a_node_of_a_released_build_stays_with_docker() {
+        let folder = tempfile::tempdir().unwrap();
+        assert_eq!(kubelet::remembered_runtime(folder.path()), None);
+        std::fs::create_dir(folder.path().join("pods")).unwrap();
+        assert_eq!(kubelet::remembered_runtime(folder.path()), Some((RuntimeKind::Docker, None)));
+    }
+
+    #[test]
     fn a_flag_without_effect_is_refused() {
         for (given, flag) in [
             (&["--container-runtime-endpoint=/run/a.sock"][..], "--container-runtime-endpoint"),
@@ -199,8 +261,8 @@ mod tests {
         let again = settings(&flags.iter().map(String::as_str).collect::<Vec<_>>()).kubelet.runtime_flags;
         let folders = CniFolders { bin_dirs: vec!["/a".into(), "/b".into()], conf_dir: "/c".into() };
         assert_eq!(
-            (again.pod_network(), again.cni_folders(), again.cri_socket()),
-            (PodNetwork::Cni, folders, "/d".into())
+            (again.pod_network(), again.cni_folders(), again.container_runtime_endpoint),
+            (PodNetwork::Cni, folders, Some("/d".into()))
         );
     }
 }

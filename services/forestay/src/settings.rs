@@ -22,8 +22,10 @@ use tracing::{info, warn};
 use crate::{
     address_flags::AddressFlags, authentication_flags::AuthenticationFlags, backup::flags::ScheduleFlags,
     certificates::ServerNames, host, key_flags::KeyFlags, kubelet_flags::KubeletFlags, node_name,
-    remote_node_flags::RemoteNodeFlags, request_flags::RequestFlags, upgrade_flags::UpgradeFlags,
+    remote_node_flags::RemoteNodeFlags, request_flags::RequestFlags, runtime_flags, upgrade_flags::UpgradeFlags,
 };
+
+pub(crate) const NODE_CIDR_MASK_SIZE: u8 = 24;
 
 #[derive(Clone, Debug, Args)]
 pub struct Settings {
@@ -68,10 +70,14 @@ pub struct Settings {
     #[arg(long, value_name = "CIDR[,CIDR]", default_value = "10.96.0.0/16")]
     pub service_cidr: Cidrs,
 
-    /// Address range of pods; each node gets a /24 of it. With one of each IP family, as in
+    /// Address range of pods; each node gets a part of it. With one of each IP family, as in
     /// 10.244.0.0/16,fd00:10:244::/56, pods have two addresses; each node gets a /64 of that of IPv6
     #[arg(long, value_name = "CIDR[,CIDR]", default_value = "10.244.0.0/16")]
     pub pod_cidr: Cidrs,
+
+    /// Prefix length of a new node's part of the IPv4 range of pods: 24 is for about 250 pods, 23 for 500
+    #[arg(long, value_name = "BITS", default_value_t = NODE_CIDR_MASK_SIZE)]
+    pub node_cidr_mask_size: u8,
 
     /// Addresses for Services of type LoadBalancer, as in 192.168.1.240-192.168.1.250,fd00::/120: free ones of the
     /// nodes' network segment, where the nodes announce them [default: another load balancer gives the addresses]
@@ -93,11 +99,11 @@ pub struct Settings {
     pub resolv_conf: Option<PathBuf>,
 
     /// Container runtime of this node
-    #[arg(long, value_enum, default_value_t = RuntimeChoice::Docker)]
+    #[arg(long, value_enum, default_value_t = RuntimeChoice::Auto)]
     pub runtime: RuntimeChoice,
 
-    /// Docker's socket
-    #[arg(long, value_name = "PATH", default_value = "/var/run/docker.sock", value_parser = absolute())]
+    /// Docker's socket. The built-in runtime looks there for images
+    #[arg(long, value_name = "PATH", default_value = runtime_flags::DOCKER_SOCKET, value_parser = absolute())]
     pub docker_socket: PathBuf,
 
     /// Static program to hold a pod's namespaces open, instead of the built-in one
@@ -220,6 +226,8 @@ pub struct Ports {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum RuntimeChoice {
+    /// The one that this node had last; for a new node Docker if it is installed, or else builtin
+    Auto,
     /// Docker Engine
     Docker,
     /// containerd, through the Container Runtime Interface
@@ -234,7 +242,7 @@ pub enum RuntimeChoice {
 
 impl RuntimeChoice {
     pub fn runs_containers(self) -> bool {
-        matches!(self, Self::Docker | Self::Cri | Self::Builtin)
+        !matches!(self, Self::Fake | Self::None)
     }
 }
 
@@ -459,6 +467,18 @@ impl Settings {
                 "--pod-cidr {network} is too small: each node gets a /64 of it, so use a /56 or larger"
             );
         }
+        let mask_size = self.node_cidr_mask_size;
+        if let Some(network) = pods.of(Family::IPv4).filter(|_| mask_size != NODE_CIDR_MASK_SIZE) {
+            let shortest = network.prefix_len().max(16);
+            ensure!(
+                (shortest..=28).contains(&mask_size),
+                "--node-cidr-mask-size {mask_size} does not suit --pod-cidr {network}: use {shortest} to 28"
+            );
+        }
+        ensure!(
+            pods.of(Family::IPv4).is_some() || mask_size == NODE_CIDR_MASK_SIZE,
+            "--node-cidr-mask-size is for IPv4, and --pod-cidr {pods} has no such range: leave it out"
+        );
         for family in services.families() {
             ensure!(
                 pods.of(family).is_some(),
@@ -512,20 +532,21 @@ impl Settings {
     /// # Errors
     /// A flag is for another runtime, or for another pod network.
     pub fn check_runtime(&self) -> Result<()> {
-        let given = |flags: &[(&'static str, bool)]| Vec::from_iter(flags.iter().filter(|it| it.1).map(|it| it.0));
-        let has_log_driver = self.kubelet.log_driver() != Default::default();
-        self.kubelet.runtime_flags.check(&crate::runtime_flags::Beside {
-            is_cri: self.runtime == RuntimeChoice::Cri,
-            is_builtin: self.runtime == RuntimeChoice::Builtin,
-            only_for_docker: &given(&[
-                ("--pause-binary", self.pause_binary.is_some()),
-                ("--container-log-driver", has_log_driver),
-            ]),
+        let runtime = runtime_flags::choose(self);
+        self.kubelet.runtime_flags.check(&runtime_flags::Beside {
+            is_cri: matches!(runtime, kubelet::RuntimeChoice::Cri { .. }),
+            is_builtin: matches!(runtime, kubelet::RuntimeChoice::Builtin(_)),
+            only_for_docker: &self.flags_only_for_docker(),
             only_for_builtin_network: &given(&[
                 ("--wireguard", self.remote.wireguard),
                 ("--always-tunnel", self.always_tunnel),
             ]),
         })
+    }
+
+    pub(crate) fn flags_only_for_docker(&self) -> Vec<&'static str> {
+        let has_log_driver = self.kubelet.log_driver() != Default::default();
+        given(&[("--pause-binary", self.pause_binary.is_some()), ("--container-log-driver", has_log_driver)])
     }
 
     /// Where to listen. On 0.0.0.0 no client of IPv6 would be heard.
@@ -576,6 +597,10 @@ pub fn election_timeout(text: &str) -> Result<Duration, String> {
 /// Makes a path absolute. Docker and child processes, which have other working directories, get it too.
 pub fn absolute() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().try_map(std::path::absolute)
+}
+
+fn given(flags: &[(&'static str, bool)]) -> Vec<&'static str> {
+    flags.iter().filter_map(|(name, is_given)| is_given.then_some(*name)).collect()
 }
 
 #[cfg(test)]
@@ -639,6 +664,9 @@ pub mod tests {
         assert_eq!(checked(&only), Ok(()));
         assert_eq!(settings(&only).own_dns(), "fd00:10:96::a".parse().ok());
         for (flags, problem) in [
+            (&["--node-cidr-mask-size=15"][..], "use 16 to 28"),
+            (&["--node-cidr-mask-size=29"][..], "use 16 to 28"),
+            (&[only[0], only[1], "--node-cidr-mask-size=23"][..], "is for IPv4"),
             (&both[..1], "--pod-cidr 10.244.0.0/16 has none"),
             (&["--service-cidr=fd00::/48", "--pod-cidr=fd01::/56"][..], "fd00::/48 is too large: use a /64"),
             (&["--service-cidr=fd00::/112", "--pod-cidr=fd01::/72"][..], "each node gets a /64"),

@@ -8,7 +8,7 @@ use tracing::warn;
 use crate::{
     Options, cgroup,
     devices::registration,
-    runtime::{Error, Runtime, cri::Cri, docker::Docker, logs::LogFolders},
+    runtime::{Error, Runtime, builtin::Builtin, cri::Cri, docker::Docker, logs::LogFolders},
     setup::{RuntimeKind, Setup, has_running_pods, root_cgroups},
     volume::csi,
 };
@@ -47,6 +47,15 @@ pub async fn find_runtime(
     unreachable: UnreachableRuntime,
 ) -> anyhow::Result<Option<Box<dyn Runtime>>> {
     let Some(setup) = setup(options)? else { return Ok(None) };
+    // Opening it would make its folder.
+    if setup.runtime == RuntimeKind::Builtin && !Builtin::folder(&options.root_dir).exists() {
+        ensure!(
+            !has_running_pods(options),
+            "pods are still running, and {} has none of them: name their node's folder with --data-dir",
+            options.root_dir.display()
+        );
+        return Ok(None);
+    }
     let error = match connect(options, &setup).await {
         Ok(runtime) => return Ok(Some(runtime)),
         Err(error) => error,
@@ -217,6 +226,9 @@ mod tests {
             let error = clean_up(&options, unreachable).await.unwrap_err().to_string();
             assert!(error.contains("still running") && error.contains("systemctl start docker"), "{error}");
         }
+        let builtin = Options { runtime: crate::RuntimeChoice::Builtin(Default::default()), ..options.clone() };
+        let error = clean_up(&builtin, UnreachableRuntime::Fail).await.unwrap_err().to_string();
+        assert!(error.contains("--data-dir"), "{error}");
         drop(running);
         assert!(find_runtime(&options, UnreachableRuntime::Fail).await.unwrap().is_none());
     }

@@ -61,4 +61,5 @@ pub use machine_info::lasting_ipv6_addresses;
 pub use node_ips::NodeIps;
 pub use node_shutdown::ShutdownGrace;
 pub use options::{IsRevoked, Options, PodNetwork, RuntimeChoice, ServerTls};
+pub use setup::{RuntimeKind, has_docker, remembered_runtime};
 pub use start::run;

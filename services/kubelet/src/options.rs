@@ -250,7 +250,8 @@ impl Options {
             RuntimeChoice::Builtin(settings) => settings,
             _ => &builtin::Settings::default(),
         };
-        builtin::Builtin::open(self.cri_node(), settings, self.cni_caller(network, cni)).await
+        let withheld = crate::image::pull_records::pulled_into_docker(&self.root_dir);
+        builtin::Builtin::open(self.cri_node(), settings, self.cni_caller(network, cni), withheld).await
     }
 
     /// The caller of plugins for a runtime that has none; None in the built-in network.

@@ -11,9 +11,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Options, PodNetwork, RuntimeChoice, cgroup,
+    image::pull_records,
     network::{self, cni_plugin},
     pod::resources,
-    runtime::{CgroupDriver, builtin::Builtin, cni::CniFolders},
+    runtime::{
+        CgroupDriver,
+        builtin::{self, Builtin},
+        cni::CniFolders,
+    },
     state_file,
 };
 
@@ -36,13 +41,33 @@ pub struct Setup {
     pub cni: CniFolders,
 }
 
+impl RuntimeKind {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Docker => "docker",
+            Self::Cri => "cri",
+            Self::Builtin => "builtin",
+        }
+    }
+}
+
+/// The runtime that the kubelet with this folder had last, with its socket. None for a new node.
+pub fn remembered_runtime(root_dir: &Path) -> Option<(RuntimeKind, Option<PathBuf>)> {
+    match state_file::read::<Setup>(&path(root_dir)) {
+        Ok(Some(setup)) => Some((setup.runtime, Some(setup.socket))),
+        // Versions that kept no record had only Docker. A damaged record ends the kubelet's start.
+        _ => root_dir.join("pods").exists().then_some((RuntimeKind::Docker, None)),
+    }
+}
+
+/// Whether Docker is installed, though it may not run.
+pub fn has_docker(socket: &Path) -> bool {
+    socket.exists() || builtin::find_program("dockerd").is_some()
+}
+
 impl fmt::Display for Setup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let runtime = match self.runtime {
-            RuntimeKind::Docker => "docker",
-            RuntimeKind::Cri => "cri",
-            RuntimeKind::Builtin => "builtin",
-        };
+        let runtime = self.runtime.name();
         let network = if self.pod_network == PodNetwork::Builtin { "builtin" } else { "cni" };
         write!(f, "--runtime {runtime} --pod-network {network} (at {})", self.socket.display())
     }
@@ -91,9 +116,14 @@ impl Setup {
             } else if before.cni != self.cni {
                 before.remove_plugin()?;
             }
+            if before.runtime != self.runtime {
+                pull_records::put_aside(&options.root_dir, before.runtime.name())
+                    .context("keep the records of pulls")?;
+            }
         }
         let path = path(&options.root_dir);
-        state_file::write(&path, self).with_context(|| format!("write {}", path.display()))
+        state_file::write(&path, self).with_context(|| format!("write {}", path.display()))?;
+        pull_records::take_back(&options.root_dir, self.runtime.name()).context("restore the records of pulls")
     }
 
     /// Removes what the kubelet has made for the pod network. What plugins have made for the node stays.

@@ -44,6 +44,9 @@ fn is_false(value: &bool) -> bool {
     !value
 }
 
+/// A flag, its released default, and today's, which means the same wherever the released one worked.
+const WIDENED_DEFAULTS: [(&str, &str, &str); 1] = [("--runtime", "docker", "auto")];
+
 /// Lines as users of the release type them, and write them into unit files.
 const LINES: &str = include_str!("../386a39a/command-lines.txt");
 
@@ -207,7 +210,10 @@ impl Argument {
         if let Some(variable) = self.variable.as_ref().filter(|variable| now.variable.as_ref() != Some(variable)) {
             say(format!("the variable {variable} no longer sets it: machines that are set up by it get the default"));
         }
-        if self.default != now.default {
+        let is_widened = |(name, old, new): &(&str, &str, &str)| {
+            self.names == [*name] && self.default == [*old] && now.default == [*new]
+        };
+        if self.default != now.default && !WIDENED_DEFAULTS.iter().any(is_widened) {
             say(format!(
                 "without it {} is meant where it was {}: whoever leaves it out gets something else",
                 listed(&now.default),

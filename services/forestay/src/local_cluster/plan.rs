@@ -208,7 +208,6 @@ fn shared_flags(own: &Settings) -> Vec<String> {
     flags.extend([
         format!("--bind-address={}", own.bind_address),
         format!("--advertise-address={}", addresses.join(",")),
-        format!("--runtime={}", value(own.runtime.to_possible_value())),
         format!("--docker-socket={}", own.docker_socket.display()),
         format!("--proxy-mode={}", value(own.proxy_mode.to_possible_value())),
         format!("--keep-rules={}", own.keep_rules),
@@ -217,6 +216,10 @@ fn shared_flags(own: &Settings) -> Vec<String> {
         format!("--compaction-seconds={}", own.compaction_seconds),
         format!("--finalize-upgrade-after={}s", own.finalize_upgrade_after.as_secs()),
     ]);
+    // Earlier builds do not know this value.
+    if own.runtime != RuntimeChoice::Auto {
+        flags.push(format!("--runtime={}", value(own.runtime.to_possible_value())));
+    }
     flags.extend(own.upgrades.arguments());
     flags.extend(own.machine_version_max.iter().map(|version| format!("--machine-version-max={version}")));
     flags.extend(own.resolv_conf.iter().map(|path| format!("--resolv-conf={}", path.display())));

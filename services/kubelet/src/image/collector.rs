@@ -119,7 +119,7 @@ impl ImageCollector {
             let known = seen.entry(image.id.clone()).or_insert(ImageHistory { first: now, last_used: None });
             if in_use.contains(&image.id) {
                 known.last_used = Some(now);
-            } else if self.records.was_pulled(&image.id) {
+            } else if image.is_copy || self.records.was_pulled(&image.id) {
                 unused.push(UnusedImage {
                     id: image.id.clone(),
                     size_bytes: u64::try_from(image.size_bytes).unwrap_or(0),

@@ -2,7 +2,7 @@
 //! pulled it, or that the registry accepts now.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     path::{Path, PathBuf},
 };
@@ -194,6 +194,41 @@ impl PullRecords {
             warn!(path = %path.display(), %error, "cannot write the image pull records");
         }
     }
+}
+
+/// The file with the records of the node's runtime.
+pub fn path(root_dir: &Path) -> PathBuf {
+    root_dir.join("images/pulled.json")
+}
+
+/// Where the records of a runtime wait while the node has another. Its images are still there, and as private as before.
+fn path_aside(root_dir: &Path, runtime: &str) -> PathBuf {
+    root_dir.join(format!("images/pulled-{runtime}.json"))
+}
+
+/// For a node that leaves a runtime. It may be repeated.
+pub fn put_aside(root_dir: &Path, runtime: &str) -> io::Result<()> {
+    let (own, aside) = (path(root_dir), path_aside(root_dir, runtime));
+    if !aside.exists() {
+        rename_if_there(&own, &aside)?;
+    }
+    // Without a file, the next runtime's images would count as pulled by version 0.1.
+    write(&own, &Records::default())
+}
+
+/// For a node that has this runtime now.
+pub fn take_back(root_dir: &Path, runtime: &str) -> io::Result<()> {
+    rename_if_there(&path_aside(root_dir, runtime), &path(root_dir))
+}
+
+fn rename_if_there(from: &Path, to: &Path) -> io::Result<()> {
+    if from.exists() { fs::rename(from, to) } else { Ok(()) }
+}
+
+/// The ids and full names of all images that the kubelet may have pulled into Docker.
+pub fn pulled_into_docker(root_dir: &Path) -> BTreeSet<String> {
+    let records = [path(root_dir), path_aside(root_dir, "docker")].map(|path| read(&path));
+    records.into_iter().flat_map(|records| records.images.into_keys().chain(records.pulling)).collect()
 }
 
 /// The ids of images, with each of their names.

@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tracing::warn;
 
@@ -55,8 +55,31 @@ struct Edits {
     device_nodes: Option<Vec<DeviceNode>>,
     mounts: Option<Vec<SpecMount>>,
     additional_gids: Option<Vec<u32>>,
+    hooks: Option<Vec<Hook>>,
     #[serde(flatten)]
     others: BTreeMap<String, Value>,
+}
+
+/// A program of the node that the OCI runtime runs for the container. It is written as OCI has it.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct Hook {
+    #[serde(rename = "hookName", skip_serializing)]
+    pub stage: Stage,
+    path: PathBuf,
+    args: Option<Vec<String>>,
+    env: Option<Vec<String>>,
+    timeout: Option<i64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Stage {
+    Prestart,
+    CreateRuntime,
+    CreateContainer,
+    StartContainer,
+    Poststart,
+    Poststop,
 }
 
 /// Its type, numbers, owner and mode are those of the node's file.
@@ -99,16 +122,24 @@ pub fn apply(
     folders: &[Vec<Spec>],
     dockers_folders: &[String],
 ) -> Result<ContainerConfig, Error> {
-    if dockers_folders.is_empty() { inject(config, folders) } else { Ok(with_variables(config, folders)) }
+    if dockers_folders.is_empty() { inject(config, folders, None) } else { Ok(with_variables(config, folders)) }
 }
 
 /// The container with the edits of its CDI devices in place of their names. `folders` has the specs of each of [`FOLDERS`].
-/// Follows `InjectDevices` of the interface's library.
-pub fn inject(mut config: ContainerConfig, folders: &[Vec<Spec>]) -> Result<ContainerConfig, Error> {
+/// Hooks are added to `hooks`, or else refused. Follows `InjectDevices` of the interface's library.
+pub fn inject(
+    mut config: ContainerConfig,
+    folders: &[Vec<Spec>],
+    mut hooks: Option<&mut Vec<Hook>>,
+) -> Result<ContainerConfig, Error> {
     let mut seen = HashSet::new();
     for name in std::mem::take(&mut config.cdi_devices) {
         for edits in edits_of(&name, folders, &mut seen)? {
-            edits.apply(&mut config).map_err(|edit| Error::Unsupported { device: name.clone(), edit })?;
+            let unsupported = |edit| Error::Unsupported { device: name.clone(), edit };
+            edits.apply(&mut config).map_err(unsupported)?;
+            for hook in edits.hooks.iter().flatten() {
+                hooks.as_mut().ok_or_else(|| unsupported("containerEdits.hooks".into()))?.push(hook.clone());
+            }
         }
     }
     Ok(config)

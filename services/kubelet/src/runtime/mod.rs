@@ -392,6 +392,8 @@ pub struct Image {
     pub size_bytes: i64,
     /// The image's user; empty means root.
     pub user: String,
+    /// The runtime has copied it from elsewhere on the machine, and can do so again.
+    pub is_copy: bool,
 }
 
 impl Image {

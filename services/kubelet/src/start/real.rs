@@ -20,7 +20,10 @@ use crate::{
     events::{ContainerEvents, Events},
     eviction::{Eviction, EvictionManager, Machine, Threshold},
     executor::PodExecutor,
-    image::{collector::ImageCollector, pull_records::PullRecords},
+    image::{
+        collector::ImageCollector,
+        pull_records::{self, PullRecords},
+    },
     machine_info,
     network::{Network, cni_plugin, wireguard},
     node::{
@@ -156,7 +159,7 @@ impl Host for RealHost {
 
     async fn pull_records(&self, context: &Context<'_>) -> PullRecords {
         let root = &context.options.root_dir;
-        let path = root.join("images/pulled.json");
+        let path = pull_records::path(root);
         // Version 0.1 ran pods and kept no records.
         let is_upgraded = !path.exists() && root.join("pods").exists();
         let records = PullRecords::open(Some(path));

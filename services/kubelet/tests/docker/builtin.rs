@@ -1,17 +1,23 @@
 //! What only the built-in runtime has to prove.
 
-use std::{collections::BTreeSet, fs, path::PathBuf};
+use std::{collections::BTreeSet, fs, os::unix::fs::MetadataExt, path::PathBuf};
 
 use futures::StreamExt;
-use kubelet::runtime::builtin::Builtin;
+use kubelet::{
+    RuntimeChoice,
+    runtime::{
+        ContainerConfig, Runtime, SandboxConfig,
+        builtin::{Builtin, Settings},
+    },
+};
 use nix::{sys::signal::Signal, unistd::Pid};
 use proto::{
     Kind,
     forestay::node::v1::LogsRequest,
     k8s::{
         core::v1::{
-            Capabilities, ContainerStateTerminated, EmptyDirVolumeSource, Pod, PodSecurityContext,
-            ResourceRequirements, SeccompProfile, SecurityContext, Sysctl, VolumeSource,
+            Capabilities, ContainerStateTerminated, EmptyDirVolumeSource, ImageVolumeSource, Node, Pod,
+            PodSecurityContext, ResourceRequirements, SeccompProfile, SecurityContext, Sysctl, VolumeSource,
         },
         meta::v1::DeleteOptions,
     },
@@ -19,9 +25,9 @@ use proto::{
 use serde_json::{Value, json};
 
 use crate::{
-    builders::{first, phase, quantities, share},
+    builders::{first, host_path, phase, quantities, share, waits_for},
     contract::{log, target},
-    testbed::{Testbed, Variant, busybox, container_id, in_variant, pod, saved_image, sh},
+    testbed::{IMAGE, Testbed, Variant, busybox, container_id, in_variant, pod, saved_image, sh},
 };
 
 fn folder(testbed: &Testbed) -> PathBuf {
@@ -350,4 +356,122 @@ fn containers_are_configured_as_under_containerd() {
     let differences: Vec<_> =
         differences.map(|fact| format!("{} {fact}", if ours.contains(fact) { '+' } else { '-' })).collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+#[test]
+fn a_pod_has_users_of_its_own_and_its_files_have_the_usual_owners() {
+    in_variant(Variant::BUILTIN, async |testbed| {
+        nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
+        let kernel = sh("uname -r");
+        if kernel.split('.').take(2).map(|number| number.parse::<u32>().unwrap()).lt([5, 19]) {
+            return skips::skip("other-kernel", "user namespaces need Linux 5.19");
+        }
+        let of_node = testbed.dir().join("of-the-node");
+        sh(&format!(
+            "mkdir -p {0}/below && mount --bind {0}/below {0}/below && echo kept >{0}/file",
+            of_node.display()
+        ));
+        let mut web = pod("web", &[("a", "echo one >/dev/shm/a; httpd -f -p 80 -h /bin"), ("b", "sleep 1000")]);
+        let image = Some(ImageVolumeSource { reference: IMAGE.into(), pull_policy: "Never".into() });
+        share(&mut web, "tools", VolumeSource { image, ..Default::default() }, "/tools");
+        share(&mut web, "data", host_path(&of_node), "/data");
+        share(&mut web, "same", host_path(&of_node), "/read-only");
+        let spec = web.spec.as_mut().unwrap();
+        spec.containers[1].volume_mounts.last_mut().unwrap().read_only = true;
+        let sysctls = vec![Sysctl { name: "kernel.shm_rmid_forced".into(), value: "1".into() }];
+        spec.security_context = Some(PodSecurityContext { sysctls, ..Default::default() });
+        (spec.host_users, spec.share_process_namespace) = (Some(false), Some(true));
+        testbed.client.create(&web).await.unwrap();
+        let id = container_id(&testbed.until_ready("web").await);
+
+        let pid = fs::read_to_string(folder(testbed).join("containers").join(&id).join("container.pid")).unwrap();
+        let owner = fs::metadata(format!("/proc/{pid}")).unwrap().uid();
+        assert!(owner >= 65_536 && owner.is_multiple_of(65_536), "{owner}");
+        let owners = "touch /new /data/new; busybox stat -c %u / /new /bin/busybox /data/file /etc/hosts /etc/hostname";
+        assert_eq!(testbed.shell("web", "b", owners).await, "0\n".repeat(6));
+        assert_eq!(fs::metadata(of_node.join("new")).unwrap().uid(), 0);
+        let seen = "cat /dev/shm/a /proc/1/comm /proc/sys/kernel/shm_rmid_forced /read-only/file; \
+                    touch /read-only/file 2>/dev/null || /tools/bin/busybox hostname; wget -q -O /dev/null 127.0.0.1/sh && echo 80";
+        testbed.until_shell_prints("web", "b", seen, "one\npause\n1\nkept\nweb\n80\n").await;
+        let node = testbed.api.get::<Node>("", "n1").unwrap().status.unwrap();
+        assert!(node.runtime_handlers[0].features.unwrap().user_namespaces());
+
+        leaves_nothing(testbed).await;
+        assert_eq!(sh(&format!("grep {id} /proc/mounts; ls -d /run/forestay-users/{id}")), "");
+        assert_eq!(sh(&format!("cd {}; umount below && cat file", of_node.display())), "kept\n");
+    });
+}
+
+#[test]
+fn the_hooks_of_a_cdi_device_run() {
+    in_variant(Variant::BUILTIN, async |testbed| {
+        testbed.stop_kubelet().await;
+        let (kind, noted) = (format!("forestay.test/hooks-{}", std::process::id()), testbed.dir().join("noted"));
+        let hook = |stage: &str| {
+            let script = format!("echo {stage} $WORD >>{}", noted.display());
+            json!({"hookName": stage, "path": "/bin/sh", "args": ["sh", "-c", script], "env": ["WORD=ran"]})
+        };
+        let edits = json!({"hooks": [hook("createContainer"), hook("createRuntime")]});
+        fs::create_dir_all("/var/run/cdi").unwrap();
+        let file = tempfile::Builder::new().suffix(".json").tempfile_in("/var/run/cdi").unwrap();
+        fs::write(&file, json!({"kind": kind, "devices": [{"name": "a", "containerEdits": edits}]}).to_string())
+            .unwrap();
+
+        let (runtime, cgroup_parent) = (testbed.runtime().await, format!("/{}/pod", testbed.options().cgroup_root));
+        let sandbox = SandboxConfig { hostname: "web".into(), ..Default::default() };
+        let config = ContainerConfig {
+            name: "a".into(),
+            sandbox_id: runtime.start_sandbox(&sandbox).await.unwrap().id,
+            image_id: runtime.image(IMAGE).await.unwrap().unwrap().id,
+            command: vec!["true".into()],
+            cdi_devices: vec![format!("{kind}=a")],
+            cgroup_parent,
+            ..Default::default()
+        };
+        runtime.start_container(&runtime.create_container(&config).await.unwrap()).await.unwrap();
+        assert_eq!(fs::read_to_string(noted).unwrap(), "createRuntime ran\ncreateContainer ran\n");
+    });
+}
+
+#[test]
+fn images_are_found_in_docker_but_for_those_that_the_kubelet_has_pulled_there() {
+    in_variant(Variant::DOCKER, async |testbed| {
+        testbed.stop_kubelet().await;
+        let (docker, layer) = (testbed.runtime().await, busybox(testbed.dir()));
+        let build = async |name: &str, word: &str| {
+            let image = saved_image(name, &layer, &json!({"Env": [format!("WORD={word}")]}));
+            docker.load_images(futures::stream::iter([image.into()]).boxed()).await.unwrap();
+            docker.image(name).await.unwrap().unwrap().id
+        };
+        let (options, records) = (testbed.options(), json!({"images": {build("private:1", "secret").await: {}}}));
+        fs::create_dir_all(options.root_dir.join("images")).unwrap();
+        fs::write(options.root_dir.join("images/pulled.json"), records.to_string()).unwrap();
+        let RuntimeChoice::Docker { socket } = options.runtime.clone() else { panic!("this variant has Docker") };
+        let runtime = RuntimeChoice::Builtin(Settings { docker_socket: Some(socket), ..Default::default() });
+        let options = kubelet::Options { runtime, ..options };
+        let with_image = |name: &str, image: &str| {
+            let mut new = pod(name, &[("a", "sleep 1000")]);
+            (first(&mut new).image, first(&mut new).image_pull_policy) = (image.into(), "Never".into());
+            new
+        };
+        // The second kubelet finds the records where the first has put them.
+        for word in ["first", "second"] {
+            testbed.start_kubelet_with(options.clone());
+            build("built:1", word).await;
+            testbed.client.create(&with_image(word, "built:1")).await.unwrap();
+            let bundle = folder(testbed).join("containers").join(container_id(&testbed.until_ready(word).await));
+            assert!(fs::read_to_string(bundle.join("config.json")).unwrap().contains(&format!("WORD={word}")));
+            testbed.client.create(&with_image("private", "private:1")).await.unwrap();
+            testbed.until_pod("private", "it has no image", |pod| waits_for(pod).contains("ErrImageNeverPull")).await;
+            leaves_nothing(testbed).await;
+            testbed.stop_kubelet().await;
+        }
+        let store = options.open_builtin(options.pod_network, &options.cni).await.unwrap();
+        let names: Vec<_> = store.images().await.unwrap().into_iter().map(|it| (it.names.len(), it.is_copy)).collect();
+        assert_eq!(names, [(0, true), (1, true)], "the collector may remove both");
+
+        testbed.start_kubelet();
+        let is_back = || sh(&format!("cat {}/images/pulled.json", options.root_dir.display())).contains("sha256:");
+        testbed.until("Docker has its records again", is_back).await;
+    });
 }

@@ -13,6 +13,7 @@ use super::{
     rootfs,
     sandbox::{self, Namespaces},
     spec::{self, Inputs},
+    users::Staging,
 };
 use crate::runtime::{ContainerConfig, Error, Mount, Seccomp, Security, User, accounts, cdi};
 
@@ -34,21 +35,39 @@ impl Bundle {
     /// Returns the container's user. Blocks the thread.
     pub fn make(self, host: &Host) -> Result<User, Error> {
         let Self { dir, id, image, layers, sandbox_dir, namespaces, has_recursive_read_only, .. } = &self;
-        let config = &with_cdi_devices(self.config.clone())?;
+        let mut hooks = Vec::new();
+        let mut config = with_cdi_devices(self.config.clone(), &mut hooks)?;
         check_propagation(&config.mounts)?;
-        rootfs::mount(dir, layers).map_err(file_error(dir))?;
+        let first_host_id = config.sandbox.first_host_id;
+        let staging = first_host_id.map(|first| Staging::make(id, sandbox_dir, first)).transpose();
+        let (mut staging, mut layers) = (staging.map_err(not_staged(sandbox_dir))?, layers.clone());
+        if let Some(staging) = &mut staging {
+            for layer in &mut layers {
+                *layer = staging.add_layer(layer).map_err(not_staged(layer))?;
+            }
+        }
+        let owner = first_host_id.unwrap_or(0);
+        let mut root = rootfs::mount(dir, &layers, owner).map_err(file_error(dir))?;
         let read =
             |path| rootfs::read(dir, path).map_err(|error| Error::Refused(format!("the image's {path}: {error}")));
         let user =
             user(&config.security, &image.user, &read("/etc/passwd")?, &read("/etc/group")?).map_err(Error::Refused)?;
-        let (hostname, mut further_mounts) = sandbox::files(sandbox_dir, config)?;
+        let (hostname, mut further_mounts) = sandbox::files(sandbox_dir, &config)?;
         let is_mounted =
             |path: &str| config.mounts.iter().any(|it| Path::new(&it.container_path) == Path::new("/").join(path));
         for (number, path) in image.volumes.keys().filter(|path| !is_mounted(path)).enumerate() {
-            let source = rootfs::image_volume(dir, path, number);
+            let source = rootfs::image_volume(dir, path, number, owner);
             let host_path = source.map_err(|error| Error::Refused(format!("the image's volume {path:?}: {error}")))?;
             let container_path = Path::new("/").join(path).display().to_string();
             further_mounts.push(Mount { host_path, container_path, ..Default::default() });
+        }
+        if let Some(staging) = &mut staging {
+            root = staging.add_root(&root).map_err(not_staged(&root))?;
+            // The further ones have the pod's ids already.
+            let own = config.mounts.iter_mut().map(|mount| (!mount.is_image, mount));
+            for (is_mapped, mount) in own.chain(further_mounts.iter_mut().map(|mount| (false, mount))) {
+                *mount = staging.add_mount(mount, is_mapped).map_err(not_staged(&mount.host_path))?;
+            }
         }
         let seccomp_profile = match &config.security.seccomp {
             Seccomp::Profile(path) => Some(seccomp_profile(path)?),
@@ -57,19 +76,25 @@ impl Bundle {
         let spec = spec::spec(&Inputs {
             host,
             id,
-            config,
+            config: &config,
             image,
+            root,
+            hooks,
             user: &user,
             hostname: &hostname,
             namespaces: namespaces.clone(),
             further_mounts,
-            devices: devices::of(config)?,
+            devices: devices::of(&config)?,
             seccomp_profile,
             has_recursive_read_only: *has_recursive_read_only,
         });
         fs::write(dir.join(CONFIG), spec.map_err(Error::Refused)?.to_string()).map_err(file_error(dir))?;
         Ok(user)
     }
+}
+
+fn not_staged(path: &Path) -> impl Fn(std::io::Error) -> Error {
+    move |error| Error::Refused(format!("hostUsers: false: {}: {error}", path.display()))
 }
 
 /// A file without an action would leave the container unconfined.
@@ -80,15 +105,17 @@ fn seccomp_profile(path: &Path) -> Result<serde_json::Value, Error> {
     if profile["defaultAction"].is_string() { Ok(profile) } else { Err(failed("it has no defaultAction".into())) }
 }
 
-fn with_cdi_devices(config: ContainerConfig) -> Result<ContainerConfig, Error> {
+fn with_cdi_devices(config: ContainerConfig, hooks: &mut Vec<cdi::Hook>) -> Result<ContainerConfig, Error> {
     if config.cdi_devices.is_empty() {
         return Ok(config);
     }
-    cdi::inject(config, &cdi::FOLDERS.map(|folder| cdi::read(Path::new(folder)))).map_err(|error| match error {
-        cdi::Error::Unsupported { device, edit } => {
-            Error::Refused(format!("CDI device {device}: {edit} needs --runtime cri"))
+    cdi::inject(config, &cdi::FOLDERS.map(|folder| cdi::read(Path::new(folder))), Some(hooks)).map_err(|error| {
+        match error {
+            cdi::Error::Unsupported { device, edit } => {
+                Error::Refused(format!("CDI device {device}: {edit} needs --runtime cri"))
+            }
+            other => Error::Refused(other.to_string()),
         }
-        other => Error::Refused(other.to_string()),
     })
 }
 

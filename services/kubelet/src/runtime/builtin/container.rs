@@ -22,7 +22,7 @@ use super::{
     monitor::{self, Monitor},
     programs::{self, CALL_TIMEOUT},
     records::{self, ContainerRecord, Exit},
-    rootfs, sandbox, spec,
+    rootfs, sandbox, spec, users,
 };
 use crate::{
     cgroup, file_tree,
@@ -193,6 +193,7 @@ impl Shared {
             created_at: Timestamp::now(),
             ..Default::default()
         };
+        let has_staging = config.sandbox.first_host_id.is_some();
         let (id, config, shared) = (id.to_owned(), config.clone(), self.clone());
         let bundle =
             Bundle { dir: dir.clone(), id, config, image, layers, sandbox_dir, namespaces, has_recursive_read_only };
@@ -220,6 +221,11 @@ impl Shared {
         };
         match created.await {
             Ok(pid) => {
+                if has_staging {
+                    let id = record.id.clone();
+                    // What stays goes at the container's end.
+                    let _ = tasks::blocking(move || users::unmount_staging(&id)).await;
+                }
                 entry.record.send_modify(|record| record.pid = pid);
                 self.watch(entry);
             }
@@ -338,7 +344,7 @@ impl Shared {
         };
         // Its removal tries these again.
         let deleted = record.runtime.delete(&record.id).await;
-        let unmounted = blocking(move || rootfs::unmount(&dir.join(rootfs::ROOT)).map_err(file_error(&dir))).await;
+        let unmounted = blocking(move || unmount(&dir)).await;
         if let Err(error) = deleted.and(unmounted).and(self.change(entry, |record| record.exit = Some(exit))) {
             warn!(id = record.id, %error, "cannot clean up after a container");
         }
@@ -403,8 +409,14 @@ impl Shared {
     }
 }
 
+fn unmount(dir: &Path) -> Result<(), Error> {
+    let staging = users::remove_staging(&dir.file_name().unwrap_or_default().to_string_lossy());
+    staging.and_then(|()| rootfs::unmount(&dir.join(rootfs::ROOT))).map_err(file_error(dir))
+}
+
 fn remove_folder(dir: &Path) -> Result<(), Error> {
     let run_dir = programs::run_dir(&dir.file_name().unwrap_or_default().to_string_lossy());
     file_tree::remove(&run_dir).map_err(file_error(&run_dir))?;
-    rootfs::unmount(&dir.join(rootfs::ROOT)).and_then(|()| file_tree::remove(dir)).map_err(file_error(dir))
+    unmount(dir)?;
+    file_tree::remove(dir).map_err(file_error(dir))
 }

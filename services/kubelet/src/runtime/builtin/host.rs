@@ -4,7 +4,7 @@ use std::{fs, path::Path, process::Stdio};
 
 use tokio::process::Command;
 
-use super::{Error, programs};
+use super::{Error, programs, users};
 use crate::{
     machine_info::{has_app_armor, read_line},
     runtime::{CgroupDriver, protected_paths},
@@ -30,6 +30,7 @@ pub struct Host {
     /// Those of the node's mount that a container without a cgroup namespace would clear for all, if its own lacked them.
     pub cgroup_options: Vec<&'static str>,
     pub has_swap_limits: bool,
+    pub has_user_namespaces: bool,
     pub cgroup_driver: CgroupDriver,
     /// This process is a service of systemd, with restrictions that its children would inherit.
     pub is_service: bool,
@@ -47,6 +48,7 @@ impl Host {
         let capabilities: Vec<String> = held.map(|(name, _)| format!("CAP_{name}")).collect();
         let release = read_line("/proc/sys/kernel/osrelease");
         let mut numbers = release.split(['.', '-']).map(|number| number.parse().unwrap_or(0));
+        let kernel = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
         let (root, has_systemd) = (Path::new(CGROUPS), Path::new("/run/systemd/system").exists());
         let has_cgroup_v2 = root.join("cgroup.controllers").exists();
         let counts_swap = |cgroup: fs::DirEntry| {
@@ -59,7 +61,9 @@ impl Host {
                 .into_iter()
                 .filter(|it| of_cgroups.contains(it))
                 .collect(),
-            kernel: (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)),
+            kernel,
+            has_user_namespaces: kernel >= users::KERNEL_MIN
+                && users::PROGRAMS.iter().all(|name| programs::find(name).is_some()),
             oom_score_adj_min: match capabilities.iter().any(|name| name == "CAP_SYS_RESOURCE") {
                 true => -1000,
                 false => read_line("/proc/self/oom_score_adj").parse().unwrap_or(0),

@@ -17,13 +17,13 @@ pub fn refused(error: image_store::Error) -> Error {
     Error::Refused(error.to_string())
 }
 
-pub fn convert(image: image_store::Image) -> Image {
-    let (digests, names) = image.names.into_iter().partition(|name| name.contains('@'));
-    let size_bytes = i64::try_from(image.size_bytes).unwrap_or(i64::MAX);
-    Image { id: image.id.to_string(), names, digests, size_bytes, user: image.settings.user }
-}
-
 impl Shared {
+    pub(super) fn describe(&self, image: image_store::Image) -> Image {
+        let (is_copy, size_bytes) = (self.docker.is_copy(&image), i64::try_from(image.size_bytes).unwrap_or(i64::MAX));
+        let (digests, names) = image.names.into_iter().partition(|name| name.contains('@'));
+        Image { id: image.id.to_string(), names, digests, size_bytes, user: image.settings.user, is_copy }
+    }
+
     /// By its id, or by any form of a name.
     pub(super) fn image(&self, name: &str) -> Result<image_store::Image, Error> {
         let found = self.store.image(name).or_else(|| self.store.image(&full_name(name).ok()?));

@@ -6,6 +6,7 @@ mod attach;
 mod bundle;
 mod container;
 mod devices;
+mod docker_images;
 mod exec;
 mod host;
 mod images;
@@ -17,6 +18,7 @@ mod rootfs;
 mod sandbox;
 mod seccomp;
 mod spec;
+mod users;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -52,6 +54,7 @@ use crate::{
 };
 pub use image_store::{Mirror, Sources};
 pub use open::Settings;
+pub(crate) use programs::find as find_program;
 
 /// How long conmon may take to begin a new log file.
 const REOPEN_DELAY_MAX: Duration = Duration::from_secs(2);
@@ -70,6 +73,7 @@ struct Shared {
     cni: Option<Cni>,
     store: Store,
     sources: Sources,
+    docker: docker_images::DockerImages,
     /// Written while an image is removed, and read until a new user of one is known as such.
     image_removal: tokio::sync::RwLock<()>,
     sandboxes: Mutex<HashMap<String, sandbox::Entry>>,
@@ -174,7 +178,7 @@ impl Runtime for Builtin {
         let handler = |(name, handler): (&String, &programs::Handler)| Handler {
             name: name.clone(),
             has_recursive_read_only: handler.has_recursive_read_only,
-            has_user_namespaces: false,
+            has_user_namespaces: self.0.host.has_user_namespaces,
         };
         Ok(Version {
             name: records::RUNTIME_NAME.to_owned(),
@@ -272,11 +276,12 @@ impl Runtime for Builtin {
     }
 
     async fn image(&self, name: &str) -> Result<Option<Image>, Error> {
-        Ok(self.0.image(name).ok().map(images::convert))
+        self.0.follow_docker(name).await;
+        Ok(self.0.image(name).ok().map(|image| self.0.describe(image)))
     }
 
     async fn images(&self) -> Result<Vec<Image>, Error> {
-        let mut images: Vec<Image> = self.0.store.images().into_iter().map(images::convert).collect();
+        let mut images: Vec<Image> = self.0.store.images().into_iter().map(|image| self.0.describe(image)).collect();
         images.sort_by(|one, other| (&one.names, &one.id).cmp(&(&other.names, &other.id)));
         Ok(images)
     }
@@ -295,7 +300,8 @@ impl Runtime for Builtin {
     }
 
     async fn load_images(&self, archive: BoxStream<'static, Bytes>) -> Result<Vec<String>, Error> {
-        self.0.store.load(archive, images::full_name).await.map_err(images::refused)
+        let names = self.0.store.load(archive, images::full_name).await.map_err(images::refused)?;
+        names.iter().try_for_each(|name| self.0.docker.release(name)).map(|()| names)
     }
 
     async fn pull_image(
@@ -304,7 +310,8 @@ impl Runtime for Builtin {
         credentials: Option<&RegistryCredentials>,
         report: &(dyn Fn(PullProgress) + Sync),
     ) -> Result<(), Error> {
-        self.0.pull_image(name, credentials, report).await
+        self.0.pull_image(name, credentials, report).await?;
+        self.0.docker.release(&images::full_name(name).map_err(Error::Refused)?)
     }
 
     async fn import_image(

@@ -1,7 +1,7 @@
 //! Opens the runtime's folder, and takes over what an earlier kubelet has left in it.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{DirBuilder, File},
     os::unix::fs::{DirBuilderExt, PermissionsExt},
     path::{Path, PathBuf},
@@ -14,7 +14,9 @@ use rustix::fs::FlockOperation;
 use tracing::warn;
 
 use super::{
-    Builtin, Closing, Shared, blocking, file_error,
+    Builtin, Closing, Shared, blocking,
+    docker_images::DockerImages,
+    file_error,
     host::Host,
     images, programs,
     records::{self, ContainerRecord, SandboxRecord},
@@ -38,6 +40,8 @@ pub struct Settings {
     /// OCI runtimes by the `handler` of their RuntimeClass; the empty name replaces the default.
     pub handlers: BTreeMap<String, PathBuf>,
     pub sources: Sources,
+    /// Images that the node lacks are looked for in the Docker at this socket.
+    pub docker_socket: Option<PathBuf>,
 }
 
 impl Builtin {
@@ -46,11 +50,17 @@ impl Builtin {
         root_dir.join("builtin")
     }
 
-    /// `cni` connects the sandboxes; None: they start without a network.
+    /// `cni` connects the sandboxes; None: they start without a network. `withheld` has the ids and full names of those images
+    /// of Docker that not every pod may use.
     ///
     /// # Errors
     /// A program is missing, another process has the folder open, or that cannot be read.
-    pub async fn open(node: CriNode<'_>, settings: &Settings, cni: Option<Cni>) -> Result<Self, Error> {
+    pub async fn open(
+        node: CriNode<'_>,
+        settings: &Settings,
+        cni: Option<Cni>,
+        withheld: BTreeSet<String>,
+    ) -> Result<Self, Error> {
         let (mut open, dir) = (OPEN.lock().await, Self::folder(node.root_dir));
         open.retain(|known| known.strong_count() > 0);
         if let Some(known) = open.iter().filter_map(Weak::upgrade).find(|known| known.dir == dir) {
@@ -61,7 +71,7 @@ impl Builtin {
         let Some(conmon) = conmon.filter(|_| handlers.contains_key("")) else {
             let runtime = if super::host::has_divided_cgroups() { "runc" } else { "crun" };
             return Err(Error::Unavailable(format!(
-                "--runtime builtin needs conmon and {runtime}: install these packages"
+                "a node without Docker (--runtime builtin) needs conmon and {runtime}: install these packages"
             )));
         };
         if host.kernel < KERNEL_MIN {
@@ -76,6 +86,7 @@ impl Builtin {
             pod_logs: node.pod_logs.map_or_else(|| node.root_dir.join("log/pods"), Path::to_owned),
             log_folders: LogFolders::new(node.root_dir),
             host: host.with_app_armor(&dir).await?,
+            docker: DockerImages::open(&dir, settings.docker_socket.clone(), withheld),
             dir,
             conmon,
             handlers,

@@ -29,13 +29,15 @@ pub fn short_path(file: &impl AsRawFd) -> PathBuf {
     format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
-/// `layers` has the topmost first.
-pub fn mount(dir: &Path, layers: &[PathBuf]) -> io::Result<()> {
-    let made = |name: &str| {
-        let path = dir.join(name);
-        fs::create_dir(&path)?;
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).map(|()| path)
-    };
+fn make_folder(path: PathBuf, owner: u32) -> io::Result<PathBuf> {
+    fs::create_dir_all(&path)?;
+    std::os::unix::fs::chown(&path, Some(owner), Some(owner))?;
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).map(|()| path)
+}
+
+/// `layers` has the topmost first. `owner` is the node's id of the container's root. Returns the mount point.
+pub fn mount(dir: &Path, layers: &[PathBuf], owner: u32) -> io::Result<PathBuf> {
+    let made = |name: &str| make_folder(dir.join(name), owner);
     let (root, upper, work) = (made(ROOT)?, File::open(made(WRITTEN)?)?, File::open(made("work")?)?);
     let empty = layers.is_empty().then(|| made("empty")).transpose()?;
     let lower: Vec<File> = layers.iter().chain(&empty).map(File::open).collect::<io::Result<_>>()?;
@@ -46,7 +48,7 @@ pub fn mount(dir: &Path, layers: &[PathBuf]) -> io::Result<()> {
         |options: &str| nix::mount::mount(Some("overlay"), &root, Some("overlay"), MsFlags::empty(), Some(options));
     // Without `volatile`, which Linux has since 5.10, each unmount syncs the node's whole disk.
     let mounted = mount(&format!("{options},volatile")).or_else(|_| mount(&options));
-    mounted.map_err(|error| {
+    mounted.map(|()| root).map_err(|error| {
         io::Error::other(format!("mount an overlay: {error}: the kubelet's folder needs ext4, XFS or btrfs"))
     })
 }
@@ -91,10 +93,8 @@ pub fn read(dir: &Path, path: &str) -> io::Result<String> {
 /// Copies what the image has at this path into a new folder, for a container that has not started.
 ///
 /// The folder in the overlay must not be mounted instead: a volume of the pod above it could put a link in its place.
-pub fn image_volume(dir: &Path, path: &str, number: usize) -> io::Result<PathBuf> {
-    let copy = dir.join(VOLUMES).join(number.to_string());
-    fs::create_dir_all(&copy)?;
-    fs::set_permissions(&copy, fs::Permissions::from_mode(0o755))?;
+pub fn image_volume(dir: &Path, path: &str, number: usize, owner: u32) -> io::Result<PathBuf> {
+    let copy = make_folder(dir.join(VOLUMES).join(number.to_string()), owner)?;
     let source = match open_inside(dir, path, OFlags::PATH | OFlags::DIRECTORY) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(copy),
         opened => fs::read_link(short_path(&opened?))?,

@@ -13,7 +13,7 @@ use std::{
 use jiff::Timestamp;
 use nix::{
     mount::{MsFlags, mount},
-    sched::{CloneFlags, unshare},
+    sched::{CloneFlags, setns, unshare},
 };
 use socket2::{Domain, Socket, Type};
 
@@ -21,6 +21,7 @@ use super::{
     Shared, blocking, file_error,
     records::{self, SandboxRecord},
     rootfs::{is_mounted, unmount},
+    users,
 };
 use crate::{
     file_tree,
@@ -30,9 +31,6 @@ use crate::{
 
 pub const SHM: &str = "shm";
 const HOSTNAME: &str = "hostname";
-/// Those of Docker and of containerd 2.
-const DEFAULT_SYSCTLS: [(&str, &str); 2] =
-    [("net.ipv4.ip_unprivileged_port_start", "0"), ("net.ipv4.ping_group_range", "0 2147483647")];
 
 /// Each by its type in OCI's words, with the path of one that is joined.
 pub type Namespaces = Vec<(&'static str, Option<PathBuf>)>;
@@ -50,7 +48,9 @@ fn own_kinds(config: &SandboxConfig) -> Vec<Kind> {
 
 /// Those that the pod's containers join, but for that of processes.
 pub fn namespaces(dir: &Path, config: &SandboxConfig) -> Namespaces {
-    own_kinds(config).into_iter().map(|(kind, name, ..)| (kind, Some(dir.join(name)))).collect()
+    let users = config.first_host_id.map(|_| (users::NAMESPACE, users::NAMESPACE));
+    let names = users.into_iter().chain(own_kinds(config).into_iter().map(|(kind, name, ..)| (kind, name)));
+    names.map(|(kind, name)| (kind, Some(dir.join(name)))).collect()
 }
 
 /// The pod's host name, and the mounts that a container has of its sandbox.
@@ -69,7 +69,10 @@ pub fn files(dir: &Path, config: &ContainerConfig) -> Result<(String, Vec<Mount>
 
 /// The files below `/proc/sys` with their values. A sysctl of no namespace of the pod would change the node. Pure.
 fn sysctl_files(config: &SandboxConfig) -> Result<BTreeMap<String, String>, String> {
-    let defaults = DEFAULT_SYSCTLS.into_iter().filter(|_| !config.host_network);
+    // Those of Docker and of containerd 2.
+    let all_groups = if config.first_host_id.is_some() { "0 65535" } else { "0 2147483647" };
+    let defaults = [("net.ipv4.ip_unprivileged_port_start", "0"), ("net.ipv4.ping_group_range", all_groups)];
+    let defaults = defaults.into_iter().filter(|_| !config.host_network);
     let file = |(name, value): (&str, &str)| {
         let path: String = name.split('.').map(|part| format!("/{}", part.replace('/', "."))).collect();
         let is_own = own_kinds(config).iter().flat_map(|kind| kind.3).any(|start| name.starts_with(start));
@@ -84,24 +87,38 @@ fn sysctl_files(config: &SandboxConfig) -> Result<BTreeMap<String, String>, Stri
 /// Changes the namespaces of the calling thread.
 fn make_namespaces(dir: &Path, config: &SandboxConfig) -> io::Result<()> {
     let (kinds, sysctls) = (own_kinds(config), sysctl_files(config).map_err(io::Error::other)?);
-    unshare(kinds.iter().map(|kind| kind.2).collect())?;
+    if let Some(first) = config.first_host_id {
+        users::make_namespaces(dir, &Vec::from_iter(kinds.iter().map(|kind| kind.1)), first)?;
+        for (_, name, flag, _) in kinds {
+            setns(File::open(dir.join(name))?, flag)?;
+        }
+    } else {
+        unshare(kinds.iter().map(|kind| kind.2).collect())?;
+        kinds.iter().try_for_each(|kind| keep_namespace(Path::new("/proc/thread-self"), kind.1, dir))?;
+    }
     if !config.host_network {
         nix::unistd::sethostname(&config.hostname)?;
         set_loopback_up()?;
     }
     let hostname = dir.join(HOSTNAME);
     fs::write(&hostname, read_line("/proc/sys/kernel/hostname") + "\n")?;
+    std::os::unix::fs::chown(&hostname, config.first_host_id, config.first_host_id)?;
     fs::set_permissions(hostname, std::os::unix::fs::PermissionsExt::from_mode(0o644))?;
     for (path, value) in sysctls {
-        fs::write(&path, &value)
-            .map_err(|error| io::Error::other(format!("sysctl: write {value:?} to {path}: {error}")))?;
-    }
-    for (_, name, ..) in kinds {
-        let (source, target) = (format!("/proc/thread-self/ns/{name}"), dir.join(name));
-        File::create(&target)?;
-        mount(Some(source.as_str()), &target, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
+        let written = match config.first_host_id {
+            Some(_) => users::write_sysctl(dir, &path, &value),
+            None => fs::write(&path, &value),
+        };
+        written.map_err(|error| io::Error::other(format!("sysctl: write {value:?} to {path}: {error}")))?;
     }
     Ok(())
+}
+
+/// Mounts a namespace of a process in `dir`, under its name.
+pub fn keep_namespace(process: &Path, name: &str, dir: &Path) -> io::Result<()> {
+    let (source, target) = (process.join("ns").join(name), dir.join(name));
+    File::create(&target)?;
+    Ok(mount(Some(&source), &target, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
 }
 
 /// One `RTM_NEWLINK` for the interface 1, which the kernel carries out before `send` returns.
@@ -157,9 +174,9 @@ impl Shared {
     }
 
     pub(super) async fn start_sandbox(self: &Arc<Self>, config: &SandboxConfig) -> Result<Sandbox, Error> {
-        if config.first_host_id.is_some() {
+        if config.first_host_id.is_some() && !self.host.has_user_namespaces {
             return Err(Error::Refused(
-                "hostUsers: false: --runtime builtin has no user namespaces: use --runtime cri".into(),
+                "hostUsers: false: the node needs Linux 5.19 or newer, and unshare and nsenter of util-linux".into(),
             ));
         }
         self.handler(&config.runtime_handler)?;
@@ -206,7 +223,8 @@ impl Shared {
             self.start_pause(id, &record.id, config).await?;
         }
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-        let mounted = mount(Some(SHM), &dir.join(SHM), Some("tmpfs"), flags, Some("mode=1777,size=65536k"));
+        let options = format!("mode=1777,size=65536k,uid={0},gid={0}", config.first_host_id.unwrap_or(0));
+        let mounted = mount(Some(SHM), &dir.join(SHM), Some("tmpfs"), flags, Some(options.as_str()));
         mounted.map_err(|error| Error::Refused(format!("mount the pod's /dev/shm: {error}")))
     }
 
@@ -226,7 +244,8 @@ impl Shared {
             cni.delete(id, &if is_there { self.network_namespace(&record) } else { NetworkNamespace::Unknown }).await?;
         }
         blocking(move || {
-            [NETWORK, UTS, IPC].iter().try_for_each(|kind| unmount(&dir.join(kind.1))).map_err(file_error(&dir))
+            let names = [NETWORK.1, UTS.1, IPC.1, users::NAMESPACE];
+            names.iter().try_for_each(|name| unmount(&dir.join(name))).map_err(file_error(&dir))
         })
         .await
     }

@@ -1,18 +1,19 @@
 //! The OCI configuration of a container. It follows `buildLinuxSpec` of containerd. Pure.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     path::{Path, PathBuf},
 };
 
 use image_store::RunSettings;
 use serde_json::{Value, json};
 
-use super::{devices::DeviceNode, host::Host, rootfs, seccomp};
+use super::{devices::DeviceNode, host::Host, seccomp};
 use crate::{
     cgroup::QUOTA_PERIOD_US,
     runtime::{
-        CgroupDriver, ContainerConfig, Mount, RecursiveReadOnly, Resources, Seccomp, Security, User, protected_paths,
+        CgroupDriver, ContainerConfig, IDS_PER_POD, Mount, RecursiveReadOnly, Resources, Seccomp, Security, User, cdi,
+        protected_paths,
     },
 };
 
@@ -35,6 +36,9 @@ pub struct Inputs<'a> {
     pub id: &'a str,
     pub config: &'a ContainerConfig,
     pub image: &'a RunSettings,
+    /// The folder with its files.
+    pub root: PathBuf,
+    pub hooks: Vec<cdi::Hook>,
     pub user: &'a User,
     pub hostname: &'a str,
     /// Each by its type, with the path of one that is joined. The container shares the others with the node.
@@ -78,7 +82,10 @@ pub fn spec(inputs: &Inputs) -> Result<Value, String> {
     let device = |DeviceNode { path, kind, number, mode, owner, .. }: &DeviceNode| json!({"path": path, "type": kind, "major": number.0, "minor": number.1, "fileMode": mode, "uid": owner.0, "gid": owner.1});
     let is_masked = is_confined && !security.has_unmasked_proc;
     let has_propagation = |wanted: &&str| config.mounts.iter().any(|mount| mount.propagation == *wanted);
+    let ids = config.sandbox.first_host_id.map(|id| json!([{"containerID": 0, "hostID": id, "size": IDS_PER_POD}]));
     let linux = json!({
+        "uidMappings": ids,
+        "gidMappings": ids,
         "namespaces": namespaces.map(|(kind, path)| json!({"type": kind, "path": path})).collect::<Value>(),
         "cgroupsPath": match host.cgroup_driver {
             CgroupDriver::Systemd => format!("{}:forestay:{id}", config.cgroup_parent),
@@ -94,9 +101,16 @@ pub fn spec(inputs: &Inputs) -> Result<Value, String> {
             _ => inputs.seccomp_profile.clone(),
         },
     });
-    let root = json!({"path": rootfs::ROOT, "readonly": security.read_only_root});
-    let whole =
-        json!({"ociVersion": "1.0.2", "process": process, "root": root, "mounts": mounts(inputs), "linux": linux});
+    let mut hooks = BTreeMap::<_, Vec<_>>::new();
+    inputs.hooks.iter().for_each(|hook| hooks.entry(hook.stage).or_default().push(hook));
+    let whole = json!({
+        "ociVersion": "1.0.2",
+        "process": process,
+        "root": {"path": inputs.root.to_string_lossy(), "readonly": security.read_only_root},
+        "mounts": mounts(inputs),
+        "hooks": Some(hooks).filter(|hooks| !hooks.is_empty()),
+        "linux": linux,
+    });
     Ok(without_nulls(whole))
 }
 
@@ -172,11 +186,14 @@ fn mounts(Inputs { host, config, further_mounts, has_recursive_read_only, .. }: 
     let bind = |mount: &Mount| {
         let is_recursive = *has_recursive_read_only && mount.recursive_read_only != RecursiveReadOnly::Disabled;
         let access = match mount.read_only {
-            true if is_recursive => "rro",
-            true => "ro",
-            false => "rw",
+            // Its source is read-only or not as it should be, and runc 1.2 fails to change that.
+            _ if config.sandbox.first_host_id.is_some() => None,
+            true if is_recursive => Some("rro"),
+            true => Some("ro"),
+            false => Some("rw"),
         };
-        let options = ["rbind", if mount.propagation.is_empty() { "rprivate" } else { mount.propagation }, access];
+        let propagation = if mount.propagation.is_empty() { "rprivate" } else { mount.propagation };
+        let options = Vec::from_iter(["rbind", propagation].into_iter().chain(access));
         json!({"destination": mount.container_path, "type": "bind", "source": mount.host_path.to_string_lossy(), "options": options})
     };
     system.chain(binds.into_iter().map(bind)).collect()

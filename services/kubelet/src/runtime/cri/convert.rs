@@ -112,6 +112,7 @@ pub fn container(runtime: &str, status: api::ContainerStatus) -> Option<Containe
 pub fn image(found: api::Image, details: &BTreeMap<String, String>) -> Image {
     let whole = info(details, "info")["imageSpec"]["config"]["User"].as_str().map(str::to_owned);
     Image {
+        is_copy: false,
         id: found.id,
         names: found.repo_tags,
         digests: found.repo_digests,

@@ -67,6 +67,7 @@ pub fn split_tag(name: &str) -> (String, String) {
 pub fn image(image: ImageSummary) -> Image {
     let known = |names: Vec<String>| names.into_iter().filter(|name| !name.starts_with("<none>")).collect();
     Image {
+        is_copy: false,
         id: image.id,
         names: known(image.repo_tags),
         digests: known(image.repo_digests),

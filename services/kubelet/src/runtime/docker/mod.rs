@@ -98,7 +98,7 @@ pub struct Docker {
 }
 
 /// A client that speaks the newest version of the API that both sides know.
-async fn negotiate(socket: &Path) -> Result<Engine, bollard::errors::Error> {
+pub(super) async fn negotiate(socket: &Path) -> Result<Engine, bollard::errors::Error> {
     let engine =
         Engine::connect_with_unix(&socket.display().to_string(), CALL_TIMEOUT_SECONDS, bollard::API_DEFAULT_VERSION);
     engine?.negotiate_version().await
@@ -567,6 +567,7 @@ impl Runtime for Docker {
     async fn image(&self, name: &str) -> Result<Option<Image>, Error> {
         match self.inspect_image(name).await {
             Ok(image) => Ok(Some(Image {
+                is_copy: false,
                 id: image.id.unwrap_or_default(),
                 names: image.repo_tags.unwrap_or_default(),
                 digests: image.repo_digests.unwrap_or_default(),

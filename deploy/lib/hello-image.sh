@@ -1,17 +1,29 @@
 # shellcheck shell=bash
 # Makes the demo's image from Debian's busybox: no image registry is needed. Sourced after machine.sh.
 
-# hello_image NAME: imports busybox with its applets as an image, unless it is there.
+# hello_image NAME: gives Docker that image, unless it is there.
 hello_image() {
-    local name=$1 folder applet
-    docker image inspect "$name" >/dev/null 2>&1 && return
+    docker image inspect "$1" >/dev/null 2>&1 && return
     need_packages busybox-static
-    folder=$(mktemp -d)
-    mkdir -p "$folder/bin" "$folder/tmp" "$folder/etc" "$folder/proc" "$folder/sys" "$folder/dev"
-    cp /bin/busybox "$folder/bin/busybox"
-    for applet in $(/bin/busybox --list); do
-        [ "$applet" = busybox ] || ln -s busybox "$folder/bin/$applet"
-    done
-    tar -C "$folder" -c . | docker import --change 'ENV PATH=/bin' --change 'CMD ["/bin/sh"]' - "$name" >/dev/null
-    rm -rf "$folder"
+    hello_archive "$1" | docker load --quiet >/dev/null
 }
+
+# hello_archive NAME: prints busybox with its applets as `docker save` would. Needs busybox-static.
+hello_archive() (
+    umask 022
+    folder=$(mktemp -d)
+    trap 'rm -rf "$folder"' EXIT
+    cd "$folder" || exit
+    mkdir -p root/{bin,tmp,etc,proc,sys,dev}
+    cp /bin/busybox root/bin/busybox
+    for applet in $(/bin/busybox --list); do
+        [ "$applet" = busybox ] || ln -s busybox "root/bin/$applet"
+    done
+    tar -C root --sort=name --mtime=@0 -cf layer.tar .
+    cat >image.json <<JSON
+{"architecture": "$(dpkg --print-architecture)", "os": "linux", "config": {"Env": ["PATH=/bin"], "Cmd": ["/bin/sh"]},
+ "rootfs": {"type": "layers", "diff_ids": ["sha256:$(sha256sum <layer.tar | cut -c1-64)"]}}
+JSON
+    echo "[{\"Config\": \"image.json\", \"Layers\": [\"layer.tar\"], \"RepoTags\": [\"$1\"]}]" >manifest.json
+    tar -c manifest.json image.json layer.tar
+)

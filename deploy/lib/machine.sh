@@ -170,9 +170,26 @@ docker_answers() { docker version >/dev/null 2>&1; }
 # container without the tool that loads its profile, and Debian's package only recommends it.
 need_docker_packages() {
     if ! command -v docker >/dev/null || ! command -v dockerd >/dev/null; then unstarted need_packages docker.io; fi
+    need_app_armor
+}
+
+need_app_armor() {
     if grep -qs Y /sys/module/apparmor/parameters/enabled && ! command -v apparmor_parser >/dev/null; then
         need_packages apparmor
     fi
+}
+
+# need_builtin_runtime: what a node without Docker starts containers with.
+need_builtin_runtime() {
+    # crun refuses a machine whose controllers are divided between both versions of cgroups.
+    if grep -qs . /sys/fs/cgroup/unified/cgroup.controllers; then need_packages conmon runc; else need_packages conmon crun; fi
+    need_app_armor
+}
+
+# suits_builtin_runtime FOLDER: the kernel is new enough, and can keep the layers of an overlay there. Docker can do without both.
+suits_builtin_runtime() {
+    dpkg --compare-versions "$(uname -r | cut -d. -f1,2)" ge 5.6 || return 1
+    case $(stat -f -c %T "$1") in ext2/ext3 | xfs | btrfs) ;; *) return 1 ;; esac
 }
 
 # unstarted COMMAND...: runs it while systemd starts no Docker. Its package would have it started, and nothing here would

@@ -9,6 +9,7 @@
 
 pub mod cluster;
 pub mod containerd;
+pub mod stock_kubelet;
 
 use std::{
     collections::BTreeMap,

@@ -7,6 +7,7 @@
 mod clusters;
 mod dns;
 mod policies;
+mod pulls;
 mod rules;
 mod runtimes;
 #[allow(dead_code)]
@@ -20,6 +21,8 @@ use clap::{Parser, ValueEnum};
 use proxy::Mode;
 use vm::{File, Guest, Kernel};
 
+const RUNTIMES: [&str; 4] = ["builtin", "cri", "docker", "stock"];
+
 /// Measure a node and its network
 #[derive(Parser)]
 struct Flags {
@@ -29,6 +32,9 @@ struct Flags {
     /// Modes of the proxy to measure. If this kernel has no IPVS, that runs on an emulated machine
     #[arg(long, alias = "carriers", value_enum, value_delimiter = ',', default_values_t = [ProxyMode::Nftables, ProxyMode::Ipvs])]
     proxy_modes: Vec<ProxyMode>,
+    /// Runtimes to start pods on; `stock` is the kubelet of Kubernetes that is in PATH, on containerd
+    #[arg(long, value_delimiter = ',', default_values = RUNTIMES, value_parser = RUNTIMES)]
+    runtimes: Vec<String>,
     /// Number of runs for medians, in the benchmarks that start a cluster
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     runs: u8,
@@ -53,6 +59,12 @@ enum Benchmark {
     Agent,
     /// Time to start one pod and a hundred, and the memory that each costs, on each runtime
     Runtimes,
+    /// Time to pull and unpack 500 MB, on the built-in runtime and on containerd
+    Pulls,
+    /// Time to start 500 pods on the built-in runtime, and the node's idle CPU time with them
+    FullNode,
+    /// Memory of `forestay up` on the built-in runtime, and the time from its start to a Service that answers
+    WholeCluster,
     /// Time to start a cluster of three masters
     Masters,
     /// Time from the loss of a node until its pods run on others
@@ -115,7 +127,19 @@ fn main() {
                 continue;
             }
             Benchmark::Runtimes => {
-                runtimes::run(flags.runs, scale);
+                runtimes::run(&flags.runtimes, flags.runs, scale);
+                continue;
+            }
+            Benchmark::Pulls => {
+                pulls::run(flags.runs, scale);
+                continue;
+            }
+            Benchmark::FullNode => {
+                in_own_thread(move || runtimes::full_node(scale));
+                continue;
+            }
+            Benchmark::WholeCluster => {
+                in_own_thread(move || runtimes::whole_cluster(flags.runs, scale));
                 continue;
             }
             Benchmark::Masters => {

@@ -1,7 +1,10 @@
-//! kill -9 of the kubelet at each of its calls that change something in Docker, and of Docker itself.
+//! kill -9 of the kubelet at each of its calls that change something in Docker or for the built-in runtime, and of Docker
+//! itself.
 
 use std::{
+    io::{BufRead, BufReader},
     path::{Path, PathBuf},
+    process::{Command, Stdio},
     sync::{Arc, Mutex},
 };
 
@@ -18,7 +21,7 @@ use tests::{
         cluster::{Cluster, PORT, ip_of, web_on},
         in_testbed,
     },
-    masters::kill,
+    masters::{ChildProcess, kill},
     within,
 };
 use tokio::{
@@ -104,6 +107,27 @@ impl DockerProxy {
         Some(due)
     }
 
+    /// Kills the process after its system call of this number, among those that change a file's name, a mount or a process.
+    fn kill_after_system_call(&self, process: u32, number: usize) -> ChildProcess {
+        const CALLS: &str = "/^(mount|umount2|unshare|rename.*|mkdir.*|rmdir|vfork|wait4|waitid)$";
+        let mut strace = Command::new("strace");
+        strace.args(["-f", "-z", "-b", "execve", "-e", "signal=none", "-e", &format!("trace={CALLS}")]);
+        strace.args(["-e", &format!("inject={CALLS}:delay_exit=10ms"), "-p", &process.to_string()]);
+        let mut strace = ChildProcess(strace.stderr(Stdio::piped()).spawn().unwrap());
+        let mut lines = BufReader::new(strace.0.stderr.take().unwrap()).lines().map_while(Result::ok);
+        assert!(lines.next().is_some_and(|line| line.contains("attached")));
+        let trap = self.0.clone();
+        std::thread::spawn(move || {
+            if let Some(line) = lines.by_ref().filter(|line| line.ends_with("(DELAYED)")).nth(number - 1) {
+                let mut trap = trap.lock().unwrap();
+                kill(process);
+                *trap = Trap::Fired(line);
+            }
+            lines.count()
+        });
+        strace
+    }
+
     fn take_fired(&self) -> Option<String> {
         let mut trap = self.0.lock().unwrap();
         let Trap::Fired(line) = &*trap else { return None };
@@ -145,6 +169,8 @@ fn runs(cluster: &Cluster<'_>, pod: &str) -> String {
 fn leftovers(cluster: &Cluster<'_>) -> String {
     let script = "docker ps -a --format '{{.Names}} {{.Status}}'; ip -o link | grep fsp; \
                   find /var/lib/forestay -path '*/pods/*' -prune; grep /pods/ /proc/mounts; \
+                  find /var/lib/forestay/kubelet/builtin/containers/* /var/lib/forestay/kubelet/builtin/sandboxes/* \
+                       /run/forestay-oci/*/* -prune 2>/dev/null; pgrep -a conmon; \
                   find /sys/fs/cgroup -type d -name 'pod*-*'; true";
     cluster.testbed.machine(NODE).run("sh", &["-c", script])
 }
@@ -179,6 +205,29 @@ fn a_kubelet_that_is_killed_at_any_step_runs_nothing_twice_and_leaves_nothing() 
             }
             // Sandbox and two containers are created, started and removed.
             assert!(calls >= 9, "{moment:?}: {calls} calls");
+        }
+    });
+}
+
+#[test]
+#[ignore = "takes minutes: tests/run long"]
+fn a_kubelet_without_a_daemon_that_is_killed_at_any_step_runs_nothing_twice_and_leaves_nothing() {
+    in_testbed(async |testbed| {
+        testbed.start(&[("m1", 0), (NODE, 0)]);
+        // Overlays cannot be nested.
+        testbed.machine(NODE).run("sh", &["-ec", "mkdir /var/lib/forestay; mount -t tmpfs node /var/lib/forestay"]);
+        let mut cluster = Cluster::start(testbed, &["m1"], &[], &[]).await;
+        // Its Docker only has the image.
+        cluster.add_node_flag("--runtime=builtin");
+        cluster.add_node(NODE).await;
+        let trap = DockerProxy::default();
+        assert_eq!(start_and_end(&mut cluster, &trap, "undisturbed").await, None);
+        for number in 1.. {
+            let _strace = trap.kill_after_system_call(cluster.testbed.machine(NODE).process("forestay"), number);
+            let Some(call) = start_and_end(&mut cluster, &trap, &format!("call-{number}")).await else {
+                return assert!(number > 40, "{number} calls");
+            };
+            println!("{number}: {call}");
         }
     });
 }

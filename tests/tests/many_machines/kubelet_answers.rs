@@ -13,7 +13,7 @@ use regex::Regex;
 use serde_json::{Value, json};
 use tests::machines::{Testbed, in_testbed};
 
-use super::stock_kubelet::{shell, start_cluster, start_with_stock_kubelet, until_says};
+use tests::machines::stock_kubelet::{shell, start_cluster, start_with_stock_kubelet, until_says};
 
 const PODS: &str = include_str!("../data/kubelet/pods.yaml");
 const ANSWERS: &str = "tests/data/kubelet/answers.txt";

@@ -16,7 +16,10 @@ const FIELDS: &[(&str, &str, &str, &str)] = &[
 
 /// Ignored fields of a pod's spec, or of a workload's pod template.
 const POD_FIELDS: &[(&str, &str)] = &[
-    ("hostUsers=false", "needs a node with containerd 2: Docker has no user namespaces for single pods"),
+    (
+        "hostUsers=false",
+        "needs a node with the built-in runtime or containerd 2: Docker has no user namespaces for single pods",
+    ),
     ("securityContext.windowsOptions", WINDOWS_ONLY),
     ("containers[].securityContext.windowsOptions", WINDOWS_ONLY),
     ("initContainers[].securityContext.windowsOptions", WINDOWS_ONLY),

@@ -371,7 +371,10 @@ fn a_pod_has_users_of_its_own_and_its_files_have_the_usual_owners() {
             "mkdir -p {0}/below && mount --bind {0}/below {0}/below && echo kept >{0}/file",
             of_node.display()
         ));
-        let mut web = pod("web", &[("a", "echo one >/dev/shm/a; httpd -f -p 80 -h /bin"), ("b", "sleep 1000")]);
+        let mut web = pod(
+            "web",
+            &[("a", "echo up >/dev/stdout && echo one >/dev/shm/a; httpd -f -p 80 -h /bin"), ("b", "sleep 1000")],
+        );
         let image = Some(ImageVolumeSource { reference: IMAGE.into(), pull_policy: "Never".into() });
         share(&mut web, "tools", VolumeSource { image, ..Default::default() }, "/tools");
         share(&mut web, "data", host_path(&of_node), "/data");
@@ -391,7 +394,7 @@ fn a_pod_has_users_of_its_own_and_its_files_have_the_usual_owners() {
         assert_eq!(testbed.shell("web", "b", owners).await, "0\n".repeat(6));
         assert_eq!(fs::metadata(of_node.join("new")).unwrap().uid(), 0);
         let seen = "cat /dev/shm/a /proc/1/comm /proc/sys/kernel/shm_rmid_forced /read-only/file; \
-                    touch /read-only/file 2>/dev/null || /tools/bin/busybox hostname; wget -q -O /dev/null 127.0.0.1/sh && echo 80";
+                    touch /read-only/file 2>/dev/null || /tools/bin/busybox hostname; wget -q -O /dev/null 127.0.0.1/sh && echo 80 >/dev/stdout";
         testbed.until_shell_prints("web", "b", seen, "one\npause\n1\nkept\nweb\n80\n").await;
         let node = testbed.api.get::<Node>("", "n1").unwrap().status.unwrap();
         assert!(node.runtime_handlers[0].features.unwrap().user_namespaces());

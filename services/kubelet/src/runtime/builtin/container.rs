@@ -193,7 +193,7 @@ impl Shared {
             created_at: Timestamp::now(),
             ..Default::default()
         };
-        let has_staging = config.sandbox.first_host_id.is_some();
+        let first_host_id = config.sandbox.first_host_id;
         let (id, config, shared) = (id.to_owned(), config.clone(), self.clone());
         let bundle =
             Bundle { dir: dir.clone(), id, config, image, layers, sandbox_dir, namespaces, has_recursive_read_only };
@@ -217,15 +217,18 @@ impl Shared {
         let created = async {
             let log = log_path(&self.pod_logs, &record.summary());
             log.iter().try_for_each(|log| self.log_folders.add(&record.id, log).map_err(file_error(log)))?;
-            monitor::create(&self.host, &self.conmon, &dir, &record, &log.unwrap_or_else(|| dir.join("log"))).await
+            let log = log.unwrap_or_else(|| dir.join("log"));
+            let pid = monitor::create(&self.host, &self.conmon, &dir, &record, &log).await?;
+            if let Some(first) = first_host_id {
+                let (id, dir) = (record.id.clone(), dir.clone());
+                let owner = first.saturating_add(record.user.uid.try_into().unwrap_or(0));
+                let ready = move || users::unmount_staging(&id).and_then(|()| users::give_pipes(pid, owner));
+                blocking(move || ready().map_err(file_error(&dir))).await?;
+            }
+            Ok::<_, Error>(pid)
         };
         match created.await {
             Ok(pid) => {
-                if has_staging {
-                    let id = record.id.clone();
-                    // What stays goes at the container's end.
-                    let _ = tasks::blocking(move || users::unmount_staging(&id)).await;
-                }
                 entry.record.send_modify(|record| record.pid = pid);
                 self.watch(entry);
             }

@@ -28,7 +28,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::io::ReaderStream;
 
-use super::{Shared, bundle, file_error, monitor::read_pid, programs, records};
+use super::{Shared, bundle, file_error, monitor::read_pid, programs, records, users};
 use crate::{
     runtime::{EXEC_OUTPUT_BYTES_MAX, Error, ExecResult, Output, Session, SessionControl, Streams},
     tasks,
@@ -179,8 +179,10 @@ impl Shared {
                 ["exec".to_owned(), file("process", "process.json"), file("pid-file", COMMAND_PID), id.to_owned()];
             let words = runtime.flags().into_iter().chain(words).map(OsString::from);
             let words = [runtime.program.clone().into()].into_iter().chain(words).collect();
-            let mut run =
-                programs::unrestricted(&self.host, &dir, &format!(r#"echo $$ >{RUNTIME_PID} && exec "$@""#), words);
+            let ids = config["linux"]["uidMappings"][0]["hostID"].as_u64().zip(process["user"]["uid"].as_u64());
+            let pipes = ids.map(|(first, uid)| users::line_that_gives_pipes(first + uid)).unwrap_or_default();
+            let line = format!(r#"{pipes}echo $$ >{RUNTIME_PID} && exec "$@""#);
+            let mut run = programs::unrestricted(&self.host, &dir, &line, words);
             let stdio = |is_wanted: bool| match &theirs {
                 Some(terminal) => terminal.try_clone().map(Stdio::from),
                 None => Ok(if is_wanted { Stdio::piped() } else { Stdio::null() }),

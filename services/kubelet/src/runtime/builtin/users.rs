@@ -5,7 +5,7 @@ use std::{
     io::{self, Read},
     os::{
         fd::{AsRawFd, OwnedFd},
-        unix::fs::PermissionsExt,
+        unix::fs::{FileTypeExt, PermissionsExt},
     },
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -65,6 +65,18 @@ pub fn write_sysctl(dir: &Path, path: &str, value: &str) -> io::Result<()> {
     write.arg(format!("--user={}", dir.join(NAMESPACE).display()));
     let ended = write.args(["/bin/sh", "-c", r#"printf %s "$2" >"$1""#, "sh", path, value]).output()?;
     if ended.status.success() { Ok(()) } else { Err(failure(&ended.stderr)) }
+}
+
+/// Gives a process its pipes, so that it can open `/dev/stdout`. In a user namespace runc 1.1 does not.
+pub fn give_pipes(pid: i32, owner: u32) -> io::Result<()> {
+    let streams = (0..3).map(|number| PathBuf::from(format!("/proc/{pid}/fd/{number}")));
+    let mut pipes = streams.filter(|path| path.metadata().is_ok_and(|found| found.file_type().is_fifo()));
+    pipes.try_for_each(|pipe| std::os::unix::fs::chown(pipe, Some(owner), None))
+}
+
+/// The same as a line of shell for its own pipes, which `crun exec` 1.8 does not pass on.
+pub fn line_that_gives_pipes(owner: u64) -> String {
+    format!("for fd in /proc/$$/fd/[012]; do [ ! -p $fd ] || chown {owner} $fd; done; ")
 }
 
 /// A tmpfs with a copy of each mount of one container, until that is created. The OCI runtime reads them as the pod's root, who cannot enter the

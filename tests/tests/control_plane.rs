@@ -385,6 +385,13 @@ fn join(cluster: &Settings, folder: &Path, node: &str) -> Settings {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_gets_a_range_of_the_chosen_size() {
+    let cluster = Cluster::start(&["--node-cidr-mask-size=23"]).await;
+    let range = || async { cluster.client.get::<Node>("", "n1").await.ok()?.spec?.pod_cidrs.pop() };
+    assert_eq!(eventually("the node has a range", range).await, "10.244.0.0/23");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pods_are_evicted_from_an_unreachable_node_after_their_toleration_seconds() {
     // A kubelet renews every 10 s.
     let cluster = Cluster::start(&["--node-grace-seconds=16", "--eviction-seconds=8"]).await;

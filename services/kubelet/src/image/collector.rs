@@ -197,11 +197,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_pulled_images_without_containers_are_removed() {
+    async fn only_pulled_and_copied_images_without_containers_are_removed() {
         let fake = Fake::new();
         for id in ["pulled", "used", "imported"] {
             fake.put_image(image(id));
         }
+        fake.put_image(Image { is_copy: true, ..image("copied") });
         let pod = PodKey { uid: "u1".into(), ..Default::default() };
         fake.start_sandbox(&SandboxConfig { pod: pod.clone(), ..Default::default() }).await.unwrap();
         fake.create_container(&ContainerConfig { pod, image: "used:1".into(), ..Default::default() }).await.unwrap();

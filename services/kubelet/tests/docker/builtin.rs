@@ -469,6 +469,7 @@ fn images_are_found_in_docker_but_for_those_that_the_kubelet_has_pulled_there() 
             leaves_nothing(testbed).await;
             testbed.stop_kubelet().await;
         }
+        assert_eq!(kubelet::remembered_runtime(&options.root_dir).unwrap().0, kubelet::RuntimeKind::Builtin);
         let store = options.open_builtin(options.pod_network, &options.cni).await.unwrap();
         let names: Vec<_> = store.images().await.unwrap().into_iter().map(|it| (it.names.len(), it.is_copy)).collect();
         assert_eq!(names, [(0, true), (1, true)], "the collector may remove both");

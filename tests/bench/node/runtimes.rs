@@ -81,7 +81,7 @@ fn mount_data_dir(machine: &Machine) {
 }
 
 fn client_of(master: &Machine) -> Client {
-    let config = Config::from_kubeconfig(&master.path(DATA_DIR).join("admin.kubeconfig")).unwrap();
+    let config = Config::from_kubeconfig(master.path(DATA_DIR).join("admin.kubeconfig")).unwrap();
     let servers = vec![format!("https://{}:{}", master.address, process_runtime::ports_and_paths::API.default)];
     Client::from_channel(Config { servers, ..config }.channel().unwrap())
 }

@@ -106,7 +106,7 @@ fn errors_name_the_file_the_key_and_the_remedy() {
         ("node: {init: true}", r#"unknown key "node.init""#),
         (
             "runtime: rkt",
-            r#"c.yaml:1:10: wrong value of "runtime": "rkt": write one of docker, cri, builtin, fake, none"#,
+            r#"c.yaml:1:10: wrong value of "runtime": "rkt": write one of auto, docker, cri, builtin, fake, none"#,
         ),
         ("init: 1", "write one of true, false"),
         ("api-port: 70000", "is not in 0..=65535"),

@@ -33,7 +33,7 @@ async fn connect(options: &Options, setup: &Setup) -> Result<Box<dyn Runtime>, E
             let docker = Docker::connect(&setup.socket, &options.node_name, &options.pause_image).await?;
             Box::new(docker.with_cni(options.cni_caller(setup.pod_network, &setup.cni)))
         }
-        RuntimeKind::Cri => Box::new(Cri::connect(&setup.socket, options.cri_node()).await?),
+        RuntimeKind::Cri => Box::new(Cri::connect(&setup.socket, options.node_settings()).await?),
         RuntimeKind::Builtin => Box::new(options.open_builtin(setup.pod_network, &setup.cni).await?),
     })
 }

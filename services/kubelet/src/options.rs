@@ -15,9 +15,8 @@ use crate::{
     node_shutdown::ShutdownGrace,
     pod::{backoff::BackoffPolicy, dns::ClusterDns},
     runtime::{
-        builtin,
+        NodeSettings, builtin,
         cni::{Cni, CniFolders},
-        cri::CriNode,
         docker::LogDriver,
         fake::Fake,
     },
@@ -232,9 +231,9 @@ impl Options {
         Family::of_network(self.cluster_cidr.first())
     }
 
-    pub fn cri_node(&self) -> CriNode<'_> {
+    pub fn node_settings(&self) -> NodeSettings<'_> {
         let (name, root_dir, pod_logs) = (&self.node_name, &self.root_dir, self.pod_logs.as_deref());
-        CriNode { name, root_dir, pod_logs, primary_family: self.primary_family() }
+        NodeSettings { name, root_dir, pod_logs, primary_family: self.primary_family() }
     }
 
     /// Opens the built-in runtime, with its settings if it is the chosen one.
@@ -251,7 +250,7 @@ impl Options {
             _ => &builtin::Settings::default(),
         };
         let withheld = crate::image::pull_records::pulled_into_docker(&self.root_dir);
-        builtin::Builtin::open(self.cri_node(), settings, self.cni_caller(network, cni), withheld).await
+        builtin::Builtin::open(self.node_settings(), settings, self.cni_caller(network, cni), withheld).await
     }
 
     /// The caller of plugins for a runtime that has none; None in the built-in network.

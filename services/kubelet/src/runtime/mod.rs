@@ -381,6 +381,17 @@ impl std::fmt::Debug for RegistryCredentials {
     }
 }
 
+/// What a runtime has to know of its node.
+pub struct NodeSettings<'a> {
+    pub name: &'a str,
+    /// The kubelet's folder.
+    pub root_dir: &'a Path,
+    /// The folder of the pods' logs; None: one below `root_dir`.
+    pub pod_logs: Option<&'a Path>,
+    /// That of a pod's first address.
+    pub primary_family: objects::ip_family::Family,
+}
+
 /// An image present on the node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Image {

@@ -245,7 +245,7 @@ async fn open_cri(
     shutdown: &Shutdown,
 ) -> anyhow::Result<Arc<dyn Runtime>> {
     let connect = async {
-        let cri = Cri::connect(&setup.socket, options.cri_node()).await?;
+        let cri = Cri::connect(&setup.socket, options.node_settings()).await?;
         Ok((cri.settings().await?, cri))
     };
     let (settings, cri) = with_timeout(CONNECT_TIMEOUT, connect).await.context("connect to the container runtime")?;

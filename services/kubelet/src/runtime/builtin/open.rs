@@ -23,7 +23,7 @@ use super::{
     sandbox,
 };
 use crate::{
-    runtime::{Error, cni::Cni, cri::CriNode, logs::LogFolders},
+    runtime::{Error, NodeSettings, cni::Cni, logs::LogFolders},
     state_file,
 };
 
@@ -56,7 +56,7 @@ impl Builtin {
     /// # Errors
     /// A program is missing, another process has the folder open, or that cannot be read.
     pub async fn open(
-        node: CriNode<'_>,
+        node: NodeSettings<'_>,
         settings: &Settings,
         cni: Option<Cni>,
         withheld: BTreeSet<String>,

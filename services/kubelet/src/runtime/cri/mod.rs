@@ -25,8 +25,8 @@ use objects::ip_family::{Cidrs, Family};
 
 use super::{
     CgroupDriver, ContainerConfig, ContainerSummary, DiscardedLimits, EXEC_OUTPUT_BYTES_MAX, Error, Event, ExecResult,
-    Handler, Image, LogOptions, Mount, PodState, PullProgress, RecursiveReadOnly, RegistryCredentials, Resources,
-    Runtime, Sandbox, SandboxConfig, Session, Stats, Streams, Version, archive, cgroup_stats,
+    Handler, Image, LogOptions, Mount, NodeSettings, PodState, PullProgress, RecursiveReadOnly, RegistryCredentials,
+    Resources, Runtime, Sandbox, SandboxConfig, Session, Stats, Streams, Version, archive, cgroup_stats,
     cni::Cni,
     file_error, image_mount,
     labels::{NODE, POD_UID},
@@ -56,17 +56,6 @@ pub struct Cri {
     plugins: Option<Arc<Cni>>,
 }
 
-/// Where a node is, for [`Cri::connect`].
-pub struct CriNode<'a> {
-    pub name: &'a str,
-    /// The kubelet's folder.
-    pub root_dir: &'a Path,
-    /// The folder of the pods' logs; None: one below `root_dir`.
-    pub pod_logs: Option<&'a Path>,
-    /// That of a pod's first address.
-    pub primary_family: Family,
-}
-
 fn by_id(id: &str) -> api::Id {
     api::Id { id: id.to_owned(), verbose: false }
 }
@@ -88,7 +77,7 @@ fn if_present<T>(found: Result<T, Error>) -> Result<Option<T>, Error> {
 impl Cri {
     /// # Errors
     /// The runtime does not answer at this Unix socket.
-    pub async fn connect(socket: &Path, node: CriNode<'_>) -> Result<Self, Error> {
+    pub async fn connect(socket: &Path, node: NodeSettings<'_>) -> Result<Self, Error> {
         let client = Client::new(socket);
         let version: api::VersionResponse = client.runtime("Version", api::Empty {}).await?;
         Ok(Self {

@@ -166,7 +166,7 @@ impl Testbed {
         let socket = self.engine.lock().unwrap().socket();
         let connect = async || -> Result<Box<dyn Runtime>, Error> {
             Ok(match self.variant.is_containerd {
-                true => Box::new(Cri::connect(&socket, options.cri_node()).await?) as Box<dyn Runtime>,
+                true => Box::new(Cri::connect(&socket, options.node_settings()).await?) as Box<dyn Runtime>,
                 false => Box::new(Docker::connect(&socket, "n1", "none").await?),
             })
         };

@@ -127,9 +127,10 @@ fn main() -> anyhow::Result<()> {
         ensure!(results.not_reached() < results.0.len(), "no spec ran, and nothing is recorded: the logs say why");
         let run = format!(
             "One run of commit `{commit}` on {}, {circumstances}:\n\n    \
-             tests/conformance/run{}{} --parallel {} --clusters {}",
+             tests/conformance/run{}{}{} --parallel {} --clusters {}",
             began.strftime("%F"),
             if flags.release { " --release" } else { "" },
+            flags.node.words(),
             flags.selection.words(),
             flags.parallel,
             flags.clusters,

@@ -38,6 +38,11 @@ impl NodeFlags {
         first.collect::<String>() + "/usr/sbin:/usr/bin:/sbin:/bin"
     }
 
+    /// The flag that chooses the same runtime, after a space.
+    pub fn words(&self) -> String {
+        self.runtime.to_possible_value().map(|name| format!(" --runtime {}", name.get_name())).unwrap_or_default()
+    }
+
     /// Of `forestay node`.
     pub fn node_flags(&self) -> Vec<String> {
         match self.runtime {

@@ -54,6 +54,7 @@ mod start;
 mod state_file;
 pub mod static_pods;
 mod tasks;
+mod turns;
 pub mod volume;
 
 pub use clean_up::{UnreachableRuntime, clean_up, find_runtime, remove_containers};

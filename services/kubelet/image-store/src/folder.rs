@@ -3,7 +3,7 @@
 use std::{
     ffi::OsStr,
     fs, io,
-    os::fd::{AsRawFd, OwnedFd},
+    os::fd::{AsFd, AsRawFd, OwnedFd},
     path::{Component, Path, PathBuf},
 };
 
@@ -38,6 +38,18 @@ pub fn relative(path: &Path) -> io::Result<PathBuf> {
     Ok(names)
 }
 
+/// Opens a path as if `root` were the root: no link leads out of it.
+///
+/// # Errors
+/// Those of `openat2`.
+pub fn open_in_root(root: impl AsFd, path: &Path, flags: OFlags) -> io::Result<OwnedFd> {
+    let how = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
+    let open = || rustix::fs::openat2(&root, path, flags | OFlags::CLOEXEC, Mode::empty(), how);
+    // A mount or a rename anywhere on the machine interrupts a lookup with "..".
+    let opened = std::iter::repeat_with(open).take(64).find(|opened| !matches!(opened, Err(Errno::AGAIN)));
+    Ok(opened.ok_or(Errno::AGAIN)??)
+}
+
 fn too_deep() -> io::Error {
     io::Error::other(format!("it is more than {DEPTH_MAX} folders deep"))
 }
@@ -53,14 +65,12 @@ impl Folder {
 
     /// Opens an existing folder.
     pub fn below(&self, path: &Path) -> io::Result<OwnedFd> {
-        let open = |how| rustix::fs::openat2(&self.root, Path::new(".").join(path), AS_FOLDER, Mode::empty(), how);
-        match open(ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS) {
+        let (path, plainly) = (Path::new(".").join(path), ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS);
+        match rustix::fs::openat2(&self.root, &path, AS_FOLDER, Mode::empty(), plainly) {
             Err(Errno::LOOP) => {}
             opened => return Ok(opened?),
         }
-        // A mount or a rename anywhere on the machine interrupts a lookup with "..".
-        let attempts = std::iter::repeat_with(|| open(ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS));
-        let opened = attempts.take(64).find(|opened| !matches!(opened, Err(Errno::AGAIN))).ok_or(Errno::AGAIN)??;
+        let opened = open_in_root(&self.root, &path, AS_FOLDER)?;
         if fs::read_link(path_of(&opened))?.components().count() > DEPTH_MAX { Err(too_deep()) } else { Ok(opened) }
     }
 

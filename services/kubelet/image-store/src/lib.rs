@@ -23,6 +23,7 @@ use std::{io, path::Path};
 pub use catalog::Image;
 pub use digest::Digest;
 pub use documents::RunSettings;
+pub use folder::open_in_root;
 pub use pull::{Name, Progress};
 pub use registry::Login;
 pub use sources::{Mirror, Sources};

@@ -46,6 +46,7 @@ use crate::{
     plugin_registration::connect,
     runtime::{ContainerDevices, Device, Mount},
     tasks,
+    turns::Turns,
 };
 use ledger::{Allocation, Candidates, DeviceCounts, Devices, Ledger, Request};
 
@@ -72,7 +73,7 @@ pub struct DeviceManager {
     /// By resource.
     plugins: Mutex<HashMap<String, Plugin>>,
     /// For each resource one allocation at a time: which devices are free depends on the one before.
-    turns: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
+    turns: Turns<String>,
     last_number: AtomicU64,
     /// None: nothing outlives the process.
     checkpoint: Option<PathBuf>,
@@ -90,7 +91,7 @@ impl DeviceManager {
             counts: watch::Sender::new(ledger.counts()),
             ledger: Mutex::new(ledger),
             plugins: Mutex::default(),
-            turns: Mutex::default(),
+            turns: Turns::default(),
             last_number: AtomicU64::new(0),
             checkpoint,
             changes,
@@ -239,8 +240,7 @@ impl DeviceManager {
         request: &Request<'_>,
         reusable: &BTreeSet<String>,
     ) -> Result<BTreeSet<String>, String> {
-        let turn = self.turns.lock().entry(request.resource.to_owned()).or_default().clone();
-        let _turn = turn.lock().await;
+        let _turn = self.turns.take(request.resource.to_owned()).await;
         let candidates = self.ledger.lock().candidates(request, reusable)?;
         let Some(candidates) = candidates else {
             return Ok(self.ledger.lock().allocation(request).map(|own| own.devices.clone()).unwrap_or_default());

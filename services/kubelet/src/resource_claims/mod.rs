@@ -10,9 +10,9 @@ pub mod prepared;
 mod tests;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
     path::PathBuf,
-    sync::{Arc, Weak},
+    sync::Arc,
 };
 
 use api_client::Client;
@@ -39,6 +39,7 @@ use crate::{
     },
     spans::uid_span,
     tasks,
+    turns::Turns,
 };
 pub use drivers::DraPluginHandler;
 use drivers::{Connection, Drivers};
@@ -59,7 +60,7 @@ pub struct ClaimManager {
     claims: Mutex<PreparedClaims>,
     /// A lock for each claim that is being worked on: pods may share a claim, and a slow driver must not
     /// hold up the pods of other claims.
-    turns: Mutex<HashMap<ClaimName, Weak<tokio::sync::Mutex<()>>>>,
+    turns: Turns<ClaimName>,
     /// Held while the claims of unknown pods are unprepared.
     unpreparing: Arc<tokio::sync::Mutex<()>>,
     /// None: nothing outlives the process.
@@ -84,7 +85,7 @@ impl ClaimManager {
             node,
             drivers: Mutex::default(),
             claims: Mutex::new(claims),
-            turns: Mutex::default(),
+            turns: Turns::default(),
             unpreparing: Arc::default(),
             checkpoint,
             changes,
@@ -100,14 +101,7 @@ impl ClaimManager {
     async fn take_turns(&self, claims: BTreeSet<ClaimName>) -> Vec<OwnedMutexGuard<()>> {
         let mut held = Vec::new();
         for claim in claims {
-            let turn = {
-                let mut turns = self.turns.lock();
-                turns.retain(|_, turn| turn.strong_count() > 0);
-                let turn = turns.get(&claim).and_then(Weak::upgrade).unwrap_or_default();
-                turns.insert(claim, Arc::downgrade(&turn));
-                turn
-            };
-            held.push(turn.lock_owned().await);
+            held.push(self.turns.take(claim).await);
         }
         held
     }

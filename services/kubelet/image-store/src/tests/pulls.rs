@@ -149,6 +149,47 @@ async fn images_share_layers_which_go_with_the_last_of_them() {
     assert_eq!((store.images().len(), count(&dir, "layers"), count(&dir, "drafts")), (1, 2, 0));
 }
 
+/// A small file system, for as long as this lives.
+struct SmallDisk(tempfile::TempDir);
+
+impl SmallDisk {
+    fn new() -> Self {
+        let disk = Self(tempfile::tempdir().unwrap());
+        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=4m", "small"]).arg(disk.0.path()).status();
+        assert!(mounted.unwrap().success());
+        disk
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        let _ = Command::new("umount").arg("--lazy").arg(self.0.path()).status();
+    }
+}
+
+#[tokio::test]
+async fn a_full_disk_fails_a_pull_and_lets_an_image_be_removed() {
+    if !is_root() {
+        return;
+    }
+    let (registry, disk) = (Registry::start().await, SmallDisk::new());
+    let store = Store::open(disk.0.path()).unwrap();
+    registry.push("1", &[file(&"1".repeat(2 << 20))]);
+    registry.push("2", &[file(&"2".repeat(2 << 20))]);
+    registry.pull(&store, "1").await.unwrap();
+    let refused = registry.pull(&store, "2").await.unwrap_err().to_string();
+    assert!(refused.contains("No space left on device"), "{refused}");
+    assert_eq!((store.images().len(), count(&disk.0, "layers"), count(&disk.0, "drafts")), (1, 1, 0));
+
+    let filler = disk.0.path().join("filler");
+    assert!(fs::write(&filler, vec![1; 4 << 20]).is_err());
+    let store = Store::open(disk.0.path()).unwrap();
+    store.remove(&store.images()[0].id).unwrap();
+    fs::remove_file(filler).unwrap();
+    registry.pull(&store, "2").await.unwrap();
+    assert_eq!(texts(&store, &format!("{}/web:2", registry.host))[0].len(), 2 << 20);
+}
+
 #[tokio::test]
 async fn a_login_is_exchanged_for_a_token_and_does_not_reach_a_mirror() {
     if !is_root() {

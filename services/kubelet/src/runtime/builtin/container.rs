@@ -100,7 +100,7 @@ impl Shared {
     }
 
     pub(super) async fn create_container(self: &Arc<Self>, config: &ContainerConfig) -> Result<String, Error> {
-        let _turn = self.turn_of(&format!("{}/{}", config.pod.uid, config.name)).await;
+        let _turn = self.turns.take(format!("{}/{}", config.pod.uid, config.name)).await;
         let is_same = |it: &ContainerRecord| {
             (&it.pod, &it.name, it.attempt, &it.node) == (&config.pod, &config.name, config.attempt, &self.node)
         };
@@ -243,7 +243,7 @@ impl Shared {
     }
 
     pub(super) async fn start_container(self: &Arc<Self>, id: &str) -> Result<(), Error> {
-        let _turn = self.turn_of(id).await;
+        let _turn = self.turns.take(id.to_owned()).await;
         let entry = self.container(id)?;
         let record = entry.get();
         match (&record.exit, record.started_at) {
@@ -316,7 +316,7 @@ impl Shared {
                 let _turn = if has_failed {
                     None
                 } else {
-                    tokio::time::timeout(MONITOR_DELAY_MAX, shared.turn_of(&id)).await.ok()
+                    tokio::time::timeout(MONITOR_DELAY_MAX, shared.turns.take(id.clone())).await.ok()
                 };
                 shared.finish(&entry).await;
             }
@@ -390,7 +390,7 @@ impl Shared {
 
     pub(super) async fn remove_container(&self, id: &str) -> Result<(), Error> {
         self.stop_container(id, Duration::ZERO).await?;
-        let _turn = self.turn_of(id).await;
+        let _turn = self.turns.take(id.to_owned()).await;
         let Ok(record) = self.container(id).map(|entry| entry.get()) else { return Ok(()) };
         record.runtime.delete(id).await?;
         let dir = self.container_dir(id);
@@ -402,7 +402,7 @@ impl Shared {
 
     /// Gives a running container the OCI resources that are named.
     pub(super) async fn update(&self, id: &str, named: Value, resources: Option<Resources>) -> Result<(), Error> {
-        let _turn = self.turn_of(id).await;
+        let _turn = self.turns.take(id.to_owned()).await;
         let (record, path) = (self.running(id)?, self.container_dir(id).join("resources.json"));
         fs::write(&path, spec::without_nulls(named).to_string()).map_err(file_error(&path))?;
         record.runtime.call(&["update", "--resources", &path.to_string_lossy(), id]).await?;

@@ -94,7 +94,7 @@ impl Shared {
             return;
         }
         // One at a time: each needs room for its archive, too.
-        let (turn, shared, image) = (self.turn_of("images of Docker").await, self.clone(), name.clone());
+        let (turn, shared, image) = (self.turns.take("images of Docker".to_owned()).await, self.clone(), name.clone());
         let copied = to_its_end(async move {
             let _turn = turn;
             let Some((docker, id)) = shared.changed_in_docker(&name).await else { return Ok(()) };

@@ -24,7 +24,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     fs::File,
     path::{Path, PathBuf},
-    sync::{Arc, Weak},
+    sync::Arc,
     time::Duration,
 };
 
@@ -35,7 +35,7 @@ use image_store::Store;
 use objects::ip_family::Cidrs;
 use parking_lot::Mutex;
 use serde_json::json;
-use tokio::sync::{OwnedMutexGuard, broadcast, oneshot};
+use tokio::sync::{broadcast, oneshot};
 use tokio_stream::wrappers::BroadcastStream;
 use tokio_util::sync::CancellationToken;
 
@@ -51,6 +51,7 @@ use super::{
 use crate::{
     disk_use::{FileUse, disk_use},
     tasks,
+    turns::Turns,
 };
 pub use image_store::{Mirror, Sources};
 pub use open::Settings;
@@ -78,7 +79,7 @@ struct Shared {
     image_removal: tokio::sync::RwLock<()>,
     sandboxes: Mutex<HashMap<String, sandbox::Entry>>,
     containers: Mutex<HashMap<String, Arc<container::Entry>>>,
-    turns: Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>,
+    turns: Turns<String>,
     /// The uids of pods that have changed.
     changes: broadcast::Sender<String>,
     closed: Closing,
@@ -115,18 +116,6 @@ async fn to_its_end<T: Send + 'static>(
 }
 
 impl Shared {
-    /// Waits until nobody else works on what has this name.
-    async fn turn_of(&self, name: &str) -> OwnedMutexGuard<()> {
-        let turn = {
-            let mut turns = self.turns.lock();
-            turns.retain(|_, turn| turn.strong_count() > 0);
-            let turn = turns.get(name).and_then(Weak::upgrade).unwrap_or_default();
-            turns.insert(name.to_owned(), Arc::downgrade(&turn));
-            turn
-        };
-        turn.lock_owned().await
-    }
-
     fn changed(&self, uid: &str) {
         // Fails while nobody listens.
         let _ = self.changes.send(uid.to_owned());

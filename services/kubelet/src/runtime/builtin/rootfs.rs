@@ -14,7 +14,7 @@ use nix::{
     errno::Errno,
     mount::{MntFlags, MsFlags, umount2},
 };
-use rustix::fs::{Mode, OFlags, ResolveFlags};
+use rustix::fs::OFlags;
 
 /// Below a container's folder.
 pub const ROOT: &str = "rootfs";
@@ -69,12 +69,7 @@ pub fn unmount(path: &Path) -> io::Result<()> {
 
 /// Opens a path as the container would find it: its links do not lead to the node's files.
 fn open_inside(dir: &Path, path: &str, flags: OFlags) -> io::Result<File> {
-    let (root, how) = (File::open(dir.join(ROOT))?, ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS);
-    // A mount or a rename anywhere on the machine interrupts a lookup with "..".
-    let attempts =
-        std::iter::repeat_with(|| rustix::fs::openat2(&root, path, flags | OFlags::CLOEXEC, Mode::empty(), how));
-    let opened = attempts.take(64).find(|opened| !matches!(opened, Err(rustix::io::Errno::AGAIN)));
-    Ok(opened.ok_or(io::ErrorKind::Interrupted)??.into())
+    Ok(image_store::open_in_root(File::open(dir.join(ROOT))?, Path::new(path), flags)?.into())
 }
 
 /// A file of a container that has not started; empty if there is none.

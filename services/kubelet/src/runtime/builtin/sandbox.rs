@@ -180,7 +180,7 @@ impl Shared {
             ));
         }
         self.handler(&config.runtime_handler)?;
-        let _turn = self.turn_of(&config.pod.uid).await;
+        let _turn = self.turns.take(config.pod.uid.clone()).await;
         for known in self.sandboxes(|it| it.node == self.node && it.pod == config.pod && it.attempt == config.attempt) {
             if self.sandbox_runs(&known) {
                 return Ok(self.sandbox_status(&known));
@@ -230,7 +230,7 @@ impl Shared {
 
     /// Kills its containers, too.
     pub(super) async fn stop_sandbox(self: &Arc<Self>, id: &str) -> Result<(), Error> {
-        let _turn = self.turn_of(id).await;
+        let _turn = self.turns.take(id.to_owned()).await;
         let Some(Entry { record, .. }) = self.sandboxes.lock().get(id).cloned() else { return Ok(()) };
         for container in self.containers(|container| container.sandbox_id == id) {
             self.stop_container(&container.id, std::time::Duration::ZERO).await?;

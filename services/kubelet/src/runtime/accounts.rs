@@ -17,6 +17,12 @@ fn entries(file: &str) -> impl Iterator<Item = (&str, i64, &str)> {
     })
 }
 
+/// The home folder of a user, as runc chooses it.
+pub fn home(uid: i64, passwd: &str) -> &str {
+    let own = passwd.lines().find(|line| entries(line).any(|(_, known, _)| known == uid));
+    own.and_then(|line| line.trim().split(':').nth(5)).filter(|home| !home.is_empty()).unwrap_or("/")
+}
+
 /// `name` is "user" or "user:group", each a name or an id; `added` are ids of further groups. Pure.
 pub fn resolve(name: &str, added: &[String], passwd: &str, groups: &str) -> Option<User> {
     let (user, group) = name.split_once(':').unwrap_or((name, ""));

@@ -241,6 +241,19 @@ fn a_container_does_not_notice_the_kubelets_umask() {
     });
 }
 
+/// crun does not set it by itself.
+#[test]
+fn a_command_is_given_the_home_folder_of_its_user() {
+    in_variant(Variant::BUILTIN, async |testbed| {
+        testbed.client.create(&pod("web", &[("a", "sleep 1000")])).await.unwrap();
+        let id = container_id(&testbed.until_ready("web").await);
+        let first = testbed.shell("web", "a", "busybox tr '\\0' '\\n' </proc/1/environ | grep ^HOME=").await;
+        assert_eq!(testbed.shell("web", "a", "echo HOME=$HOME").await, first);
+        fs::write(testbed.dir().join("kubelet/builtin/containers").join(id).join("home"), "/srv").unwrap();
+        assert_eq!(testbed.shell("web", "a", "echo $HOME").await, "/srv\n");
+    });
+}
+
 /// A plain container, a confined one, a privileged one, and one in the node's namespaces.
 fn compared_pods() -> Vec<Pod> {
     let mut pods = ["plain", "confined", "privileged", "host"].map(|name| pod(name, &[("a", "sleep 1000")]));

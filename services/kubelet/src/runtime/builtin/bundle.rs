@@ -18,6 +18,8 @@ use super::{
 use crate::runtime::{ContainerConfig, Error, Mount, Seccomp, Security, User, accounts, cdi};
 
 pub const CONFIG: &str = "config.json";
+/// Has the home folder of the container's user. Once a container runs, its files are not safe to open.
+pub const HOME: &str = "home";
 
 pub struct Bundle {
     pub dir: PathBuf,
@@ -50,8 +52,9 @@ impl Bundle {
         let mut root = rootfs::mount(dir, &layers, owner).map_err(file_error(dir))?;
         let read =
             |path| rootfs::read(dir, path).map_err(|error| Error::Refused(format!("the image's {path}: {error}")));
-        let user =
-            user(&config.security, &image.user, &read("/etc/passwd")?, &read("/etc/group")?).map_err(Error::Refused)?;
+        let passwd = read("/etc/passwd")?;
+        let user = user(&config.security, &image.user, &passwd, &read("/etc/group")?).map_err(Error::Refused)?;
+        fs::write(dir.join(HOME), accounts::home(user.uid, &passwd)).map_err(file_error(dir))?;
         let (hostname, mut further_mounts) = sandbox::files(sandbox_dir, &config)?;
         let is_mounted =
             |path: &str| config.mounts.iter().any(|it| Path::new(&it.container_path) == Path::new("/").join(path));
@@ -161,6 +164,12 @@ fn user(security: &Security, of_image: &str, passwd: &str, groups: &str) -> Resu
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_user_without_a_home_folder_has_the_root() {
+        let passwd = "web:x:7:8::/srv:/bin/sh\nnone:x:9:9:::\n";
+        assert_eq!([7, 8, 9].map(|uid| accounts::home(uid, passwd)), ["/srv", "/", "/"]);
+    }
 
     #[test]
     fn a_user_has_the_groups_of_the_image_unless_they_are_strict() {

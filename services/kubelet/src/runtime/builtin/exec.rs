@@ -151,6 +151,16 @@ async fn forward(
     tokio::join!(wait, copy);
 }
 
+/// Gives a process a variable, unless it has one of this name.
+fn set_default(process: &mut Value, name: &str, value: Option<&str>) {
+    let is_it = |variable: &str| variable.split_once('=').is_some_and(|(known, _)| known == name);
+    if let Some((env, value)) = process["env"].as_array_mut().zip(value)
+        && !env.iter().filter_map(Value::as_str).any(is_it)
+    {
+        env.push(json!(format!("{name}={value}")));
+    }
+}
+
 impl Shared {
     pub(super) fn exec(&self, id: &str, command: &[String], streams: &Streams) -> Result<Session, Error> {
         Ok(self.start_command(id, command, streams)?.0)
@@ -163,11 +173,10 @@ impl Shared {
             let mut config: Value = serde_json::from_slice(&fs::read(bundle.join(bundle::CONFIG))?)?;
             let mut process = config["process"].take();
             (process["args"], process["terminal"]) = (json!(command), json!(streams.tty));
-            if let Some(env) = process["env"].as_array_mut().filter(|_| streams.tty)
-                && !env.iter().filter_map(Value::as_str).any(|variable| variable.starts_with("TERM="))
-            {
-                env.push(json!("TERM=xterm"));
-            }
+            // runc would set HOME, but crun does that only for a container's first process.
+            let home = fs::read_to_string(bundle.join(bundle::HOME)).ok();
+            set_default(&mut process, "TERM", streams.tty.then_some("xterm"));
+            set_default(&mut process, "HOME", home.as_deref());
             let (ours, theirs) = streams.tty.then(open_terminal).transpose()?.unzip();
             fs::create_dir(&dir)?;
             let control = Arc::new(Control { dir: dir.clone(), terminal: ours, exit_code: watch::Sender::new(None) });

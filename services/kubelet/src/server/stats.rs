@@ -22,7 +22,7 @@ use crate::{
         runtime_config::{NodeConfig, cgroup_parent},
         snapshot::{key, spec},
     },
-    runtime::{ContainerSummary, Runtime, Stats},
+    runtime::{ContainerSummary, MemoryStats, Runtime, Stats},
 };
 
 /// Requests within this time get the same answer.
@@ -39,6 +39,7 @@ const PARALLEL_MAX: usize = 16;
 pub struct Measurement {
     pub node: Usage,
     pub node_cpu_ns: u64,
+    pub node_memory: MemoryStats,
     pub traffic: NodeTraffic,
     pub pods: Vec<MeasuredPod>,
     /// The runtime did not answer: its containers are missing.
@@ -160,7 +161,8 @@ impl StatsProvider {
                 measured.traffic = self.traffic_inside(&measured.pod).await;
             }
         }
-        let answer = Arc::new(Measurement { node, node_cpu_ns: usage::cpu_ns(), traffic, pods, is_incomplete });
+        let (node_cpu_ns, node_memory) = (usage::cpu_ns(), crate::machine_info::memory());
+        let answer = Arc::new(Measurement { node, node_cpu_ns, node_memory, traffic, pods, is_incomplete });
         (last.samples, last.metered_at) = (samples, Instant::now());
         last.answer = Some((Instant::now(), answer.clone()));
         answer

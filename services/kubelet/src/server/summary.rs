@@ -34,7 +34,7 @@ pub fn summary(measured: &Measurement, facts: &NodeInfo, claims: &[ClaimUsage]) 
     node.insert("startTime".to_owned(), json!(time(facts.started_at)));
     node.insert("cpu".to_owned(), cpu(&measured.node, measured.node_cpu_ns));
     let available = facts.memory_bytes.saturating_sub(measured.node.memory_bytes);
-    node.insert("memory".to_owned(), memory(&measured.node, &MemoryStats::default(), Some(available)));
+    node.insert("memory".to_owned(), memory(&measured.node, &measured.node_memory, Some(available)));
     if let Some([pods, images]) = &facts.disks {
         let interfaces: Vec<Value> = measured.traffic.of_node().map(|(name, stats)| interface(name, stats)).collect();
         if let Some(first) = interfaces.first().and_then(Value::as_object) {

@@ -360,6 +360,12 @@ impl PodExecutor {
             (config.mounts, sub_paths) = mounts(container, &config.env, &files, &termination_log, &sub_path_dir)
                 .map_err(|message| fail(FailureReason::Config, message))?;
             config.mounts.iter_mut().for_each(|mount| mount.relabel &= self.node_config.has_se_linux);
+            // Follows `GetExtraSupplementalGroupsForPod`.
+            for group in files.volumes.values().filter_map(|volume| Some(volume.group?.to_string())) {
+                if !config.security.groups.contains(&group) {
+                    config.security.groups.push(group);
+                }
+            }
             let devices = volume_devices(container, &files.volumes);
             config.devices.extend(devices.map_err(|error| fail(FailureReason::Config, error.to_string()))?);
         }

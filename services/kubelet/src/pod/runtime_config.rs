@@ -67,6 +67,8 @@ pub struct PodVolume {
     pub is_block: bool,
     /// As in [`Mount`].
     pub is_image: bool,
+    /// A group that all containers of the pod join.
+    pub group: Option<u32>,
 }
 
 /// # Errors

@@ -199,23 +199,17 @@ impl Volumes {
                 let failed = |error| refuse(format!("create the mount point {}: {error}", point.display()));
                 mount_points::create(&path, point).map_err(failed)?;
             }
-            return Ok(PodVolume { path, read_only: true, may_relabel: true, is_block: false, is_image: false });
+            return Ok(PodVolume { path, read_only: true, may_relabel: true, ..Default::default() });
         }
         if source.image.is_some() {
-            return Ok(PodVolume {
-                path: volume_dir(IMAGE),
-                read_only: true,
-                may_relabel: false,
-                is_block: false,
-                is_image: true,
-            });
+            return Ok(PodVolume { path: volume_dir(IMAGE), read_only: true, is_image: true, ..Default::default() });
         }
         if let Some(empty_dir) = &source.empty_dir {
             let path = volume_dir(EMPTY_DIR);
             let page_size = huge_page_size(&empty_dir.medium, pod).map_err(&refuse)?;
             self::empty_dir(&path, empty_dir, page_size.as_deref(), fs_group)
                 .map_err(|error| refuse(error.to_string()))?;
-            return Ok(PodVolume { path, read_only: false, may_relabel: true, is_block: false, is_image: false });
+            return Ok(PodVolume { path, read_only: false, may_relabel: true, ..Default::default() });
         }
         Err(refuse(claims::unsupported(&source, "k8s.api.core.v1.VolumeSource")))
     }

@@ -155,6 +155,7 @@ fn put_bound_claim(testbed: &Testbed, name: &str) -> PathBuf {
     meta.name = "pvc-1".into();
     meta.labels.insert(local::NODE.into(), "n1".into());
     meta.annotations.insert(PROVISIONED_BY.into(), local::PROVISIONER.into());
+    meta.annotations.insert("pv.beta.kubernetes.io/gid".into(), "777".into());
     testbed.api.put(&volume);
     folder
 }
@@ -184,6 +185,7 @@ fn the_data_of_a_claim_outlives_pods_and_goes_with_its_volume() {
         testbed.until_ready("second").await;
         assert_eq!(testbed.shell("second", "a", "cat /data/file").await, "kept\n");
         testbed.until_shell_prints("second", "a", "cat /data/groups", "2000").await;
+        assert!(testbed.shell("second", "a", "cat /data/groups").await.split_whitespace().any(|group| group == "777"));
         testbed.client.delete::<Pod>("default", "second", DeleteOptions::default()).await.unwrap();
         testbed.until_gone("second").await;
         assert!(folder.join("file").exists());

@@ -12,6 +12,10 @@ pub const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 pub const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 /// Pods with a lower cost are deleted first when a ReplicaSet shrinks.
 pub const POD_DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
+/// Of a PersistentVolume: a group that the containers of its pods join.
+pub const VOLUME_GROUP: &str = "pv.beta.kubernetes.io/gid";
+/// Of a PersistentVolume: the deprecated form of `spec.mountOptions`.
+pub const MOUNT_OPTIONS: &str = "volume.beta.kubernetes.io/mount-options";
 /// Marks the mirror pod of a static pod.
 pub const CONFIG_MIRROR: &str = "kubernetes.io/config.mirror";
 pub const CONFIG_HASH: &str = "kubernetes.io/config.hash";

@@ -2,6 +2,7 @@
 
 use apiserver_request::Causes;
 use objects::{
+    annotation::MOUNT_OPTIONS,
     label, phase,
     pod::defaults::round_up,
     validate,
@@ -28,7 +29,6 @@ use super::{
 use crate::{Strategy, deprecated_labels, strategy::set_defaults};
 
 const RECLAIM_POLICIES: &[&str] = &["Delete", "Recycle", "Retain"];
-const MOUNT_OPTIONS_ANNOTATION: &str = "volume.beta.kubernetes.io/mount-options";
 /// Of several sources, the first one here counts.
 #[rustfmt::skip]
 const SOURCES: &[&str] = &[
@@ -36,7 +36,7 @@ const SOURCES: &[&str] = &[
     "cinder", "fc", "flexVolume", "azureFile", "vsphereVolume", "photonPersistentDisk", "portworxVolume", "azureDisk", "scaleIO",
     "local", "storageos", "csi",
 ];
-/// The sources that do not take [`MOUNT_OPTIONS_ANNOTATION`].
+/// The sources that do not take [`MOUNT_OPTIONS`].
 const WITHOUT_MOUNT_OPTIONS: &[&str] =
     &["hostPath", "flocker", "fc", "flexVolume", "portworxVolume", "scaleIO", "local", "storageos", "csi"];
 /// Labels of nodes that a volume's affinity may change from and to.
@@ -86,11 +86,11 @@ impl Strategy for PersistentVolumes {
         if sources.first() == Some(&"local") && spec.node_affinity.is_none() {
             causes.required("spec.nodeAffinity", "Local volume requires node affinity");
         }
-        if volume.meta().annotations.contains_key(MOUNT_OPTIONS_ANNOTATION)
+        if volume.meta().annotations.contains_key(MOUNT_OPTIONS)
             && sources.iter().all(|source| WITHOUT_MOUNT_OPTIONS.contains(source))
         {
             let detail = "may not specify mount options for this volume type";
-            causes.forbidden(format!("metadata.annotations.{MOUNT_OPTIONS_ANNOTATION}"), detail);
+            causes.forbidden(format!("metadata.annotations.{MOUNT_OPTIONS}"), detail);
         }
     }
 
@@ -127,9 +127,9 @@ impl Strategy for PersistentVolumes {
         let Some(spec) = &volume.spec else { return Vec::new() };
         let (has, sources) = (|key| volume.meta().annotations.contains_key(key), sources(spec));
         let mut warnings = Vec::from_iter(has(CLASS_ANNOTATION).then(|| CLASS_ANNOTATION_WARNING.to_owned()));
-        if has(MOUNT_OPTIONS_ANNOTATION) {
+        if has(MOUNT_OPTIONS) {
             let advice = r#"deprecated since v1.31; use "mountOptions" attribute instead"#;
-            warnings.push(format!("metadata.annotations[{MOUNT_OPTIONS_ANNOTATION}]: {advice}"));
+            warnings.push(format!("metadata.annotations[{MOUNT_OPTIONS}]: {advice}"));
         }
         if spec.persistent_volume_reclaim_policy == "Recycle" {
             let advice = "The Recycle reclaim policy is deprecated. Instead, the recommended approach is to use dynamic \

@@ -29,7 +29,7 @@ impl ClaimedVolumes {
         let csi = self.csi.as_ref().ok_or_else(|| not_registered(&volume.record.driver_name))?;
         let path = csi.publish(pod, &volume, pod_group(pod)?, pod_dir).await?;
         let (read_only, is_block) = (volume.read_only, volume.record.is_block());
-        let mounted = PodVolume { path, read_only, may_relabel: !read_only, is_block, is_image: false };
+        let mounted = PodVolume { path, read_only, may_relabel: !read_only, is_block, ..Default::default() };
         Ok(Prepared { csi_volume: Some(volume), ..Prepared::new(mounted) })
     }
 

@@ -17,6 +17,7 @@ use std::{
 
 use api_client::Client;
 use objects::{
+    annotation,
     meta::{has_finalizer, is_deleting},
     phase,
     volume::{BLOCK, CLAIM_PROTECTION, ClaimUse, FILESYSTEM, claims_of, foreign, is_reachable, local},
@@ -91,7 +92,7 @@ impl Prepared {
     }
 
     fn files(path: PathBuf, read_only: bool) -> Self {
-        Self::new(PodVolume { path, read_only, may_relabel: false, is_block: false, is_image: false })
+        Self::new(PodVolume { path, read_only, ..Default::default() })
     }
 }
 
@@ -224,9 +225,12 @@ impl ClaimedVolumes {
             let (claim, volume) =
                 self.volume(pod, &used).await.map_err(|why| Error::Volume { volume: used.volume.clone(), why })?;
             let name = volume.meta().name.clone();
+            let group = volume.meta().annotations.get(annotation::VOLUME_GROUP).and_then(|id| id.parse().ok());
             // Boxed, so that pods without claims have no room for it.
             let mounted = Box::pin(self.mount(pod, &used, claim, volume, pod_dir)).await;
-            remember(&used.volume, mounted.map_err(|why| Error::Volume { volume: name, why })?);
+            let mut mounted = mounted.map_err(|why| Error::Volume { volume: name, why })?;
+            mounted.volume.group = group;
+            remember(&used.volume, mounted);
         }
         for volume in spec(pod).volumes.iter().filter(|volume| is_missing(pod, &known, &volume.name)) {
             let failed = |why| Error::Volume { volume: volume.name.clone(), why };
@@ -280,7 +284,7 @@ impl ClaimedVolumes {
             return Ok(self.follow(&pod.meta().uid, prepared, &claim).await);
         }
         let source = volume_spec.persistent_volume_source.unwrap_or_default();
-        let (read_only, options) = (used.read_only, volume_spec.mount_options);
+        let (read_only, options) = (used.read_only, mount_options(&volume));
         if mode == BLOCK {
             let Some(local) = &source.local else {
                 return Err(format!(
@@ -289,8 +293,7 @@ impl ClaimedVolumes {
                 ));
             };
             let path = raw_device(Path::new(&local.path))?;
-            let prepared =
-                Prepared::new(PodVolume { path, read_only, may_relabel: false, is_block: true, is_image: false });
+            let prepared = Prepared::new(PodVolume { path, read_only, is_block: true, ..Default::default() });
             return Ok(self.follow(&pod.meta().uid, prepared, &claim).await);
         }
         let name = volume.meta().name.clone();
@@ -351,6 +354,14 @@ fn is_missing(pod: &Pod, known: &PreparedPod, volume: &str) -> bool {
 
 fn missing_claims(pod: &Pod, known: &PreparedPod) -> Vec<ClaimUse> {
     claims_of(pod).into_iter().filter(|used| is_missing(pod, known, &used.volume)).collect()
+}
+
+/// Follows `MountOptionFromSpec`: the annotation comes first.
+fn mount_options(volume: &PersistentVolume) -> Vec<String> {
+    match volume.meta().annotations.get(annotation::MOUNT_OPTIONS) {
+        Some(options) => options.split(',').filter(|option| !option.is_empty()).map(str::to_owned).collect(),
+        None => volume.spec.iter().flat_map(|spec| spec.mount_options.clone()).collect(),
+    }
 }
 
 /// A local volume with files that somebody has set up: a device, which is mounted at `target`, or a folder.
@@ -438,6 +449,15 @@ mod tests {
     use proto::k8s::core::v1::{FlockerVolumeSource, PersistentVolumeSource, PodSpec, VolumeDevice, VolumeMount};
 
     use super::*;
+
+    #[test]
+    fn the_annotation_of_mount_options_replaces_the_field() {
+        let mut volume = PersistentVolume::default();
+        volume.spec.get_or_insert_default().mount_options = vec!["soft".into()];
+        assert_eq!(mount_options(&volume), ["soft"]);
+        volume.meta_mut().annotations.insert("volume.beta.kubernetes.io/mount-options".into(), "hard,,vers=4.1".into());
+        assert_eq!(mount_options(&volume), ["hard", "vers=4.1"]);
+    }
 
     #[test]
     fn a_volume_that_is_not_supported_is_named() {

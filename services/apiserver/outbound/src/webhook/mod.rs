@@ -48,14 +48,14 @@ macro_rules! of_config {
                 let port = u16::try_from(number).map_err(|_| format!("{number} is not a port"))?;
                 let (namespace, name) = (service.namespace.clone(), service.name.clone());
                 let path = service.path.clone().unwrap_or_default();
-                return Ok(Self::at(Location::Service { namespace, name, port }, path, &config.ca_bundle));
+                return Ok(Self::at(Location::Service { namespace, name, port }, &path, &config.ca_bundle));
             }
             let Some(url) = &config.url else {
                 return Err("webhook configuration must have either service or URL".to_owned());
             };
             let uri = url.parse().map_err(|error| format!("Unparsable URL: {error}"))?;
             let location = Location::of_url(&uri).map_err(|error| error.to_string())?;
-            Ok(Self::at(location, uri.path().to_owned(), &config.ca_bundle))
+            Ok(Self::at(location, uri.path(), &config.ca_bundle))
         }
     };
 }
@@ -64,10 +64,9 @@ impl Webhook {
     of_config!(for_admission, admissionregistration::WebhookClientConfig);
     of_config!(for_conversion, apiextensions::WebhookClientConfig);
 
-    fn at(location: Location, path: String, ca_bundle: &[u8]) -> Self {
+    fn at(location: Location, path: &str, ca_bundle: &[u8]) -> Self {
         let ca_bundle = Bytes::copy_from_slice(ca_bundle.trim_ascii());
-        let path = if path.starts_with('/') { path } else { format!("/{path}") };
-        Self { server: ServerAddress { location, ca_bundle, skips_verification: false }, path }
+        Self { server: ServerAddress { location, ca_bundle, skips_verification: false }, path: cleaned(path) }
     }
 
     /// Posts a review, and returns the answer. The webhook learns `timeout`.
@@ -112,6 +111,19 @@ fn refusal(code: u16, body: &[u8]) -> String {
     }
 }
 
+/// Follows `NewRequest` of client-go, which cleans a path. Envtest gives all webhooks one that begins with two slashes.
+fn cleaned(path: &str) -> String {
+    let mut segments = Vec::new();
+    for segment in path.split('/') {
+        match segment {
+            "" | "." => {}
+            ".." => _ = segments.pop(),
+            _ => segments.push(segment),
+        }
+    }
+    format!("/{}", segments.join("/"))
+}
+
 #[cfg(test)]
 mod tests {
     use proto::k8s::admissionregistration::v1::{ServiceReference, WebhookClientConfig};
@@ -135,5 +147,10 @@ mod tests {
         assert_eq!(service(None, None).unwrap(), "https://hooks.shop.svc:443/");
         assert_eq!(service(Some("/a/b"), Some(9443)).unwrap(), "https://hooks.shop.svc:9443/a/b");
         assert!(shown(WebhookClientConfig::default()).is_err());
+    }
+
+    #[test]
+    fn a_path_is_cleaned() {
+        assert_eq!(["", "//a", "a/b/", "/a/./b/../../../c"].map(cleaned), ["/", "/a", "/a/b", "/c"]);
     }
 }

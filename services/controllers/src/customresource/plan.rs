@@ -94,7 +94,24 @@ fn terminate(definition: &Definition, snapshot: &Snapshot) -> Vec<Action> {
     }
     let staying = snapshot.instances.get(&meta.name);
     let clear = matches!(staying, Some(Instances::Present { staying: 1.., .. })).then(|| clear(definition));
-    updated.into_iter().chain(clear).collect()
+    serve_again(definition).map_or_else(|| updated.into_iter().chain(clear).collect(), |patch| vec![patch])
+}
+
+/// Objects can be deleted only through a served version.
+fn serve_again(definition: &Definition) -> Option<Action> {
+    let (meta, versions) = (definition.meta(), definition.spec().versions);
+    let stored = versions.iter().position(|version| version.storage);
+    let stored = stored.filter(|_| versions.iter().all(|version| !version.served))?;
+    let operations = json!([
+        { "op": "replace", "path": "/metadata/resourceVersion", "value": meta.resource_version },
+        { "op": "add", "path": format!("/spec/versions/{stored}/served"), "value": true },
+    ]);
+    Some(Action::Patch(Patch {
+        target: target::<CustomResourceDefinition>("", &meta.name),
+        object_kind: CustomResourceDefinition::KIND.to_owned(),
+        kind: PatchKind::Json,
+        body: operations.to_string().into(),
+    }))
 }
 
 /// Whether no object is left, with the reason and the message of the condition.
@@ -108,10 +125,6 @@ fn progress(
     let in_progress = ("InstanceDeletionInProgress", "CustomResource deletion is in progress".to_owned());
     match snapshot.instances.get(&definition.meta().name) {
         Some(Instances::Present { all: 0, .. }) => Ok(("InstanceDeletionCompleted", "removed all instances")),
-        _ if !definition.spec().versions.iter().any(|version| version.served) => {
-            let message = "could not list instances: no version is served. Serve one, so that they can be deleted";
-            Err(("InstanceDeletionFailed", message.to_owned()))
-        }
         Some(Instances::Present { staying: 1.., .. }) => Err(match &snapshot.failure {
             Some(error) => ("InstanceDeletionFailed", format!("could not issue all deletes: {error}")),
             None => in_progress,

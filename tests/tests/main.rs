@@ -26,6 +26,7 @@ mod recovery;
 mod released;
 mod store_contract;
 mod support_bundle;
+mod test_clusters;
 mod upgrades;
 mod why;
 mod witness;

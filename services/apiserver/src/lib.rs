@@ -25,6 +25,7 @@ mod server;
 #[cfg(test)]
 mod tests;
 
+pub use apiserver_admission::rules::OPTIONAL as OPTIONAL_ADMISSION_PLUGINS;
 pub use apiserver_auth as auth;
 pub use apiserver_outbound::{tunnels, webhook::WebhookServer};
 pub use apiserver_request as api;

@@ -37,8 +37,12 @@ pub struct Options {
     pub authentication: AuthenticationOptions,
     /// Who decides what users may do, in this order.
     pub authorization_modes: Vec<Mode>,
+    /// Whether a new cluster gets the StorageClass `standard`.
+    pub default_storage_class: bool,
     /// The admission rule DenyServiceExternalIPs: Services get no new `externalIPs`.
     pub denies_external_ips: bool,
+    /// Some of [`crate::OPTIONAL_ADMISSION_PLUGINS`].
+    pub disabled_admission_plugins: Vec<String>,
     /// Requests that may run at once. Priority levels share them and [`Options::mutating_requests_max`].
     pub requests_max: u32,
     pub mutating_requests_max: u32,
@@ -63,7 +67,9 @@ impl Default for Options {
             client_ca_pem: api.client_ca_pem,
             authentication: api.authentication,
             authorization_modes: api.authorization_modes,
+            default_storage_class: api.default_storage_class,
             denies_external_ips: api.denies_external_ips,
+            disabled_admission_plugins: api.disabled_admission_plugins,
             other_metrics: api.other_metrics,
             requests_max: 400,
             mutating_requests_max: 200,
@@ -87,7 +93,9 @@ impl From<Options> for ApiOptions {
             client_ca_pem: options.client_ca_pem,
             authentication: options.authentication,
             authorization_modes: options.authorization_modes,
+            default_storage_class: options.default_storage_class,
             denies_external_ips: options.denies_external_ips,
+            disabled_admission_plugins: options.disabled_admission_plugins,
             other_metrics: options.other_metrics,
         }
     }

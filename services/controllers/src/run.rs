@@ -67,6 +67,8 @@ pub struct Options {
     /// This process among its equals; without it there is no election.
     pub identity: Option<String>,
     pub clock: Arc<dyn Clock>,
+    /// Runs only the controller of CustomResourceDefinitions, which Kubernetes has in its API server.
+    pub definitions_only: bool,
 }
 
 impl Default for Options {
@@ -86,6 +88,7 @@ impl Default for Options {
             tls: None,
             identity: None,
             clock: process_runtime::clock::system(),
+            definitions_only: false,
         }
     }
 }
@@ -162,7 +165,12 @@ fn start(
         let manager = Manager::new(client.clone(), options.clock.clone()).not_older_than(term.revision());
         manager.with_resources(&resources)
     };
-    let objects = manager()
+    let definitions =
+        manager().with_client(account("customresourcedefinition-controller")?, CustomResources::new(changes.clone()));
+    if options.definitions_only {
+        return Ok(vec![definitions.start(COMPONENT, tasks, term.over().clone())]);
+    }
+    let objects = definitions
         .with_client(account("replication-controller")?, Replicas::<ReplicationController>::default())
         .with_client(account("replicaset-controller")?, Replicas::<ReplicaSet>::default())
         .with_client(account("deployment-controller")?, Deployments::default())
@@ -197,7 +205,6 @@ fn start(
         .with_client(account("volumeattributesclass-protection-controller")?, AttributesClasses)
         .with_client(account("resourcequota-controller")?, ResourceQuotas { catalog: catalog.clone() })
         .with_client(disruption.clone(), DisruptionBudgets::new(disruption, catalog.clone()))
-        .with_client(account("customresourcedefinition-controller")?, CustomResources::new(changes.clone()))
         .with_client(account("clusterrole-aggregation-controller")?, AggregatedClusterRoles)
         .with_client(account("pod-garbage-collector")?, PodGarbage { ended_pods_max: podgc::ENDED_PODS_MAX })
         .with_client(tokens.clone(), TokenSecrets::new(tokens))

@@ -51,6 +51,7 @@ pub mod signing_keys;
 mod status;
 pub mod store;
 mod store_records;
+pub mod test_cluster;
 mod tunnels;
 pub mod up;
 pub mod upgrade;

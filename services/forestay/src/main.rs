@@ -24,6 +24,7 @@ use forestay::{
     settings::Settings,
     shared_settings::{self, SettingsFlags},
     signing_keys::{self, SigningKeysFlags},
+    test_cluster::{self, TestCommand},
     up,
     upgrade::launcher::{self, Purpose},
     witness,
@@ -104,6 +105,8 @@ enum Command {
     Proxy(Box<Settings>),
     /// Remove what a stopped node left behind: containers, network, service rules, and all data but backups and upgraded builds
     Reset(Box<ResetFlags>),
+    #[command(flatten)]
+    Test(TestCommand),
 }
 
 fn grammar() -> clap::Command {
@@ -121,6 +124,10 @@ async fn run() -> Result<()> {
     restart::keep_name();
     c_allocator::configure();
     name_service::configure(cfg!(target_feature = "crt-static"));
+    // Before the umask and the limits change: the command of a sandbox inherits them.
+    if let Some(code) = test_cluster::run_if_asked(grammar).await {
+        shutdown::exit_with(code?);
+    }
     permissions::keep_files_private();
     let line = config_file::command_line(grammar).inspect_err(|error| {
         launcher::retry_with_current_build();
@@ -221,6 +228,7 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
         }
         Command::Init(settings) => return up::init(&settings),
         Command::Reset(flags) => return reset(&flags).await,
+        Command::Test(_) => anyhow::bail!("`sandbox` and `envtest` must come first: put flags after them"),
         Command::RaftStore(settings) => (Role::RaftStore, settings),
         Command::Apiserver(settings) => (Role::Apiserver, settings),
         Command::Controllers(settings) => (Role::Controllers, settings),
@@ -234,10 +242,10 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
 
 #[cfg(test)]
 mod tests {
-    use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser};
+    use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
     use compatibility::commands::{check, released};
 
-    use super::{Arguments, Command, Settings, grammar};
+    use super::{Arguments, Command, Settings, TestCommand, grammar};
 
     /// The flags that the help of a command lists, in its order.
     fn shown(command: &str) -> Vec<String> {
@@ -259,7 +267,7 @@ mod tests {
     #[test]
     fn help_leaves_out_no_shared_flag_and_no_command() {
         let mut all = Vec::new();
-        for command in grammar().get_subcommands() {
+        for command in grammar().get_subcommands().filter(|command| !TestCommand::has_subcommand(command.get_name())) {
             let action = command.get_subcommands().next().map_or("", |action| action.get_name());
             let flags = shown(format!("{command} {action}").trim_end());
             assert!(flags.iter().any(|flag| flag == "data-dir"), "add `{command}` to help::used_by");

@@ -14,7 +14,7 @@ use crate::{
 
 const DENY_EXTERNAL_IPS: &str = "DenyServiceExternalIPs";
 /// The one that can be turned on, then those that are always on and that hardening guides name for kube-apiserver.
-const ADMISSION_PLUGINS: [&str; 5] =
+pub(crate) const ADMISSION_PLUGINS: [&str; 5] =
     [DENY_EXTERNAL_IPS, "NamespaceLifecycle", "NodeRestriction", "PodSecurity", "ServiceAccount"];
 
 #[derive(Clone, Debug, Args)]

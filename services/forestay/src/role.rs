@@ -1,6 +1,6 @@
 //! The roles of the server: their ports, certificates and options, and how each is run.
 
-use std::{net::SocketAddr, ops::ControlFlow, sync::Arc, time::Duration};
+use std::{net::SocketAddr, ops::ControlFlow, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use api_client::Client;
@@ -38,6 +38,8 @@ use crate::{
 
 /// Largest request of `forestay.cluster.v1`, which machines call before they have a certificate.
 const CLUSTER_REQUEST_BYTES_MAX: usize = 64 << 10;
+/// The API server limits an object to etcd's request size. The transaction around it, with its key, needs more.
+pub(crate) const STORE_REQUEST_BYTES_MAX: usize = 2 << 20;
 /// Where device plugins and CSI drivers look for the kubelet.
 const PLUGIN_ROOT: &str = "/var/lib/kubelet";
 /// How often a node renews its lease within the lease's duration.
@@ -70,7 +72,7 @@ impl Role {
     }
 
     /// The name under which its writes stand in managedFields: that of Kubernetes' component.
-    fn field_manager(&self) -> &'static str {
+    pub(crate) fn field_manager(&self) -> &'static str {
         match self {
             Self::RaftStore | Self::Apiserver => "kube-apiserver",
             Self::Controllers => "kube-controller-manager",
@@ -204,9 +206,7 @@ impl ProcessContext {
             name: self.settings.node_name(),
             data_dir: self.settings.directories().store(),
             engine: raft_store::Engine::RocksDb,
-            // The API server limits an object to etcd's request size. The transaction around it, with its key,
-            // needs more.
-            request_bytes_max: 2 << 20,
+            request_bytes_max: STORE_REQUEST_BYTES_MAX,
             ..defaults
         }
     }
@@ -397,19 +397,12 @@ impl ProcessContext {
 
     async fn hollow_kubelet(&self, node: &str, shutdown: Shutdown) -> Result<()> {
         let role = Role::HollowKubelet(node.to_owned());
-        let capacity = [("cpu", "64"), ("memory", "256Gi"), ("pods", "1000")];
         let options = kubelet::Options {
-            node_name: node.to_owned(),
-            runtime: kubelet::RuntimeChoice::Fake(Fake::default()),
-            root_dir: self.settings.directories().root.join("hollow").join(node),
             node_ips: self.settings.advertise_addresses(),
             node_ip_changes: self.settings.address_changes(),
             cluster_cidr: self.settings.pod_cidr,
-            capacity: capacity.map(|(name, quantity)| (name.to_owned(), quantity.to_owned())).into(),
-            pods_max: 1000,
             node_starts: Some(self.hollow_starts.clone()),
-            labels: [("forestay.dev/hollow".to_owned(), "true".to_owned())].into(),
-            ..kubelet::Options::default()
+            ..hollow_options(node, Fake::default(), &self.settings.directories().root)
         };
         kubelet::run(options, self.client(&role)?, shutdown).await
     }
@@ -542,6 +535,20 @@ fn without_resumption(config: Arc<ServerConfig>) -> Arc<ServerConfig> {
 /// The error for a store that stopped by itself. The state on disk is unknown then: only a restart can recover it.
 pub fn store_failed(failure: Option<String>) -> anyhow::Error {
     anyhow::anyhow!("the store stopped: {}", failure.as_deref().unwrap_or("no reason given"))
+}
+
+/// A node that has room for many pods, and runs none. Its files are below `folder`.
+pub(crate) fn hollow_options(node: &str, runtime: Fake, folder: &Path) -> kubelet::Options {
+    let capacity = [("cpu", "64"), ("memory", "256Gi"), ("pods", "1000")];
+    kubelet::Options {
+        node_name: node.to_owned(),
+        runtime: kubelet::RuntimeChoice::Fake(runtime),
+        root_dir: folder.join("hollow").join(node),
+        capacity: capacity.map(|(name, quantity)| (name.to_owned(), quantity.to_owned())).into(),
+        pods_max: 1000,
+        labels: [("forestay.dev/hollow".to_owned(), "true".to_owned())].into(),
+        ..kubelet::Options::default()
+    }
 }
 
 /// Kubelet options that `forestay reset` needs too, to find what the kubelet created.

@@ -34,6 +34,8 @@ pub struct Cluster {
     pub lost_node_seconds: i64,
     /// Whether DenyServiceExternalIPs is on.
     pub denies_external_ips: bool,
+    /// The names of rules that are turned off.
+    pub disabled_rules: Vec<String>,
 }
 
 impl Cluster {

@@ -53,7 +53,7 @@ impl Attempt<'_> {
     /// The first refusal.
     pub async fn admit(&self, rules: &[Rule], object: &mut dyn AnyObject) -> Result<()> {
         for rule in rules {
-            if !(rule.applies)(self, object) {
+            if !(rule.applies)(self, object) || self.cluster.disabled_rules.iter().any(|name| name == rule.name) {
                 continue;
             }
             let verdict = match rule.action {

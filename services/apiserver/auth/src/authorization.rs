@@ -24,6 +24,8 @@ use crate::{
 /// One of the modes that decide, as in `--authorization-mode`.
 #[derive(Clone, Debug)]
 pub enum Mode {
+    /// For tests of operators. It leaves anonymous users to the other modes.
+    AlwaysAllow,
     Node,
     Rbac,
     Webhook(Arc<AccessWebhook>),
@@ -136,6 +138,8 @@ impl Authorizer {
         let mut reasons = String::new();
         for mode in &self.modes {
             let why = match mode {
+                Mode::AlwaysAllow if is_anonymous(context) => continue,
+                Mode::AlwaysAllow => return Ok((Decision::Allow, String::new())),
                 Mode::Node => match self.decide_as_node(context, action) {
                     Ok(decision) => return Ok((decision, String::new())),
                     Err(why) => why,

@@ -28,7 +28,9 @@ pub struct ApiOptions {
     pub client_ca_pem: Option<String>,
     pub authentication: AuthenticationOptions,
     pub authorization_modes: Vec<Mode>,
+    pub default_storage_class: bool,
     pub denies_external_ips: bool,
+    pub disabled_admission_plugins: Vec<String>,
     pub other_metrics: fn() -> String,
 }
 
@@ -47,7 +49,9 @@ impl Default for ApiOptions {
             client_ca_pem: None,
             authentication: AuthenticationOptions::default(),
             authorization_modes: DEFAULT_MODES.to_vec(),
+            default_storage_class: true,
             denies_external_ips: false,
+            disabled_admission_plugins: Vec::new(),
             other_metrics: String::new,
         }
     }

@@ -26,8 +26,8 @@ use crate::{
     cgroup::Limits,
     network::host_ports,
     runtime::{
-        CgroupDriver, ContainerConfig, Device, DiscardedLimits, Image, Mount, PortMapping, RecursiveReadOnly,
-        SandboxConfig,
+        CgroupDriver, ContainerConfig, ContainerRole, Device, DiscardedLimits, Image, Mount, PortMapping,
+        RecursiveReadOnly, SandboxConfig,
     },
 };
 
@@ -105,6 +105,15 @@ pub fn sandbox_config(pod: &Pod, node: &NodeConfig, attempt: u32, ips: Vec<IpAdd
         pod: key,
         ..Default::default()
     })
+}
+
+fn role(spec: &PodSpec, container: &Container) -> ContainerRole {
+    let is_among = |others: &[Container]| others.iter().any(|other| other.name == container.name);
+    match (is_among(&spec.containers), is_among(&spec.init_containers) && !objects::pod::is_sidecar(container)) {
+        (true, _) => ContainerRole::Main,
+        (_, true) => ContainerRole::Init,
+        _ => ContainerRole::Beside,
+    }
 }
 
 /// The name of a sysctl with dots as separators. If its first separator is a slash, slashes and dots have changed roles.
@@ -223,6 +232,7 @@ pub fn container_config(
     let security = security(sources.pod, container, image, &node.seccomp_profiles)?;
     let lifecycle = container.lifecycle.as_ref();
     Ok(ContainerConfig {
+        role: role(spec, container),
         name: container.name.clone(),
         attempt: attempt.number,
         hash: container_hash(container),

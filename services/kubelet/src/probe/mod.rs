@@ -27,7 +27,7 @@ use crate::{
     node_ips::NodeIps,
     panics,
     pod::snapshot::ProbeResult,
-    runtime::{Error, PodKey, Runtime},
+    runtime::{Error, PodKey, Runtime, fake::Fake},
 };
 use error::ProbeError;
 
@@ -86,8 +86,8 @@ pub enum Prober {
         node_ips: NodeIps,
         counts: ProbeCounts,
     },
-    /// On hollow nodes all probes succeed.
-    Hollow,
+    /// On hollow nodes all probes succeed, unless the container is told to hang.
+    Hollow(Fake),
 }
 
 /// The container to probe.
@@ -190,7 +190,7 @@ impl Prober {
     pub fn counts(&self) -> ProbeCounts {
         match self {
             Self::Real { counts, .. } => counts.clone(),
-            Self::Hollow => ProbeCounts::default(),
+            Self::Hollow(_) => ProbeCounts::default(),
         }
     }
 
@@ -204,6 +204,9 @@ impl Prober {
     /// Runs the probe once. Returns a warning; empty if there is none.
     async fn probe_once(&self, probe: &Probe, target: &ProbeTarget, timeout: Duration) -> Result<String, ProbeError> {
         let Some(handler) = &probe.handler else { return Ok(String::new()) };
+        if matches!(self, Self::Hollow(fake) if fake.hangs(&target.id)) {
+            return within(timeout, std::future::pending()).await;
+        }
         if let Some(exec) = &handler.exec {
             self.exec(exec, &target.id, timeout).await.map(|()| String::new())
         } else if let Some(get) = &handler.http_get {
@@ -343,7 +346,6 @@ mod tests {
     use proto::k8s::core::v1::ProbeHandler;
 
     use super::*;
-    use crate::runtime::fake::Fake;
 
     /// A liveness probe with this command and a threshold of one.
     fn probe(program: &str) -> Probe {

@@ -260,6 +260,7 @@ pub struct Device {
 pub struct ContainerConfig {
     pub pod: PodKey,
     pub name: String,
+    pub role: ContainerRole,
     pub attempt: u32,
     pub hash: String,
     pub failures: u32,
@@ -555,6 +556,18 @@ pub struct Throttling {
     pub periods: u64,
     pub throttled_periods: u64,
     pub throttled_ns: u64,
+}
+
+/// What a container is in its pod.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ContainerRole {
+    /// One of `spec.containers`.
+    #[default]
+    Main,
+    /// It has to end before the next one starts.
+    Init,
+    /// A sidecar, or an ephemeral container.
+    Beside,
 }
 
 /// Parts of a container's memory, in bytes.

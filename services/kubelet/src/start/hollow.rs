@@ -51,7 +51,7 @@ impl Host for HollowHost {
     }
 
     fn prober(&self, _: &Context) -> Prober {
-        Prober::Hollow
+        Prober::Hollow(self.runtime.clone())
     }
 
     fn usage_meter(&self) -> Option<Meter> {

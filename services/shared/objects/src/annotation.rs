@@ -86,3 +86,5 @@ pub const MEASURED_USE: &str = "forestay.dev/measured-use";
 pub const RENEWED_BY: &str = "forestay.dev/renewed-by";
 /// On a Node: the address that it advertises, while its machine no longer has it.
 pub const LOST_ADDRESS: &str = "forestay.dev/lost-address";
+/// Of a pod in a test cluster: what its containers do. With a dot and a name, what one of them does.
+pub const FAKE: &str = "forestay.dev/fake";

@@ -154,11 +154,16 @@ pub fn exit(outcome: anyhow::Result<()>) -> ! {
         },
         |()| 0,
     );
+    exit_with(code)
+}
+
+/// As [`exit`], with this code.
+pub fn exit_with(code: u8) -> ! {
     // A closed pipe cannot be reported any more.
     let _ = std::io::stdout().flush();
     #[allow(unsafe_code, reason = "exits at once, whatever other threads are doing")]
     unsafe {
-        libc::_exit(code)
+        libc::_exit(code.into())
     }
 }
 

@@ -47,6 +47,20 @@ macro_rules! rule {
     };
 }
 
+/// The rules that a cluster for tests can turn off.
+pub const OPTIONAL: [&str; 10] = [
+    "DefaultIngressClass",
+    "DefaultStorageClass",
+    "DefaultTolerationSeconds",
+    "LimitRanger",
+    "PodSecurity",
+    "Priority",
+    "RuntimeClass",
+    "ServiceAccount",
+    "StorageObjectInUseProtection",
+    "TaintNodesByCondition",
+];
+
 /// Whether this user may write this content. For every object that a client sends or patches, at any subresource but `scale`,
 /// and again after policies or webhooks have changed it.
 pub const AUTHORIZING: &[Rule] = &[
@@ -111,4 +125,17 @@ fn updated<K: proto::Kind>(attempt: &Attempt<'_>, object: &dyn AnyObject) -> boo
 
 fn not_terminating<K: proto::Kind>(attempt: &Attempt<'_>, object: &dyn AnyObject) -> bool {
     !attempt.is_terminating() && any::<K>(attempt, object)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_optional_rule_exists_and_none_authorizes() {
+        let has = |rules: &[Rule], name| rules.iter().any(|rule| rule.name == name);
+        for name in OPTIONAL {
+            assert!((has(MUTATING, name) || has(VALIDATING, name)) && !has(AUTHORIZING, name), "{name}");
+        }
+    }
 }

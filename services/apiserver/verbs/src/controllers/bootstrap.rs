@@ -101,7 +101,9 @@ async fn reconcile(
     for key in [keys::SIGNING_KEYS, keys::FRONT_PROXY] {
         api.objects.rewrite_if_stale(key).await?;
     }
-    default_storage_class::create_once(api).await?;
+    if api.options.default_storage_class {
+        default_storage_class::create_once(api).await?;
+    }
     service_addresses::ensure_default_range(api).await?;
     // Other machines cannot reach a loopback address.
     let advertised = api.advertised.borrow().filter(|own| !own.ip().is_loopback());

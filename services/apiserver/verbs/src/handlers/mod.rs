@@ -114,6 +114,7 @@ impl Api {
             metrics: Arc::new(metrics.webhooks.clone()),
             lost_node_seconds: options.lost_node_seconds,
             denies_external_ips: options.denies_external_ips,
+            disabled_rules: options.disabled_admission_plugins.clone(),
         });
         Self {
             authentication: Authentication::new(options.authentication.clone(), objects.clone(), clock.clone()),

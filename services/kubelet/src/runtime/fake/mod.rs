@@ -3,6 +3,8 @@
 //! Containers "start" at once and run until they are stopped; those whose command is `true` or `false` exit at once.
 //! Tests can make them exit and can simulate failures of the runtime.
 
+mod script;
+
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     net::IpAddr,
@@ -24,11 +26,15 @@ use super::{
     PodKey, PodState, RegistryCredentials, Resources, Runtime, Sandbox, SandboxConfig, Session, SessionControl, Stats,
     Streams, Version,
     labels::{container_name, sandbox_name},
+    namespace::NetworkNamespace,
 };
 use crate::disk_use::FileUse;
+use script::Script;
 
 /// If a receiver misses more events than this, it gets one [`Event::Resync`].
 const EVENTS_MAX: usize = 1024;
+/// The exit code of a container that could not be started.
+const START_FAILED: u8 = 128;
 
 /// A handle; clones share their state.
 #[derive(Clone, Debug)]
@@ -46,8 +52,9 @@ struct FakeState {
     /// Pod uids by container or sandbox id.
     owners: HashMap<String, String>,
     ids: HashMap<String, String>,
-    /// Exit codes of the containers that do not run on, by id.
-    exit_codes: HashMap<String, i32>,
+    follows_annotations: bool,
+    /// Of the containers that do not just run on, by id.
+    scripts: HashMap<String, Script>,
     missing_images: HashSet<String>,
     /// By id. All other images are present, too, but not listed.
     images: BTreeMap<String, Image>,
@@ -97,6 +104,23 @@ impl Default for Fake {
 impl Fake {
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// For clusters that test other programs: init containers end, no image runs as root, and annotations say the rest.
+    pub fn scripted() -> Self {
+        let fake = Self::default();
+        fake.0.fake.lock().follows_annotations = true;
+        fake
+    }
+
+    /// Whether a container answers no probe.
+    pub fn hangs(&self, id: &str) -> bool {
+        self.0.fake.lock().scripts.get(id) == Some(&Script::Hang)
+    }
+
+    fn end(&self, uid: &str, id: &str, code: u8) {
+        self.0.fake.lock().end(uid, |container| container.id == id, code.into());
+        self.send_event(uid);
     }
 
     /// Makes the newest attempt of a container exit. False if it is not running.
@@ -250,15 +274,6 @@ impl FakeState {
     }
 }
 
-/// `true` and `false` exit at once, so that Jobs end on hollow nodes; everything else runs on.
-fn exit_code(config: &ContainerConfig) -> Option<i32> {
-    match config.command.first().or(config.args.first())?.as_str() {
-        "true" => Some(0),
-        "false" => Some(1),
-        _ => None,
-    }
-}
-
 #[async_trait]
 impl Runtime for Fake {
     async fn version(&self) -> Result<Version, Error> {
@@ -315,6 +330,9 @@ impl Runtime for Fake {
         self.check_available()?;
         let sandbox = {
             let mut fake = self.0.fake.lock();
+            // Else a test that forwards a port would reach the servers of its machine.
+            let network_namespace =
+                if fake.follows_annotations { NetworkNamespace::Unknown } else { NetworkNamespace::Own };
             let (id, is_new) = fake.id(sandbox_name(config), &config.pod.uid);
             let (_, state) =
                 fake.pods.entry(config.pod.uid.clone()).or_insert_with(|| (config.pod.clone(), PodState::default()));
@@ -325,7 +343,7 @@ impl Runtime for Fake {
                         id: id.clone(),
                         attempt: config.attempt,
                         running: true,
-                        network_namespace: super::namespace::NetworkNamespace::Own,
+                        network_namespace,
                         ips: config.ips.clone(),
                         created_at: Timestamp::now(),
                     },
@@ -352,10 +370,14 @@ impl Runtime for Fake {
         self.check_available()?;
         let mut fake = self.0.fake.lock();
         assert!(!fake.panicking.contains(&config.name), "panic_at_creation was called");
+        let script = match fake.follows_annotations {
+            true => Script::of(config).map_err(Error::Refused)?,
+            false => Script::of_command(config),
+        };
         let (id, is_new) = fake.id(container_name(config), &config.pod.uid);
         if is_new {
-            if let Some(code) = exit_code(config) {
-                fake.exit_codes.insert(id.clone(), code);
+            if script != Script::Run {
+                fake.scripts.insert(id.clone(), script);
             }
             let (_, state) = fake
                 .pods
@@ -384,18 +406,29 @@ impl Runtime for Fake {
     }
 
     async fn start_container(&self, id: &str) -> Result<(), Error> {
-        let uid = {
+        let (uid, script) = {
             let mut fake = self.0.fake.lock();
             let (uid, container) = fake.container(id)?;
             container.state = ContainerState::Running;
             container.started_at = Some(Timestamp::now());
-            let uid = uid.to_owned();
-            if let Some(code) = fake.exit_codes.get(id).copied() {
-                fake.end(&uid, |container| container.id == id, code);
-            }
-            uid
+            (uid.to_owned(), fake.scripts.get(id).copied())
         };
-        self.send_event(&uid);
+        match script {
+            Some(Script::Fail) => {
+                self.end(&uid, id, START_FAILED);
+                return Err(Error::Refused(format!("the annotation {} says that it fails", objects::annotation::FAKE)));
+            }
+            Some(Script::Exit { code, after }) if after.is_zero() => self.end(&uid, id, code),
+            Some(Script::Exit { code, after }) => {
+                self.send_event(&uid);
+                let (fake, id) = (self.clone(), id.to_owned());
+                tokio::spawn(async move {
+                    tokio::time::sleep(after).await;
+                    fake.end(&uid, &id, code);
+                });
+            }
+            Some(Script::Run | Script::Hang) | None => self.send_event(&uid),
+        }
         Ok(())
     }
 
@@ -426,7 +459,7 @@ impl Runtime for Fake {
             if fake.failing_to_stop.contains(&name) {
                 return Err(Error::Refused(format!("cannot stop container {id}: it did not end")));
             }
-            (uid, fake.ignoring_stop_signal.contains(&name))
+            (uid, fake.ignoring_stop_signal.contains(&name) || fake.scripts.get(id) == Some(&Script::Hang))
         };
         if ignores_stop_signal {
             tokio::time::sleep(grace).await;
@@ -451,7 +484,7 @@ impl Runtime for Fake {
         let mut fake = self.0.fake.lock();
         let Some(uid) = fake.owners.remove(id) else { return Ok(()) };
         fake.ids.retain(|_, known| known != id);
-        fake.exit_codes.remove(id);
+        fake.scripts.remove(id);
         if let Some((_, state)) = fake.pods.get_mut(&uid) {
             state.sandboxes.retain(|sandbox| sandbox.id != id);
             state.containers.retain(|container| container.id != id);
@@ -465,8 +498,15 @@ impl Runtime for Fake {
     }
 
     async fn image(&self, name: &str) -> Result<Option<Image>, Error> {
-        let is_missing = self.0.fake.lock().missing_images.contains(name);
-        Ok((!is_missing).then(|| Image { id: name.to_owned(), names: vec![name.to_owned()], ..Default::default() }))
+        let fake = self.0.fake.lock();
+        let (is_missing, user) =
+            (fake.missing_images.contains(name), if fake.follows_annotations { "65532" } else { "" });
+        Ok((!is_missing).then(|| Image {
+            id: name.to_owned(),
+            names: vec![name.to_owned()],
+            user: user.to_owned(),
+            ..Default::default()
+        }))
     }
 
     async fn images(&self) -> Result<Vec<Image>, Error> {

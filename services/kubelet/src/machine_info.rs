@@ -9,8 +9,6 @@ use std::{
 
 use objects::ip_family::Family;
 
-use crate::runtime::MemoryStats;
-
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MachineInfo {
     pub cpus: usize,
@@ -88,21 +86,6 @@ fn os_image(os_release: &str) -> String {
 pub fn meminfo(name: &str) -> u64 {
     let text = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     meminfo_in(&text, name)
-}
-
-/// The parts of the machine's memory.
-pub fn memory() -> MemoryStats {
-    let [meminfo, vmstat] = ["/proc/meminfo", "/proc/vmstat"].map(|path| fs::read_to_string(path).unwrap_or_default());
-    let bytes = |name| meminfo_in(&meminfo, name);
-    let count = |name| vmstat.lines().find_map(|line| line.strip_prefix(name)?.parse().ok()).unwrap_or(0);
-    MemoryStats {
-        usage: bytes("MemTotal").saturating_sub(bytes("MemFree")),
-        rss: bytes("AnonPages"),
-        cache: bytes("Cached"),
-        mapped_files: bytes("Mapped"),
-        page_faults: count("pgfault "),
-        major_page_faults: count("pgmajfault "),
-    }
 }
 
 fn meminfo_in(text: &str, name: &str) -> u64 {
@@ -227,13 +210,6 @@ fn first_interface_ip() -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// Clients of `/stats/summary` crash without them.
-    #[test]
-    fn the_parts_of_this_machines_memory_are_known() {
-        let MemoryStats { usage, rss, page_faults, .. } = memory();
-        assert!(usage > rss && rss > 0 && page_faults > 0);
-    }
 
     #[test]
     fn memory_lines_are_read_in_bytes() {

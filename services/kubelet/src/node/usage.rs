@@ -2,7 +2,7 @@
 
 use std::{fs, time::Instant};
 
-use crate::machine_info::meminfo;
+use crate::{machine_info::meminfo, runtime::MemoryStats};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
@@ -70,9 +70,30 @@ fn busy_ticks_in(stat: &str) -> u64 {
     times.iter().take(GUEST).enumerate().filter(|(at, _)| *at != IDLE && *at != IO_WAIT).map(|(_, time)| time).sum()
 }
 
+/// The parts of the machine's memory.
+pub fn memory() -> MemoryStats {
+    let vmstat = std::fs::read_to_string("/proc/vmstat").unwrap_or_default();
+    let count = |name| vmstat.lines().find_map(|line| line.strip_prefix(name)?.parse().ok()).unwrap_or(0);
+    MemoryStats {
+        usage: meminfo("MemTotal").saturating_sub(meminfo("MemFree")),
+        rss: meminfo("AnonPages"),
+        cache: meminfo("Cached"),
+        mapped_files: meminfo("Mapped"),
+        page_faults: count("pgfault "),
+        major_page_faults: count("pgmajfault "),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Clients of `/stats/summary` crash without them.
+    #[test]
+    fn the_parts_of_this_machines_memory_are_known() {
+        let MemoryStats { usage, rss, page_faults, .. } = memory();
+        assert!(usage > rss && rss > 0 && page_faults > 0);
+    }
 
     #[test]
     fn busy_time_excludes_idle_and_guest_time() {

@@ -161,7 +161,7 @@ impl StatsProvider {
                 measured.traffic = self.traffic_inside(&measured.pod).await;
             }
         }
-        let (node_cpu_ns, node_memory) = (usage::cpu_ns(), crate::machine_info::memory());
+        let (node_cpu_ns, node_memory) = (usage::cpu_ns(), usage::memory());
         let answer = Arc::new(Measurement { node, node_cpu_ns, node_memory, traffic, pods, is_incomplete });
         (last.samples, last.metered_at) = (samples, Instant::now());
         last.answer = Some((Instant::now(), answer.clone()));

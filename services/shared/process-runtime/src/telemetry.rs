@@ -24,8 +24,30 @@ pub fn init_at(level: &str) {
     let _ = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
+        // It would report a closed stderr there, and panic: also in the task that waits for SIGTERM.
+        .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal())
         .finish()
         .with(Recorder)
         .try_init();
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{env, io, process::Command};
+
+    #[test]
+    fn logging_to_a_closed_pipe_does_not_panic() {
+        const IS_CHILD: &str = "FORESTAY_TEST_CLOSED_LOG";
+        if env::var_os(IS_CHILD).is_some() {
+            super::init(0);
+            tracing::error!("nobody reads this");
+            return;
+        }
+        let (_, closed) = io::pipe().unwrap();
+        let mut child = Command::new(env::current_exe().unwrap());
+        child.args(["logging_to_a_closed_pipe_does_not_panic", "--nocapture"]).env(IS_CHILD, "1").stderr(closed);
+        let said = String::from_utf8(child.output().unwrap().stdout).unwrap();
+        assert!(said.contains("1 passed"), "{said}");
+    }
 }

@@ -123,8 +123,7 @@ impl Controller for Autoscalers {
         };
         let State { memory, target } = self.states.lock().get(key).cloned()?;
         let selector = selector(target.as_ref());
-        let pods = caches.cache::<Pod>().list_in(&key.namespace);
-        let pods: Vec<_> = pods.into_iter().filter(|pod| selector.matches(&pod.meta().labels)).collect();
+        let pods = caches.cache::<Pod>().select_in(&key.namespace, |labels| selector.matches(labels));
         let rivals = self.rivals(&key.namespace, &pods);
         Some(Snapshot { autoscaler, target: target?, pods, rivals, memory, now })
     }

@@ -15,7 +15,7 @@ use proto::{
 };
 use tracing::warn;
 
-use crate::tokens::is_bootstrap_token;
+use crate::tokens::{BOOTSTRAP_NAMESPACE, is_bootstrap_token};
 use plan::{KUBECONFIG, Snapshot, plan};
 
 const NAMESPACE: &str = "kube-public";
@@ -33,7 +33,8 @@ impl BootstrapSigner {
     }
 
     async fn read_tokens(&self, caches: &Reflector) -> Result<Vec<Arc<Secret>>, Error> {
-        let known = caches.metadata("", "secrets").map(|secrets| secrets.list()).unwrap_or_default();
+        let known =
+            caches.metadata("", "secrets").map(|secrets| secrets.list_in(BOOTSTRAP_NAMESPACE)).unwrap_or_default();
         let mut tokens = Vec::new();
         for secret in known.iter().map(|secret| &secret.metadata).filter(|meta| is_bootstrap_token(meta)) {
             match self.client.get::<Secret>(&secret.namespace, &secret.name).await {

@@ -60,9 +60,8 @@ impl Controller for DaemonSets {
         let (pods, selector) = (caches.cache::<Pod>(), set.selector());
         let owned = pods.by_index(BY_CONTROLLER, &set.meta().uid);
         let owned = owned.into_iter().filter(|pod| pod.meta().namespace == key.namespace);
-        let orphans = pods.by_index(ORPHANS, &key.namespace);
-        let pods: Vec<_> =
-            owned.chain(orphans.into_iter().filter(|pod| selector.matches(&pod.meta().labels))).collect();
+        let orphans = pods.select_by_index(ORPHANS, &key.namespace, |labels| selector.matches(labels));
+        let pods: Vec<_> = owned.chain(orphans).collect();
         let mut failures = self.failures.lock();
         let failures = failures.entry(key.clone()).or_default();
         let failed = pods.iter().filter(|pod| phase(pod) == FAILED && !objects::pod::is_deleting(pod));

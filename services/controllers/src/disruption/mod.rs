@@ -128,9 +128,8 @@ fn scaled<K: Resource>(watches: Watches, replicas: fn(&K) -> Option<i32>) -> Wat
 
 /// The pods that a budget covers.
 fn covered(caches: &Reflector, budget: &PodDisruptionBudget) -> Vec<Arc<Pod>> {
-    let mut pods = caches.cache::<Pod>().list_in(&budget.meta().namespace);
-    pods.retain(|pod| covers(budget, pod));
-    pods
+    let selector = objects::disruption::selector(budget);
+    caches.cache::<Pod>().select_in(&budget.meta().namespace, |labels| selector.matches(labels))
 }
 
 /// How many pods the controller of a pod wants, if its kind is watched here. The ReplicaSet of a Deployment counts as that

@@ -45,8 +45,11 @@ pub fn spec_of(service: &Service) -> &ServiceSpec {
 
 /// Whether a service selects a pod; one without a selector selects none, its endpoints are somebody else's.
 pub fn selects(service: &Service, pod: &Pod) -> bool {
+    selects_labels(service, &pod.meta().labels)
+}
+
+pub fn selects_labels(service: &Service, labels: &BTreeMap<String, String>) -> bool {
     let selector = &spec_of(service).selector;
-    let labels = &pod.meta().labels;
     !selector.is_empty() && selector.iter().all(|(name, value)| labels.get(name) == Some(value))
 }
 

@@ -67,8 +67,7 @@ impl Controller for EndpointsOfServices {
     fn observe(&self, caches: &Reflector, key: &Key, _: Timestamp) -> Option<Snapshot> {
         let service = caches.cache::<Service>().get(&key.namespace, &key.name);
         let pods = service.iter().flat_map(|service| {
-            let pods = caches.cache::<Pod>().list_in(&key.namespace);
-            pods.into_iter().filter(|pod| backend::selects(service, pod))
+            caches.cache::<Pod>().select_in(&key.namespace, |labels| backend::selects_labels(service, labels))
         });
         let pods: Vec<Arc<Pod>> = pods.collect();
         let nodes = caches.cache::<Node>();

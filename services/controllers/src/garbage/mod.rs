@@ -74,7 +74,7 @@ impl Controller for Garbage {
         watches
             .index_metadata(group, plural, BY_UID, |object| vec![object.metadata.uid.clone()])
             .index_metadata(group, plural, BY_OWNER, |object| owners_of(&object.metadata))
-            .map_metadata(group, plural, move |caches, object| {
+            .map_metadata_changes(group, plural, has_same_ownership, move |caches, object| {
                 let Partial { metadata: ObjectMeta { namespace, name, .. }, .. } = object;
                 let present = caches.metadata(&id.0, &id.1).and_then(|cache| cache.get(namespace, name));
                 affected_keys(&deleted, caches, object, present.as_deref())
@@ -150,6 +150,15 @@ fn by_index(caches: &Reflector, index: &str, value: &str) -> Vec<ResourceObject>
 fn partial_of(namespace: &Namespace) -> Partial {
     let (api_version, kind) = (Namespace::API_VERSION.to_owned(), Namespace::KIND.to_owned());
     Partial { api_version, kind, metadata: namespace.meta().clone() }
+}
+
+/// Most changes are of a status, and concern no owner and no dependent.
+fn has_same_ownership(before: &Partial, after: &Partial) -> bool {
+    let (before, after) = (&before.metadata, &after.metadata);
+    before.uid == after.uid
+        && before.owner_references == after.owner_references
+        && before.finalizers == after.finalizers
+        && before.deletion_timestamp == after.deletion_timestamp
 }
 
 fn owners_of(meta: &ObjectMeta) -> Vec<String> {

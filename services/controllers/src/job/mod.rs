@@ -51,9 +51,8 @@ impl Controller for Jobs {
         let (pods, selector) = (caches.cache::<Pod>(), selector(&job));
         let owned = pods.by_index(BY_CONTROLLER, &job.meta().uid);
         let owned = owned.into_iter().filter(|pod| pod.meta().namespace == key.namespace);
-        let orphans = pods.by_index(ORPHANS, &key.namespace);
-        let pods: Vec<_> =
-            owned.chain(orphans.into_iter().filter(|pod| selector.matches(&pod.meta().labels))).collect();
+        let orphans = pods.select_by_index(ORPHANS, &key.namespace, |labels| selector.matches(labels));
+        let pods: Vec<_> = owned.chain(orphans).collect();
         let mut known = self.failures.lock();
         let (uid, failures) = known.entry(key.clone()).or_default();
         if *uid != job.meta().uid {

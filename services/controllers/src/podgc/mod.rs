@@ -42,6 +42,7 @@ pub struct PodGarbage {
 
 #[derive(Clone, Debug)]
 pub struct Snapshot {
+    /// Empty unless there are too many.
     pub ended: Vec<Arc<Pod>>,
     pub ended_pods_max: usize,
     /// Terminating pods that no kubelet will remove: they have no node, or one that is out of service.
@@ -76,7 +77,9 @@ impl Controller for PodGarbage {
         abandoned.retain(|pod| {
             !is_scheduled(pod) || nodes.get("", &spec(pod).node_name).is_some_and(|node| is_out_of_service(&node))
         });
-        let (ended, targets) = (pods.by_index(ENDED, ""), pods.by_index(TARGETS, ""));
+        let are_too_many = pods.count_by_index(ENDED, "") > self.ended_pods_max;
+        let ended = if are_too_many { pods.by_index(ENDED, "") } else { Vec::new() };
+        let targets = pods.by_index(TARGETS, "");
         Some(Snapshot { ended, ended_pods_max: self.ended_pods_max, abandoned, targets, now })
     }
 

@@ -57,10 +57,9 @@ impl<O: ReplicaOwner> Controller for Replicas<O> {
         };
         let (pods, selector) = (caches.cache::<Pod>(), owner.selector());
         let owned = pods.by_index(BY_CONTROLLER, &owner.meta().uid);
-        let orphans = pods.by_index(ORPHANS, &key.namespace);
-        let matching = orphans.into_iter().filter(|pod| selector.matches(&pod.meta().labels));
+        let orphans = pods.select_by_index(ORPHANS, &key.namespace, |labels| selector.matches(labels));
         let owned = owned.into_iter().filter(|pod| pod.meta().namespace == key.namespace);
-        let all: Vec<_> = owned.chain(matching).collect();
+        let all: Vec<_> = owned.chain(orphans).collect();
         // Only who has too many asks which go first.
         let mut pods_per_node = HashMap::new();
         if all.len() > usize::try_from(owner.replicas()).unwrap_or(0) {

@@ -27,7 +27,7 @@ use plan::{Snapshot, plan};
 
 /// The index of Secrets by their account: "default/builder".
 const BY_ACCOUNT: &str = "account";
-const BOOTSTRAP_NAMESPACE: &str = "kube-system";
+pub(crate) const BOOTSTRAP_NAMESPACE: &str = "kube-system";
 pub(crate) const BOOTSTRAP_PREFIX: &str = "bootstrap-token-";
 
 pub struct TokenSecrets {

@@ -205,9 +205,5 @@ fn stop_scheduling(cache: &mut ClusterCache, queue: &mut Queue, key: &PodKey) {
 
 /// A change for each object of a kind.
 fn every<K: Kind>(cache: &Cache<K>) -> Vec<Change> {
-    let change = |object: Arc<K>| {
-        let meta = Kind::meta(&*object);
-        Change { arm: K::ARM, namespace: meta.namespace.clone(), name: meta.name.clone() }
-    };
-    cache.list().into_iter().map(change).collect()
+    cache.names().into_iter().map(|(namespace, name)| Change { arm: K::ARM, namespace, name }).collect()
 }

@@ -49,6 +49,35 @@ async fn a_cache_that_is_behind_is_not_synced() {
 }
 
 #[tokio::test]
+async fn indices_and_selections_have_the_newest_version_of_an_object() {
+    let (client, fake) = FakeApi::start().await;
+    let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
+    for name in ["moved", "changed", "deleted"] {
+        client.create(&pod(name)).await.unwrap();
+    }
+    let reflector = watching(client.clone(), &tasks, &shutdown);
+    bounded(reflector.synced()).await;
+    fake.edit::<Pod>("default", "moved", |pod| drop(pod.meta_mut().labels.insert("app".into(), "shop".into())));
+    fake.edit::<Pod>("default", "changed", |pod| drop(pod.meta_mut().labels.insert("new".into(), String::new())));
+    fake.remove::<Pod>("default", "deleted");
+    bounded(reflector.reached(fake.revision())).await;
+
+    let pods = reflector.cache::<Pod>();
+    for (app, name) in [("web", "changed"), ("shop", "moved")] {
+        let expected = [Arc::new(fake.get::<Pod>("default", name).unwrap())];
+        assert_eq!(pods.by_index("app", app), expected);
+        assert_eq!(pods.count_by_index("app", app), 1);
+        let with_new_label = pods.select_by_index("app", app, |labels| labels.contains_key("new"));
+        assert_eq!(with_new_label.len(), usize::from(name == "changed"));
+        assert_eq!(pods.select_in("default", |labels| labels["app"] == app), expected);
+    }
+    assert_eq!(pods.select_in("other", |_| true), []);
+    assert_eq!(pods.names(), ["changed", "moved"].map(|name| ("default".to_owned(), name.to_owned())));
+    shutdown.trigger();
+    tasks.join(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
 async fn a_cache_shows_what_was_there_and_what_comes() {
     let (client, fake) = FakeApi::start().await;
     let (tasks, shutdown) = (Tasks::new(), Shutdown::new());

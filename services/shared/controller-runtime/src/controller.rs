@@ -1,6 +1,6 @@
 //! [`Controller`]: what a controller watches, observes and plans. [`crate::Manager`] runs it.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use api_client::{Builder, Entry, Error, Partial, Reflector, Selection};
 use jiff::Timestamp;
@@ -102,14 +102,7 @@ impl Watches {
     /// Watches a kind, and enqueues these keys for each changed object: those of its state before and after the change.
     #[must_use]
     pub fn map<K: Resource>(self, keys: impl Fn(&Reflector, &K) -> Vec<Key> + Send + Sync + 'static) -> Self {
-        let mut watches = self.watch::<K>();
-        let queue = watches.queue.clone();
-        watches.builder = watches.builder.on::<K>(move |caches, before, after| {
-            for object in [before, after].into_iter().flatten() {
-                keys(caches, object).into_iter().for_each(|key| queue.add(key));
-            }
-        });
-        watches
+        self.map_changes(|_, _| false, keys)
     }
 
     /// As [`Watches::map`], without updates between states that `is_same` finds equal. Nodes, for one, report often and
@@ -121,15 +114,7 @@ impl Watches {
         keys: impl Fn(&Reflector, &K) -> Vec<Key> + Send + Sync + 'static,
     ) -> Self {
         let mut watches = self.watch::<K>();
-        let queue = watches.queue.clone();
-        watches.builder = watches.builder.on::<K>(move |caches, before, after| {
-            if before.zip(after).is_some_and(|(before, after)| is_same(before, after)) {
-                return;
-            }
-            for object in [before, after].into_iter().flatten() {
-                keys(caches, object).into_iter().for_each(|key| queue.add(key));
-            }
-        });
+        watches.builder = watches.builder.on::<K>(enqueue(watches.queue.clone(), is_same, keys));
         watches
     }
 
@@ -169,6 +154,20 @@ impl Watches {
         self.map_entries::<Partial>(group, plural, keys)
     }
 
+    /// As [`Watches::map_changes`], for a resource watched as metadata.
+    #[must_use]
+    pub fn map_metadata_changes(
+        mut self,
+        group: &str,
+        plural: &str,
+        is_same: impl Fn(&Partial, &Partial) -> bool + Send + Sync + 'static,
+        keys: impl Fn(&Reflector, &Partial) -> Vec<Key> + Send + Sync + 'static,
+    ) -> Self {
+        let listener = enqueue(self.queue.clone(), is_same, keys);
+        self.builder = self.builder.watch_metadata(group, plural).on_metadata(group, plural, listener);
+        self
+    }
+
     /// As [`Watches::map`], for a resource watched as entries of type `E`; see [`Builder::watch_entries`].
     #[must_use]
     pub fn map_entries<E: Entry>(
@@ -177,13 +176,9 @@ impl Watches {
         plural: &str,
         keys: impl Fn(&Reflector, &E) -> Vec<Key> + Send + Sync + 'static,
     ) -> Self {
-        let queue = self.queue.clone();
+        let listener = enqueue(self.queue.clone(), |_, _| false, keys);
         let builder = self.builder.watch_entries::<E>(group, plural, Selection::default());
-        self.builder = builder.on_entries::<E>(group, plural, move |caches, before, after| {
-            for object in [before, after].into_iter().flatten() {
-                keys(caches, object).into_iter().for_each(|key| queue.add(key));
-            }
-        });
+        self.builder = builder.on_entries::<E>(group, plural, listener);
         self
     }
 
@@ -236,4 +231,20 @@ pub struct Explanation {
     pub next_wake: Option<Timestamp>,
     /// The error of the last attempt.
     pub error: String,
+}
+
+/// A listener that adds the keys of an object before and after a change, unless it is the same.
+fn enqueue<E>(
+    queue: Queue<Key>,
+    is_same: impl Fn(&E, &E) -> bool,
+    keys: impl Fn(&Reflector, &E) -> Vec<Key>,
+) -> impl Fn(&Reflector, Option<&Arc<E>>, Option<&Arc<E>>) {
+    move |caches, before, after| {
+        if before.zip(after).is_some_and(|(before, after)| is_same(before, after)) {
+            return;
+        }
+        for object in [before, after].into_iter().flatten() {
+            keys(caches, object).into_iter().for_each(|key| queue.add(key));
+        }
+    }
 }

@@ -14,9 +14,11 @@ use tokio::sync::{mpsc, watch};
 
 use super::{
     Entry, Progress, Reflector, Shared,
-    cache::{IndexBy, Indexers, ResourceId},
+    cache::{Indexers, ResourceId},
+    cached::DECODED,
     changes::Subscribers,
     continuity::Continuity,
+    entry::IndexBy,
     stream::{Stream, WatchedSet},
     watch_set::{AnySetConfig, CoverageListener, MetaListener, SetConfig},
 };
@@ -226,7 +228,13 @@ impl Builder {
             coverage,
         }));
         let stream = Stream { client, sets, reflector: reflector.clone(), resume: 0, revision_min };
-        tasks.spawn("reflector", stream.run(changes, shutdown));
+        tasks.spawn("reflector", async move {
+            tokio::select! {
+                biased;
+                () = stream.run(changes, shutdown) => {}
+                never = DECODED.keep_encoding() => match never {},
+            }
+        });
         reflector
     }
 

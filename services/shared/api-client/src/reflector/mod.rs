@@ -6,8 +6,11 @@
 
 mod builder;
 mod cache;
+mod cached;
 mod changes;
 mod continuity;
+mod entry;
+mod indexer;
 mod shared;
 mod shrink;
 mod stream;
@@ -30,10 +33,11 @@ use tokio::sync::{mpsc, watch};
 use crate::{Client, Partial};
 
 pub use builder::Builder;
-pub use cache::{Cache, Entry};
+pub use cache::Cache;
 pub use changes::{Change, Changes};
+pub use entry::Entry;
 
-use cache::{Indexers, ResourceId, downcast};
+use cache::{Indexers, ResourceId, typed};
 use changes::Subscribers;
 use continuity::Continuity;
 use watch_set::AnySetConfig;
@@ -112,7 +116,7 @@ impl Reflector {
         let kinds = indexers.slots.iter().filter(|(_, slot)| slot.entry == TypeId::of::<Partial>());
         let found = kinds.flat_map(|((group, plural), slot)| {
             let objects = indexers.kinds[slot.at].by_index(index, value);
-            objects.map(move |object| (group.clone(), plural.clone(), downcast(object)))
+            objects.map(move |object| (group.clone(), plural.clone(), typed(object)))
         });
         found.collect()
     }
@@ -189,7 +193,7 @@ impl Reflector {
     }
 
     /// Waits until all changes up to `revision` are in the caches. If no watched object has changed, that takes until
-    /// the next progress notification, about a second. There is no timeout.
+    /// the next progress notification: about a second, or ten if pods are selected by node. There is no timeout.
     pub async fn reached(&self, revision: u64) {
         self.until(|progress| progress.revision >= revision).await;
     }

@@ -21,12 +21,12 @@ static OBJECTS: LazyLock<SharedObjects> = LazyLock::new(SharedObjects::default);
 /// The decoded object with these bytes: one that the process has, or else that of `decode`.
 pub(super) fn get_or_decode<T: Any + Send + Sync, E>(
     object: &Object,
-    decode: impl FnOnce() -> Result<T, E>,
+    decode: impl FnOnce() -> Result<Arc<T>, E>,
 ) -> Result<Arc<T>, E> {
     OBJECTS.get_or_decode(object, decode)
 }
 
-/// Tells that a cache deletes an object. Its allocation, some kilobytes for a pod, lasts until its entry here is removed.
+/// Tells that a cache deletes an object. Its allocation lasts until its entry here is removed.
 pub(super) fn count_deletion() {
     OBJECTS.table.lock().count_change();
 }
@@ -53,13 +53,13 @@ impl SharedObjects {
     fn get_or_decode<T: Any + Send + Sync, E>(
         &self,
         object: &Object,
-        decode: impl FnOnce() -> Result<T, E>,
+        decode: impl FnOnce() -> Result<Arc<T>, E>,
     ) -> Result<Arc<T>, E> {
         let digest = self.digest(object);
         if let Some(known) = self.table.lock().get(digest) {
             return Ok(known);
         }
-        let decoded = Arc::new(decode()?);
+        let decoded = decode()?;
         let mut table = self.table.lock();
         // Another thread may have decoded it meanwhile.
         Ok(table.get(digest).unwrap_or_else(|| {
@@ -110,7 +110,7 @@ mod tests {
         let mut pod = Pod::default();
         pod.meta_mut().resource_version = version.to_string();
         let object = Object::of(&pod);
-        shared.get_or_decode(&object, || object.decode_as()).unwrap()
+        shared.get_or_decode(&object, || object.decode_as().map(Arc::new)).unwrap()
     }
 
     #[test]

@@ -7,11 +7,18 @@ use std::{
     sync::Arc,
 };
 
-use proto::{Object, k8s::meta::v1::ObjectMeta};
+use proto::{
+    Object,
+    k8s::{core::v1::Pod, meta::v1::ObjectMeta},
+};
 
 use super::{
     Change, Entry, Reflector,
-    cache::{AnyEntry, INFORMER, IndexBy, Indexer, Indexers, ResourceId, Slot, contain, downcast, for_any_entry},
+    cache::{Indexers, ResourceId, Slot},
+    cached::{Cached, DECODED},
+    entry::{AnyEntry, INFORMER, IndexBy, contain, downcast, for_any_entry},
+    indexer::Indexer,
+    shared,
 };
 use crate::{
     Error, Partial,
@@ -106,7 +113,12 @@ impl<E: Entry> AnySetConfig for SetConfig<E> {
         let at = indexers.add(Indexer::new(indices));
         let listeners = (!listeners.is_empty()).then(|| call_each(listeners));
         let writer = Arc::new(CacheWriter { slot: at, arm, listeners, coverage_listeners });
-        let read_entry: ReadEntry = |object| Ok(E::read_shared(object)?);
+        let read_entry: ReadEntry = if TypeId::of::<E>() == TypeId::of::<Pod>() {
+            // Caches share the holder of a pod: an `Arc` in each would keep it decoded.
+            |object| shared::get_or_decode(object, || Ok(Cached::new(Arc::new(Pod::read(object)?), &DECODED)))
+        } else {
+            |object| Ok(Cached::new(E::read_shared(object)?, &DECODED))
+        };
         (Slot { at, entry: TypeId::of::<E>() }, EventDecoder { read_entry, writer, listed: Vec::new() })
     }
 }
@@ -115,7 +127,7 @@ impl<E: Entry> AnySetConfig for SetConfig<E> {
 pub(super) struct EventDecoder {
     read_entry: ReadEntry,
     writer: Arc<CacheWriter>,
-    listed: Vec<Arc<dyn AnyEntry>>,
+    listed: Vec<Arc<Cached>>,
 }
 
 impl EventDecoder {
@@ -136,15 +148,10 @@ impl EventDecoder {
         Box::new(move |indexers, notifications| {
             let indexer = &mut indexers.kinds[writer.slot];
             let names: HashSet<(&str, &str)> =
-                listed.iter().map(|object| (&*object.object_meta().namespace, &*object.object_meta().name)).collect();
-            let deleted: Vec<(String, String)> = indexer
-                .iter()
-                .map(|object| object.object_meta())
-                .filter(|meta| !names.contains(&(&*meta.namespace, &*meta.name)))
-                .map(|meta| (meta.namespace.clone(), meta.name.clone()))
-                .collect();
-            for (namespace, name) in deleted {
-                writer.remove(indexers, &namespace, &name, notifications);
+                listed.iter().map(|object| (&*object.namespace, &*object.name)).collect();
+            let is_deleted = |object: &&Arc<Cached>| !names.contains(&(&*object.namespace, &*object.name));
+            for object in indexer.iter().filter(is_deleted).cloned().collect::<Vec<_>>() {
+                writer.remove(indexers, &object, notifications);
             }
             for object in listed {
                 writer.insert(indexers, object, notifications);
@@ -158,7 +165,7 @@ impl EventDecoder {
         let (object, writer) = (read(self.read_entry, object)?, self.writer.clone());
         Ok(Box::new(move |indexers, notifications| {
             if is_deletion {
-                writer.remove(indexers, &object.object_meta().namespace, &object.object_meta().name, notifications);
+                writer.remove(indexers, &object, notifications);
             } else {
                 writer.insert(indexers, object, notifications);
             }
@@ -179,16 +186,16 @@ impl EventDecoder {
 fn call_each<E: Entry>(listeners: Vec<Listener<E>>) -> Listener<dyn AnyEntry> {
     Box::new(move |reflector, before, after| {
         let Some(object) = after.or(before) else { return };
-        let (before, after) = (before.map(downcast), after.map(downcast));
+        let (before, after) = (before.cloned().map(downcast), after.cloned().map(downcast));
         for listener in &listeners {
             contain(&**object, || listener(reflector, before.as_ref(), after.as_ref()));
         }
     })
 }
 
-type ReadEntry = fn(&Object) -> Result<Arc<dyn AnyEntry>, Error>;
+type ReadEntry = fn(&Object) -> Result<Arc<Cached>, Error>;
 
-fn read(read_entry: ReadEntry, object: &Object) -> Result<Arc<dyn AnyEntry>, Error> {
+fn read(read_entry: ReadEntry, object: &Object) -> Result<Arc<Cached>, Error> {
     let name = fmt::from_fn(|f| {
         let meta = Partial::of(object).unwrap_or_default().metadata;
         write!(f, "{} {}/{}", object.kind, meta.namespace, meta.name)
@@ -219,57 +226,46 @@ impl CacheWriter {
     }
 
     /// Inserts or replaces an object; nothing where it is known in this state.
-    fn insert(
-        self: &Arc<Self>,
-        indexers: &mut Indexers,
-        object: Arc<dyn AnyEntry>,
-        notifications: &mut Vec<Notification>,
-    ) {
+    fn insert(self: &Arc<Self>, indexers: &mut Indexers, object: Arc<Cached>, notifications: &mut Vec<Notification>) {
         let indexer = &mut indexers.kinds[self.slot];
-        let meta = object.object_meta();
-        let present = indexer.get(&meta.namespace, &meta.name).map(|present| present.object_meta());
-        let is_known = present.is_some_and(|present| {
-            present.uid == meta.uid
-                && present.resource_version == meta.resource_version
-                && !meta.resource_version.is_empty()
-        });
-        if is_known {
+        if indexer.get(&object.namespace, &object.name).is_some_and(|present| is_same_version(present, &object)) {
             return;
         }
-        let before = indexer.insert(object.clone());
+        let before = indexer.insert(&object);
         notifications.push(self.notification(before, Some(object)));
     }
 
-    fn remove(
-        self: &Arc<Self>,
-        indexers: &mut Indexers,
-        namespace: &str,
-        name: &str,
-        notifications: &mut Vec<Notification>,
-    ) {
-        let indexer = &mut indexers.kinds[self.slot];
-        if let Some(before) = indexer.remove(namespace, name) {
+    fn remove(self: &Arc<Self>, indexers: &mut Indexers, object: &Cached, notifications: &mut Vec<Notification>) {
+        if let Some(before) = indexers.kinds[self.slot].remove(&object.namespace, &object.name) {
             notifications.push(self.notification(Some(before), None));
         }
     }
 
-    fn notification(
-        self: &Arc<Self>,
-        before: Option<Arc<dyn AnyEntry>>,
-        after: Option<Arc<dyn AnyEntry>>,
-    ) -> Notification {
-        let meta = after.as_ref().or(before.as_ref()).map(|object| object.object_meta());
-        let (namespace, name) = meta.map(|meta| (meta.namespace.clone(), meta.name.clone())).unwrap_or_default();
-        let change = Some(Change { arm: self.arm, namespace, name });
+    fn notification(self: &Arc<Self>, before: Option<Arc<Cached>>, after: Option<Arc<Cached>>) -> Notification {
+        let names = after.as_ref().or(before.as_ref()).map(|object| (&*object.namespace, &*object.name));
+        let (namespace, name) = names.unwrap_or_default();
+        let change = Some(Change { arm: self.arm, namespace: namespace.to_owned(), name: name.to_owned() });
         if self.listeners.is_none() {
             return Notification { change, call_listeners: None };
         }
         let writer = self.clone();
         let call_listeners = move |reflector: &Reflector| {
             if let Some(listeners) = &writer.listeners {
+                let [before, after] = [before, after].map(|object| object.as_ref().map(Cached::read));
                 listeners(reflector, before.as_ref(), after.as_ref());
             }
         };
         Notification { change, call_listeners: Some(Box::new(call_listeners)) }
+    }
+}
+
+fn is_same_version(present: &Arc<Cached>, object: &Arc<Cached>) -> bool {
+    // A second list finds the pods of the first, which then stay encoded.
+    Arc::ptr_eq(present, object) || {
+        let (present, object) = (present.read(), object.read());
+        let (present, meta) = (present.object_meta(), object.object_meta());
+        present.uid == meta.uid
+            && present.resource_version == meta.resource_version
+            && !meta.resource_version.is_empty()
     }
 }

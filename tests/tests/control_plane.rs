@@ -263,6 +263,7 @@ async fn each_controller_writes_as_its_own_account() {
         let events = events.filter(|event| event["user"]["username"] == "system:kube-controller-manager");
         let write = |event: serde_json::Value| {
             assert_ne!(event["responseStatus"]["code"], 403, "{event}");
+            assert_eq!(event["sourceIPs"], serde_json::json!(["127.0.0.1"]), "{event}");
             let account = event["impersonatedUser"]["username"].as_str().unwrap_or("itself");
             let (verb, resource) = (event["verb"].as_str()?, event["objectRef"]["resource"].as_str()?);
             let account = account.trim_start_matches("system:serviceaccount:kube-system:");

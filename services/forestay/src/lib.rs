@@ -27,6 +27,7 @@ pub mod keys;
 mod known_masters;
 pub mod kubeconfig;
 mod kubelet_flags;
+mod local_api;
 pub mod local_cluster;
 mod manifests;
 pub mod master;

@@ -30,6 +30,7 @@ use crate::{
     console_routes,
     diagnostics::DiagnosticsService,
     host, join, keys,
+    local_api::LocalApi,
     revocations::{self, RevocationsService},
     settings::{ProxyChoice, RuntimeChoice, Settings},
     shared_settings::{self, Saved},
@@ -140,6 +141,7 @@ pub struct ProcessContext {
     /// Where the witness has last said that it is.
     pub(crate) announced_witness: watch::Sender<Option<SocketAddr>>,
     hollow_starts: Arc<Semaphore>,
+    local_api: LocalApi,
 }
 
 impl ProcessContext {
@@ -157,6 +159,7 @@ impl ProcessContext {
             keyring_changes: watch::Sender::new(()),
             announced_witness: watch::Sender::new(None),
             hollow_starts: crate::hollow::start_slots(),
+            local_api: LocalApi::default(),
         }
     }
 
@@ -297,6 +300,7 @@ impl ProcessContext {
         );
         let routes = console_routes::routes(self.clone(), server.downgrade());
         let server = server.with_routes(routes);
+        self.local_api.set(server.downgrade());
         tokio::select! {
             served = server.serve(listener, tls, shutdown) => served,
             never = upgrades.run() => match never {},
@@ -447,7 +451,12 @@ impl ProcessContext {
     /// # Errors
     /// Where the role's certificate is missing.
     pub fn client(&self, role: &Role) -> Result<Client> {
-        Ok(self.client_as(&role.holder(&self.settings))?.with_field_manager(role.field_manager()))
+        let client = self.client_as(&role.holder(&self.settings))?.with_field_manager(role.field_manager());
+        // A node's roles keep their connections, which end when the node is revoked.
+        if matches!(role, Role::Controllers | Role::Scheduler) && self.settings.servers.is_empty() {
+            return Ok(self.local_api.attach(client, self.identity(role)?.certificate()?.subject()));
+        }
+        Ok(client)
     }
 
     /// A client of the API server with the certificate of `holder`.

@@ -77,7 +77,7 @@ impl Client {
         Self { server, channel, field_manager: Arc::from(""), observer: None, acting_as: None, fence: None }
     }
 
-    /// For simulations: gives the calls of the API's verbs to `handler`, without the cost of HTTP/2. [`Client::raw`],
+    /// For an API server in this process: gives the calls of the API's verbs to `handler`, without the cost of HTTP/2. [`Client::raw`],
     /// [`Client::nodes`], [`Client::network`] and [`Client::get_json`] still use the connection.
     #[doc(hidden)]
     #[must_use]

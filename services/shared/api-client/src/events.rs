@@ -83,6 +83,7 @@ impl Recorder {
             series: HashMap::new(),
             order: VecDeque::new(),
             budgets: HashMap::new(),
+            budgets_kept: 0,
             named_at: 0,
         };
         tasks.spawn("event recorder", writer.run(receiver, shutdown));
@@ -116,6 +117,8 @@ struct Writer {
     order: VecDeque<Series>,
     /// Token buckets by object uid and type of event: remaining tokens, and when they were counted.
     budgets: HashMap<(String, String), (f64, Instant)>,
+    /// Their number after old ones were last removed.
+    budgets_kept: usize,
     /// The time in the newest event's name, in nanoseconds.
     named_at: i128,
 }
@@ -219,8 +222,10 @@ impl Writer {
     /// The rate limit: takes a token of the object's bucket, if there is one.
     fn is_within_limit(&mut self, record: &EventRecord) -> bool {
         let now = Instant::now();
-        if self.budgets.len() > SERIES_MAX {
+        // Only when they have doubled: in a large rollout all are recent, and each event would look at all.
+        if self.budgets.len() > SERIES_MAX.max(2 * self.budgets_kept) {
             self.budgets.retain(|_, (_, at)| now.duration_since(*at) < REFILL);
+            self.budgets_kept = self.budgets.len();
         }
         let (budget, at) =
             self.budgets.entry((record.regarding.uid.clone(), record.r#type.clone())).or_insert((BURST, now));

@@ -131,6 +131,21 @@ impl HollowNode {
 }
 
 #[tokio::test]
+async fn a_pod_without_a_sandbox_is_reported_only_if_that_lasts() {
+    let hollow = start().await;
+    hollow.fake.stall_sandboxes();
+    let began = std::time::Instant::now();
+    hollow.client.create(&pod("web", &["a"])).await.unwrap();
+    let is_creating = |pod: &Pod| {
+        let states = objects::pod::status(pod).container_statuses.iter().flat_map(|container| &container.state);
+        states.flat_map(|state| &state.waiting).any(|waiting| waiting.reason == "ContainerCreating")
+    };
+    hollow.until_pod("web", "it is being created", is_creating).await;
+    assert!(began.elapsed() >= Duration::from_millis(500), "the first status waits for a quick sandbox");
+    hollow.stop().await;
+}
+
+#[tokio::test]
 async fn a_bound_pod_runs_becomes_ready_and_is_deleted_gracefully() {
     let hollow = start().await;
     hollow.client.create(&pod("web", &["a", "b"])).await.unwrap();

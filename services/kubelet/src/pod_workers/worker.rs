@@ -51,8 +51,10 @@ use crate::{
     volume::payload::uses_pod_fields,
 };
 
-/// Delays the first status update, so that a quick start needs only one.
+/// Delays the first status update, so that a quick start needs only one. Not more: network policies need the pod's address.
 const FIRST_STATUS_DELAY: Duration = Duration::from_millis(30);
+/// The same while the sandbox is being made, when there is little to report.
+const SANDBOX_STATUS_DELAY: Duration = Duration::from_millis(500);
 /// Delay before a failed call to the runtime or the API is retried.
 const RETRY: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(10);
@@ -172,7 +174,9 @@ pub fn spawn(
         backoffs: BTreeMap::new(),
         tasks: JoinSet::new(),
         sent: None,
-        publish_at: Some(Instant::now() + FIRST_STATUS_DELAY),
+        unreported_since: Some(Instant::now()),
+        first_status_at: None,
+        publish_at: None,
         is_publishing: false,
         publish_retry: Retry::new(RETRY, RETRY_MAX),
         overwrite_retry_at: None,
@@ -260,6 +264,9 @@ struct Worker {
     tasks: JoinSet<Finished>,
     /// The last status written, and the resource version it led to.
     sent: Option<(PodStatus, String)>,
+    /// The start of this worker, until it writes a status.
+    unreported_since: Option<Instant>,
+    first_status_at: Option<Instant>,
     publish_at: Option<Instant>,
     is_publishing: bool,
     publish_retry: Retry,
@@ -496,7 +503,10 @@ impl Worker {
 
     fn publish(&mut self, wanted: PodStatus, change: StatusChange) {
         let now = Instant::now();
-        if self.publish_at.is_some_and(|at| at > now) {
+        let delay = if self.state.live_sandbox().is_some() { FIRST_STATUS_DELAY } else { SANDBOX_STATUS_DELAY };
+        let starting_since = self.unreported_since.filter(|_| !self.busy.is_empty());
+        self.first_status_at = starting_since.map(|since| since + delay).filter(|at| *at > now);
+        if self.first_status_at.is_some() || self.publish_at.is_some_and(|at| at > now) {
             return;
         }
         if change == StatusChange::Overwritten {
@@ -507,10 +517,10 @@ impl Worker {
         } else {
             self.overwrite_backoff.reset();
         }
-        self.publish_at = None;
+        (self.unreported_since, self.publish_at) = (None, None);
         self.is_publishing = true;
-        let mut pod = Pod::clone(&self.pod);
-        pod.status = Some(wanted.clone());
+        // The API keeps the stored spec, and would only spend time on reading this one.
+        let pod = Pod { metadata: self.pod.metadata.clone(), spec: None, status: Some(wanted.clone()) };
         self.sent = Some((wanted, String::new()));
         let executor = self.executor.clone();
         self.spawn(Box::pin(async move {
@@ -522,7 +532,8 @@ impl Worker {
     /// Waits for the next reason to plan. True if the worker is done.
     async fn wait(&mut self, now: Timestamp, wake: Option<Timestamp>) -> bool {
         let wake = wake.map(|at| Instant::now() + at.duration_since(now).try_into().unwrap_or(Duration::ZERO));
-        let alarm = [wake, self.publish_at, self.overwrite_retry_at, self.retry_at].into_iter().flatten().min();
+        let alarms = [wake, self.first_status_at, self.publish_at, self.overwrite_retry_at, self.retry_at];
+        let alarm = alarms.into_iter().flatten().min();
         tokio::select! {
             changed = self.desired.changed() => {
                 // The kubelet is shutting down.
@@ -541,11 +552,8 @@ impl Worker {
                 return finished.is_ok_and(|finished| self.handle_finished(finished));
             }
             () = sleep_until(alarm) => {
-                if self.publish_at.is_some_and(|at| at <= Instant::now()) {
-                    self.publish_at = None;
-                }
-                if self.overwrite_retry_at.is_some_and(|at| at <= Instant::now()) {
-                    self.overwrite_retry_at = None;
+                for due in [&mut self.first_status_at, &mut self.publish_at, &mut self.overwrite_retry_at] {
+                    due.take_if(|at| *at <= Instant::now());
                 }
                 if self.retry_at.is_some_and(|at| at <= Instant::now()) {
                     self.retry_at = None;
@@ -698,7 +706,9 @@ impl Worker {
             Finished::Published(answer) => {
                 self.is_publishing = false;
                 match *answer {
-                    Ok(pod) => {
+                    Ok(mut pod) => {
+                        // As in the cache. The next update keeps the stored ones.
+                        pod.meta_mut().managed_fields = Vec::new();
                         self.publish_retry.reset();
                         if let Some((_, version)) = &mut self.sent {
                             version.clone_from(&pod.meta().resource_version);

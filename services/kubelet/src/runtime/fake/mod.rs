@@ -59,6 +59,7 @@ struct FakeState {
     /// By id. All other images are present, too, but not listed.
     images: BTreeMap<String, Image>,
     stalled_images: HashSet<String>,
+    stalls_sandboxes: bool,
     ignoring_stop_signal: HashSet<String>,
     drops_events: bool,
     is_hanging: bool,
@@ -139,6 +140,11 @@ impl Fake {
     pub fn stall_pull(&self, name: &str) {
         self.remove_image(name);
         self.0.fake.lock().stalled_images.insert(name.to_owned());
+    }
+
+    /// The start of a sandbox never ends.
+    pub fn stall_sandboxes(&self) {
+        self.0.fake.lock().stalls_sandboxes = true;
     }
 
     /// Adds an image to the list.
@@ -328,6 +334,9 @@ impl Runtime for Fake {
 
     async fn start_sandbox(&self, config: &SandboxConfig) -> Result<Sandbox, Error> {
         self.check_available()?;
+        if self.0.fake.lock().stalls_sandboxes {
+            return std::future::pending().await;
+        }
         let sandbox = {
             let mut fake = self.0.fake.lock();
             // Else a test that forwards a port would reach the servers of its machine.

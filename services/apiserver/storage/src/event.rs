@@ -8,9 +8,11 @@ use std::{
 use apiserver_request::{GroupVersionKind, StoredObject, protobuf_field};
 use bytes::Bytes;
 use proto::{
+    Kind,
     codec::ResourceInfo,
     envelope,
     etcdserverpb::WatchResponse,
+    k8s::core::v1::Pod,
     mvccpb::{self, event::EventType},
 };
 use tracing::warn;
@@ -29,6 +31,7 @@ pub struct Event {
     pub namespace: String,
     pub name: String,
     pub revision: u64,
+    key: Bytes,
     creates: bool,
     value: Option<Bytes>,
     previous_value: Option<Bytes>,
@@ -51,6 +54,7 @@ impl Event {
             namespace: parsed.namespace.to_owned(),
             name: parsed.name.to_owned(),
             revision: u64::try_from(pair.mod_revision).ok()?,
+            key: pair.key.clone(),
             creates: !is_deleted && pair.create_revision == pair.mod_revision,
             value: (!is_deleted).then_some(pair.value),
             // A value without the prefix is still encrypted, or was emptied for that.
@@ -105,6 +109,11 @@ impl Event {
     /// Labels before the change.
     pub fn previous_labels(&self) -> &BTreeMap<String, String> {
         self.previous_labels.get_or_init(|| labels_of(self.previous_object()))
+    }
+
+    /// The key of a pod, and its value after the change.
+    pub(super) fn pod(&self) -> Option<(&Bytes, Option<&Bytes>)> {
+        (self.resource.arm == Pod::ARM).then_some((&self.key, self.value.as_ref()))
     }
 
     /// The node of a pod after and before the change; "" for a pod without one, `None` where there was no pod.

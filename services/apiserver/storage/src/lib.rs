@@ -35,7 +35,7 @@ pub use self::{
     pagination::ContinueToken,
     ttl_leases::TtlLeases,
     watch_cache::{CacheRead, FollowEnd, WatchCache},
-    watch_index::{Interest, Subscription, WatchIndex},
+    watch_index::{Interest, Marks, Subscription, WatchIndex},
 };
 
 /// Whether the store, or this member of it, is unavailable.

@@ -39,7 +39,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    fn read(pair: KeyValue) -> Result<Self> {
+    pub(super) fn read(pair: KeyValue) -> Result<Self> {
         let key = String::from_utf8(pair.key.to_vec()).map_err(StatusError::internal)?;
         let (api_version, _, raw) = envelope::parts(&pair.value)
             .map_err(|error| StatusError::internal(format!("read the stored object {key}: {error}")))?;

@@ -44,6 +44,8 @@ struct State {
     /// The events of each revision, from revision 2 on.
     history: Vec<Vec<Event>>,
     forgets_previous: bool,
+    /// The first key of each range request.
+    reads: Vec<Bytes>,
 }
 
 impl Default for MemoryStore {
@@ -60,6 +62,11 @@ impl MemoryStore {
 
     pub fn revision(&self) -> i64 {
         self.0.state.lock().revision
+    }
+
+    /// How often a key has been read outside of transactions.
+    pub fn reads_of(&self, key: &str) -> usize {
+        self.0.state.lock().reads.iter().filter(|read| *read == key.as_bytes()).count()
     }
 
     /// From now on watch events have no `prev_kv`, as after a very large transaction.
@@ -163,7 +170,9 @@ fn covers(from: &Bytes, end: &Bytes, key: &Bytes) -> bool {
 #[async_trait]
 impl Store for MemoryStore {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status> {
-        self.0.state.lock().range(&request)
+        let mut state = self.0.state.lock();
+        state.reads.push(request.key.clone());
+        state.range(&request)
     }
 
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Status> {

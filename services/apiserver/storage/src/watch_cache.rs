@@ -1,21 +1,28 @@
 //! Watch cache: one watch of the whole store, in a ring buffer of recent revisions that serves all clients' watches.
 //!
-//! A client's watch is a position in the buffer, not a queue: a slow client needs no memory. Once the buffer has evicted
+//! A client's watch is a position in the buffer, not a queue: a slow client needs little memory. Once the buffer has evicted
 //! its position, its events are replayed from the store's history. Objects are encoded once for all clients.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
 use parking_lot::RwLock;
 use process_runtime::shutdown::Shutdown;
-use proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
+use proto::{
+    etcdserverpb::{RangeRequest, WatchCreateRequest},
+    mvccpb::KeyValue,
+};
 use tokio::{sync::watch, time::Instant};
 use tonic::Status;
 use tracing::{info, warn};
 
 use crate::{
-    Interest, Store, Subscription, WatchIndex,
+    Entry, Interest, Store, Subscription, WatchIndex,
     event::{Event, ResourceLookup, Revision},
     is_outage, keys,
 };
@@ -50,18 +57,36 @@ pub enum FollowEnd {
     Compacted,
 }
 
+#[derive(Default)]
 struct Ring {
     revisions: VecDeque<Arc<Revision>>,
     /// The buffer has all changes after this revision.
     floor: u64,
     size_bytes: usize,
+    /// The newest revision and value of each pod that exists and has changed in the buffer, by key.
+    pods: HashMap<Bytes, (u64, Bytes)>,
 }
 
 impl Ring {
+    fn push(&mut self, revision: Arc<Revision>) {
+        for (key, value) in revision.events.iter().filter_map(Event::pod) {
+            // The key goes too: it may share a buffer with the old value.
+            self.pods.remove(key);
+            self.pods.extend(value.map(|value| (key.clone(), (revision.revision, value.clone()))));
+        }
+        self.size_bytes += revision.size_bytes;
+        self.revisions.push_back(revision);
+    }
+
     fn evict(&mut self) -> Option<Arc<Revision>> {
         let oldest = self.revisions.pop_front()?;
         self.size_bytes -= oldest.size_bytes;
         self.floor = oldest.revision;
+        for (key, _) in oldest.events.iter().filter_map(Event::pod) {
+            if self.pods.get(key).is_some_and(|(newest, _)| *newest == oldest.revision) {
+                self.pods.remove(key);
+            }
+        }
         Some(oldest)
     }
 }
@@ -82,7 +107,7 @@ impl WatchCache {
         Self {
             store,
             resource_lookup,
-            ring: RwLock::new(Ring { revisions: VecDeque::new(), floor: 0, size_bytes: 0 }),
+            ring: RwLock::default(),
             head: watch::Sender::new(0),
             index: Arc::default(),
             is_store_lost: watch::Sender::new(false),
@@ -164,8 +189,7 @@ impl WatchCache {
             if head <= ring.revisions.back().map_or(ring.floor, |last| last.revision) {
                 return;
             }
-            ring.size_bytes += revision.size_bytes;
-            ring.revisions.push_back(revision.clone());
+            ring.push(revision.clone());
             while ring.revisions.len() > REVISIONS_MAX || (ring.size_bytes > BYTES_MAX && ring.revisions.len() > 1) {
                 ring.evict();
             }
@@ -189,7 +213,7 @@ impl WatchCache {
 
     /// Empties the buffer; it continues after revision `floor`.
     pub fn reset(&self, floor: u64) {
-        *self.ring.write() = Ring { revisions: VecDeque::new(), floor, size_bytes: 0 };
+        *self.ring.write() = Ring { floor, ..Ring::default() };
         self.index.reset(floor);
         self.head.send_replace(floor);
     }
@@ -197,6 +221,15 @@ impl WatchCache {
     /// The newest revision seen.
     pub fn head(&self) -> u64 {
         *self.head.borrow()
+    }
+
+    /// A pod that has changed lately, as this server has last seen it. The store may have a newer one, or none.
+    pub fn recent_pod(&self, key: &str) -> Option<Entry> {
+        let (key, (revision, value)) = {
+            let ring = self.ring.read();
+            ring.pods.get_key_value(key.as_bytes()).map(|(key, newest)| (key.clone(), newest.clone()))?
+        };
+        Entry::read(KeyValue { key, value, mod_revision: revision.cast_signed(), ..KeyValue::default() }).ok()
     }
 
     /// Watchers of this apiserver, and what wakes them.

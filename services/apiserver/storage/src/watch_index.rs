@@ -30,11 +30,44 @@ pub struct Interest {
     pub node: Option<String>,
 }
 
+/// So much is kept for a watcher that is late. Otherwise thousands of kubelets that the watch cache has passed would each replay
+/// all writes, to find the few of their pods.
+const KEPT_BYTES_MAX: usize = 256 << 10;
+
 /// Revisions that a watcher has to read.
 #[derive(Default)]
+pub struct Marks {
+    /// The oldest ones.
+    pub kept: Vec<Arc<Revision>>,
+    kept_bytes: usize,
+    /// The first and the last of the others.
+    pub range: Option<(u64, u64)>,
+}
+
+impl Marks {
+    pub fn is_empty(&self) -> bool {
+        self.kept.is_empty() && self.range.is_none()
+    }
+
+    fn add(&mut self, revision: &Arc<Revision>) {
+        if self.kept.last().is_some_and(|last| Arc::ptr_eq(last, revision)) {
+            return;
+        }
+        if self.range.is_some() || self.kept_bytes + revision.size_bytes > KEPT_BYTES_MAX {
+            return self.extend_range(revision.revision, revision.revision);
+        }
+        self.kept_bytes += revision.size_bytes;
+        self.kept.push(revision.clone());
+    }
+
+    fn extend_range(&mut self, from: u64, to: u64) {
+        self.range = Some(self.range.map_or((from, to), |(first, last)| (first, last.max(to))));
+    }
+}
+
+#[derive(Default)]
 struct Unread {
-    /// First and last.
-    range: Mutex<Option<(u64, u64)>>,
+    marks: Mutex<Marks>,
     marked: Notify,
 }
 
@@ -94,7 +127,7 @@ impl WatchIndex {
         // What came before the subscription is not marked: the watcher reads all of it.
         let head = self.head.load(Ordering::Acquire);
         if head > position {
-            *unread.range.lock() = Some((position + 1, head));
+            unread.marks.lock().extend_range(position + 1, head);
         }
         drop(resources);
         self.watchers.fetch_add(1, Ordering::Relaxed);
@@ -102,12 +135,12 @@ impl WatchIndex {
     }
 
     /// Wakes the watchers that a revision concerns. It must be in the watch cache already.
-    pub(super) fn publish(&self, revision: &Revision) {
+    pub(super) fn publish(&self, revision: &Arc<Revision>) {
         let resources = self.resources.lock();
         let mut wake_ups = 0;
         for event in &revision.events {
             if let Some(watchers) = resources.get(&resource_key(event.resource)) {
-                watchers.concerned(event, |unread| wake_ups += u64::from(unread.mark(revision.revision)));
+                watchers.concerned(event, |unread| wake_ups += u64::from(unread.mark(|marks| marks.add(revision))));
             }
         }
         self.head.store(revision.revision, Ordering::Release);
@@ -119,8 +152,7 @@ impl WatchIndex {
         let resources = self.resources.lock();
         let first = self.head.load(Ordering::Acquire) + 1;
         for unread in resources.values().flat_map(ByResource::all) {
-            unread.mark(first);
-            unread.mark(floor.max(first));
+            unread.mark(|marks| marks.extend_range(first, floor.max(first)));
         }
         self.head.store(floor, Ordering::Release);
     }
@@ -136,12 +168,12 @@ impl WatchIndex {
 }
 
 impl Unread {
-    /// Adds a revision; true if this wakes the watcher.
-    fn mark(&self, revision: u64) -> bool {
-        let mut range = self.range.lock();
+    /// True if this wakes the watcher.
+    fn mark(&self, add: impl FnOnce(&mut Marks)) -> bool {
+        let mut marks = self.marks.lock();
         // A watcher with unread revisions is awake, or waits for its client.
-        let wakes = range.is_none();
-        *range = Some(range.map_or((revision, revision), |(first, last)| (first, last.max(revision))));
+        let wakes = marks.is_empty();
+        add(&mut marks);
         if wakes {
             self.marked.notify_one();
         }
@@ -211,11 +243,11 @@ impl ByResource {
 }
 
 impl Subscription {
-    /// Takes the marked revisions: first and last. Without any, nothing up to the returned head concerns the watcher.
-    pub fn take_unread(&self) -> (u64, Option<(u64, u64)>) {
+    /// Takes the marked revisions. Without any, nothing up to the returned head concerns the watcher.
+    pub fn take_unread(&self) -> (u64, Marks) {
         // In this order: all watchers of the head have been marked.
         let head = self.index.head.load(Ordering::Acquire);
-        (head, self.unread.range.lock().take())
+        (head, std::mem::take(&mut *self.unread.marks.lock()))
     }
 
     /// Waits for a change that concerns the watcher. It may also return without one.

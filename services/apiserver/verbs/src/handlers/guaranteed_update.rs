@@ -3,7 +3,9 @@
 //!
 //! All updates of stored objects go through here: update, patch, scale, bind, finalize.
 
-use apiserver_admission::{QuotaCharge, dynamic::Subject, request::Caller, rule::Attempt, rules};
+use apiserver_admission::{
+    QuotaCharge, decode::OBJECT_BYTES_MAX, dynamic::Subject, request::Caller, rule::Attempt, rules,
+};
 use apiserver_auth::revocation;
 use apiserver_kinds::{AnyObject, RegisteredResource, meta, replacement};
 use apiserver_request::{
@@ -13,7 +15,7 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::Verb,
 };
-use apiserver_storage::{Entry, Outcome, Write};
+use apiserver_storage::{Entry, Outcome, Write, keys};
 use futures::future::BoxFuture;
 use proto::{
     codec::ResourceInfo,
@@ -65,12 +67,27 @@ pub(super) enum Source<'a> {
 }
 
 impl<'a> Source<'a> {
+    fn state(self) -> &'a RequestState {
+        match self {
+            Self::Object(caller, _) | Self::Scale(caller) => caller.state,
+            Self::Server(state) => state,
+        }
+    }
+
     fn caller(self) -> Option<Caller<'a>> {
         match self {
             Self::Object(caller, _) | Self::Scale(caller) => Some(caller),
             Self::Server(_) => None,
         }
     }
+}
+
+/// An update that has passed admission.
+struct Admitted {
+    new: Box<dyn AnyObject>,
+    old: Box<dyn AnyObject>,
+    /// `new`, encoded.
+    raw: Vec<u8>,
 }
 
 /// Makes the new object of the stored one.
@@ -102,66 +119,31 @@ impl Api {
         update: &'a mut Change<'a>,
     ) -> BoxFuture<'a, Result<StoredObject>> {
         Box::pin(async move {
-            let UpdateRequest { registered, namespace, name, .. } = request;
-            let (state, verb, target) = match source {
-                Source::Object(caller, verb) => (caller.state, verb, caller.target),
-                Source::Scale(caller) => (caller.state, Verb::Update, caller.target),
-                Source::Server(state) => {
-                    (state, Verb::Update, Target { resource: registered.info, namespace, name, subresource: "" })
-                }
+            let UpdateRequest { registered, namespace, name, scope, dry_run } = request;
+            // Bindings and statuses of pods follow a change closely, and need no read. If the cache is behind, the transaction
+            // fails; all other answers are held against the store first. Follows `cachedExistingObject` of Kubernetes' storage.
+            let may_guess = scope != UpdateScope::Spec && !dry_run;
+            let recent =
+                may_guess.then(|| self.watch_cache.recent_pod(&keys::object(registered.info, namespace, name)));
+            let (mut entry, mut is_guess) = match recent.flatten() {
+                Some(entry) => (entry, true),
+                None => (self.entry(registered, namespace, name).await?, false),
             };
-            let mut entry = self.entry(registered, namespace, name).await?;
             let mut allocation = AllocationState::default();
             for _ in 0..ATTEMPTS {
-                let mut old = decode_stored(registered, &entry)?;
-                old.meta_mut().resource_version = entry.revision.to_string();
-                let new = update(&*old, &entry)?;
-                let attempt = self.attempt(state, verb, target, registered, Some(&*old));
-                let caller = source.caller().filter(|caller| self.admission.dynamic.applies_to(caller.target.resource));
-
-                // 1. Authorization of the content.
-                let mut new = match source {
-                    Source::Object(..) => authorized(attempt, ownership, new, &*old).await?,
-                    Source::Scale(_) | Source::Server(_) => new,
-                };
-
-                // 2. Preconditions, defaults, and the owners of fields.
-                check_preconditions(registered.info, new.meta(), old.meta())?;
-                prepare(&request, &mut *new, &*old, &state.notes);
-                record_update(registered, &mut *new, &*old, &entry.raw, ownership)?;
-
-                // 3. Mutating admission: policies and webhooks.
-                if let Some(caller) = caller {
-                    self.mutate_updated(attempt, caller, &request, &mut new, &*old).await?;
+                let admitted = self.admit_update(source, ownership, &request, update, &entry, &mut allocation).await;
+                let is_written =
+                    |admitted: &Admitted| admitted.raw != entry.raw && admitted.raw.len() <= OBJECT_BYTES_MAX;
+                if std::mem::take(&mut is_guess) && !admitted.as_ref().is_ok_and(is_written) {
+                    let stored = self.entry(registered, namespace, name).await?;
+                    if stored.revision != entry.revision {
+                        entry = stored;
+                        continue;
+                    }
                 }
-
-                // 4. Validation.
-                let attempt = Attempt { now: self.now(), ..attempt };
-                registered.strategy.set_times(&mut *new, &*old, attempt.now);
-                validate(&request, &*new, &*old, &state.notes)?;
-                if request.scope == UpdateScope::Status && source.caller().is_some() {
-                    attempt.admit(rules::STATUS, &mut *new).await?;
-                }
-                state.notes.warn_all(warnings(&request, &*new, &*old));
-
-                // 5. Validating admission: built-in rules.
-                if request.scope == UpdateScope::Spec {
-                    self.authentication.fill_token_secret(&mut *new).await?;
-                    attempt.admit(rules::VALIDATING, &mut *new).await?;
-                }
-
-                // 6. Allocation, then validating policies and webhooks.
-                self.allocate(registered, &mut *new, Some(&*old), &mut allocation)?;
-                if let Some(caller) = caller {
-                    new.meta_mut().resource_version.clone_from(&old.meta().resource_version);
-                    self.validate_updated(caller, registered, &*new, &*old).await?;
-                    new.meta_mut().resource_version.clear();
-                }
-
                 // 7. Quota and the transaction.
-                if let Some(written) =
-                    self.store_updated(state, &request, &mut *new, &*old, &mut entry, &mut allocation).await?
-                {
+                let stored = self.store_updated(source.state(), &request, admitted?, &mut entry, &mut allocation);
+                if let Some(written) = stored.await? {
                     return Ok(written);
                 }
             }
@@ -169,18 +151,83 @@ impl Api {
         })
     }
 
+    /// The steps of an update before its transaction.
+    async fn admit_update(
+        &self,
+        source: Source<'_>,
+        ownership: Ownership<'_>,
+        request: &UpdateRequest<'_>,
+        update: &mut Change<'_>,
+        entry: &Entry,
+        allocation: &mut AllocationState,
+    ) -> Result<Admitted> {
+        let UpdateRequest { registered, namespace, name, .. } = *request;
+        let (state, verb, target) = match source {
+            Source::Object(caller, verb) => (caller.state, verb, caller.target),
+            Source::Scale(caller) => (caller.state, Verb::Update, caller.target),
+            Source::Server(state) => {
+                (state, Verb::Update, Target { resource: registered.info, namespace, name, subresource: "" })
+            }
+        };
+        let mut old = decode_stored(registered, entry)?;
+        old.meta_mut().resource_version = entry.revision.to_string();
+        let new = update(&*old, entry)?;
+        let attempt = self.attempt(state, verb, target, registered, Some(&*old));
+        let caller = source.caller().filter(|caller| self.admission.dynamic.applies_to(caller.target.resource));
+
+        // 1. Authorization of the content.
+        let mut new = match source {
+            Source::Object(..) => authorized(attempt, ownership, new, &*old).await?,
+            Source::Scale(_) | Source::Server(_) => new,
+        };
+
+        // 2. Preconditions, defaults, and the owners of fields.
+        check_preconditions(registered.info, new.meta(), old.meta())?;
+        prepare(request, &mut *new, &*old, &state.notes);
+        record_update(registered, &mut *new, &*old, &entry.raw, ownership)?;
+
+        // 3. Mutating admission: policies and webhooks.
+        if let Some(caller) = caller {
+            self.mutate_updated(attempt, caller, request, &mut new, &*old).await?;
+        }
+
+        // 4. Validation.
+        let attempt = Attempt { now: self.now(), ..attempt };
+        registered.strategy.set_times(&mut *new, &*old, attempt.now);
+        validate(request, &*new, &*old, &state.notes)?;
+        if request.scope == UpdateScope::Status && source.caller().is_some() {
+            attempt.admit(rules::STATUS, &mut *new).await?;
+        }
+        state.notes.warn_all(warnings(request, &*new, &*old));
+
+        // 5. Validating admission: built-in rules.
+        if request.scope == UpdateScope::Spec {
+            self.authentication.fill_token_secret(&mut *new).await?;
+            attempt.admit(rules::VALIDATING, &mut *new).await?;
+        }
+
+        // 6. Allocation, then validating policies and webhooks.
+        self.allocate(registered, &mut *new, Some(&*old), allocation)?;
+        if let Some(caller) = caller {
+            new.meta_mut().resource_version.clone_from(&old.meta().resource_version);
+            self.validate_updated(caller, registered, &*new, &*old).await?;
+            new.meta_mut().resource_version.clear();
+        }
+
+        Ok(Admitted { raw: encode_within_limit(&mut *new), new, old })
+    }
+
     /// Stores an admitted object. `None` after a conflict: `entry` and `allocation` are then ready for the next attempt.
     async fn store_updated(
         &self,
         state: &RequestState,
         request: &UpdateRequest<'_>,
-        new: &mut dyn AnyObject,
-        old: &dyn AnyObject,
+        Admitted { mut new, old, raw }: Admitted,
         entry: &mut Entry,
         allocation: &mut AllocationState,
     ) -> Result<Option<StoredObject>> {
         let UpdateRequest { registered, name, dry_run, .. } = *request;
-        let raw = encode_within_limit(new);
+        let (new, old) = (&mut *new, &*old);
         let stored_version = GroupVersionKind::of(registered.stored).api_version;
         let is_unchanged = raw == entry.raw[..] && entry.api_version() == stored_version;
         if is_unchanged && !self.objects.is_stale(&entry.key).await? {

@@ -17,7 +17,7 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::Verb,
 };
-use apiserver_storage::{CacheRead, Event, Interest, Objects, Revision, Subscription, WatchCache, keys};
+use apiserver_storage::{CacheRead, Event, Interest, Marks, Objects, Revision, Subscription, WatchCache, keys};
 use futures::{StreamExt, future::BoxFuture, stream::BoxStream};
 use process_runtime::shutdown::Shutdown;
 use prometheus::IntCounter;
@@ -389,19 +389,16 @@ impl Watcher {
     /// Sends changes and bookmarks until the client disconnects.
     async fn follow(&self, subscription: &Subscription, mut position: u64) -> Result<(), WatchEnd> {
         let (mut last_sent_revision, mut last_sent) = (position, Instant::now());
+        // Each kubelet has such a watch, and needs bookmarks only to resume it.
+        let is_of_node = self.selectors.iter().any(|set| set.interest().node.is_some());
         loop {
             let (head, unread) = subscription.take_unread();
-            match unread {
-                Some((first, last)) => {
-                    // What lies before concerns other watchers only.
-                    position = position.max(first.saturating_sub(1));
-                    if let Some(revision) = self.send_until(&mut position, last).await? {
-                        (last_sent_revision, last_sent) = (revision, Instant::now());
-                    }
-                }
-                None => position = position.max(head),
+            if unread.is_empty() {
+                position = position.max(head);
+            } else if let Some(revision) = self.send_marked(&mut position, unread).await? {
+                (last_sent_revision, last_sent) = (revision, Instant::now());
             }
-            let interval = bookmark_interval(subscription.watchers());
+            let interval = if is_of_node { HEARTBEAT_INTERVAL } else { bookmark_interval(subscription.watchers()) };
             let is_due = match last_sent.elapsed() {
                 elapsed if position > last_sent_revision => elapsed >= interval,
                 elapsed => elapsed >= HEARTBEAT_INTERVAL,
@@ -419,13 +416,24 @@ impl Watcher {
         }
     }
 
-    /// Sends the selected changes after `position` up to `last`. Returns the revision of the last one sent.
-    async fn send_until(&self, position: &mut u64, last: u64) -> Result<Option<u64>, WatchEnd> {
+    /// Sends the selected changes among the marked revisions after `position`. Returns the revision of the last one sent.
+    async fn send_marked(&self, position: &mut u64, marks: Marks) -> Result<Option<u64>, WatchEnd> {
         let mut sent = None;
+        for revision in marks.kept {
+            if revision.revision > *position {
+                *position = revision.revision;
+                if self.send_changes(&revision).await? {
+                    sent = Some(*position);
+                }
+            }
+        }
+        let Some((first, last)) = marks.range else { return Ok(sent) };
+        // What lies before concerns other watchers only.
+        *position = first.saturating_sub(1).max(*position);
         while *position < last {
             let limit = usize::try_from(last - *position).unwrap_or(usize::MAX).min(REVISIONS_PER_READ);
             match self.watch_cache.read_after(*position, limit) {
-                CacheRead::Evicted => *position = self.replay(*position).await?,
+                CacheRead::Evicted => *position = self.replay(*position, last).await?,
                 CacheRead::UpToDate => break,
                 CacheRead::Revisions(revisions) => {
                     for revision in revisions {
@@ -440,11 +448,11 @@ impl Watcher {
         Ok(sent)
     }
 
-    /// Sends changes from the store's history, until the watch cache has those that follow.
-    async fn replay(&self, mut position: u64) -> Result<u64, WatchEnd> {
+    /// Sends changes from the store's history up to `last`, or until the watch cache has those that follow.
+    async fn replay(&self, mut position: u64, last: u64) -> Result<u64, WatchEnd> {
         let mut history: BoxStream<'_, Result<Vec<Arc<Revision>>, Status>> = self.watch_cache.replay(position).await?;
         loop {
-            if !matches!(self.watch_cache.read_after(position, 1), CacheRead::Evicted) {
+            if position >= last || !matches!(self.watch_cache.read_after(position, 1), CacheRead::Evicted) {
                 return Ok(position);
             }
             let next = tokio::time::timeout(HEARTBEAT_INTERVAL, history.next()).await;

@@ -12,6 +12,7 @@ mod inherited_mistakes;
 mod listing;
 mod policies;
 mod quotas;
+mod recent_pods;
 mod services;
 mod storage;
 mod watching;

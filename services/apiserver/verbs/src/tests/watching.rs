@@ -4,7 +4,7 @@ use proto::{
     Kind,
     k8s::{
         coordination::v1::Lease,
-        core::v1::{ConfigMap, Namespace, Pod},
+        core::v1::{ConfigMap, Namespace, Node, Pod, Secret},
     },
 };
 
@@ -116,6 +116,48 @@ async fn a_watch_with_an_evicted_position_is_replayed_from_the_store() {
     }
 }
 
+/// Creates ConfigMaps that a watch does not read, and makes the watch cache forget them. Then expects each of them once.
+async fn read_late(map_bytes: usize, is_history_compacted: bool) {
+    let cluster = cluster().await;
+    let cache = &cluster.api().watch_cache;
+    let mut watch_stream = watch(&cluster, vec![set::<ConfigMap>(&cluster, "on=yes", cache.head())]).await;
+    // It has subscribed once it has sent something.
+    cluster.create(&map("first", "yes")).await.unwrap();
+    next(&mut watch_stream).await;
+    let names: Vec<String> = (0..100).map(|number| format!("map-{number}")).collect();
+    for name in &names {
+        let data = [("text".to_owned(), "x".repeat(map_bytes))].into();
+        cluster.create(&ConfigMap { data, ..map(name, "yes") }).await.unwrap();
+    }
+    let last = cluster.store.revision().unsigned_abs();
+    for name in ["large", "larger"] {
+        let data = [("bytes".to_owned(), vec![0; 600 << 10])].into();
+        cluster.create(&named("default", name, Secret { data, ..Secret::default() })).await.unwrap();
+    }
+    let head = cluster.store.revision();
+    assert!(cache.wait_for_revision(head.unsigned_abs(), std::time::Duration::from_secs(60)).await);
+    cache.compact(last);
+    assert!(matches!(cache.read_after(last - 1, 1), apiserver_storage::CacheRead::Evicted));
+    if is_history_compacted {
+        cluster.store.compact(head).await.unwrap();
+    }
+    cluster.create(&map("last", "yes")).await.unwrap();
+    for name in names.into_iter().chain(["last".to_owned()]) {
+        assert_eq!(changes(&next(&mut watch_stream).await), [(ChangeKind::Added, 0, name)]);
+    }
+}
+
+/// With thousands of late kubelets, the replays took all of the server's time, and none caught up.
+#[tokio::test]
+async fn a_late_watcher_gets_its_few_changes_without_the_stores_history() {
+    read_late(0, true).await;
+}
+
+#[tokio::test]
+async fn a_late_watcher_gets_more_changes_than_are_kept_for_it_in_order() {
+    read_late(10 << 10, false).await;
+}
+
 /// This happens after the store was restored from a backup.
 #[tokio::test]
 async fn a_watch_from_a_revision_newer_than_the_store_expires() {
@@ -192,6 +234,20 @@ async fn an_idle_watch_gets_bookmarks() {
         let moved = watch_stream.next().await.unwrap().unwrap();
         assert!(moved.revision > seen && moved.changes.is_empty(), "{moved:?}");
         seen = moved.revision;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_watch_of_a_nodes_pods_gets_bookmarks_only_as_a_heartbeat() {
+    let cluster = cluster().await;
+    for (fields, seconds) in [("", 1), ("spec.nodeName=n1", 10)] {
+        let mut pods = set::<Pod>(&cluster, "", cluster.api().watch_cache.head());
+        pods.selection.fields = fields.into();
+        let sets = vec![set::<Node>(&cluster, "", pods.from), pods];
+        let (mut watch_stream, began) = (watch(&cluster, sets).await, tokio::time::Instant::now());
+        cluster.create(&map(&format!("after-{seconds}"), "yes")).await.unwrap();
+        assert!(watch_stream.next().await.unwrap().unwrap().changes.is_empty());
+        assert_eq!(began.elapsed().as_secs(), seconds);
     }
 }
 

@@ -10,11 +10,9 @@ use std::{
 };
 
 use api_client::{Client, WatchRequest, WatchSet};
-use forestay::certificates::{Certificates, Holder};
 use futures::StreamExt;
-use http_body_util::{BodyExt, Full};
-use hyper::{Request, body::Bytes, client::conn::http2};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use http::Method;
+use http_body_util::BodyExt;
 use proto::{
     Kind,
     k8s::{
@@ -25,6 +23,7 @@ use proto::{
 
 use crate::{
     median,
+    rest::{self, Endpoint},
     server::{NodeMode, Server},
 };
 
@@ -89,20 +88,11 @@ async fn over_grpc(server: &Server, clients: usize) -> Vec<u32> {
 }
 
 async fn over_rest(server: &Server, clients: usize) -> Vec<u32> {
-    let certificates = Certificates::of(&server.settings.directories());
-    let identity = certificates.identity(&Holder::Admin).unwrap();
-    let config = process_runtime::tls::client_config(&certificates.cluster_ca().unwrap(), Some(&identity)).unwrap();
-    let address = server.settings.local_server().trim_start_matches("https://").to_owned();
+    let endpoint = Endpoint::of(&server.settings);
     let workers = (0..clients).map(|worker| {
-        let (config, address) = (config.clone(), address.clone());
+        let endpoint = endpoint.clone();
         tokio::spawn(async move {
-            let stream = tokio::net::TcpStream::connect(&address).await.unwrap();
-            stream.set_nodelay(true).unwrap();
-            let name = rustls::pki_types::ServerName::try_from("127.0.0.1").unwrap();
-            let stream = tokio_rustls::TlsConnector::from(config).connect(name, stream).await.unwrap();
-            let (mut sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
-            tokio::spawn(connection);
-            let uri = format!("https://{address}/api/v1/namespaces/default/pods");
+            let (rest, path) = (endpoint.connect().await.unwrap(), rest::collection::<Pod>("default"));
             let (began, mut times) = (Instant::now(), Vec::new());
             while began.elapsed() < DURATION {
                 let pod = unscheduled(format!("p-{worker}-{}", times.len()));
@@ -115,10 +105,8 @@ async fn over_rest(server: &Server, clients: usize) -> Vec<u32> {
                     &mut body,
                 )
                 .unwrap();
-                let request =
-                    Request::post(&uri).header("content-type", "application/json").body(Full::new(Bytes::from(body)));
                 let sent = Instant::now();
-                let response = sender.send_request(request.unwrap()).await.unwrap();
+                let response = rest.send(Method::POST, &path, rest::JSON, body).await;
                 assert_eq!(response.status(), 201);
                 response.into_body().collect().await.unwrap();
                 times.push(sent.elapsed().as_micros() as u32);

@@ -1,17 +1,33 @@
-//! A large cluster in one process: thousands of hollow nodes with their leases and statuses, and pods from Deployments.
+//! A large cluster: thousands of hollow nodes with their leases and statuses, and pods from Deployments. The nodes have a
+//! process of their own, and all figures are the control plane's.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::{BTreeMap, HashMap},
+    convert::Infallible,
+    time::{Duration, Instant},
+};
+
+use api_client::{Selection, WatchRequest, WatchSet};
+use futures::{StreamExt, future::join_all};
+use proto::{
+    Kind,
+    k8s::{apps::v1::Deployment, core::v1::Pod, meta::v1::DeleteOptions},
+};
+use tests::load::config_map;
 
 use crate::{
+    rest,
     server::Server,
-    workloads::{REPLICAS, deployment},
+    workloads::{REPLICAS, deployment, rolling_update},
 };
 
 /// Two renewals of each lease.
 const IDLE: Duration = Duration::from_secs(20);
-/// Between two looks at the server's memory.
+/// Between two looks at the server's memory, and between two writes that are timed.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 const SYNCS: &str = "etcd_disk_wal_fsync_duration_seconds_count";
+/// Deployments that are created or deleted at a time.
+const CONCURRENT: usize = 3;
 
 #[derive(clap::Args)]
 #[group(id = "large")]
@@ -22,33 +38,132 @@ pub struct Flags {
     hollow_nodes: usize,
     /// Its Deployments of 1,000 pods each
     #[arg(long, value_name = "N", default_value_t = 150)]
-    deployments: i32,
+    deployments: usize,
+    /// How many of them get a rolling update, all at once
+    #[arg(long, value_name = "N", default_value_t = 10)]
+    updated: usize,
+    /// Time from the deletion of the last pod until the memory is read; with 0 nothing is deleted
+    #[arg(long, value_name = "SECONDS", default_value_t = 300)]
+    seconds_after: u64,
 }
 
-pub async fn run(&Flags { hollow_nodes, deployments }: &Flags) {
+pub async fn run(&Flags { hollow_nodes, deployments, updated, seconds_after }: &Flags) {
     let began = Instant::now();
     // Each node gets 256 addresses.
     let server = Server::with_hollow_nodes(hollow_nodes, &["--pod-cidr=100.64.0.0/10"]).await;
-    report(&server, &format!("{hollow_nodes} nodes"), began).await;
+    println!("{hollow_nodes} nodes: ready after {:.0} s", began.elapsed().as_secs_f64());
+    let without_pods = report_idle(&server).await;
 
-    let began = Instant::now();
-    for number in 1..=deployments {
-        deployment(&server, &format!("web-{number}")).await;
-        if number % 10 == 0 {
-            println!(
-                "{} pods: {:.0} s, RSS {:.0} MiB",
-                number * REPLICAS,
-                began.elapsed().as_secs_f64(),
-                server.rss_mib()
-            );
+    let names: Vec<String> = (0..deployments).map(|number| format!("web-{number}")).collect();
+    let pods = deployments as f64 * f64::from(REPLICAS);
+    let (written, used, began) = (writes(&server).await, server.cpu_seconds(), Instant::now());
+    futures::stream::iter(&names).for_each_concurrent(CONCURRENT, |name| deployment(&server, name)).await;
+    let (seconds, cpu_ms) = (began.elapsed().as_secs_f64(), (server.cpu_seconds() - used) * 1e3);
+    println!(
+        "{pods} pods: available after {seconds:.0} s, {:.0} a second, {:.2} CPU-ms each",
+        pods / seconds,
+        cpu_ms / pods
+    );
+    let with_pods = report_idle(&server).await;
+    println!(
+        "  {:.1} KiB for each pod; peak RSS {:.0} MiB",
+        (with_pods - without_pods) * 1024.0 / pods,
+        server.peak_rss_mib()
+    );
+    for (request, count) in writes(&server).await {
+        let each = (count - written.get(&request).unwrap_or(&0.0)) / pods;
+        if each >= 0.005 {
+            println!("  for each pod {each:.2} times {request}");
         }
     }
-    report(&server, &format!("{} pods", deployments * REPLICAS), began).await;
     list_all_pods(&server).await;
+    if let Some(names) = names.get(..updated.min(deployments)).filter(|names| !names.is_empty()) {
+        update(&server, names).await;
+    }
+    if seconds_after > 0 {
+        delete(&server, &names).await;
+        tokio::time::sleep(Duration::from_secs(seconds_after)).await;
+        println!("{seconds_after} s after the last pod is deleted: RSS {:.0} MiB", server.rss_mib());
+    }
+}
+
+/// The numbers of requests that write, by their labels in the metrics.
+async fn writes(server: &Server) -> BTreeMap<String, f64> {
+    let metrics = server.metrics().await;
+    let rows = metrics.lines().filter_map(|line| line.strip_prefix("apiserver_request_total")?.rsplit_once(' '));
+    let is_read =
+        |labels: &str| ["GET", "LIST", "WATCH"].iter().any(|verb| labels.contains(&format!("verb=\"{verb}\"")));
+    rows.filter(|(labels, _)| !is_read(labels))
+        .map(|(labels, count)| (labels.to_owned(), count.parse().unwrap()))
+        .collect()
+}
+
+/// Rolling updates, with the figures of Kubernetes' objectives.
+async fn update(server: &Server, names: &[String]) {
+    let (mut writes, mut starts, began) = (Vec::new(), Vec::new(), Instant::now());
+    tokio::select! {
+        biased;
+        never = time_starts(server, &mut starts) => match never {},
+        never = time_writes(server, &mut writes) => match never {},
+        _ = join_all(names.iter().map(|name| rolling_update(server, name))) => {}
+    }
+    let p99 = |times: &mut Vec<Duration>| {
+        times.sort_unstable();
+        times[times.len() * 99 / 100].as_secs_f64()
+    };
+    println!(
+        "a rolling update of {} pods: {:.0} s; p99 of a write {:.2} s, from a pod's creation until it runs {:.1} s",
+        starts.len(),
+        began.elapsed().as_secs_f64(),
+        p99(&mut writes),
+        p99(&mut starts)
+    );
+}
+
+async fn time_writes(server: &Server, times: &mut Vec<Duration>) -> Infallible {
+    loop {
+        let sent = Instant::now();
+        server.client.create(&config_map(&format!("timed-{}", times.len()))).await.unwrap();
+        times.push(sent.elapsed());
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
+    }
+}
+
+/// From the first event of each updated pod to the first in which it runs.
+async fn time_starts(server: &Server, times: &mut Vec<Duration>) -> Infallible {
+    let selection = Some(Selection { labels: "version=2".into(), ..Selection::default() });
+    // Without a list, which would take seconds.
+    let from_revision = server.client.list::<Deployment>("default", Selection::default()).await.unwrap().1;
+    let target = Some(api_client::target::<Pod>("default", ""));
+    let sets = vec![WatchSet { target, selection, from_revision, ..WatchSet::default() }];
+    let mut changes = server.client.watch(WatchRequest { sets }).await.unwrap();
+    let mut created = HashMap::new();
+    loop {
+        let response = changes.next().await.expect("the watch does not end").unwrap();
+        for object in response.events.into_iter().filter_map(|event| event.object) {
+            let pod: Pod = object.decode_as().unwrap();
+            let since = created.entry(pod.meta().uid.clone()).or_insert_with(|| Some(Instant::now()));
+            if pod.status.is_some_and(|status| status.phase == "Running") {
+                times.extend(since.take().map(|since| since.elapsed()));
+            }
+        }
+    }
+}
+
+async fn delete(server: &Server, names: &[String]) {
+    let began = Instant::now();
+    let delete = async |name: &String| {
+        let options = DeleteOptions { propagation_policy: Some("Foreground".into()), ..DeleteOptions::default() };
+        server.client.delete::<Deployment>("default", name, options).await.unwrap();
+        tests::until::<Deployment>(&server.client, "default", name, |deployment| deployment.is_none()).await;
+    };
+    futures::stream::iter(names).for_each_concurrent(CONCURRENT, &delete).await;
+    println!("all pods deleted after {:.0} s", began.elapsed().as_secs_f64());
 }
 
 /// Lists all pods as JSON, without paging, and prints what that takes. The answer is discarded as it arrives.
 async fn list_all_pods(server: &Server) {
+    let rest = server.rest().await;
     let (before, began) = (server.rss_mib(), Instant::now());
     let (mut bytes, mut most) = (0_usize, before);
     let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
@@ -59,7 +174,7 @@ async fn list_all_pods(server: &Server) {
         }
     };
     tokio::select! {
-        () = server.get("/api/v1/pods", |chunk| bytes += chunk.len()) => {}
+        () = rest.read("/api/v1/pods", rest::JSON, |chunk| bytes += chunk.len()) => {}
         () = sample => {}
     }
     let seconds = began.elapsed().as_secs_f64();
@@ -67,15 +182,15 @@ async fn list_all_pods(server: &Server) {
     println!("a list of all pods: {bytes} bytes of JSON in {seconds:.1} s; RSS grew by {grown:.0} MiB at most");
 }
 
-/// Prints the time since `began`, and what the cluster then takes while nothing changes.
-async fn report(server: &Server, what: &str, began: Instant) {
-    let seconds = began.elapsed().as_secs_f64();
+/// Prints what the control plane takes while nothing changes. Returns its memory in MiB.
+async fn report_idle(server: &Server) -> f64 {
+    // The last events are written, and what was needed for a moment is freed.
+    tokio::time::sleep(IDLE).await;
     let (synced, before) = (server.metric(SYNCS).await, server.cpu_seconds());
     tokio::time::sleep(IDLE).await;
     let load = (server.cpu_seconds() - before) / IDLE.as_secs_f64() * 100.0;
     let syncs = (server.metric(SYNCS).await - synced) / IDLE.as_secs_f64();
-    println!(
-        "{what}: ready after {seconds:.0} s; then {load:.0} % of a core, {syncs:.0} disk syncs/s, RSS {:.0} MiB",
-        server.rss_mib()
-    );
+    let memory = server.rss_mib();
+    println!("  then {load:.1} % of a core, {syncs:.0} disk syncs/s, RSS {memory:.0} MiB");
+    memory
 }

@@ -4,13 +4,17 @@
 //! result is no failure. `docs/benchmarks.md` has the results.
 #![allow(clippy::unwrap_used)]
 
+mod allocations;
 mod creates;
 mod extensions;
+mod headline;
 mod large;
 mod latency;
 mod lines;
 mod placements;
 mod pod;
+mod rest;
+mod rest_nodes;
 mod scheduler;
 mod server;
 mod statuses;
@@ -25,6 +29,8 @@ use server::{NodeMode, Server};
 #[derive(Clone, Copy, ValueEnum)]
 enum Benchmark {
     Lines,
+    Headline,
+    Allocations,
     Start,
     Idle,
     Pod,
@@ -48,6 +54,8 @@ struct Flags {
     #[arg(long, default_value = "5")]
     runs: NonZeroUsize,
     #[command(flatten)]
+    headline: headline::Flags,
+    #[command(flatten)]
     scheduler: scheduler::Flags,
     #[command(flatten)]
     large: large::Flags,
@@ -61,6 +69,8 @@ async fn main() {
     for benchmark in wanted {
         match benchmark {
             Benchmark::Lines => lines::print(),
+            Benchmark::Headline => headline::run(runs, &flags.headline).await,
+            Benchmark::Allocations => allocations::run().await,
             Benchmark::Start => start(runs).await,
             Benchmark::Idle => idle(runs).await,
             Benchmark::Pod => pod::run(runs).await,
@@ -103,7 +113,7 @@ async fn idle(runs: usize) {
     println!("idle: RSS {:.0} MiB, {:.2} % of a core", median(&mut memory), median(&mut load));
 }
 
-/// 3,000 pods on hollow nodes: the time until all run, and the server's memory then.
+/// 3,000 pods on hollow nodes: the time until all run, and the control plane's memory then.
 async fn crowd(runs: usize) {
     let (mut memory, mut peak, mut seconds) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..runs {

@@ -1,19 +1,17 @@
-//! A `forestay up` process with its memory and CPU usage.
+//! `forestay up`, with the memory and CPU usage of its control plane's process.
 
 use std::{
+    fs,
     process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
 use api_client::Client;
-use forestay::{
-    certificates::{Certificates, Holder},
-    role::ProcessContext,
-    settings::Settings,
+use forestay::{certificates::Holder, role::ProcessContext, settings::Settings};
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
 };
-use http_body_util::{BodyExt, Empty};
-use hyper::{Request, body::Bytes, client::conn::http2};
-use hyper_util::rt::{TokioExecutor, TokioIo};
 use proto::k8s::core::v1::{Namespace, Node};
 use tempfile::TempDir;
 use tests::{
@@ -22,6 +20,8 @@ use tests::{
     usage::{cpu_seconds, memory_mib},
 };
 
+use crate::rest::{Endpoint, Rest};
+
 /// How the cluster's node runs pods and Services.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeMode {
@@ -29,6 +29,8 @@ pub enum NodeMode {
     Fake,
     /// With Docker and nftables, the defaults of `forestay up`. Only one such cluster can run at a time.
     Real,
+    /// There are only hollow nodes. They and the master are child processes.
+    Hollow,
 }
 
 pub struct Server {
@@ -39,6 +41,8 @@ pub struct Server {
     /// From the start of the process to the node being Ready.
     pub ready_after: Duration,
     mode: NodeMode,
+    /// The process that has the control plane.
+    measured: u32,
     process: Process,
     _folder: TempDir,
 }
@@ -46,8 +50,9 @@ pub struct Server {
 impl Server {
     pub async fn start(mode: NodeMode, extra_flags: &[&str]) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let flags = if mode == NodeMode::Fake { [&FAKE_NODE, extra_flags].concat() } else { extra_flags.to_vec() };
+        let mut flags = if mode == NodeMode::Real { extra_flags.to_vec() } else { [&FAKE_NODE, extra_flags].concat() };
         let settings = settings(folder.path(), &flags);
+        flags.extend((mode == NodeMode::Hollow).then_some("--nodes=0"));
         let began = Instant::now();
         let process = Process::forestay(&arguments("up", &settings, &flags), &folder.path().join("log"));
         while !settings.directories().admin_kubeconfig().exists() {
@@ -60,15 +65,22 @@ impl Server {
             let conditions = node.and_then(|node| node.status.as_ref()).map(|status| status.conditions.as_slice());
             conditions.unwrap_or_default().iter().any(|is| is.r#type == "Ready" && is.status == "True")
         };
-        until(&client, "", "n1", ready).await;
+        let is_hollow = mode == NodeMode::Hollow;
+        until(&client, "", if is_hollow { "hollow-0" } else { "n1" }, ready).await;
         let ready_after = began.elapsed();
-        Self { settings, client, answers_after, ready_after, mode, process, _folder: folder }
+        let is_master = |child: &u32| {
+            fs::read(format!("/proc/{child}/cmdline")).unwrap().split(|&byte| byte == 0).any(|word| word == b"master")
+        };
+        let measured =
+            if is_hollow { children(process.id()).into_iter().find(is_master).unwrap() } else { process.id() };
+        Self { settings, client, answers_after, ready_after, mode, measured, process, _folder: folder }
     }
 
-    /// Starts a cluster, and waits until all its hollow nodes take pods: the first one could get more than it has addresses.
+    /// Starts a master, and its hollow nodes in a second process. Waits until all take pods: the first one could get more
+    /// than it has addresses.
     pub async fn with_hollow_nodes(count: usize, extra_flags: &[&str]) -> Self {
         let flag = format!("--hollow-nodes={count}");
-        let server = Self::start(NodeMode::Fake, &[&[flag.as_str()], extra_flags].concat()).await;
+        let server = Self::start(NodeMode::Hollow, &[&[flag.as_str()], extra_flags].concat()).await;
         let takes_pods =
             |node: &Node| node.spec.as_ref().is_some_and(|spec| spec.taints.is_empty() && !spec.pod_cidr.is_empty());
         for number in 0..count {
@@ -77,33 +89,15 @@ impl Server {
         server
     }
 
+    pub async fn rest(&self) -> Rest {
+        Endpoint::of(&self.settings).connect().await.unwrap()
+    }
+
     /// The API server's metrics, as text.
     pub async fn metrics(&self) -> String {
         let mut body = Vec::new();
-        self.get("/metrics", |chunk| body.extend_from_slice(chunk)).await;
+        self.rest().await.read("/metrics", "*/*", |chunk| body.extend_from_slice(chunk)).await;
         String::from_utf8(body).unwrap()
-    }
-
-    /// Asks for a path of the REST API, and passes the answer to `read` piece by piece, as it arrives.
-    pub async fn get(&self, path: &str, mut read: impl FnMut(&[u8])) {
-        let certificates = Certificates::of(&self.settings.directories());
-        let identity = certificates.identity(&Holder::Admin).unwrap();
-        let config = process_runtime::tls::client_config(&certificates.cluster_ca().unwrap(), Some(&identity)).unwrap();
-        let address = self.settings.local_server().trim_start_matches("https://").to_owned();
-        let stream = tokio::net::TcpStream::connect(&address).await.unwrap();
-        let name = rustls::pki_types::ServerName::try_from("127.0.0.1").unwrap();
-        let stream = tokio_rustls::TlsConnector::from(config).connect(name, stream).await.unwrap();
-        let (mut sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
-        tokio::spawn(connection);
-        let request = Request::get(format!("https://{address}{path}")).body(Empty::<Bytes>::new()).unwrap();
-        let response = sender.send_request(request).await.unwrap();
-        assert!(response.status().is_success(), "GET {path}: {}", response.status());
-        let mut body = response.into_body();
-        while let Some(frame) = body.frame().await {
-            if let Ok(chunk) = frame.unwrap().into_data() {
-                read(&chunk);
-            }
-        }
     }
 
     /// The value of a metric without labels.
@@ -114,22 +108,29 @@ impl Server {
     }
 
     pub fn rss_mib(&self) -> f64 {
-        memory_mib(self.process.id(), "VmRSS:")
+        memory_mib(self.measured, "VmRSS:")
     }
 
     /// The maximum so far.
     pub fn peak_rss_mib(&self) -> f64 {
-        memory_mib(self.process.id(), "VmHWM:")
+        memory_mib(self.measured, "VmHWM:")
     }
 
     /// User and system time of all threads so far.
     pub fn cpu_seconds(&self) -> f64 {
-        cpu_seconds(self.process.id())
+        cpu_seconds(self.measured)
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
+        if self.mode == NodeMode::Hollow {
+            let children = children(self.process.id());
+            self.process.kill();
+            for child in children {
+                let _ = kill(Pid::from_raw(child.cast_signed()), Signal::SIGKILL);
+            }
+        }
         if self.mode == NodeMode::Real {
             // Containers, network interfaces and rules outlive the process.
             self.process.terminate();
@@ -143,4 +144,11 @@ impl Drop for Server {
             }
         }
     }
+}
+
+fn children(process: u32) -> Vec<u32> {
+    let threads = fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
+    let lists: Vec<String> =
+        threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok()).collect();
+    lists.iter().flat_map(|list| list.split_whitespace()).map(|child| child.parse().unwrap()).collect()
 }

@@ -16,7 +16,7 @@ use crate::{median, server::Server};
 
 pub const REPLICAS: i32 = 1000;
 const CRON_JOBS: usize = 500;
-const HOLLOW: &str = "forestay.dev/hollow";
+pub const HOLLOW: &str = "forestay.dev/hollow";
 
 /// Time and the server's CPU time of one step.
 struct Cost {
@@ -32,7 +32,7 @@ pub async fn run(runs: usize) {
         costs[0].push(measure(&server, replica_set(&server)).await);
         let server = Server::with_hollow_nodes(30, &[]).await;
         costs[1].push(measure(&server, deployment(&server, "web")).await);
-        costs[2].push(measure(&server, rolling_update(&server)).await);
+        costs[2].push(measure(&server, rolling_update(&server, "web")).await);
         let server = Server::with_hollow_nodes(30, &[]).await;
         costs[3].push(measure(&server, cron_jobs(&server)).await);
     }
@@ -45,7 +45,7 @@ pub async fn run(runs: usize) {
     for (name, costs) in names.iter().zip(&costs) {
         let of = |value: fn(&Cost) -> f64| median(&mut costs.iter().map(value).collect::<Vec<_>>());
         println!(
-            "{name}: {:.1} s, {:.2} CPU-s of the whole process, RSS {:.0} MiB",
+            "{name}: {:.1} s, {:.2} CPU-s of the control plane, RSS {:.0} MiB",
             of(|cost| cost.seconds),
             of(|cost| cost.cpu_seconds),
             of(|cost| cost.memory_mib)
@@ -105,6 +105,11 @@ async fn replica_set(server: &Server) {
 
 /// Creates a Deployment, and waits until all its pods are available.
 pub async fn deployment(server: &Server, name: &str) {
+    server.client.create(&new_deployment(name)).await.unwrap();
+    until_rolled_out(server, name, 1).await;
+}
+
+pub fn new_deployment(name: &str) -> Deployment {
     let mut template = template(&[], "Always");
     let labels = [("app".to_owned(), name.to_owned())];
     template.metadata.get_or_insert_default().labels = labels.clone().into();
@@ -114,15 +119,15 @@ pub async fn deployment(server: &Server, name: &str) {
         template: Some(template),
         ..DeploymentSpec::default()
     };
-    server.client.create(&Deployment { metadata: named(name), spec: Some(spec), status: None }).await.unwrap();
-    until_rolled_out(server, name, 1).await;
+    Deployment { metadata: named(name), spec: Some(spec), status: None }
 }
 
-async fn rolling_update(server: &Server) {
-    let image = r#"{"spec":{"template":{"spec":{"containers":[{"name":"main","image":"web:2"}]}}}}"#;
-    let patched = server.client.patch::<Deployment>("default", "web", "", PatchKind::Strategic, image.as_bytes());
+/// The new pods have the label `version=2`.
+pub async fn rolling_update(server: &Server, name: &str) {
+    let label = r#"{"spec":{"template":{"metadata":{"labels":{"version":"2"}}}}}"#;
+    let patched = server.client.patch::<Deployment>("default", name, "", PatchKind::Strategic, label.as_bytes());
     patched.await.unwrap();
-    until_rolled_out(server, "web", 2).await;
+    until_rolled_out(server, name, 2).await;
 }
 
 async fn until_rolled_out(server: &Server, name: &str, generation: i64) {

@@ -55,6 +55,9 @@ struct Flags {
     raft_store: PathBuf,
     #[arg(long, default_value = "etcd")]
     etcd: PathBuf,
+    /// Compare with this build of raft-store instead of etcd
+    #[arg(long, value_name = "PROGRAM", conflicts_with_all = ["etcd", "alone"])]
+    baseline: Option<PathBuf>,
     /// Folder for the stores' data, on the disk to measure
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     scratch: PathBuf,
@@ -107,9 +110,12 @@ async fn main() -> anyhow::Result<()> {
     let flags = Flags::parse();
     let benchmarks =
         if flags.benchmarks.is_empty() { Benchmark::value_variants().to_vec() } else { flags.benchmarks.clone() };
-    let etcd = Store { name: "etcd", program: flags.etcd.clone() };
+    let other = match flags.baseline.clone() {
+        Some(program) => Store { name: "baseline", program },
+        None => Store { name: "etcd", program: flags.etcd.clone() },
+    };
     let ours = Store { name: "raft-store", program: flags.raft_store.clone() };
-    let stores = if flags.alone { vec![ours.clone()] } else { vec![etcd.clone(), ours.clone()] };
+    let stores = if flags.alone { vec![ours.clone()] } else { vec![other.clone(), ours.clone()] };
     let mut failures = Vec::new();
     for &members in &flags.members {
         let mut table = Table::open(members, flags.record.as_deref())?;
@@ -136,7 +142,7 @@ async fn main() -> anyhow::Result<()> {
             }
         }
         println!("members: {members}; CPU of all members together, RSS and disk of the largest");
-        table.print([etcd.name, ours.name]);
+        table.print([other.name, ours.name]);
     }
     anyhow::ensure!(failures.is_empty(), "failed runs:\n{}", failures.join("\n"));
     Ok(())

@@ -1,0 +1,190 @@
+//! A client of Kubernetes' REST API that costs little: one HTTP/2 connection, and protobuf.
+
+use std::{io, sync::Arc};
+
+use bytes::{Buf, Bytes, BytesMut};
+use forestay::{
+    certificates::{Certificates, Holder},
+    settings::Settings,
+};
+use http::{Method, Request, Response, header};
+use http_body_util::{BodyExt, Full};
+use hyper::{body::Incoming, client::conn::http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use proto::{Kind, Resource, envelope};
+use rustls::{ClientConfig, pki_types::ServerName};
+
+pub const JSON: &str = "application/json";
+pub const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
+
+/// An API server on loopback, and an administrator's certificate.
+#[derive(Clone)]
+pub struct Endpoint {
+    pub port: u16,
+    pub tls: Arc<ClientConfig>,
+}
+
+impl Endpoint {
+    pub fn of(settings: &Settings) -> Self {
+        let certificates = Certificates::of(&settings.directories());
+        let identity = certificates.identity(&Holder::Admin).unwrap();
+        let tls = process_runtime::tls::client_config(&certificates.cluster_ca().unwrap(), Some(&identity)).unwrap();
+        Self { port: settings.ports.api_port, tls }
+    }
+
+    pub async fn connect(&self) -> io::Result<Rest> {
+        let stream = tokio::net::TcpStream::connect(("127.0.0.1", self.port)).await?;
+        stream.set_nodelay(true)?;
+        let name = ServerName::try_from("127.0.0.1").unwrap();
+        let stream = tokio_rustls::TlsConnector::from(self.tls.clone()).connect(name, stream).await?;
+        let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
+        let (sender, connection) = handshake.await.map_err(io::Error::other)?;
+        tokio::spawn(connection);
+        Ok(Rest { sender, port: self.port })
+    }
+}
+
+/// Clones share the connection.
+#[derive(Clone)]
+pub struct Rest {
+    sender: http2::SendRequest<Full<Bytes>>,
+    port: u16,
+}
+
+impl Rest {
+    pub async fn send(&self, method: Method, path: &str, format: &str, body: Vec<u8>) -> Response<Incoming> {
+        let request = Request::builder()
+            .method(method)
+            .uri(format!("https://127.0.0.1:{}{path}", self.port))
+            .header(header::ACCEPT, format)
+            .header(header::CONTENT_TYPE, format)
+            .header(header::USER_AGENT, "bench");
+        self.sender.clone().send_request(request.body(Full::new(body.into())).unwrap()).await.unwrap()
+    }
+
+    /// Passes the answer to `read` piece by piece, as it arrives.
+    pub async fn read(&self, path: &str, format: &str, mut read: impl FnMut(&[u8])) {
+        let mut body = self.open(path, format).await;
+        while let Some(frame) = body.frame().await {
+            frame.unwrap().data_ref().inspect(|chunk| read(chunk));
+        }
+    }
+
+    /// The answer in its envelope; or else the status code, with the answer as text.
+    async fn call(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Bytes, (u16, String)> {
+        let response = self.send(method, path, PROTOBUF, body).await;
+        let status = response.status();
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        if status.is_success() { Ok(body) } else { Err((status.as_u16(), String::from_utf8_lossy(&body).into_owned())) }
+    }
+
+    pub async fn get<K: Resource>(&self, namespace: &str, name: &str) -> Option<K> {
+        let path = format!("{}/{name}", collection::<K>(namespace));
+        self.call(Method::GET, &path, Vec::new()).await.ok().map(|answer| decode(&answer))
+    }
+
+    /// The answer is not decoded.
+    pub async fn create<K: Resource>(&self, object: &K) {
+        self.call(Method::POST, &collection::<K>(&object.meta().namespace), encode(object)).await.unwrap();
+    }
+
+    /// `subresource` is empty or `/status`. `None` after a conflict, or if the object is gone.
+    pub async fn update<K: Resource>(&self, object: &K, subresource: &str) -> Option<K> {
+        let meta = object.meta();
+        let path = format!("{}/{}{subresource}", collection::<K>(&meta.namespace), meta.name);
+        match self.call(Method::PUT, &path, encode(object)).await {
+            Ok(answer) => Some(decode(&answer)),
+            Err((404 | 409, _)) => None,
+            Err((code, answer)) => panic!("PUT {path}: {code} {answer}"),
+        }
+    }
+
+    /// Begins with the objects that exist.
+    pub async fn watch<K: Resource>(&self, namespace: &str) -> Watch {
+        let path = format!("{}?watch=true&timeoutSeconds=3600", collection::<K>(namespace));
+        let body = self.open(&path, PROTOBUF).await;
+        Watch { rest: self.clone(), path, version: String::new(), body, received: BytesMut::new() }
+    }
+
+    async fn open(&self, path: &str, format: &str) -> Incoming {
+        let response = self.send(Method::GET, path, format, Vec::new()).await;
+        assert!(response.status().is_success(), "GET {path}: {}", response.status());
+        response.into_body()
+    }
+}
+
+pub struct Watch {
+    rest: Rest,
+    path: String,
+    /// Of the last object that was decoded.
+    version: String,
+    body: Incoming,
+    received: BytesMut,
+}
+
+#[derive(prost::Message)]
+struct WatchEvent {
+    #[prost(string, tag = "1")]
+    change: String,
+    #[prost(message, optional, tag = "2")]
+    object: Option<RawExtension>,
+}
+
+#[derive(prost::Message)]
+struct RawExtension {
+    #[prost(bytes = "bytes", tag = "1")]
+    raw: Bytes,
+}
+
+impl Watch {
+    /// The next event, not decoded. Each has its length before it, in four bytes.
+    pub async fn frame(&mut self) -> Bytes {
+        loop {
+            if let Some((length, rest)) = self.received.split_first_chunk()
+                && rest.len() >= u32::from_be_bytes(*length) as usize
+            {
+                let length = self.received.get_u32() as usize;
+                return self.received.split_to(length).freeze();
+            }
+            let Some(Ok(frame)) = self.body.frame().await else {
+                // kube-apiserver ends watches that fall behind.
+                self.body = self.rest.open(&format!("{}&resourceVersion={}", self.path, self.version), PROTOBUF).await;
+                self.received.clear();
+                continue;
+            };
+            frame.data_ref().inspect(|chunk| self.received.extend_from_slice(chunk));
+        }
+    }
+
+    /// The next object that is added or modified.
+    pub async fn next<K: Kind>(&mut self) -> K {
+        loop {
+            let event: WatchEvent = prost::Message::decode(self.frame().await).unwrap();
+            match event.change.as_str() {
+                // The version is too old: the watch ends, and begins anew.
+                "ERROR" => self.version.clear(),
+                "DELETED" => {}
+                _ => {
+                    let object: K = decode(&event.object.unwrap().raw);
+                    self.version.clone_from(&object.meta().resource_version);
+                    return object;
+                }
+            }
+        }
+    }
+}
+
+/// The path of a kind's objects in a namespace; of all, if that is empty.
+pub fn collection<K: Resource>(namespace: &str) -> String {
+    let root = if K::GROUP.is_empty() { "api" } else { "apis" };
+    let scope = if namespace.is_empty() { String::new() } else { format!("namespaces/{namespace}/") };
+    format!("/{root}/{}/{scope}{}", K::API_VERSION, K::PLURAL)
+}
+
+fn encode<K: Kind>(object: &K) -> Vec<u8> {
+    envelope::wrap(K::API_VERSION, K::KIND, &object.encode_bytes())
+}
+
+fn decode<K: Kind>(answer: &Bytes) -> K {
+    K::decode_bytes(envelope::unwrap(answer).unwrap().1).unwrap()
+}

@@ -73,7 +73,9 @@ struct Applied {
 /// The applied state, shared by readers and the apply loop.
 pub struct AppliedState {
     engine: RwLock<Arc<dyn Engine>>,
-    position: RwLock<Position>,
+    position: RwLock<Arc<Position>>,
+    /// Set while the rows may be ahead of `position`.
+    is_changing: AtomicBool,
     applied: watch::Sender<Applied>,
     /// Set when corrupt rows were found.
     has_corrupt_rows: watch::Sender<bool>,
@@ -95,6 +97,24 @@ impl AppliedState {
         if reached.is_ok_and(|applied| applied.index >= index) { Ok(()) } else { Err(EtcdError::Stopped) }
     }
 
+    /// To be called before the rows change. [`AppliedState::end_change`] follows.
+    fn begin_change(&self) {
+        self.is_changing.store(true, Ordering::SeqCst);
+    }
+
+    /// Returns the position before the change.
+    fn end_change(&self, position: Position) -> Arc<Position> {
+        let before = std::mem::replace(&mut *self.position.write(), Arc::new(position));
+        self.is_changing.store(false, Ordering::SeqCst);
+        before
+    }
+
+    fn replace(&self, engine: Arc<dyn Engine>, position: Position) {
+        self.begin_change();
+        *self.engine.write() = engine;
+        self.end_change(position);
+    }
+
     fn advance(&self, index: u64) {
         self.applied.send_modify(|applied| applied.index = index);
     }
@@ -109,7 +129,7 @@ impl AppliedState {
     }
 
     pub fn position(&self) -> Position {
-        self.position.read().clone()
+        Position::clone(&self.position.read())
     }
 
     pub fn revision(&self) -> i64 {
@@ -169,7 +189,12 @@ impl AppliedState {
 
     /// Runs `read` on a consistent view of the rows and the position they belong to.
     pub fn read<T>(&self, read: impl FnOnce(&dyn View, &Position) -> io::Result<T>) -> io::Result<T> {
+        let known = self.position.read().clone();
         engine::read(&*self.engine(), |view| {
+            // In this order: a change that began before the view was taken is still going on, or has replaced the position.
+            if !self.is_changing.load(Ordering::SeqCst) && Arc::ptr_eq(&known, &self.position.read()) {
+                return read(view, &known);
+            }
             let position = layout::read_position(view)?.unwrap_or_else(state_machine::initial_position);
             read(view, &position)
         })
@@ -212,7 +237,8 @@ impl StateMachine {
         let applied = watch::Sender::new(Applied { index: applied_index(&position), is_final: false });
         let applied_state = Arc::new(AppliedState {
             engine: RwLock::new(engine),
-            position: RwLock::new(position),
+            position: RwLock::new(Arc::new(position)),
+            is_changing: AtomicBool::new(false),
             applied,
             has_corrupt_rows: watch::Sender::new(false),
             has_peers: AtomicBool::new(false),
@@ -281,10 +307,11 @@ impl StateMachine {
     ) -> io::Result<Vec<Result<Response, EtcdError>>> {
         let engine = self.applied_state.engine();
         let mut position = self.applied_state.position();
+        self.applied_state.begin_change();
         let AppliedBatch { events, leases, outcomes } =
             self.write_batch(&*engine, &mut position, entries, is_awaited)?;
         let (compacted, applied) = (position.compacted_revision, applied_index(&position));
-        let was_compacted = std::mem::replace(&mut *self.applied_state.position.write(), position).compacted_revision;
+        let was_compacted = self.applied_state.end_change(position).compacted_revision;
         if !events.is_empty() {
             self.apply_hook.events(events);
         }
@@ -392,8 +419,7 @@ impl StateMachine {
             self.write_batch(&*engine, &mut position, &entries, &|_| false)?;
         }
         let applied = applied_index(&position);
-        *self.applied_state.engine.write() = engine.clone();
-        *self.applied_state.position.write() = position.clone();
+        self.applied_state.replace(engine.clone(), position.clone());
         self.apply_hook.replaced(&position, &*engine);
         self.applied_state.advance(applied);
         // The existing snapshot may contain corrupt rows.
@@ -495,8 +521,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let installed = snapshot.clone();
         let engine = run_blocking(move || data_dir.install(installed)).await?;
         let position = check_version(layout::read_position(&*engine)?, self.machine_version_max)?;
-        *self.applied_state.engine.write() = engine.clone();
-        *self.applied_state.position.write() = position.clone();
+        self.applied_state.replace(engine.clone(), position.clone());
         self.apply_hook.replaced(&position, &*engine);
         self.applied_state.advance(applied_index(&position));
         *self.snapshot.lock() = Some(Snapshot { meta: meta.clone(), snapshot });

@@ -118,6 +118,11 @@ fn options(tuning: &Tuning) -> Options {
     options.set_max_manifest_file_size(4 << 20);
     options.set_table_cache_num_shard_bits(2);
     options.set_level_compaction_dynamic_level_bytes(true);
+    // Each compaction of level 0 rewrites most of the next level. So that is about as large as level 0, and not 256 MiB.
+    options.set_level_zero_file_num_compaction_trigger(8);
+    options.set_max_bytes_for_level_base(4 * tuning.write_buffer_bytes as u64);
+    options.set_target_file_size_base(tuning.write_buffer_bytes as u64);
+    options.set_target_file_size_multiplier(2);
     options.set_bytes_per_sync(1 << 20);
     options.set_compression_type(if tuning.compression { DBCompressionType::Lz4 } else { DBCompressionType::None });
     let mut table = BlockBasedOptions::default();

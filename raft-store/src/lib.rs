@@ -21,6 +21,7 @@ pub use server::{ServerConfig, replaced_listener::serve_as_replaced};
 
 pub use member::{
     AutoCompaction, Bootstrap, Cluster, ETCD_VERSION, Engine, Export, Member, Options, PeerTls, Peering, QUOTA_BYTES,
-    REQUEST_BYTES_MAX, Repair, Restore, Restored, StoppedMember, StoredMember, member_in, membership_requests,
+    Question, REQUEST_BYTES_MAX, Repair, Restore, Restored, StoppedMember, StoredMember, member_in,
+    membership_requests,
 };
 pub use state_machine::RevisionBump;

@@ -15,6 +15,7 @@ mod metrics_source;
 mod options;
 mod peer_listener;
 mod read;
+mod relay;
 mod relocation;
 mod restore;
 mod snapshot;
@@ -45,6 +46,8 @@ pub use log_repair::Repair;
 pub use options::{Bootstrap, Engine, Options, QUOTA_BYTES, REQUEST_BYTES_MAX};
 pub(crate) use peer_listener::Listener;
 pub use peer_listener::{PeerTls, Peering};
+pub use relay::Question;
+pub(crate) use relay::Relay;
 pub(crate) use relocation::Relocation;
 pub use restore::{Restore, Restored};
 
@@ -87,6 +90,7 @@ struct Inner {
     identity: Identity,
     /// None without a peer listener.
     relocation: Option<Relocation>,
+    relay: Option<Relay>,
     page_cache: Mutex<list_pagination::PageCache>,
     limits: limits::RequestLimits,
     /// Bounds concurrent reads of key ranges.
@@ -166,13 +170,14 @@ impl Member {
                 )
             });
             let relocation = peers.clone().map(|peers| Relocation::new(peers, options.advertise_peer_urls.clone()));
-            let raft_node = match relocation.clone().zip(peers.clone()) {
+            let relay = peers.clone().map(Relay::new);
+            let raft_node = match relocation.clone().zip(relay.clone()).zip(peers.clone()) {
                 None => {
                     let peer = membership::own_attributes(&options);
                     RaftNode::start_single_member(identity.member_id, data_dir, peer, &options.timing, apply_hook)
                         .await?
                 }
-                Some((relocation, peers)) => {
+                Some(((relocation, relay), peers)) => {
                     let bootstrap = membership::bootstrap(&options);
                     let raft_node =
                         RaftNode::start_with_peers(peers, data_dir, bootstrap, &options.timing, apply_hook).await?;
@@ -182,6 +187,7 @@ impl Member {
                         identity.cluster_id,
                         metrics.peers.clone(),
                         relocation,
+                        relay,
                     );
                     for (listener, tls) in listeners {
                         service.clone().open(listener, tls, shutdown.clone());
@@ -223,6 +229,7 @@ impl Member {
                     lessor,
                     identity,
                     relocation,
+                    relay,
                     page_cache,
                     limits: limits::RequestLimits::new(),
                     wide_reads,

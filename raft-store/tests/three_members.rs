@@ -20,7 +20,7 @@ use proto::{
         maintenance_client::MaintenanceClient, request_op::Request as Operation, watch_client::WatchClient,
         watch_request::RequestUnion,
     },
-    forestay::raft::v1::{ReadIndexRequest, RecognizeRequest, Route, raft_client::RaftClient},
+    forestay::raft::v1::{ReadIndexRequest, RecognizeRequest, RelayRequest, Route, raft_client::RaftClient},
     mvccpb::event::EventType,
 };
 use tonic::{Code, Request, Status, Streaming, transport::Endpoint};
@@ -485,6 +485,18 @@ async fn a_request_for_another_store_or_another_member_is_refused() {
     assert!(elsewhere.message().contains("the request is for cluster 1:"), "{elsewhere}");
     let astray = ask(Route { to_member: 1, ..right }).await.unwrap_err();
     assert!(astray.message().contains("the request is for member 1:"), "{astray}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn questions_are_relayed_only_from_members_and_only_to_a_program() {
+    let cluster = TestCluster::started().await;
+    let (own, other) =
+        (cluster.status(1).await.unwrap().header.unwrap(), cluster.status(2).await.unwrap().header.unwrap());
+    let mut peer = RaftClient::new(Endpoint::from_shared(cluster.peer_url(1)).unwrap().connect_lazy());
+    for (from_member, code) in [(1, Code::PermissionDenied), (other.member_id, Code::Unavailable)] {
+        let route = Some(Route { cluster_id: own.cluster_id, from_member, to_member: own.member_id });
+        assert_eq!(peer.relay(RelayRequest { route, body: bytes("?") }).await.unwrap_err().code(), code);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -39,6 +39,8 @@ pub enum ConnectionKind {
     Snapshot,
     /// Forwarded client requests.
     Requests,
+    /// Questions between the members' programs.
+    Relay,
 }
 
 /// Looks up a member's current addresses in the committed membership.

@@ -12,8 +12,9 @@ use proto::forestay::raft::v1::{
     AppendRequest, AppendResponse, ChangeMembersRequest, ChangeMembersResponse, FingerprintRequest,
     FingerprintResponse, LeaseRequest, LeaseResponse, LocateRequest, LocateResponse, MembersRequest, MembersResponse,
     ProposeRequest, ProposeResponse, ReadIndexRequest, ReadIndexResponse, RecognizeRequest, RecognizeResponse,
-    RefillRequest, ReformRequest, Route, SnapshotChunk, SnapshotHeader, SnapshotProgressResponse, SnapshotResponse,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    RefillRequest, ReformRequest, RelayRequest, RelayResponse, Route, SnapshotChunk, SnapshotHeader,
+    SnapshotProgressResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
     discovery_server::{Discovery, DiscoveryServer},
     raft_server::{Raft, RaftServer},
     reform_request::Change as RequestedChange,
@@ -27,7 +28,7 @@ use super::{ResponseStream, peer_auth::PeerIdentity, snapshot_receiver::Snapshot
 use crate::{
     consensus::{MESSAGE_BYTES_MAX, RaftNode},
     lease::Lessor,
-    member::{Relocation, membership_requests},
+    member::{Relay, Relocation, membership_requests},
     metrics::Traffic,
     state_machine::{self, EtcdError},
 };
@@ -41,15 +42,17 @@ pub struct PeerService {
     pub(super) snapshot_receiver: Arc<SnapshotReceiver>,
     traffic: Traffic,
     relocation: Relocation,
+    relay: Relay,
 }
 
 impl PeerService {
-    pub fn new(
+    pub(crate) fn new(
         raft_node: RaftNode,
         lessor: Arc<Lessor>,
         cluster_id: u64,
         traffic: Traffic,
         relocation: Relocation,
+        relay: Relay,
     ) -> PeerService {
         PeerService {
             snapshot_receiver: SnapshotReceiver::of(&raft_node),
@@ -58,6 +61,7 @@ impl PeerService {
             cluster_id,
             traffic,
             relocation,
+            relay,
         }
     }
 
@@ -300,6 +304,17 @@ impl Raft for PeerService {
             self.raft_node.change_members(change).await?;
         }
         Ok(Response::new(self.members_response()?))
+    }
+
+    async fn relay(&self, request: Request<RelayRequest>) -> Result<Response<RelayResponse>, Status> {
+        let (caller, RelayRequest { route, body }) = (PeerIdentity::of(&request), request.into_inner());
+        let from = self.check(&caller, route.as_ref())?;
+        // Unlike appends, only from a known member, and from no witness.
+        caller.check(from, || self.relocation.members(&self.raft_node), true)?;
+        if !self.raft_node.members().iter().any(|(id, ..)| *id == from) {
+            return Err(Status::permission_denied(format!("{from:x} is no member with data")));
+        }
+        Ok(Response::new(RelayResponse { body: self.relay.answer(from, body).await? }))
     }
 
     async fn recognize(&self, request: Request<RecognizeRequest>) -> Result<Response<RecognizeResponse>, Status> {

@@ -53,8 +53,8 @@ pub(super) async fn run_periodically(member: Member) {
     let comparing = async {
         if member.options().initial_corrupt_check {
             let mut wait = INITIAL_CHECK_RETRY;
-            // The comparison needs at least one other member.
-            while !matches!(member.compare_members().await, Ok(2..)) {
+            // It reads all data, so a member that has no other does not try again. One that joins compares itself.
+            while !member.compare_members().await.is_ok_and(|count| count > 1 || member.other_members().is_empty()) {
                 tokio::time::sleep(wait).await;
                 wait = (2 * wait).min(INITIAL_CHECK_RETRY_MAX);
             }

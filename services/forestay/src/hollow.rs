@@ -5,11 +5,7 @@
 
 use std::{future::Future, io, sync::Arc};
 
-use tokio::{
-    runtime::{Builder, Runtime},
-    sync::Semaphore,
-    task::JoinHandle,
-};
+use tokio::{runtime::Runtime, sync::Semaphore, task::JoinHandle};
 
 /// Nodes that connect and register at a time. With all at once, TLS handshakes time out and begin anew.
 const STARTS_MAX: usize = 32;
@@ -25,8 +21,7 @@ pub(crate) struct HollowThreads(Option<Runtime>);
 impl HollowThreads {
     pub(crate) fn start() -> io::Result<Self> {
         let threads = std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2));
-        let runtime =
-            Builder::new_multi_thread().worker_threads(threads).thread_name("hollow-nodes").enable_all().build();
+        let runtime = crate::async_runtime::builder().worker_threads(threads).thread_name("hollow-nodes").build();
         Ok(Self(Some(runtime?)))
     }
 

@@ -6,6 +6,7 @@
 
 mod address_flags;
 pub mod addresses;
+pub mod async_runtime;
 mod authentication_flags;
 pub mod backup;
 mod certificate_rotation;

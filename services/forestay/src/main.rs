@@ -113,9 +113,11 @@ fn grammar() -> clap::Command {
     help::hide_unused_flags(Arguments::command())
 }
 
-#[tokio::main]
-async fn main() {
-    shutdown::exit(run().await)
+fn main() {
+    match forestay::async_runtime::builder().build() {
+        Ok(runtime) => runtime.block_on(async { shutdown::exit(run().await) }),
+        Err(error) => shutdown::exit(Err(anyhow::Error::new(error).context("start the threads"))),
+    }
 }
 
 async fn run() -> Result<()> {

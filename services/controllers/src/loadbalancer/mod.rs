@@ -49,6 +49,9 @@ impl Controller for LoadBalancers {
     fn observe(&self, caches: &Reflector, _: &Key, now: Timestamp) -> Option<Snapshot> {
         let mut services = caches.cache::<Service>().list();
         services.retain(|service| is_concerned(service));
+        if services.is_empty() {
+            return None;
+        }
         let nodes = caches.cache::<Node>().list();
         let nodes = nodes.iter().flat_map(|node| addresses(node).map(|address| (address, node.meta().name.clone())));
         Some(Snapshot { pool: self.pool.clone(), services, nodes: nodes.collect(), now })

@@ -106,6 +106,21 @@ async fn runs_pods_and_ends_namespaces(client: &Client) {
     eventually("the namespace is gone", || async { client.get::<Namespace>("", "shop").await.err() }).await;
 }
 
+#[tokio::test]
+async fn the_helper_for_rust_starts_a_sandbox_and_ends_it() {
+    let sandbox = client_testing::Sandbox::start_with(binary("forestay"), 2).unwrap();
+    let nodes = sandbox.client().await.unwrap().list::<Node>("", Selection::default()).await.unwrap().0;
+    let folder = sandbox.kubeconfig().parent().unwrap().to_owned();
+    drop(sandbox);
+    assert_eq!((nodes.len(), folder.exists()), (2, false));
+    for (program, nodes, said) in
+        [("/no/such".into(), 1, "set FORESTAY_PROGRAM"), (binary("forestay"), 1000, "status: 2")]
+    {
+        let error = client_testing::Sandbox::start_with(program, nodes).unwrap_err().to_string();
+        assert!(error.contains(said), "{error}");
+    }
+}
+
 #[test]
 fn a_sandbox_gives_an_ordinary_user_a_cluster_and_leaves_nothing() {
     let (programs, tmp) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

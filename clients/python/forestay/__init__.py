@@ -7,6 +7,7 @@ from .client import Client, ObjectList
 from .config import Config, ConfigError
 from .errors import ApiError
 from .json import to_json
+from .sandbox import Sandbox, SandboxError
 from .watch import Event
 
-__all__ = ["ApiError", "Client", "Config", "ConfigError", "Event", "ObjectList", "to_json"]
+__all__ = ["ApiError", "Client", "Config", "ConfigError", "Event", "ObjectList", "Sandbox", "SandboxError", "to_json"]

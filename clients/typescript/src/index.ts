@@ -7,4 +7,5 @@ export { Client, type ListOptions, type LogOptions, type ObjectList, type WatchO
 export { type Config, ConfigError, configFromKubeconfig, configInPod } from "./config.js";
 export { ApiError } from "./errors.js";
 export { toJson } from "./json.js";
+export { Sandbox, SandboxError, type SandboxOptions } from "./sandbox.js";
 export type { Event } from "./watch.js";

@@ -1,5 +1,5 @@
 //! The crate to build on: typed client, informer caches, event recorder, work queue, controllers, leader election, and with the
-//! feature `testing` (on by default) a fake API server.
+//! feature `testing` (on by default) a fake API server and sandboxes.
 //!
 //! It re-exports `api-client`, `controller-runtime` and `client-testing`. Released paths stay as they are.
 
@@ -11,7 +11,7 @@ pub use api_client::{
     WatchResponse, WatchSet, error, events, kubeconfig, servers_of, target, target_of,
 };
 #[cfg(feature = "testing")]
-pub use client_testing::{contract, fake};
+pub use client_testing::{Sandbox, contract, fake};
 pub use controller_runtime::{Action, Controller, Executor, Key, Outcome, Queue, leader_election as election};
 #[allow(deprecated)]
 pub use deprecated::Cut;

@@ -1,0 +1,45 @@
+/** A cluster of its own for a test. */
+import { type ChildProcess, spawn } from "node:child_process";
+import { createInterface } from "node:readline";
+
+/** It waits for the end of its input, so the cluster ends with this program even if that is killed. */
+const COMMAND = ["sh", "-c", 'printf "%s\\n" "$KUBECONFIG"; exec cat'];
+
+/** A sandbox did not start. */
+export class SandboxError extends Error {
+  override name = "SandboxError";
+}
+
+export interface SandboxOptions {
+  /** The number of fake nodes; one by default. */
+  nodes?: number;
+  /** `forestay`: by default $FORESTAY_PROGRAM, else the one in $PATH. */
+  program?: string;
+}
+
+/** Runs `forestay sandbox` until it is closed. */
+export class Sandbox {
+  private constructor(
+    /** The path of an administrator's kubeconfig. */
+    readonly kubeconfig: string,
+    private readonly child: ChildProcess,
+    private readonly ended: Promise<unknown>,
+  ) {}
+
+  /** Resolves once the cluster is ready. */
+  static start({ nodes = 1, program = process.env.FORESTAY_PROGRAM || "forestay" }: SandboxOptions = {}): Promise<Sandbox> {
+    const child = spawn(program, ["sandbox", `--nodes=${nodes}`, "--", ...COMMAND], { stdio: ["pipe", "pipe", "inherit"] });
+    const ended = new Promise<number | string | null>((resolve) => child.once("close", (code, signal) => resolve(code ?? signal)));
+    return new Promise((resolve, reject) => {
+      child.once("error", (error) => reject(new SandboxError(`run ${program}: ${error.message}; install it, or set FORESTAY_PROGRAM`)));
+      void ended.then((code) => reject(new SandboxError(`${program} sandbox ended with ${code}; its standard error says why`)));
+      createInterface({ input: child.stdout }).once("line", (kubeconfig) => resolve(new Sandbox(kubeconfig, child, ended)));
+    });
+  }
+
+  /** Ends the cluster, and waits until its files are gone. */
+  async close(): Promise<void> {
+    this.child.stdin?.end();
+    await this.ended;
+  }
+}

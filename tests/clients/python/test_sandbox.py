@@ -1,0 +1,42 @@
+"""The package's pytest fixtures, and `Sandbox`. $FORESTAY_PROGRAM names the program."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from forestay import ApiError, Client, Sandbox, SandboxError
+from forestay.core.v1 import ConfigMap, Node
+
+
+@pytest.mark.parametrize("_turn", [1, 2])
+def test_each_test_has_a_new_cluster(forestay_client: Client, _turn: int) -> None:
+    with pytest.raises(ApiError):
+        forestay_client.get(ConfigMap, "settings")
+    forestay_client.create(ConfigMap(metadata={"name": "settings"}))
+    with Client.from_kubeconfig() as by_environment:
+        assert by_environment.get(ConfigMap, "settings").metadata.name == "settings"
+
+
+def test_a_sandbox_has_its_nodes_and_leaves_nothing() -> None:
+    with Sandbox(nodes=2) as sandbox, Client.from_kubeconfig(sandbox.kubeconfig) as client:
+        assert [node.metadata.name for node in client.list(Node)] == ["node-1", "node-2"]
+    assert not Path(sandbox.kubeconfig).parent.exists()
+    sandbox.close()
+
+
+def test_a_sandbox_ends_with_a_program_that_is_killed(tmp_path: Path) -> None:
+    program = "import forestay, os; kept = forestay.Sandbox(); print(kept.kubeconfig, flush=True); os.kill(os.getpid(), 9)"
+    # The sandbox has the same standard error, so this returns when that has ended, too.
+    environment = {**os.environ, "TMPDIR": str(tmp_path)}
+    ended = subprocess.run([sys.executable, "-c", program], env=environment, capture_output=True, text=True, timeout=60, check=False)
+    assert (ended.returncode, Path(ended.stdout).parent.parent) == (-9, tmp_path)
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_failed_start_says_what_to_do() -> None:
+    with pytest.raises(SandboxError, match="set FORESTAY_PROGRAM"):
+        Sandbox(program="/no/such/forestay")
+    with pytest.raises(SandboxError, match="ended with 2"):
+        Sandbox(nodes=1000)

@@ -110,10 +110,11 @@ async fn send_requests(endpoint: Endpoint) {
     });
     print("Updating a pod's status", updated.await);
 
-    let mut lease = rest_nodes::create_lease(&rest, "counted").await;
+    let mut lease = rest_nodes::create_lease(&rest, "counted", rest_nodes::LEASE_SECONDS).await;
+    let node = rest.as_node("counted");
     let renewed = counted(REQUESTS / 10, async {
         for _ in 0..REQUESTS / 10 {
-            rest_nodes::renew(&rest, &mut lease).await;
+            rest_nodes::renew(&node, &mut lease).await;
         }
     });
     print("Renewing a node's Lease", renewed.await);
@@ -129,7 +130,7 @@ async fn send_requests(endpoint: Endpoint) {
     });
     print(&format!("Creating a pod that {WATCHERS} clients watch"), watched.await);
 
-    let nodes = rest_nodes::start(&rest, steps::NODES).await;
+    let nodes = rest_nodes::start(&endpoint, steps::NODES, rest_nodes::LEASE_SECONDS).await;
     let pods = usize::try_from(REPLICAS).unwrap();
     print(
         "A pod from Deployment to available",

@@ -11,18 +11,23 @@ use api_client::{Selection, WatchRequest, WatchSet};
 use futures::{StreamExt, future::join_all};
 use proto::{
     Kind,
-    k8s::{apps::v1::Deployment, core::v1::Pod, meta::v1::DeleteOptions},
+    k8s::{
+        apps::v1::Deployment,
+        core::v1::{Event, Pod},
+        meta::v1::DeleteOptions,
+    },
 };
 use tests::load::config_map;
 
 use crate::{
-    rest,
+    rest::{self, Endpoint},
+    rest_nodes,
     server::Server,
     workloads::{REPLICAS, deployment, rolling_update},
 };
 
-/// Two renewals of each lease.
-const IDLE: Duration = Duration::from_secs(20);
+/// Three renewals of each lease, at the usual interval.
+const IDLE: Duration = Duration::from_secs(30);
 /// Between two looks at the server's memory, and between two writes that are timed.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 const SYNCS: &str = "etcd_disk_wal_fsync_duration_seconds_count";
@@ -36,6 +41,12 @@ pub struct Flags {
     /// Nodes of the large cluster
     #[arg(long, value_name = "N", default_value_t = 5000)]
     hollow_nodes: usize,
+    /// Its nodes are no kubelets, but requests of the benchmark, which need little memory and few connections
+    #[arg(long)]
+    light: bool,
+    /// Its --node-grace-seconds: nodes renew their Leases four times as often
+    #[arg(long, value_name = "SECONDS", default_value_t = rest_nodes::LEASE_SECONDS, value_parser = clap::value_parser!(u16).range(1..))]
+    grace_seconds: u16,
     /// Its Deployments of 1,000 pods each
     #[arg(long, value_name = "N", default_value_t = 150)]
     deployments: usize,
@@ -47,41 +58,59 @@ pub struct Flags {
     seconds_after: u64,
 }
 
-pub async fn run(&Flags { hollow_nodes, deployments, updated, seconds_after }: &Flags) {
+pub async fn run(flags: &Flags) {
     let began = Instant::now();
-    // Each node gets 256 addresses.
-    let server = Server::with_hollow_nodes(hollow_nodes, &["--pod-cidr=100.64.0.0/10"]).await;
+    let (pod_cidr, grace) = (rest_nodes::POD_CIDR, flags.grace_seconds);
+    let settings =
+        [&format!("--pod-cidr={pod_cidr}"), "--service-cidr=172.20.0.0/16", &format!("--node-grace-seconds={grace}")];
+    if flags.light {
+        let server = Server::with_hollow_nodes(1, &settings).await;
+        let nodes = rest_nodes::start(&Endpoint::of(&server.settings), flags.hollow_nodes, grace).await;
+        rest_nodes::beside(nodes, measure(&server, flags, began)).await;
+    } else {
+        measure(&Server::with_hollow_nodes(flags.hollow_nodes, &settings).await, flags, began).await;
+    }
+}
+
+async fn measure(server: &Server, flags: &Flags, began: Instant) {
+    let Flags { hollow_nodes, deployments, updated, seconds_after, .. } = *flags;
     println!("{hollow_nodes} nodes: ready after {:.0} s", began.elapsed().as_secs_f64());
-    let without_pods = report_idle(&server).await;
+    let without_pods = report_idle(server).await;
 
     let names: Vec<String> = (0..deployments).map(|number| format!("web-{number}")).collect();
     let pods = deployments as f64 * f64::from(REPLICAS);
-    let (written, used, began) = (writes(&server).await, server.cpu_seconds(), Instant::now());
-    futures::stream::iter(&names).for_each_concurrent(CONCURRENT, |name| deployment(&server, name)).await;
+    let (written, used, began) = (writes(server).await, server.cpu_seconds(), Instant::now());
+    futures::stream::iter(&names).for_each_concurrent(CONCURRENT, |name| deployment(server, name)).await;
     let (seconds, cpu_ms) = (began.elapsed().as_secs_f64(), (server.cpu_seconds() - used) * 1e3);
     println!(
         "{pods} pods: available after {seconds:.0} s, {:.0} a second, {:.2} CPU-ms each",
         pods / seconds,
         cpu_ms / pods
     );
-    let with_pods = report_idle(&server).await;
+    let with_pods = report_idle(server).await;
     println!(
         "  {:.1} KiB for each pod; peak RSS {:.0} MiB",
         (with_pods - without_pods) * 1024.0 / pods,
         server.peak_rss_mib()
     );
-    for (request, count) in writes(&server).await {
+    for (request, count) in writes(server).await {
         let each = (count - written.get(&request).unwrap_or(&0.0)) / pods;
         if each >= 0.005 {
             println!("  for each pod {each:.2} times {request}");
         }
     }
-    list_all_pods(&server).await;
+    list_all_pods(server).await;
     if let Some(names) = names.get(..updated.min(deployments)).filter(|names| !names.is_empty()) {
-        update(&server, names).await;
+        update(server, names).await;
     }
+    let answers = writes(server).await;
+    let refused = answers.iter().filter(|(labels, _)| labels.contains("code=\"429\"")).map(|(_, count)| count);
+    let selection = Selection { fields: "reason=NodeNotReady".into(), ..Selection::default() };
+    let (lost, _) = server.client.list::<Event>("", selection).await.unwrap();
+    let (refused, peak) = (refused.sum::<f64>().abs(), server.peak_rss_mib());
+    println!("so far {refused} writes got 429, {} events say NodeNotReady; peak RSS {peak:.0} MiB", lost.len());
     if seconds_after > 0 {
-        delete(&server, &names).await;
+        delete(server, &names).await;
         tokio::time::sleep(Duration::from_secs(seconds_after)).await;
         println!("{seconds_after} s after the last pod is deleted: RSS {:.0} MiB", server.rss_mib());
     }

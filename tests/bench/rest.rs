@@ -7,7 +7,7 @@ use forestay::{
     certificates::{Certificates, Holder},
     settings::Settings,
 };
-use http::{Method, Request, Response, header};
+use http::{HeaderValue, Method, Request, Response, header};
 use http_body_util::{BodyExt, Full};
 use hyper::{body::Incoming, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -40,7 +40,7 @@ impl Endpoint {
         let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
         tokio::spawn(connection);
-        Ok(Rest { sender, port: self.port })
+        Ok(Rest { sender, port: self.port, node: None })
     }
 }
 
@@ -49,9 +49,16 @@ impl Endpoint {
 pub struct Rest {
     sender: http2::SendRequest<Full<Bytes>>,
     port: u16,
+    /// The user of a node, which is impersonated.
+    node: Option<HeaderValue>,
 }
 
 impl Rest {
+    /// Sends requests as a node's kubelet, on the same connection.
+    pub fn as_node(&self, name: &str) -> Rest {
+        Rest { node: Some(format!("system:node:{name}").try_into().unwrap()), ..self.clone() }
+    }
+
     pub async fn send(&self, method: Method, path: &str, format: &str, body: Vec<u8>) -> Response<Incoming> {
         let request = Request::builder()
             .method(method)
@@ -59,6 +66,10 @@ impl Rest {
             .header(header::ACCEPT, format)
             .header(header::CONTENT_TYPE, format)
             .header(header::USER_AGENT, "bench");
+        let request = match &self.node {
+            Some(user) => request.header("impersonate-user", user).header("impersonate-group", "system:nodes"),
+            None => request,
+        };
         self.sender.clone().send_request(request.body(Full::new(body.into())).unwrap()).await.unwrap()
     }
 
@@ -88,13 +99,13 @@ impl Rest {
         self.call(Method::POST, &collection::<K>(&object.meta().namespace), encode(object)).await.unwrap();
     }
 
-    /// `subresource` is empty or `/status`. `None` after a conflict, or if the object is gone.
+    /// `subresource` is empty or `/status`. `None` after a conflict, if the object is gone, or if the server is overloaded.
     pub async fn update<K: Resource>(&self, object: &K, subresource: &str) -> Option<K> {
         let meta = object.meta();
         let path = format!("{}/{}{subresource}", collection::<K>(&meta.namespace), meta.name);
         match self.call(Method::PUT, &path, encode(object)).await {
             Ok(answer) => Some(decode(&answer)),
-            Err((404 | 409, _)) => None,
+            Err((404 | 409 | 429, _)) => None,
             Err((code, answer)) => panic!("PUT {path}: {code} {answer}"),
         }
     }

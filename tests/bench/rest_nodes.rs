@@ -1,37 +1,57 @@
-//! Nodes that are only REST requests, so that any control plane can have the same: each registers, renews its Lease every
-//! ten seconds, and reports its pods as running with one write. They share a connection and a watch.
+//! Nodes that are only REST requests, so that any control plane can have the same: each registers, renews its Lease four
+//! times within its duration, and reports its pods as running with one write. They share connections and a watch.
 
 use std::{
     collections::BTreeSet,
+    pin::pin,
     time::{Duration, SystemTime},
 };
 
+use futures::{StreamExt, stream};
 use objects::{condition, phase::pod as phase};
 use proto::{
     Kind,
     k8s::{
         coordination::v1::{Lease, LeaseSpec},
-        core::v1::{Node, NodeCondition, NodeStatus, Pod, PodCondition},
+        core::v1::{Node, NodeCondition, NodeSpec, NodeStatus, Pod, PodCondition},
         meta::v1::ObjectMeta,
         resource::Quantity,
     },
 };
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::Instant};
 
-use crate::{rest::Rest, workloads::HOLLOW};
+use crate::{
+    rest::{Endpoint, Rest},
+    workloads::HOLLOW,
+};
 
-const RENEWAL: Duration = Duration::from_secs(10);
+/// The usual duration of a node's Lease.
+pub const LEASE_SECONDS: u16 = 40;
+/// Nodes that register at a time.
+const REGISTERING: usize = 32;
+/// So many share a connection for their renewals.
+const NODES_PER_CONNECTION: usize = 100;
+/// Each node has 256 of these addresses.
+pub const POD_CIDR: &str = "10.0.0.0/8";
 
 /// Returns once all nodes take pods. They run those of the namespace `default` until the result is dropped.
-pub async fn start(rest: &Rest, count: usize) -> JoinSet<()> {
-    let mut leases = Vec::new();
-    for number in 0..count {
-        let name = format!("node-{number}");
-        rest.create(&node(&name)).await;
-        leases.push(create_lease(rest, &name).await);
+pub async fn start(endpoint: &Endpoint, count: usize, lease_seconds: u16) -> JoinSet<()> {
+    let (rest, mut running, began) = (&endpoint.connect().await.unwrap(), JoinSet::new(), Instant::now());
+    let interval = Duration::from_secs(lease_seconds.into()) / 4;
+    let register = async |number| {
+        let node = node(number);
+        rest.create(&node).await;
+        (number, create_lease(rest, &node.meta().name, lease_seconds).await)
+    };
+    let mut groups = pin!(stream::iter(0..count).map(register).buffered(REGISTERING).chunks(NODES_PER_CONNECTION));
+    while let Some(group) = groups.next().await {
+        let connection = endpoint.connect().await.unwrap();
+        for (number, lease) in group {
+            // As kubelets do, at hundredths of the interval.
+            let turn = began + interval / 100 * u32::try_from(number % 100).unwrap();
+            running.spawn(keep_renewed(connection.as_node(&lease.meta().name), lease, turn, interval));
+        }
     }
-    let mut running = JoinSet::new();
-    running.spawn(keep_renewed(rest.clone(), leases));
     running.spawn(run_pods(rest.clone()));
     let (mut nodes, mut untainted) = (rest.watch::<Node>("").await, BTreeSet::new());
     while untainted.len() < count {
@@ -43,7 +63,10 @@ pub async fn start(rest: &Rest, count: usize) -> JoinSet<()> {
     running
 }
 
-fn node(name: &str) -> Node {
+/// It brings its pod network, as from a cloud. The first one is left to a node with a kubelet.
+fn node(number: usize) -> Node {
+    let [high, low] = u16::try_from(number + 1).expect("the pod network is full").to_be_bytes();
+    let pod_cidr = format!("10.{high}.{low}.0/24");
     let room = [("cpu", "64"), ("memory", "256Gi"), ("pods", "1000")]
         .map(|(name, amount)| (name.to_owned(), Quantity { string: amount.to_owned() }));
     let ready = NodeCondition {
@@ -54,8 +77,8 @@ fn node(name: &str) -> Node {
     };
     let labels = [(HOLLOW.to_owned(), "true".to_owned())].into();
     Node {
-        metadata: Some(ObjectMeta { name: name.to_owned(), labels, ..ObjectMeta::default() }),
-        spec: None,
+        metadata: Some(ObjectMeta { name: format!("node-{number}"), labels, ..ObjectMeta::default() }),
+        spec: Some(NodeSpec { pod_cidrs: vec![pod_cidr.clone()], pod_cidr, ..NodeSpec::default() }),
         status: Some(NodeStatus {
             capacity: room.clone().into(),
             allocatable: room.into(),
@@ -65,11 +88,11 @@ fn node(name: &str) -> Node {
     }
 }
 
-pub async fn create_lease(rest: &Rest, node: &str) -> Lease {
+pub async fn create_lease(rest: &Rest, node: &str, seconds: u16) -> Lease {
     let metadata = ObjectMeta { name: node.to_owned(), namespace: "kube-node-lease".into(), ..ObjectMeta::default() };
     let spec = LeaseSpec {
         holder_identity: Some(node.to_owned()),
-        lease_duration_seconds: Some(40),
+        lease_duration_seconds: Some(seconds.into()),
         renew_time: Some(SystemTime::now().into()),
         ..LeaseSpec::default()
     };
@@ -82,16 +105,20 @@ pub async fn renew(rest: &Rest, lease: &mut Lease) {
     *lease = rest.update(lease, "").await.expect("nobody else writes the lease");
 }
 
-async fn keep_renewed(rest: Rest, leases: Vec<Lease>) {
-    let step = RENEWAL / u32::try_from(leases.len()).unwrap();
-    let renewals = leases.into_iter().zip(0..).map(async |(mut lease, number)| {
-        let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + step * number, RENEWAL);
-        loop {
-            ticks.tick().await;
-            renew(&rest, &mut lease).await;
+/// Renews at `turn`, and at each interval from there. After a refusal it reads the Lease again, as a kubelet does.
+async fn keep_renewed(rest: Rest, mut lease: Lease, mut turn: Instant, interval: Duration) {
+    loop {
+        while turn <= Instant::now() {
+            turn += interval;
         }
-    });
-    futures::future::join_all(renewals).await;
+        tokio::time::sleep_until(turn).await;
+        lease.spec.get_or_insert_default().renew_time = Some(SystemTime::now().into());
+        let answer = match rest.update(&lease, "").await {
+            None => rest.get("kube-node-lease", &lease.meta().name).await,
+            renewed => renewed,
+        };
+        lease = answer.unwrap_or(lease);
+    }
 }
 
 async fn run_pods(rest: Rest) {

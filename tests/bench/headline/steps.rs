@@ -35,7 +35,7 @@ const DEPLOYMENTS: i32 = 3;
 pub type Row = (String, f64);
 
 pub async fn round(plane: &ControlPlane) -> Vec<Row> {
-    let nodes = rest_nodes::start(&plane.endpoint.connect().await.unwrap(), NODES).await;
+    let nodes = rest_nodes::start(&plane.endpoint, NODES, rest_nodes::LEASE_SECONDS).await;
     rest_nodes::beside(nodes, measure(plane)).await
 }
 

@@ -11,12 +11,15 @@ use std::{
 
 use anyhow::{Context, ensure};
 use proto::etcdserverpb::{
-    RangeRequest, StatusRequest, StatusResponse, kv_client::KvClient, maintenance_client::MaintenanceClient,
+    MemberAddRequest, MemberPromoteRequest, RangeRequest, StatusRequest, StatusResponse, cluster_client::ClusterClient,
+    kv_client::KvClient, maintenance_client::MaintenanceClient,
 };
 use tonic::transport::{Channel, Endpoint};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Twice what `large` stores.
+const QUOTA_BYTES: u64 = 16 << 30;
 /// Number of connections that clients share.
 pub const CONNECTIONS: usize = 12;
 
@@ -37,6 +40,8 @@ struct Member {
     client_port: u16,
     peer_port: u16,
     process: Option<Child>,
+    /// Its id, while it is a learner.
+    learner: Option<u64>,
     /// Of processes that have ended.
     cpu_seconds: f64,
 }
@@ -50,6 +55,7 @@ impl Cluster {
             client_port: pair[0],
             peer_port: pair[1],
             process: None,
+            learner: None,
             cpu_seconds: 0.0,
         });
         let mut cluster = Cluster { store: store.clone(), folder, members: members.collect() };
@@ -88,6 +94,8 @@ impl Cluster {
             .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
             .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
             .args(["--initial-cluster", &all.collect::<Vec<_>>().join(",")])
+            .args(["--initial-cluster-state", if member.learner.is_some() { "existing" } else { "new" }])
+            .args(["--quota-backend-bytes", &QUOTA_BYTES.to_string()])
             .stdout(log.try_clone()?)
             .stderr(log)
             .stdin(Stdio::null())
@@ -95,6 +103,35 @@ impl Cluster {
             .with_context(|| format!("start {}", self.store.program.display()))?;
         self.members[number].process = Some(process);
         Ok(())
+    }
+
+    /// Starts one more member, as a learner. Returns its number.
+    pub async fn add_learner(&mut self) -> anyhow::Result<usize> {
+        let ports = free_ports(2)?;
+        let request = MemberAddRequest { peer_ur_ls: vec![url(ports[1])], is_learner: true };
+        let added = ClusterClient::new(self.channel(self.leader().await?)?).member_add(request).await?.into_inner();
+        let learner = Some(added.member.context("the answer names no member")?.id);
+        self.members.push(Member {
+            client_port: ports[0],
+            peer_port: ports[1],
+            process: None,
+            learner,
+            cpu_seconds: 0.0,
+        });
+        self.launch(self.count() - 1)?;
+        Ok(self.count() - 1)
+    }
+
+    /// Makes a learner a voter; false if it has not caught up yet.
+    pub async fn promote(&mut self, number: usize) -> anyhow::Result<bool> {
+        let id = self.members[number].learner.context("the member is no learner")?;
+        let mut leader = ClusterClient::new(self.channel(self.leader().await?)?);
+        match leader.member_promote(MemberPromoteRequest { id }).await {
+            Ok(_) => self.members[number].learner = None,
+            Err(status) if status.message().contains("in sync with leader") => {}
+            Err(status) => return Err(status.into()),
+        }
+        Ok(self.members[number].learner.is_none())
     }
 
     fn data_dir(&self, number: usize) -> PathBuf {
@@ -133,11 +170,12 @@ impl Cluster {
         Ok(endpoint.connect_timeout(Duration::from_secs(1)).tcp_nodelay(true).connect_lazy())
     }
 
-    /// Connections to all members in turn. The first is to the leader: otherwise it would depend on chance whether the
+    /// Connections to all voters in turn. The first is to the leader: otherwise it would depend on chance whether the
     /// requests of a single client are forwarded.
     pub async fn channels(&self) -> anyhow::Result<Vec<Channel>> {
         let leader = self.leader().await?;
-        (0..CONNECTIONS).map(|at| self.channel((leader + at) % self.members.len())).collect()
+        let in_turn = (leader..).map(|at| at % self.count()).filter(|number| self.members[*number].learner.is_none());
+        in_turn.take(CONNECTIONS).map(|number| self.channel(number)).collect()
     }
 
     pub async fn status(&self, number: usize) -> anyhow::Result<StatusResponse> {

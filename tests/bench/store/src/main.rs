@@ -6,6 +6,7 @@
 mod cluster;
 mod failover;
 mod heartbeats;
+mod large;
 mod lists;
 mod load;
 mod results;
@@ -21,7 +22,7 @@ use results::Table;
 /// Compare raft-store with etcd under the same load
 #[derive(Parser)]
 struct Flags {
-    /// What to measure; everything by default
+    /// What to measure; everything but `large` by default
     #[arg(value_enum)]
     benchmarks: Vec<Benchmark>,
     /// Number of members; with several numbers there is a table for each
@@ -81,6 +82,8 @@ enum Benchmark {
     Busy,
     /// Gaps between heartbeats of a leader that lists 150,000 objects repeatedly
     Heartbeats,
+    /// Memory while 8 GiB are stored, and a new member under load. Only if it is named
+    Large,
 }
 
 impl Benchmark {
@@ -108,8 +111,8 @@ impl Scale {
 #[tokio::main(worker_threads = 2)]
 async fn main() -> anyhow::Result<()> {
     let flags = Flags::parse();
-    let benchmarks =
-        if flags.benchmarks.is_empty() { Benchmark::value_variants().to_vec() } else { flags.benchmarks.clone() };
+    let usual = Benchmark::value_variants().iter().copied().filter(|benchmark| *benchmark != Benchmark::Large);
+    let benchmarks = if flags.benchmarks.is_empty() { usual.collect() } else { flags.benchmarks.clone() };
     let other = match flags.baseline.clone() {
         Some(program) => Store { name: "baseline", program },
         None => Store { name: "etcd", program: flags.etcd.clone() },
@@ -164,6 +167,7 @@ async fn run_benchmark(
         Benchmark::Watch => watches::fan_out(cluster, scale.duration(Duration::from_secs(flags.seconds)), record).await,
         Benchmark::Failover => failover::failover(cluster, record).await,
         Benchmark::Restart => failover::restart(cluster, scale, record).await,
+        Benchmark::Large => large::large(cluster, scale, record).await,
         Benchmark::Busy => failover::busy(cluster, scale, record).await,
         Benchmark::Heartbeats => heartbeats::under_lists(cluster, scale, record).await,
     }
@@ -181,7 +185,7 @@ async fn loads(
         (Kind::Get, &[1, 64, 256]),
         (Kind::GetSerializable, &[1, 64]),
         (Kind::Mixed, &[64]),
-        (Kind::TxnCreate, &[1, 64]),
+        (Kind::TxnCreate, &[1, 64, 256]),
         (Kind::TxnUpdate, &[1, 64]),
     ];
     let duration = scale.duration(Duration::from_secs(flags.seconds));

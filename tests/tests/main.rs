@@ -19,6 +19,7 @@ mod kubernetes_service;
 mod limits;
 mod masters;
 mod monitoring;
+mod node_leases;
 mod pod_lifecycle;
 mod ports;
 mod processes;

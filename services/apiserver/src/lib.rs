@@ -31,7 +31,7 @@ pub use apiserver_outbound::{tunnels, webhook::WebhookServer};
 pub use apiserver_request as api;
 pub use apiserver_request::status_error::StatusError;
 pub use apiserver_storage as storage;
-pub use apiserver_verbs::{Api, Heartbeats, aggregation::FrontProxyStep};
+pub use apiserver_verbs::{Api, Heartbeats, OtherServers, aggregation::FrontProxyStep};
 
 pub use self::{
     options::Options,

@@ -124,6 +124,7 @@ pub(crate) async fn serve(
     let deadline = (!info.is_long_running()).then(|| arrived + timeout.unwrap_or_default());
     let mut state = RequestState::new(user, deadline);
     state.fencing_token = fencing_token.unwrap_or_default();
+    state.is_in_process = request.extensions().get::<state::InProcess>().is_some();
     let state = Arc::new(state);
     let mut response = match seat {
         Ok(seat) => {

@@ -37,6 +37,7 @@ impl LocalApi {
             };
             let (mut request, user) = (request.map(Body::new), user.clone());
             request.extensions_mut().insert(info.clone());
+            request.extensions_mut().insert(apiserver::api::state::InProcess);
             // As with a connection, a call has a task of its own, which ends when the caller leaves.
             let answer = AbortOnDropHandle::new(tokio::spawn(async move { server.answer_as(user, request).await }));
             let answer = answer.map(|answer| answer.map_err(|error| Status::internal(error.to_string())));

@@ -256,7 +256,7 @@ impl ProcessContext {
         let kubelets = certificates.identity(&Holder::ApiServerClient)?;
         if let Some(member) = self.store.clone() {
             // A store in this process has no client port: only its other members could read it.
-            self.heartbeats.defer_while(move || member.members().is_ok_and(|members| members.len() == 1));
+            self.heartbeats.enable(Arc::new(InProcessStore(member)), Duration::from_secs(settings.node_grace_seconds));
         }
         let options = apiserver::Options {
             service_cidr: settings.service_cidr,
@@ -301,13 +301,17 @@ impl ProcessContext {
         let routes = console_routes::routes(self.clone(), server.downgrade());
         let server = server.with_routes(routes);
         self.local_api.set(server.downgrade());
-        tokio::select! {
+        let served = tokio::select! {
             served = server.serve(listener, tls, shutdown) => served,
             never = upgrades.run() => match never {},
+            never = Box::pin(self.heartbeats.run(&api.objects)) => match never {},
+            never = crate::store::answer_other_servers(self.store.as_ref(), &self.heartbeats) => match never {},
             never = settings.on_each_address(|| api.advertise(settings.advertise_address())) => match never {},
             never = Box::pin(keys::master::follow(self, &api, &encrypted)) => match never {},
             never = revocations::replace_revoked(self, &api) => match never {},
-        }
+        };
+        Box::pin(self.heartbeats.stop(&api.objects)).await;
+        served
     }
 
     /// They publish the authorities and sign with one, so they start anew when those change. Their Lease names the address.

@@ -1,16 +1,41 @@
 //! The API server's store in the same process: the messages of etcd's API without gRPC.
 
-use apiserver::storage::Store;
+use std::convert::Infallible;
+
+use apiserver::{Heartbeats, OtherServers, storage::Store};
 use async_trait::async_trait;
+use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
 use proto::etcdserverpb::{
     RangeRequest, RangeResponse, StatusResponse, TxnRequest, TxnResponse, WatchCreateRequest, WatchResponse,
 };
-use raft_store::Member;
+use raft_store::{Member, Question};
 use tonic::{Code, Status};
 
 /// A store member that runs in this process.
 pub struct InProcessStore(pub Member);
+
+#[async_trait]
+impl OtherServers for InProcessStore {
+    fn ids(&self) -> Vec<u64> {
+        self.0.other_members()
+    }
+
+    async fn ask(&self, id: u64, question: Bytes) -> Result<Bytes, Status> {
+        self.0.ask(id, question).await
+    }
+}
+
+/// Answers the API servers of the other members, if the store runs in this process.
+pub async fn answer_other_servers(store: Option<&Member>, heartbeats: &Heartbeats) -> Infallible {
+    if let Some(mut questions) = store.map(Member::questions) {
+        while let Some(Question { from, body, answer }) = questions.recv().await {
+            // The other one may have given up.
+            let _ = answer.send(heartbeats.answer(from, body));
+        }
+    }
+    std::future::pending().await
+}
 
 #[async_trait]
 impl Store for InProcessStore {

@@ -1,4 +1,4 @@
-//! CPU and memory that a node was measured to use. Its kubelet writes them on the node's Lease at each renewal.
+//! CPU and memory that a node was measured to use. Its kubelet writes them on the node's Lease when they change much.
 
 use objects::annotation;
 use proto::{Kind, k8s::coordination::v1::Lease};

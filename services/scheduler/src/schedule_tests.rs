@@ -358,6 +358,22 @@ fn a_burst_does_not_all_go_to_the_node_that_was_idle_a_moment_ago() {
 }
 
 #[test]
+fn pods_count_as_measured_after_a_while_without_a_report() {
+    let start = std::time::Instant::now();
+    for (looks, chosen) in [(&[19][..], "b"), (&[20, 39], "b"), (&[20, 40], "a"), (&[40], "a")] {
+        let mut cache = cache(["a", "b"].map(node));
+        cache.observe_usage("a", Some(CpuMemory { cpu_milli: 100, memory_bytes: 1 << 30 }));
+        cache.observe_usage("b", Some(CpuMemory { cpu_milli: 1500, memory_bytes: 1 << 30 }));
+        cache.expire_unmeasured(start);
+        let brief = pod("brief").requests(&[("cpu", "3")]).requirements();
+        cache.observe_assigned_pod(&brief, "a");
+        cache.remove_pod(&brief.key);
+        looks.iter().for_each(|seconds| cache.expire_unmeasured(start + std::time::Duration::from_secs(*seconds)));
+        assert_eq!(decide(&cache, pod("next")), format!("bind {chosen}"), "{looks:?}");
+    }
+}
+
+#[test]
 fn scoring_stops_at_the_maximum_of_feasible_nodes() {
     let cache = cache((0..500).map(|n| node(&format!("n{n}"))));
     let Decision::Bind { examined, node } =

@@ -18,12 +18,18 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// What a request holds of its priority level. Dropping it lets another one run.
 pub type Seat = Box<dyn Send + Sync>;
 
+/// An extension of the requests that scheduler and controllers send to the API server in their process.
+#[derive(Clone, Copy, Debug)]
+pub struct InProcess;
+
 /// One running request. It dereferences to its user.
 pub struct RequestState {
     identity: Arc<RequestContext>,
     pub notes: Notes,
     /// The term of the leader that sent it.
     pub fencing_token: Option<fencing::Token>,
+    /// See [`InProcess`].
+    pub is_in_process: bool,
     /// Webhooks one after the other could take much longer than any client waits. A write that has been handed to the store
     /// is never given up.
     deadline: Option<Instant>,
@@ -32,7 +38,14 @@ pub struct RequestState {
 
 impl RequestState {
     pub fn new(user: Arc<RequestContext>, deadline: Option<Instant>) -> Self {
-        Self { identity: user, notes: Notes::default(), fencing_token: None, deadline, seat: Mutex::default() }
+        Self {
+            identity: user,
+            notes: Notes::default(),
+            fencing_token: None,
+            is_in_process: false,
+            deadline,
+            seat: Mutex::default(),
+        }
     }
 
     /// A request without a deadline.

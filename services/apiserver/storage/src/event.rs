@@ -17,7 +17,7 @@ use proto::{
 };
 use tracing::warn;
 
-use crate::keys;
+use crate::{Entry, keys};
 
 /// Field numbers of `spec.nodeName` in a pod.
 const POD_NODE_NAME: [u32; 2] = [2, 10];
@@ -109,6 +109,13 @@ impl Event {
     /// Labels before the change.
     pub fn previous_labels(&self) -> &BTreeMap<String, String> {
         self.previous_labels.get_or_init(|| labels_of(self.previous_object()))
+    }
+
+    /// The object after the change, in memory of its own; `None` for a deletion, or if it is unreadable.
+    pub fn copied_entry(&self) -> Option<Entry> {
+        let (key, value) = (self.key.clone(), Bytes::copy_from_slice(self.value.as_ref()?));
+        Entry::read(mvccpb::KeyValue { key, value, mod_revision: self.revision.cast_signed(), ..Default::default() })
+            .ok()
     }
 
     /// The key of a pod, and its value after the change.

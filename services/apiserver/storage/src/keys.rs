@@ -10,7 +10,7 @@ pub const RANGES: &str = "/registry/forestay/ranges/";
 /// Prefix of the endpoints of running apiservers, one key each.
 pub const MASTER_LEASES: &str = "/registry/masterleases/";
 /// Prefix of the leases that nodes renew as their heartbeat.
-pub(crate) const NODE_LEASES: &str = "/registry/coordination.k8s.io/leases/kube-node-lease/";
+pub const NODE_LEASES: &str = "/registry/coordination.k8s.io/leases/kube-node-lease/";
 /// The private keys of service-account tokens, as JSON.
 pub const SIGNING_KEYS: &str = "/registry/forestay/signing-keys";
 /// The authority for the certificates that API servers show to aggregated ones, as JSON.

@@ -40,6 +40,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this long without an answer the store counts as lost: clients should use another apiserver.
 const OUTAGE_MAX: Duration = Duration::from_secs(2);
 
+/// See [`WatchCache::coalesced`].
+const TIMER_STEP: Duration = Duration::from_millis(100);
+
 /// What the cache has after a given revision.
 pub enum CacheRead {
     Revisions(Vec<Arc<Revision>>),
@@ -100,6 +103,7 @@ pub struct WatchCache {
     head: watch::Sender<u64>,
     index: Arc<WatchIndex>,
     is_store_lost: watch::Sender<bool>,
+    started_at: Instant,
 }
 
 impl WatchCache {
@@ -111,6 +115,7 @@ impl WatchCache {
             head: watch::Sender::new(0),
             index: Arc::default(),
             is_store_lost: watch::Sender::new(false),
+            started_at: Instant::now(),
         }
     }
 
@@ -230,6 +235,13 @@ impl WatchCache {
             ring.pods.get_key_value(key.as_bytes()).map(|(key, newest)| (key.clone(), newest.clone()))?
         };
         Entry::read(KeyValue { key, value, mod_revision: revision.cast_signed(), ..KeyValue::default() }).ok()
+    }
+
+    /// The first time from `deadline` on at which other watchers wake, too. Together they cost less than each by itself.
+    pub fn coalesced(&self, deadline: Instant) -> Instant {
+        let steps = deadline.saturating_duration_since(self.started_at).as_nanos().div_ceil(TIMER_STEP.as_nanos());
+        let since_start = u64::try_from(steps * TIMER_STEP.as_nanos()).unwrap_or_default();
+        deadline.max(self.started_at + Duration::from_nanos(since_start))
     }
 
     /// Watchers of this apiserver, and what wakes them.

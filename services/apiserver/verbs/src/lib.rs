@@ -17,4 +17,8 @@ pub mod testing;
 
 #[cfg(test)]
 mod tests;
-pub use self::{handlers::Api, heartbeats::Heartbeats, options::ApiOptions};
+pub use self::{
+    handlers::Api,
+    heartbeats::{Heartbeats, OtherServers},
+    options::ApiOptions,
+};

@@ -31,6 +31,7 @@ pub struct ApiMetrics {
     objects: IntGaugeVec,
     watchers: IntGauge,
     wake_ups: IntCounter,
+    pub(crate) deferred_heartbeats: IntCounter,
     pub webhooks: WebhookMetrics,
     /// By the name of an APIService: 1 if it is not available.
     unavailable_apis: IntGaugeVec,
@@ -53,6 +54,10 @@ impl Default for ApiMetrics {
             wake_ups: registered(
                 &registry,
                 IntCounter::new("forestay_watcher_wake_ups_total", "Times that a change woke a watcher."),
+            ),
+            deferred_heartbeats: registered(
+                &registry,
+                IntCounter::new("forestay_deferred_heartbeats_total", "Heartbeats that were answered from memory."),
             ),
             webhooks: WebhookMetrics::new(&registry),
             unavailable_apis: gauges(

@@ -75,7 +75,7 @@ impl Clocks {
 pub struct NodeObjects {
     pub node: Option<Arc<Node>>,
     pub lease: Option<Arc<Lease>>,
-    /// The last renewal that the API server kept in memory: its `renewTime`, and when it arrived.
+    /// The last renewal that the API server knows of, stored or not: its `renewTime`, and when it arrived.
     pub deferred: Option<(MicroTime, Instant)>,
     /// The pods bound to it.
     pub pods: Vec<Arc<Pod>>,

@@ -29,7 +29,7 @@ pub use plan::{NodeTimeouts, Snapshot, plan, ready_status};
 pub const BY_NODE: &str = "node";
 const LEASES: &str = "kube-node-lease";
 
-/// Finds a node's last renewal that an API server in this process kept in memory: its `renewTime`, and when it arrived.
+/// Finds a node's last renewal that the API server in this process knows of: its `renewTime`, and when it arrived.
 pub type DeferredRenewals = Arc<dyn Fn(&str) -> Option<(MicroTime, Instant)> + Send + Sync>;
 
 pub struct Nodes {

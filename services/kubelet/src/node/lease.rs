@@ -40,7 +40,7 @@ pub async fn renew(config: LeaseConfig, mut meter: Option<Meter>, client: Client
             Ok(lease) => {
                 last = Some(lease);
                 retry.reset();
-                config.interval
+                until_renewal(config.interval, Timestamp::now())
             }
             Err(error) if error.is_conflict() => retry.wait(),
             Err(error) if error.is_not_found() => {
@@ -59,6 +59,14 @@ pub async fn renew(config: LeaseConfig, mut meter: Option<Meter>, client: Client
             () = tokio::time::sleep(pause) => {}
         }
     }
+}
+
+/// The interval, shortened to end at a whole hundredth of it by the clock. So the renewals of many nodes arrive in groups, which
+/// cost the API server less than each by itself.
+fn until_renewal(interval: Duration, now: Timestamp) -> Duration {
+    let step = (interval / 100).as_nanos().max(1);
+    let past_step = now.as_nanosecond().unsigned_abs() % step;
+    interval.saturating_sub(Duration::from_nanos(past_step.try_into().unwrap_or_default()))
 }
 
 /// Writes the Lease once: updates the last one, or else the one in the API, or creates it.
@@ -103,7 +111,7 @@ fn renewed(mut lease: Lease, config: &LeaseConfig, meter: Option<&mut Meter>) ->
     meta.name = config.node.clone();
     meta.namespace = NAMESPACE.to_owned();
     if let Some(meter) = meter {
-        meta.annotations.insert(MEASURED_USE.to_owned(), meter.read().annotation());
+        meta.annotations.insert(MEASURED_USE.to_owned(), meter.read_steady().annotation());
     }
     let known = lease.spec.take().unwrap_or_default();
     let micros = now.subsec_nanosecond() / 1000 * 1000;
@@ -114,4 +122,15 @@ fn renewed(mut lease: Lease, config: &LeaseConfig, meter: Option<&mut Meter>) ->
         ..known
     });
     lease
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn renewals_fall_on_tenths_of_a_second() {
+        let pause = |millis| until_renewal(Duration::from_secs(10), Timestamp::from_millisecond(millis).unwrap());
+        assert_eq!([5_000, 5_003, 5_199].map(pause), [10_000, 9_997, 9_901].map(Duration::from_millis));
+    }
 }

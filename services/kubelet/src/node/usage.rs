@@ -15,6 +15,12 @@ impl Usage {
     pub fn annotation(&self) -> String {
         format!("cpu={}m,memory={}", self.cpu_milli, self.memory_bytes)
     }
+
+    /// Whether CPU or memory differ by a twentieth of the machine's, or more.
+    fn is_far_from(&self, other: &Usage, machine: &Usage) -> bool {
+        self.cpu_milli.abs_diff(other.cpu_milli) >= machine.cpu_milli / 20
+            || self.memory_bytes.abs_diff(other.memory_bytes) >= machine.memory_bytes / 20
+    }
 }
 
 /// Computes the mean CPU usage since the last reading.
@@ -22,11 +28,12 @@ pub struct Meter {
     busy_ticks: u64,
     at: Instant,
     last: Usage,
+    reported: Option<Usage>,
 }
 
 impl Default for Meter {
     fn default() -> Self {
-        Self { busy_ticks: busy_ticks(), at: Instant::now(), last: Usage::default() }
+        Self { busy_ticks: busy_ticks(), at: Instant::now(), last: Usage::default(), reported: None }
     }
 }
 
@@ -36,6 +43,14 @@ const TICKS_PER_SECOND: f64 = 100.0;
 const WINDOW_SECONDS_MIN: f64 = 0.5;
 
 impl Meter {
+    /// A reading that stays until the usage is far from it. Each new one on the node's Lease is a write.
+    pub fn read_steady(&mut self) -> Usage {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from) as u64;
+        let (usage, machine) = (self.read(), Usage { cpu_milli: 1000 * cores, memory_bytes: meminfo("MemTotal") });
+        self.reported.take_if(|reported| usage.is_far_from(reported, &machine));
+        *self.reported.get_or_insert(usage)
+    }
+
     pub fn read(&mut self) -> Usage {
         let memory_bytes = meminfo("MemTotal").saturating_sub(meminfo("MemAvailable"));
         let seconds = self.at.elapsed().as_secs_f64();
@@ -99,6 +114,14 @@ mod tests {
     fn busy_time_excludes_idle_and_guest_time() {
         assert_eq!(busy_ticks_in("cpu  100 1 20 9000 500 3 4 5 70 0\ncpu0 1 2 3 4\n"), 133);
         assert_eq!(busy_ticks_in(""), 0);
+    }
+
+    #[test]
+    fn a_change_of_a_twentieth_of_the_machine_is_reported() {
+        let usage = |cpu_milli, memory_bytes| Usage { cpu_milli, memory_bytes };
+        let changed = [usage(699, 549), usage(301, 451), usage(700, 500), usage(300, 500), usage(500, 550)];
+        let are_far = changed.map(|now| now.is_far_from(&usage(500, 500), &usage(4000, 1000)));
+        assert_eq!(are_far, [false, false, true, true, true]);
     }
 
     #[test]

@@ -16,6 +16,7 @@ mod volumes;
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     sync::{Arc, OnceLock},
+    time::{Duration, Instant},
 };
 
 use proto::{
@@ -60,6 +61,9 @@ pub enum Observed {
     Replaced(Arc<PodInfo>, Arc<str>),
 }
 
+/// Two renewals of a node's Lease.
+const MEASURED_WITHIN: Duration = Duration::from_secs(20);
+
 /// Nodes, and the pods assigned to them.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterCache {
@@ -70,6 +74,7 @@ pub struct ClusterCache {
     /// Allocations on nodes that the API does not show yet, or no longer. These pods are in no index.
     missing_nodes: HashMap<Arc<str>, Allocated>,
     measured_usage: HashMap<Arc<str>, CpuMemory>,
+    unmeasured_expired_at: Option<Instant>,
     templates: templates::Templates,
     topologies: topology::Topologies,
     /// Number of pods on each node, by namespace.
@@ -180,6 +185,20 @@ impl ClusterCache {
     fn start_epoch(&mut self) {
         self.epoch += 1;
         self.topologies.clear();
+    }
+
+    /// A kubelet reports its usage only when that changes much. So pods count as measured after a while without a report, too.
+    /// To be called before pods are added.
+    pub fn expire_unmeasured(&mut self, now: Instant) {
+        let elapsed = now.saturating_duration_since(*self.unmeasured_expired_at.get_or_insert(now));
+        if elapsed < MEASURED_WITHIN {
+            return;
+        }
+        self.unmeasured_expired_at = Some(now);
+        for NodeInfo { allocated, .. } in &mut self.nodes {
+            let recent = if elapsed < 2 * MEASURED_WITHIN { allocated.unmeasured[0] } else { CpuMemory::default() };
+            allocated.unmeasured = [CpuMemory::default(), recent];
+        }
     }
 
     /// Updates a node's measured usage.

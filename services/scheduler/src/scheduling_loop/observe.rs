@@ -54,6 +54,7 @@ impl SchedulingLoop {
         let mut shared = self.cache.write();
         let cache = shared.get_or_insert_default();
         let mut changed = ClusterChanges::default();
+        cache.expire_unmeasured(std::time::Instant::now());
         changes.iter().for_each(|change| self.observe(cache, queue, &mut changed, change));
         if changed.has_claims() {
             self.claim_binder.changed.notify_waiters();

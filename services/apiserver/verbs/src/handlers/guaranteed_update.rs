@@ -120,12 +120,13 @@ impl Api {
     ) -> BoxFuture<'a, Result<StoredObject>> {
         Box::pin(async move {
             let UpdateRequest { registered, namespace, name, scope, dry_run } = request;
-            // Bindings and statuses of pods follow a change closely, and need no read. If the cache is behind, the transaction
+            // Bindings and statuses of pods, and renewals of nodes, need no read. If the cache is behind, the transaction
             // fails; all other answers are held against the store first. Follows `cachedExistingObject` of Kubernetes' storage.
             let may_guess = scope != UpdateScope::Spec && !dry_run;
             let recent =
                 may_guess.then(|| self.watch_cache.recent_pod(&keys::object(registered.info, namespace, name)));
-            let (mut entry, mut is_guess) = match recent.flatten() {
+            let own_lease = || self.options.heartbeats.own_lease(&source.state().user, &request);
+            let (mut entry, mut is_guess) = match recent.flatten().or_else(|| own_lease().filter(|_| !dry_run)) {
                 Some(entry) => (entry, true),
                 None => (self.entry(registered, namespace, name).await?, false),
             };
@@ -171,7 +172,8 @@ impl Api {
         };
         let mut old = decode_stored(registered, entry)?;
         old.meta_mut().resource_version = entry.revision.to_string();
-        let new = update(&*old, entry)?;
+        let mut new = update(&*old, entry)?;
+        self.options.heartbeats.update_version(&state.user, request, entry, new.meta_mut());
         let attempt = self.attempt(state, verb, target, registered, Some(&*old));
         let caller = source.caller().filter(|caller| self.admission.dynamic.applies_to(caller.target.resource));
 
@@ -264,6 +266,7 @@ impl Api {
             ..Write::default()
         };
         if self.options.heartbeats.defer(&self.objects, &state.user, (&*new, old), &write).await? {
+            self.metrics.deferred_heartbeats.inc();
             return written_object(registered.info, raw, entry.revision).map(Some);
         }
         match self.commit(state, write).await? {

@@ -69,7 +69,7 @@ struct Selector {
     from: u64,
     /// Counts the events that the client gets.
     events: IntCounter,
-    _heartbeats: Option<WatchGuard>,
+    _heartbeats: Vec<WatchGuard>,
 }
 
 impl Selector {
@@ -191,7 +191,7 @@ impl Api {
         let name =
             if set.name.is_empty() { filter.required_name().unwrap_or_default() } else { target.name }.to_owned();
         let watched = Attributes { name: &name, ..Attributes::of(Verb::Watch, &target) };
-        let _heartbeats = self.options.heartbeats.watch_guard(&state.user, &watched);
+        let _heartbeats = self.options.heartbeats.watch_guards(state, &watched);
         let events = self.metrics.watch_events(set.resource);
         Ok(Selector { registered, replaced, namespace, name, filter, view, from: set.from, events, _heartbeats })
     }
@@ -409,9 +409,11 @@ impl Watcher {
             }
             // Changes that do not concern the watcher do not wake it: it looks for them when a bookmark may be due.
             let until_due = interval.saturating_sub(last_sent.elapsed());
+            let deadline = Instant::now() + if until_due.is_zero() { interval } else { until_due };
+            let deadline = if is_of_node { self.watch_cache.coalesced(deadline) } else { deadline };
             tokio::select! {
                 () = subscription.marked() => {}
-                () = tokio::time::sleep(if until_due.is_zero() { interval } else { until_due }) => {}
+                () = tokio::time::sleep_until(deadline) => {}
             }
         }
     }

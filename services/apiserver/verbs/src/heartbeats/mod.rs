@@ -1,24 +1,35 @@
-//! Deferred heartbeats: with one API server and one node, renewals of the components' Leases and unchanged reports of the
-//! node's status stay in memory until somebody could notice (design 0031).
+//! Deferred heartbeats stay in memory until somebody could notice. With one API server those are the renewals of scheduler and
+//! controllers, and unchanged reports of an only node's status (design 0031). For the Leases of nodes see [`nodes`].
 //!
 //! A deferred heartbeat is answered with the stored resourceVersion, so no revision exists that a crash could lose. Nothing
 //! that a user writes is ever deferred.
 
 mod classify;
+mod nodes;
 
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, fmt, sync::Arc, time::Duration};
 
 use apiserver_auth::attributes::Attributes;
 use apiserver_kinds::AnyObject;
-use apiserver_request::status_error::Result;
-use apiserver_storage::{Objects, Write};
+use apiserver_request::{state::RequestState, status_error::Result};
+use apiserver_storage::{Entry, Event, Objects, Write};
+use bytes::Bytes;
 use futures::future::try_join_all;
 use parking_lot::Mutex;
-use proto::k8s::{coordination::v1::Lease, meta::v1::MicroTime};
+use proto::{
+    Kind,
+    k8s::{
+        coordination::v1::Lease,
+        meta::v1::{MicroTime, ObjectMeta},
+    },
+};
 use tokio::time::Instant;
+use tonic::Status;
 use tracing::debug;
 
 pub(crate) use self::classify::Carrier;
+use self::nodes::NodeRenewals;
+use crate::handlers::guaranteed_update::UpdateRequest;
 
 /// Heartbeats are stored for this long after they were observed. It exceeds a leader's longest renew deadline, so a candidate
 /// never waits on a version that a live leader has renewed only in memory.
@@ -26,15 +37,29 @@ const OBSERVED_FOR: Duration = Duration::from_secs(15);
 /// Longest wait of a request for deferred heartbeats to be stored. Reads must work with a disk that is full or hangs.
 const FLUSH_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// The deferred heartbeats of one API server. It defers none until [`Heartbeats::defer_while`] is called.
-#[derive(Default)]
-pub struct Heartbeats {
-    is_only_server: Mutex<Option<Condition>>,
-    leases: Deferred,
-    nodes: Deferred,
+/// All else that can read the store: the API servers beside its other members.
+#[async_trait::async_trait]
+pub trait OtherServers: Send + Sync {
+    fn ids(&self) -> Vec<u64>;
+    /// Brings a question to [`Heartbeats::answer`] of that server.
+    async fn ask(&self, id: u64, question: Bytes) -> Result<Bytes, Status>;
 }
 
-type Condition = Box<dyn Fn() -> bool + Send + Sync>;
+/// The deferred heartbeats of one API server. It defers none until [`Heartbeats::enable`] is called.
+#[derive(Default)]
+pub struct Heartbeats {
+    enabled: Mutex<Option<Enabled>>,
+    leases: Deferred,
+    nodes: Deferred,
+    node_leases: NodeRenewals,
+}
+
+#[derive(Clone)]
+struct Enabled {
+    servers: Arc<dyn OtherServers>,
+    /// After this time without a renewal the node controller calls a node unreachable.
+    grace: Duration,
+}
 
 /// Heartbeats are stored for as long as a watch holds this.
 pub(crate) type WatchGuard = Arc<()>;
@@ -55,8 +80,6 @@ struct State {
     observed_at: Option<Instant>,
     /// The node that sent the last update.
     node: String,
-    /// The last deferred renewal of a node's Lease: the node, `renewTime`, and when it arrived.
-    renewal: Option<(String, MicroTime, Instant)>,
 }
 
 impl fmt::Debug for Heartbeats {
@@ -66,19 +89,78 @@ impl fmt::Debug for Heartbeats {
 }
 
 impl Heartbeats {
-    /// Defers heartbeats while `is_only_server` says that nothing else can read the store.
-    ///
-    /// Scheduler and controllers must stand for election in this process, and the node controller must ask
-    /// [`Heartbeats::node_renewal`].
-    pub fn defer_while(&self, is_only_server: impl Fn() -> bool + Send + Sync + 'static) {
-        *self.is_only_server.lock() = Some(Box::new(is_only_server));
+    /// Begins to defer heartbeats. Scheduler and controllers must stand for election in this process, the node controller must
+    /// ask [`Heartbeats::node_renewal`], and [`Heartbeats::run`] must run.
+    pub fn enable(&self, servers: Arc<dyn OtherServers>, node_grace: Duration) {
+        *self.enabled.lock() = Some(Enabled { servers, grace: node_grace });
     }
 
-    /// The `renewTime` of the last deferred renewal of a node's Lease, and when it arrived. It may be stored by now.
+    fn servers(&self) -> Option<Arc<dyn OtherServers>> {
+        self.enabled.lock().as_ref().map(|enabled| enabled.servers.clone())
+    }
+
+    /// Fetches the renewals of nodes from the other servers, and stores those of late nodes.
+    pub async fn run(&self, objects: &Objects) -> Infallible {
+        if let Some(servers) = self.servers() {
+            tokio::join!(self.node_leases.keep_asking(&*servers), self.node_leases.keep_storing(objects));
+        }
+        std::future::pending().await
+    }
+
+    /// For when the server stops: stores the renewals of nodes, unless other servers have them.
+    pub async fn stop(&self, objects: &Objects) {
+        if let Some(servers) = self.servers().filter(|servers| servers.ids().is_empty()) {
+            let stored = tokio::time::timeout(FLUSH_WAIT_MAX, self.node_leases.store(&*servers, objects, None)).await;
+            if !matches!(stored, Ok(Ok(()))) {
+                debug!(?stored, "cannot store the last renewals of nodes");
+            }
+        }
+    }
+
+    /// Answers [`OtherServers::ask`] of the server `from`.
+    ///
+    /// # Errors
+    /// The question cannot be decoded.
+    pub fn answer(&self, from: u64, question: Bytes) -> Result<Bytes, Status> {
+        self.node_leases.answer(from, question)
+    }
+
+    /// The `renewTime` of the last known renewal of a node's Lease, and when it arrived at any server. It may be stored.
     pub fn node_renewal(&self, node: &str) -> Option<(MicroTime, std::time::Instant)> {
-        let state = self.leases.state.lock();
-        let (name, renew_time, arrived_at) = state.renewal.as_ref()?;
-        (name == node).then_some((*renew_time, arrived_at.into_std()))
+        self.node_leases.last(node).map(|(renew_time, arrived_at)| (renew_time, arrived_at.into_std()))
+    }
+
+    /// Takes over a change of the store.
+    pub(crate) fn observe(&self, event: &Event) {
+        if event.resource.arm == Lease::ARM && event.namespace == classify::NODE_LEASES {
+            self.node_leases.observe(event);
+        }
+    }
+
+    /// For when the caches are filled again.
+    pub(crate) fn changes_were_missed(&self) {
+        self.node_leases.forget_entries();
+    }
+
+    /// The Lease that a node updates, if it is its own, as this server has last seen it. The store may have a newer one, or none.
+    pub(crate) fn own_lease(&self, user: &str, request: &UpdateRequest<'_>) -> Option<Entry> {
+        is_own_lease(user, request).then(|| self.node_leases.entry(request.name))?
+    }
+
+    /// A node has not seen the resourceVersion that its last renewal got when it was stored. Gives its update that one.
+    pub(crate) fn update_version(
+        &self,
+        user: &str,
+        request: &UpdateRequest<'_>,
+        stored: &Entry,
+        sent: &mut ObjectMeta,
+    ) {
+        if is_own_lease(user, request)
+            && let Some(given) = self.node_leases.revision_given(request.name, stored)
+            && sent.resource_version.parse() == Ok(given)
+        {
+            sent.resource_version = stored.revision.to_string();
+        }
     }
 
     /// Keeps `write` in memory if it is a heartbeat that nobody observes. After `false` the caller commits it.
@@ -92,6 +174,12 @@ impl Heartbeats {
         (new, old): (&dyn AnyObject, &dyn AnyObject),
         write: &Write,
     ) -> Result<bool> {
+        let Some(enabled) = self.enabled.lock().clone() else { return Ok(false) };
+        let meta = old.meta();
+        if classify::is_own_node_lease(user, &meta.namespace, &meta.name) {
+            let leases = new.as_kind().zip(old.as_kind());
+            return Ok(leases.is_some_and(|(new, old)| self.node_leases.defer(&enabled, &meta.name, new, old, write)));
+        }
         if classify::is_takeover(new, old) {
             // It conflicts with a renewal that the candidate has not seen.
             return self.leases.flush(objects).await.map(|()| false);
@@ -99,13 +187,12 @@ impl Heartbeats {
         let Some(update) = classify::own_update(user, old) else { return Ok(false) };
         let deferred = self.of(update.carrier);
         if update.node.is_some_and(|node| deferred.follows_another_node(node)) {
-            // To choose between nodes, the scheduler needs the usage on their Leases.
             return deferred.flush(objects).await.map(|()| false);
         }
         if deferred.is_observed(&deferred.state.lock()) || !classify::is_heartbeat(new, old) {
             return Ok(false);
         }
-        let is_only_server = self.is_only_server.lock().as_ref().is_some_and(|holds| holds());
+        let is_only_server = enabled.servers.ids().is_empty();
         let mut state = deferred.state.lock();
         if !is_only_server {
             state.observed_at = Some(Instant::now());
@@ -115,10 +202,6 @@ impl Heartbeats {
             return Ok(false);
         }
         state.writes.insert(write.key.clone(), write.clone());
-        let renew_time = new.as_kind::<Lease>().and_then(|lease| lease.spec.as_ref()?.renew_time);
-        if let Some((node, renew_time)) = update.node.zip(renew_time) {
-            state.renewal = Some((node.to_owned(), renew_time, Instant::now()));
-        }
         Ok(true)
     }
 
@@ -127,6 +210,14 @@ impl Heartbeats {
         if let Some(carrier) = classify::observed_by(user, request) {
             // Boxed, or every request would carry its size.
             Box::pin(self.before_read(objects, carrier)).await;
+        }
+        if classify::observes_node_leases(user, request)
+            && let Some(servers) = self.servers()
+        {
+            let node = Some(request.name).filter(|name| !name.is_empty());
+            if let Err(error) = Box::pin(self.node_leases.store(&*servers, objects, node)).await {
+                debug!(%error, "cannot store the renewals of nodes; the reader sees older times");
+            }
         }
     }
 
@@ -139,8 +230,10 @@ impl Heartbeats {
     }
 
     /// For a watch that has passed [`Heartbeats::before_request`].
-    pub(crate) fn watch_guard(&self, user: &str, request: &Attributes<'_>) -> Option<WatchGuard> {
-        classify::observed_by(user, request).map(|carrier| self.of(carrier).watches.clone())
+    pub(crate) fn watch_guards(&self, state: &RequestState, request: &Attributes<'_>) -> Vec<WatchGuard> {
+        let carrier = classify::observed_by(&state.user, request).map(|carrier| self.of(carrier).watches.clone());
+        let needs_node_leases = !state.is_in_process && classify::covers_node_leases(request);
+        carrier.into_iter().chain(needs_node_leases.then(|| self.node_leases.watch_guard())).collect()
     }
 
     fn of(&self, carrier: Carrier) -> &Deferred {
@@ -149,6 +242,10 @@ impl Heartbeats {
             Carrier::Nodes => &self.nodes,
         }
     }
+}
+
+fn is_own_lease(user: &str, request: &UpdateRequest<'_>) -> bool {
+    request.registered.info.arm == Lease::ARM && classify::is_own_node_lease(user, request.namespace, request.name)
 }
 
 impl Deferred {

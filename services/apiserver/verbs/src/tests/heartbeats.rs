@@ -1,9 +1,6 @@
 //! Heartbeats that stay in memory until somebody could notice.
 
-use std::{
-    sync::atomic::{AtomicBool, Ordering},
-    time::Duration,
-};
+use std::time::Duration;
 
 use apiserver_request::{Selection, WatchSet};
 use proto::{
@@ -20,9 +17,23 @@ use super::*;
 const SCHEDULER: &str = "system:kube-scheduler";
 const KUBELET: &str = "system:node:n1";
 
-fn user(name: &str) -> RequestState {
+pub(super) fn user(name: &str) -> RequestState {
     let groups = vec!["system:masters".to_owned()];
     RequestState::of(&RequestContext { user: name.to_owned(), groups, ..RequestContext::default() })
+}
+
+/// Servers that do not answer.
+struct Others(Vec<u64>);
+
+#[async_trait::async_trait]
+impl crate::OtherServers for Others {
+    fn ids(&self) -> Vec<u64> {
+        self.0.clone()
+    }
+
+    async fn ask(&self, _: u64, _: bytes::Bytes) -> Result<bytes::Bytes, tonic::Status> {
+        Err(tonic::Status::unavailable("it is down"))
+    }
 }
 
 async fn nobody_looks_for_a_while() {
@@ -38,7 +49,7 @@ async fn create_lease(cluster: &Cluster, namespace: &str, name: &str) -> Lease {
 /// A cluster that defers heartbeats, and the scheduler's Lease.
 async fn idle_cluster() -> (Cluster, Lease) {
     let cluster = cluster().await;
-    cluster.api().options.heartbeats.defer_while(|| true);
+    cluster.api().options.heartbeats.enable(Arc::new(Others(Vec::new())), Duration::from_secs(40));
     let lease = create_lease(&cluster, "kube-system", "kube-scheduler").await;
     nobody_looks_for_a_while().await;
     (cluster, lease)
@@ -51,7 +62,7 @@ fn held_by(lease: &Lease, holder: &str) -> Lease {
 }
 
 /// Updates an object. Returns whether that was stored.
-async fn send<K: Resource>(cluster: &Cluster, by: &str, object: &mut K, subresource: &str) -> Result<bool> {
+pub(super) async fn send<K: Resource>(cluster: &Cluster, by: &str, object: &mut K, subresource: &str) -> Result<bool> {
     let meta = object.meta().clone();
     let target = Target { subresource, ..cluster.target::<K>(&meta.namespace, &meta.name) };
     *object = typed(&cluster.api().update(&user(by), target, raw(&*object), &WriteOptions::default()).await?.object);
@@ -131,26 +142,10 @@ async fn renewals_are_stored_while_a_user_watches() {
 
 #[tokio::test(start_paused = true)]
 async fn renewals_are_stored_once_another_server_can_read_them() {
-    static IS_ALONE: AtomicBool = AtomicBool::new(true);
     let (cluster, mut lease) = idle_cluster().await;
-    cluster.api().options.heartbeats.defer_while(|| IS_ALONE.load(Ordering::Relaxed));
     assert!(!is_renewal_stored(&cluster, SCHEDULER, &mut lease).await);
-    IS_ALONE.store(false, Ordering::Relaxed);
+    cluster.api().options.heartbeats.enable(Arc::new(Others(vec![2])), Duration::from_secs(40));
     assert!(is_renewal_stored(&cluster, SCHEDULER, &mut lease).await);
-}
-
-#[tokio::test(start_paused = true)]
-async fn renewals_of_a_node_are_deferred_until_there_is_a_second() {
-    let (cluster, _) = idle_cluster().await;
-    let mut first = create_lease(&cluster, "kube-node-lease", "n1").await;
-    let mut second = create_lease(&cluster, "kube-node-lease", "n2").await;
-    nobody_looks_for_a_while().await;
-    assert!(!is_renewal_stored(&cluster, KUBELET, &mut first).await);
-    let heartbeats = &cluster.api().options.heartbeats;
-    assert_eq!((heartbeats.node_renewal("n1").unwrap().0.seconds, heartbeats.node_renewal("n2")), (101, None));
-    assert!(is_renewal_stored(&cluster, "system:node:n2", &mut second).await);
-    let stored = cluster.api().objects.read::<Lease>("kube-node-lease", "n1").await.unwrap().unwrap();
-    assert_eq!(stored.spec, first.spec);
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,6 +10,7 @@ mod fencing;
 mod heartbeats;
 mod inherited_mistakes;
 mod listing;
+mod node_leases;
 mod policies;
 mod quotas;
 mod recent_pods;

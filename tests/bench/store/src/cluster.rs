@@ -94,7 +94,7 @@ impl Cluster {
             .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
             .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
             .args(["--initial-cluster", &all.collect::<Vec<_>>().join(",")])
-            .args(["--initial-cluster-state", if member.learner.is_some() { "existing" } else { "new" }])
+            .args(member.learner.map(|_| "--initial-cluster-state=existing"))
             .args(["--quota-backend-bytes", &QUOTA_BYTES.to_string()])
             .stdout(log.try_clone()?)
             .stderr(log)

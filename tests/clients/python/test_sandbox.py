@@ -29,8 +29,8 @@ def test_a_sandbox_has_its_nodes_and_leaves_nothing() -> None:
 def test_a_sandbox_ends_with_a_program_that_is_killed(tmp_path: Path) -> None:
     program = "import forestay, os; kept = forestay.Sandbox(); print(kept.kubeconfig, flush=True); os.kill(os.getpid(), 9)"
     # The sandbox has the same standard error, so this returns when that has ended, too.
-    environment = {**os.environ, "TMPDIR": str(tmp_path)}
-    ended = subprocess.run([sys.executable, "-c", program], env=environment, capture_output=True, text=True, timeout=60, check=False)
+    command, environment = [sys.executable, "-c", program], {**os.environ, "TMPDIR": str(tmp_path)}
+    ended = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60, check=False)
     assert (ended.returncode, Path(ended.stdout).parent.parent) == (-9, tmp_path)
     assert list(tmp_path.iterdir()) == []
 

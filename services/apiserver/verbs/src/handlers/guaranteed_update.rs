@@ -125,7 +125,8 @@ impl Api {
             let may_guess = scope != UpdateScope::Spec && !dry_run;
             let recent =
                 may_guess.then(|| self.watch_cache.recent_pod(&keys::object(registered.info, namespace, name)));
-            let own_lease = || self.options.heartbeats.own_lease(&source.state().user, &request);
+            let target = Target { resource: registered.info, namespace, name, subresource: "" };
+            let own_lease = || self.options.heartbeats.own_lease(&source.state().user, &target);
             let (mut entry, mut is_guess) = match recent.flatten().or_else(|| own_lease().filter(|_| !dry_run)) {
                 Some(entry) => (entry, true),
                 None => (self.entry(registered, namespace, name).await?, false),
@@ -173,7 +174,7 @@ impl Api {
         let mut old = decode_stored(registered, entry)?;
         old.meta_mut().resource_version = entry.revision.to_string();
         let mut new = update(&*old, entry)?;
-        self.options.heartbeats.update_version(&state.user, request, entry, new.meta_mut());
+        self.options.heartbeats.update_version(&state.user, &target, entry, new.meta_mut());
         let attempt = self.attempt(state, verb, target, registered, Some(&*old));
         let caller = source.caller().filter(|caller| self.admission.dynamic.applies_to(caller.target.resource));
 

@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, convert::Infallible, fmt, sync::Arc, time::Dura
 
 use apiserver_auth::attributes::Attributes;
 use apiserver_kinds::AnyObject;
-use apiserver_request::{state::RequestState, status_error::Result};
+use apiserver_request::{Target, state::RequestState, status_error::Result};
 use apiserver_storage::{Entry, Event, Objects, Write};
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -29,7 +29,6 @@ use tracing::debug;
 
 pub(crate) use self::classify::Carrier;
 use self::nodes::NodeRenewals;
-use crate::handlers::guaranteed_update::UpdateRequest;
 
 /// Heartbeats are stored for this long after they were observed. It exceeds a leader's longest renew deadline, so a candidate
 /// never waits on a version that a live leader has renewed only in memory.
@@ -143,20 +142,14 @@ impl Heartbeats {
     }
 
     /// The Lease that a node updates, if it is its own, as this server has last seen it. The store may have a newer one, or none.
-    pub(crate) fn own_lease(&self, user: &str, request: &UpdateRequest<'_>) -> Option<Entry> {
-        is_own_lease(user, request).then(|| self.node_leases.entry(request.name))?
+    pub(crate) fn own_lease(&self, user: &str, target: &Target<'_>) -> Option<Entry> {
+        is_own_lease(user, target).then(|| self.node_leases.entry(target.name))?
     }
 
     /// A node has not seen the resourceVersion that its last renewal got when it was stored. Gives its update that one.
-    pub(crate) fn update_version(
-        &self,
-        user: &str,
-        request: &UpdateRequest<'_>,
-        stored: &Entry,
-        sent: &mut ObjectMeta,
-    ) {
-        if is_own_lease(user, request)
-            && let Some(given) = self.node_leases.revision_given(request.name, stored)
+    pub(crate) fn update_version(&self, user: &str, target: &Target<'_>, stored: &Entry, sent: &mut ObjectMeta) {
+        if is_own_lease(user, target)
+            && let Some(given) = self.node_leases.revision_given(target.name, stored)
             && sent.resource_version.parse() == Ok(given)
         {
             sent.resource_version = stored.revision.to_string();
@@ -244,8 +237,8 @@ impl Heartbeats {
     }
 }
 
-fn is_own_lease(user: &str, request: &UpdateRequest<'_>) -> bool {
-    request.registered.info.arm == Lease::ARM && classify::is_own_node_lease(user, request.namespace, request.name)
+fn is_own_lease(user: &str, target: &Target<'_>) -> bool {
+    target.resource.arm == Lease::ARM && classify::is_own_node_lease(user, target.namespace, target.name)
 }
 
 impl Deferred {

@@ -65,7 +65,7 @@ async fn a_node_that_renews_at_another_master_stays_ready_until_it_falls_silent_
     let serving = if leading == "m1" { "m2" } else { "m1" };
     let (at_leader, direct) =
         (cluster.client_at(&cluster.server_of(&leading)), cluster.client_at(&cluster.server_of(serving)));
-    let (mut lease, node) = (register(&direct).await, direct.acting_as(USER));
+    let (mut lease, node) = (register(&direct).await, direct.acting_as(USER).unwrap());
 
     let (mut ticks, mut stored_at, began) = (tokio::time::interval(GRACE / 30), Instant::now(), Instant::now());
     while stored_at.elapsed() < GRACE + GRACE / 10 {

@@ -115,18 +115,22 @@ fn labels_by_metric(text: &str) -> BTreeMap<String, BTreeSet<String>> {
     found
 }
 
-async fn scrape(cluster: &Cluster) -> String {
+/// `None` while the node cannot be reached yet.
+async fn scrape(cluster: &Cluster) -> Option<String> {
     let mut channel = Config::from_kubeconfig(cluster.kubeconfig()).unwrap().channel().unwrap();
     let mut all = String::new();
     for path in PATHS {
         poll_fn(|context| channel.poll_ready(context)).await.unwrap();
         let request = Request::get(path).body(tonic::body::Body::empty()).unwrap();
         let response = channel.call(request).await.unwrap();
+        if matches!(response.status().as_u16(), 404 | 503) && path.contains("/nodes/") {
+            return None;
+        }
         assert!(response.status().is_success(), "{path}: {}", response.status());
         let body = response.into_body().collect().await.unwrap().to_bytes();
         all.push_str(std::str::from_utf8(&body).unwrap());
     }
-    all
+    Some(all)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -140,7 +144,7 @@ async fn rules_and_dashboards_use_metrics_that_are_exported() {
     };
     cluster.client.create(&pod).await.unwrap();
     let exported = eventually("the pod is measured, and the controllers run", || async {
-        let exported = labels_by_metric(&scrape(&cluster).await);
+        let exported = labels_by_metric(&scrape(&cluster).await?);
         let late = ["container_memory_working_set_bytes", "workqueue_depth", "workqueue_retries_total"];
         late.iter().all(|name| exported.contains_key(*name)).then_some(exported)
     })

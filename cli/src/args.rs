@@ -117,6 +117,7 @@ pub enum Verb {
     Doctor(verb::doctor::Doctor),
     SupportBundle(verb::support_bundle::SupportBundle),
     Upgrade(verb::upgrade::Upgrade),
+    Migrate(verb::migrate::Migrate),
     Completion(verb::completion::Completion),
     Options(verb::options::Options),
 }

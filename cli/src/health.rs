@@ -334,7 +334,7 @@ pub fn error(what: impl Into<String>, remedy: impl Into<String>) -> Problem {
     Problem { severity: Severity::Error, what: what.into(), remedy: remedy.into() }
 }
 
-fn warning(what: impl Into<String>, remedy: impl Into<String>) -> Problem {
+pub fn warning(what: impl Into<String>, remedy: impl Into<String>) -> Problem {
     Problem { severity: Severity::Warning, what: what.into(), remedy: remedy.into() }
 }
 

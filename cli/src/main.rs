@@ -161,6 +161,7 @@ async fn run_in(verb: Verb, session: &Session, streams: &mut Streams<'_>) -> any
         Verb::Doctor(doctor) => return doctor.run(session, streams).await,
         Verb::SupportBundle(bundle) => Box::pin(bundle.run(session, streams)).await?,
         Verb::Upgrade(upgrade) => return Box::pin(upgrade.run(session, streams)).await,
+        Verb::Migrate(migrate) => return migrate.run(session, streams).await,
         Verb::Options(options) => options.run(&args::grammar(), streams)?,
         Verb::Completion(completion) => completion.run(args::grammar(), streams)?,
     }

@@ -28,7 +28,6 @@ const fn refused(variable: &'static str, harmless: &'static [&'static str], reme
 
 /// From the flags of etcd 3.4 to 3.7.
 const REFUSED: &[Refused] = &[
-    refused("ETCD_CONFIG_FILE", &[], "set the file's options as flags or environment variables"),
     refused("ETCD_DISCOVERY", &[], NAME_MEMBERS),
     refused("ETCD_DISCOVERY_ENDPOINTS", &[], NAME_MEMBERS),
     refused("ETCD_DISCOVERY_TOKEN", &[], NAME_MEMBERS),
@@ -65,6 +64,26 @@ const REFUSED: &[Refused] = &[
     refused("ETCD_EXPERIMENTAL_ENABLE_V2V3", &[], V3_ONLY),
 ];
 
+/// What becomes of a setting without a flag here.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// It asks for what this store does anyway.
+    Met,
+    Ignored,
+}
+
+/// Judges a setting, which the user knows by `name`, by the variable that stands for it.
+///
+/// # Errors
+/// etcd would behave differently with it.
+pub fn judge(name: &str, variable: &str, value: &str) -> anyhow::Result<Verdict> {
+    match REFUSED.iter().find(|refused| refused.variable == variable) {
+        Some(refused) if refused.harmless.contains(&value) => Ok(Verdict::Met),
+        Some(refused) => bail!("{name} is {value:?}, which this store does not support: {}", refused.remedy),
+        None => Ok(Verdict::Ignored),
+    }
+}
+
 /// Returns the ETCD_* variables that are set and have no effect. `known` are those with a flag. As in etcd, an empty
 /// variable counts as not set.
 ///
@@ -79,10 +98,8 @@ pub fn without_effect(
         if !variable.starts_with("ETCD_") || value.is_empty() || known.contains(&variable.as_str()) {
             continue;
         }
-        match REFUSED.iter().find(|refused| refused.variable == variable) {
-            Some(refused) if refused.harmless.contains(&value.as_str()) => {}
-            Some(refused) => bail!("{variable} is {value:?}, which this store does not support: {}", refused.remedy),
-            None => without_effect.push(variable),
+        if judge(&variable, &variable, &value)? == Verdict::Ignored {
+            without_effect.push(variable);
         }
     }
     without_effect.sort();
@@ -105,7 +122,7 @@ mod tests {
             refused,
             "ETCD_DISCOVERY_SRV is \"example.com\", which this store does not support: name the members in --initial-cluster"
         );
-        for variable in ["ETCD_CLIENT_CRL_FILE", "ETCD_PEER_CERT_ALLOWED_CN", "ETCD_CONFIG_FILE", "ETCD_AUTO_TLS"] {
+        for variable in ["ETCD_CLIENT_CRL_FILE", "ETCD_PEER_CERT_ALLOWED_CN", "ETCD_WAL_DIR", "ETCD_AUTO_TLS"] {
             assert!(judged(&[(variable, "true")]).is_err(), "{variable}");
         }
     }

@@ -2,9 +2,10 @@
 
 use std::{ffi::OsString, net::ToSocketAddrs, path::PathBuf, str::FromStr, sync::Arc, time::Duration};
 
-use crate::{environment, subcommands::StoreCommand};
-use anyhow::{Context, bail, ensure};
+use crate::{config_file, environment, subcommands::StoreCommand};
+use anyhow::{Context, anyhow, bail, ensure};
 use clap::{Command, CommandFactory, FromArgMatches, Parser, ValueEnum};
+use process_runtime::tls;
 use proto::duration::{self, ParseError};
 use raft_store::{
     AutoCompaction, Bootstrap, Cluster, Options, PeerTls, Peering, QUOTA_BYTES, REQUEST_BYTES_MAX, ServerConfig,
@@ -16,6 +17,12 @@ use raft_store::{
 pub struct Flags {
     #[command(subcommand)]
     pub subcommand: Option<StoreCommand>,
+    /// etcd's configuration file, YAML. As in etcd, other flags and environment variables are ignored then
+    #[arg(long, env = "ETCD_CONFIG_FILE")]
+    config_file: Option<PathBuf>,
+    /// What was set, and has no effect.
+    #[arg(skip)]
+    ignored: Vec<String>,
     /// Name of this member
     #[arg(long, env = "ETCD_NAME", default_value = "default")]
     pub name: String,
@@ -65,11 +72,12 @@ pub struct Flags {
         value_parser = parse_bool
     )]
     enable_grpc_gateway: bool,
-    /// Accepted for compatibility with etcd: over https, client certificates are always required
+    /// Take the common name of a client's certificate as its user. Certificates are required whenever --trusted-ca-file
+    /// is set
     #[arg(
         long,
         env = "ETCD_CLIENT_CERT_AUTH",
-        default_value_t = true,
+        default_value_t = false,
         action = clap::ArgAction::Set,
         num_args = 0..=1,
         require_equals = true,
@@ -77,9 +85,9 @@ pub struct Flags {
         value_parser = parse_bool
     )]
     client_cert_auth: bool,
-    /// Like --client-cert-auth, for other members
+    /// Accepted for compatibility with etcd: over https, other members always need certificates
     #[arg(
-        long,
+        long = "peer-client-cert-auth",
         env = "ETCD_PEER_CLIENT_CERT_AUTH",
         default_value_t = true,
         action = clap::ArgAction::Set,
@@ -88,14 +96,23 @@ pub struct Flags {
         default_missing_value = "true",
         value_parser = parse_bool
     )]
-    peer_client_cert_auth: bool,
+    _peer_client_cert_auth: bool,
+    /// Accepted for compatibility with etcd: tokens are always random, and never JWTs
+    #[arg(long, env = "ETCD_AUTH_TOKEN", default_value = "simple")]
+    auth_token: String,
+    /// Seconds that a token may go unused; 0 is 300
+    #[arg(long, env = "ETCD_AUTH_TOKEN_TTL", default_value_t = 300)]
+    auth_token_ttl: u64,
+    /// Cost of the hashes of new passwords, from 4 to 31
+    #[arg(long, env = "ETCD_BCRYPT_COST", default_value_t = 10)]
+    bcrypt_cost: u32,
     /// Server certificate, PEM
     #[arg(long, env = "ETCD_CERT_FILE", requires = "key_file")]
     cert_file: Option<PathBuf>,
     /// Key of the server certificate, PEM
     #[arg(long, env = "ETCD_KEY_FILE", requires = "cert_file")]
     key_file: Option<PathBuf>,
-    /// CA certificate that client certificates are verified with, PEM
+    /// CA certificate that client certificates are verified with, PEM. Without it, clients over https need a password
     #[arg(long, env = "ETCD_TRUSTED_CA_FILE", requires = "cert_file")]
     trusted_ca_file: Option<PathBuf>,
     /// Certificate for connections between members, as server and as client, PEM
@@ -230,6 +247,10 @@ fn command(is_set: impl Fn(&str) -> bool) -> Command {
     })
 }
 
+fn is_set(variable: &str) -> bool {
+    std::env::var_os(variable).is_some_and(|value| !value.is_empty())
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum State {
     New,
@@ -262,29 +283,38 @@ pub struct Address {
 
 impl Flags {
     /// Parses this process' flags and exits if they are invalid. As in etcd, an empty variable counts as not set.
-    pub fn of_process() -> Flags {
-        let is_set = |variable: &str| std::env::var_os(variable).is_some_and(|value| !value.is_empty());
-        Flags::read(command(is_set), std::env::args_os()).unwrap_or_else(|error| error.exit())
-    }
-
-    /// Warns about etcd's variables that are set but have no effect.
     ///
     /// # Errors
-    /// etcd would behave differently with one of them.
-    pub fn check_environment() -> anyhow::Result<()> {
-        let command = Flags::command();
-        let flags = command.get_arguments().filter_map(|flag| flag.get_env()?.to_str());
-        let known: Vec<&str> = flags.chain(EARLIER_VARIABLES.iter().map(|(_, variable)| *variable)).collect();
+    /// The configuration file is invalid, or etcd would behave differently with a setting that has no flag here.
+    pub fn of_process() -> anyhow::Result<Flags> {
+        let mut flags = Flags::read(command(is_set), std::env::args_os()).unwrap_or_else(|error| error.exit());
+        if flags.subcommand.is_some() {
+            return Ok(flags);
+        }
         let text = |text: OsString| text.to_string_lossy().into_owned();
         let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
-        let without_effect = environment::without_effect(&known, variables)?;
-        if !without_effect.is_empty() {
-            tracing::warn!(
-                variables = without_effect.join(" "),
-                "ignoring environment variables that have no effect on this store"
-            );
+        if let Some(path) = &flags.config_file {
+            let place = || format!("--config-file {}", path.display());
+            let mut flags = Flags::of_file(&std::fs::read_to_string(path).with_context(place)?).with_context(place)?;
+            flags.ignored.extend(config_file::overridden(std::env::args_os().map(text), variables));
+            return Ok(flags);
         }
-        Ok(())
+        let command = Flags::command();
+        let own = command.get_arguments().filter_map(|flag| flag.get_env()?.to_str());
+        let known: Vec<&str> = own.chain(EARLIER_VARIABLES.iter().map(|(_, variable)| *variable)).collect();
+        flags.ignored = environment::without_effect(&known, variables)?;
+        Ok(flags)
+    }
+
+    fn of_file(text: &str) -> anyhow::Result<Flags> {
+        // etcd's file has no place for this store's own settings.
+        let command = command(|variable| variable.starts_with("RAFT_STORE_") && is_set(variable));
+        let config_file::Settings { flags, ignored } = config_file::read(text, |name| is_flag(&command, name))?;
+        let line = ["raft-store".to_owned()].into_iter().chain(flags).map(OsString::from);
+        // Without the usage of the command line.
+        let reason =
+            |error: clap::Error| error.to_string().split("\n\n").next().unwrap_or_default().replacen("error: ", "", 1);
+        Ok(Flags { ignored, ..Flags::read(command, line).map_err(|error| anyhow!(reason(error)))? })
     }
 
     fn read(command: Command, line: impl Iterator<Item = OsString>) -> Result<Flags, clap::Error> {
@@ -297,6 +327,9 @@ impl Flags {
             (0, "dpanic" | "panic" | "fatal") => process_runtime::telemetry::init_at("error"),
             (0, level) => process_runtime::telemetry::init_at(level),
             (more, _) => process_runtime::telemetry::init(more),
+        }
+        if !self.ignored.is_empty() {
+            tracing::warn!(settings = self.ignored.join(" "), "ignoring settings that have no effect on this store");
         }
     }
 
@@ -325,10 +358,7 @@ impl Flags {
         if let Some(idle) = parse_interval(&self.watch_progress_notify_interval, "--watch-progress-notify-interval")? {
             options.watch_progress_idle = idle;
         }
-        ensure!(
-            self.client_cert_auth && self.peer_client_cert_auth,
-            "--client-cert-auth=false and --peer-client-cert-auth=false are unsupported: clients without certificates need plain HTTP on loopback"
-        );
+        self.set_authentication(&mut options);
         options.request_bytes_max = self.max_request_bytes.unwrap_or(options.request_bytes_max);
         ensure!(
             options.request_bytes_max <= REQUEST_BYTES_MAX,
@@ -364,6 +394,22 @@ impl Flags {
         timing.snapshot_entries = self.snapshot_count.unwrap_or(timing.snapshot_entries);
         timing.log_kept = self.snapshot_catchup_entries.unwrap_or(timing.log_kept);
         Ok(options)
+    }
+
+    /// As in etcd, a value out of range gives the default.
+    fn set_authentication(&self, options: &mut Options) {
+        options.certificates_name_users = self.client_cert_auth;
+        if self.auth_token_ttl > 0 {
+            options.auth_token_ttl = Duration::from_secs(self.auth_token_ttl);
+        }
+        if (4..=31).contains(&self.bcrypt_cost) {
+            options.bcrypt_cost = self.bcrypt_cost;
+        } else {
+            tracing::warn!(cost = self.bcrypt_cost, "ignoring --bcrypt-cost: use a number from 4 to 31");
+        }
+        if self.auth_token != "simple" {
+            tracing::warn!("ignoring --auth-token: clients get tokens for their passwords, and no JWT is accepted");
+        }
     }
 
     fn auto_compaction(&self) -> anyhow::Result<Option<AutoCompaction>> {
@@ -448,14 +494,17 @@ impl Flags {
     /// A file is missing or has other contents.
     pub fn client_tls(&self) -> anyhow::Result<Arc<ServerConfig>> {
         let identity = identity([(&self.cert_file, "--cert-file"), (&self.key_file, "--key-file")])?;
-        let clients = read(&self.trusted_ca_file, "--trusted-ca-file")?;
-        process_runtime::tls::server_config(
-            &identity,
-            &clients,
-            process_runtime::tls::ClientAuth::Required,
-            &["h2", "http/1.1"],
-        )
-        .context("read the certificates")
+        let protocols = ["h2", "http/1.1"];
+        let config = if self.trusted_ca_file.is_some() || self.client_cert_auth {
+            let clients = read(&self.trusted_ca_file, "--trusted-ca-file")?;
+            tls::server_config(&identity, &clients, tls::ClientAuth::Required, &protocols)
+        } else {
+            tracing::info!(
+                "without --trusted-ca-file, clients over https are served only while authentication is enabled"
+            );
+            tls::server_config_without_client_auth(&identity, &protocols)
+        };
+        config.context("read the certificates")
     }
 }
 
@@ -470,7 +519,7 @@ impl Address {
             |host: &str| host.to_socket_addrs().is_ok_and(|mut found| found.all(|address| address.ip().is_loopback()));
         ensure!(
             address.secure || is_loopback(&address.host),
-            "--listen-client-urls {url:?} would allow access without authentication: use https with --cert-file, --key-file and --trusted-ca-file, or a loopback address"
+            "--listen-client-urls {url:?} would allow access without authentication: use https with --cert-file and --key-file, or a loopback address"
         );
         Ok(address)
     }
@@ -499,11 +548,15 @@ impl Address {
 /// Accepts flags with one dash, as etcd does.
 fn with_two_dashes(command: &Command, word: OsString) -> OsString {
     let name = word.to_str().and_then(|word| word.strip_prefix('-')).and_then(|name| name.split('=').next());
-    let is_flag = command.get_arguments().any(|flag| {
+    let lacks_one = name.is_some_and(|name| is_flag(command, name));
+    if lacks_one { OsString::from_iter(["-".as_ref(), word.as_os_str()]) } else { word }
+}
+
+fn is_flag(command: &Command, name: &str) -> bool {
+    command.get_arguments().any(|flag| {
         let others = flag.get_all_aliases().unwrap_or_default();
-        flag.get_long().into_iter().chain(others).any(|flag| name == Some(flag))
-    });
-    if is_flag { OsString::from_iter(["-".as_ref(), word.as_os_str()]) } else { word }
+        flag.get_long().into_iter().chain(others).any(|flag| flag == name)
+    })
 }
 
 /// Parses a boolean in any form that Go accepts.
@@ -521,11 +574,8 @@ fn read(path: &Option<PathBuf>, flag: &str) -> anyhow::Result<String> {
 }
 
 /// Reads a certificate and its key. As in etcd, renewed files are used for new connections.
-fn identity([certificate, key]: [(&Option<PathBuf>, &str); 2]) -> anyhow::Result<process_runtime::tls::Identity> {
-    let read = process_runtime::tls::Identity::read(
-        required_path(certificate.0, certificate.1)?,
-        required_path(key.0, key.1)?,
-    );
+fn identity([certificate, key]: [(&Option<PathBuf>, &str); 2]) -> anyhow::Result<tls::Identity> {
+    let read = tls::Identity::read(required_path(certificate.0, certificate.1)?, required_path(key.0, key.1)?);
     read.with_context(|| format!("use {} and {}", certificate.1, key.1))
 }
 
@@ -697,9 +747,29 @@ mod tests {
     }
 
     #[test]
-    fn a_door_without_certificates_is_refused_in_words() {
-        let error = options(&["--client-cert-auth=false"]).unwrap_err().to_string();
-        assert!(error.contains("are unsupported"), "{error}");
+    fn certificates_name_users_only_where_that_is_asked_for() {
+        let names = |flags: &[&str]| options(flags).unwrap().certificates_name_users;
+        assert_eq!(
+            [names(&[]), names(&["--client-cert-auth=false"]), names(&["--client-cert-auth"])],
+            [false, false, true]
+        );
+    }
+
+    #[test]
+    fn a_configuration_file_gives_what_its_flags_would() {
+        let file = "name: n1\nmax-txn-ops: 9\nexperimental-corrupt-check-time: 60000000000\nenable-pprof: true\n";
+        let flags = Flags::of_file(file).unwrap();
+        let options = flags.options().unwrap();
+        assert_eq!((options.name.as_str(), options.txn_ops_max), ("n1", 9));
+        assert_eq!(
+            (options.corrupt_check_time, flags.ignored),
+            (Some(Duration::from_secs(60)), vec!["enable-pprof".to_owned()])
+        );
+        let refused = Flags::of_file("max-txn-ops: many").unwrap_err().to_string();
+        assert!(
+            refused.starts_with("invalid value 'many' for '--max-txn-ops") && !refused.contains("help"),
+            "{refused}"
+        );
     }
 
     #[test]

@@ -8,8 +8,10 @@
 //! RocksDB). This one has the member that they make up, and its server. The store knows nothing about Kubernetes. [`Member`] is a running member; [`Member::serve`] serves etcd's gRPC API.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod etcd_files;
 mod member;
 mod metrics;
+mod password;
 mod server;
 pub mod witness;
 
@@ -21,7 +23,7 @@ pub use server::{ServerConfig, replaced_listener::serve_as_replaced};
 
 pub use member::{
     AutoCompaction, Bootstrap, Cluster, ETCD_VERSION, Engine, Export, Member, Options, PeerTls, Peering, QUOTA_BYTES,
-    Question, REQUEST_BYTES_MAX, Repair, Restore, Restored, StoppedMember, StoredMember, member_in,
+    Question, REQUEST_BYTES_MAX, Repair, Restore, Restored, StoppedMember, StoredMember, export_to_etcd, member_in,
     membership_requests,
 };
 pub use state_machine::RevisionBump;

@@ -1,6 +1,7 @@
 //! The `raft-store` program: the store in a process of its own, with etcd's flags.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod config_file;
 mod environment;
 mod flags;
 mod subcommands;
@@ -37,13 +38,12 @@ async fn run() -> anyhow::Result<()> {
     manual::exit_if_asked(Flags::command);
     name_service::configure(cfg!(target_feature = "crt-static"));
     permissions::keep_files_private();
-    let flags = Flags::of_process();
+    let flags = Flags::of_process()?;
     flags.log();
     file_descriptors::raise_open_files();
     if let Some(subcommand) = &flags.subcommand {
         return subcommand.run(&mut std::io::stdout());
     }
-    Flags::check_environment()?;
     let shutdown = Shutdown::on_signals().context("listen for signals")?;
     tokio::spawn(sd_notify::keep_alive(shutdown.clone()));
     let options = flags.options()?;

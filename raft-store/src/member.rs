@@ -1,8 +1,11 @@
 //! A member of the store: starting, stopping and status. Requests are in `read`, `write` and `watch`.
 
 mod auto_compaction;
+mod callers;
 mod corruption_check;
+mod election;
 mod export;
+mod export_to_etcd;
 mod identity;
 mod initial_cluster;
 mod leader_maintenance;
@@ -21,6 +24,7 @@ mod restore;
 mod snapshot;
 mod startup_recovery;
 mod upgrade;
+mod users;
 mod watch;
 mod write;
 
@@ -32,13 +36,15 @@ use parking_lot::Mutex;
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
     etcdserverpb::{ResponseHeader, StatusResponse},
-    forestay::raft::v1::{Command, Found, Identity, command::Action},
+    forestay::raft::v1::{Caller, Command, Found, Identity, command::Action},
 };
 use tokio::sync::Semaphore;
 use tonic::Status;
 
 pub use auto_compaction::AutoCompaction;
+pub(crate) use callers::Credentials;
 pub use export::{Export, StoppedMember, StoredMember};
+pub use export_to_etcd::export_to_etcd;
 pub use identity::member_in;
 pub use initial_cluster::Cluster;
 pub use limits::MemoryShare;
@@ -80,6 +86,8 @@ const SNAPSHOTS_MAX: usize = 4;
 #[derive(Clone)]
 pub struct Member {
     inner: Arc<Inner>,
+    /// The client whose permissions apply; `None` for the program that has started the member.
+    caller: Option<Caller>,
 }
 
 struct Inner {
@@ -108,6 +116,10 @@ struct Inner {
     upgrade: upgrade::UpgradeTracker,
     /// Number of keys when the watch hub was last reset, and the number of that reset.
     key_count_base: Mutex<Option<(u64, i64)>>,
+    /// It has applied all that happened before its first start.
+    has_joined: std::sync::atomic::AtomicBool,
+    token_uses: callers::TokenUses,
+    password_work: users::PasswordWork,
 }
 
 impl Member {
@@ -242,7 +254,11 @@ impl Member {
                     metrics,
                     upgrade,
                     key_count_base: Mutex::default(),
+                    has_joined: false.into(),
+                    token_uses: callers::TokenUses::default(),
+                    password_work: users::PasswordWork::new(),
                 }),
+                caller: None,
             };
             if let Some(peers) = peers {
                 member.inner.tasks.spawn("corruption check", corruption_check::run_periodically(member.clone()));

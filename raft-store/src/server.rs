@@ -1,9 +1,12 @@
 //! The etcd v3 API over gRPC, and etcd's HTTP endpoints on the same port. The services translate requests for
 //! [`Member`] and contain no logic of their own.
 
+mod auth;
 mod authority;
 pub mod bootstrap_listener;
 mod cluster;
+mod credentials;
+mod election;
 mod gateway;
 mod health;
 mod http;
@@ -28,9 +31,13 @@ use process_runtime::{
     long_running::grpc_until_shutdown,
     shutdown::Shutdown,
 };
-use proto::etcdserverpb::{
-    cluster_server::ClusterServer, kv_server::KvServer, lease_server::LeaseServer,
-    maintenance_server::MaintenanceServer, watch_server::WatchServer,
+use proto::{
+    etcdserverpb::{
+        auth_server::AuthServer, cluster_server::ClusterServer, kv_server::KvServer, lease_server::LeaseServer,
+        maintenance_server::MaintenanceServer, watch_server::WatchServer,
+    },
+    v3electionpb::election_server::ElectionServer,
+    v3lockpb::lock_server::LockServer,
 };
 use tokio::net::{TcpListener, TcpStream};
 use tonic::{
@@ -53,6 +60,9 @@ use crate::{member::Member, metrics::Traffic, state_machine::EtcdError};
 
 /// Allowed size of a message beyond the request limit; etcd's value.
 const OVERHEAD_BYTES: usize = 512 << 10;
+
+/// Anybody may send a password, and many may wait to be checked.
+const AUTH_REQUEST_BYTES_MAX: usize = 256 << 10;
 
 /// A streamed response.
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -113,6 +123,8 @@ impl Member {
         let watch = WatchServer::new(service.clone())
             .max_decoding_message_size(bytes_max)
             .max_encoding_message_size(usize::MAX);
+        let auth = AuthServer::new(service.clone()).max_decoding_message_size(AUTH_REQUEST_BYTES_MAX);
+        let election = ElectionServer::new(service.clone()).max_decoding_message_size(bytes_max);
         // Health watches are unbounded streams: end them at shutdown.
         let shutdown = self.until_shutdown();
         let ending =
@@ -126,6 +138,9 @@ impl Member {
             .add_service(ServiceMiddleware::guarded(self, watch))
             .add_service(ServiceMiddleware::guarded(self, LeaseServer::new(service.clone())))
             .add_service(ServiceMiddleware::guarded(self, ClusterServer::new(service.clone())))
+            .add_service(ServiceMiddleware::guarded(self, auth))
+            .add_service(ServiceMiddleware::guarded(self, election))
+            .add_service(ServiceMiddleware::guarded(self, LockServer::new(service.clone())))
             .add_service(ServiceMiddleware::unguarded(self, MaintenanceServer::new(service)));
         let routes = routes.routes();
         if !self.options().grpc_gateway {

@@ -9,10 +9,21 @@ use raft_store::{Cluster, Repair, Restore, RevisionBump};
 
 #[derive(Subcommand, Debug)]
 pub enum StoreCommand {
-    /// Create a data directory from a snapshot, on each member of a new cluster
+    /// Create a data directory from a snapshot or from etcd's data, on each member of a new cluster
     Restore(RestoreFlags),
+    /// Write a snapshot that `etcdutl snapshot restore` takes
+    Export(ExportFlags),
     /// Truncate the corrupt log of a single member: prints what would be lost, and does it with --yes
     Repair(RepairFlags),
+}
+
+#[derive(Args, Debug)]
+pub struct ExportFlags {
+    /// A snapshot of this store, or the data directory of a stopped member
+    source: PathBuf,
+    /// The file to create
+    #[arg(long, value_name = "FILE")]
+    to: PathBuf,
 }
 
 #[derive(Args, Debug)]
@@ -28,7 +39,7 @@ pub struct RepairFlags {
 /// The flags of `etcdutl snapshot restore`.
 #[derive(Args, Debug)]
 pub struct RestoreFlags {
-    /// The file written by `etcdctl snapshot save`
+    /// The file written by `etcdctl snapshot save`, of this store or of etcd; or the data directory of a stopped etcd
     snapshot: PathBuf,
     /// Name of this member
     #[arg(long, default_value = "default")]
@@ -61,6 +72,10 @@ impl StoreCommand {
     pub fn run(&self, out: &mut impl Write) -> anyhow::Result<()> {
         match self {
             StoreCommand::Restore(flags) => flags.run(out),
+            StoreCommand::Export(ExportFlags { source, to }) => {
+                let revision = raft_store::export_to_etcd(source, to)?;
+                Ok(writeln!(out, "{} written: revision {revision}", to.display())?)
+            }
             StoreCommand::Repair(flags) => flags.run(out),
         }
     }

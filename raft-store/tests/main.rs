@@ -1,6 +1,7 @@
 //! The integration tests, as one program: each further one is compiled and linked by itself.
 #![allow(clippy::unwrap_used)]
 
+mod auth;
 mod compaction;
 mod corruption;
 mod differential;

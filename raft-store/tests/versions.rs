@@ -273,7 +273,7 @@ async fn members_of_two_builds_hold_the_same_until_the_upgrade_is_finalized_and_
     }
     eventually("the next machine runs", async || {
         cluster.put(1, "machine", "as written").await.is_ok()
-            && cluster.get(2, "machine").await.is_ok_and(|value| value.as_deref() == Some("3"))
+            && cluster.get(2, "machine").await.is_ok_and(|value| value.as_deref() == Some("4"))
     })
     .await;
     cluster.wait_until_consistent().await;
@@ -281,6 +281,6 @@ async fn members_of_two_builds_hold_the_same_until_the_upgrade_is_finalized_and_
     cluster.stop(3).await;
     cluster.program = older;
     let ended = cluster.run(cluster.command(3));
-    let message = "machine version 3; this build supports format 1 and versions up to 2: start the build that wrote it";
+    let message = "machine version 4; this build supports format 1 and versions up to 3: start the build that wrote it";
     assert!(!ended.status.success() && ended.log.contains(message), "{}", ended.log);
 }

@@ -1,6 +1,7 @@
 //! Scheduled backups: to a folder and to S3, with claims, when they fail, and the way back.
 
 mod machine;
+mod sandbox;
 mod seaweed;
 
 use std::{

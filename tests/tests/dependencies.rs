@@ -44,6 +44,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "raft-store",
         &[
             "manual",
+            "objects",
             "process-runtime",
             "proto",
             "raft-store-consensus",

@@ -10,6 +10,7 @@ mod many_machines {
     mod keys;
     mod kubelet_answers;
     mod load_balancers;
+    mod migration;
     mod nat;
     mod stock_kubelet;
     mod upgrades;

@@ -21,6 +21,7 @@ use proto::{
     k8s::{
         apiextensions::v1::CustomResourceDefinition,
         apps::v1::Deployment,
+        batch::v1::{CronJob, Job},
         core::v1::{Namespace, Node, Pod},
         storage::v1::StorageClass,
     },
@@ -119,6 +120,49 @@ async fn the_helper_for_rust_starts_a_sandbox_and_ends_it() {
         let error = client_testing::Sandbox::start_with(program, nodes).unwrap_err().to_string();
         assert!(error.contains(said), "{error}");
     }
+}
+
+#[tokio::test]
+async fn skipped_time_starts_cron_jobs_ends_their_pods_and_removes_them() {
+    const HOUR: Duration = Duration::from_secs(3600);
+    let sandbox = client_testing::Sandbox::start_with(binary("forestay"), 1).unwrap();
+    let client = sandbox.client().await.unwrap();
+    let mut template =
+        json!({"metadata": {"annotations": {"forestay.dev/fake": "exit 0 after 3h"}}, "spec": pod_spec()});
+    template["spec"]["restartPolicy"] = json!("Never");
+    // Half a day from now, and then daily.
+    let schedule = format!("0 {} * * *", (jiff::Timestamp::now().as_second() / 3600 + 12) % 24);
+    let job = json!({"spec": {"ttlSecondsAfterFinished": 3600, "template": template}});
+    let spec = json!({"schedule": schedule, "timeZone": "UTC", "jobTemplate": job});
+    client
+        .create::<CronJob>(&object(&json!({"metadata": {"name": "daily", "namespace": "default"}, "spec": spec})))
+        .await
+        .unwrap();
+    let pods = async || client.list::<Pod>("default", Selection::default()).await.unwrap().0;
+    let jobs = async || client.list::<Job>("default", Selection::default()).await.unwrap().0;
+    for _day in 0..3 {
+        sandbox.advance(13 * HOUR).unwrap();
+        eventually("a pod runs", || async { pods().await.iter().any(objects::pod::is_ready).then_some(()) }).await;
+        sandbox.advance(2 * HOUR).unwrap();
+        assert!(pods().await.iter().all(objects::pod::is_ready));
+        sandbox.advance(HOUR).unwrap();
+        eventually("the Job is complete", || async { jobs().await.pop()?.status?.completion_time }).await;
+        sandbox.advance(8 * HOUR).unwrap();
+        eventually("it is removed", || async { (jobs().await.is_empty() && pods().await.is_empty()).then_some(()) })
+            .await;
+    }
+    // The kubelet's own timers, and a certificate after years.
+    let mut limited = pod("limited", "run");
+    limited.spec.as_mut().unwrap().active_deadline_seconds = Some(86_400);
+    client.create(&limited).await.unwrap();
+    eventually("the pod runs", || async { pods().await.iter().any(objects::pod::is_ready).then_some(()) }).await;
+    sandbox.advance(4 * 365 * 24 * HOUR).unwrap();
+    let is_ended =
+        async || client.get::<Pod>("default", "limited").await.unwrap().status.unwrap().reason == "DeadlineExceeded";
+    eventually("its deadline has passed", || async { is_ended().await.then_some(()) }).await;
+    assert!(sandbox.advance(366 * 24 * HOUR).unwrap_err().to_string().contains("5 years"));
+    let node = client.get::<Node>("", "node-1").await.unwrap();
+    assert_eq!(node.spec.unwrap().taints, []);
 }
 
 #[test]

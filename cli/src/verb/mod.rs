@@ -29,6 +29,7 @@ pub mod get;
 pub mod image;
 pub mod label;
 pub mod logs;
+pub mod migrate;
 pub mod options;
 pub mod patch;
 pub mod plan;

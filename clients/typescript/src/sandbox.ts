@@ -1,11 +1,11 @@
 /** A cluster of its own for a test. */
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 
 /** It waits for the end of its input, so the cluster ends with this program even if that is killed. */
 const COMMAND = ["sh", "-c", 'printf "%s\\n" "$KUBECONFIG"; exec cat'];
 
-/** A sandbox did not start. */
+/** A sandbox did not start, or did not skip time. */
 export class SandboxError extends Error {
   override name = "SandboxError";
 }
@@ -34,6 +34,14 @@ export class Sandbox {
       child.once("error", (error) => reject(new SandboxError(`run ${program}: ${error.message}; install it, or set FORESTAY_PROGRAM`)));
       void ended.then((code) => reject(new SandboxError(`${program} sandbox ended with ${code}; its standard error says why`)));
       createInterface({ input: child.stdout }).once("line", (kubeconfig) => resolve(new Sandbox(kubeconfig, child, ended)));
+    });
+  }
+
+  /** Skips time. What is due happens soon after this resolves. */
+  advance(milliseconds: number): Promise<void> {
+    const words = ["sandbox", "advance", `--kubeconfig=${this.kubeconfig}`, "--", `${milliseconds}ms`];
+    return new Promise((resolve, reject) => {
+      execFile(this.child.spawnfile, words, (error, _, said) => (error ? reject(new SandboxError(said.trim() || error.message)) : resolve()));
     });
   }
 

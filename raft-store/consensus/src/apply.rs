@@ -20,7 +20,7 @@ use parking_lot::{Mutex, RwLock};
 use prost::Message;
 use proto::{
     etcdserverpb::{AlarmMember, AlarmType},
-    forestay::raft::v1::{Command, Position},
+    forestay::raft::v1::{AuthState, Command, Position},
     mvccpb::Event,
 };
 use tokio::sync::watch;
@@ -134,6 +134,14 @@ impl AppliedState {
 
     pub fn revision(&self) -> i64 {
         self.position.read().revision
+    }
+
+    pub fn may_have_users(&self) -> bool {
+        self.position.read().machine_version >= state_machine::MACHINE_VERSION_WITH_AUTH
+    }
+
+    pub fn auth(&self) -> AuthState {
+        state_machine::auth::state(&self.position.read())
     }
 
     /// Marks the state as corrupt if `error` reports corruption and the state can be rebuilt from another member.

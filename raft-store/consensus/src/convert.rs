@@ -230,6 +230,7 @@ pub fn answer_to_proto(response: Response) -> wire::Answer {
         Response::LeaseRevoke(response) => Answer::LeaseRevoke(response),
         Response::LeaseCheckpoint(response) => Answer::LeaseCheckpoint(response),
         Response::Alarm(response) => Answer::Alarm(response),
+        Response::Token(number) => Answer::Token(number),
     };
     wire::Answer { answer: Some(answer) }
 }
@@ -246,6 +247,7 @@ pub fn answer_from_proto(answer: wire::Answer) -> io::Result<Response> {
         Some(Answer::LeaseRevoke(response)) => Response::LeaseRevoke(response),
         Some(Answer::LeaseCheckpoint(response)) => Response::LeaseCheckpoint(response),
         Some(Answer::Alarm(response)) => Response::Alarm(response),
+        Some(Answer::Token(number)) => Response::Token(number),
         None => return Err(invalid("the leader's response has a type that this build does not support".to_owned())),
     })
 }

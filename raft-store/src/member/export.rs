@@ -15,7 +15,7 @@ use proto::forestay::raft::v1::{ArchiveHeader, Identity, LogId, Peer, Position};
 use super::{Member, identity};
 use crate::{
     consensus,
-    engine::{Checkpoint, DataDir, Engine, IDENTITY, Rocks, RocksDataDir, SnapshotFileWriter, TempDir, Tuning},
+    engine::{Checkpoint, DataDir, Engine, IDENTITY, Rocks, RocksDataDir, SnapshotFileWriter, TempDir, Tuning, View},
     state_machine::{self, layout},
 };
 
@@ -31,21 +31,30 @@ pub struct Export {
     _copy: Arc<TempDir>,
 }
 
+/// Applies the whole log to a copy of the state, and runs `read` on it and its directory. Returns that directory, too.
+fn with_log_applied<T>(
+    data_dir: &dyn DataDir,
+    read: impl FnOnce(&Rocks, &Path, Position) -> io::Result<T>,
+) -> anyhow::Result<(T, Arc<TempDir>)> {
+    let Checkpoint::Files(copy) = data_dir.checkpoint().context("copy the state")? else {
+        bail!("a store in memory cannot be exported");
+    };
+    let state = Rocks::open(&copy.path, &Tuning::state()).map_err(io::Error::other).context("open the copy")?;
+    let replayed = consensus::replay_log(&*data_dir.log(), &state).context("apply the raft log to the copy");
+    let found = replayed.and_then(|position| Ok(read(&state, &copy.path, position)?));
+    // Also after an error: RocksDB crashes if the process exits while it works.
+    state.close();
+    Ok((found?, copy))
+}
+
 impl Export {
     fn of(data_dir: &dyn DataDir) -> anyhow::Result<Export> {
-        let Checkpoint::Files(copy) = data_dir.checkpoint().context("copy the state")? else {
-            bail!("a store in memory cannot be exported");
-        };
-        let state = Rocks::open(&copy.path, &Tuning::state()).map_err(io::Error::other).context("open the copy")?;
-        let path = copy.path.join("replayed");
-        let replayed = consensus::replay_log(&*data_dir.log(), &state).and_then(|position| {
+        let ((path, position), copy) = with_log_applied(data_dir, |state, dir, position| {
+            let path = dir.join("replayed");
             state.flush()?;
-            state.checkpoint(&path)?;
-            Ok(position)
-        });
-        // Also after an error: RocksDB crashes if the process exits while it works.
-        state.close();
-        let Position { cluster_id, applied, revision, .. } = replayed.context("apply the raft log to the copy")?;
+            state.checkpoint(&path).map(|()| (path, position))
+        })?;
+        let Position { cluster_id, applied, revision, .. } = position;
         let header = ArchiveHeader { cluster_id, applied, revision, ..ArchiveHeader::default() };
         let file = SnapshotFileWriter::of(Checkpoint::Files(Arc::new(TempDir { path })), header)?;
         Ok(Export { revision, applied, file, _copy: copy })
@@ -101,6 +110,11 @@ impl StoppedMember {
     /// The disk is full, or an I/O error.
     pub fn export(&self) -> anyhow::Result<Export> {
         Export::of(&self.0)
+    }
+
+    /// Runs `read` on all that the member has. Blocks.
+    pub(super) fn read<T>(&self, read: impl FnOnce(&dyn View, &Position) -> io::Result<T>) -> anyhow::Result<T> {
+        Ok(with_log_applied(&self.0, |state, _, position| read(state, &position))?.0)
     }
 }
 

@@ -11,7 +11,7 @@ use tonic::Status;
 use super::{LEADER_TRANSFER_TIMEOUT, Member, failed, upgrade::Step};
 use crate::{
     consensus::DiskSpace,
-    state_machine::{self, EtcdError},
+    state_machine::{self, EtcdError, MACHINE_VERSION_WITH_AUTH},
 };
 
 /// How often maintenance runs.
@@ -80,8 +80,7 @@ pub(super) async fn run(member: Member) {
 }
 
 impl Member {
-    /// The next step of a state machine upgrade.
-    fn upgrade_step(&self) -> Result<Step, Status> {
+    fn version_supported(&self) -> Result<u32, Status> {
         let (own, applied_state) = (self.member_id(), self.raft_node().applied_state());
         let published: BTreeMap<u64, Peer> =
             state_machine::published_members(&*applied_state.engine()).map_err(failed)?.into_iter().collect();
@@ -100,12 +99,30 @@ impl Member {
                 )
             })
             .collect();
-        let supported = version_supported_by_all(&published_peers, self.options().machine_version_max);
-        Ok(self.inner.upgrade.step(
-            applied_state.position().machine_version,
-            supported,
-            self.options().finalize_upgrade_after,
-        ))
+        Ok(version_supported_by_all(&published_peers, self.options().machine_version_max))
+    }
+
+    /// The next step of a state machine upgrade.
+    fn upgrade_step(&self) -> Result<Step, Status> {
+        let supported = match self.version_supported()? {
+            // It has nothing for a store without users, which so keeps its way back.
+            MACHINE_VERSION_WITH_AUTH => MACHINE_VERSION_WITH_AUTH - 1,
+            supported => supported,
+        };
+        let current = self.raft_node().applied_state().position().machine_version;
+        Ok(self.inner.upgrade.step(current, supported, self.options().finalize_upgrade_after))
+    }
+
+    /// Upgrades the state machine without the delay, for a request that needs this version.
+    pub(super) async fn upgrade_now(&self, version: u32) -> Result<(), Status> {
+        if self.version_supported()? < version {
+            return Err(Status::failed_precondition(format!(
+                "etcdserver: this needs state machine version {version}: start every member once, with a build that has it and without a lower --machine-version-max"
+            )));
+        }
+        self.propose_action(Action::RaiseMachineVersion(RaiseMachineVersion { version })).await?;
+        tracing::info!(to = version, "state machine version upgraded");
+        Ok(())
     }
 
     /// Upgrades the state machine version and sets the quota, if this member leads.

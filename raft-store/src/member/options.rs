@@ -78,6 +78,12 @@ pub struct Options {
     /// Delay between all members supporting a newer state machine version and the upgrade. Until then a downgrade is
     /// possible.
     pub finalize_upgrade_after: Duration,
+    /// How long a token may go unused.
+    pub auth_token_ttl: Duration,
+    /// For the hashes of new passwords, from 4 to 31.
+    pub bcrypt_cost: u32,
+    /// A client without a token is the user with the common name of its certificate.
+    pub certificates_name_users: bool,
 }
 
 impl Default for Options {
@@ -106,6 +112,9 @@ impl Default for Options {
             initial_corrupt_check: true,
             machine_version_max: state_machine::MACHINE_VERSION,
             finalize_upgrade_after: FINALIZE_UPGRADE_AFTER,
+            auth_token_ttl: Duration::from_secs(300),
+            bcrypt_cost: crate::password::DEFAULT_COST,
+            certificates_name_users: false,
         }
     }
 }

@@ -17,7 +17,7 @@ use tonic::Status;
 use super::{Member, MemoryShare, failed, list_pagination::ROWS_BYTES_MAX};
 use crate::{
     engine::View,
-    state_machine::{self, EtcdError, RangeOptions},
+    state_machine::{self, EtcdError, RangeOptions, auth::Access},
 };
 
 /// Up to this size a read runs on the calling thread, which is cheaper than switching threads.
@@ -49,6 +49,11 @@ impl Member {
         let (member, reserved) = (self.clone(), share.clone());
         let mut response = self
             .read_rows(is_short, move |view, position| {
+                if let Err(error) =
+                    member.check_access(view, position, Access::Read(&request.key, &request.range_end))?
+                {
+                    return Ok(Err(error));
+                }
                 let allow_bytes = |bytes| reserve(&reserved, is_short, bytes);
                 let page_cache = &member.inner.page_cache;
                 // Taken here, so that waiting requests do not hold it.
@@ -80,9 +85,12 @@ impl Member {
         let is_short =
             request.success.len() + request.failure.len() <= SHORT_READ_KEYS_MAX as usize && only_single_keys(&request);
         let share = Arc::new(self.inner.response_memory.share());
-        let reserved = share.clone();
+        let (member, reserved) = (self.clone(), share.clone());
         let response = self
             .read_rows(is_short, move |view, position| {
+                if let Err(error) = member.check_access(view, position, Access::Txn(&request))? {
+                    return Ok(Err(error));
+                }
                 let allow_bytes = |bytes| reserve(&reserved, is_short, bytes);
                 state_machine::read_txn(view, position, request, &allow_bytes)
             })
@@ -118,6 +126,7 @@ impl Member {
     /// The rows cannot be read.
     pub async fn lease_time_to_live(&self, request: LeaseTimeToLiveRequest) -> Result<LeaseTimeToLiveResponse, Status> {
         let id = request.id;
+        self.authorize(Access::Authenticated).await?;
         let lease = self.lease(id, false).await?;
         if !lease.in_force {
             return Ok(LeaseTimeToLiveResponse {
@@ -129,7 +138,16 @@ impl Member {
         }
         let keys = if request.keys {
             self.read_barrier().await?;
-            self.read_rows(false, move |view, _| state_machine::keys_of(view, id)).await?
+            let member = self.clone();
+            let keys = move |view: &dyn View, position: &Position| match member.check_access(
+                view,
+                position,
+                Access::ReadLease(Some(id)),
+            )? {
+                Ok(()) => state_machine::keys_of(view, id).map(Ok),
+                Err(error) => Ok(Err(error)),
+            };
+            self.read_rows(false, keys).await??
         } else {
             Vec::new()
         };
@@ -147,6 +165,7 @@ impl Member {
     pub async fn lease_leases(&self) -> Result<LeaseLeasesResponse, Status> {
         self.check_not_corrupt()?;
         self.read_barrier().await?;
+        self.authorize(Access::ReadLease(None)).await?;
         let leases = self.inner.lessor.ids().into_iter().map(|id| LeaseStatus { id }).collect();
         Ok(LeaseLeasesResponse { header: Some(self.header_now()), leases })
     }

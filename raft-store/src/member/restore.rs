@@ -1,4 +1,4 @@
-//! Restore: creates a data directory from a snapshot file, with the same keys and revisions and new members.
+//! Restore: creates a data directory from a snapshot file, or from the data of etcd, with the same keys and revisions and new members.
 
 use std::{
     fs,
@@ -13,12 +13,14 @@ use super::{Cluster, export::members_at, identity};
 use crate::{
     consensus,
     engine::{Checksum, DataDir, Durability, Engine, RocksDataDir, TempDir, Tuning, View, open_snapshot_file},
+    etcd_files,
     state_machine::{self, RevisionBump, layout},
 };
 
 /// The options of `raft-store restore`. Each member of the new cluster restores the same file.
 #[derive(Clone, Debug)]
 pub struct Restore {
+    /// A snapshot of this store or of etcd, or the data directory of a stopped etcd.
     pub snapshot: PathBuf,
     /// Must be missing or empty.
     pub data_dir: PathBuf,
@@ -83,12 +85,23 @@ impl Restore {
     fn fill(&self, dir: &Path, revision_min: i64) -> anyhow::Result<Restored> {
         fs::create_dir(dir).with_context(|| format!("create {}", dir.display()))?;
         let checksum = if self.skip_checksum { Checksum::Skipped } else { Checksum::Required };
-        let opened = open_snapshot_file(&self.snapshot, &dir.join("arriving-0"), checksum)
-            .with_context(|| format!("read the snapshot {}", self.snapshot.display()))?;
-        let identity = identity::initial_identity(&self.cluster, &self.name, &opened.checksum)?;
+        let place = || format!("read the snapshot {}", self.snapshot.display());
+        let own = (!etcd_files::is_of_etcd(&self.snapshot))
+            .then(|| open_snapshot_file(&self.snapshot, &dir.join("arriving-0"), checksum).with_context(place))
+            .transpose()?;
         let data_dir = RocksDataDir::open(dir, &Tuning::state()).context("create the data directory")?;
-        let state = data_dir.install(opened.copy).context("open the state of the snapshot")?;
-        let restored = self.write_identity(&data_dir, &*state, &identity, revision_min);
+        let filled = match own {
+            Some(opened) => {
+                let installed = data_dir.install(opened.copy).context("open the state of the snapshot");
+                installed.map(|_| opened.checksum)
+            }
+            None => etcd_files::import(&self.snapshot, checksum, &*data_dir.state())
+                .with_context(|| format!("read etcd's data in {}", self.snapshot.display())),
+        };
+        let restored = filled.and_then(|checksum| {
+            let identity = identity::initial_identity(&self.cluster, &self.name, &checksum)?;
+            self.write_identity(&data_dir, &*data_dir.state(), &identity, revision_min)
+        });
         // Also after an error: RocksDB crashes if the process exits while it works.
         data_dir.close();
         restored

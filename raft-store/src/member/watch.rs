@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::{Member, failed};
 use crate::{
-    state_machine::EtcdError,
+    state_machine::{EtcdError, auth::Access},
     watch::{WatchFilter, WatchUpdate, Watcher},
 };
 
@@ -17,11 +17,12 @@ impl Member {
     /// of a revision are in one response.
     ///
     /// # Errors
-    /// None at present: errors of a watch are part of its responses.
+    /// The caller may not read these keys. Other errors of a watch are part of its responses.
     pub async fn watch(
         &self,
         create: WatchCreateRequest,
     ) -> Result<BoxStream<'static, Result<WatchResponse, Status>>, Status> {
+        self.authorize_watch(&create).await?;
         let (first, watcher) = self.open_watch(&create);
         let member = self.clone();
         let rest = stream::unfold((member, watcher), |(member, watcher)| async move {
@@ -38,6 +39,12 @@ impl Member {
             })
         });
         Ok(stream::iter(first.into_iter().map(Ok)).chain(rest).boxed())
+    }
+
+    pub(crate) async fn authorize_watch(&self, create: &WatchCreateRequest) -> Result<(), Status> {
+        // An empty key means the smallest key.
+        let key = if create.key.is_empty() { &[0][..] } else { &create.key };
+        self.authorize(Access::Read(key, &create.range_end)).await
     }
 
     /// The first responses of a watch, and the watcher unless the watch has already ended.

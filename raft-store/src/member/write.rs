@@ -14,7 +14,7 @@ use proto::{
 use tonic::Status;
 
 use super::{Member, MemoryShare, limits::BACKLOG_MAX};
-use crate::state_machine::{self, EtcdError, Response};
+use crate::state_machine::{self, EtcdError, Response, auth::Access};
 
 /// All leases are kept in memory on every member.
 const LEASES_MAX: usize = 1_000_000;
@@ -114,6 +114,7 @@ impl Member {
     /// # Errors
     /// etcd's: TTL too large, lease already exists.
     pub async fn grant(&self, mut request: LeaseGrantRequest) -> Result<LeaseGrantResponse, Status> {
+        self.authorize(Access::Authenticated).await?;
         if request.ttl > state_machine::MAX_LEASE_TTL {
             return Err(EtcdError::LeaseTtlTooLarge.into());
         }
@@ -143,6 +144,7 @@ impl Member {
     /// # Errors
     /// etcd's: lease not found.
     pub async fn lease_keep_alive(&self, id: i64) -> Result<i64, Status> {
+        self.authorize(Access::WriteLease(id)).await?;
         let lease = self.lease(id, true).await?;
         if !lease.in_force {
             return Err(EtcdError::LeaseNotFound.into());
@@ -168,6 +170,10 @@ impl Member {
     /// # Errors
     /// etcd's: lease not found.
     pub async fn revoke(&self, request: LeaseRevokeRequest) -> Result<LeaseRevokeResponse, Status> {
+        if self.caller.is_some() {
+            // Without its caller the command would pass for the leader's own: this member must know whether there may be users.
+            self.read_barrier().await?;
+        }
         match self.propose_action(Action::LeaseRevoke(request)).await? {
             Response::LeaseRevoke(mut response) => {
                 self.complete(&mut response.header);
@@ -196,8 +202,18 @@ impl Member {
         }
     }
 
-    async fn propose_action(&self, action: Action) -> Result<Response, Status> {
-        let command = Command { action: Some(action) };
+    /// Once authentication can be on, the command names its caller. It is checked here too, so that refused ones stay out of the log.
+    async fn command_of(&self, action: Action) -> Result<Command, Status> {
+        let caller = self.caller.as_ref().filter(|_| self.raft_node().applied_state().may_have_users());
+        let Some((caller, access)) = caller.zip(Access::of(&action)) else {
+            return Ok(Command { action: Some(action) });
+        };
+        self.authorize(access).await?;
+        Ok(state_machine::of_caller(caller.clone(), Command { action: Some(action) }))
+    }
+
+    pub(super) async fn propose_action(&self, action: Action) -> Result<Response, Status> {
+        let command = self.command_of(action).await?;
         if command.encoded_len() > self.inner.options.request_bytes_max {
             return Err(EtcdError::RequestTooLarge.into());
         }
@@ -207,7 +223,8 @@ impl Member {
         if self.is_over_quota(&command).await? {
             return Err(EtcdError::NoSpace.into());
         }
-        if !matches!(command.action, Some(Action::Alarm(_))) {
+        // An authentication change without a caller is a login.
+        if !matches!(command.action, Some(Action::Alarm(_) | Action::Auth(_))) {
             self.check_not_corrupt()?;
         }
         // Compactions and alarms are always admitted, since they can relieve an overloaded store.
@@ -242,6 +259,6 @@ impl Member {
 }
 
 /// The response type always matches the command; anything else is a bug.
-fn unexpected(response: &Response) -> Status {
+pub(super) fn unexpected(response: &Response) -> Status {
     Status::internal(format!("etcdserver: unexpected response of the state machine: {response:?}"))
 }

@@ -29,6 +29,14 @@ const METHODS: &[(&str, &str, &[&str])] = &[
         &["Alarm", "Status", "Defragment", "Hash", "HashKV", "MoveLeader", "Downgrade"],
     ),
     ("etcdserverpb.Maintenance", SERVER_STREAM, &["Snapshot"]),
+    ("etcdserverpb.Auth", UNARY, &["AuthEnable", "AuthDisable", "AuthStatus", "Authenticate"]),
+    ("etcdserverpb.Auth", UNARY, &["UserAdd", "UserGet", "UserList", "UserDelete"]),
+    ("etcdserverpb.Auth", UNARY, &["UserChangePassword", "UserGrantRole", "UserRevokeRole"]),
+    ("etcdserverpb.Auth", UNARY, &["RoleAdd", "RoleGet", "RoleList", "RoleDelete"]),
+    ("etcdserverpb.Auth", UNARY, &["RoleGrantPermission", "RoleRevokePermission"]),
+    ("v3lockpb.Lock", UNARY, &["Lock", "Unlock"]),
+    ("v3electionpb.Election", UNARY, &["Campaign", "Proclaim", "Leader", "Resign"]),
+    ("v3electionpb.Election", SERVER_STREAM, &["Observe"]),
 ];
 
 /// The counters of one service.
@@ -129,9 +137,9 @@ mod tests {
     fn every_method_of_the_services_is_counted() {
         let described = prost_types::FileDescriptorSet::decode(proto::DESCRIPTORS).unwrap();
         let mut expected = BTreeSet::new();
-        for file in described.file.iter().filter(|file| file.package() == "etcdserverpb") {
+        for file in &described.file {
             for service in &file.service {
-                let service_name = format!("etcdserverpb.{}", service.name());
+                let service_name = format!("{}.{}", file.package(), service.name());
                 if !METHODS.iter().any(|(name, ..)| *name == service_name) {
                     continue;
                 }

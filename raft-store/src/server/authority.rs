@@ -1,8 +1,9 @@
-//! Compatibility with etcd 3.4 clients that send a URL as `:authority`.
+//! Compatibility with etcd's clients that send a URL as `:authority` (3.4), or `#initially=[<endpoints>]` (3.5.0).
 //!
 //! In HTTP/2, `:authority` must be `host:port`; the HTTP library rejects a URL there as a protocol error. The value is
 //! not used here, so `http://` is replaced by characters that are valid in a host name. The replacement has the same
-//! length in bytes and in Huffman-coded bits, so that frames and the HPACK table stay valid.
+//! length in bytes and in Huffman-coded bits, so that frames and the HPACK table stay valid. The list of endpoints is
+//! overwritten with as many letters as it has bytes: its entry of the table only gets smaller.
 
 use std::{
     io,
@@ -98,7 +99,7 @@ impl Frames {
                 Frames::Payload { left, headers } => {
                     let len = bytes.len().min(*left);
                     if let Some(flags) = headers.take() {
-                        authority(flags, &mut bytes[..len]).map(replace_scheme);
+                        repair(flags, &mut bytes[..len]);
                     }
                     *left -= len;
                     if *left == 0 {
@@ -124,10 +125,18 @@ fn replace_scheme(text: &mut [u8]) {
     }
 }
 
-/// The `:authority` value of a HEADERS frame, if it is Huffman-coded.
-fn authority(flags: u8, payload: &mut [u8]) -> Option<&mut [u8]> {
-    let found = hpack::authority(flags, payload).filter(|found| payload[found.head] & hpack::HUFFMAN != 0)?;
-    payload.get_mut(found.bytes)
+/// Repairs the `:authority` in the payload of a HEADERS frame.
+fn repair(flags: u8, payload: &mut [u8]) {
+    let Some(hpack::Literal { head, bytes }) = hpack::authority(flags, payload) else { return };
+    match (payload[head] & hpack::HUFFMAN != 0, &mut payload[bytes]) {
+        // `#`, whose Huffman code is 0xffa.
+        (true, text @ [0xff, 0xa0..=0xaf, ..]) | (false, text @ [b'#', ..]) => {
+            text.fill(b'x');
+            payload[head] &= !hpack::HUFFMAN;
+        }
+        (true, text) => replace_scheme(text),
+        (false, _) => {}
+    }
 }
 
 impl<T: AsyncRead + Unpin> AsyncRead for UrlAuthority<T> {
@@ -219,6 +228,14 @@ mod tests {
     }
 
     #[test]
+    fn a_list_of_endpoints_becomes_a_host() {
+        for mut block in [*b"\x83\x41\x03#in\x86", *b"\x83\x41\x83\xff\xa3\x55\x86"] {
+            repair(0, &mut block);
+            assert_eq!(&block, b"\x83\x41\x03xxx\x86");
+        }
+    }
+
+    #[test]
     fn everything_else_passes_as_it_is() {
         let mut http_1 = b"GET /health HTTP/1.1\r\nHost: http://a\r\n\r\n".to_vec();
         let sent = http_1.clone();
@@ -227,7 +244,7 @@ mod tests {
         // Truncated header blocks must not panic.
         for len in 0..BLOCK.len() - 1 {
             let mut cut = BLOCK[..len].to_vec();
-            authority(0, &mut cut).map(replace_scheme);
+            repair(0, &mut cut);
             assert_eq!(cut, BLOCK[..len]);
         }
     }

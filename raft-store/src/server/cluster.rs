@@ -11,11 +11,12 @@ use proto::{
 use tonic::{Request, Response, Status};
 
 use super::EtcdService;
+use crate::state_machine::auth::Access;
 
 #[tonic::async_trait]
 impl Cluster for EtcdService {
     async fn member_list(&self, request: Request<MemberListRequest>) -> Result<Response<MemberListResponse>, Status> {
-        if request.into_inner().linearizable {
+        if self.admit(request, Access::Authenticated).await?.linearizable {
             self.member.read_barrier().await?;
         }
         let members = self.member.members()?;
@@ -23,7 +24,7 @@ impl Cluster for EtcdService {
     }
 
     async fn member_add(&self, request: Request<MemberAddRequest>) -> Result<Response<MemberAddResponse>, Status> {
-        let request = request.into_inner();
+        let request = self.admit(request, Access::Root).await?;
         let id = self.member.add_member(request.peer_ur_ls, request.is_learner).await?;
         let members = self.member.members()?;
         let member = members.iter().find(|member| member.id == id).cloned();
@@ -34,7 +35,8 @@ impl Cluster for EtcdService {
         &self,
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
-        self.member.change_members(Change::Remove(request.into_inner().id)).await?;
+        let request = self.admit(request, Access::Root).await?;
+        self.member.change_members(Change::Remove(request.id)).await?;
         let members = self.member.members()?;
         Ok(Response::new(MemberRemoveResponse { header: Some(self.member.header_of_members()), members }))
     }
@@ -43,7 +45,7 @@ impl Cluster for EtcdService {
         &self,
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
-        let request = request.into_inner();
+        let request = self.admit(request, Access::Root).await?;
         self.member.update_member(request.id, request.peer_ur_ls).await?;
         let members = self.member.members()?;
         Ok(Response::new(MemberUpdateResponse { header: Some(self.member.header_of_members()), members }))
@@ -53,7 +55,8 @@ impl Cluster for EtcdService {
         &self,
         request: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
-        self.member.change_members(Change::Promote(request.into_inner().id)).await?;
+        let request = self.admit(request, Access::Root).await?;
+        self.member.change_members(Change::Promote(request.id)).await?;
         let members = self.member.members()?;
         Ok(Response::new(MemberPromoteResponse { header: Some(self.member.header_of_members()), members }))
     }

@@ -27,6 +27,7 @@ use tonic::{
 };
 
 use self::json::{DynamicCodec, Parsed};
+use super::credentials::{WithoutCertificate, lacks_certificate};
 use crate::member::MemoryShare;
 
 /// The current path prefix, and those of etcd 3.3 and 3.2, which clients still use.
@@ -126,10 +127,10 @@ async fn answer(State(gateway): State<Gateway>, Path(path): Path<String>, reques
 
 impl Gateway {
     async fn unary(&self, method: MethodDescriptor, request: Request) -> Result<Response, Status> {
-        let metadata = metadata(request.headers());
+        let (metadata, extensions) = (metadata(request.headers()), extensions(&request));
         let message = Messages::of(request, method.input(), self.request_bytes_max).only().await?;
         let (mut client, path, codec) = self.call(&method).await?;
-        let request = tonic::Request::from_parts(metadata, tonic::Extensions::default(), message);
+        let request = tonic::Request::from_parts(metadata, extensions, message);
         let answered = client.unary(request, path, codec).await?;
         // Kept until the last byte is sent, as for gRPC responses.
         let share = answered.extensions().get::<Arc<MemoryShare>>().cloned();
@@ -139,7 +140,7 @@ impl Gateway {
     }
 
     async fn stream(&self, method: MethodDescriptor, request: Request) -> Result<Response, Status> {
-        let metadata = metadata(request.headers());
+        let (metadata, extensions) = (metadata(request.headers()), extensions(&request));
         let mut messages = Messages::of(request, method.input(), self.request_bytes_max);
         let requests = if method.is_client_streaming() {
             // etcd's status code.
@@ -154,7 +155,7 @@ impl Gateway {
             stream::iter([messages.only().await?]).boxed()
         };
         let (mut client, path, codec) = self.call(&method).await?;
-        let request = tonic::Request::from_parts(metadata, tonic::Extensions::default(), requests);
+        let request = tonic::Request::from_parts(metadata, extensions, requests);
         let mut answers = client.streaming(request, path, codec).await?.into_inner();
         let first = answers.message().await;
         let code = first.as_ref().err().map_or(StatusCode::OK, |status| http_status(status.code()));
@@ -319,10 +320,23 @@ fn http_status(code: Code) -> StatusCode {
     }
 }
 
+fn extensions(request: &Request) -> tonic::Extensions {
+    let mut extensions = tonic::Extensions::default();
+    if lacks_certificate(request.extensions()) {
+        extensions.insert(WithoutCertificate);
+    }
+    extensions
+}
+
 fn metadata(headers: &HeaderMap) -> MetadataMap {
     let mut metadata = MetadataMap::new();
     for (name, value) in headers {
-        let name = name.as_str().strip_prefix(METADATA_PREFIX).and_then(|name| name.parse::<MetadataKey<_>>().ok());
+        let name = if name == header::AUTHORIZATION {
+            Some(name.as_str())
+        } else {
+            name.as_str().strip_prefix(METADATA_PREFIX)
+        };
+        let name = name.and_then(|name| name.parse::<MetadataKey<_>>().ok());
         if let (Some(name), Ok(value)) = (name, value.as_bytes().try_into()) {
             metadata.insert(name, value);
         }

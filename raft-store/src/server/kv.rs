@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status};
 use super::{EtcdService, ResponseStream, unimplemented};
 use crate::{
     member::Member,
-    state_machine::{self, EtcdError},
+    state_machine::{self, EtcdError, auth::Access},
 };
 
 /// Maximum keys per part of a RangeStream.
@@ -24,18 +24,18 @@ impl Kv for EtcdService {
     type RangeStreamStream = ResponseStream<RangeStreamResponse>;
 
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
-        let request = request.into_inner();
-        if !request.serializable && self.member.raft_node().is_learner() {
+        let (member, request) = self.open(request).await?;
+        if !request.serializable && member.raft_node().is_learner() {
             return Err(EtcdError::NotForLearner.into());
         }
-        let (found, share) = self.member.range_part(request, usize::MAX).await?;
+        let (found, share) = member.range_part(request, usize::MAX).await?;
         let mut response = Response::new(found);
         response.extensions_mut().insert(share);
         Ok(response)
     }
 
     async fn range_stream(&self, request: Request<RangeRequest>) -> Result<Response<Self::RangeStreamStream>, Status> {
-        let request = request.into_inner();
+        let (member, request) = self.open(request).await?;
         let plain = request.sort_order() == SortOrder::None
             && request.sort_target == 0
             && request.min_mod_revision == 0
@@ -45,29 +45,27 @@ impl Kv for EtcdService {
         if !plain {
             return Err(unimplemented("a sorted or filtered RangeStream"));
         }
-        let parts = Parts {
-            member: self.member.clone(),
-            left: (request.limit > 0).then_some(request.limit),
-            next: Some(request),
-            sent: 0,
-        };
+        let parts = Parts { member, left: (request.limit > 0).then_some(request.limit), next: Some(request), sent: 0 };
         let parts = stream::try_unfold(parts, |parts| async move { parts.next().await });
         Ok(Response::new(Box::pin(parts)))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        Ok(Response::new(self.member.put(request.into_inner()).await?))
+        let (member, request) = self.open(request).await?;
+        Ok(Response::new(member.put(request).await?))
     }
 
     async fn delete_range(
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        Ok(Response::new(self.member.delete_range(request.into_inner()).await?))
+        let (member, request) = self.open(request).await?;
+        Ok(Response::new(member.delete_range(request).await?))
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        let (answer, share) = self.member.txn_part(request.into_inner()).await?;
+        let (member, request) = self.open(request).await?;
+        let (answer, share) = member.txn_part(request).await?;
         let mut response = Response::new(answer);
         if let Some(share) = share {
             response.extensions_mut().insert(share);
@@ -76,7 +74,8 @@ impl Kv for EtcdService {
     }
 
     async fn compact(&self, request: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {
-        Ok(Response::new(self.member.compaction(request.into_inner()).await?))
+        let request = self.admit(request, Access::Root).await?;
+        Ok(Response::new(self.member.compaction(request).await?))
     }
 }
 

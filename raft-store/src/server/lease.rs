@@ -17,26 +17,29 @@ impl Lease for EtcdService {
     type LeaseKeepAliveStream = ResponseStream<LeaseKeepAliveResponse>;
 
     async fn lease_grant(&self, request: Request<LeaseGrantRequest>) -> Result<Response<LeaseGrantResponse>, Status> {
-        Ok(Response::new(self.member.grant(request.into_inner()).await?))
+        let (member, request) = self.open(request).await?;
+        Ok(Response::new(member.grant(request).await?))
     }
 
     async fn lease_revoke(
         &self,
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
-        Ok(Response::new(self.member.revoke(request.into_inner()).await?))
+        let (member, request) = self.open(request).await?;
+        Ok(Response::new(member.revoke(request).await?))
     }
 
     async fn lease_keep_alive(
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let member = self.member.clone();
+        let (member, credentials) = (self.member.clone(), self.credentials(&request));
         let shutdown = member.until_shutdown();
         let renewals = request.into_inner().then(move |request| {
-            let member = member.clone();
+            let (member, credentials) = (member.clone(), credentials.clone());
             async move {
                 let id = request?.id;
+                let member = member.on_behalf_of(credentials).await?;
                 let ttl = match member.lease_keep_alive(id).await {
                     Ok(ttl) => ttl,
                     // As in etcd, a TTL of 0 says that the lease is gone, and the stream continues for other leases.
@@ -55,10 +58,14 @@ impl Lease for EtcdService {
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        Ok(Response::new(self.member.lease_time_to_live(request.into_inner()).await?))
+        let (member, request) = self.open(request).await?;
+        Ok(Response::new(member.lease_time_to_live(request).await?))
     }
 
-    async fn lease_leases(&self, _: Request<LeaseLeasesRequest>) -> Result<Response<LeaseLeasesResponse>, Status> {
-        Ok(Response::new(self.member.lease_leases().await?))
+    async fn lease_leases(
+        &self,
+        request: Request<LeaseLeasesRequest>,
+    ) -> Result<Response<LeaseLeasesResponse>, Status> {
+        Ok(Response::new(self.open(request).await?.0.lease_leases().await?))
     }
 }

@@ -59,7 +59,9 @@ impl<S> ServiceMiddleware<S> {
         if self.member.raft_node().is_learner() && !FOR_LEARNERS.contains(&request.uri().path()) {
             return Err(EtcdError::NotForLearner);
         }
-        self.guard.as_ref().map_or(Ok(()), |guard| guard.admit(request.headers()))
+        // Root must be able to log in to disarm the alarm CORRUPT.
+        let guard = self.guard.as_ref().filter(|_| request.uri().path() != "/etcdserverpb.Auth/Authenticate");
+        guard.map_or(Ok(()), |guard| guard.admit(request.headers()))
     }
 }
 

@@ -14,7 +14,11 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{EtcdService, OVERHEAD_BYTES, ResponseStream};
-use crate::{member::Member, state_machine::EtcdError, watch::Watcher};
+use crate::{
+    member::{Credentials, Member},
+    state_machine::EtcdError,
+    watch::Watcher,
+};
 
 /// Responses buffered per client. If the client does not read, its watchers stop here and keep only their cursors.
 const RESPONSES_MAX: usize = 16;
@@ -45,6 +49,7 @@ impl Watch for EtcdService {
         let wants_leader = super::wants_leader(request.metadata().as_ref());
         let session = Session {
             member: self.member.clone(),
+            credentials: self.credentials(&request),
             responses,
             send_budget,
             read_permits: Arc::new(Semaphore::new(READ_PERMITS_MAX)),
@@ -97,6 +102,8 @@ async fn all_delivered(delivered: Vec<watch::Receiver<i64>>, revision: i64) {
 
 struct Session {
     member: Member,
+    /// Checked for each new watch.
+    credentials: Credentials,
     responses: mpsc::Sender<Result<WatchResponse, Status>>,
     /// Limits the size of buffered responses.
     send_budget: Arc<Semaphore>,
@@ -161,20 +168,16 @@ impl Session {
     }
 
     async fn create(&mut self, create: WatchCreateRequest) {
+        let permitted =
+            async { self.member.on_behalf_of(self.credentials.clone()).await?.authorize_watch(&create).await };
+        if let Err(status) = permitted.await {
+            // As Go prints a status: etcd's client compares this text.
+            return self.refuse(format!("rpc error: code = {:?} desc = {}", status.code(), status.message())).await;
+        }
         let _progress_lock = self.progress_lock.clone().lock_owned().await;
         let has_keys = !crate::watch::WatchFilter::of(&create).is_empty();
         let Some(id) = (if has_keys { self.id_for(create.watch_id) } else { Some(NO_WATCH) }) else {
-            let refused = WatchResponse {
-                header: Some(self.member.header_now()),
-                watch_id: NO_WATCH,
-                created: true,
-                canceled: true,
-                cancel_reason: "mvcc: duplicate watch ID provided on the WatchStream".to_owned(),
-                ..WatchResponse::default()
-            };
-            // `run` notices a closed stream.
-            let _ = self.responses.send(Ok(refused)).await;
-            return;
+            return self.refuse("mvcc: duplicate watch ID provided on the WatchStream".to_owned()).await;
         };
         let (first, watcher) = self.member.open_watch(&create);
         for response in first {
@@ -202,6 +205,20 @@ impl Session {
             watches.lock().remove(&id);
         });
         listed.insert(id, Active { task: task.abort_handle(), delivered });
+    }
+
+    async fn refuse(&self, cancel_reason: String) {
+        let header = Some(self.member.header_now());
+        let refused = WatchResponse {
+            header,
+            watch_id: NO_WATCH,
+            created: true,
+            canceled: true,
+            cancel_reason,
+            ..Default::default()
+        };
+        // `run` notices a closed stream.
+        let _ = self.responses.send(Ok(refused)).await;
     }
 
     fn id_for(&mut self, wanted: i64) -> Option<i64> {

@@ -44,10 +44,10 @@ pub struct CompactionStep {
 
 /// A version of a key in the history.
 #[derive(Clone, Copy)]
-struct StoredVersion {
-    revision: i64,
-    sub: u32,
-    deleted: bool,
+pub(super) struct StoredVersion {
+    pub revision: i64,
+    pub sub: u32,
+    pub deleted: bool,
     /// The key did not exist before.
     creates: bool,
 }
@@ -116,7 +116,7 @@ fn slice(view: &dyn View, from: i64, compacted: i64, changes_max: usize) -> io::
 }
 
 /// The newest version of a key before `revision`.
-fn version_before(view: &dyn View, key: &[u8], revision: i64) -> io::Result<Option<StoredVersion>> {
+pub(super) fn version_before(view: &dyn View, key: &[u8], revision: i64) -> io::Result<Option<StoredVersion>> {
     let mut found = None;
     let (from, to) = (layout::version_key(key, revision - 1), after_prefix(&layout::versions_prefix(key)));
     view.scan(&from, &to, &mut |row, version| {

@@ -77,6 +77,40 @@ pub enum EtcdError {
     BadTransferee,
     #[error("etcdserver: request timed out, leader transfer took too long")]
     TransferTimeout,
+    #[error("etcdserver: root user does not exist")]
+    RootUserMissing,
+    #[error("etcdserver: root user does not have root role")]
+    RootRoleMissing,
+    #[error("etcdserver: user name already exists")]
+    UserExists,
+    #[error("etcdserver: user name is empty")]
+    UserEmpty,
+    #[error("etcdserver: user name not found")]
+    UserNotFound,
+    #[error("etcdserver: role name already exists")]
+    RoleExists,
+    #[error("etcdserver: role name not found")]
+    RoleNotFound,
+    #[error("etcdserver: role name is empty")]
+    RoleEmpty,
+    #[error("etcdserver: authentication failed, invalid user ID or password")]
+    AuthFailed,
+    #[error("etcdserver: permission not given")]
+    PermissionNotGiven,
+    #[error("etcdserver: permission denied")]
+    PermissionDenied,
+    #[error("etcdserver: role is not granted to the user")]
+    RoleNotGranted,
+    #[error("etcdserver: permission is not granted to the role")]
+    PermissionNotGranted,
+    #[error("etcdserver: authentication is not enabled")]
+    AuthNotEnabled,
+    #[error("etcdserver: invalid auth token")]
+    InvalidToken,
+    #[error("etcdserver: invalid auth management")]
+    InvalidAuthManagement,
+    #[error("auth: authentication failed, password was given for no password user")]
+    NoPasswordUser,
 }
 
 /// All errors, for lookup by text.
@@ -117,6 +151,23 @@ const ALL: &[EtcdError] = &[
     EtcdError::Unhealthy,
     EtcdError::BadTransferee,
     EtcdError::TransferTimeout,
+    EtcdError::RootUserMissing,
+    EtcdError::RootRoleMissing,
+    EtcdError::UserExists,
+    EtcdError::UserEmpty,
+    EtcdError::UserNotFound,
+    EtcdError::RoleExists,
+    EtcdError::RoleNotFound,
+    EtcdError::RoleEmpty,
+    EtcdError::AuthFailed,
+    EtcdError::PermissionNotGiven,
+    EtcdError::PermissionDenied,
+    EtcdError::RoleNotGranted,
+    EtcdError::PermissionNotGranted,
+    EtcdError::AuthNotEnabled,
+    EtcdError::InvalidToken,
+    EtcdError::InvalidAuthManagement,
+    EtcdError::NoPasswordUser,
 ];
 
 impl EtcdError {
@@ -130,10 +181,18 @@ impl EtcdError {
             | EtcdError::DuplicateKey
             | EtcdError::InvalidSortOption
             | EtcdError::BadUrls
+            | EtcdError::UserEmpty
+            | EtcdError::RoleEmpty
+            | EtcdError::AuthFailed
+            | EtcdError::PermissionNotGiven
+            | EtcdError::InvalidAuthManagement
             | EtcdError::RequestTooLarge => Code::InvalidArgument,
             EtcdError::Compacted | EtcdError::FutureRevision | EtcdError::LeaseTtlTooLarge => Code::OutOfRange,
             EtcdError::NoSpace | EtcdError::TooManyRequests => Code::ResourceExhausted,
             EtcdError::Corrupt => Code::DataLoss,
+            EtcdError::PermissionDenied => Code::PermissionDenied,
+            EtcdError::InvalidToken => Code::Unauthenticated,
+            EtcdError::NoPasswordUser => Code::Unknown,
             EtcdError::LeaseNotFound | EtcdError::MemberNotFound => Code::NotFound,
             EtcdError::LeaseExists | EtcdError::NotLeader => Code::FailedPrecondition,
             EtcdError::BadTransferee
@@ -143,6 +202,15 @@ impl EtcdError {
             | EtcdError::MemberRemoved
             | EtcdError::MemberNotLearner
             | EtcdError::TooManyLearners
+            | EtcdError::RootUserMissing
+            | EtcdError::RootRoleMissing
+            | EtcdError::UserExists
+            | EtcdError::UserNotFound
+            | EtcdError::RoleExists
+            | EtcdError::RoleNotFound
+            | EtcdError::RoleNotGranted
+            | EtcdError::PermissionNotGranted
+            | EtcdError::AuthNotEnabled
             | EtcdError::LearnerNotReady => Code::FailedPrecondition,
             EtcdError::NoLeader
             | EtcdError::LeaderChanged

@@ -6,9 +6,12 @@
 //! | `k` | user key | [`Latest`]: the newest version of a live key |
 //! | `l` | lease id | [`LeaseRecord`] |
 //! | `m` | member id | [`Peer`]: the attributes that a member has published |
+//! | `o` | name | [`proto::authpb::Role`] |
 //! | `p` | | [`Position`] |
 //! | `r` | revision, sub | [`Change`]: the history |
 //! | `s` | | revision up to which old versions are deleted |
+//! | `t` | number | [`proto::forestay::raft::v1::TokenRecord`] |
+//! | `u` | name | [`proto::authpb::User`] |
 //! | `v` | escaped user key, inverted revision | [`Version`]: newest first |
 
 use std::{io, ops::ControlFlow};
@@ -26,6 +29,9 @@ use engine::{View, after_prefix};
 
 pub const POSITION: &[u8] = b"p";
 pub const COMPACTION_PROGRESS: &[u8] = b"s";
+pub const ROLES: u8 = b'o';
+pub const TOKENS: u8 = b't';
+pub const USERS: u8 = b'u';
 
 /// Values up to this size are also stored in the key's row; larger ones only in the history.
 pub const INLINE_BYTES_MAX: usize = 4096;
@@ -58,6 +64,18 @@ pub fn split_lease_key(key: &[u8]) -> Option<i64> {
 
 pub fn member_key(id: u64) -> Bytes {
     prefixed(b'm', &id.to_be_bytes())
+}
+
+pub fn role_key(name: &[u8]) -> Bytes {
+    prefixed(ROLES, name)
+}
+
+pub fn token_key(number: u64) -> Bytes {
+    prefixed(TOKENS, &number.to_be_bytes())
+}
+
+pub fn user_key(name: &[u8]) -> Bytes {
+    prefixed(USERS, name)
 }
 
 /// The attributes that members have published.

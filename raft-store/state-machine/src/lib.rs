@@ -6,9 +6,11 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod alarm;
+pub mod auth;
 mod compaction;
 mod error;
 mod hash;
+pub mod history;
 pub mod layout;
 mod lease;
 mod mvcc;
@@ -28,7 +30,7 @@ use proto::{
         AlarmResponse, CompactionResponse, DeleteRangeResponse, LeaseCheckpointResponse, LeaseGrantResponse,
         LeaseRevokeResponse, PutResponse, TxnResponse,
     },
-    forestay::raft::v1::{Command, Position, command::Action},
+    forestay::raft::v1::{Caller, CallersCommand, Command, Position, command::Action},
     mvccpb::Event,
 };
 
@@ -54,7 +56,11 @@ pub use validate::{MAX_LEASE_TTL, check_delete, check_put, check_range, check_tx
 /// |---|---|
 /// | 1 | |
 /// | 2 | tracks the stored size and enforces the quota; ignores activating an alarm without a type |
-pub const MACHINE_VERSION: u32 = if cfg!(feature = "next-machine") { 3 } else { 2 };
+/// | 3 | users, roles and tokens |
+pub const MACHINE_VERSION: u32 = if cfg!(feature = "next-machine") { 4 } else { 3 };
+
+/// The first version with users and roles. A store changes to it only when it gets one.
+pub const MACHINE_VERSION_WITH_AUTH: u32 = 3;
 
 /// The version a new cluster starts with, so that older builds can be initial members.
 pub const MACHINE_VERSION_FIRST: u32 = 1;
@@ -84,6 +90,8 @@ pub enum Response {
     LeaseRevoke(LeaseRevokeResponse),
     LeaseCheckpoint(LeaseCheckpointResponse),
     Alarm(AlarmResponse),
+    /// The number of a new token.
+    Token(u64),
     /// An internal command, or none.
     Done,
 }
@@ -121,6 +129,8 @@ pub fn is_wide(command: &Command) -> bool {
         Some(Action::Txn(txn)) => txn::is_wide(txn),
         // It deletes all keys of the lease.
         Some(Action::LeaseRevoke(_)) => true,
+        Some(Action::Auth(change)) => auth::is_wide(change),
+        Some(Action::OfCaller(of)) => of.command.as_deref().is_some_and(is_wide),
         _ => false,
     }
 }
@@ -142,8 +152,9 @@ pub fn apply(
     let applied = match position.machine_version {
         1 => v1(rows, position, command, allow_bytes),
         2 => v2(rows, position, command, allow_bytes),
+        3 => v3(rows, position, command, allow_bytes),
         #[cfg(feature = "next-machine")]
-        3 => next_version::v3(rows, position, command, allow_bytes),
+        4 => next_version::v4(rows, position, command, allow_bytes),
         unknown => Err(io::Error::other(format!(
             "machine version {unknown} is not supported by this build, which supports versions up to {MACHINE_VERSION}: start a newer build"
         ))),
@@ -157,7 +168,39 @@ pub fn uses_space(command: &Command) -> bool {
     match &command.action {
         Some(Action::Put(_) | Action::LeaseGrant(_)) => true,
         Some(Action::Txn(txn)) => !txn::only_deletes(txn),
+        Some(Action::OfCaller(of)) => of.command.as_deref().is_some_and(uses_space),
         _ => false,
+    }
+}
+
+/// `command`, to be applied only if `caller` has the permission. Needs [`MACHINE_VERSION_WITH_AUTH`].
+pub fn of_caller(caller: Caller, command: Command) -> Command {
+    let of = CallersCommand { caller: Some(caller), command: Some(Box::new(command)) };
+    Command { action: Some(Action::OfCaller(Box::new(of))) }
+}
+
+fn v3(
+    rows: &mut Overlay<'_>,
+    position: &mut Position,
+    command: Command,
+    allow_bytes: AllowBytes<'_>,
+) -> io::Result<CommandResult> {
+    let (caller, command) = match command.action {
+        Some(Action::OfCaller(of)) => (of.caller.unwrap_or_default(), *of.command.unwrap_or_default()),
+        // The leader's own command, for a lease that has expired.
+        action @ Some(Action::LeaseRevoke(_)) => return v2(rows, position, Command { action }, allow_bytes),
+        action => (Caller::default(), Command { action }),
+    };
+    if let Some(access) = command.action.as_ref().and_then(auth::Access::of)
+        && let Err(error) = auth::check(&*rows, position, &caller, access)?
+    {
+        return Ok(CommandResult::refused(error));
+    }
+    match command.action {
+        Some(Action::Auth(change)) => {
+            Ok(auth::apply(rows, position, change)?.map_or_else(CommandResult::refused, CommandResult::response))
+        }
+        action => v2(rows, position, Command { action }, allow_bytes),
     }
 }
 
@@ -217,6 +260,8 @@ fn v1(
             CommandResult::response(Response::Done)
         }
         // A command of a newer version. It is proposed only once all members support that version.
-        Some(Action::SetQuota(_)) | None => CommandResult::response(Response::Done),
+        Some(Action::SetQuota(_) | Action::Auth(_) | Action::OfCaller(_)) | None => {
+            CommandResult::response(Response::Done)
+        }
     })
 }

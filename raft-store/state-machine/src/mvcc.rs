@@ -80,16 +80,8 @@ impl<'o, 'b> Writer<'o, 'b> {
             value,
             lease,
         };
-        self.move_lease(&key, previous.as_ref().map_or(0, |previous| previous.lease), lease);
-        if let Some(usage) = &mut self.usage {
-            usage.put(&kv, previous.as_ref());
-        }
-        let sub = self.record(kv.clone(), false);
-        let value_in_change = kv.value.len() > layout::INLINE_BYTES_MAX;
-        let shown = if value_in_change { KeyValue { value: Bytes::new(), ..kv.clone() } } else { kv.clone() };
-        let latest = Latest { kv: Some(shown), sub, value_in_change };
+        self.store(self.events.len() as u32, &kv, false, previous.as_ref());
         let prev_kv = self.before(&key, previous.as_ref())?;
-        self.rows.put(layout::latest_key(&key), latest.encode_to_vec().into());
         self.events.push(Event { r#type: EventType::Put as i32, kv: Some(kv), prev_kv });
         Ok(previous)
     }
@@ -97,16 +89,32 @@ impl<'o, 'b> Writer<'o, 'b> {
     /// Deletes a key. Returns its last version.
     pub fn delete(&mut self, key: &Bytes) -> io::Result<Option<KeyValue>> {
         let Some(previous) = self.newest(key)? else { return Ok(None) };
-        self.move_lease(key, previous.lease, 0);
         let kv = KeyValue { key: key.clone(), mod_revision: self.revision, ..KeyValue::default() };
-        if let Some(usage) = &mut self.usage {
-            usage.delete(&kv, &previous);
-        }
-        self.record(kv.clone(), true);
+        self.store(self.events.len() as u32, &kv, true, Some(&previous));
         let prev_kv = self.before(key, Some(&previous))?;
-        self.rows.delete(layout::latest_key(key));
         self.events.push(Event { r#type: EventType::Delete as i32, kv: Some(kv), prev_kv });
         Ok(Some(previous))
+    }
+
+    /// Writes the rows of change number `sub` of this revision. Their order is part of the digest.
+    pub fn store(&mut self, sub: u32, kv: &KeyValue, deleted: bool, previous: Option<&KeyValue>) {
+        self.move_lease(&kv.key, previous.map_or(0, |previous| previous.lease), kv.lease);
+        match &mut self.usage {
+            Some(usage) if deleted => usage.delete(kv, previous),
+            Some(usage) => usage.put(kv, previous),
+            None => {}
+        }
+        self.rows.put(layout::version_key(&kv.key, self.revision), Version { sub, deleted }.encode_to_vec().into());
+        let superseded_bytes = self.usage.map_or(0, SpaceUsage::superseded);
+        let change = Change { kv: Some(kv.clone()), deleted, superseded_bytes };
+        self.rows.put(layout::change_key(self.revision, sub), change.encode_to_vec().into());
+        if deleted {
+            return self.rows.delete(layout::latest_key(&kv.key));
+        }
+        let value_in_change = kv.value.len() > layout::INLINE_BYTES_MAX;
+        let shown = if value_in_change { KeyValue { value: Bytes::new(), ..kv.clone() } } else { kv.clone() };
+        let latest = Latest { kv: Some(shown), sub, value_in_change };
+        self.rows.put(layout::latest_key(&kv.key), latest.encode_to_vec().into());
     }
 
     /// The `prev_kv` of an event: the version at the previous revision, even if this transaction has already changed
@@ -119,18 +127,8 @@ impl<'o, 'b> Writer<'o, 'b> {
         Ok(before.filter(|before| self.previous.fits(before)))
     }
 
-    fn newest(&self, key: &[u8]) -> io::Result<Option<KeyValue>> {
+    pub fn newest(&self, key: &[u8]) -> io::Result<Option<KeyValue>> {
         layout::read_latest(&*self.rows, key)?.map(|latest| layout::with_value(&*self.rows, latest)).transpose()
-    }
-
-    fn record(&mut self, kv: KeyValue, deleted: bool) -> u32 {
-        let sub = self.events.len() as u32;
-        let version = Version { sub, deleted };
-        self.rows.put(layout::version_key(&kv.key, self.revision), version.encode_to_vec().into());
-        let superseded_bytes = self.usage.map_or(0, SpaceUsage::superseded);
-        let change = Change { kv: Some(kv), deleted, superseded_bytes };
-        self.rows.put(layout::change_key(self.revision, sub), change.encode_to_vec().into());
-        sub
     }
 
     fn move_lease(&mut self, key: &[u8], from: i64, to: i64) {

@@ -6,10 +6,10 @@ use std::io;
 
 use proto::forestay::raft::v1::{Command, Position, command::Action};
 
-use super::{AllowBytes, CommandResult, v2};
+use super::{AllowBytes, CommandResult, v3};
 use engine::Overlay;
 
-pub fn v3(
+pub fn v4(
     rows: &mut Overlay<'_>,
     position: &mut Position,
     mut command: Command,
@@ -18,7 +18,7 @@ pub fn v3(
     if let Some(Action::Put(put)) = &mut command.action
         && put.key == "machine"
     {
-        put.value = "3".into();
+        put.value = "4".into();
     }
-    v2(rows, position, command, allow_bytes)
+    v3(rows, position, command, allow_bytes)
 }

@@ -43,9 +43,9 @@ impl SpaceUsage {
         self.superseded += previous.map_or(0, cost);
     }
 
-    pub(super) fn delete(&mut self, end: &KeyValue, previous: &KeyValue) {
+    pub(super) fn delete(&mut self, end: &KeyValue, previous: Option<&KeyValue>) {
         self.stored += cost(end);
-        self.superseded += cost(end) + cost(previous);
+        self.superseded += cost(end) + previous.map_or(0, cost);
     }
 
     pub(super) fn superseded(self) -> u64 {

@@ -35,6 +35,10 @@ pub fn restored_state(
     let mut batch = Batch::default();
     // Published attributes and alarms of the old members.
     batch.delete_range(&b"m"[..], after_prefix(b"m"));
+    // The tokens of the old cluster. Even an empty range would be a row more for RocksDB to look at.
+    if position.auth.is_some() {
+        batch.delete_range(vec![layout::TOKENS], after_prefix(&[layout::TOKENS]));
+    }
     let revision = position.revision.checked_add(bump.bump_revision).ok_or_else(|| {
         io::Error::other(format!(
             "revision {} and --bump-revision={} exceed the largest revision",

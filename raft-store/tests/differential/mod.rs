@@ -1,9 +1,12 @@
 //! The same random requests to real etcds and to this store. All responses are compared, field by field.
 //!
 //! `SEED=<number>` repeats a run, `SEED=random` makes a new one, `REQUESTS=<number>` makes it longer. By default, all
-//! runs are the same. Accepted differences are listed in `docs/etcd.md`.
+//! runs are the same. `ETCD=<program>` adds an etcd to the tests of Auth, Lock, Election and files. Accepted differences are listed in `docs/etcd.md`.
 
+mod auth;
 mod counts;
+mod election;
+mod files;
 mod gateway;
 mod members;
 mod rng;
@@ -13,6 +16,7 @@ mod show;
 
 use proto::etcdserverpb::PutRequest;
 use raft_store::Engine;
+use tonic::transport::Channel;
 
 use counts::Counts;
 use rng::{Ask, Dice};
@@ -53,12 +57,23 @@ async fn compare_answers(program: &str, seed: u64, counts: &mut Counts) {
     println!("{program} SEED={seed}");
     let (_etcd, theirs) = etcd(program).await;
     let (member, _folder, ours) = ours(if seed.is_multiple_of(2) { Engine::RocksDb } else { Engine::Memory }).await;
-    let mut rng = Dice::new(seed);
+    compare(program, &theirs, &ours, &mut Dice::new(seed), requests, counts).await;
+    member.shutdown().await.unwrap();
+}
+
+async fn compare(
+    program: &str,
+    theirs: &Channel,
+    ours: &Channel,
+    rng: &mut Dice,
+    requests: usize,
+    counts: &mut Counts,
+) {
     for number in 0..requests {
         let ask = rng.ask();
-        let expected = within(number, program, &ask, answer(&theirs, ask.clone())).await;
-        let actual = within(number, "this store", &ask, answer(&ours, ask.clone())).await;
-        assert_eq!(actual, expected, "request {number} of SEED={seed}, as {program}: {ask:?}");
+        let expected = within(number, program, &ask, answer(theirs, ask.clone())).await;
+        let actual = within(number, "this store", &ask, answer(ours, ask.clone())).await;
+        assert_eq!(actual, expected, "request {number}, as {program}: {ask:?}");
         counts.note(&ask, &expected);
         if let Ask::Compact(compaction) = ask
             && expected.starts_with("compact")
@@ -66,11 +81,10 @@ async fn compare_answers(program: &str, seed: u64, counts: &mut Counts) {
             rng.compacted = compaction.revision;
         }
         let mark = || Ask::Put(PutRequest { key: "revision".into(), ..PutRequest::default() });
-        let current = answer(&theirs, mark()).await;
-        assert_eq!(answer(&ours, mark()).await, current);
+        let current = answer(theirs, mark()).await;
+        assert_eq!(answer(ours, mark()).await, current);
         rng.revision = revision_of(&current);
     }
-    member.shutdown().await.unwrap();
 }
 
 fn revision_of(put: &str) -> i64 {

@@ -3,18 +3,26 @@
 use std::{
     net::TcpListener as StdListener,
     process::{Child, Command, Stdio},
+    sync::Arc,
 };
 
 use proto::etcdserverpb::{RangeRequest, kv_client::KvClient};
 use raft_store::{Engine, Member, Options, Peering};
 use tokio::net::TcpListener;
-use tonic::transport::Channel;
+use tonic::{Code, transport::Channel};
 
 /// An etcd process that ends with its test.
 pub struct Etcd {
     pub url: String,
     process: Child,
-    _folder: tempfile::TempDir,
+    folder: Arc<tempfile::TempDir>,
+}
+
+impl Etcd {
+    /// Ends it with SIGKILL. Its data directory is `etcd` in the folder.
+    pub fn kill(self) -> Arc<tempfile::TempDir> {
+        self.folder.clone()
+    }
 }
 
 impl Drop for Etcd {
@@ -26,6 +34,16 @@ impl Drop for Etcd {
 
 /// The etcds to compare with, by program name: Debian's, and newer ones that `tests/run` downloads.
 pub const ETCDS: [&str; 2] = ["etcd", "etcd-3.5"];
+
+/// Those that are installed, and the one that `ETCD` names, each with its minor version.
+pub fn etcds() -> Vec<(String, u32)> {
+    let programs = ETCDS.into_iter().filter(|program| is_installed(program)).map(str::to_owned);
+    let with_version = |program: String| {
+        let said = String::from_utf8(Command::new(&program).arg("--version").output().unwrap().stdout).unwrap();
+        (program, said.split('.').nth(1).unwrap().parse().unwrap())
+    };
+    programs.chain(std::env::var("ETCD")).map(with_version).collect()
+}
 
 /// Whether a program is installed; prints a message if not.
 pub fn is_installed(program: &str) -> bool {
@@ -41,7 +59,10 @@ pub fn is_installed(program: &str) -> bool {
 }
 
 pub async fn etcd(program: &str) -> (Etcd, Channel) {
-    let dir = tempfile::tempdir().unwrap();
+    etcd_in(program, tempfile::tempdir().unwrap().into(), &[]).await
+}
+
+pub async fn etcd_in(program: &str, dir: Arc<tempfile::TempDir>, flags: &[&str]) -> (Etcd, Channel) {
     let free = || StdListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let (client, peer) = (format!("http://{}", free()), format!("http://{}", free()));
     let process = Command::new(program)
@@ -61,15 +82,18 @@ pub async fn etcd(program: &str) -> (Etcd, Channel) {
             "--initial-cluster",
             &format!("default={peer}"),
         ])
+        .args(flags)
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    let etcd = Etcd { url: client.clone(), process, _folder: dir };
+    let etcd = Etcd { url: client.clone(), process, folder: dir };
     let channel = Channel::from_shared(client).unwrap().connect_lazy();
     // It answers after it has elected itself.
     let mut kv = KvClient::new(channel.clone());
-    while kv.range(RangeRequest { key: "a".into(), ..RangeRequest::default() }).await.is_err() {
+    let any = RangeRequest { key: "a".into(), ..RangeRequest::default() };
+    // With authentication, the answer is a refusal.
+    while kv.range(any.clone()).await.is_err_and(|status| status.code() != Code::InvalidArgument) {
         tokio::task::yield_now().await;
     }
     (etcd, channel)
@@ -93,10 +117,15 @@ pub async fn ours_with_a_door() -> (Member, tempfile::TempDir, Channel) {
 
 async fn started(options: Options) -> (Member, tempfile::TempDir, Channel) {
     let dir = tempfile::tempdir().unwrap();
+    let (member, channel) = serving(Options { data_dir: dir.path().join("store"), ..options }).await;
+    (member, dir, channel)
+}
+
+pub async fn serving(options: Options) -> (Member, Channel) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let channel = Channel::from_shared(format!("http://{}", listener.local_addr().unwrap())).unwrap().connect_lazy();
-    let member = Member::start(Options { data_dir: dir.path().join("store"), ..options }).await.unwrap();
+    let member = Member::start(options).await.unwrap();
     let serving = member.clone();
     tokio::spawn(async move { serving.serve(listener, None).await.unwrap() });
-    (member, dir, channel)
+    (member, channel)
 }

@@ -1,5 +1,6 @@
 //! A test cluster of three members in separate processes, with clients for them.
 
+pub mod calls;
 pub mod gateway;
 mod namespace;
 

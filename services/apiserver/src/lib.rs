@@ -27,11 +27,15 @@ mod tests;
 
 pub use apiserver_admission::rules::OPTIONAL as OPTIONAL_ADMISSION_PLUGINS;
 pub use apiserver_auth as auth;
+pub use apiserver_kinds as kinds;
 pub use apiserver_outbound::{tunnels, webhook::WebhookServer};
 pub use apiserver_request as api;
 pub use apiserver_request::status_error::StatusError;
 pub use apiserver_storage as storage;
-pub use apiserver_verbs::{Api, Heartbeats, OtherServers, aggregation::FrontProxyStep};
+pub use apiserver_verbs::{
+    Api, ApiOptions, Heartbeats, OtherServers,
+    aggregation::{FrontProxyAuthority, FrontProxyStep},
+};
 
 pub use self::{
     options::Options,

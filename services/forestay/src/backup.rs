@@ -18,7 +18,7 @@ mod s3;
 mod s3_access;
 mod sandbox;
 pub(crate) mod schedule;
-mod scratch;
+pub(crate) mod scratch;
 mod series;
 mod space;
 
@@ -31,6 +31,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use apiserver::storage::SecretsKeys;
 use jiff::Timestamp;
 use process_runtime::tls::write_private;
 use proto::{
@@ -52,7 +53,7 @@ use self::{
     space::Reserve,
 };
 use crate::{
-    certificates::{Certificates, Holder},
+    certificates::{Certificates, Holder, keyring_in},
     master,
     recovery::{
         control::{self, ExportAnswer},
@@ -92,6 +93,33 @@ fn place_files(settings: &mut Settings, backup: &Path) -> Result<()> {
     Certificates::of(&directories).import_bundle(&authorities)?;
     settings.apply_cluster_flags(cluster_flags.lines())?;
     Ok(write_private(&directories.cluster_flags(), &cluster_flags)?)
+}
+
+/// What it takes to read the objects of a backup.
+pub(crate) struct Contents {
+    pub snapshot: PathBuf,
+    pub keys: SecretsKeys,
+    pub cluster_flags: String,
+}
+
+/// Backs up to a new folder, for use by this process. Returns whether the cluster goes on taking writes.
+pub(crate) async fn write_unrecorded(context: &ProcessContext, to: &Path) -> Result<bool> {
+    Ok(matches!(write_folder(context, to).await?.source, Source::Api))
+}
+
+/// Verifies the folder of a backup. Blocks.
+pub(crate) fn open(folder: &Path) -> Result<Contents> {
+    let snapshot = folder.join(STORE);
+    ensure!(
+        snapshot.exists(),
+        "it has no {STORE}: name a folder that `forestay backup` wrote, or one that `forestay backups` lists"
+    );
+    if let Some(manifest) = Manifest::read(folder)? {
+        manifest.verify(folder, &manifest.cluster_files())?;
+    }
+    let read = |name: &str| fs::read_to_string(folder.join(name)).with_context(|| format!("read {name}"));
+    let keys = keyring_in(&read(AUTHORITIES)?)?.map(|keyring| keyring.storage_keys()).unwrap_or_default();
+    Ok(Contents { snapshot, keys, cluster_flags: read(FLAGS)? })
 }
 
 /// Writes the files that were read before the snapshot, if they still fit it.

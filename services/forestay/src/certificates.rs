@@ -328,9 +328,7 @@ impl Certificates {
     /// # Errors
     /// Where the text is no bundle, or this machine belongs to another cluster.
     pub fn import_bundle(&self, bundle: &str) -> Result<()> {
-        let files = parse_bundle(bundle)?;
-        let sent = files.iter().find(|(name, _)| *name == keyring::FILE);
-        let sent = sent.map(|(_, text)| Keyring::from_json(text)).transpose()?;
+        let (files, sent) = (parse_bundle(bundle)?, keyring_in(bundle)?);
         for (name, text) in files.iter().filter(|(name, _)| *name != keyring::FILE) {
             let path = self.folder.join(name);
             let present = fs::read_to_string(&path).ok();
@@ -416,6 +414,12 @@ impl Certificates {
     fn read(&self, path: PathBuf) -> Result<String> {
         fs::read_to_string(&path).with_context(|| format!("read {}", path.display())).context(HOW_TO_MAKE)
     }
+}
+
+/// The keyring in a bundle, which a cluster has once it has encrypted or rotated.
+pub(crate) fn keyring_in(bundle: &str) -> Result<Option<Keyring>> {
+    let files = parse_bundle(bundle)?;
+    files.iter().find(|(name, _)| *name == keyring::FILE).map(|(_, text)| Keyring::from_json(text)).transpose()
 }
 
 /// The files of a bundle, in the order they must be written.

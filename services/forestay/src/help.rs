@@ -114,6 +114,8 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
             names("store-peer-port backup-dir backup-free-percent"),
             flags_of(S3Flags::augment_args),
         ],
+        "import" => vec![machine, names("store-peer-port encryption-provider-config")],
+        "export" => vec![client, names("encryption-provider-config")],
         "revocations" | "signing-keys" => vec![client],
         "recover" => vec![machine, names("store-peer-port")],
         "witness" => vec![machine, names("store-peer-port store-election-timeout allow-upgrades upgrade-public-key")],

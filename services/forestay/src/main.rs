@@ -16,7 +16,9 @@ use forestay::{
     config_file::{self, CommandLine, ConfigFileFlag, ConfigFlags},
     help, join,
     keys::{self, KeysFlags},
-    local_cluster, master, membership, node, recovery,
+    local_cluster, master, membership,
+    migration::{self, ExportFlags, ImportFlags},
+    node, recovery,
     reset::reset,
     restart,
     revocations::{self, RevocationsFlags},
@@ -85,6 +87,10 @@ enum Command {
     Recover(Box<RecoverFlags>),
     /// Restore a cluster from a backup, with this machine as its first master; or the data of claims
     Restore(Box<RestoreFlags>),
+    /// Take over a cluster of kubeadm, with this machine as its first master: its objects, authorities and keys
+    Import(Box<ImportFlags>),
+    /// Write the cluster as a snapshot of etcd and a pki folder, on which Kubernetes carries on
+    Export(Box<ExportFlags>),
     /// List the masters and the witness, or remove one from the cluster
     Members(Box<MembersFlags>),
     /// Tell the master, node or witness of this machine, running or stopped, the new addresses of the masters
@@ -138,7 +144,11 @@ async fn run() -> Result<()> {
         }
     })?;
     let arguments = Arguments::from_arg_matches(&line.matches).unwrap_or_else(|error| error.exit());
-    telemetry::init(arguments.verbose);
+    match (&arguments.command, arguments.verbose) {
+        // Their temporary stores would log like a master's.
+        (Command::Import(_) | Command::Export(_), 0) => telemetry::init_at("warn"),
+        (_, verbose) => telemetry::init(verbose),
+    }
     file_descriptors::raise_open_files();
     let shutdown = Shutdown::on_signals()?;
     tokio::spawn(sd_notify::keep_alive(shutdown.clone()));
@@ -218,6 +228,14 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
         }
         Command::Restore(flags) => {
             print!("{}", backup::restore(*flags).await?);
+            return Ok(());
+        }
+        Command::Import(flags) => {
+            print!("{}", Box::pin(migration::import(*flags)).await?);
+            return Ok(());
+        }
+        Command::Export(flags) => {
+            print!("{}", Box::pin(migration::export(*flags)).await?);
             return Ok(());
         }
         Command::Members(flags) => {

@@ -107,6 +107,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         settings.report_address();
 
         crate::witness::Files::of(&settings).check_not_joined()?;
+        crate::migration::check_not_imported(&settings)?;
         settings.keys.create_keyring(&settings.directories().pki())?;
         make_certificates(&settings)?;
         node_name::remember(&settings)?;

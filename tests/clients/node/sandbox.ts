@@ -9,6 +9,8 @@ const sandbox = await Sandbox.start({ nodes: 2 });
 const client = await Client.fromKubeconfig(sandbox.kubeconfig);
 const names = [...(await client.list(NodeSchema))].map((node) => node.metadata?.name);
 assert.deepEqual(names, ["node-1", "node-2"]);
+await sandbox.advance(1000 * 86_400_000);
+await assert.rejects(sandbox.advance(1000 * 86_400_000), { name: "SandboxError", message: /5 years/ });
 client.close();
 await sandbox.close();
 assert.equal(existsSync(dirname(sandbox.kubeconfig)), false);

@@ -3,6 +3,8 @@
 import os
 import subprocess
 import sys
+import time
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
@@ -33,6 +35,14 @@ def test_a_sandbox_ends_with_a_program_that_is_killed(tmp_path: Path) -> None:
     ended = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60, check=False)
     assert (ended.returncode, Path(ended.stdout).parent.parent) == (-9, tmp_path)
     assert list(tmp_path.iterdir()) == []
+
+
+def test_time_can_be_skipped(forestay_sandbox: Sandbox, forestay_client: Client) -> None:
+    forestay_sandbox.advance(timedelta(days=30))
+    created = forestay_client.create(ConfigMap(metadata={"name": "later"})).metadata.creation_timestamp
+    assert round((created.seconds - time.time()) / 86400) == 30
+    with pytest.raises(SandboxError, match="5 years"):
+        forestay_sandbox.advance(timedelta(days=2000))
 
 
 def test_a_failed_start_says_what_to_do() -> None:

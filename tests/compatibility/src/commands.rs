@@ -45,7 +45,8 @@ fn is_false(value: &bool) -> bool {
 }
 
 /// A flag, its released default, and today's, which means the same wherever the released one worked.
-const WIDENED_DEFAULTS: [(&str, &str, &str); 1] = [("--runtime", "docker", "auto")];
+const WIDENED_DEFAULTS: [(&str, &str, &str); 2] =
+    [("--runtime", "docker", "auto"), ("--client-cert-auth", "true", "false")];
 
 /// Lines as users of the release type them, and write them into unit files.
 const LINES: &str = include_str!("../386a39a/command-lines.txt");

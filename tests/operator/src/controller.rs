@@ -36,12 +36,28 @@ struct Context {
     namespace: String,
 }
 
+/// Between tries to watch. kube's default grows to a minute while the API server is away.
+struct EachSecond;
+
+impl Iterator for EachSecond {
+    type Item = Duration;
+
+    fn next(&mut self) -> Option<Duration> {
+        Some(Duration::from_secs(1))
+    }
+}
+
+impl kube::runtime::utils::Backoff for EachSecond {
+    fn reset(&mut self) {}
+}
+
 /// Reconciles for ever.
 pub async fn run(client: Client, namespace: String) {
     let all = watcher::Config::default;
     Controller::new(Api::<Website>::all(client.clone()), all())
         .owns(Api::<Deployment>::all(client.clone()), all())
         .owns(Api::<ConfigMap>::all(client.clone()), all())
+        .trigger_backoff(EachSecond)
         .run(reconcile, try_again, Arc::new(Context { client, namespace }))
         .for_each(|outcome| async {
             if let Err(error) = outcome {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::Parser;
-use kube::{Api, Client};
-use website_operator::{controller, election::Election};
+use kube::{Api, Client, CustomResourceExt, api::PostParams};
+use website_operator::{controller, election::Election, website::Website};
 
 #[derive(Parser)]
 struct Arguments {
@@ -17,12 +17,18 @@ struct Arguments {
     namespace: String,
     #[arg(long, default_value = "15")]
     lease_seconds: u64,
+    /// Create the CustomResourceDefinition first.
+    #[arg(long)]
+    install: bool,
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let client = Client::try_default().await?;
+    if arguments.install {
+        Api::all(client.clone()).create(&PostParams::default(), &Website::crd()).await?;
+    }
     let election = Election {
         leases: Api::namespaced(client.clone(), &arguments.namespace),
         name: "website-operator".to_owned(),

@@ -15,7 +15,7 @@ use crate::{TIMEOUT, cluster::binary, eventually, within};
 
 const GUIDE: &str = include_str!("../../../docs/stock-kubelet.md");
 /// The kubelet sets these for the whole kernel, so it gets files in their place.
-const ISOLATE: &str = r#"
+pub const ISOLATE: &str = r#"
     for name in vm/overcommit_memory vm/panic_on_oom kernel/panic kernel/panic_on_oops kernel/keys/root_maxkeys kernel/keys/root_maxbytes; do
         copy=$(mktemp -p /run); cat "/proc/sys/$name" >"$copy"; mount --bind "$copy" "/proc/sys/$name"
     done
@@ -23,11 +23,15 @@ const ISOLATE: &str = r#"
     mount -t overlay machine -o lowerdir=/etc,upperdir=/run/etc/upper,workdir=/run/etc/work /etc
     mkdir -p /etc/kubernetes"#;
 /// What a machine that is only namespaces needs beyond the guide.
-const SETTINGS: &str = "failSwapOn: false\nfailCgroupV1: false\noomScoreAdj: 0\nvolumePluginDir: /run/volume-plugins\n\
+pub const SETTINGS: &str = "failSwapOn: false\nfailCgroupV1: false\noomScoreAdj: 0\nvolumePluginDir: /run/volume-plugins\n\
                         evictionHard: {nodefs.available: 1Mi}\nimageGCHighThresholdPercent: 100\n";
 
 pub fn program() -> Option<PathBuf> {
-    env::split_paths(&env::var_os("PATH")?).map(|folder| folder.join("kubelet")).find(|path| path.exists())
+    in_path("kubelet")
+}
+
+pub fn in_path(name: &str) -> Option<PathBuf> {
+    env::split_paths(&env::var_os("PATH")?).map(|folder| folder.join(name)).find(|path| path.exists())
 }
 
 /// Runs a line as the administrator on m1. Returns what it prints, also if it fails.

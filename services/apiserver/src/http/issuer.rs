@@ -12,7 +12,7 @@ use super::{accept, response};
 pub fn configuration(api: &Api) -> Response {
     let options = &api.authentication.options;
     let issuer = options.issuers.first().map(String::as_str).unwrap_or_default();
-    document(accept::JSON, &discovery::configuration(issuer, &options.keys_uri))
+    document(accept::JSON, &discovery::configuration(issuer, &options.keys_uri, &api.authentication.keys.current()))
 }
 
 /// `/openid/v1/jwks`

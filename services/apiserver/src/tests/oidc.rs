@@ -33,7 +33,9 @@ async fn issuer() -> (String, String, SigningKeys) {
             let service = service_fn(move |request: Request<hyper::body::Incoming>| {
                 let document = match request.uri().path() {
                     "/keys" => discovery::public_keys(&keys.current()),
-                    "/.well-known/openid-configuration" => discovery::configuration(&issuer, &format!("{issuer}/keys")),
+                    "/.well-known/openid-configuration" => {
+                        discovery::configuration(&issuer, &format!("{issuer}/keys"), &keys.current())
+                    }
                     _ => Value::Null,
                 };
                 async move { Ok::<_, Infallible>(Response::new(document.to_string())) }

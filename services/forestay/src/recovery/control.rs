@@ -5,12 +5,9 @@
 //! A request and its answer are one line each. A snapshot file follows its answer.
 
 use std::{
-    fs::{self, File, Permissions},
+    fs::{self, Permissions},
     io::{self, BufRead, Write},
-    os::{
-        fd::AsRawFd,
-        unix::{fs::PermissionsExt, net},
-    },
+    os::unix::{fs::PermissionsExt, net},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -26,7 +23,7 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use crate::{role::ProcessContext, up};
+use crate::{role::ProcessContext, socket_path::at_socket, up};
 
 const SOCKET: &str = "control.sock";
 const REQUEST_BYTES_MAX: u64 = 64;
@@ -46,12 +43,6 @@ const CLOSED: &str = "closed";
 const SNAPSHOT: &str = "snapshot ";
 const DONE: &str = "done";
 
-/// Uses the socket's path through the open directory, since that of a socket has 107 bytes at most.
-fn at_socket<T>(data_dir: &Path, open: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
-    let directory = File::open(data_dir)?;
-    open(Path::new(&format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd())))
-}
-
 /// The listening side. The socket is removed on drop.
 pub struct ControlSocket {
     listener: Option<UnixListener>,
@@ -64,7 +55,7 @@ impl ControlSocket {
         let path = data_dir.join(SOCKET);
         // Of a process that was killed.
         let _ = fs::remove_file(&path);
-        let bound = at_socket(data_dir, |short| {
+        let bound = at_socket(data_dir, SOCKET, |short| {
             let listener = UnixListener::bind(short)?;
             fs::set_permissions(short, Permissions::from_mode(0o600)).map(|()| listener)
         });
@@ -158,7 +149,7 @@ pub enum ExportAnswer {
 
 /// Returns the answer and what follows it; `None` if no master listens. Blocks.
 fn ask(data_dir: &Path, request: &str) -> Result<Option<(String, io::BufReader<net::UnixStream>)>> {
-    let mut stream = match at_socket(data_dir, |short| net::UnixStream::connect(short)) {
+    let mut stream = match at_socket(data_dir, SOCKET, |short| net::UnixStream::connect(short)) {
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => {
             return Ok(None);
         }

@@ -198,6 +198,19 @@ pub(crate) fn create_store(
     store: &Path,
     revision_seen: i64,
 ) -> Result<Restored> {
+    let restored = create_first_store(settings, name, snapshot, store, revision_seen)?;
+    replaced::record_old_masters(settings, &restored.former_members)?;
+    Ok(restored)
+}
+
+/// As [`create_store`], for a snapshot whose members were no masters.
+pub(crate) fn create_first_store(
+    settings: &Settings,
+    name: &str,
+    snapshot: &Path,
+    store: &Path,
+    revision_seen: i64,
+) -> Result<Restored> {
     let urls = vec![settings.peer_url()];
     // Cluster and member id follow from it. They must differ from those of an earlier restore of the same snapshot.
     let token = format!("{:x}", rand::random::<u64>());
@@ -211,9 +224,7 @@ pub(crate) fn create_store(
         revision_bump: RevisionBump { bump_revision: revisions::SKIPPED, mark_compacted: true },
     };
     let restored = restore.run_at_least(revisions::after_recovery(revision_seen, Timestamp::now()));
-    let restored = restored.context("create the store")?;
-    replaced::record_old_masters(settings, &restored.former_members)?;
-    Ok(restored)
+    restored.context("create the store")
 }
 
 /// This master is the first of its cluster now, whether or not it had joined one before.

@@ -1,6 +1,7 @@
 //! An API server, and in its process controllers, a scheduler and fake nodes, which reach it without TLS.
 
 use std::{
+    collections::BTreeMap,
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
     sync::Arc,
@@ -12,7 +13,7 @@ use api_client::{Client, Selection};
 use apiserver::{Server, api::RequestContext, auth::authentication::of_certificate, storage::Store};
 use futures::FutureExt as _;
 use kubelet::runtime::fake::Fake;
-use objects::taint;
+use objects::{ip_family::Cidrs, taint};
 use process_runtime::{
     shutdown::Shutdown,
     tls::{self, Ca, ClientAuth, ClientTls, Identity, Peer, Subject},
@@ -26,8 +27,8 @@ use crate::{
     role::{Role, hollow_options},
 };
 
-/// Of all certificates.
-const LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
+/// Of all certificates. They outlast all time that a sandbox can skip.
+const LIFETIME: Duration = Duration::from_secs(9 * 365 * 24 * 3600);
 /// Each node has a /24 of the controllers' default range, which is a /16.
 pub const NODES_MAX: i64 = 256;
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -42,9 +43,28 @@ pub struct Parts {
     /// Signs for the kubelets, and what CertificateSigningRequests ask for.
     pub authority: Arc<Ca>,
     /// None: an API server alone, without controllers and scheduler.
-    pub nodes: Option<u16>,
+    pub nodes: Option<Nodes>,
     /// For the nodes' files.
     pub folder: PathBuf,
+}
+
+/// The fake nodes of a cluster.
+#[derive(Default)]
+pub struct Nodes {
+    /// By name, with what replaces their usual capacity.
+    pub capacities: BTreeMap<String, BTreeMap<String, String>>,
+    /// In place of the default: the pods' network, and the length of a node's part.
+    pub pod_cidr: Option<Cidrs>,
+    pub prefix: Option<u8>,
+}
+
+impl Nodes {
+    pub fn numbered(count: u16) -> Self {
+        Self {
+            capacities: (1..=count).map(|number| (format!("node-{number}"), BTreeMap::new())).collect(),
+            ..Self::default()
+        }
+    }
 }
 
 pub struct Cluster {
@@ -76,7 +96,7 @@ fn user(holder: &Holder) -> RequestContext {
 }
 
 /// Ends once the API server has made its objects and, with nodes, a pod in `default` would be admitted and could run on each.
-async fn until_ready(admin: &Client, nodes: Option<u16>) {
+async fn until_ready(admin: &Client, nodes: Option<usize>) {
     let is_ready = async || {
         admin.get::<Service>("default", "kubernetes").await?;
         let Some(wanted) = nodes else { return Ok(true) };
@@ -85,7 +105,7 @@ async fn until_ready(admin: &Client, nodes: Option<u16>) {
         // Nodes of an earlier start may have taints of the test.
         let is_open =
             |node: &&Node| node.spec.iter().flat_map(|spec| &spec.taints).all(|it| it.key != taint::NOT_READY);
-        Ok::<_, api_client::Error>(found.iter().filter(is_open).count() >= wanted.into())
+        Ok::<_, api_client::Error>(found.iter().filter(is_open).count() >= wanted)
     };
     while !is_ready().await.unwrap_or(false) {
         tokio::time::sleep(READY_POLL).await;
@@ -112,7 +132,7 @@ impl Cluster {
         // Nothing outlives them that they would have to put in order: they are aborted.
         let mut roles = JoinSet::new();
         self.start_roles(&mut roles)?;
-        let stop = Shutdown::new();
+        let (stop, count) = (Shutdown::new(), self.parts.nodes.as_ref().map(|nodes| nodes.capacities.len()));
         let running = async {
             let ended = tokio::select! {
                 () = shutdown.triggered() => Ok(()),
@@ -129,7 +149,7 @@ impl Cluster {
             let admin = Client::from_channel(self.server.channel_as(user(&Holder::Admin)));
             tokio::select! {
                 () = stop.triggered() => return Ok(()),
-                waited = tokio::time::timeout(READY_TIMEOUT, until_ready(&admin, self.parts.nodes)) => {
+                waited = tokio::time::timeout(READY_TIMEOUT, until_ready(&admin, count)) => {
                     waited.context("the cluster did not become ready: FORESTAY_LOG=debug shows why")?;
                 }
             }
@@ -145,30 +165,36 @@ impl Cluster {
         let client = |role: &Role, holder: &Holder| {
             Client::from_channel(self.server.channel_as(user(holder))).with_field_manager(role.field_manager())
         };
+        let (nodes, defaults) = (self.parts.nodes.as_ref(), controllers::Options::default());
+        let pod_cidr = nodes.and_then(|nodes| nodes.pod_cidr).unwrap_or(defaults.pod_cidr);
         let options = controllers::Options {
+            pod_cidr,
+            node_prefix: nodes.and_then(|nodes| nodes.prefix).unwrap_or(defaults.node_prefix),
             root_ca_pem: self.parts.options.authentication.root_ca_pem.clone(),
             authority: Some(self.parts.authority.clone()),
             namespace_deletion_grace: Duration::ZERO,
-            definitions_only: self.parts.nodes.is_none(),
-            ..Default::default()
+            definitions_only: nodes.is_none(),
+            ..defaults
         };
         roles.spawn(controllers::run(options, client(&Role::Controllers, &Holder::Controllers), Shutdown::new()));
-        let Some(nodes) = self.parts.nodes else { return Ok(()) };
+        let Some(nodes) = nodes else { return Ok(()) };
         roles.spawn(scheduler::run(Default::default(), client(&Role::Scheduler, &Holder::Scheduler), Shutdown::new()));
-        for name in (1..=nodes).map(|number| format!("node-{number}")) {
+        for (name, capacity) in &nodes.capacities {
             let holder = Holder::Node(name.clone());
             let tls = kubelet::ServerTls {
                 identity: issue(&self.parts.authority, &holder)?,
                 client_ca_pem: self.parts.authority.cert_pem().to_owned(),
                 is_revoked: Arc::new(|_| std::future::ready(false).boxed()),
             };
-            let options = kubelet::Options {
+            let mut options = kubelet::Options {
+                cluster_cidr: pod_cidr,
                 node_ips: vec![Ipv4Addr::LOCALHOST.into()],
                 listen: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
                 tls: Some(Arc::new(tls)),
                 is_beside_control_plane: true,
-                ..hollow_options(&name, Fake::scripted(), &self.parts.folder)
+                ..hollow_options(name, Fake::scripted(), &self.parts.folder)
             };
+            options.capacity.extend(capacity.clone());
             roles.spawn(kubelet::run(options, client(&Role::Kubelet, &holder), Shutdown::new()));
         }
         Ok(())

@@ -20,7 +20,7 @@ use tokio::net::TcpListener;
 use tonic::transport::Endpoint;
 use tracing::warn;
 
-use super::cluster::{Cluster, NODES_MAX, Parts};
+use super::cluster::{Cluster, NODES_MAX, Nodes, Parts};
 use crate::{
     authentication_flags::AuthenticationFlags,
     request_flags::{ADMISSION_PLUGINS, RequestFlags},
@@ -194,7 +194,7 @@ pub async fn run(flags: Flags, shutdown: Shutdown) -> Result<()> {
         listener,
         serving,
         authority: Arc::new(Ca::create("forestay-envtest")?),
-        nodes: flags.nodes,
+        nodes: flags.nodes.map(Nodes::numbered),
         folder: flags.cert_dir,
     });
     cluster?.run(tokio::sync::oneshot::channel().0, shutdown).await

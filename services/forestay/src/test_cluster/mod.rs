@@ -3,8 +3,11 @@
 //! They run as any user, and read none of the machine's configuration. See docs/test-clusters.md.
 
 mod assets;
+mod clock;
 mod cluster;
+mod copy;
 mod etcd;
+mod from_backup;
 mod kube_apiserver;
 mod sandbox;
 

@@ -6,12 +6,12 @@ use std::{
     io,
     net::Ipv4Addr,
     os::unix::{fs::PermissionsExt, process::ExitStatusExt},
-    path::Path,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
 use anyhow::{Context, Result};
-use clap::Args;
+use clap::{Args, Subcommand};
 use futures::{
     StreamExt,
     stream::{self, BoxStream, SelectAll},
@@ -34,19 +34,35 @@ use tokio::{
 };
 
 use super::{
-    cluster::{Cluster, NODES_MAX, Parts, issue},
-    etcd,
+    clock,
+    cluster::{Cluster, NODES_MAX, Nodes, Parts, issue},
+    etcd, from_backup,
 };
 use crate::{authentication_flags::AuthenticationFlags, certificates::Holder, kubeconfig, store::InProcessStore};
 
 #[derive(Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub struct SandboxFlags {
+    #[command(subcommand)]
+    action: Option<Action>,
     /// Number of fake nodes
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(..=NODES_MAX))]
     nodes: u16,
+    /// Begin with the objects and nodes of this backup, with Secrets emptied
+    #[arg(long, value_name = "FOLDER", conflicts_with = "nodes")]
+    from: Option<PathBuf>,
+    /// The backup's cluster had this flag: the file's keys decrypt its objects
+    #[arg(long, value_name = "FILE", requires = "from")]
+    encryption_provider_config: Option<PathBuf>,
     /// Run this with KUBECONFIG set, and end with its exit code [default: print the kubeconfig's path, and run until a signal]
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
+}
+
+#[derive(Subcommand)]
+enum Action {
+    /// Skip time in a sandbox that runs, and print its new time
+    Advance(clock::AdvanceFlags),
 }
 
 /// The signals that would end this process before it has removed its folder.
@@ -84,12 +100,16 @@ fn is_in_foreground() -> bool {
 
 /// Returns the exit code.
 pub async fn run(flags: SandboxFlags) -> Result<u8> {
+    if let Some(Action::Advance(advance)) = &flags.action {
+        return clock::ask(advance).await.map(|now| println!("{now}")).map(|()| 0);
+    }
     let mut signals = Signals::listen()?;
     let folder =
         tempfile::Builder::new().prefix("forestay-sandbox-").permissions(Permissions::from_mode(0o700)).tempdir();
     let folder = folder.context("make a temporary folder: set TMPDIR to one that this user can write")?;
     let kubeconfig = folder.path().join("kubeconfig");
-    let cluster = create(flags.nodes, folder.path(), &kubeconfig).await?;
+    let clock = clock::listen(folder.path()).context("listen for `forestay sandbox advance`")?;
+    let cluster = Box::pin(create(&flags, folder.path(), &kubeconfig)).await?;
     let (is_ready, ready) = oneshot::channel();
     let work = async {
         tokio::select! {
@@ -107,11 +127,12 @@ pub async fn run(flags: SandboxFlags) -> Result<u8> {
     };
     tokio::select! {
         ended = Box::pin(cluster.run(is_ready, Shutdown::new())) => ended.and(Err(anyhow::anyhow!("the cluster has stopped"))),
+        failed = clock::serve(clock) => Err(failed).context("serve `forestay sandbox advance`"),
         code = work => code,
     }
 }
 
-async fn create(nodes: u16, folder: &Path, kubeconfig: &Path) -> Result<Cluster> {
+async fn create(flags: &SandboxFlags, folder: &Path, kubeconfig: &Path) -> Result<Cluster> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("listen on loopback")?;
     let (authority, server) = (Ca::create("forestay-sandbox")?, format!("https://{}", listener.local_addr()?));
     let admin = issue(&authority, &Holder::Admin)?;
@@ -119,8 +140,18 @@ async fn create(nodes: u16, folder: &Path, kubeconfig: &Path) -> Result<Cluster>
     let authentication = AuthenticationFlags::default().options(CLUSTER_DOMAIN, authority.cert_pem())?;
     let member = Member::start(etcd::in_memory()).await.context("open the store")?;
     member.until_leader_elected().await;
+    let mut options = apiserver::Options { authentication, ..Default::default() };
+    let nodes = match &flags.from {
+        None => Nodes::numbered(flags.nodes),
+        Some(backup) => {
+            let loaded = from_backup::load(backup, flags.encryption_provider_config.clone(), folder, &member).await;
+            let (nodes, service_cidr) = loaded.with_context(|| format!("read --from {}", backup.display()))?;
+            options.service_cidr = service_cidr.unwrap_or(options.service_cidr);
+            nodes
+        }
+    };
     Cluster::new(Parts {
-        options: apiserver::Options { authentication, ..Default::default() },
+        options,
         store: Arc::new(InProcessStore(member)),
         listener,
         serving: issue(&authority, &Holder::ApiServer)?,

@@ -445,7 +445,7 @@ impl PodExecutor {
     }
 
     pub fn now(&self) -> Timestamp {
-        Timestamp::now()
+        process_runtime::clock::now()
     }
 }
 

@@ -16,7 +16,10 @@ use api_client::{
 use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
 use objects::{condition::POD_RESIZE_IN_PROGRESS, meta::is_deleting};
-use process_runtime::{clock::later, shutdown::Shutdown};
+use process_runtime::{
+    clock::{self, later},
+    shutdown::Shutdown,
+};
 use proto::{
     Kind as _,
     k8s::core::v1::{Pod, PodStatus, ResourceStatus},
@@ -551,6 +554,7 @@ impl Worker {
             Some(finished) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                 return finished.is_ok_and(|finished| self.handle_finished(finished));
             }
+            () = clock::until_advanced_since(now), if wake.is_some() => {}
             () = sleep_until(alarm) => {
                 for due in [&mut self.first_status_at, &mut self.publish_at, &mut self.overwrite_retry_at] {
                     due.take_if(|at| *at <= Instant::now());

@@ -101,7 +101,7 @@ impl Recorder {
 
     /// Records an event with what its message says in a form for programs.
     pub fn record_with_cause(&self, record: EventRecord, cause: Option<EventCause>) {
-        if self.0.try_send((record, cause, Timestamp::now())).is_err() {
+        if self.0.try_send((record, cause, process_runtime::clock::now())).is_err() {
             debug!("event queue is full; dropping an event");
         }
     }

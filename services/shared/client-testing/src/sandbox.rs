@@ -6,6 +6,7 @@ use std::{
     os::unix::ffi::OsStrExt,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
+    time::Duration,
 };
 
 use api_client::{Client, Config};
@@ -18,6 +19,7 @@ const COMMAND: [&str; 3] = ["sh", "-c", r#"printf "%s\n" "$KUBECONFIG"; exec cat
 pub struct Sandbox {
     process: Child,
     kubeconfig: PathBuf,
+    program: PathBuf,
 }
 
 impl Sandbox {
@@ -40,7 +42,8 @@ impl Sandbox {
         let process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(|error| {
             io::Error::new(error.kind(), format!("run {name}: {error}; install it, or set FORESTAY_PROGRAM"))
         })?;
-        let (mut sandbox, mut line) = (Self { process, kubeconfig: PathBuf::new() }, Vec::new());
+        let (mut sandbox, mut line) =
+            (Self { process, kubeconfig: PathBuf::new(), program: program.as_ref().to_owned() }, Vec::new());
         if let Some(output) = &mut sandbox.process.stdout {
             BufReader::new(output).read_until(b'\n', &mut line)?;
         }
@@ -55,6 +58,21 @@ impl Sandbox {
     /// The path of an administrator's kubeconfig.
     pub fn kubeconfig(&self) -> &Path {
         &self.kubeconfig
+    }
+
+    /// Skips time, in whole milliseconds. What is due happens soon after this returns.
+    ///
+    /// # Errors
+    /// The cluster has ended, or would be too far ahead.
+    pub fn advance(&self, by: Duration) -> io::Result<()> {
+        let mut command = Command::new(&self.program);
+        command.args(["sandbox", "advance", &format!("{}ms", by.as_millis())]);
+        let output = command.env("KUBECONFIG", &self.kubeconfig).output()?;
+        if output.status.success() {
+            Ok(())
+        } else {
+            Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim()))
+        }
     }
 
     /// An administrator's client.

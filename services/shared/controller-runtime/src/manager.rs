@@ -8,7 +8,7 @@ use std::{
 use api_client::{Builder, Client, Reflector, events::Recorder};
 use parking_lot::Mutex;
 use process_runtime::{
-    clock::Clock,
+    clock::{self, Clock},
     shutdown::{Shutdown, Tasks},
 };
 use proto::schema::Resource;
@@ -85,15 +85,22 @@ impl Manager {
         }));
         let reader = self.client.clone();
         let start: Start = Box::new(move |caches, executor, tasks, shutdown| {
-            let stop = shutdown.clone();
+            let (stop, mut since) = (shutdown.clone(), clock::now());
             let reconciler =
                 Arc::new(Reconciler::new(controller, queue.clone(), reader, caches, executor, clock, stop));
             for _ in 0..WORKERS {
                 tasks.spawn(C::NAME, reconciler.clone().work());
             }
             tasks.spawn(C::NAME, async move {
-                shutdown.triggered().await;
-                queue.close();
+                loop {
+                    tokio::select! {
+                        biased;
+                        () = shutdown.triggered() => return queue.close(),
+                        () = clock::until_advanced_since(since) => since = clock::now(),
+                    }
+                    // Each plans again, and finds out whether its time has come.
+                    queue.end_delays();
+                }
             });
             (C::NAME, reconciler as Arc<dyn Explain>)
         });

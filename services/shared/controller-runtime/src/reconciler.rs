@@ -13,7 +13,10 @@ use api_client::{
 };
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use process_runtime::{clock::Clock, shutdown::Shutdown};
+use process_runtime::{
+    clock::{self, Clock},
+    shutdown::Shutdown,
+};
 use tracing::{Instrument, Span, debug, error_span, warn};
 
 use crate::{Controller, Executor, Key, Queue, controller::Explanation, own_writes::OwnWrites};
@@ -108,6 +111,9 @@ impl<C: Controller> Reconciler<C> {
             // A failed key is retried after its backoff, not at once.
             if (outcome.error.is_none() && reported.is_ok()) || !wait.is_zero() {
                 self.queue.add_after(key.clone(), wait);
+            }
+            if clock::was_advanced_since(now) {
+                self.queue.add(key.clone());
             }
         }
         if let Err(panic) = reported {

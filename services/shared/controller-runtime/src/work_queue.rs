@@ -112,6 +112,15 @@ impl<K: Clone + Eq + Hash> Queue<K> {
         self.0.changed.notify_one();
     }
 
+    /// Enqueues all delayed keys now.
+    pub(crate) fn end_delays(&self) {
+        let mut state = self.0.state.lock();
+        if let Some(last) = state.delayed.last_key_value().map(|((due, _), _)| *due) {
+            state.move_due(last, self.0.metrics.as_ref());
+            self.0.changed.notify_one();
+        }
+    }
+
     /// Resets the backoff of a key.
     pub fn forget(&self, key: &K) {
         self.0.state.lock().failures.remove(key);

@@ -20,6 +20,7 @@ use crate::tokens::{
     claims::{Binding, Claims, LEEWAY_SECONDS, LEGACY_ISSUER, LegacyClaims, Reference, account_context, account_user},
     jose::{self, UnverifiedClaims},
     same_text,
+    signing_keys::SigningKey,
     verified::{ObjectKey, VerifiedToken},
 };
 
@@ -49,12 +50,12 @@ impl Authentication {
         if !is_legacy && !self.options.issuers.contains(&unverified.issuer) {
             return Ok(None);
         }
-        let key = match &unverified.key_id {
-            Some(id) if unverified.algorithm == Algorithm::ES256 => {
-                self.keys.find(id, self.clock.now().as_second()).await?
-            }
-            _ => None,
+        let key = match unverified.key_id.as_deref().filter(|id| !id.is_empty()) {
+            Some(id) => self.keys.find(id, self.clock.now().as_second()).await?,
+            // Old versions of Kubernetes named no key.
+            None => self.keys.current().iter().find(|key| key.is_imported()).map(SigningKey::public_key),
         };
+        let key = key.filter(|key| algorithm_of(key) == unverified.algorithm);
         let key = key.ok_or_else(|| unauthorized("no key of this cluster has signed the token: request a new one"))?;
         let verified = if is_legacy {
             self.verify_legacy(read(token, &key)?, token, labels).await?
@@ -141,9 +142,13 @@ impl Authentication {
     }
 }
 
+fn algorithm_of(key: &DecodingKey) -> Algorithm {
+    if key.family() == Algorithm::RS256.family() { Algorithm::RS256 } else { Algorithm::ES256 }
+}
+
 /// The claims of a token that this key has signed.
 fn read<T: DeserializeOwned>(token: &str, key: &DecodingKey) -> Result<T> {
-    jose::verify(token, key, Algorithm::ES256).map_err(|error| {
+    jose::verify(token, key, algorithm_of(key)).map_err(|error| {
         debug!(%error, "rejected a token of a service account");
         unauthorized("the token's signature or claims are wrong: request a new one")
     })

@@ -12,7 +12,9 @@ use jsonwebtoken::{
 };
 use ring::{
     rand::SystemRandom,
-    signature::{self, EcdsaKeyPair, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm},
+    signature::{
+        self, EcdsaKeyPair, RsaKeyPair, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
+    },
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -28,14 +30,15 @@ fn install_provider() {
     });
 }
 
-/// Signs claims with ES256; the key is PKCS #8 in DER.
+/// Signs claims with ES256 or RS256; the key is PKCS #8 in DER.
 ///
 /// # Errors
 /// If this is no such key.
-pub(crate) fn sign(claims: &impl Serialize, key_id: &str, private_key: &[u8]) -> Result<String> {
+pub(crate) fn sign(claims: &impl Serialize, key_id: &str, private_key: &[u8], algorithm: Algorithm) -> Result<String> {
     install_provider();
-    let header = Header { typ: None, kid: Some(key_id.to_owned()), ..Header::new(Algorithm::ES256) };
-    jsonwebtoken::encode(&header, claims, &EncodingKey::from_ec_der(private_key))
+    let header = Header { typ: None, kid: Some(key_id.to_owned()), ..Header::new(algorithm) };
+    let key = if algorithm == Algorithm::RS256 { EncodingKey::from_rsa_der } else { EncodingKey::from_ec_der };
+    jsonwebtoken::encode(&header, claims, &key(private_key))
 }
 
 /// The claims of a token that was signed with this key and algorithm.
@@ -85,7 +88,28 @@ impl JwtSigner for Es256Signer {
     }
 }
 
+struct Rs256Signer(RsaKeyPair);
+
+impl Signer<Vec<u8>> for Rs256Signer {
+    fn try_sign(&self, message: &[u8]) -> std::result::Result<Vec<u8>, SignatureError> {
+        let mut signed = vec![0; self.0.public().modulus_len()];
+        let done = self.0.sign(&signature::RSA_PKCS1_SHA256, &SystemRandom::new(), message, &mut signed);
+        done.map(|()| signed).map_err(|_| SignatureError::new())
+    }
+}
+
+impl JwtSigner for Rs256Signer {
+    fn algorithm(&self) -> Algorithm {
+        Algorithm::RS256
+    }
+}
+
 fn signer(algorithm: &Algorithm, key: &EncodingKey) -> Result<Box<dyn JwtSigner>> {
+    if *algorithm == Algorithm::RS256 {
+        return Ok(Box::new(Rs256Signer(
+            RsaKeyPair::from_pkcs8(key.as_bytes()).map_err(|_| ErrorKind::InvalidKeyFormat)?,
+        )));
+    }
     if *algorithm != Algorithm::ES256 {
         return Err(ErrorKind::UnsupportedAlgorithm.into());
     }

@@ -4,6 +4,7 @@ pub(crate) mod bootstrap;
 pub mod claims;
 pub mod discovery;
 pub mod jose;
+mod key_pair;
 pub mod oidc;
 pub mod signing_keys;
 pub mod static_tokens;

@@ -18,7 +18,7 @@ use base64::{
 use bytes::Bytes;
 use futures::StreamExt;
 use jiff::Timestamp;
-use jsonwebtoken::DecodingKey;
+use jsonwebtoken::{Algorithm, DecodingKey};
 use parking_lot::RwLock;
 use process_runtime::shutdown::Shutdown;
 use proto::etcdserverpb::{
@@ -28,27 +28,29 @@ use proto::etcdserverpb::{
 };
 use ring::{
     rand::SystemRandom,
-    signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair},
+    signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair},
 };
+use rustls::pki_types::{PrivateKeyDer, pem::PemObject};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 use tracing::{info, warn};
 
+use super::key_pair::{PublicKey, to_pkcs8};
+
 /// Interval of attempts to read and watch the keys.
 const RETRY: Duration = Duration::from_millis(250);
-/// Bytes of a coordinate of P-256.
-const COORDINATE: usize = 32;
 
-/// A key pair for ES256.
+/// A key pair for ES256, or an imported one for RS256.
 pub struct SigningKey {
     /// Names the key in tokens: a hash of its public half.
     pub id: String,
     pub created: Timestamp,
     /// PKCS #8 in DER.
     private: Vec<u8>,
-    /// The uncompressed point: 4, x, y.
-    public: Vec<u8>,
+    public: PublicKey,
+    /// It is from Kubernetes, and has the id that it had there.
+    is_imported: bool,
 }
 
 /// Keeps the private half out of logs.
@@ -64,26 +66,28 @@ impl fmt::Debug for SigningKey {
 struct StoredKey {
     created: String,
     private_key: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_imported: bool,
 }
 
 impl SigningKey {
     fn generate(now: Timestamp) -> Result<Self> {
         let private = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new());
         let private = private.map_err(|_| StatusError::internal("the machine has no random numbers for a new key"))?;
-        Self::of(private.as_ref().to_vec(), now)
+        Self::of(private.as_ref().to_vec(), now, false)
     }
 
-    fn of(private: Vec<u8>, created: Timestamp) -> Result<Self> {
-        let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &private, &SystemRandom::new());
-        let pair = pair.map_err(|error| StatusError::internal(format!("a key of service-account tokens: {error}")))?;
-        let public = pair.public_key().as_ref().to_vec();
-        Ok(Self { id: URL_SAFE_NO_PAD.encode(Sha256::digest(&public)), created, private, public })
+    fn of(private: Vec<u8>, created: Timestamp, is_imported: bool) -> Result<Self> {
+        let why = "a key of service-account tokens is neither ECDSA on P-256 nor RSA with 2048 to 4096 bits";
+        let public = PublicKey::of(&private).ok_or_else(|| StatusError::internal(why))?;
+        let hash = if is_imported { Sha256::digest(public.to_der()) } else { Sha256::digest(public.bytes()) };
+        Ok(Self { id: URL_SAFE_NO_PAD.encode(hash), created, private, public, is_imported })
     }
 
     fn read(stored: &StoredKey) -> Result<Self> {
         let damaged = |error: &dyn fmt::Display| StatusError::internal(format!("a stored signing key: {error}"));
         let created = stored.created.parse().map_err(|error: jiff::Error| damaged(&error))?;
-        Self::of(STANDARD.decode(&stored.private_key).map_err(|error| damaged(&error))?, created)
+        Self::of(STANDARD.decode(&stored.private_key).map_err(|error| damaged(&error))?, created, stored.is_imported)
     }
 
     /// Signs claims.
@@ -91,18 +95,29 @@ impl SigningKey {
     /// # Errors
     /// If they cannot be written as JSON.
     pub fn sign(&self, claims: &impl Serialize) -> Result<String> {
-        super::jose::sign(claims, &self.id, &self.private).map_err(StatusError::internal)
+        super::jose::sign(claims, &self.id, &self.private, self.algorithm()).map_err(StatusError::internal)
+    }
+
+    pub fn algorithm(&self) -> Algorithm {
+        self.public.algorithm()
     }
 
     pub fn public_key(&self) -> DecodingKey {
-        DecodingKey::from_ec_der(&self.public)
+        self.public.for_verifying()
     }
 
-    /// The public half as a JSON Web Key (RFC 7517).
+    /// In DER: the private half as PKCS #8, and the public one as a SubjectPublicKeyInfo.
+    pub fn export(&self) -> (&[u8], Vec<u8>) {
+        (&self.private, self.public.to_der())
+    }
+
+    /// Whether Kubernetes knows it by the id in its tokens.
+    pub fn is_imported(&self) -> bool {
+        self.is_imported
+    }
+
     pub(crate) fn to_jwk(&self) -> Value {
-        let (x, y) = self.public[1..].split_at(COORDINATE);
-        let encode = |coordinate: &[u8]| URL_SAFE_NO_PAD.encode(coordinate);
-        json!({ "use": "sig", "kty": "EC", "kid": self.id, "crv": "P-256", "alg": "ES256", "x": encode(x), "y": encode(y) })
+        self.public.to_jwk(&self.id)
     }
 }
 
@@ -111,17 +126,32 @@ impl SigningKey {
 pub struct KeySet(Vec<Arc<SigningKey>>);
 
 impl KeySet {
-    fn read(value: &[u8]) -> Result<Self> {
+    /// The key of a Kubernetes cluster, in PEM format. It goes on signing, so that tokens hold on the way back too.
+    ///
+    /// # Errors
+    /// If that is no private key of a supported type.
+    pub fn import(pem: &str, now: Timestamp) -> Result<Self> {
+        let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())
+            .map_err(|_| StatusError::bad_request("it has no private key in PEM format"))?;
+        Ok(Self(vec![Arc::new(SigningKey::of(to_pkcs8(&key), now, true)?)]))
+    }
+
+    /// Reads the value of [`keys::SIGNING_KEYS`].
+    ///
+    /// # Errors
+    /// If it is damaged.
+    pub fn read(value: &[u8]) -> Result<Self> {
         let stored: Vec<StoredKey> = serde_json::from_slice(value)
             .map_err(|error| StatusError::internal(format!("the stored signing keys: {error}")))?;
         Ok(Self(stored.iter().map(|key| SigningKey::read(key).map(Arc::new)).collect::<Result<_>>()?))
     }
 
-    fn to_value(&self) -> Vec<u8> {
-        let stored = self
-            .0
-            .iter()
-            .map(|key| StoredKey { created: key.created.to_string(), private_key: STANDARD.encode(&key.private) });
+    pub fn to_value(&self) -> Vec<u8> {
+        let stored = self.0.iter().map(|key| StoredKey {
+            created: key.created.to_string(),
+            private_key: STANDARD.encode(&key.private),
+            is_imported: key.is_imported,
+        });
         serde_json::to_vec(&stored.collect::<Vec<_>>()).expect("texts can be written as JSON")
     }
 
@@ -311,7 +341,7 @@ fn write(new: &KeySet, revision: i64) -> TxnRequest {
 #[cfg(test)]
 mod tests {
     use apiserver_storage::testing::MemoryStore;
-    use jsonwebtoken::Algorithm;
+    use serde_json::json;
 
     use super::*;
     use crate::tokens::jose;
@@ -353,5 +383,26 @@ mod tests {
         first.read().await.unwrap();
         assert!(first.find(&old, 2).await.unwrap().is_none());
         assert_eq!(first.remove(&old).await.unwrap_err().code(), 404);
+    }
+
+    /// The id is that of Kubernetes: the SHA-256 of the public key's DER.
+    #[test]
+    fn an_imported_key_signs_and_keeps_its_id() {
+        let shell = |line: &str, input: &[u8]| {
+            let mut command = std::process::Command::new("sh");
+            command.args(["-c", line]).env("KEY", std::str::from_utf8(input).unwrap()).output().unwrap().stdout
+        };
+        for line in
+            ["openssl genrsa -traditional 2048", "openssl genrsa 2048", "openssl ecparam -name prime256v1 -genkey"]
+        {
+            let pem = shell(line, b"");
+            let stored = KeySet::import(std::str::from_utf8(&pem).unwrap(), Timestamp::UNIX_EPOCH).unwrap().to_value();
+            let keys = KeySet::read(&stored).unwrap();
+            let (key, public) =
+                (keys.signing().unwrap(), shell(r#"echo "$KEY" | openssl pkey -pubout -outform DER"#, &pem));
+            assert_eq!((&key.id, key.export().1), (&URL_SAFE_NO_PAD.encode(Sha256::digest(&public)), public), "{line}");
+            let token = key.sign(&json!({ "sub": "web" })).unwrap();
+            assert_eq!(jose::verify::<Value>(&token, &key.public_key(), key.algorithm()).unwrap()["sub"], "web");
+        }
     }
 }

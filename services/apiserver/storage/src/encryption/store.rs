@@ -45,6 +45,23 @@ impl EncryptedStore {
     pub fn set_keys(&self, keys: SecretsKeys) {
         self.configuration.set_keys(keys);
     }
+
+    /// Decrypts a value of a resource from another store, whose keys need not be laid out as ours.
+    ///
+    /// # Errors
+    /// Why no provider can read it.
+    pub async fn decrypt_foreign(&self, group: &str, plural: &str, pair: &KeyValue) -> Result<Bytes, String> {
+        let providers = self.configuration.providers();
+        Ok(decrypt(providers.of(group, plural), &pair.key, pair.value.clone()).await?.value)
+    }
+
+    /// Encrypts a value for such a store.
+    ///
+    /// # Errors
+    /// Why the KMS plugin cannot.
+    pub async fn encrypt_foreign(&self, group: &str, plural: &str, key: &[u8], value: Bytes) -> Result<Bytes, String> {
+        encrypt(self.configuration.providers().of(group, plural), key, value).await
+    }
 }
 
 /// Group and plural of the resource that a key belongs to, and the length of that part of the key.

@@ -64,6 +64,29 @@ impl Authority {
     }
 }
 
+/// The authority that signs, in PEM format, for a cluster that moves between Kubernetes and Forestay.
+pub struct FrontProxyAuthority {
+    pub certificate: String,
+    pub private_key: String,
+}
+
+impl FrontProxyAuthority {
+    /// # Errors
+    /// If the value of [`keys::FRONT_PROXY`] is damaged.
+    pub fn of_stored(value: &[u8]) -> Result<Self> {
+        let Authority { certificate, private_key, .. } =
+            serde_json::from_slice::<Authorities>(value).map_err(damaged)?.signer;
+        Ok(Self { certificate, private_key })
+    }
+
+    pub fn to_stored(self) -> Vec<u8> {
+        let signer =
+            Authority { certificate: self.certificate, private_key: self.private_key, cross_signed: Vec::new() };
+        serde_json::to_vec(&Authorities { signer, next: None, previous: None, rotations: 0 })
+            .expect("texts can be written as JSON")
+    }
+}
+
 impl Authorities {
     /// Reads them, and takes `step`. The first API server of a cluster makes the authority.
     ///

@@ -38,7 +38,7 @@ use proto::{
 use tokio::sync::Notify;
 use tracing::warn;
 
-pub use self::authority::FrontProxyStep;
+pub use self::authority::{FrontProxyAuthority, FrontProxyStep};
 use self::documents::Documents;
 
 /// The group of APIServices themselves. No other server serves it.

@@ -3,7 +3,7 @@
 //! It is created once in the life of a cluster. Users may change, replace or delete it.
 
 use apiserver_request::status_error::{Result, StatusError};
-use apiserver_storage::store_error;
+use apiserver_storage::{keys::STORAGE_CLASS_CREATED, store_error};
 use objects::volume::{IS_DEFAULT_CLASS, WAIT_FOR_FIRST_CONSUMER, is_default_class, local};
 use proto::{
     Kind, Resource,
@@ -14,13 +14,11 @@ use proto::{
 use crate::handlers::Api;
 
 const NAME: &str = "standard";
-/// The key that says that the class was created.
-const CREATED: &str = "/registry/forestay/created/storageclasses/standard";
 
 /// # Errors
 /// If the store does not answer.
 pub(crate) async fn create_once(api: &Api) -> Result<()> {
-    if !api.objects.keys(CREATED).await?.is_empty() {
+    if !api.objects.keys(STORAGE_CLASS_CREATED).await?.is_empty() {
         return Ok(());
     }
     let registered =
@@ -32,7 +30,7 @@ pub(crate) async fn create_once(api: &Api) -> Result<()> {
         Err(error) if error.reason() == "AlreadyExists" => {}
         Err(error) => return Err(error),
     }
-    let put = PutRequest { key: CREATED.into(), value: NAME.into(), ..PutRequest::default() };
+    let put = PutRequest { key: STORAGE_CLASS_CREATED.into(), value: NAME.into(), ..PutRequest::default() };
     let success = vec![RequestOp { request: Some(Request::RequestPut(put)) }];
     api.objects.store().txn(TxnRequest { success, ..TxnRequest::default() }).await.map_err(store_error)?;
     Ok(())

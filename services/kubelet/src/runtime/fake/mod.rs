@@ -16,8 +16,8 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
-use jiff::Timestamp;
 use parking_lot::Mutex;
+use process_runtime::clock;
 use tokio::{sync::broadcast, time::Instant};
 use tokio_stream::wrappers::BroadcastStream;
 
@@ -275,7 +275,7 @@ impl FakeState {
         let Some(container) = running else { return false };
         container.state = ContainerState::Exited;
         container.exit_code = code;
-        container.finished_at = Some(Timestamp::now());
+        container.finished_at = Some(clock::now());
         true
     }
 }
@@ -354,7 +354,7 @@ impl Runtime for Fake {
                         running: true,
                         network_namespace,
                         ips: config.ips.clone(),
-                        created_at: Timestamp::now(),
+                        created_at: clock::now(),
                     },
                 );
             }
@@ -403,7 +403,7 @@ impl Runtime for Fake {
                     sandbox_id: config.sandbox_id.clone(),
                     image: config.image.clone(),
                     image_id: format!("docker://sha256:{}", config.image),
-                    created_at: Timestamp::now(),
+                    created_at: clock::now(),
                     hash: config.hash.clone(),
                     failures: config.failures,
                     resources: Some(config.resources),
@@ -419,7 +419,7 @@ impl Runtime for Fake {
             let mut fake = self.0.fake.lock();
             let (uid, container) = fake.container(id)?;
             container.state = ContainerState::Running;
-            container.started_at = Some(Timestamp::now());
+            container.started_at = Some(clock::now());
             (uid.to_owned(), fake.scripts.get(id).copied())
         };
         match script {
@@ -430,9 +430,9 @@ impl Runtime for Fake {
             Some(Script::Exit { code, after }) if after.is_zero() => self.end(&uid, id, code),
             Some(Script::Exit { code, after }) => {
                 self.send_event(&uid);
-                let (fake, id) = (self.clone(), id.to_owned());
+                let (fake, id, over) = (self.clone(), id.to_owned(), clock::sleep(after));
                 tokio::spawn(async move {
-                    tokio::time::sleep(after).await;
+                    over.await;
                     fake.end(&uid, &id, code);
                 });
             }
@@ -471,7 +471,7 @@ impl Runtime for Fake {
             (uid, fake.ignoring_stop_signal.contains(&name) || fake.scripts.get(id) == Some(&Script::Hang))
         };
         if ignores_stop_signal {
-            tokio::time::sleep(grace).await;
+            clock::sleep(grace).await;
         }
         {
             let mut fake = self.0.fake.lock();

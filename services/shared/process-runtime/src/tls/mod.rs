@@ -222,6 +222,14 @@ pub fn server_config_for_renewals(
     server_config_of(identity, Arc::new(verifier), alpn)
 }
 
+/// The TLS configuration of a server that asks for no client certificate.
+///
+/// # Errors
+/// The certificate or key is invalid.
+pub fn server_config_without_client_auth(identity: &Identity, alpn: &[&str]) -> Result<Arc<ServerConfig>, Error> {
+    server_config_of(identity, WebPkiClientVerifier::no_client_auth(), alpn)
+}
+
 fn client_verifier_of(
     identity: &Identity,
     client_ca_pem: &str,

@@ -1,0 +1,69 @@
+//! The way back to etcd: a snapshot in its format, from one of this store or from a stopped member.
+
+use std::{
+    fs::{self, DirBuilder, File},
+    io,
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    path::Path,
+};
+
+use anyhow::{Context, ensure};
+use proto::forestay::raft::v1::Position;
+
+use super::StoppedMember;
+use crate::{
+    consensus,
+    engine::{Checkpoint, Checksum, Memory, Rocks, TempDir, Tuning, View, open_snapshot_file},
+    etcd_files,
+    state_machine::{MACHINE_VERSION, layout},
+};
+
+/// Creates the file `to`, completely or not at all. Returns its revision. Blocks.
+///
+/// # Errors
+/// The source is damaged or in use, the file exists, or the disk is full.
+pub fn export_to_etcd(source: &Path, to: &Path) -> anyhow::Result<i64> {
+    ensure!(!to.exists(), "--to {} exists: choose another name, or move it away", to.display());
+    let name = to.file_name().with_context(|| format!("--to {} is no file name", to.display()))?;
+    let path = to.with_file_name(format!(".{}.exporting-{}", name.to_string_lossy(), std::process::id()));
+    DirBuilder::new()
+        .mode(0o700)
+        .create(&path)
+        .with_context(|| format!("create a directory beside {}", to.display()))?;
+    let staging = TempDir { path };
+    let partial = staging.path.join("snapshot");
+    let mut file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&partial)?;
+    let write = |view: &dyn View, position: &Position| etcd_files::export(view, position, &mut file);
+    let revision = if source.is_dir() {
+        StoppedMember::open(source).and_then(|member| member.read(write))
+    } else {
+        read_snapshot(source, &staging.path.join("state"), write)
+    };
+    let revision = revision.with_context(|| format!("export {}", source.display()))?;
+    file.sync_all()?;
+    fs::rename(&partial, to).with_context(|| format!("create {}", to.display()))?;
+    File::open(staging.path.join(".."))?.sync_all()?;
+    Ok(revision)
+}
+
+fn read_snapshot<T>(
+    path: &Path,
+    scratch: &Path,
+    read: impl FnOnce(&dyn View, &Position) -> io::Result<T>,
+) -> anyhow::Result<T> {
+    ensure!(!etcd_files::is_of_etcd(path), "it is a snapshot of etcd already");
+    let with_position = |view: &dyn View| {
+        let position = consensus::check_version(layout::read_position(view)?, MACHINE_VERSION)?;
+        read(view, &position)
+    };
+    Ok(match open_snapshot_file(path, scratch, Checksum::Required)?.copy {
+        Checkpoint::Rows(rows) => with_position(&Memory::from_rows(rows))?,
+        Checkpoint::Files(dir) => {
+            let state = Rocks::open(&dir.path, &Tuning::state()).map_err(io::Error::other)?;
+            let found = with_position(&state);
+            // Also after an error: RocksDB crashes if the process exits while it works.
+            state.close();
+            found?
+        }
+    })
+}

@@ -1,0 +1,17 @@
+//! `forestay import` and `forestay export`: a cluster moves between Kubernetes and Forestay. See docs/migrating.md.
+
+mod definition;
+mod export;
+mod import;
+mod kubeadm;
+mod layout;
+mod objects;
+mod read_defaults;
+mod unknown_fields;
+
+pub use export::{ExportFlags, export};
+pub(crate) use import::check_not_imported;
+pub use import::{ImportFlags, import};
+
+/// Events get a lease of this many seconds in the new store, as API servers give them.
+const EVENT_SECONDS: i64 = 3600;

@@ -287,6 +287,8 @@ async fn an_empty_machine_is_restored_from_s3_with_the_right_key_only() {
     let made =
         old.run(&format!("backup --backup-claims --backup-free-percent=0 --to=s3://backups/prod {access}")).unwrap();
     let manual = made.split(": ").next().unwrap();
+    // The next backup may be of the same second.
+    old.change("next").await;
     old.change("late").await;
     old.stop();
 

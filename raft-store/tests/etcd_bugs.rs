@@ -221,6 +221,8 @@ impl Lagging {
     /// The watch starts this number of revisions after the newest one.
     async fn watched_from(ahead: i64) -> Lagging {
         let mut cluster = TestCluster::started_with(&["--snapshot-count=50", "--snapshot-catchup-entries=10"]).await;
+        cluster.wait_until_published().await;
+        cluster.wait_until_consistent().await;
         let number = cluster.followers().await[0];
         cluster.stop(number).await;
         let leader = cluster.leader().await;

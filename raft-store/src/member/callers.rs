@@ -18,6 +18,7 @@ use crate::{
     state_machine::{
         EtcdError,
         auth::{self, Access},
+        published_members,
     },
 };
 
@@ -77,7 +78,7 @@ impl Member {
     /// Authentication is on, and the token is invalid; or one is needed.
     pub(crate) async fn on_behalf_of(&self, credentials: Credentials) -> Result<Member, Status> {
         if !self.inner.has_joined.load(Ordering::Relaxed) {
-            if !self.has_applied_own_attributes() {
+            if self.options().peering.is_some() && !self.has_applied_own_attributes()? {
                 // A new member that is still catching up would take authentication for off.
                 self.read_barrier().await?;
             }
@@ -87,10 +88,9 @@ impl Member {
     }
 
     /// It publishes them after its first start, so they follow all that the cluster had done before.
-    fn has_applied_own_attributes(&self) -> bool {
-        let applied = self.raft_node().applied_state().position().membership.and_then(|stored| stored.membership);
-        applied
-            .is_some_and(|applied| applied.peers.get(&self.member_id()).is_some_and(|own| !own.client_urls.is_empty()))
+    fn has_applied_own_attributes(&self) -> Result<bool, Status> {
+        let published = published_members(&*self.raft_node().applied_state().engine()).map_err(failed)?;
+        Ok(published.iter().any(|(id, _)| *id == self.member_id()))
     }
 
     /// [`Member::on_behalf_of`] for requests that tell only of the members, and are answered without a quorum.

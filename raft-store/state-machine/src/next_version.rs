@@ -15,7 +15,11 @@ pub fn v4(
     mut command: Command,
     allow_bytes: AllowBytes<'_>,
 ) -> io::Result<CommandResult> {
-    if let Some(Action::Put(put)) = &mut command.action
+    let action = match &mut command.action {
+        Some(Action::OfCaller(of)) => of.command.as_mut().and_then(|inner| inner.action.as_mut()),
+        action => action.as_mut(),
+    };
+    if let Some(Action::Put(put)) = action
         && put.key == "machine"
     {
         put.value = "4".into();

@@ -85,17 +85,18 @@ mod tests {
     async fn work_holds_up_no_request_and_ends_with_its_own() {
         let workers = Workers::new("plans", 1);
         let (begin, begun) = oneshot::channel();
-        let endless = workers.run(|is_cancelled| async move {
+        let mut endless = Box::pin(workers.run(|is_cancelled| async move {
             begin.send(()).unwrap();
             while !is_cancelled() {
                 std::thread::yield_now();
             }
             Ok(())
-        });
+        }));
         tokio::select! {
-            _ = endless => panic!("it ends only when it is cancelled"),
+            _ = &mut endless => panic!("it ends only when it is cancelled"),
             _ = begun => assert_eq!(workers.free.available_permits(), 0),
         }
+        drop(endless);
         assert_eq!(workers.run(|_| async { Ok(7) }).await.unwrap(), 7);
     }
 }

@@ -23,7 +23,7 @@ use tracing::warn;
 
 use super::{
     EVENT_SECONDS,
-    layout::{Place, is_record},
+    layout::{StorageKey, is_record},
     objects,
 };
 use crate::{
@@ -131,11 +131,12 @@ async fn copy(source: &EncryptedStore, target: &Member, pki: &Path) -> Result<us
                 );
             }
             write_keys(&key, &stored.value, pki).with_context(|| format!("export {key}"))?;
-            let place = Place::in_forestay(&key).filter(|place| !is_record(&key) && !place.is_held_by_control_plane());
-            let Some(place) = place else { continue };
-            let (key, lease) = (place.key_in_kubernetes(), if stored.lease == 0 { 0 } else { events });
-            let value = objects::export(place, stored.value.clone()).with_context(|| format!("export {key}"))?;
-            let value = source.encrypt_foreign(place.group, place.plural, key.as_bytes(), value).await;
+            let storage_key = StorageKey::in_forestay(&key)
+                .filter(|storage_key| !is_record(&key) && !storage_key.is_held_by_control_plane());
+            let Some(storage_key) = storage_key else { continue };
+            let (key, lease) = (storage_key.key_in_kubernetes(), if stored.lease == 0 { 0 } else { events });
+            let value = objects::export(storage_key, stored.value.clone()).with_context(|| format!("export {key}"))?;
+            let value = source.encrypt_foreign(storage_key.group, storage_key.plural, key.as_bytes(), value).await;
             let value = value.map_err(|why| anyhow!("encrypt {key}: {why}"))?;
             puts.push(PutRequest { key: key.into(), value, lease, ..PutRequest::default() });
         }

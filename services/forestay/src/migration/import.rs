@@ -23,7 +23,7 @@ use tracing::warn;
 use super::{
     EVENT_SECONDS,
     kubeadm::Kubeadm,
-    layout::{Place, is_record},
+    layout::{StorageKey, is_record},
     objects,
 };
 use crate::{
@@ -278,19 +278,20 @@ impl Converter {
         if is_record(&key) || self.leave_out.iter().any(|prefix| key.starts_with(prefix)) {
             return Ok(Vec::new());
         }
-        let place = Place::in_kubernetes(&key).context("it is no object of a resource that Forestay has")?;
-        if place.is_held_by_control_plane() {
+        let storage_key = StorageKey::in_kubernetes(&key).context("it is no object of a resource that Forestay has")?;
+        if storage_key.is_held_by_control_plane() {
             return Ok(Vec::new());
         }
-        let plain = cipher.decrypt_foreign(place.group, place.plural, stored).await.map_err(|why| anyhow!(why))?;
-        let mut rows = objects::import(&self.catalog, self.primary, place, &plain)?;
+        let plain =
+            cipher.decrypt_foreign(storage_key.group, storage_key.plural, stored).await.map_err(|why| anyhow!(why))?;
+        let mut rows = objects::import(&self.catalog, self.primary, storage_key, &plain)?;
         let (key, value) = &mut rows[0];
         if key == DNS_SERVICE {
             let spec = Service::decode_bytes(envelope::unwrap(value)?.1)?.spec.unwrap_or_default();
             self.found.dns = spec.cluster_ip.parse().into_iter().collect();
         }
         *value = cipher
-            .encrypt_foreign(place.group, place.plural, key.as_bytes(), value.clone())
+            .encrypt_foreign(storage_key.group, storage_key.plural, key.as_bytes(), value.clone())
             .await
             .map_err(|why| anyhow!(why))?;
         self.found.objects += 1;

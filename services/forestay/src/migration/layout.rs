@@ -20,9 +20,9 @@ const RENAMED: [(&str, &str, &str); 5] = [
 /// Below [`ROOT`]: what a control plane keeps for itself, and makes anew.
 const RECORDS: [&str; 4] = ["forestay/", "masterleases/", "peerserverleases/", "ranges/"];
 
-/// Where an object is stored.
+/// The parts of an object's key in either store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place<'a> {
+pub struct StorageKey<'a> {
     pub group: &'a str,
     pub plural: &'a str,
     /// `[<namespace>/]<name>`
@@ -36,7 +36,7 @@ pub fn is_record(key: &str) -> bool {
     is_below_root || key == "compact_rev_key" || key.starts_with("/forestay/")
 }
 
-impl<'a> Place<'a> {
+impl<'a> StorageKey<'a> {
     /// `None` for a key of a built-in resource that Forestay lacks, and for one that is no object's.
     pub fn in_kubernetes(key: &'a str) -> Option<Self> {
         let rest = key.strip_prefix(ROOT)?;
@@ -110,9 +110,12 @@ mod tests {
             ("apiregistration.k8s.io/apiservices/v1.", "apiregistration.k8s.io/apiservices/v1."),
         ] {
             let (theirs, ours) = (format!("{ROOT}{theirs}"), format!("{ROOT}{ours}"));
-            assert_eq!(Place::in_kubernetes(&theirs).unwrap().key_in_forestay(), ours);
-            assert_eq!(Place::in_forestay(&ours).unwrap().key_in_kubernetes(), theirs);
+            assert_eq!(StorageKey::in_kubernetes(&theirs).unwrap().key_in_forestay(), ours);
+            assert_eq!(StorageKey::in_forestay(&ours).unwrap().key_in_kubernetes(), theirs);
         }
-        assert_eq!(["/registry/podsecuritypolicy/a", "/calico/a/b", "/registry/"].map(Place::in_kubernetes), [None; 3]);
+        assert_eq!(
+            ["/registry/podsecuritypolicy/a", "/calico/a/b", "/registry/"].map(StorageKey::in_kubernetes),
+            [None; 3]
+        );
     }
 }

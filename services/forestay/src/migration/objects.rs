@@ -15,7 +15,7 @@ use proto::{
 };
 use serde_json::{Map, Value};
 
-use super::{definition, layout::Place, read_defaults, unknown_fields};
+use super::{definition, layout::StorageKey, read_defaults, unknown_fields};
 
 /// Versions that Kubernetes stores for one more release, and the kinds that are the same in `v1`, field by field.
 const SAME_AS_V1: [(&str, &[&str]); 4] = [
@@ -34,12 +34,18 @@ const SAME_AS_V1: [(&str, &[&str]); 4] = [
 ];
 
 /// The rows of our store for one of Kubernetes: the object, and the addresses and ports that it has.
-pub fn import(catalog: &Catalog, primary: Family, place: Place<'_>, stored: &[u8]) -> Result<Vec<(String, Bytes)>> {
-    let (api_version, kind, raw) = decode(place, stored)?;
-    if !place.is_built_in() {
-        return Ok(vec![(place.key_in_forestay(), envelope::wrap(&api_version, &kind, &raw).into())]);
+pub fn import(
+    catalog: &Catalog,
+    primary: Family,
+    storage_key: StorageKey<'_>,
+    stored: &[u8],
+) -> Result<Vec<(String, Bytes)>> {
+    let (api_version, kind, raw) = decode(storage_key, stored)?;
+    if !storage_key.is_built_in() {
+        return Ok(vec![(storage_key.key_in_forestay(), envelope::wrap(&api_version, &kind, &raw).into())]);
     }
-    let registered = catalog.find(place.group, place.plural).context("Forestay stores no objects of this resource")?;
+    let registered =
+        catalog.find(storage_key.group, storage_key.plural).context("Forestay stores no objects of this resource")?;
     let is_its = |info: &&codec::ResourceInfo| info.resource.kind == kind && info.api_version() == api_version;
     let version = schema().resources().iter().find(is_its).context("it is of another resource than its key")?;
     let mut object = match conversion::of(version).filter(|other| other.storage_arm() == registered.stored.arm) {
@@ -50,20 +56,23 @@ pub fn import(catalog: &Catalog, primary: Family, place: Place<'_>, stored: &[u8
     read_defaults::set(&mut *object, primary);
     let own = &registered.stored;
     let mut rows = vec![(
-        place.key_in_forestay(),
+        storage_key.key_in_forestay(),
         envelope::wrap(&own.api_version(), &own.resource.kind, &object.encode()).into(),
     )];
     for allocation in registered.strategy.allocations(&*object) {
-        rows.push((keys::allocation(allocation.pool.key(), &allocation.value), Bytes::from(place.path.to_owned())));
+        rows.push((
+            keys::allocation(allocation.pool.key(), &allocation.value),
+            Bytes::from(storage_key.path.to_owned()),
+        ));
     }
     Ok(rows)
 }
 
 /// apiVersion, kind, and our protobuf.
-fn decode(place: Place<'_>, stored: &[u8]) -> Result<(String, String, Vec<u8>)> {
+fn decode(storage_key: StorageKey<'_>, stored: &[u8]) -> Result<(String, String, Vec<u8>)> {
     if stored.starts_with(envelope::MAGIC) {
         let (api_version, kind, raw) = envelope::parts(stored)?;
-        ensure!(place.is_built_in(), "Forestay has no {kind}");
+        ensure!(storage_key.is_built_in(), "Forestay has no {kind}");
         let api_version = known_version(api_version, kind);
         let message = message_of(&api_version, kind)?;
         if let Some(field) = unknown_fields::first(message, raw)? {
@@ -79,7 +88,7 @@ fn decode(place: Place<'_>, stored: &[u8]) -> Result<(String, String, Vec<u8>)> 
         definition::to_v1(&mut object);
     }
     let (api_version, kind) = (text(&object, "apiVersion"), text(&object, "kind"));
-    let message = if place.is_built_in() { message_of(&api_version, &kind)? } else { schema().custom_object() };
+    let message = if storage_key.is_built_in() { message_of(&api_version, &kind)? } else { schema().custom_object() };
     let Decoded { bytes, issues } = codec::value_to_proto(message, &object.into())?;
     match issues.first() {
         Some(issue) => bail!("it has an {issue}"),
@@ -102,10 +111,10 @@ fn message_of(api_version: &str, kind: &str) -> Result<MessageId> {
 }
 
 /// Kubernetes' value for one of ours.
-pub fn export(place: Place<'_>, stored: Bytes) -> Result<Bytes> {
+pub fn export(storage_key: StorageKey<'_>, stored: Bytes) -> Result<Bytes> {
     let (api_version, kind, raw) = envelope::parts(&stored)?;
-    if place.is_json_in_kubernetes() {
-        let message = if place.is_built_in() { message_of(api_version, kind)? } else { schema().custom_object() };
+    if storage_key.is_json_in_kubernetes() {
+        let message = if storage_key.is_built_in() { message_of(api_version, kind)? } else { schema().custom_object() };
         let mut json = Vec::new();
         codec::proto_to_json(message, raw, Some((api_version, kind)), &mut json)?;
         return Ok(json.into());
@@ -137,7 +146,7 @@ mod tests {
         let rows = super::import(
             &Catalog::new((&ApiOptions::default()).into()),
             Family::IPv4,
-            Place::in_kubernetes(key).unwrap(),
+            StorageKey::in_kubernetes(key).unwrap(),
             stored,
         );
         rows.map(|rows| rows.into_iter().map(|(key, _)| key).collect()).map_err(|error| error.to_string())
@@ -196,7 +205,7 @@ mod tests {
             envelope::wrap("apiextensions.k8s.io/v1", "CustomResourceDefinition", &[0x12, 3, 0x0a, 1, b'a']),
         ];
         fuzzing::fuzz(&samples, &[], |stored| {
-            super::import(&catalog, Family::IPv4, Place::in_kubernetes(key).unwrap(), stored).is_ok()
+            super::import(&catalog, Family::IPv4, StorageKey::in_kubernetes(key).unwrap(), stored).is_ok()
         });
     }
 }

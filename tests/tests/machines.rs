@@ -7,6 +7,7 @@ mod many_machines {
     mod backups;
     mod crashes;
     mod ip_families;
+    mod k3s;
     mod keys;
     mod kubelet_answers;
     mod load_balancers;

@@ -87,7 +87,7 @@ enum Command {
     Recover(Box<RecoverFlags>),
     /// Restore a cluster from a backup, with this machine as its first master; or the data of claims
     Restore(Box<RestoreFlags>),
-    /// Take over a cluster of kubeadm, with this machine as its first master: its objects, authorities and keys
+    /// Take over a cluster of kubeadm or k3s, with this machine as its first master: its objects, authorities and keys
     Import(Box<ImportFlags>),
     /// Write the cluster as a snapshot of etcd and a pki folder, on which Kubernetes carries on
     Export(Box<ExportFlags>),

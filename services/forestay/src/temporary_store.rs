@@ -100,6 +100,12 @@ impl<'a> Pages<'a> {
         }
     }
 
+    /// Those that begin with `prefix`.
+    pub fn below(store: &'a dyn Store, prefix: &str) -> Self {
+        let (key, range_end) = (prefix.to_owned().into(), apiserver::storage::keys::prefix_end(prefix.as_bytes()));
+        Self { store, request: RangeRequest { key, range_end, limit: PAGE, ..Default::default() } }
+    }
+
     pub async fn next(&mut self) -> Result<Option<Vec<KeyValue>>> {
         let page = self.store.range(self.request.clone()).await.map_err(|status| anyhow!("{}", status.message()))?.kvs;
         let Some(last) = page.last() else { return Ok(None) };

@@ -12,14 +12,14 @@ use tests::{
     },
 };
 
-const ETCD: &str = "http://127.0.0.1:2379";
-const CONTROL_PLANE: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
+pub const ETCD: &str = "http://127.0.0.1:2379";
+pub const CONTROL_PLANE: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 /// The key of a Deployment differs between both stores, and AES-GCM signs it.
 const ENCRYPTION: &str = "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources: [{resources: \
     [secrets, deployments.apps], providers: [{aesgcm: {keys: [{name: one, secret: MDEyMzQ1Njc4OWFiY2RlZg==}]}}]}]";
 const PROVIDERS: &str = "--encryption-provider-config=/etc/kubernetes/encryption.yaml";
 
-fn is_installed() -> bool {
+pub fn is_installed() -> bool {
     let missing = ["kubeadm", "kube-apiserver", "etcd-3.5"].into_iter().find(|name| in_path(name).is_none());
     missing.inspect(|name| skips::skip("kubelet", format_args!("{name} is not in PATH"))).is_none()
 }
@@ -30,13 +30,13 @@ fn as_admin(line: &str) -> String {
 
 /// Runs a line on m1 that must succeed.
 #[track_caller]
-fn run(testbed: &Testbed, line: &str, input: &str) -> String {
+pub fn run(testbed: &Testbed, line: &str, input: &str) -> String {
     let said = stock_kubelet::shell(testbed, &as_admin(&format!("set -e; {line}; echo; echo DONE")), input);
     assert!(said.contains("\nDONE\n"), "{line}: {said}");
     said.replace("\nDONE\n", "")
 }
 
-async fn until_says(testbed: &Testbed, line: &str, expected: &str) {
+pub async fn until_says(testbed: &Testbed, line: &str, expected: &str) {
     stock_kubelet::until_says(testbed, &as_admin(line), expected).await;
 }
 
@@ -57,10 +57,14 @@ fn kubeadm_init(testbed: &Testbed) {
     run(testbed, &format!("cat >kubeadm.yaml; {phases}"), &settings.map(|one| one.to_string()).join("\n---\n"));
 }
 
-async fn start_kubernetes(testbed: &mut Testbed, data: &str, programs: &[&str]) {
-    let master = testbed.machine_mut("m1");
+pub fn start_etcd(testbed: &mut Testbed, data: &str) {
     let urls = [format!("--listen-client-urls={ETCD}"), format!("--advertise-client-urls={ETCD}")];
-    master.start("etcd-3.5", &[&format!("--data-dir=/run/{data}"), &urls[0], &urls[1]]);
+    testbed.machine_mut("m1").start("etcd-3.5", &[&format!("--data-dir=/run/{data}"), &urls[0], &urls[1]]);
+}
+
+async fn start_kubernetes(testbed: &mut Testbed, data: &str, programs: &[&str]) {
+    start_etcd(testbed, data);
+    let master = testbed.machine_mut("m1");
     for program in programs {
         let manifest = fs::read_to_string(master.path(&format!("/etc/kubernetes/manifests/{program}.yaml"))).unwrap();
         let flags = objects::kubeadm::flags(&objects::yaml::parse(&manifest, program).unwrap()[0].value);
@@ -70,7 +74,7 @@ async fn start_kubernetes(testbed: &mut Testbed, data: &str, programs: &[&str]) 
 }
 
 /// With SIGKILL: kube-apiserver would wait a minute for its watches.
-fn stop_kubernetes(testbed: &mut Testbed, programs: &[&str]) {
+pub fn stop_kubernetes(testbed: &mut Testbed, programs: &[&str]) {
     let master = testbed.machine_mut("m1");
     for program in programs.iter().rev() {
         tests::masters::kill(master.process(program));
@@ -117,7 +121,7 @@ async fn start_node(testbed: &mut Testbed) {
 }
 
 /// A Deployment behind a Service, a StatefulSet, and a DaemonSet.
-fn workloads(version: &str) -> String {
+pub fn workloads(version: &str) -> String {
     let workload = |kind: &str, name: &str, mut spec: Value| {
         let container = json!({"name": "web", "image": "web:1", "env": [{"name": "VERSION", "value": version}],
             "command": ["sh", "-c", "test 1 '<' 2 && exec httpd -f -h /www"], "readinessProbe": {"tcpSocket": {"port": 80}, "periodSeconds": 1}});
@@ -135,14 +139,14 @@ fn workloads(version: &str) -> String {
         .to_string()
 }
 
-async fn until_rolled_out(testbed: &Testbed) {
+pub async fn until_rolled_out(testbed: &Testbed) {
     let each = "for one in deploy/web deploy/other sts/db ds/agent; do kubectl rollout status $one --watch=false; done";
     until_says(testbed, &format!("{each} | grep -c 'success\\|complete'"), "4").await;
     until_says(testbed, "kubectl get pods --no-headers | grep -cv '1/1 *Running' | sed s/^/open:/", "open:0").await;
 }
 
 /// Each pod with its uid and container, and all revisions of workloads.
-fn pods(testbed: &Testbed) -> String {
+pub fn pods(testbed: &Testbed) -> String {
     let columns =
         "N:metadata.name,U:metadata.uid,D:metadata.deletionTimestamp,C:status.containerStatuses[0].containerID";
     run(

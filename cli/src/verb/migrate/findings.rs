@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use objects::k3s;
 use proto::codec::{schema, value_to_proto};
 use serde_json::Value;
 
@@ -55,6 +56,7 @@ pub struct Findings {
     /// Objects that make the API server call a pod.
     callers: Vec<String>,
     has_kubeadm: bool,
+    has_k3s: bool,
     has_signed_kubelets: bool,
 }
 
@@ -125,14 +127,12 @@ impl Findings {
                 self.has_signed_kubelets =
                     text(&object["data"]["kubelet"]).lines().any(|line| line == "serverTLSBootstrap: true");
             }
-            "Node" if object["status"]["nodeInfo"]["operatingSystem"] == "windows" => {
-                self.add(warning("nodes with Windows were never tried with Forestay", "try it on a copy first"), name);
-            }
+            "Node" => self.node(name, object),
             "Pod"
                 if name.starts_with("pods/kube-system/kube-")
                     && object["metadata"]["labels"]["tier"] == "control-plane" =>
             {
-                self.flags(text(&object["metadata"]["labels"]["component"]), object);
+                self.flags(text(&object["metadata"]["labels"]["component"]), objects::kubeadm::flags(object));
             }
             "Pod" | "PersistentVolume" => {
                 let volumes = || list(&spec["volumes"]).chain([spec]);
@@ -146,8 +146,23 @@ impl Findings {
         self.callers.extend(services.iter().any(|service| service.is_object()).then(|| name.to_owned()));
     }
 
-    fn flags(&mut self, component: &str, pod: &Value) {
-        for flag in objects::kubeadm::flags(pod) {
+    fn node(&mut self, name: &str, node: &Value) {
+        if node["status"]["nodeInfo"]["operatingSystem"] == "windows" {
+            self.add(warning("nodes with Windows were never tried with Forestay", "try it on a copy first"), name);
+        }
+        let Some(arguments) = node["metadata"]["annotations"][k3s::NODE_ARGS].as_str() else { return };
+        self.has_k3s = true;
+        let what =
+            "k3s cannot start without a server of its own, and is the kubelet, kube-proxy and flannel of these nodes";
+        self.add(warning(what, "run those programs by themselves there: see docs/migrating.md"), name);
+        let server = k3s::Server::parse(arguments).unwrap_or_default();
+        for component in ["kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
+            self.flags(component, server.extra_flags(component));
+        }
+    }
+
+    fn flags(&mut self, component: &str, flags: Vec<String>) {
+        for flag in flags {
             let whole = flag.trim_start_matches('-').replace("/etc/kubernetes/pki", "PKI");
             let name = whole.split('=').next().unwrap_or_default();
             if !TAKEN_FLAGS.split(' ').any(|taken| taken == name || taken == whole) {
@@ -175,8 +190,11 @@ impl Findings {
 
     /// Errors first.
     pub fn problems(&mut self) -> Vec<Problem> {
-        if !self.has_kubeadm {
-            let what = "this is no cluster of kubeadm, and `forestay import` takes no other";
+        if self.has_k3s {
+            let what = "the controllers inside k3s end with it: HelmCharts, its manifests folder and its load balancer";
+            self.add(warning(what, "what they have made stays: change it with Helm and kubectl from then on"), "");
+        } else if !self.has_kubeadm {
+            let what = "this is no cluster of kubeadm or k3s, and `forestay import` takes no other";
             self.add(error(what, "create a cluster of Forestay, and apply your manifests there"), "");
         } else if !self.has_signed_kubelets {
             let remedy = "set `serverTLSBootstrap: true` in the ConfigMap kube-system/kubelet-config and on each node, restart the kubelets, and approve their requests";
@@ -257,6 +275,14 @@ mod tests {
                 "warning: `forestay import` does not carry over these flags of kube-apiserver: --client-ca-file, --oidc-client-id",
             ]
         );
+    }
+
+    #[test]
+    fn k3s_is_taken_with_warnings() {
+        let annotations = json!({k3s::NODE_ARGS: r#"["server","--kube-apiserver-arg","oidc-client-id=a"]"#});
+        let found = said(&[("v1", "Node", json!({"metadata": {"name": "n", "annotations": annotations}}))]);
+        assert!(found.iter().all(|line| line.starts_with("warning")) && found.len() == 3, "{found:?}");
+        assert!(found[0].ends_with("nodes/n") && found[1].ends_with("kube-apiserver: --oidc-client-id"), "{found:?}");
     }
 
     #[test]

@@ -55,6 +55,9 @@ pub struct Authorities {
     pub signer: Authority,
     /// During a rotation: the next one, then the previous one.
     pub other: Option<Authority>,
+    /// That of an imported cluster's clients, if it had one of their own. It signs no more, and the next rotation drops it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clients: Option<Authority>,
     /// The certificates of those that were dropped.
     pub dropped: Vec<String>,
 }
@@ -150,12 +153,12 @@ impl Authority {
 
 impl Authorities {
     fn of(signer: Authority) -> Self {
-        Self { signer, other: None, dropped: Vec::new() }
+        Self { signer, other: None, clients: None, dropped: Vec::new() }
     }
 
     /// The signer first.
     pub fn trusted(&self) -> impl Iterator<Item = &Authority> {
-        [&self.signer].into_iter().chain(&self.other)
+        [&self.signer].into_iter().chain(&self.other).chain(&self.clients)
     }
 
     pub fn trusted_pem(&self) -> String {
@@ -184,7 +187,7 @@ impl Authorities {
     }
 
     fn drop_other(&mut self) {
-        self.dropped.extend(self.other.take().map(|old| old.certificate));
+        self.dropped.extend(self.other.take().into_iter().chain(self.clients.take()).map(|old| old.certificate));
     }
 }
 
@@ -197,6 +200,20 @@ impl Keyring {
     /// Of a new cluster.
     pub fn create(cluster: Authority, store: Authority, key: Option<SecretsKey>) -> Result<Self> {
         Self { generation: 1, secrets_keys: key.into_iter().collect(), ..Self::first(cluster, store) }.checked()
+    }
+
+    /// Trusts the certificates of `clients` too. It vouches for the cluster's authority, since kubelets trust no other.
+    pub fn with_client_authority(mut self, clients: Option<Authority>) -> Result<Self> {
+        let Some(clients) = clients.filter(|clients| clients.key != self.cluster.signer.key) else { return Ok(self) };
+        let voucher = clients.open()?;
+        ensure!(
+            voucher.may_cross_sign(),
+            "{} has the path length 0, so kubelets would refuse the masters: replace it with `k3s certificate rotate-ca`",
+            voucher.name()
+        );
+        self.cluster.signer.cross_signed = vec![voucher.cross_sign(&self.cluster.signer.open()?)?];
+        self.cluster.clients = Some(clients);
+        self.checked()
     }
 
     /// Begins a rotation of the key for Secrets.
@@ -318,6 +335,17 @@ mod tests {
     fn until_idle(before: &Keyring, begun: Keyring) -> Vec<Keyring> {
         let later = std::iter::successors(Some(begun), |last| last.stage.rotation().map(|_| last.advanced(NOW)));
         [before.clone()].into_iter().chain(later).collect()
+    }
+
+    #[test]
+    fn the_authority_of_imported_clients_is_trusted_until_a_rotation_drops_the_old_ones() {
+        let (clients, plain) = (authority("clients"), Keyring::create(authority("a"), authority("b"), None).unwrap());
+        assert!(!plain.to_json().contains("\"clients\""), "masters of earlier builds prove the same text");
+        let first = plain.with_client_authority(Some(clients.clone())).unwrap();
+        let stages = until_idle(&first, first.with_authorities(authority("c"), authority("d"), NOW).unwrap());
+        let is_trusted = |keyring: &Keyring| keyring.cluster.trusted().any(|trusted| *trusted == clients);
+        assert_eq!(stages.iter().map(is_trusted).collect::<Vec<_>>(), [true, true, true, false, false]);
+        assert!(is_signed_by(&first.cluster.signer.intermediates(), &clients.certificate));
     }
 
     #[test]

@@ -131,7 +131,9 @@ async fn pending(context: &ProcessContext, keyring: &Keyring) -> Result<Vec<Pend
 fn describe(keyring: &Keyring) -> Result<String> {
     let mut text = String::new();
     for (title, authorities) in [("Cluster authority:", &keyring.cluster), ("Store authority:", &keyring.store)] {
-        for (authority, title) in authorities.trusted().zip([title, "  also trusted:"]) {
+        for (authority, title) in
+            authorities.trusted().zip([title].into_iter().chain(std::iter::repeat("  also trusted:")))
+        {
             let ends = PeerCertificate::from_pem(&authority.certificate)?.ends().unwrap_or_default();
             let (name, hash) = (authority.open()?.name(), hex::encode(&fingerprint(&authority.certificate)?[..8]));
             writeln!(text, "{title:<20}{name}, until {}, SHA-256 {hash}...", ends.strftime("%F"))?;

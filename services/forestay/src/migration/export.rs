@@ -93,6 +93,12 @@ pub async fn export(ExportFlags { mut settings, to }: ExportFlags) -> Result<Str
     let mut flags = vec![format!("--service-cluster-ip-range={}", settings.service_cidr)];
     flags.extend(options.issuers.iter().map(|issuer| format!("--service-account-issuer={issuer}")));
     flags.push(format!("--api-audiences={}", options.audiences.join(",")));
+    if let Some(clients) = &keyring.cluster.clients {
+        // Its own certificate first, for the key. Certificates that Forestay has issued are of the other.
+        write_private(&out.join("pki/client-ca.crt"), &(clients.certificate.clone() + &authority.certificate))?;
+        write_private(&out.join("pki/client-ca.key"), &clients.key)?;
+        flags.push(format!("--client-ca-file={}", to.join("pki/client-ca.crt").display()));
+    }
     if let Some(encryption) = encryption {
         write_private(&out.join(ENCRYPTION), &::objects::yaml::to_string(&encryption))?;
         flags.push(format!("--encryption-provider-config={}", to.join(ENCRYPTION).display()));

@@ -22,7 +22,8 @@ use tracing::warn;
 
 use super::{
     EVENT_SECONDS,
-    kubeadm::Kubeadm,
+    installation::{Flags, KUBEADM, Keys},
+    k3s, kine,
     layout::{StorageKey, is_record},
     objects,
 };
@@ -49,9 +50,13 @@ pub struct ImportFlags {
     #[command(flatten)]
     pub settings: Settings,
 
-    /// A snapshot of the cluster's etcd, or the data directory of a stopped member
-    #[arg(long, value_name = "PATH")]
-    pub from: PathBuf,
+    /// A snapshot of the cluster's etcd, the data directory of a stopped member, or the SQLite database of k3s
+    #[arg(long, value_name = "PATH", required_unless_present = "k3s")]
+    pub from: Option<PathBuf>,
+
+    /// The directory of a server of k3s, usually /var/lib/rancher/k3s/server: for its keys and, without --from, its objects
+    #[arg(long, value_name = "FOLDER", conflicts_with_all = ["pki", "manifests"])]
+    pub k3s: Option<PathBuf>,
 
     /// kubeadm's certificates and keys
     #[arg(long, value_name = "FOLDER", default_value = "/etc/kubernetes/pki")]
@@ -75,45 +80,63 @@ pub struct ImportFlags {
 /// # Errors
 /// This machine is a master already, a file cannot be used, or an object cannot be taken. Nothing is changed then.
 pub async fn import(flags: ImportFlags) -> Result<String> {
-    let ImportFlags { mut settings, from, pki, manifests, leave_out, dry_run } = flags;
+    let ImportFlags { mut settings, from, k3s, pki, manifests, mut leave_out, dry_run } = flags;
     ensure!(
         !settings.keys.secrets_encryption
             && settings.keys.cluster_ca_file.is_none()
             && settings.keys.store_ca_file.is_none(),
-        "the keys are those of --pki: give --secrets-encryption to `forestay master`, and authorities to `forestay keys rotate-authorities`"
+        "the keys are the cluster's own: give --secrets-encryption to `forestay master`, and authorities to `forestay keys rotate-authorities`"
     );
-    let kubeadm = Kubeadm::read(&pki, &manifests)?;
-    let cluster = kubeadm.authority.into();
+    let from = from.or_else(|| k3s.as_deref().map(k3s::datastore)).context("give --from")?;
+    let theirs = match &k3s {
+        Some(server) => Keys::read(&server.join("tls"), &k3s::KEY_FILES)?,
+        None => Keys::read(&pki, &KUBEADM)?,
+    };
+    let keyring = Keyring::create(theirs.authority.into(), Authority::generate("forestay-store")?, None)?
+        .with_client_authority(theirs.client_authority.map(Authority::from))?;
     if !dry_run {
-        check_is_free(&settings, &cluster)?;
+        check_is_free(&settings, &keyring.cluster.signer)?;
     }
-    settings.apply_cluster_flags(kubeadm.cluster_flags.iter().map(String::as_str))?;
-    settings.addresses.tls_san.extend(kubeadm.names);
+    settings.addresses.tls_san.extend(theirs.names);
+    settings.cluster_domain = theirs.cluster_domain.unwrap_or(settings.cluster_domain);
+    leave_out.extend(k3s.iter().flat_map(|_| k3s::RECORDS.map(str::to_owned)));
     let providers = settings.requests.encryption_provider_config.clone();
-    if let (None, Some(theirs)) = (&providers, kubeadm.encryption_provider_config) {
-        bail!(
-            "kube-apiserver has --encryption-provider-config={theirs}: give that file here, and later to every master"
-        );
-    }
     let records = vec![
-        (keys::SIGNING_KEYS.to_owned(), kubeadm.signing_keys.to_value().into()),
-        (keys::FRONT_PROXY.to_owned(), kubeadm.front_proxy.to_stored().into()),
+        (keys::SIGNING_KEYS.to_owned(), theirs.signing_keys.to_value().into()),
+        (keys::FRONT_PROXY.to_owned(), theirs.front_proxy.to_stored().into()),
         // Its nodes could not make volumes of Forestay's class.
         (keys::STORAGE_CLASS_CREATED.to_owned(), Bytes::from_static(b"no")),
     ];
     let scratch = Scratch::create(&settings.data_dir.join(".importing"))?;
     let snapshot = scratch.path().join("converted");
-    let mut converter = Converter {
-        catalog: Catalog::new((&ApiOptions::default()).into()),
-        primary: Family::of_network(settings.service_cidr.first()),
-        leave_out,
-        found: Found::default(),
-    };
-    let source = TemporaryStore::restore(&from, scratch.path().join("source"), 0).await?;
-    let converted = converter.convert(&source, providers.clone(), records, &snapshot).await;
+    let source = open_source(&from, scratch.path().join("source"), dry_run).await?;
+    let converted = async {
+        let cipher = source.encrypted(providers.clone(), SecretsKeys::default())?;
+        let flags = match &k3s {
+            Some(server) => {
+                k3s::flags(server, &source, &cipher, &settings.node_name(), &settings.cluster_domain).await?
+            }
+            None => Flags::of_manifests(&manifests)?,
+        };
+        if let (None, Some(file)) = (&providers, flags.values("--encryption-provider-config").pop()) {
+            bail!(
+                "kube-apiserver has --encryption-provider-config={file}: give that file here, and later to every master"
+            );
+        }
+        settings.apply_cluster_flags(flags.of_cluster().iter().map(String::as_str))?;
+        let mut converter = Converter {
+            catalog: Catalog::new((&ApiOptions::default()).into()),
+            primary: Family::of_network(settings.service_cidr.first()),
+            leave_out,
+            found: Found::default(),
+        };
+        converter.convert(&source, &cipher, records, &snapshot).await?;
+        Ok((converter.found, flags.of_address()))
+    }
+    .await;
     source.close().await?;
-    converted?;
-    let Found { objects, dns, .. } = converter.found.checked()?;
+    let (found, mut flags) = converted?;
+    let Found { objects, dns, .. } = found.checked()?;
     if settings.cluster_dns.is_empty() {
         settings.cluster_dns = dns;
     }
@@ -121,13 +144,20 @@ pub async fn import(flags: ImportFlags) -> Result<String> {
     if dry_run {
         return Ok(format!("All {objects} objects can be taken.\n"));
     }
-    create_master(&settings, cluster, &snapshot)?;
-    let mut flags = kubeadm.address_flags;
+    create_master(&settings, &keyring, &snapshot)?;
     flags.extend(providers.map(|file| format!("--encryption-provider-config={}", file.display())));
     Ok(format!(
         "Imported {objects} objects. What Kubernetes wrote after the snapshot is lost, so all its API servers must have stopped before. Start this master: forestay master {}\n",
         flags.join(" ")
     ))
+}
+
+async fn open_source(from: &Path, folder: PathBuf, is_trial: bool) -> Result<TemporaryStore> {
+    if !kine::is_sqlite(from) {
+        return TemporaryStore::restore(from, folder, 0).await;
+    }
+    ensure!(is_trial || !kine::is_in_use(from)?, "{} is in use: stop k3s first, or give --dry-run", from.display());
+    kine::restore(from, folder).await
 }
 
 /// `forestay up` would replace the cluster's flags by its own, or begin an empty cluster that the nodes trust.
@@ -147,7 +177,7 @@ pub(crate) fn check_not_imported(settings: &Settings) -> Result<()> {
 fn check_is_free(settings: &Settings, cluster: &Authority) -> Result<()> {
     let pki = settings.directories().pki();
     let is_of_other =
-        pki.join("ca.crt").exists() && !Keyring::load(&pki).is_ok_and(|own| own.cluster.signer == *cluster);
+        pki.join("ca.crt").exists() && !Keyring::load(&pki).is_ok_and(|own| own.cluster.signer.key == cluster.key);
     ensure!(
         !master::has_store(settings) && !is_of_other,
         "{} belongs to a cluster already: choose another --data-dir, or remove it with `forestay reset --force`",
@@ -157,13 +187,12 @@ fn check_is_free(settings: &Settings, cluster: &Authority) -> Result<()> {
 }
 
 /// The store comes last: until it is there, this machine is no master.
-fn create_master(settings: &Settings, cluster: Authority, snapshot: &Path) -> Result<()> {
+fn create_master(settings: &Settings, created: &Keyring, snapshot: &Path) -> Result<()> {
     let (_lock, directories, name) = (up::lock_data_dir(settings)?, settings.directories(), settings.node_name());
-    check_is_free(settings, &cluster)?;
+    check_is_free(settings, &created.cluster.signer)?;
     // From here on neither `up` nor `master --init` begins a new cluster here.
     write_private(&settings.data_dir.join(MARK), "")?;
     recovery::forget_other_masters(settings, &name)?;
-    let created = Keyring::create(cluster, Authority::generate("forestay-store")?, None)?;
     let _keys_lock = keyring::lock(&directories.pki())?;
     created.save(&directories.pki())?;
     write_private(&directories.cluster_flags(), &settings.cluster_flags_text())?;
@@ -205,15 +234,14 @@ impl Converter {
     async fn convert(
         &mut self,
         source: &TemporaryStore,
-        providers: Option<PathBuf>,
+        cipher: &EncryptedStore,
         records: Vec<(String, Bytes)>,
         to: &Path,
     ) -> Result<()> {
-        let cipher = source.encrypted(providers, SecretsKeys::default())?;
         // No object may get a resourceVersion that a client knows it by.
         let revision = revisions::after_recovery(source.revision().await?, Timestamp::now());
         let target = TemporaryStore::empty(to.with_file_name("target"), revision).await?;
-        let copied = self.copy(&source.member, &cipher, records, &target.member).await;
+        let copied = self.copy(&source.member, cipher, records, &target.member).await;
         target.save(to).await?;
         copied
     }

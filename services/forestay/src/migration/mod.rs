@@ -3,7 +3,9 @@
 mod definition;
 mod export;
 mod import;
-mod kubeadm;
+mod installation;
+mod k3s;
+mod kine;
 mod layout;
 mod objects;
 mod read_defaults;

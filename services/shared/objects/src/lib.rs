@@ -20,6 +20,7 @@ pub mod int_or_percent;
 pub mod ip_family;
 pub mod job;
 pub mod json;
+pub mod k3s;
 pub mod kubeadm;
 pub mod label;
 pub mod load_balancer;

@@ -97,6 +97,8 @@ pub enum Verb {
     Diff(verb::diff::Diff),
     Plan(verb::plan::Plan),
     Why(verb::why::Why),
+    History(verb::history::History),
+    Undo(verb::undo::Undo),
     Wait(verb::wait::Wait),
     Events(verb::events::Events),
     Cordon(verb::cordon::Cordon),

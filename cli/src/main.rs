@@ -26,6 +26,7 @@ mod manifest;
 mod modification;
 mod output;
 mod pairs;
+mod past;
 mod remote_command;
 mod resource;
 mod selection;
@@ -48,6 +49,12 @@ use session::Session;
 fn main() -> ExitCode {
     manual::exit_if_asked_with(args::grammar, &verb::completion::SCRIPTS);
     process_runtime::name_service::configure(cfg!(target_feature = "crt-static"));
+    // By the session, the history knows the changes of one command.
+    process_runtime::tls::set_user_agent(format!(
+        "stay/{} session/{:016x}",
+        env!("CARGO_PKG_VERSION"),
+        rand::random::<u64>()
+    ));
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -140,6 +147,8 @@ async fn run_in(verb: Verb, session: &Session, streams: &mut Streams<'_>) -> any
         Verb::Replace(replace) => replace.run(session, streams).await?,
         Verb::Diff(diff) => return diff.run(session, streams).await,
         Verb::Plan(plan) => return plan.run(session, streams).await,
+        Verb::History(history) => Box::pin(history.run(session, streams)).await?,
+        Verb::Undo(undo) => Box::pin(undo.run(session, streams)).await?,
         Verb::Why(why) => return why.run(session, streams).await,
         Verb::Wait(wait) => wait.run(session, streams).await?,
         Verb::Events(events) => events.run(session, streams).await?,

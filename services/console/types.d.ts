@@ -322,11 +322,37 @@ declare namespace Why {
     cause: string;
     remedies: { text: string; command?: string }[];
     unreadable: string[];
+    changes?: Past.Change[];
   }
 
   interface Survey {
     problems: Diagnosis[];
     unreadable: string[];
+  }
+}
+
+/** What `/ui/api/changes` and `/ui/api/undo` answer. */
+declare namespace Past {
+  interface Change {
+    revision: number;
+    time: number;
+    user: string;
+    program: string;
+    verb: string;
+    object: Why.ObjectRef;
+    diff: string[];
+    note: string;
+  }
+
+  interface Page {
+    changes: Change[];
+    next: number;
+  }
+
+  interface Plan {
+    steps: Change[];
+    conflicts: string[];
+    warnings: string[];
   }
 }
 

@@ -347,11 +347,39 @@ test("a change names its program and the cause that this noted, and says where t
   const message = (program) => row("Events", `the program ${program}`).getByRole("cell").last().textContent();
   assert.equal(await message("release"), "Changed with the program release. Its last change-cause: ticket 7");
   assert.equal(await message("kubectl-label"), "Changed with the program kubectl-label");
-  await see("The user is in the audit log");
+  await see("Who made a change, and what it was, is in the");
   await picture("changes");
   await page.setViewportSize({ width: 360, height: 740 });
   await see("with kubectl-label");
   await page.setViewportSize({ width: 1280, height: 900 });
+});
+
+test("a change that breaks a Deployment is shown with the problem, and undone from there", async () => {
+  const env = [{ name: "COLOR", valueFrom: { configMapKeyRef: { name: "theme", key: "color" } } }];
+  const labels = { app: "cart" };
+  const template = { metadata: { labels }, spec: { containers: [{ name: "cart", image: "cart:1", env }] } };
+  const cart = { apiVersion: "apps/v1", kind: "Deployment", metadata: { name: "cart", namespace: "shop" }, spec: { selector: { matchLabels: labels }, template } };
+  await cluster.stay("create", "configmap", "theme", "-n", "shop", "--from-literal=color=red");
+  await cluster.stayWith(JSON.stringify(cart), "apply", "-f", "-", "--atomic", "--wait");
+  await cluster.stay("patch", "configmap", "theme", "-n", "shop", "-p", '{"data":{"color":null,"colour":"red"}}');
+  await cluster.stay("delete", "pods", "-n", "shop", "-l", "app=cart");
+  await go("workloads/deployments/shop/cart");
+  await see("CreateContainerConfigError");
+  await go("overview");
+  // The page keeps its problems for a while.
+  await page.reload();
+  await page.locator(".why .change").getByText("ConfigMap theme").waitFor();
+  await picture("suspect");
+  await page.getByRole("link", { name: /^Undo change \d+ of ConfigMap theme/ }).first().click();
+  await see("ConfigMap theme will be changed");
+  assert.deepEqual(await changedLines(), ["removed: −   colour: red", "added: +   color: red"]);
+  await picture("undo");
+  await press("Undo");
+  await heading("History");
+  await page.locator(".change").filter({ hasText: "changed ConfigMap theme in shop with console" }).waitFor();
+  await picture("history");
+  await cluster.stay("wait", "deployment/cart", "-n", "shop", "--for=jsonpath={.status.readyReplicas}=1", "--timeout=60s");
+  await cluster.stay("delete", "deployment/cart", "-n", "shop", "--cascade=foreground");
 });
 
 test("who logs in with a token sees and may do what the roles allow", async () => {
@@ -389,7 +417,7 @@ test("who logs in with a token sees and may do what the roles allow", async () =
 test("every page is readable on a phone, in light and dark, and by keyboard", async () => {
   const pages = [
     "overview", "nodes", "nodes/n1", "workloads", "workloads/deployments/shop/web", "pods", "services", "services/shop/web", "events",
-    "logs?namespace=shop", "resources", "resources/core/v1/configmaps/namespaced", "yaml/apps/v1/deployments/shop/web", "apply", "masters",
+    "logs?namespace=shop", "resources", "resources/core/v1/configmaps/namespaced", "yaml/apps/v1/deployments/shop/web", "apply", "masters", "history",
   ];
   const found = [];
   await page.setViewportSize({ width: 360, height: 740 });

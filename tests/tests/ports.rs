@@ -30,7 +30,7 @@ use tonic::{Code, Status, body::Body, codegen::Service, transport::Channel};
 
 const HEALTH: &str = "/grpc.health.v1.Health/Check";
 const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-const PATHS: [&str; 17] = [
+const PATHS: [&str; 19] = [
     "/configz",
     "/debug/log",
     "/debug/machine",
@@ -45,7 +45,9 @@ const PATHS: [&str; 17] = [
     "/runningpods",
     "/stats/summary",
     "/ui/",
+    "/ui/api/changes",
     "/ui/api/masters",
+    "/ui/api/undo",
     "/ui/api/why",
     "/version",
 ];

@@ -1,5 +1,6 @@
 //! `stay apply`: creates or patches objects by three-way merge; fields set by others are kept.
 
+mod atomic;
 pub mod prune;
 #[cfg(test)]
 mod prune_tests;
@@ -63,6 +64,10 @@ pub struct Apply {
     pub all: bool,
     #[command(flatten)]
     pub deletion_flags: DeletionFlags,
+    /// Store all objects in one transaction, or none. With --wait, undo it unless its workloads become ready within --timeout, by
+    /// default 5m
+    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    pub atomic: bool,
 }
 
 /// The result for one object.
@@ -85,6 +90,9 @@ impl Apply {
         let namespaces =
             manifests.iter().map(|manifest| manifest.namespace.as_str()).chain(session.explicit_namespace());
         let mut visited = Visited { namespaces: namespaces.map(str::to_owned).collect(), ..Visited::default() };
+        if self.atomic {
+            return Box::pin(self.run_atomic(session, &manifests, (&pruned, visited), streams)).await;
+        }
         let (mut failures, mut printed) = (Failures::default(), Vec::new());
         let mut definitions = NewDefinitions::default();
         for manifest in &manifests {
@@ -123,6 +131,10 @@ impl Apply {
             (self.deletion_flags.force, self.prune_flags.prune, self.server_side_flags.server_side);
         let has_selector = !self.prune_flags.labels().is_empty();
         let rules = [
+            (
+                self.atomic && (force || self.subresource.is_some() || self.write_flags.dry_run == DryRun::Client),
+                "--atomic cannot be used with --force, --subresource or --dry-run=client",
+            ),
             (force && server_side, "--force cannot be used with --server-side"),
             (force && self.write_flags.dry_run == DryRun::Server, "--dry-run=server cannot be used with --force"),
             (self.all && has_selector, "cannot set --all and --selector at the same time"),
@@ -219,6 +231,7 @@ impl Apply {
             prune_flags,
             all,
             deletion_flags,
+            atomic: false,
         }
     }
 

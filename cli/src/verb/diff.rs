@@ -1,6 +1,6 @@
 //! `stay diff`: what `stay apply` would change, as a unified diff.
 
-use std::{fs, path::Path, process::Command};
+use std::{collections::BTreeMap, fs, path::Path, process::Command};
 
 use anyhow::{Context as _, bail};
 use proto::codec::ResourceInfo;
@@ -14,6 +14,7 @@ use crate::{
     flags::{DryRun, Filenames, Validate},
     manifest,
     output::{ResourceObject, Streams, sorted, without_managed_fields},
+    past,
     session::{Session, is_not_found},
 };
 
@@ -22,9 +23,15 @@ fn is_safe(argument: &&str) -> bool {
     argument.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '=')
 }
 
-/// Show what apply would change; exits with 1 if there are differences
+/// Show what apply would change, or with --at what has changed since a time; exits with 1 if there are differences
 #[derive(Debug, clap::Args)]
 pub struct Diff {
+    /// With --at: TYPE or TYPE/NAME...; without any, all of the namespace
+    #[arg(requires = "at")]
+    pub words: Vec<String>,
+    /// Compare the objects at this time with the present ones: 09:30, 1h
+    #[arg(long, value_name = "TIME", value_parser = past::time, conflicts_with_all = ["filenames", "kustomize", "prune", "selector", "server_side"])]
+    pub at: Option<i64>,
     #[command(flatten)]
     pub files: Filenames,
     /// Name of the field manager
@@ -45,6 +52,9 @@ pub struct Diff {
 impl Diff {
     /// Returns 1 if there are differences.
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
+        if let Some(time) = self.at {
+            return Box::pin(self.since(time, session, streams)).await;
+        }
         self.server_side_flags.check(DryRun::Server)?;
         let pruned = self.prune_flags.resources(session).await?;
         let mut manifests = manifest::read(&self.files, session, Validate::Strict, streams.err).await?;
@@ -83,6 +93,53 @@ impl Diff {
             }
         }
         compare(&live, &merged, streams)
+    }
+
+    async fn since(&self, time: i64, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
+        let mut changed = BTreeMap::new();
+        for scope in past::scopes(session, &self.words, false).await? {
+            let (changes, _, start) = past::changes(session, &scope, time.saturating_add(1), usize::MAX).await?;
+            if time < start {
+                bail!("the history begins at {}: name a later time", diagnosis::history::local_time(start));
+            }
+            let targets = changes.into_iter().filter_map(|change| change.target);
+            changed.extend(
+                targets.map(|one| ([&one.group, &one.resource, &one.namespace, &one.name].map(String::clone), one)),
+            );
+        }
+        let (folder, resources) =
+            (tempfile::tempdir().context("create a temporary folder")?, session.resources().await?);
+        let folders = ["THEN", "NOW"].map(|name| folder.path().join(name));
+        folders.iter().try_for_each(fs::create_dir)?;
+        for target in changed.into_values() {
+            let Some(info) = resources
+                .all()
+                .find(|info| info.resource.group == target.group && info.resource.plural == target.resource)
+            else {
+                session.warn(format!(
+                    "{}.{} is not served any more: `stay history` has its changes",
+                    target.resource, target.group
+                ));
+                continue;
+            };
+            let mut values = [None, None];
+            for (value, time) in values.iter_mut().zip([time, i64::MAX]) {
+                *value =
+                    match past::objects(session, crate::session::target(info, &target.namespace, &target.name), time)
+                        .await
+                    {
+                        Err(error) if is_not_found(&error) => None,
+                        found => found?.pop().map(|object| ResourceObject { info, object }.value()).transpose()?,
+                    };
+            }
+            if let (true, [before, after]) = (info.resource.kind == "Secret" && !self.show_secrets, &mut values) {
+                mask(before.as_mut(), after.as_mut());
+            }
+            for (folder, value) in folders.iter().zip(values) {
+                value.map_or(Ok(()), |value| self.write(folder, info, value))?;
+            }
+        }
+        compare(&folders[0], &folders[1], streams)
     }
 
     fn write(&self, folder: &Path, info: &ResourceInfo, mut value: Value) -> anyhow::Result<()> {

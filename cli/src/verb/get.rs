@@ -14,6 +14,7 @@ use crate::{
     flags::{Filenames, SelectorFlags, Validate},
     manifest,
     output::{self, Format, PrintFlags, ResourceObject, Streams, columns::Columns},
+    past,
     resource::{self, Query, is_same},
     session::{Session, is_not_found, target},
 };
@@ -69,6 +70,9 @@ pub struct Get {
     /// Ask for lists in pages of this many objects; 0 for all at once
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     pub chunk_size: u32,
+    /// Show the objects as they were declared at this time, without their status: 09:30, 1h
+    #[arg(long, value_name = "TIME", value_parser = past::time, conflicts_with_all = ["watch", "watch_only", "subresource", "raw", "field_selector"])]
+    pub at: Option<i64>,
     /// Print the server's answer for a path of the REST API: /readyz
     #[arg(long, value_name = "PATH")]
     pub raw: Option<String>,
@@ -160,6 +164,14 @@ impl Get {
     /// The objects, and the revision of the list; 0 for a single object.
     async fn fetch(&self, session: &Session, request: &Request) -> anyhow::Result<(Vec<Object>, u64)> {
         let target = target(request.info, &request.namespace, request.name.as_deref().unwrap_or_default());
+        if let Some(time) = self.at {
+            let selector = objects::selector::Labels::parse(&self.selector_flags.selection().labels)?;
+            let mut found = Box::pin(past::objects(session, target, time)).await?;
+            found.retain(|object| {
+                proto::envelope::metadata(&object.raw).is_ok_and(|meta| selector.matches(&meta.labels))
+            });
+            return Ok((found, 0));
+        }
         let subresource = self.subresource.clone().unwrap_or_default();
         match &request.name {
             Some(_) => Ok((vec![session.get(Target { subresource, ..target }).await?], 0)),
@@ -197,6 +209,9 @@ impl Get {
                 }
             }
             return Ok(());
+        }
+        if self.at.is_some() && matches!(self.print_flags.output, None | Some(Format::Wide)) {
+            writeln!(streams.err, "The history has no status: columns that show one are empty or 0.")?;
         }
         let rows = self.rows(is_mixed);
         let is_one_table =

@@ -18,6 +18,8 @@ mod history;
 mod status;
 mod undo;
 
+pub use status::until_ready;
+
 /// Manage rollouts: `stay rollout status deployment/web`
 #[derive(Debug, clap::Args)]
 pub struct Rollout {

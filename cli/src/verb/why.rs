@@ -66,6 +66,7 @@ impl Why {
             {
                 survey.problems.insert(0, problem);
             }
+            Box::pin(survey.add_changes(&session.client()?)).await;
             output::print_result(streams.out, self.output.as_ref(), &survey)?;
             return Ok(u8::from(survey.is_problem()));
         }
@@ -77,7 +78,10 @@ impl Why {
                 None => diagnose(source.clone(), &object.target).await,
             };
             match diagnosis {
-                Ok(diagnosis) => found.push(diagnosis),
+                Ok(mut diagnosis) => {
+                    Box::pin(diagnosis::add_changes(&session.client()?, &mut diagnosis)).await;
+                    found.push(diagnosis);
+                }
                 Err(error) => failures.report(streams, &error.into())?,
             }
         }

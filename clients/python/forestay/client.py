@@ -7,7 +7,9 @@ import json
 import socket
 import threading
 import time
+import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from datetime import datetime
 from typing import Any, TypeVar, cast
 
 import grpc
@@ -17,6 +19,7 @@ from .config import Config, ConfigError
 from .errors import ApiError, api_error
 from .json import resource_of, to_json
 from .meta.v1 import DeleteOptions
+from .proto.forestay.api.v1 import history_pb2 as past
 from .proto.forestay.api.v1 import objects_pb2 as api
 from .proto.forestay.api.v1.object_pb2 import Object
 from .proto.forestay.node.v1 import node_pb2 as node
@@ -179,6 +182,27 @@ class Client:
         request = api.DeleteRequest(target=self._target(kind, namespace, name), options=options)
         return self._call("Delete", request, api.DeleteResponse).gone
 
+    def history(
+        self, kind: type[Message] | None = None, name: str = "", namespace: str | None = None, since: datetime | None = None
+    ) -> Iterator[past.Change]:
+        """Who changed what, newest first: of an object, a kind, or a namespace."""
+        target = self._target(kind, namespace, name) if kind else api.Target(namespace=self._namespace(namespace), name=name)
+        request = past.ListChangesRequest(target=target, since=int(since.timestamp() * 1000) if since else 0)
+        while True:
+            page = self._call("List", request, past.ListChangesResponse, is_read=True, service="History")
+            yield from page.changes
+            if not page.next_revision:
+                return
+            request.before_revision = page.next_revision
+
+    def list_at(self, kind: type[K], when: datetime, name: str = "", namespace: str | None = None) -> Sequence[K]:
+        """The objects as they were declared then, without their status. Warns of what the history lacks."""
+        request = past.GetPastRequest(target=self._target(kind, namespace, name), time=int(when.timestamp() * 1000))
+        answer = self._call("GetPast", request, past.GetPastResponse, is_read=True, service="History")
+        for warning in answer.warnings:
+            warnings.warn(warning, stacklevel=2)
+        return [_read(kind)(one) for one in answer.objects]
+
     def logs(
         self,
         pod: str,
@@ -220,9 +244,11 @@ class Client:
     def _options(self) -> api.WriteOptions:
         return api.WriteOptions(field_manager=self.field_manager)
 
-    def _call(self, method: str, request: Message, answer: type[Answer], is_read: bool = False) -> Answer:
+    def _call(
+        self, method: str, request: Message, answer: type[Answer], is_read: bool = False, service: str = "Objects"
+    ) -> Answer:
         call = self._channel.unary_unary(
-            f"/forestay.api.v1.Objects/{method}",
+            f"/forestay.api.v1.{service}/{method}",
             request_serializer=_serialize,
             response_deserializer=answer.FromString,
         )

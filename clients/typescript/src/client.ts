@@ -11,6 +11,7 @@ import grpc from "@grpc/grpc-js";
 import { addressesOf, authority, type Config, ConfigError, configFromKubeconfig, configInPod } from "./config.js";
 import { ApiError, apiError } from "./errors.js";
 import { resourceOf, toJson } from "./json.js";
+import { type Change, History } from "./proto/forestay/api/v1/history_pb.js";
 import { type Object$, ObjectSchema } from "./proto/forestay/api/v1/object_pb.js";
 import { Objects, PatchRequest_Type, type Target, TargetSchema } from "./proto/forestay/api/v1/objects_pb.js";
 import { Node } from "./proto/forestay/node/v1/node_pb.js";
@@ -190,6 +191,26 @@ export class Client {
     const { namespace, graceSeconds } = options;
     const deletion = graceSeconds === undefined ? {} : { gracePeriodSeconds: BigInt(graceSeconds) };
     return (await this.call(Objects.method.delete, { target: this.target(kind, namespace, name), options: deletion })).gone;
+  }
+
+  /** Who changed what, newest first: of an object, a kind, or a namespace. */
+  async *history(kind?: DescMessage, options: { name?: string; namespace?: string; since?: Date } = {}): AsyncGenerator<Change, void, undefined> {
+    const { name = "", namespace = this.namespace, since } = options;
+    const target = kind ? this.target(kind, namespace, name) : create(TargetSchema, { namespace, name });
+    const request = { target, since: BigInt(since?.getTime() ?? 0), beforeRevision: 0n };
+    do {
+      const page = await twice(() => this.call(History.method.list, request));
+      yield* page.changes;
+      request.beforeRevision = page.nextRevision;
+    } while (request.beforeRevision > 0n);
+  }
+
+  /** The objects as they were declared then, without their status. Warns of what the history lacks. */
+  async listAt<S extends DescMessage>(kind: S, when: Date, options: { name?: string; namespace?: string } = {}): Promise<MessageShape<S>[]> {
+    const request = { target: this.target(kind, options.namespace, options.name), time: BigInt(when.getTime()) };
+    const { objects, warnings } = await twice(() => this.call(History.method.getPast, request));
+    for (const warning of warnings) process.emitWarning(warning);
+    return objects.map(reader(kind));
   }
 
   /** The lines of a container's log, without their ends. */

@@ -33,7 +33,7 @@ pub use apiserver_request as api;
 pub use apiserver_request::status_error::StatusError;
 pub use apiserver_storage as storage;
 pub use apiserver_verbs::{
-    Api, ApiOptions, Heartbeats, OtherServers,
+    Api, ApiOptions, Heartbeats, HistoryOptions, OtherServers,
     aggregation::{FrontProxyAuthority, FrontProxyStep},
 };
 

@@ -6,6 +6,7 @@ use apiserver_auth::authentication::{Impersonator, Requester};
 use apiserver_kinds::warnings::printable;
 use apiserver_request::{
     RequestContext,
+    author::Author,
     state::{self, RequestState},
     status_error::{Result, StatusError},
 };
@@ -125,6 +126,10 @@ pub(crate) async fn serve(
     let mut state = RequestState::new(user, deadline);
     state.fencing_token = fencing_token.unwrap_or_default();
     state.is_in_process = request.extensions().get::<state::InProcess>().is_some();
+    if info.is_mutating() {
+        let impersonator = request.extensions().get().map(|Impersonator(login)| login.clone());
+        state.author = Author::of(request.headers(), impersonator);
+    }
     let state = Arc::new(state);
     let mut response = match seat {
         Ok(seat) => {

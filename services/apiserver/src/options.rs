@@ -25,6 +25,7 @@ pub struct Options {
     pub compaction_interval: Duration,
     /// Heartbeats that are kept in memory; by default none are.
     pub heartbeats: Arc<Heartbeats>,
+    pub history: crate::HistoryOptions,
     /// Whether a garbage collector runs. It removes the finalizers of foreground and orphan deletion; without one, all
     /// deletions are background deletions.
     pub garbage_collection: bool,
@@ -61,6 +62,7 @@ impl Default for Options {
             advertise: api.advertise,
             compaction_interval: api.compaction_interval,
             heartbeats: api.heartbeats,
+            history: api.history,
             garbage_collection: api.garbage_collection,
             lost_node_seconds: api.lost_node_seconds,
             kubelets: api.kubelets,
@@ -87,6 +89,7 @@ impl From<Options> for ApiOptions {
             advertise: options.advertise,
             compaction_interval: options.compaction_interval,
             heartbeats: options.heartbeats.clone(),
+            history: options.history,
             garbage_collection: options.garbage_collection,
             lost_node_seconds: options.lost_node_seconds,
             kubelets: options.kubelets,

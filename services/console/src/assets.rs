@@ -41,6 +41,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "js/model/yaml.js"
     "js/pages/apply.js"
     "js/pages/events.js"
+    "js/pages/history.js"
     "js/pages/logs.js"
     "js/pages/masters.js"
     "js/pages/nodes.js"

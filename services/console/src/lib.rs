@@ -6,6 +6,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod assets;
+mod history;
 mod plan;
 mod why;
 mod workers;
@@ -26,6 +27,8 @@ use crate::{assets::Asset, workers::Workers};
 const EXPLANATIONS_MAX: usize = 8;
 /// Plans that are made at a time. Each keeps a core busy.
 const PLANS_MAX: usize = 2;
+/// Pages of changes and undos that are made at a time.
+const HISTORIES_MAX: usize = 4;
 
 /// Scripts, styles and connections are those of this server alone, and markup is never made from text.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; \
@@ -44,7 +47,10 @@ const HEADERS: [(HeaderName, &str); 6] = [
 
 /// The routes below `/ui`. The files are for everybody: none says anything of the cluster.
 pub fn router(clients: Clients) -> Router {
+    let of_history = (clients.clone(), Workers::new("requests for the history", HISTORIES_MAX));
     Router::new()
+        .route("/ui/api/changes", get(history::changes).with_state(of_history.clone()))
+        .route("/ui/api/undo", get(history::plan).post(history::undo).with_state(of_history))
         .route(
             "/ui/api/why",
             get(why::serve).with_state((clients.clone(), Workers::new("explanations", EXPLANATIONS_MAX))),

@@ -58,7 +58,7 @@ pub async fn serve(State((clients, workers)): State<(Clients, Workers)>, user: E
     answer(planned.await)
 }
 
-async fn read(body: Body) -> Result<Bytes, Error> {
+pub async fn read(body: Body) -> Result<Bytes, Error> {
     match tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, BODY_BYTES_MAX)).await {
         Ok(Ok(body)) => Ok(body),
         // A client that has aborted reads no answer.

@@ -39,14 +39,24 @@ pub async fn serve(
     };
     let Subject { group, version, resource, namespace, name } = subject;
     if name.is_empty() {
-        return answer(workers.run(|_| async move { diagnosis::diagnose_namespace(&client, &namespace).await }).await);
+        let survey = workers.run(|_| async move {
+            let mut survey = diagnosis::diagnose_namespace(&client, &namespace).await?;
+            survey.add_changes(&client).await;
+            Ok(survey)
+        });
+        return answer(survey.await);
     }
     if resource.is_empty() {
         let message = "the parameter \"resource\" is missing: it is the plural of the kind, such as pods";
         return refusal(&Error::from_status(failure(400, "BadRequest", message)));
     }
     let target = Target { group, version, resource, namespace, name, subresource: String::new() };
-    answer(workers.run(|_| async move { diagnosis::diagnose(&client, &target).await }).await)
+    let found = workers.run(|_| async move {
+        let mut found = diagnosis::diagnose(&client, &target).await?;
+        diagnosis::add_changes(&client, &mut found).await;
+        Ok(found)
+    });
+    answer(found.await)
 }
 
 /// Answers with JSON.

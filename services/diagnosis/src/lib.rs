@@ -8,7 +8,7 @@
 //! read only the names in it (`mentions`), and otherwise quote it. Only `foreign` knows any wording: that of Docker,
 //! registries and the kernel.
 //!
-//! `stay why`, `stay plan` and the console use this crate.
+//! `stay why`, `stay plan`, `stay history`, `stay undo` and the console use this crate.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -23,12 +23,14 @@ mod exit;
 mod explain;
 mod finalizer;
 mod foreign;
+pub mod history;
 mod image;
 mod ingress;
 mod mount;
 mod namespace;
 mod network_policy;
 mod node;
+mod object_ref;
 mod other;
 pub mod plan;
 mod pod;
@@ -44,14 +46,18 @@ mod service;
 mod snapshot;
 mod steps;
 mod survey;
+mod suspects;
+pub mod undo;
 mod workload;
 
 #[cfg(test)]
 mod tests;
 
 pub use explain::explain;
+pub use history::ShownChange;
 pub use query::{Destination, Query, QueryResult};
 pub use read::{Source, diagnose, diagnose_from, diagnose_namespace};
 pub use report::{Diagnosis, ObjectRef, Remedy, Step};
 pub use snapshot::Snapshot;
 pub use survey::{Survey, survey};
+pub use suspects::add_changes;

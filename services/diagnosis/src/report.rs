@@ -2,41 +2,10 @@
 
 use std::fmt;
 
-use proto::Kind;
 use serde::{Deserialize, Serialize};
 
-/// Names an object. Its text is `pod/web-1`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct ObjectRef {
-    pub api_version: String,
-    pub kind: String,
-    /// Empty for cluster-scoped objects.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub namespace: String,
-    pub name: String,
-}
-
-impl ObjectRef {
-    pub fn of<K: Kind>(object: &K) -> Self {
-        Self::named::<K>(&object.meta().namespace, &object.meta().name)
-    }
-
-    pub fn named<K: Kind>(namespace: &str, name: &str) -> Self {
-        Self {
-            api_version: K::API_VERSION.to_owned(),
-            kind: K::KIND.to_owned(),
-            namespace: namespace.to_owned(),
-            name: name.to_owned(),
-        }
-    }
-}
-
-impl fmt::Display for ObjectRef {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}/{}", self.kind.to_lowercase(), self.name)
-    }
-}
+use crate::history::{ShownChange, local_time};
+pub use crate::object_ref::ObjectRef;
 
 /// Why an object does not work.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +21,9 @@ pub struct Diagnosis {
     pub remedies: Vec<Remedy>,
     /// What the user may not read. The cause may lie there.
     pub unreadable: Vec<String>,
+    /// The last ones of the objects involved, newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<ShownChange>,
 }
 
 /// What was found at one object.
@@ -108,6 +80,11 @@ impl fmt::Display for Diagnosis {
             for line in &step.evidence {
                 writeln!(out, "  {:width$}    {line}", "")?;
             }
+        }
+        for change in &self.changes {
+            let (time, namespace) = (local_time(change.time), &change.object.namespace);
+            write!(out, "\nAt {time}, {}:\n{}", change.sentence(), change.details())?;
+            writeln!(out, "Undo: stay undo {} -n {namespace}", change.revision)?;
         }
         if !self.remedies.is_empty() {
             writeln!(out, "\nRemedies:")?;

@@ -70,7 +70,7 @@ impl Steps {
             cause: printable(&cause.text),
             steps: self.0.into_iter().map(step).collect(),
             remedies: cause.remedies.into_iter().map(remedy).collect(),
-            unreadable: Vec::new(),
+            ..Diagnosis::default()
         }
     }
 }

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     autoscaler, claim,
     explain::{Explain, diagnosis},
+    history::local_time,
     ingress, namespace as of_namespace, node, pod,
     report::{Diagnosis, write_unreadable},
     service,
@@ -118,6 +119,15 @@ fn write_short(out: &mut fmt::Formatter<'_>, problem: &Diagnosis) -> fmt::Result
     };
     writeln!(out, "{}{namespace}", problem.object)?;
     writeln!(out, "  {}", problem.cause)?;
+    if let Some(change) = problem.changes.first() {
+        writeln!(
+            out,
+            "  At {}, {}. Undo: stay undo {}{namespace}",
+            local_time(change.time),
+            change.sentence(),
+            change.revision
+        )?;
+    }
     match problem.remedies.first() {
         Some(remedy) => writeln!(out, "  {remedy}"),
         None => Ok(()),

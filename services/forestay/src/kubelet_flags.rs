@@ -72,6 +72,10 @@ pub struct KubeletFlags {
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
     pub image_maximum_gc_age: Duration,
 
+    /// How long the files of a deleted built-in volume stay for `stay undo`, while 15 % of the disk are free; 0s: not at all
+    #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration)]
+    pub deleted_volume_retention: Duration,
+
     /// Which images need the pod's credentials although they are present
     #[arg(long, value_enum, value_name = "POLICY", default_value_t = VerificationChoice::NeverVerifyPreloadedImages)]
     pub image_pull_credentials_verification_policy: VerificationChoice,
@@ -311,6 +315,7 @@ impl KubeletFlags {
             format!("--image-gc-low-threshold={}", self.image_gc_low_threshold),
             format!("--minimum-image-ttl-duration={}s", self.minimum_image_ttl_duration.as_secs()),
             format!("--image-maximum-gc-age={}s", self.image_maximum_gc_age.as_secs()),
+            format!("--deleted-volume-retention={}s", self.deleted_volume_retention.as_secs()),
             format!("--image-pull-credentials-verification-policy={policy}"),
         ];
         if !self.preloaded_images_verification_allowlist.is_empty() {

@@ -4,7 +4,10 @@
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Result, ensure};
-use apiserver::audit::{AuditLog, AuditWebhookOptions, LogOptions, SinkOptions};
+use apiserver::{
+    HistoryOptions,
+    audit::{AuditLog, AuditWebhookOptions, LogOptions, SinkOptions},
+};
 use clap::Args;
 
 use crate::{
@@ -74,6 +77,18 @@ pub struct RequestFlags {
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
     pub audit_webhook_batch_max_wait: Duration,
 
+    /// How long changes stay in the history; 0s: none is kept. The same on all masters
+    #[arg(long, value_name = "DURATION", default_value = "720h", value_parser = duration)]
+    pub history_retention: Duration,
+
+    /// Size in MiB beyond which the oldest changes leave the history. The same on all masters
+    #[arg(long, value_name = "MIB", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub history_max_size: u16,
+
+    /// Keep the values of Secrets in the history, while Secrets are encrypted. The same on all masters
+    #[arg(long)]
+    pub history_secret_values: bool,
+
     /// File that says which resources the store holds encrypted, and with which keys. The same on all masters
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub encryption_provider_config: Option<PathBuf>,
@@ -99,6 +114,11 @@ impl RequestFlags {
         Ok(())
     }
 
+    pub fn history(&self) -> HistoryOptions {
+        let (retention, bytes_max) = (self.history_retention, u64::from(self.history_max_size) << 20);
+        HistoryOptions { retention, bytes_max, keeps_secret_values: self.history_secret_values }
+    }
+
     pub fn denies_external_ips(&self) -> bool {
         self.enable_admission_plugins.iter().any(|name| name == DENY_EXTERNAL_IPS)
     }
@@ -111,7 +131,10 @@ impl RequestFlags {
             format!("--audit-log-maxage={}", self.audit_log_maxage),
             format!("--audit-log-maxbackup={}", self.audit_log_maxbackup),
             format!("--audit-log-maxsize={}", self.audit_log_maxsize),
+            format!("--history-retention={}s", self.history_retention.as_secs()),
+            format!("--history-max-size={}", self.history_max_size),
         ];
+        flags.extend(self.history_secret_values.then(|| "--history-secret-values".to_owned()));
         flags.extend(self.enable_admission_plugins.iter().map(|name| format!("--enable-admission-plugins={name}")));
         if self.audit_webhook_config_file.is_some() {
             flags.extend([
@@ -184,8 +207,8 @@ mod tests {
         let flags = ["--audit-log-path=/var/log/audit.log", "--encryption-provider-config=/etc/keys.yaml"];
         let first = settings(&flags).requests.to_flags("m1");
         let expected = "--max-requests-inflight=400 --max-mutating-requests-inflight=200 --audit-log-maxage=0 \
-                        --audit-log-maxbackup=0 --audit-log-maxsize=100 --audit-log-path=/var/log/m1-audit.log \
-                        --encryption-provider-config=/etc/keys.yaml";
+                        --audit-log-maxbackup=0 --audit-log-maxsize=100 --history-retention=2592000s --history-max-size=64 \
+                        --audit-log-path=/var/log/m1-audit.log --encryption-provider-config=/etc/keys.yaml";
         assert_eq!(first.join(" "), expected);
         let webhook = ["--audit-webhook-config-file=/etc/hook.yaml", "--audit-webhook-batch-max-wait=1s"];
         let again =

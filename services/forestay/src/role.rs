@@ -210,6 +210,7 @@ impl ProcessContext {
             data_dir: self.settings.directories().store(),
             engine: raft_store::Engine::RocksDb,
             request_bytes_max: STORE_REQUEST_BYTES_MAX,
+            txn_ops_max: apiserver::storage::staging::OPERATIONS_MAX,
             ..defaults
         }
     }
@@ -264,6 +265,7 @@ impl ProcessContext {
             advertise: Some((settings.advertise_address(), settings.ports.api_port)),
             compaction_interval: settings.compaction_interval(),
             heartbeats: self.heartbeats.clone(),
+            history: settings.requests.history(),
             garbage_collection: true,
             lost_node_seconds: i64::try_from(settings.eviction_seconds).unwrap_or(i64::MAX),
             kubelets: Some(ClientTls { ca_pem: cluster_ca.clone(), identity: Some(kubelets) }),
@@ -589,6 +591,7 @@ pub fn kubelet_options(settings: &Settings) -> kubelet::Options {
         manifests: settings.kubelet.pod_manifest_path.clone(),
         pods_max: settings.kubelet.max_pods,
         images: settings.kubelet.images(),
+        deleted_volume_retention: settings.kubelet.deleted_volume_retention,
         eviction: settings.kubelet.eviction().unwrap_or_default(),
         reserved: settings.kubelet.reserved().unwrap_or_default(),
         allowed_unsafe_sysctls: settings.kubelet.allowed_unsafe_sysctls.clone(),

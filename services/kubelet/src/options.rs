@@ -112,6 +112,8 @@ pub struct Options {
     pub images: ImageOptions,
     pub credential_providers: Arc<CredentialProviders>,
     pub eviction: EvictionOptions,
+    /// How long the files of a deleted built-in volume stay, while the disk has room.
+    pub deleted_volume_retention: Duration,
     /// Let the kernel kill single processes of a container whose memory runs out, not all. Cgroup v1 cannot do
     /// otherwise.
     pub single_process_oom_kill: bool,
@@ -196,6 +198,7 @@ impl Default for Options {
             images: ImageOptions::default(),
             credential_providers: Arc::default(),
             eviction: EvictionOptions::default(),
+            deleted_volume_retention: Duration::from_hours(24),
             single_process_oom_kill: false,
             allowed_unsafe_sysctls: vec!["*".to_owned()],
             log_driver: LogDriver::default(),

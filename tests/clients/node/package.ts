@@ -27,6 +27,11 @@ async function writeAndRead(client: Client): Promise<void> {
   assert.equal((await client.update(ConfigMapSchema, changed)).data.key, "two");
   await refused("Conflict", client.update(ConfigMapSchema, changed));
   await refused("NotFound", client.get(ConfigMapSchema, `${prefix}-none`));
+  const changes = [];
+  for await (const change of client.history(ConfigMapSchema, { name: `${prefix}-a` })) changes.push(change);
+  assert.deepEqual(changes.map(({ after }) => after), ['{"data":{"key":"two"}}', ""]);
+  const then = await client.listAt(ConfigMapSchema, new Date(Number(changes[1]?.time)), { name: `${prefix}-a` });
+  assert.deepEqual(then.map(({ data }) => data.key), ["one"]);
 }
 
 async function apply(client: Client): Promise<void> {

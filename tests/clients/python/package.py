@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import datetime
 
 from forestay import ApiError, Client, Config, ConfigError, Event, ObjectList, to_json
 from forestay.apps.v1 import Deployment, DeploymentSpec
@@ -48,6 +49,10 @@ def write_and_read(client: Client) -> None:
         client.update(changed)
     with refused("NotFound"):
         client.get(ConfigMap, f"{prefix}-none")
+    update, creation = client.history(ConfigMap, f"{prefix}-a")
+    assert (update.before, update.after) == ('{"data":{"key":"one"}}', '{"data":{"key":"two"}}'), update
+    then = datetime.fromtimestamp((creation.time + 0.5) / 1000)
+    assert [one.data["key"] for one in client.list_at(ConfigMap, then, f"{prefix}-a")] == ["one"]
 
 
 def apply(client: Client) -> None:

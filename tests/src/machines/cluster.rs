@@ -42,7 +42,7 @@ const WHO: &str = "#!/bin/sh\necho\necho $POD $REMOTE_ADDR\n";
 const STORE: &str = r#"#!/bin/sh
 echo
 if [ -n "$LEADER" ]; then
-    name=${LEADER%:*}.default.svc.cluster.local.
+    name=${LEADER%:*}.$(cat /var/run/secrets/kubernetes.io/serviceaccount/namespace).svc.cluster.local.
     address=$(nslookup -type=a "$name" | sed -n '/^Name/,$s/^Address[^:]*: *\([0-9.]*\).*/\1/p' | head -n 1)
     exec wget -q -O - "http://$address:${LEADER#*:}/cgi-bin/store?$QUERY_STRING"
 fi

@@ -122,6 +122,27 @@ fn data_survives_its_pods_and_nodes() {
     });
 }
 
+#[test]
+fn a_deleted_namespace_comes_back_with_its_data() {
+    in_testbed(async |testbed| {
+        testbed.start(&[("m1", 0), ("w1", 0), ("w2", 0)]);
+        let cluster =
+            Cluster::start(testbed, &["m1"], &["w1", "w2"], &["--secrets-encryption", "--history-secret-values"]).await;
+        let user = User { cluster: &cluster };
+        user.kubectl("create namespace shop");
+        user.stay("config set-context --current --namespace shop");
+        user.apply("wordpress.yaml");
+        user.until("both run", "get deployments", |said| said.matches("1/1").count() == 2).await;
+        user.asks("wordpress", "/cgi-bin/store?post=first").await;
+        user.kubectl("delete namespace shop");
+        user.until("the volumes are gone", "get pv", |said| said.contains("No resources found")).await;
+        let said = user.stay("undo namespace/shop --yes");
+        assert!(said.contains("gets its files back"), "{said}");
+        user.until("both run", "get deployments", |said| said.matches("1/1").count() == 2).await;
+        assert_eq!(user.asks("wordpress", "/cgi-bin/store?post").await, "first");
+    });
+}
+
 async fn guestbook(user: &User<'_, '_>) {
     user.apply("guestbook.yaml");
     for name in ["redis-leader", "redis-follower", "frontend"] {

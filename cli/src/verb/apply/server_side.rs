@@ -58,7 +58,7 @@ impl Apply {
         Ok(Applied { object: applied.object, declared: None, done: "serverside-applied" })
     }
 
-    fn manager(&self) -> &str {
+    pub(super) fn manager(&self) -> &str {
         let manager = self.write_flags.field_manager.as_str();
         if manager == CLIENT_SIDE_MANAGER { MANAGER } else { manager }
     }

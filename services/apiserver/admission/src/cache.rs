@@ -224,7 +224,7 @@ impl AdmissionCache {
             return Ok(Some(found));
         }
         let info = schema().resource(K::GROUP, K::PLURAL).ok_or_else(StatusError::unknown_resource)?;
-        let Some(entry) = store.get(&keys::object(info, namespace, name)).await? else { return Ok(None) };
+        let Some(entry) = store.get_with_staged(&keys::object(info, namespace, name)).await? else { return Ok(None) };
         K::decode(entry.raw).map(|object| Some(Arc::new(object))).map_err(StatusError::internal)
     }
 

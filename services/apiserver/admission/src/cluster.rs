@@ -49,7 +49,7 @@ impl Cluster {
         }
         // The cache may be behind the store.
         let info = schema().resource(Namespace::GROUP, Namespace::PLURAL).ok_or_else(StatusError::unknown_resource)?;
-        let entry = self.objects.get(&keys::object(info, "", name)).await?;
+        let entry = self.objects.get_with_staged(&keys::object(info, "", name)).await?;
         let entry = entry.ok_or_else(|| StatusError::not_found(info, name))?;
         Namespace::decode(entry.raw).map(Arc::new).map_err(StatusError::internal)
     }

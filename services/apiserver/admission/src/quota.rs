@@ -13,7 +13,7 @@ use apiserver_request::{
     GroupVersionKind,
     status_error::{DeniedBy, Result, StatusError},
 };
-use apiserver_storage::{Objects, RelatedUpdate, keys};
+use apiserver_storage::{Objects, RelatedUpdate, keys, staging};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use objects::{
@@ -75,14 +75,14 @@ impl QuotaAdmission {
         Box::pin(async move {
             let namespace = &new.meta().namespace;
             let is_countable = usage::is_countable(&info.resource.group, &info.resource.plural);
-            if namespace.is_empty() || !is_countable || self.cache.quotas(namespace).is_empty() {
+            if namespace.is_empty() || !is_countable || self.quotas(namespace).is_empty() {
                 return Ok(QuotaCharge::default());
             }
             let mut whole = used(info, new, now);
             let growth = old.map(|old| increase(whole.clone(), &used(info, old, now)));
             if let (Some(old), Some(growth)) = (old, &growth)
                 && growth.0.is_empty()
-                && self.cache.quotas(namespace).iter().all(|(_, quota)| {
+                && self.quotas(namespace).iter().all(|(_, quota)| {
                     // Nothing grows, and no quota starts to count the object.
                     counts(&quota.object, old) || !counts(&quota.object, new)
                 })
@@ -92,7 +92,7 @@ impl QuotaAdmission {
             let lock = self.locks.lock(namespace).await;
             // The requests of a claim never change.
             if let (None, Some(claim)) = (old, new.as_kind::<ResourceClaim>())
-                && self.cache.quotas(namespace).iter().any(|(_, quota)| limits_claimed_resources(&quota.object))
+                && self.quotas(namespace).iter().any(|(_, quota)| limits_claimed_resources(&quota.object))
             {
                 let others =
                     if extended_claim_owner(claim).is_some() { self.claims(namespace).await? } else { Vec::new() };
@@ -103,7 +103,7 @@ impl QuotaAdmission {
             }
             let name = &new.meta().name;
             let mut matching = Vec::new();
-            for (quota_name, quota) in self.cache.quotas(namespace) {
+            for (quota_name, quota) in self.quotas(namespace) {
                 // Creating a quota that exists fails because of its name; it must not be written twice.
                 let is_itself = is_quota(info) && quota_name == *name;
                 if is_itself || !counts(&quota.object, new) {
@@ -130,9 +130,26 @@ impl QuotaAdmission {
         })
     }
 
-    /// Call this after the object and its charge have been stored, at `revision`.
+    /// Those of a namespace, as the earlier writes of the same transaction leave them.
+    fn quotas(&self, namespace: &str) -> Vec<(String, Quota)> {
+        let mut quotas = self.cache.quotas(namespace);
+        if !staging::is_active() {
+            return quotas;
+        }
+        let prefix = key(namespace, "");
+        for (key, entry) in staging::below(&prefix) {
+            let name = &key[prefix.len()..];
+            quotas.retain(|(known, _)| known != name);
+            let staged = entry.and_then(|entry| Some((entry.revision, ResourceQuota::decode(entry.raw).ok()?)));
+            quotas
+                .extend(staged.map(|(revision, object)| (name.to_owned(), Quota { revision, object: object.into() })));
+        }
+        quotas
+    }
+
+    /// Call this after the object and its charge have been stored, at `revision`; 0 if they are only staged.
     pub fn stored(&self, charge: QuotaCharge, revision: i64) {
-        for (name, quota) in charge.updated {
+        for (name, quota) in charge.updated.into_iter().filter(|_| revision > 0) {
             self.cache.insert_quota(&charge.namespace, &name, revision, quota.object);
         }
     }
@@ -170,7 +187,9 @@ impl QuotaAdmission {
         if hard.0.keys().all(|resource| known.0.contains_key(resource)) {
             return Ok(quota);
         }
-        let Some(stored) = self.read(namespace, name).await? else { return Ok(quota) };
+        let is_staged = staging::get(&key(namespace, name)).is_some();
+        let stored = if is_staged { Some(quota.clone()) } else { self.read(namespace, name).await? };
+        let Some(stored) = stored else { return Ok(quota) };
         let mut total = Resources(hard.0.keys().map(|resource| (resource.clone(), Amount::default())).collect());
         for registered in self.catalog.all().iter().filter(|registered| registered.info.resource.namespaced) {
             if !is_counted(registered.info, &hard) {

@@ -2,6 +2,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod author;
 mod causes;
 pub mod interned;
 pub mod notes;

@@ -14,11 +14,14 @@ const SHORT_WARNING_CHARS: usize = 256;
 pub struct Notes {
     warnings: Mutex<Vec<String>>,
     annotations: Mutex<Vec<Annotation>>,
+    part: Mutex<usize>,
 }
 
 /// An annotation of the audit event.
 #[derive(Debug, PartialEq)]
 pub struct Annotation {
+    /// Which write of a transaction it is about; 0 in other requests.
+    pub part: usize,
     pub key: String,
     pub value: String,
     /// It shows parts of the object: the audit log has it at the level Request and above.
@@ -40,17 +43,22 @@ impl Notes {
 
     /// Adds an annotation to the audit event of the request. The first value of a key stays.
     pub fn annotate(&self, key: impl Into<String>, value: impl Into<String>) {
-        self.push(Annotation { key: key.into(), value: value.into(), shows_object: false });
+        self.push(Annotation { part: *self.part.lock(), key: key.into(), value: value.into(), shows_object: false });
     }
 
     /// As [`Self::annotate`], for a value that shows parts of the object.
     pub fn annotate_object(&self, key: impl Into<String>, value: impl Into<String>) {
-        self.push(Annotation { key: key.into(), value: value.into(), shows_object: true });
+        self.push(Annotation { part: *self.part.lock(), key: key.into(), value: value.into(), shows_object: true });
+    }
+
+    /// The following annotations are about this write of a transaction.
+    pub fn turn_to(&self, part: usize) {
+        *self.part.lock() = part;
     }
 
     fn push(&self, annotation: Annotation) {
         let mut annotations = self.annotations.lock();
-        if annotations.iter().all(|known| known.key != annotation.key) {
+        if annotations.iter().all(|known| (known.part, &known.key) != (annotation.part, &annotation.key)) {
             annotations.push(annotation);
         }
     }
@@ -86,7 +94,7 @@ mod tests {
         assert_eq!(notes.take_warnings(), ["a"]);
         assert_eq!(
             notes.take_annotations(),
-            [Annotation { key: "k".into(), value: "first".into(), shows_object: false }]
+            [Annotation { part: 0, key: "k".into(), value: "first".into(), shows_object: false }]
         );
     }
 

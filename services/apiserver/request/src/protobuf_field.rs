@@ -100,6 +100,21 @@ pub fn select(raw: &[u8], mask: Mask) -> Vec<u8> {
     selected
 }
 
+/// The message without the field at `path`. What follows a fault is left out.
+pub fn without(raw: &[u8], path: &[u32]) -> Vec<u8> {
+    let mut rest = Vec::with_capacity(raw.len());
+    for field in fields(raw) {
+        match (path.split_first().filter(|(first, _)| **first == field.number), field.content) {
+            (None, _) => rest.extend_from_slice(field.encoded),
+            (Some((_, inner @ [_, ..])), Some(message)) => {
+                bytes::encode(field.number, &without(message, inner), &mut rest)
+            }
+            _ => {}
+        }
+    }
+    rest
+}
+
 struct Field<'a> {
     number: u32,
     /// With its key.

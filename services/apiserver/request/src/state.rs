@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use crate::{
     RequestContext,
+    author::Author,
     notes::Notes,
     status_error::{Result, StatusError},
 };
@@ -30,6 +31,8 @@ pub struct RequestState {
     pub fencing_token: Option<fencing::Token>,
     /// See [`InProcess`].
     pub is_in_process: bool,
+    /// Of a write.
+    pub author: Author,
     /// Webhooks one after the other could take much longer than any client waits. A write that has been handed to the store
     /// is never given up.
     deadline: Option<Instant>,
@@ -43,6 +46,7 @@ impl RequestState {
             notes: Notes::default(),
             fencing_token: None,
             is_in_process: false,
+            author: Author::default(),
             deadline,
             seat: Mutex::default(),
         }

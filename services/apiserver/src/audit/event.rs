@@ -155,6 +155,10 @@ pub(super) fn object_of_grpc(frame: &[u8], is_request: bool) -> Option<Value> {
     // An UpdateRequest has the same fields.
     let object =
         if is_request { CreateRequest::decode(message).ok()?.object? } else { Object::decode(message).ok()? };
+    of_object(&object)
+}
+
+pub(super) fn of_object(object: &Object) -> Option<Value> {
     if object.arm == CUSTOM_ARM {
         let type_meta = Some((object.api_version.as_str(), object.kind.as_str()));
         return proto_to_value(schema().custom_object(), &object.raw, type_meta).ok();

@@ -19,7 +19,7 @@ use super::{
     policy::{Level, Recording, Stage},
 };
 use crate::{
-    audit_hints::{Outcomes, Streamed},
+    audit_hints::{Outcomes, Streamed, WrittenObjects},
     grpc,
     request_info::RequestInfo,
 };
@@ -33,8 +33,6 @@ pub(crate) struct Record {
     /// What the events of all parts and stages have.
     event: Map<String, Value>,
     parts: Vec<Part>,
-    /// Of the first part.
-    annotations: Map<String, Value>,
     id: String,
     /// `None` unless the request is about one resource, and its objects are recorded.
     request_body: Option<(Copied, HeaderMap)>,
@@ -51,6 +49,7 @@ struct Part {
     recording: Recording,
     /// `None` for the first, which the record's event is about.
     info: Option<RequestInfo>,
+    annotations: Map<String, Value>,
 }
 
 impl AuditLog {
@@ -71,6 +70,7 @@ impl AuditLog {
             index,
             recording,
             info: (index > 0).then(|| infos[index].clone()),
+            annotations: Map::new(),
         };
         let parts: Vec<Part> = recordings.map(part).collect();
         let (level, info) = (parts.first()?.recording.level, infos.first()?);
@@ -95,8 +95,7 @@ impl AuditLog {
             (copy, request.headers().clone())
         });
         let (sinks, clock, ends_with) = (self.sinks.clone(), clock.clone(), Some(event::aborted()));
-        let record =
-            Record { sinks, event, parts, annotations: Map::new(), id, request_body, clock, is_grpc, ends_with };
+        let record = Record { sinks, event, parts, id, request_body, clock, is_grpc, ends_with };
         record.parts.iter().for_each(|part| record.write(part, Stage::RequestReceived, []));
         Some(record)
     }
@@ -109,12 +108,13 @@ impl Record {
         self
     }
 
-    /// Adds annotations to the following events. Those of a request with several parts go to the first.
+    /// Adds annotations to the following events of the parts that they are about.
     pub fn annotate(&mut self, annotations: &[Annotation]) {
-        let Some(part) = self.parts.first() else { return };
-        let has_objects = part.recording.level >= Level::Request;
-        let shown = annotations.iter().filter(|annotation| has_objects || !annotation.shows_object);
-        self.annotations = shown.map(|annotation| (annotation.key.clone(), json!(annotation.value))).collect();
+        for part in &mut self.parts {
+            let has_objects = part.recording.level >= Level::Request;
+            let shown = annotations.iter().filter(|one| one.part == part.index && (has_objects || !one.shows_object));
+            part.annotations = shown.map(|annotation| (annotation.key.clone(), json!(annotation.value))).collect();
+        }
     }
 
     /// Records the answer: at once, or when a long-running request has ended.
@@ -153,7 +153,9 @@ impl Record {
         for part in &self.parts {
             let outcome = head.extensions.get().and_then(|Outcomes(outcomes)| outcomes.get(part.index));
             let (code, body) = outcome.map_or_else(|| answer.clone(), event::of_status);
-            self.complete(part, code, body);
+            let written = head.extensions.get().and_then(|WrittenObjects(objects)| objects.get(part.index));
+            let written = written.filter(|_| part.recording.level == Level::RequestResponse).and_then(event::of_object);
+            self.complete(part, code, written.or(body));
         }
         Response::from_parts(head, body)
     }
@@ -183,11 +185,12 @@ impl Record {
             return;
         }
         let mut event = self.event.clone();
-        match &part.info {
+        if let Some(info) = &part.info {
             // Readers take events with one id and stage for duplicates.
-            Some(info) => event::about(&mut event, &format!("{}-{}", self.id, part.index), part.recording.level, info),
-            None if self.annotations.is_empty() => {}
-            None => drop(event.insert("annotations".to_owned(), self.annotations.clone().into())),
+            event::about(&mut event, &format!("{}-{}", self.id, part.index), part.recording.level, info);
+        }
+        if !part.annotations.is_empty() {
+            event.insert("annotations".to_owned(), part.annotations.clone().into());
         }
         event.insert("stage".to_owned(), json!(stage.as_str()));
         event.extend(

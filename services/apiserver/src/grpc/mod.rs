@@ -1,9 +1,9 @@
-//! The gRPC services `forestay.api.v1.Objects`, `forestay.node.v1.Node`, `forestay.node.v1.Images` and
-//! `forestay.node.v1.Network`.
+//! The gRPC services of `forestay.api.v1` and `forestay.node.v1`.
 //!
 //! Methods decode the request, call [`Api`], and encode the result. All rules are behind [`Api`], where REST uses them too.
 
 mod framing;
+mod history;
 mod images;
 mod network;
 mod node;
@@ -11,6 +11,7 @@ mod objects;
 mod request;
 mod response;
 mod target;
+mod transactions;
 mod volumes;
 
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use std::sync::Arc;
 use apiserver_request::BODY_BYTES_MAX;
 use apiserver_verbs::Api;
 use proto::forestay::{
-    api::v1::objects_server::ObjectsServer,
+    api::v1::{history_server::HistoryServer, objects_server::ObjectsServer, transactions_server::TransactionsServer},
     node::v1::{
         images_server::ImagesServer, network_server::NetworkServer, node_server::NodeServer,
         volumes_server::VolumesServer,
@@ -44,6 +45,13 @@ pub async fn routes(api: Arc<Api>, routes: Routes, is_audited: bool) -> Routes {
     let volumes = VolumesServer::new(volumes::VolumesService(api.clone())).max_decoding_message_size(BODY_BYTES_MAX);
     let network =
         NetworkServer::new(network::NetworkService::new(api.clone())).max_decoding_message_size(OPEN_REQUEST_BYTES_MAX);
+    let history = HistoryServer::new(history::HistoryService(api.clone()))
+        .max_decoding_message_size(OPEN_REQUEST_BYTES_MAX)
+        .max_encoding_message_size(RESPONSE_BYTES_MAX);
+    let transactions = TransactionsServer::new(transactions::TransactionsService { api: api.clone(), is_audited })
+        .max_decoding_message_size(BODY_BYTES_MAX)
+        .max_encoding_message_size(RESPONSE_BYTES_MAX);
+    let routes = routes.add_service(history).add_service(transactions);
     let node = NodeServer::new(node::NodeService::new(api)).max_decoding_message_size(BODY_BYTES_MAX);
     health.set_serving::<ObjectsServer<objects::ObjectsService>>().await;
     health.set_serving::<NodeServer<node::NodeService>>().await;

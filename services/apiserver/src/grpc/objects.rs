@@ -211,7 +211,7 @@ impl ObjectsService {
 }
 
 /// The sent object in canonical encoding: normalized quantities, no unknown fields.
-fn sent(object: Option<Object>) -> Result<Object> {
+pub(super) fn sent(object: Option<Object>) -> Result<Object> {
     let object = object.filter(|object| object.arm != 0);
     let mut object =
         object.ok_or_else(|| StatusError::bad_request("object is required, with one of its fields set"))?;
@@ -226,12 +226,12 @@ fn sent(object: Option<Object>) -> Result<Object> {
     Ok(object)
 }
 
-fn user_agent<T>(request: &Request<T>) -> String {
+pub(super) fn user_agent<T>(request: &Request<T>) -> String {
     let user_agent = request.metadata().get("user-agent").and_then(|value| value.to_str().ok());
     user_agent.unwrap_or_default().to_owned()
 }
 
-fn write_options(options: Option<wire::WriteOptions>, user_agent: String) -> WriteOptions {
+pub(super) fn write_options(options: Option<wire::WriteOptions>, user_agent: String) -> WriteOptions {
     let options = options.unwrap_or_default();
     WriteOptions {
         dry_run: options.dry_run,
@@ -242,7 +242,7 @@ fn write_options(options: Option<wire::WriteOptions>, user_agent: String) -> Wri
     }
 }
 
-fn patch_kind(kind: patch_request::Type) -> Result<PatchKind> {
+pub(super) fn patch_kind(kind: patch_request::Type) -> Result<PatchKind> {
     match kind {
         patch_request::Type::Json => Ok(PatchKind::Json),
         patch_request::Type::Merge => Ok(PatchKind::Merge),

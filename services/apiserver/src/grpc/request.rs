@@ -12,7 +12,7 @@ use apiserver_request::{
     user::is_anonymous,
     verbs::Verb,
 };
-use apiserver_verbs::{Api, handlers::watch::SETS_MAX};
+use apiserver_verbs::{Api, handlers::watch::SETS_MAX, history};
 use axum::body::Body;
 use bytes::Bytes;
 use http::Request;
@@ -31,8 +31,9 @@ const ANONYMOUS_BYTES_MAX: usize = 64 << 10;
 const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Fields of a message. An empty entry has two bytes on the wire, and a hundred in memory.
 const ENTRIES_MAX: usize = SETS_MAX;
-/// Where entries are counted: in the request, and in `object.metadata` of a write, which is not the object's own.
-const COUNTED: [&[u32]; 2] = [&[], &[2, 3]];
+/// Where entries are counted: in the request, and in `object.metadata` of a write, which is not the object's own. Then that
+/// of the creates and updates of a transaction, and the options of its deletions.
+const COUNTED: [&[u32]; 5] = [&[], &[2, 3], &[1, 1, 2, 3], &[1, 2, 2, 3], &[1, 4, 2]];
 
 /// Says what the first message of a method asks for.
 type Describe = fn(&Api, Bytes) -> Result<Vec<RequestInfo>>;
@@ -47,9 +48,9 @@ fn method(path: &str) -> Option<(Messages, Describe)> {
         }
         "api.v1.Objects/List" => one(list),
         "api.v1.Objects/Watch" => one(watch),
-        "api.v1.Objects/Create" => one(create),
-        "api.v1.Objects/Update" => one(|api, sent| update(api, sent, None)),
-        "api.v1.Objects/UpdateStatus" => one(|api, sent| update(api, sent, Some("status"))),
+        "api.v1.Objects/Create" => one(|api, sent| Ok(create(api, decode(sent)?))),
+        "api.v1.Objects/Update" => one(|api, sent| Ok(update(api, decode(sent)?, None))),
+        "api.v1.Objects/UpdateStatus" => one(|api, sent| Ok(update(api, decode(sent)?, Some("status")))),
         "api.v1.Objects/Patch" => {
             one(|api, sent| Ok(of_target(api, Verb::Patch, decode::<wire::PatchRequest>(sent)?.target)))
         }
@@ -60,6 +61,19 @@ fn method(path: &str) -> Option<(Messages, Describe)> {
             Ok(of_target(api, Verb::DeleteCollection, decode::<wire::DeleteCollectionRequest>(sent)?.target))
         }),
         "api.v1.Objects/Bind" => one(bind),
+        "api.v1.Transactions/Commit" => one(commit),
+        "api.v1.History/List" => {
+            one(|_, sent| Ok(of_history(Verb::List, decode::<wire::ListChangesRequest>(sent)?.target)))
+        }
+        "api.v1.History/GetPast" => {
+            one(|_, sent| Ok(of_history(Verb::List, decode::<wire::GetPastRequest>(sent)?.target)))
+        }
+        "api.v1.History/PlanUndo" => {
+            one(|_, sent| Ok(of_history(Verb::List, decode::<wire::PlanUndoRequest>(sent)?.target)))
+        }
+        "api.v1.History/Erase" => {
+            one(|_, sent| Ok(of_history(Verb::DeleteCollection, decode::<wire::EraseHistoryRequest>(sent)?.target)))
+        }
         "api.v1.Objects/Resources" => one(|_, _| Ok(vec![RequestInfo::of_path("get", "/apis")])),
         "api.v1.Objects/Version" => one(|_, _| Ok(vec![RequestInfo::of_path("get", "/version")])),
         "node.v1.Node/Logs" => one(|_, sent| Ok(of_pod(Verb::Get, "log", decode::<node::LogsRequest>(sent)?.target))),
@@ -155,17 +169,36 @@ fn watch(api: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
     Ok(sets.into_iter().flat_map(|set| of_target(api, Verb::Watch, set.target)).collect())
 }
 
-fn create(api: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
-    let wire::CreateRequest { target, object, .. } = decode(sent)?;
+fn create(api: &Api, wire::CreateRequest { target, object, .. }: wire::CreateRequest) -> Vec<RequestInfo> {
     let found = OwnedTarget::of_write(api, target.clone(), &object.unwrap_or_default());
-    Ok(vec![info(Verb::Create, found.map_or_else(|_| target.unwrap_or_default(), OwnedTarget::into_wire))])
+    vec![info(Verb::Create, found.map_or_else(|_| target.unwrap_or_default(), OwnedTarget::into_wire))]
 }
 
-fn update(api: &Api, sent: Bytes, subresource: Option<&str>) -> Result<Vec<RequestInfo>> {
-    let wire::UpdateRequest { target, object, .. } = decode(sent)?;
+fn update(
+    api: &Api,
+    wire::UpdateRequest { target, object, .. }: wire::UpdateRequest,
+    subresource: Option<&str>,
+) -> Vec<RequestInfo> {
     let target = with_subresource(target, subresource);
     let found = OwnedTarget::of_update(api, target.clone(), &object.unwrap_or_default());
-    Ok(vec![info(Verb::Update, found.map_or_else(|_| target.unwrap_or_default(), OwnedTarget::into_wire))])
+    vec![info(Verb::Update, found.map_or_else(|_| target.unwrap_or_default(), OwnedTarget::into_wire))]
+}
+
+fn commit(api: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
+    let writes = decode::<wire::CommitRequest>(sent)?.writes.into_iter();
+    let infos = writes.flat_map(|write| match write.request {
+        Some(wire::write::Request::Create(request)) => create(api, request),
+        Some(wire::write::Request::Update(request)) => update(api, request, None),
+        Some(wire::write::Request::Patch(request)) => of_target(api, Verb::Patch, request.target),
+        Some(wire::write::Request::Delete(request)) => of_target(api, Verb::Delete, request.target),
+        None => of_target(api, Verb::Update, None),
+    });
+    Ok(infos.collect())
+}
+
+fn of_history(verb: Verb, target: Option<wire::Target>) -> Vec<RequestInfo> {
+    let target = core(history::RESOURCE, super::history::scope(target).namespace, String::new(), "");
+    vec![info(verb, wire::Target { group: history::GROUP.to_owned(), ..target })]
 }
 
 fn bind(_: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {

@@ -198,12 +198,15 @@ impl ObjectRequest<'_> {
                 if !name.is_empty() && !fields.is_everything() && fields.required("metadata.name") != Some(name) {
                     return Err(StatusError::bad_request("fieldSelector metadata.name doesn't match requested name"));
                 }
+                // The connection may have broken between two events of one revision.
+                let has_many = name.is_empty() && fields.required("metadata.name").is_none();
+                let repeats = has_many && watch.from > 1 && self.api.objects.is_shared(watch.from.cast_signed()).await;
                 let set = WatchSet {
                     resource: self.path.resource,
                     namespace: self.path.namespace.clone(),
                     name: self.path.name.clone(),
                     selection: watch.selection.clone(),
-                    from: watch.from,
+                    from: watch.from - u64::from(repeats),
                 };
                 let watch_stream = self.api.watch(self.state, vec![set]).await?;
                 let response = watch::response(watch_stream, &watch, self.gvk, self.format, self.api.clock.clone());

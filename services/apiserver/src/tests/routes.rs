@@ -177,6 +177,20 @@ fn samples(method: &str) -> Vec<(Vec<u8>, &'static str)> {
             let object = Some(Object::of(&named("default", NAME, Pod::default())));
             (framed(&api::UpdateRequest { object, ..Default::default() }), "update - pods status default n1")
         }
+        // It answers for each write: see the tests of transactions.
+        "Transactions/Commit" => return Vec::new(),
+        "History/List" => (empty, "list forestay.dev changes - - -"),
+        "History/GetPast" | "History/PlanUndo" => {
+            let target =
+                Some(api::Target { resource: "pods".into(), namespace: "default".into(), ..Default::default() });
+            let request = api::PlanUndoRequest {
+                target,
+                changes: Some(api::plan_undo_request::Changes::Revision(1)),
+                ..Default::default()
+            };
+            (framed(&request), "list forestay.dev changes - default -")
+        }
+        "History/Erase" => (empty, "deletecollection forestay.dev changes - - -"),
         "Objects/Resources" => (empty, "get /apis"),
         "Objects/Version" => (empty, "get /version"),
         "Node/Logs" => (framed(&node::LogsRequest { target: pod, ..Default::default() }), "get - pods log default n1"),

@@ -25,6 +25,8 @@ pub const STORAGE_CLASS_CREATED: &str = "/registry/forestay/created/storageclass
 pub(crate) const COMPACTION: &str = "compact_rev_key";
 /// Written with [`COMPACTION`], which watch caches do not see, so that they reach the newest revision of an idle store.
 pub(crate) const COMPACTION_MARK: &str = "/registry/forestay/compaction";
+/// Written for the same reason with other keys that they do not see.
+pub(crate) const REVISION_MARK: &str = "/registry/forestay/revision-mark";
 
 /// All objects of a resource.
 pub fn resource_prefix(resource: &ResourceInfo) -> String {

@@ -11,10 +11,12 @@ mod etcd;
 mod event;
 pub mod expiring_cache;
 mod group_commit;
+pub mod history;
 pub mod keys;
 pub mod metrics;
 mod objects;
 mod pagination;
+pub mod staging;
 pub mod testing;
 mod ttl_leases;
 mod watch_cache;
@@ -64,6 +66,10 @@ pub trait Store: Send + Sync + 'static {
     /// Whether a value is stored in another form than it would be written now, as with an old encryption key.
     async fn is_stale(&self, _key: &str) -> Result<bool, Status> {
         Ok(false)
+    }
+    /// Whether the objects of this resource are encrypted.
+    fn encrypts(&self, _group: &str, _plural: &str) -> bool {
+        false
     }
     /// The store's metrics in Prometheus' text format, if it runs in this process. Another process shows its own.
     async fn metrics_text(&self) -> String {

@@ -23,6 +23,7 @@ use proto::{
     mvccpb::KeyValue,
 };
 use tonic::Code;
+use tracing::warn;
 
 use crate::{Store, group_commit::GroupCommit, keys};
 
@@ -111,6 +112,8 @@ pub struct Write {
     pub related: Vec<RelatedUpdate>,
     /// A key that is no object, and its value, which replaces any earlier one.
     pub record: Option<(String, Bytes)>,
+    /// Key and record of this change in the history.
+    pub history: Option<(String, Bytes)>,
     /// The lease that expires the object; 0 for none.
     pub lease: i64,
     /// The write is refused if a later term has begun.
@@ -266,7 +269,15 @@ impl Objects {
         if write.is_lease_renewal() {
             self.lease_renewals.join().await;
         }
-        let answer = self.store.txn(transaction(write)).await.map_err(store_error)?;
+        let answer = match self.store.txn(transaction(write)).await {
+            // A full store takes only deletions, which are the way out.
+            Err(status) if is_full(&status) && write.value.is_none() && write.history.is_some() => {
+                warn!(key = write.key, "the store is full: this deletion is missing in the history");
+                self.store.txn(transaction(&Write { history: None, ..write.clone() })).await
+            }
+            answer => answer,
+        };
+        let answer = answer.map_err(store_error)?;
         let revision = answer.header.as_ref().map_or(0, |header| header.revision);
         if answer.succeeded {
             return Ok(Outcome::Written { revision });
@@ -300,7 +311,7 @@ impl Objects {
     }
 }
 
-fn transaction(write: &Write) -> TxnRequest {
+pub(crate) fn transaction(write: &Write) -> TxnRequest {
     let mut compare = vec![has_revision(&write.key, write.expected_revision)];
     let mut failure = vec![get(&write.key, false)];
     if let Some(token) = write.fencing_token {
@@ -329,7 +340,7 @@ fn transaction(write: &Write) -> TxnRequest {
         success.push(put(key, value.clone(), 0));
     }
     success.extend(write.allocations.release.iter().map(|key| delete(key)));
-    success.extend(write.record.iter().map(|(key, value)| put(key, value.clone(), 0)));
+    success.extend(write.record.iter().chain(&write.history).map(|(key, value)| put(key, value.clone(), 0)));
     for RelatedUpdate { key, expected_revision, value } in &write.related {
         compare.push(has_revision(key, *expected_revision));
         success.push(put(key, value.clone(), 0));
@@ -337,7 +348,7 @@ fn transaction(write: &Write) -> TxnRequest {
     TxnRequest { compare, success, failure }
 }
 
-fn has_revision(key: &str, revision: i64) -> Compare {
+pub(crate) fn has_revision(key: &str, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal.into(),
         target: CompareTarget::Mod.into(),
@@ -352,19 +363,23 @@ fn is_unchanged_after(key: &str, revision: i64) -> Compare {
     Compare { result: CompareResult::Less.into(), ..has_revision(key, revision.saturating_add(1)) }
 }
 
-fn get(key: &str, keys_only: bool) -> RequestOp {
+pub(crate) fn get(key: &str, keys_only: bool) -> RequestOp {
     let key = Bytes::copy_from_slice(key.as_bytes());
     RequestOp { request: Some(Request::RequestRange(RangeRequest { key, keys_only, ..RangeRequest::default() })) }
 }
 
-fn put(key: &str, value: Bytes, lease: i64) -> RequestOp {
+pub(crate) fn put(key: &str, value: Bytes, lease: i64) -> RequestOp {
     let key = Bytes::copy_from_slice(key.as_bytes());
     RequestOp { request: Some(Request::RequestPut(PutRequest { key, value, lease, ..PutRequest::default() })) }
 }
 
-fn delete(key: &str) -> RequestOp {
+pub(crate) fn delete(key: &str) -> RequestOp {
     let key = Bytes::copy_from_slice(key.as_bytes());
     RequestOp { request: Some(Request::RequestDeleteRange(DeleteRangeRequest { key, ..Default::default() })) }
+}
+
+pub(crate) fn is_full(status: &tonic::Status) -> bool {
+    status.code() == Code::ResourceExhausted && status.message().contains("database space exceeded")
 }
 
 /// Converts an error of the store into an API error.
@@ -382,12 +397,10 @@ pub fn store_error(status: tonic::Status) -> StatusError {
             StatusError::timeout(format!("the store did not answer in time: {}", status.message()))
         }
         // 500 as in Kubernetes. After a 429, clients would retry in silence what only an operator can mend.
-        Code::ResourceExhausted if status.message().contains("database space exceeded") => {
-            StatusError::internal(format!(
-                "the control plane's disk is full, or its store is over its quota (`stay doctor` says which): {}",
-                status.message()
-            ))
-        }
+        _ if is_full(&status) => StatusError::internal(format!(
+            "the control plane's disk is full, or its store is over its quota (`stay doctor` says which): {}",
+            status.message()
+        )),
         Code::ResourceExhausted => StatusError::too_many_requests(format!("the store: {}", status.message()), 1),
         _ => StatusError::internal(format!("the store: {}", status.message())),
     }

@@ -9,16 +9,18 @@ pub mod caches;
 pub mod controllers;
 pub mod handlers;
 mod heartbeats;
+pub mod history;
 pub mod metrics;
 mod options;
 mod service_addresses;
 pub mod tasks;
 pub mod testing;
+mod version;
 
 #[cfg(test)]
 mod tests;
 pub use self::{
     handlers::Api,
     heartbeats::{Heartbeats, OtherServers},
-    options::ApiOptions,
+    options::{ApiOptions, HistoryOptions},
 };

@@ -22,6 +22,7 @@ pub struct ApiOptions {
     pub advertise: Option<(IpAddr, u16)>,
     pub compaction_interval: Duration,
     pub heartbeats: Arc<Heartbeats>,
+    pub history: HistoryOptions,
     pub garbage_collection: bool,
     pub lost_node_seconds: i64,
     pub kubelets: Option<ClientTls>,
@@ -43,6 +44,7 @@ impl Default for ApiOptions {
             advertise: None,
             compaction_interval: Duration::from_secs(300),
             heartbeats: Arc::default(),
+            history: HistoryOptions::default(),
             garbage_collection: false,
             lost_node_seconds: 300,
             kubelets: None,
@@ -72,5 +74,20 @@ impl From<&ApiOptions> for Settings {
             lost_node_seconds: options.lost_node_seconds,
             families: options.service_cidr.families().collect(),
         }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct HistoryOptions {
+    /// Zero: nothing is recorded, and what there is goes.
+    pub retention: Duration,
+    pub bytes_max: u64,
+    /// Only while Secrets are encrypted.
+    pub keeps_secret_values: bool,
+}
+
+impl Default for HistoryOptions {
+    fn default() -> Self {
+        Self { retention: Duration::from_hours(30 * 24), bytes_max: 64 << 20, keeps_secret_values: false }
     }
 }

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use apiserver_storage::compaction;
 use futures::future::BoxFuture;
 use process_runtime::shutdown::Tasks;
+use tracing::warn;
 
 use crate::{
     caches::{self, CacheObserver},
     controllers::{api_services, bootstrap, service_addresses, stored_defaults},
     handlers::Api,
+    history::prune,
     metrics::count_objects,
 };
 
@@ -19,6 +21,11 @@ use crate::{
 pub fn start<'a>(api: &'a Arc<Api>, tasks: &'a Tasks, observers: Vec<Arc<dyn CacheObserver>>) -> BoxFuture<'a, ()> {
     Box::pin(async move {
         caches::fill(api, &observers).await;
+        if let Err(error) = prune::begin(api).await {
+            warn!(%error, "cannot note the start of the history, trying again at its next pruning");
+        }
+        let own = api.clone();
+        tasks.spawn("history", async move { prune::run(&own).await });
         tasks.spawn("watch cache", caches::follow(api.clone(), observers));
         let own = api.clone();
         // Tokens of a removed key end at once.

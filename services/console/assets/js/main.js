@@ -2,6 +2,7 @@
 
 import { applyPage } from "./pages/apply.js";
 import { eventsPage } from "./pages/events.js";
+import { historyPage, undoPage } from "./pages/history.js";
 import { logsPage } from "./pages/logs.js";
 import { mastersPage } from "./pages/masters.js";
 import { nodePage, nodesPage } from "./pages/nodes.js";
@@ -27,6 +28,8 @@ const ROUTES = [
   { path: "services", name: "Services", make: servicesPage },
   { path: "services/:namespace/:name", make: servicePage },
   { path: "events", name: "Events", make: eventsPage },
+  { path: "history", name: "History", make: historyPage },
+  { path: "history/:revision", make: undoPage },
   { path: "logs", name: "Logs", make: logsPage },
   { path: "resources", name: "All kinds", make: resourcesPage },
   { path: "resources/:group/:version/:plural/:scope", make: resourcePage },

@@ -8,6 +8,7 @@ use api_client::events::{NORMAL, WARNING, reference};
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
 use objects::{
+    annotation::RESTORE_VOLUME,
     condition, label,
     volume::{
         BOUND_BY_CONTROLLER, FILESYSTEM, PROVISIONED_BY, SELECTED_NODE, STORAGE, STORAGE_PROVISIONER, claim_class,
@@ -180,7 +181,9 @@ fn local_volume(claim: &PersistentVolumeClaim, class: &StorageClass, node: &Node
         ..Default::default()
     };
     let mut volume = PersistentVolume { spec: Some(spec), ..Default::default() };
+    let restored = meta.annotations.get_key_value(RESTORE_VOLUME).map(|(key, name)| (key.clone(), name.clone()));
     let meta = volume.meta_mut();
+    meta.annotations.extend(restored);
     meta.name = name;
     meta.labels.insert(local::NODE.to_owned(), node_name.clone());
     meta.annotations.insert(BOUND_BY_CONTROLLER.to_owned(), "yes".to_owned());

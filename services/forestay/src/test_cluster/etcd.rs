@@ -36,7 +36,12 @@ pub struct Flags {
 
 /// The options of a store for one API server, in memory.
 pub fn in_memory() -> Options {
-    Options { engine: Engine::Memory, request_bytes_max: crate::role::STORE_REQUEST_BYTES_MAX, ..Options::default() }
+    Options {
+        engine: Engine::Memory,
+        txn_ops_max: apiserver::storage::staging::OPERATIONS_MAX,
+        request_bytes_max: crate::role::STORE_REQUEST_BYTES_MAX,
+        ..Options::default()
+    }
 }
 
 pub async fn run(flags: Flags, shutdown: Shutdown) -> Result<()> {

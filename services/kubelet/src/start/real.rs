@@ -152,7 +152,7 @@ impl Host for RealHost {
 
     fn start_volume_cleaner(&self, context: &Context) {
         let Context { options, client, reflector, recorder, tasks, shutdown, .. } = context;
-        let folders = options.volume_folders();
+        let folders = (options.volume_folders(), options.deleted_volume_retention);
         let clean = local_folder::clean(reflector.clone(), client.clone(), folders, recorder.clone(), shutdown.clone());
         tasks.spawn("folders of deleted volumes", clean);
     }

@@ -16,6 +16,7 @@ use api_client::{
     events::{Recorder, WARNING},
 };
 use objects::{
+    annotation::RESTORE_VOLUME,
     meta::{add_finalizer, has_finalizer, is_deleting, remove_finalizer},
     reason,
     volume::{
@@ -27,12 +28,12 @@ use process_runtime::shutdown::Shutdown;
 use proto::{Kind, k8s::core::v1::PersistentVolume};
 use tracing::{info, warn};
 
-use super::mounts_below;
+use super::{deleted_folders, mounts_below};
 use crate::{file_tree, tasks};
 
 /// Attempts to report a folder while others change the volume.
 const ATTEMPTS: usize = 10;
-/// A folder that could not be deleted is tried again after this time.
+/// A folder that could not be deleted is tried again after this time. So often, too, is the disk measured while deleted ones are kept.
 const RETRY: Duration = Duration::from_secs(10);
 /// Containers may run as any user.
 const MODE: u32 = 0o777;
@@ -49,6 +50,9 @@ pub async fn ensure(client: &Client, mut volume: PersistentVolume, folders: &Pat
             format!("{why}. Restore it from a backup, or make an empty one to begin anew: mkdir -m 777 {shown}")
         });
     }
+    if let Some(deleted) = volume.meta().annotations.get(RESTORE_VOLUME).filter(|_| !folder.exists()) {
+        restore(&volume.meta().name, deleted, &folder)?;
+    }
     make(&folder).map_err(|error| format!("make {}: {error}", folder.display()))?;
     for _ in 0..ATTEMPTS {
         add_finalizer(volume.meta_mut(), FOLDER);
@@ -61,6 +65,26 @@ pub async fn ensure(client: &Client, mut volume: PersistentVolume, folders: &Pat
         volume = client.get("", &name).await.map_err(|error| format!("get PV {name}: {error}"))?;
     }
     Err("report the folder of the volume: others keep changing it".to_owned())
+}
+
+/// Folders are named after namespace, claim and volume, so only that of a claim of the same name is found.
+fn restore(own: &str, deleted: &str, folder: &Path) -> Result<(), String> {
+    let claim = folder.file_name().and_then(|name| name.to_str()?.strip_suffix(own));
+    let (Some(folders), Some(claim), false) = (folder.parent(), claim, deleted.contains(['/', '_'])) else {
+        return Err(format!("{RESTORE_VOLUME} is {deleted:?}, which is no name of a volume"));
+    };
+    let name = format!("{claim}{deleted}");
+    let is_in_place = folders.join(&name).exists();
+    match deleted_folders::restore(folders, &name, folder) {
+        Ok(true) => Ok(()),
+        Ok(false) if is_in_place => {
+            Err(format!("waiting until the volume {deleted} is deleted, to take over its files"))
+        }
+        Ok(false) => Err(format!(
+            "this node no longer keeps the files of the deleted volume {deleted}. To begin with an empty one: kubectl annotate pv {own} {RESTORE_VOLUME}-"
+        )),
+        Err(error) => Err(format!("restore the files of the deleted volume {deleted}: {error}")),
+    }
 }
 
 /// # Errors
@@ -106,8 +130,14 @@ fn reclaim_action(volume: &PersistentVolume) -> ReclaimAction {
     if policy == "Delete" { ReclaimAction::Delete } else { ReclaimAction::Retain }
 }
 
-/// Deletes the folders of deleted volumes until shutdown. `reflector` watches the volumes of this node.
-pub async fn clean(reflector: Reflector, client: Client, folders: PathBuf, recorder: Recorder, shutdown: Shutdown) {
+/// Deletes the folders of deleted volumes after `retention`, until shutdown. `reflector` watches the volumes of this node.
+pub async fn clean(
+    reflector: Reflector,
+    client: Client,
+    (folders, retention): (PathBuf, Duration),
+    recorder: Recorder,
+    shutdown: Shutdown,
+) {
     let mut changes = reflector.changes();
     tokio::select! {
         () = shutdown.triggered() => return,
@@ -116,13 +146,24 @@ pub async fn clean(reflector: Reflector, client: Client, folders: PathBuf, recor
     loop {
         let mut has_failed = false;
         for volume in reflector.cache::<PersistentVolume>().list() {
-            if let Err(why) = release(&client, &volume, &folders).await {
+            if let Err(why) = release(&client, &volume, &folders, retention).await {
                 warn!(volume = volume.meta().name, error = why, "cannot delete the folder of a volume, retrying");
                 recorder.event(&*volume, WARNING, reason::VOLUME_FAILED_DELETE, why);
                 has_failed = true;
             }
         }
-        let retry = if has_failed { RETRY } else { Duration::MAX };
+        let own = folders.clone();
+        let removed =
+            tasks::blocking(move || deleted_folders::remove_expired(&own, retention, now(), deleted_folders::has_room))
+                .await;
+        let keeps_some = match removed {
+            Ok(Err(error)) => {
+                warn!(%error, "cannot remove the files of a deleted volume, retrying");
+                true
+            }
+            removed => !matches!(removed, Ok(Ok(false))),
+        };
+        let retry = if has_failed || keeps_some { RETRY } else { Duration::MAX };
         tokio::select! {
             () = shutdown.triggered() => return,
             () = tokio::time::sleep(retry) => {}
@@ -144,7 +185,12 @@ async fn changed(changes: &mut api_client::Changes) {
     }
 }
 
-async fn release(client: &Client, volume: &PersistentVolume, folders: &Path) -> Result<(), String> {
+async fn release(
+    client: &Client,
+    volume: &PersistentVolume,
+    folders: &Path,
+    retention: Duration,
+) -> Result<(), String> {
     let action = reclaim_action(volume);
     if action == ReclaimAction::Keep {
         return Ok(());
@@ -152,7 +198,7 @@ async fn release(client: &Client, volume: &PersistentVolume, folders: &Path) -> 
     let folder = local::folder(volume, folders).ok_or("spec.local.path names no folder")?;
     if action == ReclaimAction::Delete {
         let target = folder.clone();
-        let deleted = tasks::blocking(move || delete(&target)).await.map_err(|error| error.to_string())?;
+        let deleted = tasks::blocking(move || delete(&target, retention)).await.map_err(|error| error.to_string())?;
         deleted.map_err(|error| format!("delete {}: {error}", folder.display()))?;
     }
     let mut released = volume.clone();
@@ -168,7 +214,7 @@ async fn release(client: &Client, volume: &PersistentVolume, folders: &Path) -> 
 }
 
 /// Deletes a folder with its content, but nothing that is mounted there. A missing one is no error.
-fn delete(folder: &Path) -> io::Result<()> {
+fn delete(folder: &Path, retention: Duration) -> io::Result<()> {
     match fs::symlink_metadata(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Ok(found) if !found.is_dir() => return Err(io::Error::other("it is no folder")),
@@ -178,7 +224,11 @@ fn delete(folder: &Path) -> io::Result<()> {
     if let Some(mounted) = mounts_below(folder)?.first() {
         return Err(io::Error::other(format!("{} is mounted there: unmount it", mounted.display())));
     }
-    file_tree::remove(folder)
+    if retention.is_zero() { file_tree::remove(folder) } else { deleted_folders::keep(folder, now()) }
+}
+
+fn now() -> i64 {
+    process_runtime::clock::system().now().as_second()
 }
 
 #[cfg(test)]
@@ -224,6 +274,28 @@ mod tests {
         assert!(!folder.exists());
     }
 
+    #[tokio::test]
+    async fn a_volume_takes_over_the_files_of_a_deleted_one_of_its_claim_and_of_no_other() {
+        let dir = tempfile::tempdir().unwrap();
+        let (client, api) = FakeApi::start().await;
+        let of_claim = |claim: &str, name: &str, deleted: &str| {
+            let mut volume = volume(&format!("{claim}_{name}"), "Delete");
+            volume.meta_mut().name = name.to_owned();
+            volume
+                .meta_mut()
+                .annotations
+                .extend((!deleted.is_empty()).then(|| (RESTORE_VOLUME.to_owned(), deleted.to_owned())));
+            ensure(&client, api.put(&volume), dir.path())
+        };
+        let old = of_claim("shop_db", "pvc-1", "").await.unwrap();
+        fs::write(old.join("data"), "1").unwrap();
+        assert!(of_claim("shop_db", "pvc-2", "pvc-1").await.unwrap_err().starts_with("waiting until"));
+        delete(&old, Duration::from_secs(1)).unwrap();
+        assert!(of_claim("other_db", "pvc-3", "pvc-1").await.unwrap_err().contains("no longer keeps"));
+        assert!(of_claim("shop", "pvc-4", "db_pvc-1").await.unwrap_err().contains("no name of a volume"));
+        assert!(of_claim("shop_db", "pvc-5", "pvc-1").await.unwrap().join("data").exists());
+    }
+
     /// A volume that is missing in the API, after a restore of an old backup for one, keeps its folder.
     #[tokio::test]
     async fn only_the_data_of_deleted_volumes_is_deleted() {
@@ -244,7 +316,7 @@ mod tests {
             .watch::<PersistentVolume>(Default::default())
             .start(&tasks, shutdown.clone());
         let recorder = Recorder::start(client.clone(), "kubelet", "n1", &tasks, shutdown.clone());
-        tasks.spawn("clean", clean(reflector, client, folders.clone(), recorder, shutdown.clone()));
+        tasks.spawn("clean", clean(reflector, client, (folders.clone(), Duration::ZERO), recorder, shutdown.clone()));
         let names = |api: &FakeApi| api.list::<PersistentVolume>().len();
         api.until("two volumes are released", |api| names(api) == 1).await;
         assert!(!folders.join("deleted").exists());

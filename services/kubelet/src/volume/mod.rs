@@ -7,6 +7,7 @@ pub mod atomic_writer;
 pub mod certificates;
 pub mod claims;
 pub mod csi;
+mod deleted_folders;
 mod discarded;
 pub mod env_files;
 pub mod local_folder;

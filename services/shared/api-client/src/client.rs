@@ -11,7 +11,10 @@ use objects::fencing;
 use proto::{
     Object, Resource,
     forestay::{
-        api::v1::{self as api, objects_client::ObjectsClient},
+        api::v1::{
+            self as api, history_client::HistoryClient, objects_client::ObjectsClient,
+            transactions_client::TransactionsClient,
+        },
         node::v1::{network_client::NetworkClient, node_client::NodeClient},
     },
     k8s::{
@@ -100,7 +103,7 @@ impl Client {
 
     /// Impersonates `user` in each request, on the same connection, to give a part of a program fewer rights and a name in the
     /// audit log. Where the server refuses the impersonation, the request goes out with the client's own identity: this is no
-    /// way to act for somebody else. The clients of [`Client::raw`], [`Client::nodes`] and [`Client::network`] never impersonate.
+    /// way to act for somebody else. The clients of [`Client::raw`] and of other services never impersonate.
     ///
     /// # Errors
     /// The name cannot be sent in a header.
@@ -140,6 +143,16 @@ impl Client {
     /// A client that tries the network from nodes and pods, on the same connection.
     pub fn network(&self) -> NetworkClient<Channel> {
         NetworkClient::new(self.channel())
+    }
+
+    /// A client for the history, on the same connection.
+    pub fn history(&self) -> HistoryClient<Channel> {
+        HistoryClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    /// A client for several writes in one transaction, on the same connection.
+    pub fn transactions(&self) -> TransactionsClient<Channel> {
+        TransactionsClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// The generated gRPC client.

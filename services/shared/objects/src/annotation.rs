@@ -60,6 +60,8 @@ pub const BETA_IS_DEFAULT_STORAGE_CLASS: &str = "storageclass.beta.kubernetes.io
 pub const BETA_STORAGE_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 /// On a node: where its kubelet keeps the folders of local volumes.
 pub const VOLUME_FOLDERS: &str = "forestay.dev/volumes";
+/// Of a claim and its built-in volume: the deleted volume of a claim of the same name, whose files it begins with.
+pub const RESTORE_VOLUME: &str = "forestay.dev/restore-volume";
 
 // ResourceClaims
 /// Names the entry of a pod's `resourceClaims` for which a claim was made.

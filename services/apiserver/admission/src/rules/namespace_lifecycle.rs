@@ -64,7 +64,7 @@ fn terminating(info: &ResourceInfo, object: &dyn AnyObject) -> StatusError {
 
 /// With the namespace's revision.
 async fn read_is_terminating(objects: &Objects, name: &str) -> Result<Option<(bool, i64)>> {
-    let entry = objects.get(&format!("{}namespaces/{name}", keys::ROOT)).await?;
+    let entry = objects.get_with_staged(&format!("{}namespaces/{name}", keys::ROOT)).await?;
     let Some(entry) = entry else { return Ok(None) };
     let meta = proto::envelope::metadata(&entry.raw).map_err(StatusError::internal)?;
     Ok(Some((meta.deletion_timestamp.is_some(), entry.revision)))

@@ -11,8 +11,13 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     user::is_superuser,
 };
+use apiserver_storage::{keys, staging};
 use objects::rbac::{COMBINATIONS_MAX, GROUP, combinations, compact, describe, uncovered};
-use proto::k8s::rbac::v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef};
+use prost::Message;
+use proto::{
+    codec::schema,
+    k8s::rbac::v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef},
+};
 
 use crate::{cluster::Cluster, rule::Attempt};
 
@@ -52,6 +57,13 @@ fn changes_only_ownership(new: &dyn AnyObject, old: &dyn AnyObject) -> bool {
     meta.managed_fields.clone_from(&old_meta.managed_fields);
     meta.resource_version.clone_from(&old_meta.resource_version);
     new.encode() == old.encode()
+}
+
+/// Those of a role that the same transaction writes. Both kinds of roles have their rules in the same field.
+fn staged_rules(plural: &str, namespace: &str, name: &str) -> Option<Vec<PolicyRule>> {
+    let staged = staging::get(&keys::object(schema().resource(GROUP, plural)?, namespace, name))?;
+    // The rules of an aggregated one come later.
+    ClusterRole::decode(staged.raw).ok().filter(|role| !is_aggregated(role)).map(|role| role.rules)
 }
 
 fn is_aggregated(role: &ClusterRole) -> bool {
@@ -96,7 +108,8 @@ impl Writer<'_> {
         if self.may("bind", plural, self.target.namespace, &role.name) {
             return Ok(());
         }
-        let rules = self.cluster.authorizer.rules_of_role(role_namespace, &role.name);
+        let rules = staged_rules(plural, role_namespace, &role.name);
+        let rules = rules.or_else(|| self.cluster.authorizer.rules_of_role(role_namespace, &role.name));
         let rules = rules.ok_or_else(|| StatusError::new(404, "NotFound", missing_role(role)))?;
         self.check_rules("roleRef", &rules)
     }

@@ -18,7 +18,7 @@ use tonic::Status;
 use tracing::error;
 
 use super::{Configuration, Provider, Providers, SecretsKeys, decrypt, encrypt};
-use crate::{Store, keys};
+use crate::{Store, history, keys};
 
 /// A store whose values are encrypted as a configuration file says, and with the cluster's own keys.
 pub struct EncryptedStore {
@@ -71,6 +71,12 @@ fn resource_of(key: &[u8]) -> Option<(&str, &str, usize)> {
         return Some(("", "secrets", key.len()));
     }
     let key = std::str::from_utf8(key).ok()?;
+    if let Some(rest) = key.strip_prefix(history::CHANGES) {
+        // The history of an object is as secret as the object.
+        let mut parts = rest.split('/');
+        let (namespace, group, plural) = (parts.next()?, parts.next()?, parts.next()?);
+        return Some((group, plural, history::CHANGES.len() + namespace.len() + group.len() + plural.len() + 3));
+    }
     let mut parts = key.strip_prefix(keys::ROOT)?.split('/');
     let first = parts.next()?;
     let length = keys::ROOT.len() + first.len() + 1;
@@ -110,6 +116,11 @@ impl<'a> ProviderLookup<'a> {
             return Ok(());
         }
         let decrypted = decrypt(self.of(&pair.key), &pair.key, pair.value.clone()).await;
+        // Nobody rewrites the history before a key is removed.
+        if decrypted.is_err() && pair.key.starts_with(history::CHANGES.as_bytes()) {
+            pair.value.clear();
+            return Ok(());
+        }
         let key = || String::from_utf8_lossy(&pair.key);
         pair.value = decrypted.map_err(|why| Status::internal(format!("cannot decrypt {}: {why}", key())))?.value;
         Ok(())
@@ -229,6 +240,14 @@ impl Store for EncryptedStore {
         let Some(KeyValue { key, value, .. }) = stored else { return Ok(false) };
         let decrypted = decrypt(ProviderLookup::new(&providers).of(&key), &key, value).await;
         Ok(decrypted.is_ok_and(|decrypted| decrypted.is_stale))
+    }
+
+    fn encrypts(&self, group: &str, plural: &str) -> bool {
+        let providers = self.configuration.providers();
+        providers
+            .of(group, plural)
+            .and_then(<[Provider]>::first)
+            .is_some_and(|first| !matches!(first, Provider::Identity))
     }
 
     fn plugin_health(&self) -> Option<Result<(), String>> {

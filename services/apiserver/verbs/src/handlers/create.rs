@@ -26,7 +26,7 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::Verb,
 };
-use apiserver_storage::{Entry, Outcome, Write, keys};
+use apiserver_storage::{Entry, Outcome, Write, keys, staging};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use proto::codec::ResourceInfo;
@@ -41,6 +41,7 @@ use super::{
     stored::written_object,
     unknown_fields::drop_unknown_fields,
 };
+use crate::version::Version;
 
 /// Names tried for `generateName`.
 const GENERATED_NAMES_MAX: usize = 8;
@@ -249,7 +250,7 @@ impl Api {
             let value = self.to_storage(registered, &raw).await?;
             let charge = self.admission.quotas.charge(info, &*object, None, self.now_seconds()).await?;
             let allocations = allocation_changes(registered, Some(&*object), None, self.now());
-            let outcome = if dry_run {
+            let outcome = if dry_run && !staging::is_active() {
                 let key = keys::object(info, &object.meta().namespace, &object.meta().name);
                 if let Some(stored) = self.objects.get(&key).await? {
                     return Err(name_taken(info, &object.meta().name, Some(&stored)));
@@ -260,7 +261,9 @@ impl Api {
                 }
             } else {
                 let namespace = &object.meta().namespace;
+                let new = Version { meta: object.meta(), raw: &raw };
                 let write = Write {
+                    history: self.record_change(state, registered, (None, Some(new)), Some(&value))?,
                     key: keys::object(info, namespace, &object.meta().name),
                     expected_revision: 0,
                     value: Some(value),

@@ -14,7 +14,7 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::{Verb, is_resource},
 };
-use apiserver_storage::{Entry, Outcome, Write};
+use apiserver_storage::{Entry, Outcome, Write, staging};
 use futures::future::BoxFuture;
 use objects::finalizer::{FOREGROUND_DELETION, ORPHAN};
 use proto::{
@@ -28,6 +28,7 @@ use super::{
     guaranteed_update::is_deletion_complete,
     stored::{decode_stored, written_object},
 };
+use crate::version::Version;
 
 const ATTEMPTS: usize = 32;
 const POLICIES: &[&str] = &["Foreground", "Background", "Orphan"];
@@ -104,13 +105,16 @@ impl Api {
 
                 // 4. The transaction.
                 let raw = object.encode();
-                if is_dry_run {
+                if is_dry_run && !staging::is_active() {
                     return Ok(DeleteResult { object: written_object(info, raw, entry.revision)?, gone: is_gone });
                 }
+                let value = if is_gone { None } else { Some(self.to_storage(registered, &raw).await?) };
+                let last = Version { meta: old.meta(), raw: &entry.raw };
                 let write = Write {
+                    history: self.record_change(caller.state, registered, (Some(last), None), value.as_ref())?,
                     key: entry.key.clone(),
                     expected_revision: entry.revision,
-                    value: if is_gone { None } else { Some(self.to_storage(registered, &raw).await?) },
+                    value,
                     allocations: if is_gone {
                         allocation_changes(registered, None, Some(&*old), self.now())
                     } else {

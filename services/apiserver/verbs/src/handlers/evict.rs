@@ -95,10 +95,13 @@ impl Api {
             if is_dry_run {
                 return written_object(pods.info, raw, entry.revision);
             }
+            let value = if is_gone { None } else { Some(to_storage(pods.info, &raw)?) };
+            let last = crate::version::Version { meta: old.meta(), raw: &entry.raw };
             let write = Write {
+                history: self.record_change(state, pods, (Some(last), None), value.as_ref())?,
                 key: entry.key.clone(),
                 expected_revision: entry.revision,
-                value: if is_gone { None } else { Some(to_storage(pods.info, &raw)?) },
+                value,
                 related: related.into_iter().collect(),
                 ..Write::default()
             };

@@ -15,7 +15,7 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::Verb,
 };
-use apiserver_storage::{Entry, Outcome, Write, keys};
+use apiserver_storage::{Entry, Outcome, Write, keys, staging};
 use futures::future::BoxFuture;
 use proto::{
     codec::ResourceInfo,
@@ -31,6 +31,7 @@ use super::{
     stored::{decode_stored, written_object},
     subresource::with_subresource_of,
 };
+use crate::version::Version;
 
 /// Attempts before a conflict is returned to the client.
 const ATTEMPTS: usize = 32;
@@ -245,14 +246,20 @@ impl Api {
             }
             UpdateScope::Status | UpdateScope::Internal => QuotaCharge::default(),
         };
-        if dry_run {
+        if dry_run && !staging::is_active() {
             let Some(key) = self.find_allocated(&allocations).await? else {
                 return written_object(registered.info, raw, entry.revision).map(Some);
             };
             self.handle_allocation_conflict(allocation, registered, new, &key).await?;
             return Ok(None);
         }
+        let versions =
+            (Some(Version { meta: old.meta(), raw: &entry.raw }), Some(Version { meta: new.meta(), raw: &raw }));
         let write = Write {
+            history: match request.scope {
+                UpdateScope::Spec => self.record_change(state, registered, versions, value.as_ref())?,
+                UpdateScope::Status | UpdateScope::Internal => None,
+            },
             key: entry.key.clone(),
             expected_revision: entry.revision,
             value,
@@ -266,7 +273,9 @@ impl Api {
             lease: self.ttl_leases.lease(self.objects.store(), registered.strategy.ttl_seconds()).await?,
             ..Write::default()
         };
-        if self.options.heartbeats.defer(&self.objects, &state.user, (&*new, old), &write).await? {
+        if !staging::is_active()
+            && self.options.heartbeats.defer(&self.objects, &state.user, (&*new, old), &write).await?
+        {
             self.metrics.deferred_heartbeats.inc();
             return written_object(registered.info, raw, entry.revision).map(Some);
         }

@@ -31,6 +31,7 @@ pub(crate) mod stored;
 mod subresource;
 mod token_request;
 mod token_review;
+pub mod transaction;
 mod unknown_fields;
 mod update;
 pub mod watch;

@@ -45,7 +45,7 @@ pub(super) fn decode_stored(registered: &RegisteredResource, entry: &Entry) -> R
 
 impl Api {
     /// A stored object in the version of `registered`.
-    pub(super) async fn in_version(&self, registered: &RegisteredResource, entry: Entry) -> Result<Entry> {
+    pub(crate) async fn in_version(&self, registered: &RegisteredResource, entry: Entry) -> Result<Entry> {
         if registered.info.arm != CUSTOM_ARM {
             return Ok(entry);
         }

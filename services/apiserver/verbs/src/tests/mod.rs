@@ -8,6 +8,7 @@ mod encryption;
 mod evictions;
 mod fencing;
 mod heartbeats;
+mod history;
 mod inherited_mistakes;
 mod listing;
 mod node_leases;

@@ -103,7 +103,7 @@ export function eventsPage(app) {
           h("span", { class: "quiet", role: "status" }, count(rows.length, "entry", "entries")),
         ),
         rows.some(({ type }) => type === "Change") &&
-          h("p", { class: "quiet" }, "Who made a change? Objects record the program, not the user. The user is in the audit log, if the masters run with ", h("code", null, "--audit-log-path"), "."),
+          h("p", { class: "quiet" }, "Who made a change, and what it was, is in the ", h("a", { href: "#/history" }, "history"), "."),
         table.view(rows),
       ];
     },

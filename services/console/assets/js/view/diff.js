@@ -28,3 +28,15 @@ export function diffView(groups) {
     ),
   );
 }
+
+/**
+ * The difference that a change of the history makes. That of a whole object is folded.
+ *
+ * @param {Past.Change} change
+ */
+export function changeDetails({ verb, diff, note }) {
+  /** @type {import("../model/diff.js").Line[]} */
+  const lines = diff.map((line) => ({ kind: line.startsWith("-") ? "removed" : line.startsWith("+") ? "added" : "same", text: line.slice(2) }));
+  const shown = lines.length > 0 && diffView([lines]);
+  return [shown && verb !== "changed" ? h("details", null, h("summary", null, "The object"), shown) : shown, note && h("p", { class: "quiet" }, `Note: ${note}.`)];
+}

@@ -5,6 +5,7 @@ import { EventType } from "../api/status.js";
 import { pageFor } from "../model/remedy.js";
 import { age, moment } from "../model/time.js";
 import { timeOf } from "../model/timeline.js";
+import { changeDetails } from "./diff.js";
 import { h } from "./dom.js";
 
 /** @typedef {import("./app.js").App} App */
@@ -159,13 +160,14 @@ export function why({ value, error }) {
 }
 
 /** @param {Why.Diagnosis} found */
-export function diagnosis({ cause, steps, remedies, unreadable }) {
+export function diagnosis({ cause, steps, remedies, unreadable, changes = [] }) {
   // What has just been created has a cause, too, and no problem.
   const isProblem = steps.some((step) => step.isProblem);
   return h(
     "div",
     { class: isProblem ? "why" : "why normal" },
     h("p", { class: "cause" }, cause),
+    changes.map((one) => change(one, one.object.namespace ?? "")),
     remedies.map(({ text, command }, at) => h("div", { key: `remedy ${at}`, class: "remedy" }, h("p", null, text), command && commandLine(command))),
     steps.length > 0 &&
       h(
@@ -175,6 +177,30 @@ export function diagnosis({ cause, steps, remedies, unreadable }) {
         h("ul", null, steps.map(step)),
         unreadable.length > 0 && h("p", null, `You may not read: ${unreadable.join(", ")}. The cause may lie there.`),
       ),
+  );
+}
+
+/**
+ * A change of the history, with the way to its undo.
+ *
+ * @param {Past.Change} one
+ * @param {string} namespace One in which the user may read the history.
+ */
+export function change(one, namespace) {
+  const { revision, time, user, program, verb, object } = one;
+  const name = `${object.kind} ${object.name}`;
+  const place = `${object.namespace ? ` in ${object.namespace}` : ""}${program ? ` with ${program}` : ""}`;
+  const href = withQuery(link("history", `${revision}`), { namespace });
+  return h(
+    "article",
+    { key: `change ${revision} ${object.namespace} ${name}`, class: "change" },
+    h(
+      "div",
+      { class: "actions" },
+      h("p", null, h("strong", null, user || "Somebody"), ` ${verb} `, h("strong", null, name), `${place}, `, since(new Date(time).toISOString()), " ago"),
+      h("a", { class: "button", href, "aria-label": `Undo change ${revision} of ${name}` }, "Undo…"),
+    ),
+    changeDetails(one),
   );
 }
 

@@ -147,6 +147,13 @@ pub fn channel_pinned(addresses: &[String], pinned: Pinned) -> Result<Channel, E
     connect_lazy(Connector { servers, next: Arc::default(), tls, transport: Arc::default() })
 }
 
+static USER_AGENT: std::sync::OnceLock<String> = std::sync::OnceLock::new();
+
+/// Names this program on all channels that it makes from now on. Only the first call counts.
+pub fn set_user_agent(name: String) {
+    USER_AGENT.get_or_init(|| name);
+}
+
 fn connect_lazy(connector: Connector) -> Result<Channel, Error> {
     // Only for the authority of requests; the connector selects the server.
     let first = connector.servers.all().first().map(|(host, port)| authority(host, *port)).unwrap_or_default();
@@ -160,6 +167,9 @@ fn connect_lazy(connector: Connector) -> Result<Channel, Error> {
         // Large windows, so that lists and watches do not wait for window updates.
         .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(4 << 20);
+    if let Some(named) = USER_AGENT.get().and_then(|name| endpoint.clone().user_agent(name).ok()) {
+        endpoint = named;
+    }
     if let Some(timeout) = connector.transport.request_timeout {
         endpoint = endpoint.timeout(timeout);
     }

@@ -32,6 +32,7 @@ use trust_file::{ClientVerifier, ServerVerifier, TrustFile};
 pub use authority::{Ca, Request, Subject, Usage, Validity, write_private};
 pub use channel::{
     ClientTls, ConnectError, Connector, Servers, authority, channel, channel_pinned, channel_to, endpoints,
+    set_user_agent,
 };
 pub use credentials::{CredentialSource, RequestCredentials};
 pub use pinned::{Fingerprint, Pinned, fingerprint, fingerprints};

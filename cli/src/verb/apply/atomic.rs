@@ -1,0 +1,221 @@
+//! `stay apply --atomic`: all objects in one transaction, which `--wait` undoes if its workloads do not become ready.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use api_client::{Error, Target};
+use diagnosis::undo;
+use model::patch;
+use proto::{
+    codec::ResourceInfo,
+    forestay::api::v1::{
+        CommitRequest, CreateRequest, DeleteRequest, PatchRequest, PlanUndoRequest, Write, patch_request::Type,
+        plan_undo_request::Changes, write::Request,
+    },
+    k8s::meta::v1::{DeleteOptions, Preconditions},
+};
+
+use super::{Applied, Apply, prune::Visited, remove_nulls};
+use crate::{
+    duration,
+    failure::Failures,
+    flags::DryRun,
+    last_applied,
+    manifest::Manifest,
+    modification::{merge_message, merge_type},
+    output::{ResourceObject, Streams},
+    selection::ObjectRef,
+    session::{Session, is_not_found, write_options},
+    verb::rollout,
+};
+
+/// Of `--wait`, as Helm's.
+const DEFAULT_TIMEOUT: Duration = Duration::from_mins(5);
+
+struct Planned {
+    object: ObjectRef,
+    request: Request,
+    /// "created", "configured", "pruned"
+    done: &'static str,
+}
+
+impl Apply {
+    pub(super) async fn run_atomic(
+        &self,
+        session: &Session,
+        manifests: &[Manifest],
+        (pruned, mut visited): (&[&'static ResourceInfo], Visited),
+        streams: &mut Streams<'_>,
+    ) -> anyhow::Result<()> {
+        let (client, dry_run, mut planned) =
+            (session.client()?, self.write_flags.dry_run == DryRun::Server, Vec::new());
+        let waits = self.deletion_flags.wait && !dry_run;
+        for manifest in manifests {
+            if session.is_aggregated(&manifest.target()) {
+                bail!(
+                    "{} belongs to another API server, which no transaction reaches: apply it by itself",
+                    manifest.line_name()
+                );
+            }
+            let write = self.plan_write(session, manifest, &mut visited).await;
+            planned.push(
+                write.with_context(|| {
+                    format!("error when reading {} for {:?}", manifest.line_name(), manifest.source)
+                })?,
+            );
+        }
+        for place in visited.places(pruned) {
+            for found in self.prune_flags.surplus(session, place, &visited).await? {
+                let (object, preconditions) = (
+                    ObjectRef::of(&found)?,
+                    Some(Preconditions { uid: Some(found.meta()?.uid), ..Default::default() }),
+                );
+                let (target, options) = (
+                    Some(object.target.clone()),
+                    Some(DeleteOptions { preconditions, ..self.deletion_flags.options() }),
+                );
+                planned.push(Planned {
+                    object,
+                    request: Request::Delete(DeleteRequest { target, options }),
+                    done: "pruned",
+                });
+            }
+        }
+        let scope = Target {
+            namespace: visited.namespaces.iter().find(|name| !name.is_empty()).cloned().unwrap_or_default(),
+            ..Target::default()
+        };
+        if waits {
+            let readable = crate::past::changes(session, &scope, i64::MAX, 1).await;
+            readable.context("--wait undoes a release by the history, so nothing was applied")?;
+        }
+        let writes = planned.iter().map(|one| Write { request: Some(one.request.clone()) }).collect();
+        let sent = client.transactions().commit(CommitRequest { writes, dry_run }).await.map_err(Error::from);
+        let response = match sent {
+            Err(error) if error.may_be_stored() => {
+                return Err(error).context("either all objects were applied or none: apply them again");
+            }
+            sent => sent.context("nothing was applied")?,
+        };
+        response
+            .metadata()
+            .get_all("warning")
+            .iter()
+            .filter_map(|text| text.to_str().ok())
+            .for_each(|text| session.warn(text.to_owned()));
+        let (answer, mut failures, mut printed) = (response.into_inner(), Failures::default(), Vec::new());
+        for (one, result) in planned.iter().zip(answer.results) {
+            result.warnings.into_iter().for_each(|warning| session.warn(warning));
+            if let Some(status) = result.failure {
+                failures
+                    .report(streams, &anyhow::Error::new(Error::from_status(status)).context(one.object.line_name()))?;
+            }
+            let Some(object) = result.object else { continue };
+            let revision = proto::envelope::metadata(&object.raw)?.resource_version;
+            let is_unchanged =
+                one.done == "configured" && !revision.is_empty() && revision != answer.revision.to_string();
+            let done = if is_unchanged { "unchanged" } else { one.done };
+            match self.print_flags.output {
+                Some(_) => printed.push((one.object.info, Applied { object, declared: None, done })),
+                None => {
+                    writeln!(streams.out, "{} {done}{}", one.object.line_name(), self.write_flags.dry_run.suffix())?
+                }
+            }
+        }
+        if !answer.accepted {
+            bail!("nothing was applied");
+        }
+        match &self.print_flags.output {
+            Some(format) => self.print(format, printed, streams)?,
+            None if answer.revision > 0 => writeln!(streams.out, "Applied as change {}.", answer.revision)?,
+            None => {}
+        }
+        streams.out.flush()?;
+        if waits { self.wait_or_undo(session, &planned, scope, answer.revision, streams).await } else { Ok(()) }
+    }
+
+    async fn plan_write(
+        &self,
+        session: &Session,
+        manifest: &Manifest,
+        visited: &mut Visited,
+    ) -> anyhow::Result<Planned> {
+        let (object, target) = (ObjectRef { info: manifest.info, target: manifest.target() }, Some(manifest.target()));
+        if self.server_side_flags.server_side {
+            let (patch, force) = (manifest.value.to_string().into(), self.server_side_flags.force_conflicts);
+            let options = Some(write_options(DryRun::None, self.manager()));
+            let request = Request::Patch(PatchRequest { target, r#type: Type::Apply.into(), patch, options, force });
+            return Ok(Planned { object, request, done: "serverside-applied" });
+        }
+        let (mut modified, options) = (
+            last_applied::annotated(&manifest.value),
+            Some(write_options(DryRun::None, &self.write_flags.field_manager)),
+        );
+        let current = match session.get(manifest.target()).await {
+            Err(error) if is_not_found(&error) => {
+                remove_nulls(&mut modified);
+                let request =
+                    Request::Create(CreateRequest { target, object: Some(manifest.new_object(&modified)?), options });
+                return Ok(Planned { object, request, done: "created" });
+            }
+            found => ResourceObject { info: manifest.info, object: found? },
+        };
+        visited.uids.insert(current.meta()?.uid);
+        let value = current.value()?;
+        let patch =
+            patch::three_way(merge_message(manifest.info), last_applied::of(&value).as_ref(), &modified, &value)?
+                .to_string()
+                .into();
+        let request = Request::Patch(PatchRequest {
+            target,
+            r#type: merge_type(manifest.info).into(),
+            patch,
+            options,
+            force: false,
+        });
+        Ok(Planned { object, request, done: "configured" })
+    }
+
+    async fn wait_or_undo(
+        &self,
+        session: &Session,
+        planned: &[Planned],
+        scope: Target,
+        revision: u64,
+        streams: &mut Streams<'_>,
+    ) -> anyhow::Result<()> {
+        let timeout = Some(self.deletion_flags.timeout).filter(|timeout| !timeout.is_zero()).unwrap_or(DEFAULT_TIMEOUT);
+        let mut awaited = None;
+        let all = async {
+            for one in planned.iter().filter(|one| one.done != "pruned") {
+                awaited = Some(&one.object);
+                rollout::until_ready(session, &one.object).await?;
+            }
+            Ok(())
+        };
+        let Err(error) = duration::within(timeout, all).await else { return Ok(()) };
+        if error.downcast_ref::<Error>().is_some() {
+            return Err(error.context("the release stays applied, but whether it is ready cannot be seen"));
+        }
+        let why = format!("{} has not become ready ({error:#})", awaited.map(ObjectRef::line_name).unwrap_or_default());
+        if let Some(object) = awaited
+            && let Ok(found) = diagnosis::diagnose(session.diagnosis_source()?, &object.target).await
+        {
+            writeln!(streams.err, "{}", found.cause)?;
+        }
+        if revision == 0 {
+            bail!("{why}, and this apply has changed nothing that could be undone");
+        }
+        let (client, request) = (
+            session.client()?,
+            PlanUndoRequest { target: Some(scope), changes: Some(Changes::Revision(revision)), ..Default::default() },
+        );
+        let undone = async {
+            let plan = undo::plan(&client, &request).await?;
+            plan.warnings.iter().chain(&plan.conflicts).for_each(|warning| session.warn(warning.clone()));
+            undo::carry_out(&client, &request, &plan, "stay apply --wait").await.map(|_| plan.warnings.is_empty())
+        };
+        let is_whole = undone.await.with_context(|| format!("{why}, and `stay undo {revision}` has failed"))?;
+        bail!("{why}, so change {revision} was undone{}", if is_whole { "" } else { ", but for what the warnings say" })
+    }
+}

@@ -1,0 +1,78 @@
+//! `forestay.api.v1.History`
+
+use std::sync::Arc;
+
+use apiserver_request::{state::RequestState, status_error::StatusError};
+use apiserver_verbs::{
+    Api,
+    history::{ObjectKey, Undone},
+};
+use proto::forestay::api::v1::{self as wire, View, history_server::History, plan_undo_request::Changes};
+use tonic::{Request, Response, Status};
+
+use super::{
+    response::{object, status},
+    target::OwnedTarget,
+};
+
+pub struct HistoryService(pub Arc<Api>);
+
+/// The resource need not be served any more.
+pub fn scope(target: Option<wire::Target>) -> ObjectKey {
+    let target = target.unwrap_or_default();
+    ObjectKey::new(&target.namespace, &target.group, &target.resource, &target.name)
+}
+
+#[tonic::async_trait]
+impl History for HistoryService {
+    async fn list(
+        &self,
+        request: Request<wire::ListChangesRequest>,
+    ) -> Result<Response<wire::ListChangesResponse>, Status> {
+        let state = RequestState::of_extensions(request.extensions());
+        let wire::ListChangesRequest { target, since, before_revision, limit } = request.into_inner();
+        self.0
+            .list_changes(&state, &scope(target), since, before_revision, limit as usize)
+            .await
+            .map(Response::new)
+            .map_err(status)
+    }
+
+    async fn get_past(
+        &self,
+        request: Request<wire::GetPastRequest>,
+    ) -> Result<Response<wire::GetPastResponse>, Status> {
+        let state = RequestState::of_extensions(request.extensions());
+        let wire::GetPastRequest { target, time } = request.into_inner();
+        let target = OwnedTarget::read(&self.0, target).map_err(status)?;
+        let (objects, warnings) = self.0.past_objects(&state, target.target(), time).await.map_err(status)?;
+        let objects =
+            objects.iter().map(|stored| object(stored, View::Full)).collect::<Result<_, _>>().map_err(status)?;
+        Ok(Response::new(wire::GetPastResponse { objects, warnings }))
+    }
+
+    async fn plan_undo(&self, request: Request<wire::PlanUndoRequest>) -> Result<Response<wire::UndoPlan>, Status> {
+        let state = RequestState::of_extensions(request.extensions());
+        let wire::PlanUndoRequest { target, changes, whole_command, force } = request.into_inner();
+        let undone = match (changes, whole_command) {
+            (Some(Changes::Revision(revision)), false) => Undone::Revision(revision),
+            (Some(Changes::Revision(revision)), true) => Undone::Command(revision),
+            (Some(Changes::Time(time)), false) => Undone::After(time),
+            _ => {
+                return Err(status(StatusError::bad_request(
+                    "give a revision or a time; whole_command needs a revision",
+                )));
+            }
+        };
+        self.0.plan_undo(&state, &scope(target), undone, force).await.map(Response::new).map_err(status)
+    }
+
+    async fn erase(
+        &self,
+        request: Request<wire::EraseHistoryRequest>,
+    ) -> Result<Response<wire::EraseHistoryResponse>, Status> {
+        let state = RequestState::of_extensions(request.extensions());
+        let erased = self.0.erase_history(&state, &scope(request.into_inner().target)).await.map_err(status)?;
+        Ok(Response::new(wire::EraseHistoryResponse { erased }))
+    }
+}

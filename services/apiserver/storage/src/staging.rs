@@ -1,0 +1,173 @@
+//! Several writes in one transaction (docs/design/0046). Inside [`collect`], the verbs stage their writes instead of storing them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use apiserver_request::status_error::{Result, StatusError};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use prost::Message;
+use proto::{
+    etcdserverpb::{RangeRequest, TxnRequest, request_op::Request},
+    mvccpb::KeyValue,
+};
+use tracing::warn;
+
+use crate::{
+    Entry, Objects, Outcome, Write,
+    history::seen_by_caches,
+    objects::{put, transaction},
+    store_error,
+};
+
+/// Of a transaction, with its history. Forestay's store takes 2 MiB, and encryption adds a little.
+pub const BYTES_MAX: usize = 1900 << 10;
+/// Comparisons, or keys that are written. Forestay's store takes as many.
+pub const OPERATIONS_MAX: usize = 2048;
+/// Written by each transaction of several objects.
+const SHARED_REVISION: &str = "/registry/forestay/shared-revision";
+
+tokio::task_local! {
+    static STAGED: Arc<Mutex<Vec<Write>>>;
+}
+
+/// Runs `work`, and returns the writes that it has staged.
+pub async fn collect<T>(work: impl Future<Output = T>) -> (T, Vec<Write>) {
+    let staged = Arc::<Mutex<Vec<Write>>>::default();
+    let result = STAGED.scope(staged.clone(), work).await;
+    (result, std::mem::take(&mut staged.lock()))
+}
+
+pub fn is_active() -> bool {
+    STAGED.try_with(|_| ()).is_ok()
+}
+
+/// The staged objects whose keys begin with `prefix`, with the revisions that they have in the store; `None` for a deletion.
+pub fn below(prefix: &str) -> BTreeMap<String, Option<Entry>> {
+    let mut found = BTreeMap::new();
+    // Outside of `collect` nothing is staged.
+    let _ = STAGED.try_with(|staged| {
+        for write in staged.lock().iter() {
+            let related = write.related.iter().map(|other| (&other.key, other.expected_revision, Some(&other.value)));
+            for (key, mod_revision, value) in
+                related.chain([(&write.key, write.expected_revision, write.value.as_ref())])
+            {
+                if key.starts_with(prefix) {
+                    let pair = |value: &Bytes| KeyValue {
+                        key: key.clone().into(),
+                        value: value.clone(),
+                        mod_revision,
+                        ..Default::default()
+                    };
+                    found.insert(key.clone(), value.and_then(|value| Entry::read(pair(value)).ok()));
+                }
+            }
+        }
+    });
+    found
+}
+
+/// The object that is staged with this key.
+pub fn get(key: &str) -> Option<Entry> {
+    below(key).remove(key).flatten()
+}
+
+impl Objects {
+    /// As [`Self::get`], for admission: it also sees what the same transaction creates.
+    pub async fn get_with_staged(&self, key: &str) -> Result<Option<Entry>> {
+        match get(key) {
+            Some(staged) => Ok(Some(staged)),
+            None => self.get(key).await,
+        }
+    }
+
+    /// Answers as [`Self::commit`] would now, with the revision 0.
+    pub async fn stage(&self, write: Write) -> Result<Outcome> {
+        let staged = STAGED.try_with(Arc::clone).map_err(StatusError::internal)?;
+        if staged.lock().iter().any(|earlier| earlier.key == write.key) {
+            return Err(StatusError::bad_request("a transaction writes an object only once: remove one of the two"));
+        }
+        if write.expected_revision == 0
+            && let Some(stored) = self.get(&write.key).await?
+        {
+            return Ok(Outcome::Conflict(Some(stored)));
+        }
+        for wanted in &write.allocations.allocate {
+            let is_staged =
+                staged.lock().iter().flat_map(|earlier| &earlier.allocations.allocate).any(|own| own.key == wanted.key);
+            if is_staged || self.keys(&wanted.key).await?.contains(&wanted.key) {
+                return Ok(Outcome::AlreadyAllocated(wanted.key.clone()));
+            }
+        }
+        staged.lock().push(write);
+        Ok(Outcome::Written { revision: 0 })
+    }
+
+    /// Stores all writes, and returns their revision; `None` if something that one of them depends on has changed.
+    pub async fn commit_all(&self, writes: &[Write]) -> Result<Option<i64>> {
+        let answer = self.store().txn(merged(writes)?).await.map_err(store_error)?;
+        if !answer.succeeded {
+            return Ok(None);
+        }
+        // So that lists are of a later revision, and their watches get no event again.
+        if let Err(error) = self.store().txn(seen_by_caches([])).await {
+            warn!(
+                error = error.message(),
+                "no revision follows a transaction: watches over REST may repeat its events"
+            );
+        }
+        Ok(Some(answer.header.map_or(0, |header| header.revision)))
+    }
+
+    /// Whether [`Self::commit_all`] has made this revision. False if that cannot be read any more.
+    pub async fn is_shared(&self, revision: i64) -> bool {
+        let request = RangeRequest { key: SHARED_REVISION.into(), revision, keys_only: true, ..Default::default() };
+        self.store()
+            .range(request)
+            .await
+            .is_ok_and(|answer| answer.kvs.iter().any(|pair| pair.mod_revision == revision))
+    }
+}
+
+/// # Errors
+/// 413 if the store would not take it.
+pub fn merged(writes: &[Write]) -> Result<TxnRequest> {
+    let created: BTreeSet<&String> =
+        writes.iter().filter(|write| write.expected_revision == 0).map(|write| &write.key).collect();
+    let (mut compare, mut success, mut places) = (Vec::new(), Vec::new(), BTreeMap::new());
+    for write in writes {
+        let namespace_key = write.namespace_key.clone().filter(|key| !created.contains(key));
+        let own = transaction(&Write { namespace_key, ..write.clone() });
+        for wanted in own.compare {
+            if !compare.contains(&wanted) {
+                compare.push(wanted);
+            }
+        }
+        // A quota is written by each object that it counts. The last value has them all.
+        for operation in own.success {
+            let key = match &operation.request {
+                Some(Request::RequestPut(put)) => put.key.clone(),
+                Some(Request::RequestDeleteRange(delete)) => delete.key.clone(),
+                _ => continue,
+            };
+            let place = *places.entry(key).or_insert(success.len());
+            match success.get_mut(place) {
+                Some(earlier) => *earlier = operation,
+                None => success.push(operation),
+            }
+        }
+    }
+    success.push(put(SHARED_REVISION, Bytes::new(), 0));
+    let operations = compare.len().max(success.len());
+    let all = TxnRequest { compare, success, failure: Vec::new() };
+    if all.encoded_len() > BYTES_MAX || operations > OPERATIONS_MAX {
+        let message = format!(
+            "with its history this transaction has {} bytes and {operations} keys, and the limits are {BYTES_MAX} and {OPERATIONS_MAX}: split it",
+            all.encoded_len()
+        );
+        return Err(StatusError::new(413, "RequestEntityTooLarge", message));
+    }
+    Ok(all)
+}

@@ -1,0 +1,19 @@
+//! The history of what people declare, and the way back: docs/history.md, and design 0045.
+//!
+//! A record has the fields that its write changed, before and after. The past is the present with later records reverted.
+
+mod difference;
+mod past;
+pub(crate) mod prune;
+mod read;
+mod record;
+mod recreate;
+mod undo;
+
+pub use apiserver_storage::history::ObjectKey;
+
+pub use self::undo::Undone;
+
+/// As which requests for the history are authorized and audited.
+pub const GROUP: &str = apiserver_auth::revocation::GROUP;
+pub const RESOURCE: &str = "changes";

@@ -1,0 +1,321 @@
+//! Lists changes, shows objects as they were, and erases the changes of one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use apiserver_admission::versions::has_webhook;
+use apiserver_auth::attributes::{Attributes, Decision};
+use apiserver_kinds::{RegisteredResource, conversion::Convert};
+use apiserver_request::{
+    RequestContext, StoredObject, Target,
+    state::RequestState,
+    status_error::{Result, StatusError, qualified},
+    verbs::Verb,
+};
+use apiserver_storage::{
+    Entry,
+    history::{ObjectKey, Row},
+    keys,
+};
+use objects::meta::is_deleting;
+use prost::Message;
+use proto::{
+    codec::{ResourceInfo, value_to_proto},
+    envelope,
+    forestay::api::v1::{Change, ListChangesResponse, change::Operation},
+};
+use serde_json::Value;
+
+use super::{
+    GROUP, RESOURCE,
+    past::Past,
+    prune::CHANGES_PER_OBJECT_MAX,
+    record::{declared, is_made_by_machine, is_never_recorded, target_of, unpack},
+};
+use crate::Api;
+
+const PAGE_DEFAULT: usize = 100;
+const PAGE_MAX: usize = 1000;
+/// A page of changes ends with the revision that reaches this size.
+const PAGE_BYTES: usize = 2 << 20;
+/// Of past objects, and of a plan.
+const ANSWER_BYTES_MAX: usize = 32 << 20;
+
+/// `deployments.apps shop/web`
+pub(super) fn shown(object: &ObjectKey) -> String {
+    let target = target_of(object);
+    let [dot, slash] =
+        [(&target.group, "."), (&target.namespace, "/")].map(|(part, mark)| if part.is_empty() { "" } else { mark });
+    format!("{}{dot}{} {}{slash}{}", target.resource, target.group, target.namespace, target.name)
+}
+
+pub(super) fn check_size(bytes: usize) -> Result<()> {
+    if bytes <= ANSWER_BYTES_MAX {
+        return Ok(());
+    }
+    let message =
+        format!("the answer would have more than {ANSWER_BYTES_MAX} bytes: ask for one namespace, resource or object");
+    Err(StatusError::new(413, "RequestEntityTooLarge", message))
+}
+
+/// Whether pruning may have removed changes after `time` from the rows of one object.
+pub(super) fn is_cut_after(rows: &[Row], time: i64) -> bool {
+    rows.len() >= CHANGES_PER_OBJECT_MAX && rows.iter().all(|row| row.time > time)
+}
+
+/// By object, oldest first.
+pub(super) fn by_object(mut rows: Vec<Row>) -> BTreeMap<ObjectKey, Vec<Row>> {
+    rows.sort_unstable_by_key(|row| row.revision);
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    rows.into_iter().for_each(|row| all.entry(row.object.clone()).or_default().push(row));
+    all
+}
+
+/// The rows of one object from the first after `time` on. The clocks of masters differ, so only revisions give the order.
+pub(super) fn after(rows: &[Row], time: i64) -> &[Row] {
+    &rows[rows.iter().position(|row| row.time > time).unwrap_or(rows.len())..]
+}
+
+impl Api {
+    /// # Errors
+    /// 400 for a part that no key can have, 403.
+    pub(super) async fn authorize_history(&self, user: &RequestContext, verb: Verb, scope: &ObjectKey) -> Result<()> {
+        let ObjectKey { namespace, group, plural, name } = scope;
+        let attributes = Attributes {
+            verb: verb.as_str(),
+            group: GROUP,
+            version: "v1",
+            resource: RESOURCE,
+            namespace,
+            ..Default::default()
+        };
+        self.authorize_attributes(user, &attributes).await?;
+        match [namespace, group, plural, name].into_iter().find(|part| part.contains('/')) {
+            Some(part) => Err(StatusError::bad_request(format!("{part:?} is no name: it has a slash"))),
+            None if plural.is_empty() && !(name.is_empty() && group.is_empty()) => {
+                Err(StatusError::bad_request("a name or group needs its resource"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// The right to list its resource, or with a name to get it.
+    pub(super) async fn authorize_reading(&self, user: &RequestContext, object: &ObjectKey) -> Result<()> {
+        let ObjectKey { namespace, group, plural: resource, name } = object;
+        let verb = if name.is_empty() { Verb::List } else { Verb::Get }.as_str();
+        match self
+            .authorizer
+            .authorize(user, &Attributes { verb, group, resource, namespace, name, ..Default::default() })
+            .await?
+        {
+            Decision::Allow => Ok(()),
+            Decision::AllowOnNode(_) => {
+                Err(StatusError::new(403, "Forbidden", "a node may not read the history of pods"))
+            }
+        }
+    }
+
+    /// # Errors
+    /// 410 if the history does not reach back to `time`.
+    pub(super) async fn check_history_reaches(&self, time: i64) -> Result<()> {
+        let start = self.history_start().await?;
+        if time >= start {
+            return Ok(());
+        }
+        let shown = jiff::Timestamp::from_millisecond(start).unwrap_or_default();
+        Err(StatusError::expired(format!("the history begins at {shown}: name a later time")))
+    }
+
+    pub(super) async fn history_start(&self) -> Result<i64> {
+        let start = self.objects.history_start().await?;
+        start.ok_or_else(|| {
+            StatusError::expired("this cluster keeps no history: give its masters a --history-retention")
+        })
+    }
+
+    /// The newest changes of `scope` from the time `since` on, and before a revision unless that is 0.
+    ///
+    /// # Errors
+    /// 400, 403, 410 if no history is kept.
+    pub async fn list_changes(
+        &self,
+        user: &RequestContext,
+        scope: &ObjectKey,
+        since: i64,
+        before: u64,
+        limit: usize,
+    ) -> Result<ListChangesResponse> {
+        self.authorize_history(user, Verb::List, scope).await?;
+        if !scope.plural.is_empty() {
+            self.authorize_reading(user, scope).await?;
+        }
+        let limit = if limit == 0 { PAGE_DEFAULT } else { limit.min(PAGE_MAX) };
+        let mut answer = ListChangesResponse { start: self.history_start().await?, ..Default::default() };
+        let (mut rows, mut newest, mut has_more) =
+            (self.objects.history_rows(&scope.selection_prefix(), 0), Vec::new(), false);
+        let mut rights = BTreeMap::new();
+        let is_wanted = |row: &Row| {
+            scope.selects(&row.object) && row.time >= since && (before == 0 || row.revision.unsigned_abs() < before)
+        };
+        while let Some(page) = rows.next().await? {
+            for row in page.into_iter().filter(is_wanted) {
+                let name = if row.object.is("", "namespaces") { row.object.name.clone() } else { String::new() };
+                let resource = ObjectKey { name, ..row.object.clone() };
+                if scope.plural.is_empty() && !rights.contains_key(&resource) {
+                    rights.insert(resource.clone(), self.authorize_reading(user, &resource).await.is_ok());
+                }
+                newest.extend(rights.get(&resource).is_none_or(|may| *may).then_some(row));
+            }
+            newest.sort_by_key(|row| -row.revision);
+            let last = newest.get(limit - 1).map_or(0, |row| row.revision);
+            has_more |= newest.last().is_some_and(|row| row.revision < last);
+            newest.retain(|row| row.revision >= last);
+        }
+        let mut bytes = 0;
+        for (row, record) in newest.iter().zip(self.objects.history_records(&newest).await?) {
+            if bytes > PAGE_BYTES
+                && answer.changes.last().is_some_and(|last| last.revision != row.revision.unsigned_abs())
+            {
+                has_more = true;
+                break;
+            }
+            let change = unpack(row, &record);
+            bytes += change.encoded_len();
+            check_size(bytes)?;
+            answer.changes.push(change);
+        }
+        answer.next_revision = answer.changes.last().filter(|_| has_more).map_or(0, |last| last.revision);
+        Ok(answer)
+    }
+
+    /// The objects of `target` as they were declared at `time`, and what is not known about them.
+    ///
+    /// # Errors
+    /// 400, 403, 404 if a named object did not exist, 410, 413.
+    pub async fn past_objects(
+        &self,
+        user: &RequestContext,
+        target: Target<'_>,
+        time: i64,
+    ) -> Result<(Vec<StoredObject>, Vec<String>)> {
+        let named = &target.resource.resource;
+        let scope = ObjectKey::new(target.namespace, &named.group, &named.plural, target.name);
+        self.authorize_history(user, Verb::List, &scope).await?;
+        self.authorize_reading(user, &scope).await?;
+        let registered = self.catalog.of(target.resource).filter(|registered| !is_never_recorded(registered.info));
+        let registered = &*registered
+            .ok_or_else(|| StatusError::bad_request(format!("{} have no history", qualified(target.resource))))?;
+        let (info, revision) = (registered.info, self.objects.revision().await?);
+        let is_selected = |row: &Row| scope.selects(&row.object);
+        let mut changed =
+            by_object(self.objects.history_rows(&scope.selection_prefix(), revision).filter(is_selected).await?);
+        self.check_history_reaches(time).await?;
+        let (mut present, machine_made) = self.declared_entries(registered, &target, revision).await?;
+        let mut warnings = Vec::from_iter((!machine_made.is_empty()).then(|| {
+            format!(
+                "left out {} {} that controllers or nodes make: their past is not kept",
+                machine_made.len(),
+                qualified(info)
+            )
+        }));
+        changed.retain(|object, _| !machine_made.contains(object));
+        let (mut objects, mut bytes) = (Vec::new(), 0);
+        for object in changed.keys().chain(present.keys()).cloned().collect::<BTreeSet<_>>() {
+            let rows = changed.remove(&object).unwrap_or_default();
+            let mut past = Past::of(self.declared_of(registered, present.remove(&object)).await?);
+            let later = after(&rows, time);
+            for (row, record) in later.iter().zip(self.objects.history_records(later).await?).rev() {
+                let change = unpack(row, &record);
+                past.revert(&change);
+                if has_webhook(registered)
+                    && change.operation() != Operation::Create
+                    && change.api_version != info.api_version()
+                {
+                    past.gap.get_or_insert("it was changed in another version: ask for that one");
+                }
+            }
+            if past.object.is_some() && is_cut_after(&rows, time) {
+                past.gap.get_or_insert("it has changed too often since");
+            }
+            if !past.conflicts.is_empty() {
+                past.gap.get_or_insert("it has changes that were not recorded");
+            }
+            past.empty_lost_values();
+            warnings.extend(past.warning().map(|why| format!("{} may have been different: {why}", shown(&object))));
+            if let Some(value) = &past.object {
+                objects.push(encoded(info, value)?.converted_to(target.resource)?);
+                bytes += objects.last().map_or(0, |last| last.raw.len());
+                check_size(bytes)?;
+            }
+        }
+        if objects.is_empty() && warnings.is_empty() && !target.name.is_empty() {
+            return Err(StatusError::not_found(target.resource, target.name));
+        }
+        Ok((objects, warnings))
+    }
+
+    /// The objects that are not terminating, and apart from them those that machines make.
+    async fn declared_entries(
+        &self,
+        registered: &RegisteredResource,
+        target: &Target<'_>,
+        revision: i64,
+    ) -> Result<(BTreeMap<ObjectKey, Entry>, BTreeSet<ObjectKey>)> {
+        let (info, mut entries, mut machine_made, mut bytes) = (registered.info, BTreeMap::new(), BTreeSet::new(), 0);
+        let mut add = |entry: &Entry| {
+            let Some(meta) = envelope::metadata(&entry.raw).ok().filter(|meta| !is_deleting(meta)) else { return };
+            let object = ObjectKey::new(&meta.namespace, &info.resource.group, &info.resource.plural, &meta.name);
+            if is_made_by_machine(info, &meta) {
+                machine_made.insert(object);
+                return;
+            }
+            bytes += entry.raw.len();
+            entries.extend((bytes <= ANSWER_BYTES_MAX).then(|| (object, entry.clone())));
+        };
+        if target.name.is_empty() {
+            self.objects.for_each(&keys::prefix(info, target.namespace), revision, add).await?;
+        } else if let Some(entry) =
+            self.objects.get_at(&keys::object(info, target.namespace, target.name), revision).await?
+        {
+            add(&entry);
+        }
+        check_size(bytes).map(|()| (entries, machine_made))
+    }
+
+    pub(super) async fn declared_of(
+        &self,
+        registered: &RegisteredResource,
+        entry: Option<Entry>,
+    ) -> Result<Option<Value>> {
+        let Some(entry) = entry else { return Ok(None) };
+        declared(registered.info, &self.in_version(registered, entry).await?.raw).map(Some)
+    }
+
+    /// Removes the changes of one object, and returns their number. A record of that comes first, so that no reader misses it.
+    ///
+    /// # Errors
+    /// 400 unless one object is named, 403.
+    pub async fn erase_history(&self, state: &RequestState, object: &ObjectKey) -> Result<u64> {
+        self.authorize_history(state, Verb::DeleteCollection, object).await?;
+        if object.name.is_empty() {
+            return Err(StatusError::bad_request(
+                "only the history of one object can be erased: give its resource and name",
+            ));
+        }
+        self.authorize_reading(state, object).await?;
+        state.notes.annotate(format!("{GROUP}/erased"), shown(object));
+        let rows = self.objects.history_rows(&object.prefix(), 0).filter(|_| true).await?;
+        if rows.is_empty() {
+            return Ok(0);
+        }
+        let erasure = Change { operation: Operation::Erase.into(), ..Change::default() };
+        let (key, record) = self.new_record(state, object, erasure, 0);
+        self.objects.add_to_history(&key, record).await?;
+        let keys: Vec<String> = rows.into_iter().map(|row| row.key).collect();
+        self.objects.remove_from_history(&keys).await.map(|()| keys.len() as u64)
+    }
+}
+
+pub(super) fn encoded(info: &'static ResourceInfo, object: &Value) -> Result<StoredObject> {
+    let raw = value_to_proto(info.message, object).map_err(StatusError::internal)?.bytes;
+    Ok(StoredObject::new(info, 0, raw.into()))
+}

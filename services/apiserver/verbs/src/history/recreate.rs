@@ -1,0 +1,99 @@
+//! What has to differ when a deleted object is created again. Pure.
+
+use apiserver_storage::history::ObjectKey;
+use objects::{annotation, label};
+use serde_json::Value;
+
+use super::record::remove_annotations;
+
+/// Most of their spec can never change, so one that exists again is left alone.
+pub fn is_immutable(object: &ObjectKey) -> bool {
+    [("", "persistentvolumeclaims"), ("", "persistentvolumes"), ("", "pods"), ("batch", "jobs")]
+        .iter()
+        .any(|(group, plural)| object.is(group, plural))
+}
+
+fn remove(object: &mut Value, pointer: &str, names: &[&str]) {
+    if let Some(fields) = object.pointer_mut(pointer).and_then(Value::as_object_mut) {
+        fields.retain(|name, _| !names.contains(&name.as_str()));
+    }
+}
+
+/// Removes what the server has assigned. Returns the owners, which are gone or have other uids by now.
+pub fn as_new(key: &ObjectKey, object: &mut Value) -> Vec<String> {
+    let owners = object["metadata"]["ownerReferences"].as_array().into_iter().flatten();
+    let owners =
+        owners.filter_map(|owner| Some(format!("{} {}", owner["kind"].as_str()?, owner["name"].as_str()?))).collect();
+    remove(object, "/metadata", &["uid", "creationTimestamp", "ownerReferences"]);
+    if key.is("", "pods") {
+        remove(object, "/spec", &["nodeName", "ephemeralContainers"]);
+    }
+    if key.is("batch", "jobs") && object["spec"]["manualSelector"] != true {
+        remove(object, "/spec", &["selector"]);
+        for labels in ["/metadata/labels", "/spec/template/metadata/labels"] {
+            remove(object, labels, &[label::CONTROLLER_UID, label::LEGACY_CONTROLLER_UID]);
+        }
+    }
+    owners
+}
+
+/// Makes an earlier object of the same name a state of the present one.
+pub fn as_state_of(key: &ObjectKey, earlier: &mut Value, present: &Value) {
+    let addresses: &[&str] = if key.is("", "services") { &["clusterIP", "clusterIPs"] } else { &[] };
+    for (part, names) in [("metadata", &["uid", "creationTimestamp", "ownerReferences"][..]), ("spec", addresses)] {
+        let Some(fields) = earlier.get_mut(part).and_then(Value::as_object_mut) else { continue };
+        for name in names {
+            match present[part].get(name) {
+                Some(value) => fields.insert((*name).to_owned(), value.clone()),
+                None => fields.shift_remove(*name),
+            };
+        }
+    }
+}
+
+/// What has become of the volume of a deleted claim.
+pub enum Volume {
+    /// Its reclaim policy has left it.
+    Retained,
+    /// It was deleted all the same, without its files.
+    Abandoned,
+    /// A built-in one, whose files this node keeps for a while.
+    Folder {
+        node: String,
+    },
+    Lost,
+}
+
+/// Unbinds a claim. Returns what the user has to know.
+pub fn unbind(claim: &mut Value, volume: &Volume) -> String {
+    let name = claim["spec"]["volumeName"].as_str().unwrap_or_default().to_owned();
+    remove_annotations(
+        claim,
+        &[
+            annotation::BIND_COMPLETED,
+            annotation::BOUND_BY_CONTROLLER,
+            annotation::SELECTED_NODE,
+            annotation::RESTORE_VOLUME,
+        ],
+    );
+    if !matches!(volume, Volume::Retained) {
+        remove(claim, "/spec", &["volumeName"]);
+    }
+    match volume {
+        Volume::Retained => format!(
+            "waits for its retained volume: kubectl patch pv {name} --type json -p '[{{\"op\":\"remove\",\"path\":\"/spec/claimRef/uid\"}}]'"
+        ),
+        Volume::Folder { node } => {
+            let annotations = &mut claim["metadata"]["annotations"];
+            annotations[annotation::SELECTED_NODE] = node.as_str().into();
+            annotations[annotation::RESTORE_VOLUME] = name.into();
+            format!(
+                "gets its files back if node {node} still keeps them, by default for a day; otherwise its pods wait and say so"
+            )
+        }
+        Volume::Abandoned => {
+            format!("gets an empty volume: the files of {name} stay where they were, by its reclaim policy")
+        }
+        Volume::Lost => format!("gets an empty volume: the files of {name} cannot come back"),
+    }
+}

@@ -1,0 +1,183 @@
+//! Changes of the history as people read them.
+
+use std::{fmt, sync::LazyLock, time::Duration};
+
+use api_client::Target;
+use jiff::{Timestamp, tz::TimeZone};
+use objects::annotation::LAST_APPLIED;
+use proto::forestay::api::v1::{Change, change::Operation};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use similar::{ChangeTag, TextDiff};
+
+use crate::object_ref::ObjectRef;
+
+/// Lines that are shown beside those that have changed.
+const CONTEXT: usize = 4;
+/// A diff of two long texts that takes longer is only less short.
+const DIFF_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ShownChange {
+    /// 0 for one that is only planned.
+    pub revision: u64,
+    /// In milliseconds since 1970.
+    pub time: i64,
+    /// "alice", or "admin as alice"
+    pub user: String,
+    pub program: String,
+    /// "created", "changed", "deleted"
+    pub verb: String,
+    pub object: ObjectRef,
+    /// Lines of YAML, each after `-`, `+` or a space.
+    pub diff: Vec<String>,
+    /// What the diff lacks.
+    pub note: String,
+}
+
+impl ShownChange {
+    pub fn of(change: &Change, shows_secrets: bool) -> Self {
+        let Target { resource, namespace, name, .. } = change.target.clone().unwrap_or_default();
+        let is_masked = change.api_version == "v1"
+            && change.kind == "Secret"
+            && !(shows_secrets && change.withheld_keys.is_empty());
+        let [before, after] = [(&change.before, "*** (before)"), (&change.after, "*** (after)")]
+            .map(|(json, mask)| yaml(json, is_masked.then_some(mask)));
+        let verb = match change.operation() {
+            Operation::Create => "created",
+            Operation::Update => "changed",
+            Operation::Delete => "deleted",
+            Operation::Erase => "erased the history of",
+            Operation::Unknown => "wrote",
+        };
+        let note = match change.operation() {
+            Operation::Unknown => "this record cannot be decrypted",
+            _ if change.too_large => "the change was too large to be kept",
+            _ if !change.withheld_keys.is_empty() => "the values of Secrets are not kept",
+            _ => "",
+        };
+        let kind = if change.kind.is_empty() { resource } else { change.kind.clone() };
+        let Change { user, impersonator, .. } = change;
+        Self {
+            revision: change.revision,
+            time: change.time,
+            user: if impersonator.is_empty() { user.clone() } else { format!("{impersonator} as {user}") },
+            program: change.program.clone(),
+            verb: verb.to_owned(),
+            object: ObjectRef { api_version: change.api_version.clone(), kind, namespace, name },
+            diff: diff(&before, &after),
+            note: note.to_owned(),
+        }
+    }
+
+    /// "alice changed configmap/settings in shop with kubectl edit"
+    pub fn sentence(&self) -> String {
+        let part = |word: &str, text: &str| if text.is_empty() { String::new() } else { format!(" {word} {text}") };
+        let Self { user, verb, object, program, .. } = self;
+        format!(
+            "{} {verb} {object}{}{}",
+            if user.is_empty() { "somebody" } else { user },
+            part("in", &object.namespace),
+            part("with", program)
+        )
+    }
+
+    /// The diff and the note, indented.
+    pub fn details(&self) -> String {
+        let note = Some(&self.note).filter(|note| !note.is_empty()).map(|note| format!("({note})"));
+        self.diff.iter().cloned().chain(note).flat_map(|line| ["    ".to_owned(), line, "\n".to_owned()]).collect()
+    }
+}
+
+impl fmt::Display for ShownChange {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}  {}  {}\n{}", self.revision, local_time(self.time), self.sentence(), self.details())
+    }
+}
+
+/// That of `TZ`, else of the machine.
+pub fn local_zone() -> TimeZone {
+    static ZONE: LazyLock<TimeZone> = LazyLock::new(|| {
+        let named =
+            std::env::var("TZ").ok().and_then(|name| TimeZone::get(&name).or_else(|_| TimeZone::posix(&name)).ok());
+        named.or_else(|| TimeZone::tzif("Local", &std::fs::read("/etc/localtime").ok()?).ok()).unwrap_or(TimeZone::UTC)
+    });
+    ZONE.clone()
+}
+
+/// "2026-01-31 09:30:15"
+pub fn local_time(millis: i64) -> String {
+    Timestamp::from_millisecond(millis).unwrap_or_default().to_zoned(local_zone()).strftime("%F %T").to_string()
+}
+
+/// Without the annotation of `apply`, which repeats the object, and without what only the server sets.
+fn yaml(json: &str, mask: Option<&str>) -> String {
+    let Ok(mut object @ Value::Object(_)) = serde_json::from_str::<Value>(json) else { return String::new() };
+    for (pointer, names) in
+        [("/metadata/annotations", &[LAST_APPLIED][..]), ("/metadata", &["uid", "creationTimestamp"]), ("", &[])]
+    {
+        let Some(fields) = object.pointer_mut(pointer).and_then(Value::as_object_mut) else { continue };
+        let is_emptied = |name: &str, value: &Value| {
+            ["annotations", "metadata"].contains(&name) && value.as_object().is_some_and(serde_json::Map::is_empty)
+        };
+        fields.retain(|name, value| !names.contains(&name.as_str()) && !is_emptied(name, value));
+    }
+    if let (Some(mask), Some(data)) = (mask, object.get_mut("data").and_then(Value::as_object_mut)) {
+        data.values_mut().for_each(|value| *value = mask.into());
+    }
+    object.sort_all_objects();
+    let text = objects::yaml::to_string(&object);
+    // A field that is empty on one side is the same field.
+    text.lines()
+        .filter(|line| *line != "{}")
+        .flat_map(|line| [line.strip_suffix(" {}").filter(|key| key.ends_with(':')).unwrap_or(line), "\n"])
+        .collect()
+}
+
+fn diff(before: &str, after: &str) -> Vec<String> {
+    let (diff, mut lines) = (TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(before, after), Vec::new());
+    for group in diff.grouped_ops(CONTEXT) {
+        lines.extend((!lines.is_empty()).then(|| "  ...".to_owned()));
+        for line in group.iter().flat_map(|operation| diff.iter_changes(operation)) {
+            let sign = match line.tag() {
+                ChangeTag::Equal => ' ',
+                ChangeTag::Delete => '-',
+                ChangeTag::Insert => '+',
+            };
+            lines.push(format!("{sign} {}", line.value().trim_end_matches('\n')));
+        }
+    }
+    lines
+}
+
+/// One of the cluster's own.
+pub fn is_controller(user: &str) -> bool {
+    ["system:kube-", "system:node:", "system:serviceaccount:kube-system:"].iter().any(|prefix| user.starts_with(prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_diff_shows_neither_a_secret_nor_the_annotation_that_repeats_it() {
+        let part = |value: &str| {
+            serde_json::json!({"metadata": {"annotations": {LAST_APPLIED: value}}, "data": {"word": value}}).to_string()
+        };
+        let (api_version, kind) = ("v1".to_owned(), "Secret".to_owned());
+        let change = Change {
+            operation: Operation::Update.into(),
+            api_version,
+            kind,
+            before: part("b2xk"),
+            after: part("bmV3"),
+            ..Default::default()
+        };
+        assert_eq!(ShownChange::of(&change, true).diff, ["  data:", "-   word: b2xk", "+   word: bmV3"]);
+        assert_eq!(
+            ShownChange::of(&change, false).diff,
+            ["  data:", "-   word: '*** (before)'", "+   word: '*** (after)'"]
+        );
+    }
+}

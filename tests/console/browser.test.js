@@ -378,6 +378,20 @@ test("a change that breaks a Deployment is shown with the problem, and undone fr
   await heading("History");
   await page.locator(".change").filter({ hasText: "changed ConfigMap theme in shop with console" }).waitFor();
   await picture("history");
+  await page.getByRole("navigation").getByRole("link", { name: "ConfigMaps" }).click();
+  await heading("ConfigMaps");
+  await page.getByRole("link", { name: "theme", exact: true }).click();
+  await page.getByRole("link", { name: "Its history" }).click();
+  await heading("History of configmaps/theme");
+  await see("created ConfigMap theme");
+  assert.equal(await page.locator(".change").count(), 3);
+  await picture("history-of-one");
+  for (const name of ["Ingresses", "Secrets", "Volume claims", "Namespaces"]) {
+    await page.getByRole("navigation").getByRole("link", { name }).click();
+    await heading(name);
+    await page.getByText("Loading…").waitFor({ state: "detached" });
+    assert.equal(await page.getByRole("alert").count(), 0, name);
+  }
   await cluster.stay("wait", "deployment/cart", "-n", "shop", "--for=jsonpath={.status.readyReplicas}=1", "--timeout=60s");
   await cluster.stay("delete", "deployment/cart", "-n", "shop", "--cascade=foreground");
 });

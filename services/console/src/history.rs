@@ -25,6 +25,10 @@ const PAGE: u32 = 50;
 #[serde(default, rename_all = "camelCase")]
 pub struct Parameters {
     namespace: String,
+    /// With `group` and `name`: only the changes of this object.
+    resource: String,
+    group: String,
+    name: String,
     /// The change to undo; of a list, the one before which it begins.
     revision: u64,
     whole_command: bool,
@@ -33,7 +37,9 @@ pub struct Parameters {
 
 impl Parameters {
     fn target(&self) -> Target {
-        Target { namespace: self.namespace.clone(), ..Target::default() }
+        let [namespace, group, resource, name] =
+            [&self.namespace, &self.group, &self.resource, &self.name].map(String::clone);
+        Target { group, resource, namespace, name, ..Target::default() }
     }
 
     fn undo(&self) -> PlanUndoRequest {

@@ -15,6 +15,18 @@ import { workloadPage, workloadsPage } from "./pages/workloads.js";
 import { yamlPage } from "./pages/yaml.js";
 import { App } from "./view/app.js";
 
+/**
+ * A kind whose list is in the navigation.
+ *
+ * @param {string} name
+ * @param {string} group
+ * @param {string} plural
+ */
+function kind(name, group, plural, scope = "namespaced") {
+  const make = (/** @type {App} */ app) => ({ ...resourcePage(app, group, "v1", plural, scope), title: name, parents: [] });
+  return { path: plural, name, make };
+}
+
 /** Those with a name are in the navigation. */
 const ROUTES = [
   { path: "overview", name: "Overview", make: overviewPage },
@@ -27,6 +39,11 @@ const ROUTES = [
   { path: "shell/:namespace/:name", make: shellPage },
   { path: "services", name: "Services", make: servicesPage },
   { path: "services/:namespace/:name", make: servicePage },
+  kind("Ingresses", "networking.k8s.io", "ingresses"),
+  kind("ConfigMaps", "core", "configmaps"),
+  kind("Secrets", "core", "secrets"),
+  kind("Volume claims", "core", "persistentvolumeclaims"),
+  kind("Namespaces", "core", "namespaces", "cluster"),
   { path: "events", name: "Events", make: eventsPage },
   { path: "history", name: "History", make: historyPage },
   { path: "history/:revision", make: undoPage },

@@ -10,11 +10,13 @@ const loading = () => h("p", { class: "quiet", role: "status" }, "Loading…");
 
 /** @param {import("../view/app.js").App} app */
 export function historyPage(app) {
-  const revision = app.query.get("before") ?? "";
+  const given = (/** @type {string} */ name) => app.query.get(name) ?? "";
+  const object = { group: given("group"), resource: given("resource"), namespace: given("namespace"), name: given("name") };
   return {
-    title: "History",
+    title: object.name ? `History of ${object.resource}/${object.name}` : "History",
+    ...(object.name ? { parents: [["History", link("history")]] } : {}),
     view() {
-      const query = { namespace: app.namespace, revision };
+      const query = { ...object, namespace: object.name ? object.namespace : app.namespace, revision: given("before") || "0" };
       /** @type {() => Promise<Past.Page>} */
       const read = () => app.api.json("ui/api/changes", { query });
       const { value, error } = app.cluster.document(`changes ${JSON.stringify(query)}`, LIFETIME_MS, read);
@@ -22,8 +24,8 @@ export function historyPage(app) {
       return [
         problem(error),
         value.changes.length === 0 && h("p", { class: "quiet" }, "Nothing has changed here."),
-        value.changes.map((one) => change(one, app.namespace)),
-        value.next > 0 && h("p", null, h("a", { class: "button", href: withQuery(link("history"), { before: `${value.next}` }) }, "Earlier changes")),
+        value.changes.map((one) => change(one, query.namespace)),
+        value.next > 0 && h("p", null, h("a", { class: "button", href: withQuery(link("history"), { ...object, before: `${value.next}` }) }, "Earlier changes")),
       ];
     },
   };

@@ -6,7 +6,7 @@ import { isReady } from "../model/node.js";
 import { isApi, isDns, route, schemeOf } from "../model/route.js";
 import { h } from "../view/dom.js";
 import { Filter } from "../view/filter.js";
-import { badge, commandLine, deleteButton, eventsOf, facts, link, section, since, state, why, yamlLink } from "../view/parts.js";
+import { badge, commandLine, deleteButton, eventsOf, facts, historyLink, link, section, since, state, why, yamlLink } from "../view/parts.js";
 import { Table, remembered } from "../view/table.js";
 
 /** @typedef {import("../view/app.js").App} App */
@@ -89,7 +89,7 @@ export function servicePage(app, namespace, name) {
         h("li", { key: `${address} ${pod}` }, badge(isReady ? "good" : "bad", text), " ", pod ? h("a", { href: link("pods", namespace, pod) }, pod) : "", h("span", { class: "quiet" }, ` ${address}`)),
       );
       return [
-        h("div", { class: "actions" }, yamlLink(SERVICES, namespace, name), deleteButton(app, SERVICES, service)),
+        h("div", { class: "actions" }, yamlLink(SERVICES, namespace, name), historyLink(SERVICES, namespace, name), deleteButton(app, SERVICES, service)),
         why(app.cluster.why(SERVICES, service, JSON.stringify([steps, backends]))),
         addresses(app, service, forwarded),
         section("The path of a request", state(...others), h("ol", { class: "path" }, pathSteps), h("ul", { class: "ends" }, ends)),

@@ -10,7 +10,8 @@ import { h } from "../view/dom.js";
 import { diffView } from "../view/diff.js";
 import { Filter } from "../view/filter.js";
 import {
-  action, badge, conditionsOf, count, deleteButton, eventsOf, facts, link, problem, section, since, state, why, withQuery, yamlLink,
+  action, badge, conditionsOf, count, deleteButton, eventsOf, facts, historyLink, link, problem, section, since, state, why,
+  withQuery, yamlLink,
 } from "../view/parts.js";
 import { Table, remembered } from "../view/table.js";
 import { podColumns, podKey } from "./pods.js";
@@ -102,6 +103,7 @@ export function workloadPage(app, plural, namespace, name) {
           actions(app, resource, workload),
           selector && h("a", { class: "button", href: withQuery(link("logs"), { namespace, selector }) }, "Logs"),
           yamlLink(resource, namespace, name),
+          historyLink(resource, namespace, name),
           deleteButton(app, resource, workload),
         ),
         why(app.cluster.why(resource, workload)),

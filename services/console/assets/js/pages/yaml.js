@@ -7,7 +7,7 @@ import { comparable, documents, withoutManagedFields } from "../model/yaml.js";
 import { diffView } from "../view/diff.js";
 import { h } from "../view/dom.js";
 import { Editor } from "../view/editor.js";
-import { action, link, objectLink, problem, section } from "../view/parts.js";
+import { action, historyLink, link, objectLink, problem, section } from "../view/parts.js";
 import { askForPlan, planView } from "../view/plan.js";
 
 const YAML = "application/yaml";
@@ -111,6 +111,7 @@ export function yamlPage(app, group, version, plural, namespace, name) {
           h("button", { onclick: () => void load() }, isChanged ? "Discard my changes" : "Read again"),
           !mayWrite && h("span", { class: "quiet" }, "You may only read it."),
           !OTHERS.some((one) => one.kind === kind) && own.tag === "a" && own,
+          historyLink(resource, place, name),
         ),
         problem(error),
         merged && h("p", { class: "busy box", role: "alert" }, merged),

@@ -147,6 +147,15 @@ export const yamlLink = (resource, namespace, name) => h("a", { class: "button",
  * @param {string} namespace
  * @param {string} name
  */
+export function historyLink({ group, plural }, namespace, name) {
+  return h("a", { class: "button", href: withQuery(link("history"), { group, resource: plural, namespace, name }) }, "Its history");
+}
+
+/**
+ * @param {K8s.Resource} resource
+ * @param {string} namespace
+ * @param {string} name
+ */
 const yamlAddress = ({ group, version, plural }, namespace, name) => link("yaml", group || "core", version, plural, namespace || "-", name);
 
 /**

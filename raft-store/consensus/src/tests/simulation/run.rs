@@ -455,6 +455,8 @@ impl Simulation {
 
     /// Cuts the power of one host under load. Writes must go on without it.
     fn lose_any_one(&mut self) {
+        // Clients that ask a host which never joined wait until their timeout, and would write too little.
+        self.retire();
         for _ in 0..100 {
             self.tick(true);
         }

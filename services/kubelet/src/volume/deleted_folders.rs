@@ -14,7 +14,7 @@ const DELETED: &str = ".deleted";
 /// A folder that is being removed has this time, so that no part of it comes back.
 const EXPIRED: i64 = 0;
 /// Of the disk, so much must be free. That is before images are removed, and pods evicted.
-const FREE_PERCENT_MIN: u64 = 15;
+pub const FREE_PERCENT_MIN: u64 = 15;
 
 pub fn has_room(folders: &Path) -> bool {
     let is_enough = |free: u64, all: u64| u128::from(free) * 100 >= u128::from(all) * u128::from(FREE_PERCENT_MIN);

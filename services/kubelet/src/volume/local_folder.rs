@@ -81,7 +81,8 @@ fn restore(own: &str, deleted: &str, folder: &Path) -> Result<(), String> {
             Err(format!("waiting until the volume {deleted} is deleted, to take over its files"))
         }
         Ok(false) => Err(format!(
-            "this node no longer keeps the files of the deleted volume {deleted}. To begin with an empty one: kubectl annotate pv {own} {RESTORE_VOLUME}-"
+            "this node no longer keeps the files of the deleted volume {deleted}: they go after --deleted-volume-retention, or when less than {} % of the disk is free. To begin with an empty one: kubectl annotate pv {own} {RESTORE_VOLUME}-",
+            deleted_folders::FREE_PERCENT_MIN
         )),
         Err(error) => Err(format!("restore the files of the deleted volume {deleted}: {error}")),
     }

@@ -1,6 +1,6 @@
 //! History, undo and atomic apply, as docs/history.md and docs/atomic-apply.md say.
 
-use std::{collections::BTreeSet, path::Path, process::Stdio};
+use std::collections::BTreeSet;
 
 use api_client::{Client, Selection};
 use proto::{
@@ -9,59 +9,11 @@ use proto::{
     k8s::core::v1::ConfigMap,
 };
 use serde_json::{Value, json};
-use tests::{
-    cluster::{Cluster, binary},
-    eventually,
-    masters::{LocalCluster, kill},
-};
-use tokio::{io::AsyncWriteExt, process::Command};
+use tests::masters::{LocalCluster, kill};
 
-/// Runs a line of the shell. Returns what it prints, and `[exit N]` if it fails.
-async fn run(kubeconfig: &Path, line: &str, input: &str) -> String {
-    let path = format!("{}:{}", binary("stay").parent().unwrap().display(), std::env::var("PATH").unwrap());
-    let mut command = Command::new("sh");
-    command.args(["-c", &format!("({line}) 2>&1 || echo [exit $?]")]).env("PATH", path).env("TZ", "UTC");
-    command.env("KUBECONFIG", kubeconfig).env("HOME", kubeconfig.parent().unwrap());
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
-    child.stdin.take().unwrap().write_all(input.as_bytes()).await.unwrap();
-    String::from_utf8(child.wait_with_output().await.unwrap().stdout).unwrap()
-}
-
-struct Shell(Cluster);
+use crate::shell::{Shell, run};
 
 impl Shell {
-    async fn start(flags: &[&str]) -> Option<Self> {
-        if tests::machines::stock_kubelet::in_path("kubectl").is_none() {
-            skips::skip("kubectl", "it is not in PATH");
-            return None;
-        }
-        let shell = Self(Cluster::start(flags).await);
-        shell.until("stay get serviceaccount default", "NAME").await;
-        Some(shell)
-    }
-
-    /// A line that must print all of `expected`, and succeed unless that has its exit code.
-    async fn with(&self, input: &str, line: &str, expected: &[&str]) -> String {
-        let said = run(&self.0.kubeconfig(), line, input).await;
-        let fails = expected.iter().any(|part| part.contains("[exit "));
-        assert!(
-            expected.iter().all(|part| said.contains(part)) && said.contains("[exit ") == fails,
-            "{line}: not {expected:?}, but\n{said}"
-        );
-        said
-    }
-
-    async fn says(&self, line: &str, expected: &[&str]) -> String {
-        self.with("", line, expected).await
-    }
-
-    async fn until(&self, line: &str, expected: &str) {
-        eventually(&format!("{line} says {expected}"), async || {
-            run(&self.0.kubeconfig(), line, "").await.contains(expected).then_some(())
-        })
-        .await;
-    }
-
     /// The number of the last change of an object.
     async fn last(&self, object: &str) -> String {
         self.says(&format!("stay history {object} -o 'jsonpath={{.changes[-1].revision}}'"), &[]).await
@@ -221,6 +173,24 @@ async fn the_history_needs_its_own_right_and_that_to_read_and_an_undo_that_to_wr
 
     shell.until("stay create rolebinding view --clusterrole view --user ann; stay get cm --as ann", "settings").await;
     shell.says("stay history --as ann", &["changes.forestay.dev is forbidden", "[exit 1]"]).await;
+    // The files of a deleted volume are part of the past.
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}});
+    let mut claim =
+        json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": spec});
+    shell.says("stay create rolebinding bob --clusterrole edit --user bob", &[]).await;
+    shell.until("stay auth can-i create pvc --as bob", "yes").await;
+    let (restore, refused) =
+        ("forestay.dev/restore-volume", ["may not list changes.forestay.dev in default", "[exit 1]"]);
+    shell
+        .with(
+            &claim.to_string(),
+            &format!("stay create -f - --as bob && stay annotate pvc/data {restore}=old --as bob"),
+            &refused,
+        )
+        .await;
+    claim["metadata"] = json!({"name": "other", "annotations": {restore: "old"}});
+    shell.with(&claim.to_string(), "stay create -f - --as bob", &refused).await;
+    shell.with(&claim.to_string(), "stay create -f - && stay label pvc/other a=b --as bob", &["labeled"]).await;
     let role = include_str!("../../docs/history.md").split("```yaml\n").nth(1).unwrap().split("```").next().unwrap();
     shell
         .with(
@@ -229,6 +199,8 @@ async fn the_history_needs_its_own_right_and_that_to_read_and_an_undo_that_to_wr
             &[],
         )
         .await;
+    shell.says("stay create rolebinding bob-history --clusterrole history-reader --user bob", &[]).await;
+    shell.until(&format!("stay annotate pvc/data {restore}=old --as bob"), "annotated").await;
     assert!(!shell.says("stay history --as ann", &["configmap/settings"]).await.contains("secret"));
     let of_secret = shell.last("secret/login").await;
     shell.says(&format!("stay undo {of_secret} --as ann --yes"), &["you may not read them", "[exit 1]"]).await;

@@ -1,7 +1,10 @@
 //! `stay plan`: where the pods of manifests would run, and what would be in the way.
 
+mod disrupt;
+
 use std::collections::BTreeSet;
 
+use anyhow::ensure;
 use api_client::Error;
 use diagnosis::plan::{Change, Declared, plan};
 use proto::{
@@ -9,6 +12,7 @@ use proto::{
     k8s::{apiextensions::v1::CustomResourceDefinition, core::v1::Namespace},
 };
 
+use self::disrupt::Disrupt;
 use super::apply::{Apply, ServerSideFlags};
 use crate::{
     failure,
@@ -18,20 +22,29 @@ use crate::{
     session::{Session, is_not_found},
 };
 
-/// Show where the pods of manifests would run, and what would not fit or be refused; changes nothing
+/// Show what applying manifests, a drain, a lost node or a deletion would do; changes nothing
 ///
-/// Exits with 1 if something would be refused, or a pod would not run.
+/// Exits with 1 if something would be refused or lost, or a pod would not run.
 #[derive(Debug, clap::Args)]
 pub struct Plan {
+    #[command(subcommand)]
+    pub disruption: Option<Disrupt>,
     #[command(flatten)]
     pub files: Filenames,
     /// Output format: yaml, json or jsonpath=TEMPLATE
-    #[arg(short = 'o', long)]
+    #[arg(short = 'o', long, global = true)]
     pub output: Option<Format>,
 }
 
 impl Plan {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
+        if let Some(disruption) = self.disruption {
+            ensure!(
+                self.files.is_empty(),
+                "-f and -k before the command are for a plan of an apply: plan one at a time"
+            );
+            return Box::pin(disruption.run(self.output.as_ref(), session, streams)).await;
+        }
         let manifests = manifest::read(&self.files, session, Validate::Strict, streams.err).await?;
         let apply = Apply::dry_run(self.files, "stay", ServerSideFlags::default());
         let (mut declared, mut new) = (Vec::new(), NewOwners::default());

@@ -91,6 +91,15 @@ fn check<K: Stored>(
     }
 }
 
+/// The ConfigMaps and Secrets without which the pod does not start.
+pub fn needed(pod: &Pod) -> Vec<ObjectRef> {
+    let named = |one: Reference<'_>| match one.is_secret {
+        true => ObjectRef::named::<Secret>(&pod.meta().namespace, one.name),
+        false => ObjectRef::named::<ConfigMap>(&pod.meta().namespace, one.name),
+    };
+    references(pod).into_iter().map(named).collect()
+}
+
 fn references(pod: &Pod) -> Vec<Reference<'_>> {
     let mut found = Vec::new();
     let spec = objects::pod::spec(pod);

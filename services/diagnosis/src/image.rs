@@ -23,6 +23,7 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
     let (image, name) = (&container.image, &container.name);
     let (registry, node) = (registry(image), &objects::pod::spec(pod).node_name);
     let cause = |why: String| Cause::new(format!("Container {name:?} of {} cannot start: {why}.", ObjectRef::of(pod)));
+    let not_pulled = |why: String| cause(format!("its image {image:?} cannot be pulled, because {why}"));
     let other_image = |text: &str| remedies::set(pod, text, "image", &format!("{name}=IMAGE"));
 
     if reason == reason::ERR_IMAGE_NEVER_PULL {
@@ -44,7 +45,7 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
                 .advise(format!("Or select nodes that fit: add kubernetes.io/arch: ARCH to {field}"))
         }
         Some(PullError::RateLimited) => {
-            cause(format!("{registry} limits how many images this address may pull, and the limit is reached"))
+            not_pulled(format!("{registry} limits how many images this address may pull, and the limit is reached"))
                 .with(credentials(pod, registry, "Pull as a user with a higher limit"))
                 .advise("Or wait: the pull is repeated every few minutes")
         }
@@ -54,28 +55,30 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
         Some(PullError::NotFound) => {
             cause(format!("{registry} has no image {image:?}")).with([other_image("Use a name and tag that exist")])
         }
-        Some(PullError::Untrusted) => {
-            cause(format!("{node} does not trust the certificate of {registry}")).advise(format!(
+        Some(PullError::Untrusted) => not_pulled(format!("{node} does not trust the certificate of {registry}"))
+            .advise(format!(
                 "On the node, store the certificate authority of the registry as /etc/docker/certs.d/{registry}/ca.crt"
-            ))
-        }
-        Some(PullError::PlainHttp) => cause(format!(
+            )),
+        Some(PullError::PlainHttp) => not_pulled(format!(
             "{registry} speaks plain HTTP, and the container runtime expects HTTPS"
         ))
         .advise(format!(
             "Give the registry a certificate, or add {registry:?} to insecure-registries in /etc/docker/daemon.json of \
              the node"
         )),
-        Some(PullError::DiskFull) => cause(format!("the disk of {node} is full"))
+        Some(PullError::DiskFull) => not_pulled(format!("the disk of {node} is full"))
             .run("See how much its images take", format!("stay image list --node={node}"))
             .advise("Free disk space there, or give the node a larger disk"),
-        Some(PullError::UnknownHost) => cause(format!("{node} cannot resolve the name of the registry, {registry}"))
-            .with([other_image("Correct the name, if it is wrong")])
-            .advise("Otherwise check DNS on the node: /etc/resolv.conf"),
-        Some(PullError::Unreachable) => cause(format!("{node} cannot reach the registry, {registry}"))
+        Some(PullError::UnknownHost) => {
+            not_pulled(format!("{node} cannot resolve the name of the registry, {registry}"))
+                .with([other_image("Correct the name, if it is wrong")])
+                .advise("Otherwise check DNS on the node: /etc/resolv.conf")
+        }
+        Some(PullError::Unreachable) => not_pulled(format!("{node} cannot reach the registry, {registry}"))
             .advise("Check the network, firewall and proxy settings of the node")
             .run("Or copy the image to the nodes", "stay image import ARCHIVE"),
-        None => cause(quoted(message)).with([other_image("Use another image")]),
+        None => cause(format!("its image {image:?} cannot be pulled: {}", quoted(message)))
+            .with([other_image("Use another image")]),
     }
 }
 

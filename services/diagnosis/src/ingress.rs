@@ -5,7 +5,7 @@ use proto::{
     Kind,
     k8s::{
         core::v1::{Secret, Service},
-        networking::v1::{Ingress, IngressBackend, IngressClass},
+        networking::v1::{Ingress, IngressBackend, IngressClass, IngressSpec},
     },
 };
 
@@ -19,10 +19,7 @@ use crate::{
 
 pub fn explain(snapshot: &Snapshot, ingress: &Ingress, steps: &mut Steps) -> Option<Cause> {
     let (object, spec) = (ObjectRef::of(ingress), ingress.spec.clone().unwrap_or_default());
-    let http = spec.rules.iter().filter_map(|rule| rule.ingress_rule_value.as_ref()?.http.as_ref());
-    let backends = http.flat_map(|http| &http.paths).filter_map(|path| path.backend.as_ref());
-    let mut backends = spec.default_backend.iter().chain(backends);
-    if let Some(cause) = backends.find_map(|backend| of_backend(snapshot, &object, backend, steps)) {
+    if let Some(cause) = backends(&spec).find_map(|backend| of_backend(snapshot, &object, backend, steps)) {
         return Some(cause);
     }
     for name in spec.tls.iter().map(|tls| &tls.secret_name).filter(|name| !name.is_empty()) {
@@ -84,6 +81,19 @@ fn of_class(snapshot: &Snapshot, object: &ObjectRef, named: Option<&str>, steps:
     steps.problem(object.clone(), finding);
     let remedy = format!("Set spec.ingressClassName to one of these: {}", names.join(", "));
     Some(Cause::new(text).run(remedy, format!("stay edit {}", argument(object))))
+}
+
+fn backends(spec: &IngressSpec) -> impl Iterator<Item = &IngressBackend> {
+    let http = spec.rules.iter().filter_map(|rule| rule.ingress_rule_value.as_ref()?.http.as_ref());
+    spec.default_backend.iter().chain(http.flat_map(|http| &http.paths).filter_map(|path| path.backend.as_ref()))
+}
+
+/// The Services and Secrets that it names.
+pub fn needed(ingress: &Ingress) -> Vec<ObjectRef> {
+    let (Some(spec), Some(meta)) = (&ingress.spec, &ingress.metadata) else { return Vec::new() };
+    let services = backends(spec).filter_map(|backend| backend.service.as_ref());
+    let services = services.map(|service| ObjectRef::named::<Service>(&meta.namespace, &service.name));
+    services.chain(spec.tls.iter().map(|tls| ObjectRef::named::<Secret>(&meta.namespace, &tls.secret_name))).collect()
 }
 
 fn of_backend(snapshot: &Snapshot, object: &ObjectRef, backend: &IngressBackend, steps: &mut Steps) -> Option<Cause> {

@@ -25,6 +25,7 @@ mod finalizer;
 mod foreign;
 pub mod history;
 mod image;
+pub mod impact;
 mod ingress;
 mod mount;
 mod namespace;

@@ -5,7 +5,7 @@
 
 pub mod limit_range;
 pub mod quota;
-mod webhook;
+pub mod webhook;
 
 use api_client::{denied_by::DeniedBy, events::EventCause};
 use objects::{label, reason};

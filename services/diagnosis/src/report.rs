@@ -24,6 +24,9 @@ pub struct Diagnosis {
     /// The last ones of the objects involved, newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<ShownChange>,
+    /// Until when it was ready, in milliseconds since 1970. Only beside changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ready_until: Option<i64>,
 }
 
 /// What was found at one object.
@@ -80,6 +83,9 @@ impl fmt::Display for Diagnosis {
             for line in &step.evidence {
                 writeln!(out, "  {:width$}    {line}", "")?;
             }
+        }
+        if let Some(time) = self.ready_until {
+            write!(out, "\nIt was ready until {}.", local_time(time))?;
         }
         for change in &self.changes {
             let (time, namespace) = (local_time(change.time), &change.object.namespace);

@@ -14,9 +14,11 @@ use proto::{
     Kind, Object, ObjectError, Resource,
     k8s::{
         admissionregistration::v1::{MutatingWebhookConfiguration, ValidatingWebhookConfiguration},
+        apiextensions::v1::CustomResourceDefinition,
         apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
         autoscaling::v2::HorizontalPodAutoscaler,
         batch::v1::{CronJob, Job},
+        coordination::v1::Lease,
         core::v1::{
             ConfigMap, Event, LimitRange, Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod,
             ReplicationController, ResourceQuota, Secret, Service, ServiceAccount,
@@ -117,6 +119,7 @@ tables! {
     csi_nodes: CsiNode,
     cron_jobs: CronJob,
     daemon_sets: DaemonSet,
+    definitions: CustomResourceDefinition,
     deployments: Deployment,
     device_classes: DeviceClass,
     endpoint_slices: EndpointSlice,
@@ -124,6 +127,7 @@ tables! {
     ingress_classes: IngressClass,
     ingresses: Ingress,
     jobs: Job,
+    leases: Lease,
     limit_ranges: LimitRange,
     mutating_webhooks: MutatingWebhookConfiguration,
     namespaces: Namespace,
@@ -166,6 +170,8 @@ pub struct Snapshot {
     answers: HashMap<Query, Result<(), String>>,
     /// What explanations have asked for in vain; also those of copies.
     missing: Arc<Mutex<HashSet<Query>>>,
+    /// What was read, and could not be understood.
+    unusable: Arc<Mutex<BTreeSet<String>>>,
     /// Nothing else exists.
     is_whole: bool,
     /// Whether ports of pods are tried, and the network from them.
@@ -288,6 +294,7 @@ impl Snapshot {
             tries_ports: self.tries_ports,
             client: self.client.clone(),
             missing: self.missing.clone(),
+            unusable: self.unusable.clone(),
             cluster: OnceLock::new(),
         }
     }
@@ -311,7 +318,12 @@ impl Snapshot {
                 (query, "") => Some(query.to_string()),
                 (query, reason) => Some(format!("{query} ({reason})")),
             });
-        unreadable.collect::<BTreeSet<_>>().into_iter().collect()
+        unreadable.chain(self.unusable.lock().clone()).collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// Adds to [`Self::unreadable`].
+    pub fn note_unusable(&self, what: &str) {
+        self.unusable.lock().insert(what.to_owned());
     }
 }
 
@@ -377,7 +389,7 @@ impl Snapshot {
         &self.resources
     }
 
-    /// The metadata of all objects of any resource, in the target's namespace.
+    /// The metadata of the objects of any resource: all that have the target's namespace and name, where it has these.
     pub fn metadata(&self, target: &Target) -> Vec<(ObjectRef, &ObjectMeta)> {
         self.is_known(Query::Objects(target.clone()));
         let others = self.others.iter().filter(|(key, _)| key[0] == target.group && key[1] == target.resource);
@@ -389,7 +401,9 @@ impl Snapshot {
         };
         let others = others.map(|(_, object)| (named(object), &object.metadata));
         let all = self.tables.metadata(&target.group, &target.resource).into_iter().chain(others);
-        all.filter(|(_, meta)| meta.namespace == target.namespace).collect()
+        let is_meant = |wanted: &str, found: &str| wanted.is_empty() || wanted == found;
+        all.filter(|(_, meta)| is_meant(&target.namespace, &meta.namespace) && is_meant(&target.name, &meta.name))
+            .collect()
     }
 
     /// The events about an object, the newest first.

@@ -18,6 +18,7 @@ use proto::{
 
 use crate::{
     cache::{ClusterCache, claim_key},
+    config::Configuration,
     cycle_state::CycleState,
     filter::{self, Reason, devices},
     preemption::{self, Budget, Preemption},
@@ -45,6 +46,7 @@ pub struct Objects {
     pub resource_claims: Vec<ResourceClaim>,
     pub device_classes: Vec<DeviceClass>,
     pub resource_slices: Vec<ResourceSlice>,
+    pub configuration: Configuration,
 }
 
 /// Whether a pod fits one node.
@@ -100,6 +102,7 @@ pub enum ScheduleResult {
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
     cache: ClusterCache,
+    configuration: Configuration,
     budgets: Arc<[Budget]>,
     priority_classes: BTreeMap<String, PriorityClass>,
     /// Where the next pod's search for nodes starts.
@@ -158,6 +161,7 @@ impl Snapshot {
         let classes = objects.priority_classes.into_iter().map(|class| (class.meta().name.clone(), class));
         Self {
             cache,
+            configuration: objects.configuration,
             budgets: objects.disruption_budgets.iter().map(Budget::of).collect(),
             priority_classes: classes.collect(),
             start: 0,
@@ -276,7 +280,7 @@ impl Snapshot {
             meta.uid = format!("{}/{}", meta.namespace, meta.name);
         }
         self.set_priority(pod.spec.get_or_insert_default());
-        let mut requirements = PodRequirements::of(&pod);
+        let mut requirements = self.configuration.requirements(&pod);
         if is_planned {
             // Its claims are made from templates once it exists.
             Arc::make_mut(&mut requirements.info).resource_claims.retain(|used| used.claim.is_some());

@@ -43,4 +43,4 @@ mod tests;
 pub mod verdicts;
 
 pub use config::Configuration;
-pub use run::{Options, run};
+pub use run::{LEASE, Options, run};

@@ -5,6 +5,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use anyhow::Context as _;
 use api_client::{Client, Reflector, Selection};
 use controller_runtime::leader_election::{self, Elector, Term};
+use objects::annotation::SCHEDULER_PROFILES;
 use parking_lot::{Mutex, RwLock};
 use process_runtime::{
     clock,
@@ -36,6 +37,8 @@ use crate::{
     scheduling_loop::SchedulingLoop,
 };
 
+/// Namespace and name of the leader's Lease.
+pub const LEASE: (&str, &str) = ("kube-system", "kube-scheduler");
 /// How long calls in flight may take to finish at shutdown.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(3);
 
@@ -108,8 +111,10 @@ async fn schedule_while_leading(
     while !shutdown.is_triggered() {
         let term = match &options.identity {
             Some(identity) => {
-                let election = leader_election::Options::new("kube-system", "kube-scheduler", identity);
-                Elector::new(client.clone(), election).lead(tasks, shutdown.clone()).await
+                let election = leader_election::Options::new(LEASE.0, LEASE.1, identity);
+                let elector = Elector::new(client.clone(), election);
+                let elector = elector.with_annotation(SCHEDULER_PROFILES, options.configuration.published.clone());
+                elector.lead(tasks, shutdown.clone()).await
             }
             None => Some(Term::endless(shutdown)),
         };

@@ -23,7 +23,7 @@ use super::{
     backoff::{Failures, replace_at},
     end::{condition, deadline, decide, finish},
     pod_counts::{PodCounts, Stage},
-    pods::{self, awaits_the_end, is_terminating, is_tracked},
+    pods::{self, is_terminating, is_tracked},
 };
 use crate::{
     ownership::{ClaimedObjects, adopt, claim, release},
@@ -159,7 +159,7 @@ fn manage(snapshot: &Snapshot, pod_counts: &PodCounts<'_>, pods: &[&Pod]) -> Vec
         return actions;
     }
     // Those that still hold a place.
-    let terminating = pods.iter().copied().filter(|pod| awaits_the_end(spec) && is_terminating(pod));
+    let terminating = pods.iter().copied().filter(|pod| objects::job::awaits_the_end(spec) && is_terminating(pod));
     let ending: Vec<&Pod> = terminating.chain(taken_back).collect();
     let missing = wanted.saturating_sub(active.len() + ending.len()).min(BURST);
     if missing == 0 {

@@ -42,18 +42,12 @@ fn has_ended(pod: &Pod) -> bool {
     pod::is_terminal(pod) || is_removed && pod::phase(pod) == phase::PENDING
 }
 
-/// Whether a pod is replaced only once it has ended, not as soon as it is deleted.
-pub fn awaits_the_end(spec: &JobSpec) -> bool {
-    // literal: a replacement policy
-    spec.pod_replacement_policy.as_deref() == Some("Failed") || spec.pod_failure_policy.is_some()
-}
-
 /// Whether the pod failed: a deleted pod has, too, since its node may never tell.
 pub fn is_failed(spec: &JobSpec, pod: &Pod) -> bool {
     match pod::phase(pod) {
         phase::FAILED => true,
         phase::SUCCEEDED => false,
-        _ => is_deleting(pod.meta()) && (!awaits_the_end(spec) || has_ended(pod)),
+        _ => is_deleting(pod.meta()) && (!objects::job::awaits_the_end(spec) || has_ended(pod)),
     }
 }
 

@@ -12,9 +12,10 @@ use std::{
 
 use jiff::{SignedDuration, Timestamp};
 use objects::{
-    condition, label,
+    condition,
     pod::{is_ready, spec},
     taint,
+    zone::{self, NodeCounts, ZoneState},
 };
 use proto::{
     Kind,
@@ -26,27 +27,6 @@ use proto::{
 };
 
 use super::plan::{Eviction, NodeTimeouts, Snapshot, heartbeat, is_marked, is_silence_taint, ready_status};
-
-/// A zone with this part of its nodes not ready, in percent, is partially disrupted.
-const UNHEALTHY_ZONE_THRESHOLD: usize = 55;
-/// With fewer unready nodes a zone is not disrupted, however small it is.
-const UNHEALTHY_NODES_MIN: usize = 3;
-/// In a partially disrupted zone with more nodes than this, evictions continue at the secondary rate.
-const LARGE_ZONE_THRESHOLD: usize = 50;
-/// Time between evictions from two nodes of a zone: 0.1 nodes a second.
-const EVICTION_INTERVAL: Duration = Duration::from_secs(10);
-/// The same in a large zone that is partially disrupted: 0.01 nodes a second.
-const SECONDARY_EVICTION_INTERVAL: Duration = Duration::from_secs(100);
-
-const REGION_LABELS: [&str; 2] = [label::REGION, label::BETA_REGION];
-const ZONE_LABELS: [&str; 2] = [label::ZONE, label::BETA_ZONE];
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ZoneState {
-    Normal,
-    PartialDisruption,
-    FullDisruption,
-}
 
 /// The present time by the wall clock and the monotonic clock.
 #[derive(Clone, Copy, Debug)]
@@ -107,27 +87,9 @@ struct NodeHealth {
 
 #[derive(Debug, Default)]
 struct ZoneHealth {
-    ready: usize,
-    not_ready: usize,
+    nodes: NodeCounts,
     /// When evictions from the last node began.
     evicted_at: Option<Instant>,
-}
-
-impl ZoneHealth {
-    fn state(&self) -> ZoneState {
-        let size = self.ready + self.not_ready;
-        if self.ready == 0 && self.not_ready > 0 {
-            ZoneState::FullDisruption
-        } else if self.not_ready >= UNHEALTHY_NODES_MIN && self.not_ready * 100 >= size * UNHEALTHY_ZONE_THRESHOLD {
-            ZoneState::PartialDisruption
-        } else {
-            ZoneState::Normal
-        }
-    }
-
-    fn count_mut(&mut self, is_ready: bool) -> &mut usize {
-        if is_ready { &mut self.ready } else { &mut self.not_ready }
-    }
 }
 
 impl NodeHealthMap {
@@ -135,7 +97,7 @@ impl NodeHealthMap {
     ///
     /// Returns the nodes to reconcile: unready ones of zones whose eviction rate changes.
     pub fn update(&mut self, name: &str, node: Option<&Node>, instant: Instant) -> Vec<String> {
-        let counted = node.map(|node| (zone_of(node), ready_status(node) == Some(condition::TRUE)));
+        let counted = node.map(|node| (zone::key(node), ready_status(node) == Some(condition::TRUE)));
         let known = self.nodes.entry(name.to_owned()).or_insert_with(|| NodeHealth::new(instant));
         if known.counted == counted {
             return Vec::new();
@@ -151,13 +113,13 @@ impl NodeHealthMap {
         let intervals_before = intervals(self);
         if let Some((zone, is_ready)) = before {
             let health = self.zones.entry(zone.clone()).or_default();
-            *health.count_mut(is_ready) -= 1;
-            if health.ready + health.not_ready == 0 {
+            *health.nodes.count_mut(is_ready) -= 1;
+            if health.nodes.total() == 0 {
                 self.zones.remove(&zone);
             }
         }
         if let Some((zone, is_ready)) = counted {
-            *self.zones.entry(zone).or_default().count_mut(is_ready) += 1;
+            *self.zones.entry(zone).or_default().nodes.count_mut(is_ready) += 1;
         }
         let is_disrupted = self.is_disrupted();
         if was_disrupted && !is_disrupted {
@@ -189,12 +151,12 @@ impl NodeHealthMap {
     /// The zone of a node and its state.
     pub fn zone_state(&self, name: &str) -> Option<(&str, ZoneState)> {
         let (zone, _) = self.nodes.get(name)?.counted.as_ref()?;
-        Some((zone, self.zones.get(zone)?.state()))
+        Some((zone, self.zones.get(zone)?.nodes.state()))
     }
 
     /// Whether no node at all is ready: then the masters rather than all nodes have lost their network.
     pub fn is_disrupted(&self) -> bool {
-        !self.zones.is_empty() && self.zones.values().all(|zone| zone.state() == ZoneState::FullDisruption)
+        !self.zones.is_empty() && self.zones.values().all(|zone| zone.nodes.state() == ZoneState::FullDisruption)
     }
 
     /// Everything the plan for one node depends on.
@@ -251,14 +213,7 @@ impl NodeHealthMap {
 
     /// The time between evictions from two nodes of a zone; `None` if evictions are suspended.
     fn eviction_interval(&self, zone: &str) -> Option<Duration> {
-        let zone = self.zones.get(zone).filter(|_| !self.is_disrupted())?;
-        match zone.state() {
-            // Where others are ready, a zone without any is lost, and its pods can run elsewhere.
-            ZoneState::Normal | ZoneState::FullDisruption => Some(EVICTION_INTERVAL),
-            ZoneState::PartialDisruption => {
-                (zone.ready + zone.not_ready > LARGE_ZONE_THRESHOLD).then_some(SECONDARY_EVICTION_INTERVAL)
-            }
-        }
+        self.zones.get(zone).filter(|_| !self.is_disrupted())?.nodes.eviction_interval()
     }
 }
 
@@ -296,16 +251,6 @@ fn last_renewal(lease: Option<&Lease>, seen_at: Instant, deferred: Option<(Micro
     // A renewal that is stored long after it arrived is no new sign of life.
     let is_stored = lease.and_then(|lease| lease.spec.as_ref()?.renew_time) == Some(renew_time);
     if is_stored { arrived_at } else { seen_at.max(arrived_at) }
-}
-
-/// Region and zone, as the node's labels say; empty where they say nothing.
-fn zone_of(node: &Node) -> String {
-    let labels = &node.meta().labels;
-    let first = |names: [&str; 2]| names.iter().find_map(|name| labels.get(*name)).map_or("", String::as_str);
-    match (first(REGION_LABELS), first(ZONE_LABELS)) {
-        ("", zone) => zone.to_owned(),
-        (region, zone) => format!("{region}/{zone}"),
-    }
 }
 
 #[cfg(test)]

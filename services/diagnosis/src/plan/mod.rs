@@ -22,6 +22,7 @@ use proto::{
 };
 
 pub use limits::Limits;
+pub(crate) use placement::Placer;
 pub use report::{Change, ObjectPlan, Plan, PodPlan};
 
 use crate::{

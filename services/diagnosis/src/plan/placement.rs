@@ -94,11 +94,27 @@ impl Trial<'_> {
         self.quotas.release(pod);
     }
 
-    /// `problems` has the explanations of the scheduler's messages so far: pods of a workload are alike.
     fn place(&mut self, pod: &Pod, problems: &mut BTreeMap<String, String>) -> PodPlan {
         if let Err(problem) = self.quotas.take(pod) {
             return PodPlan { problem, ..PodPlan::default() };
         }
+        let found = Placer { after: self.after, cluster: self.cluster }.place(pod, problems);
+        if found.node.is_empty() {
+            self.quotas.release(pod);
+        }
+        found
+    }
+}
+
+/// Puts pods where the scheduler would, in both views of the cluster.
+pub struct Placer<'a> {
+    pub after: &'a mut Snapshot,
+    pub cluster: &'a mut SchedulerSnapshot,
+}
+
+impl Placer<'_> {
+    /// `problems` has the explanations of the scheduler's messages so far, for pods that are alike.
+    pub fn place(&mut self, pod: &Pod, problems: &mut BTreeMap<String, String>) -> PodPlan {
         let (node, evicts) = match self.cluster.place(pod) {
             ScheduleResult::Node(node) => (node, Vec::new()),
             ScheduleResult::AfterEviction { node, victims, .. } => {
@@ -109,7 +125,6 @@ impl Trial<'_> {
                 (node, evicts)
             }
             ScheduleResult::Unschedulable(message) => {
-                self.quotas.release(pod);
                 let problem = problems.entry(message).or_insert_with_key(|message| self.explain(pod, message));
                 return PodPlan { problem: problem.clone(), ..PodPlan::default() };
             }

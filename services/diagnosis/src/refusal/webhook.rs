@@ -17,10 +17,19 @@ use crate::{
 /// The reason of the API server's Status where it cannot call a webhook.
 pub const CALL_FAILED: &str = "InternalError";
 
-struct Webhook<'a> {
-    name: &'a str,
-    configuration: ObjectRef,
+pub struct Webhook<'a> {
+    pub name: &'a str,
+    pub configuration: ObjectRef,
+    /// Whether a request fails if it does not answer.
+    pub is_required: bool,
     client: Option<&'a WebhookClientConfig>,
+}
+
+impl Webhook<'_> {
+    pub fn service(&self) -> Option<ObjectRef> {
+        let service = self.client?.service.as_ref()?;
+        Some(ObjectRef::named::<Service>(&service.namespace, &service.name))
+    }
 }
 
 pub fn explain(
@@ -33,17 +42,15 @@ pub fn explain(
     let has_answered = failed.reason.as_deref() != Some(CALL_FAILED);
     let as_said = no_pods(workload, &quoted(failed.message))
         .advise(format!("{}, or ask who runs the webhook", correct(workload)));
-    let Some(Webhook { configuration, client, .. }) = all(snapshot).into_iter().flatten().find(|one| one.name == name)
-    else {
+    let Some(webhook) = all(snapshot).into_iter().flatten().find(|one| one.name == name) else {
         return if has_answered { as_said } else { of_unknown(workload, failed) };
     };
+    let (backend, configuration) = (webhook.service(), webhook.configuration);
     steps.problem(configuration.clone(), format!("requires an answer of the webhook {name:?}"));
     if has_answered {
         return as_said;
     }
     let silent = no_pods(workload, &format!("the admission webhook {name:?} has to review them, and does not answer"));
-    let backend = client.and_then(|client| client.service.as_ref());
-    let backend = backend.map(|backend| ObjectRef::named::<Service>(&backend.namespace, &backend.name));
     let cause = match (backend.as_ref().and_then(|backend| of_service(snapshot, backend, steps)), backend) {
         (Some(cause), _) => cause.after(silent.text),
         (None, Some(backend)) => silent.run("See whether its server works", format!("stay why {}", argument(&backend))),
@@ -72,7 +79,7 @@ fn of_service(snapshot: &Snapshot, backend: &ObjectRef, steps: &mut Steps) -> Op
     }
 }
 
-fn all(snapshot: &Snapshot) -> Option<Vec<Webhook<'_>>> {
+pub fn all(snapshot: &Snapshot) -> Option<Vec<Webhook<'_>>> {
     // Both are asked for at once.
     let validating = snapshot.list::<ValidatingWebhookConfiguration>("");
     let mutating = snapshot.list::<MutatingWebhookConfiguration>("");
@@ -81,6 +88,7 @@ fn all(snapshot: &Snapshot) -> Option<Vec<Webhook<'_>>> {
         found.extend(configuration.webhooks.iter().map(|one| Webhook {
             name: &one.name,
             configuration: ObjectRef::of(&**configuration),
+            is_required: one.failure_policy.as_deref() != Some("Ignore"),
             client: one.client_config.as_ref(),
         }));
     }
@@ -88,6 +96,7 @@ fn all(snapshot: &Snapshot) -> Option<Vec<Webhook<'_>>> {
         found.extend(configuration.webhooks.iter().map(|one| Webhook {
             name: &one.name,
             configuration: ObjectRef::of(&**configuration),
+            is_required: one.failure_policy.as_deref() != Some("Ignore"),
             client: one.client_config.as_ref(),
         }));
     }

@@ -2,8 +2,18 @@
 
 use std::sync::Arc;
 
-use proto::k8s::core::v1::{Node, Pod};
-use scheduler::explain::{Objects, Snapshot as SchedulerSnapshot};
+use objects::annotation::SCHEDULER_PROFILES;
+use proto::{
+    Kind,
+    k8s::{
+        coordination::v1::Lease,
+        core::v1::{Node, Pod},
+    },
+};
+use scheduler::{
+    Configuration, LEASE,
+    explain::{Objects, Snapshot as SchedulerSnapshot},
+};
 
 use crate::snapshot::{Snapshot, Stored};
 
@@ -28,7 +38,20 @@ pub fn of(snapshot: &Snapshot) -> Option<SchedulerSnapshot> {
         resource_claims: all(snapshot),
         device_classes: all(snapshot),
         resource_slices: all(snapshot),
+        configuration: configuration(snapshot),
     }))
+}
+
+/// As the leading scheduler has published it; the default if that is not known.
+fn configuration(snapshot: &Snapshot) -> Configuration {
+    let lease = snapshot.get::<Lease>(LEASE.0, LEASE.1).present();
+    let Some(text) = lease.and_then(|lease| lease.meta().annotations.get(SCHEDULER_PROFILES)) else {
+        return Configuration::default();
+    };
+    Configuration::parse(text, SCHEDULER_PROFILES).map(|(parsed, _)| parsed).unwrap_or_else(|_| {
+        snapshot.note_unusable("the scheduler's profiles");
+        Configuration::default()
+    })
 }
 
 fn all<K: Stored>(snapshot: &Snapshot) -> Vec<K> {

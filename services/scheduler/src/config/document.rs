@@ -33,6 +33,14 @@ impl ConfigurationFile {
         &self.0.value
     }
 
+    /// The fields that are left, as a file of its own.
+    pub fn to_json(&self) -> String {
+        let mut root = self.root().clone();
+        root["apiVersion"] = API_VERSION.into();
+        root["kind"] = KIND.into();
+        root.to_string()
+    }
+
     /// Removes a field of the root. Returns whether there was one.
     pub fn take(&mut self, field: &str) -> bool {
         let fields = self.0.value.as_object_mut();

@@ -27,14 +27,20 @@ pub struct Configuration {
     /// Each has a name of its own.
     pub profiles: Vec<Arc<Profile>>,
     pub backoff: Backoff,
+    /// The file's fields that have an effect, in JSON, for those who place pods as the scheduler would. `None` for the default
+    /// profile alone.
+    pub published: Option<String>,
 }
 
 /// Only the default profile.
 impl Default for Configuration {
     fn default() -> Self {
-        Self { profiles: vec![Profile::shared_default().clone()], backoff: Backoff::default() }
+        Self { profiles: vec![Profile::shared_default().clone()], backoff: Backoff::default(), published: None }
     }
 }
+
+/// The leader's lease has to stay a valid object, and a small one.
+const PUBLISHED_BYTES_MAX: usize = 32 << 10;
 
 /// Fields of other parts of kube-scheduler, and why they change nothing.
 const WITHOUT_EFFECT: [(&str, &str); 6] = [
@@ -122,7 +128,10 @@ impl Configuration {
         }
         let duration = |seconds: i64| Duration::from_secs(seconds.unsigned_abs());
         let backoff = Backoff { initial: duration(initial), max: duration(max) };
-        Ok((Self { profiles, backoff }, without_effect))
+        let published = (profiles != Self::default().profiles).then(|| file.to_json());
+        let published =
+            published.map(|json| if json.len() > PUBLISHED_BYTES_MAX { "too large".to_owned() } else { json });
+        Ok((Self { profiles, backoff, published }, without_effect))
     }
 
     /// The profile for pods with this `schedulerName`; `None` if another scheduler has to schedule them.

@@ -122,6 +122,7 @@ pub struct Elector {
     is_leading: bool,
     /// While it leads with a lease that is fenced.
     token_renewal: Option<TokenRenewal>,
+    annotation: Option<(&'static str, Option<String>)>,
 }
 
 impl Elector {
@@ -135,7 +136,14 @@ impl Elector {
             vacant_since: None,
             is_leading: false,
             token_renewal: None,
+            annotation: None,
         }
+    }
+
+    /// While it leads, the lease has this annotation; without a value, it lacks it.
+    #[must_use]
+    pub fn with_annotation(self, key: &'static str, value: Option<String>) -> Self {
+        Self { annotation: Some((key, value)), ..self }
     }
 
     /// Waits for leadership; `None` if `shutdown` is triggered before.
@@ -314,6 +322,11 @@ impl Elector {
         spec.renew_time = Some(now);
         let renewal = format!("{}@{}", env!("CARGO_PKG_VERSION"), now.seconds);
         lease.meta_mut().annotations.insert(annotation::RENEWED_BY.to_owned(), renewal);
+        match &self.annotation {
+            Some((key, Some(value))) => drop(lease.meta_mut().annotations.insert((*key).to_owned(), value.clone())),
+            Some((key, None)) => drop(lease.meta_mut().annotations.remove(*key)),
+            None => {}
+        }
         lease
     }
 

@@ -86,6 +86,8 @@ pub const WIREGUARD_KEY: &str = "forestay.dev/wireguard-public-key";
 pub const MEASURED_USE: &str = "forestay.dev/measured-use";
 /// On a leader's Lease: `VERSION@SECONDS` of its last renewal. Leaders before version 0.3 leave it as it is.
 pub const RENEWED_BY: &str = "forestay.dev/renewed-by";
+/// On the scheduler's Lease: its profiles, as a KubeSchedulerConfiguration in JSON. Missing if it has no such file.
+pub const SCHEDULER_PROFILES: &str = "forestay.dev/scheduler-profiles";
 /// On a Node: the address that it advertises, while its machine no longer has it.
 pub const LOST_ADDRESS: &str = "forestay.dev/lost-address";
 /// Of a pod in a test cluster: what its containers do. With a dot and a name, what one of them does.

@@ -49,3 +49,9 @@ pub fn end(job: &Job) -> Option<&JobCondition> {
 pub fn is_indexed(spec: &JobSpec) -> bool {
     spec.completion_mode() == "Indexed"
 }
+
+/// Whether a pod is replaced only once it has ended, not as soon as it is deleted.
+pub fn awaits_the_end(spec: &JobSpec) -> bool {
+    // literal: a replacement policy
+    spec.pod_replacement_policy.as_deref() == Some("Failed") || spec.pod_failure_policy.is_some()
+}

@@ -41,3 +41,4 @@ pub mod taint;
 pub mod validate;
 pub mod volume;
 pub mod yaml;
+pub mod zone;

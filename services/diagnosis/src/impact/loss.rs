@@ -1,0 +1,121 @@
+//! Nodes that fall silent. They stay in the cluster with their taints, and so do their pods, whose end nobody confirms.
+
+use std::collections::BTreeMap;
+
+use objects::{
+    job,
+    label::CONTROL_PLANE_ROLE,
+    node::{effect, tolerates},
+    pod::spec,
+    taint::{OUT_OF_SERVICE, UNREACHABLE},
+    zone::{self, NodeCounts},
+};
+use proto::{
+    Kind,
+    k8s::{
+        apps::v1::StatefulSet,
+        batch::v1::Job,
+        core::v1::{Node, Pod},
+        meta::v1::Time,
+    },
+};
+
+use super::{
+    successor::{controller, is_controlled_by_kind},
+    trial::{Trial, is_of_node, taint},
+    users,
+};
+use crate::{node, remedies::template_owner, report::ObjectRef, snapshot::Snapshot};
+
+pub fn run(trial: &mut Trial<'_>, lost: &[String]) {
+    trial.change_nodes(lost, |node| {
+        let taints = [effect::NO_SCHEDULE, effect::NO_EXECUTE].map(|effect| taint(UNREACHABLE, effect));
+        node.spec.get_or_insert_default().taints.extend(taints);
+    });
+    note_control_plane(trial, lost);
+    users::of_local_volumes(trial, lost);
+    let pods = trial.pods_on(lost);
+    trial.down.extend(pods.iter().map(|pod| ObjectRef::of(*pod)));
+    let evicted = evicted_nodes(trial, lost);
+    let mut replaced = Vec::new();
+    for pod in trial.pods_on(&evicted).into_iter().filter(|pod| !is_of_node(pod)) {
+        let node = &spec(pod).node_name;
+        if stays_for_good(pod) {
+            trial.add(
+                template_owner(pod),
+                true,
+                format!("tolerates {UNREACHABLE} without a limit, so it stays on {node}"),
+            );
+            continue;
+        }
+        let is_replaced = trial.end(pod);
+        let mut terminating = Pod::clone(pod);
+        terminating.meta_mut().deletion_timestamp = Some(Time { seconds: trial.before.now, nanos: 0 });
+        trial.after.put(terminating);
+        if is_replaced && awaits_the_end(trial.before, pod) {
+            let finding = format!(
+                "{} is not replaced until {node} is deleted, or has the taint {OUT_OF_SERVICE}",
+                pod.meta().name
+            );
+            trial.add(template_owner(pod), true, finding);
+        } else if is_replaced {
+            replaced.push(pod);
+        }
+    }
+    trial.replace(replaced);
+}
+
+fn stays_for_good(pod: &Pod) -> bool {
+    let unreachable = taint(UNREACHABLE, effect::NO_EXECUTE);
+    let mut matching = spec(pod).tolerations.iter().filter(|toleration| tolerates(toleration, &unreachable)).peekable();
+    matching.peek().is_some() && matching.all(|toleration| toleration.toleration_seconds.is_none())
+}
+
+/// Whether its controller creates no other pod while this one exists.
+fn awaits_the_end(snapshot: &Snapshot, pod: &Pod) -> bool {
+    let owner = controller::<Job>(snapshot, pod);
+    is_controlled_by_kind::<StatefulSet>(pod) || owner.is_some_and(|owner| job::awaits_the_end(job::spec(owner)))
+}
+
+/// The lost nodes from which the node controller evicts pods: it stops where too many are silent.
+fn evicted_nodes(trial: &mut Trial<'_>, lost: &[String]) -> Vec<String> {
+    let nodes = trial.before.list::<Node>("").unwrap_or_default();
+    let mut zones: BTreeMap<String, NodeCounts> = BTreeMap::new();
+    for one in &nodes {
+        *zones.entry(zone::key(one)).or_default().count_mut(node::is_ready(one) && !lost.contains(&one.meta().name)) +=
+            1;
+    }
+    let is_any_ready = zones.values().any(|counts| counts.ready > 0);
+    let mut evicted = Vec::new();
+    for one in nodes.into_iter().filter(|one| lost.contains(&one.meta().name)) {
+        let counts = zones.get(&zone::key(one)).copied().unwrap_or_default();
+        let why = match (is_any_ready, counts.eviction_interval()) {
+            (true, Some(_)) => {
+                evicted.push(one.meta().name.clone());
+                continue;
+            }
+            (true, None) => {
+                format!("{} of the {} nodes of its zone would not be ready", counts.not_ready, counts.total())
+            }
+            (false, _) => "no node would be ready".to_owned(),
+        };
+        trial.add(ObjectRef::of(&**one), true, format!("its pods are not evicted, and so not replaced: {why}"));
+    }
+    evicted
+}
+
+fn note_control_plane(trial: &mut Trial<'_>, lost: &[String]) {
+    let mut masters = trial.before.list::<Node>("").unwrap_or_default();
+    masters.retain(|one| one.meta().labels.contains_key(CONTROL_PLANE_ROLE));
+    let is_lost = |one: &Node| lost.contains(&one.meta().name);
+    let (left, all) = (masters.iter().filter(|one| node::is_ready(one) && !is_lost(one)).count(), masters.len());
+    let has_majority = left * 2 > all;
+    let then = match has_majority {
+        true => "",
+        false => ". Unless members without a node make a majority, the API stops and no pod is replaced",
+    };
+    for one in masters.into_iter().filter(|one| is_lost(one)) {
+        let finding = format!("is of the control plane, which would keep {left} of {all} nodes{then}");
+        trial.add(ObjectRef::of(&**one), !has_majority, finding);
+    }
+}

@@ -2,6 +2,8 @@
 
 use proto::forestay::node::v1::Container;
 
+use super::item::Subject;
+
 /// What is chosen.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Choice {
@@ -9,22 +11,38 @@ pub enum Choice {
     Namespace(String),
     /// A container, for a shell.
     Container(Container),
+    /// The object with this uid is deleted.
+    Deletion(Subject, String),
+    Replicas(Subject, u32),
+    /// A type, as `stay get` takes it.
+    Kind(String),
+}
+
+/// What a text means that matches no option.
+#[derive(Debug)]
+pub enum Typed {
+    Nothing,
+    /// Who may not list namespaces types the whole name.
+    Namespace,
+    Replicas(Box<Subject>),
+    /// Only "yes" means it.
+    Deletion(Box<Subject>, String),
+    Kind,
 }
 
 #[derive(Debug)]
 pub struct Chooser {
-    pub title: &'static str,
+    pub title: String,
     /// Each with its text.
     options: Vec<(String, Choice)>,
     pub typed: String,
     position: usize,
-    /// Who may not list namespaces types the whole name.
-    takes_other_namespaces: bool,
+    other: Typed,
 }
 
 impl Chooser {
-    pub fn new(title: &'static str, options: Vec<(String, Choice)>, takes_other_namespaces: bool) -> Self {
-        Self { title, options, typed: String::new(), position: 0, takes_other_namespaces }
+    pub fn new(title: impl Into<String>, options: Vec<(String, Choice)>, other: Typed) -> Self {
+        Self { title: title.into(), options, typed: String::new(), position: 0, other }
     }
 
     fn matching(&self) -> impl Iterator<Item = &(String, Choice)> {
@@ -43,8 +61,16 @@ impl Chooser {
 
     pub fn chosen(&self) -> Option<Choice> {
         let selected = self.matching().nth(self.position).map(|(_, choice)| choice.clone());
-        let is_other = self.takes_other_namespaces && !self.typed.is_empty();
-        selected.or_else(|| is_other.then(|| Choice::Namespace(self.typed.clone())))
+        selected.or_else(|| match &self.other {
+            _ if self.typed.is_empty() => None,
+            Typed::Nothing => None,
+            Typed::Namespace => Some(Choice::Namespace(self.typed.clone())),
+            Typed::Replicas(subject) => Some(Choice::Replicas(*subject.clone(), self.typed.parse().ok()?)),
+            Typed::Deletion(subject, uid) => {
+                (self.typed == "yes").then(|| Choice::Deletion(*subject.clone(), uid.clone()))
+            }
+            Typed::Kind => Some(Choice::Kind(self.typed.clone())),
+        })
     }
 
     /// The options on the screen, and whether each is selected.

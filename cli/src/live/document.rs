@@ -11,7 +11,11 @@ const LINES_DROPPED: usize = 1_000;
 pub enum DocumentKind {
     Details,
     Yaml,
-    Logs { is_previous: bool },
+    Logs {
+        is_previous: bool,
+    },
+    /// The objects of any kind, as they were when it was opened.
+    List,
     Help,
 }
 

@@ -133,7 +133,7 @@ pub struct Key {
 }
 
 /// An object, its address for requests, and its name for people.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Subject {
     pub key: Key,
     pub target: Target,
@@ -241,7 +241,7 @@ impl Item {
                 vec![cell(0), status, cell(2), measured.pods.to_string(), cpu, memory, cell(3), cell(4)]
             }
             Self::Pod(_) => {
-                let (cpu, memory) = (used("cpu", usage::cpu), used("memory", usage::memory));
+                let (cpu, memory) = (used("cpu", usage::cpu), used("memory", usage::small_memory));
                 vec![cell(0), cell(1), cell(2), cell(3), cpu, memory, cell(4), cell(6)]
             }
             Self::Event(_) => {

@@ -8,7 +8,7 @@ use proto::{
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use super::{
-    chooser::{Choice, Chooser},
+    chooser::{Choice, Chooser, Typed},
     document::{Document, DocumentKind},
     item::{Item, Subject, Tab},
     state::{Command, State},
@@ -29,6 +29,9 @@ Tables
   s               a shell in a container
   y               YAML
   p               the pods of a node or a workload
+  r               set the replicas of a workload
+  d               delete a pod or a workload, after a question
+  :               list any other kind: configmaps, ing, pvc
   o               order by name, CPU or memory
   n               choose a namespace
   /               filter by typing; Esc shows all again
@@ -73,6 +76,9 @@ impl State {
             KeyCode::Char('p') => return self.show_pods_or_previous(),
             KeyCode::Char('w') => return self.open_details(),
             KeyCode::Enter if self.document.is_none() => return self.open_details(),
+            KeyCode::Char('d') => self.ask_to_delete(),
+            KeyCode::Char('r') => self.ask_for_replicas(),
+            KeyCode::Char(':') => self.chooser = Some(Chooser::new("List the kind", Vec::new(), Typed::Kind)),
             KeyCode::Char('n') => self.choose_namespace(),
             code if self.document.is_some() => self.scroll(code),
             code => self.move_in_table(code),
@@ -232,7 +238,7 @@ impl State {
             _ => {
                 let name = |one: &Container| format!("{}/{}", one.pod, one.container);
                 let options = running.into_iter().map(|one| (name(&one), Choice::Container(one))).collect();
-                self.chooser = Some(Chooser::new("Shell in", options, false));
+                self.chooser = Some(Chooser::new("Shell in", options, Typed::Nothing));
             }
         }
         Vec::new()
@@ -256,7 +262,36 @@ impl State {
         let all = ("all namespaces".to_owned(), Choice::Namespace(String::new()));
         let all = Some(all).filter(|_| self.is_watched(""));
         let named = self.namespaces.iter().map(|name| (name.clone(), Choice::Namespace(name.clone())));
-        self.chooser = Some(Chooser::new("Namespace", all.into_iter().chain(named).collect(), !self.is_watched("")));
+        let other = if self.is_watched("") { Typed::Nothing } else { Typed::Namespace };
+        self.chooser = Some(Chooser::new("Namespace", all.into_iter().chain(named).collect(), other));
+    }
+
+    fn ask_to_delete(&mut self) {
+        let Some(subject) = self.subject() else { return };
+        // An Event is about another object, which its reader hardly means.
+        let row = self.row(&subject.key).filter(|_| matches!(self.tab, Tab::Pods | Tab::Workloads));
+        let Some(uid) = row.map(|row| row.item.meta().uid.clone()) else {
+            self.message = "Only pods and workloads are deleted here, on their tabs".to_owned();
+            return;
+        };
+        let title = format!("Delete {}? Type yes", subject.title());
+        self.chooser = Some(Chooser::new(title, Vec::new(), Typed::Deletion(Box::new(subject), uid)));
+    }
+
+    fn ask_for_replicas(&mut self) {
+        let Some(subject) = self.subject() else { return };
+        match self.row(&subject.key).map(|row| &row.item) {
+            Some(Item::Deployment(_) | Item::StatefulSet(_) | Item::ReplicaSet(_) | Item::ReplicationController(_)) => {
+                let title = format!("Replicas of {}", subject.title());
+                self.chooser = Some(Chooser::new(title, Vec::new(), Typed::Replicas(Box::new(subject))));
+            }
+            _ => self.message = format!("{} has no replicas", subject.title()),
+        }
+    }
+
+    fn open_list(&mut self, kind: String) -> Vec<Command> {
+        let (title, namespace) = (format!("{kind} in {}", self.namespace_title()), self.namespace.clone());
+        vec![Command::List { document: self.open(DocumentKind::List, title, None).id, kind, namespace }]
     }
 
     fn choose(&mut self, code: KeyCode) -> Vec<Command> {
@@ -274,7 +309,10 @@ impl State {
                     Some(Choice::Container(container)) => return vec![Command::RunShell(container)],
                     Some(Choice::Namespace(name)) if self.is_watched(&name) => self.namespace = name,
                     Some(Choice::Namespace(name)) => return vec![Command::Watch(name)],
-                    None => {}
+                    Some(Choice::Deletion(subject, uid)) => return vec![Command::Delete(subject, uid)],
+                    Some(Choice::Replicas(subject, count)) => return vec![Command::Scale(subject, count)],
+                    Some(Choice::Kind(kind)) => return self.open_list(kind),
+                    None => self.message = "Nothing was changed".to_owned(),
                 }
             }
             _ => {}

@@ -23,6 +23,7 @@ mod view;
 use std::{pin::pin, time::Duration};
 
 use anyhow::Context as _;
+use futures::future::LocalBoxFuture;
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::forestay::node::v1::Container;
 use ratatui::crossterm::event::Event;
@@ -40,7 +41,7 @@ use crate::{
 };
 use requests::Requests;
 use source::Source;
-use state::{Command, Input, State};
+use state::{Command, Input, Response, State};
 pub use terminal::is_present;
 use terminal::{Screen, UserTerminal};
 
@@ -48,25 +49,29 @@ use terminal::{Screen, UserTerminal};
 const PICTURE_INTERVAL: Duration = Duration::from_millis(100);
 /// Answers that wait to be shown. More wait at their senders.
 const QUEUED_MAX: usize = 64;
-/// How long the view may stand still while another namespace is opened.
+/// How long the view may stand still while another namespace is opened, or a kind is listed.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// bash where there is one, else sh.
 const SHELL: [&str; 3] = ["sh", "-c", "command -v bash >/dev/null && exec bash || exec sh"];
 /// Exit codes of a command that is not there, or cannot be run.
 const NOT_RUN: [i32; 2] = [126, 127];
 
+/// Prints the objects of a type in a namespace, as `stay get` does.
+pub type Table = for<'a> fn(&'a Session, &'a str, &'a str) -> LocalBoxFuture<'a, anyhow::Result<String>>;
+
 /// Runs until the user quits. Returns the exit code.
 ///
 /// # Errors
 /// The server does not answer, or the user may not watch anything.
-pub async fn run(session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
+pub async fn run(session: &Session, table: Table, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
     // First, so that its error is printed as that of any command.
-    let view = View::open(session).await?;
+    let view = View::open(session, table).await?;
     view.run(&mut UserTerminal::open()?, streams).await
 }
 
 struct View<'a> {
     session: &'a Session,
+    table: Table,
     /// A panic in one of the tasks triggers it.
     shutdown: Shutdown,
     tasks: Tasks,
@@ -76,13 +81,13 @@ struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    async fn open(session: &'a Session) -> anyhow::Result<Self> {
+    async fn open(session: &'a Session, table: Table) -> anyhow::Result<Self> {
         let shutdown = Shutdown::new();
         let tasks = Tasks::of(&shutdown);
         let (inputs, queue) = mpsc::channel(QUEUED_MAX);
         let (client, namespace) = (session.client()?, session.namespace());
         let source = Source::open(&client, &namespace, (&tasks, &shutdown), inputs.clone()).await?;
-        Ok(Self { session, shutdown, tasks, inputs, queue, source })
+        Ok(Self { session, table, shutdown, tasks, inputs, queue, source })
     }
 
     async fn run(mut self, screen: &mut impl Screen, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
@@ -142,6 +147,11 @@ impl<'a> View<'a> {
                         let input = self.watch(&namespace).await;
                         state.update(input);
                     }
+                    Command::List { document, kind, namespace } => {
+                        requests.stop();
+                        let answer = Response::Lines(text::lines(&self.list(&kind, &namespace).await));
+                        state.update(Input::Response { document, answer });
+                    }
                     request => requests.start(request),
                 }
             }
@@ -163,6 +173,13 @@ impl<'a> View<'a> {
             }
             Ok(Err(error)) => Input::Message(failure::of_server(&error, "")),
             Err(_) => Input::Message("The server does not answer".to_owned()),
+        }
+    }
+
+    async fn list(&self, kind: &str, namespace: &str) -> String {
+        match timeout(WATCH_TIMEOUT, (self.table)(self.session, kind, namespace)).await {
+            Ok(table) => table.unwrap_or_else(|error| failure::describe(&error)),
+            Err(_) => "The server does not answer".to_owned(),
         }
     }
 

@@ -1,13 +1,16 @@
-//! [`Requests`]: reads what a document shows: a diagnosis, YAML, logs.
+//! [`Requests`]: reads what a document shows (a diagnosis, YAML, logs), deletes and scales.
 
 use anyhow::Context as _;
-use api_client::{Client, Error, Target};
+use api_client::{Client, Error, PatchKind, Target};
 use diagnosis::{Source, diagnose};
 use futures::future::join_all;
 use process_runtime::shutdown::{Shutdown, Tasks};
-use proto::forestay::{
-    api::v1::View,
-    node::v1::{Container, LogsRequest, node_client::NodeClient},
+use proto::{
+    forestay::{
+        api::v1::View,
+        node::v1::{Container, LogsRequest, node_client::NodeClient},
+    },
+    k8s::meta::v1::{DeleteOptions, Preconditions},
 };
 use tokio::sync::mpsc;
 use tonic::{Status, transport::Channel};
@@ -70,10 +73,35 @@ impl Requests {
                     join_all(logs).await;
                 })
             }
+            Command::Delete(subject, uid) => self.write(format!("{} is being deleted", subject.title()), async move {
+                let options = DeleteOptions {
+                    preconditions: Some(Preconditions { uid: Some(uid), ..Preconditions::default() }),
+                    propagation_policy: Some("Background".to_owned()),
+                    ..DeleteOptions::default()
+                };
+                source.client.delete_object(subject.target, options).await.map(drop)
+            }),
+            Command::Scale(subject, count) => {
+                self.write(format!("{} is scaled to {count}", subject.title()), async move {
+                    let target = Target { subresource: "scale".to_owned(), ..subject.target };
+                    let patch = serde_json::json!({"spec": {"replicas": count}}).to_string();
+                    source.client.patch_object(target, PatchKind::Merge, patch.into()).await.map(drop)
+                })
+            }
             Command::StopRequests => self.stop(),
-            // They need the terminal or the watch.
-            Command::RunShell(_) | Command::Watch(_) | Command::Quit => {}
+            // They need the terminal, the watch or the session.
+            Command::List { .. } | Command::RunShell(_) | Command::Watch(_) | Command::Quit => {}
         }
+    }
+
+    /// Says how it went, whatever is shown by then.
+    fn write(&self, done: String, write: impl Future<Output = Result<(), Error>> + Send + 'static) {
+        let inputs = self.inputs.clone();
+        self.tasks.spawn("write", async move {
+            let message = write.await.map_or_else(|error| failure::of_server(&error, ""), |()| done);
+            // It fails once the view has ended.
+            let _ = inputs.send(Input::Message(message)).await;
+        });
     }
 
     fn spawn<Work>(&mut self, document: u64, work: impl FnOnce(Answers) -> Work)

@@ -79,6 +79,15 @@ pub enum Command {
         containers: Vec<Container>,
         is_previous: bool,
     },
+    /// Lists the objects of a type in a namespace; "" for all.
+    List {
+        document: u64,
+        kind: String,
+        namespace: String,
+    },
+    /// Deletes the object, unless it has another uid by now.
+    Delete(Subject, String),
+    Scale(Subject, u32),
     /// Nobody waits for answers any more.
     StopRequests,
     RunShell(Container),

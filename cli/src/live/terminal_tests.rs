@@ -32,6 +32,7 @@ use crate::{
     verb::fixture::{Fixture, OutputBuffer},
 };
 
+const TABLE: super::Table = |session, word, namespace| Box::pin(crate::verb::get::table(session, word, namespace));
 const POD: &str = "
 apiVersion: v1
 kind: Pod
@@ -62,7 +63,11 @@ impl Screen for TestScreen {
 
     async fn event(&mut self) -> Option<Event> {
         let key = self.keys.recv().await?;
-        let code = if key == '\x1b' { KeyCode::Esc } else { KeyCode::Char(key) };
+        let code = match key {
+            '\x1b' => KeyCode::Esc,
+            '\n' => KeyCode::Enter,
+            key => KeyCode::Char(key),
+        };
         Some(Event::Key(ratatui::crossterm::event::KeyEvent::new(code, KeyModifiers::NONE)))
     }
 
@@ -86,7 +91,7 @@ async fn the_view_lives_on_watches_and_requests() {
     let mut screen = TestScreen { drawn: drawn.clone(), keys: pressed };
     let (mut out, mut err) = (crate::output::escaping::Escaping(shell.clone()), Vec::new());
     let mut streams = Streams { out: &mut out, err: &mut err };
-    let view = View::open(&session).await.unwrap();
+    let view = View::open(&session, TABLE).await.unwrap();
     let person = async {
         drawn.wait_for("Running").await;
         press("l");
@@ -108,6 +113,39 @@ async fn the_view_lives_on_watches_and_requests() {
     };
     let (code, ()) = tokio::join!(view.run(&mut screen, &mut streams), person);
     assert_eq!(code.unwrap(), 0);
+}
+
+#[tokio::test]
+async fn the_view_scales_deletes_and_lists_other_kinds() {
+    let fixture = Fixture::new().await;
+    let others = "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\n\
+                  ---\napiVersion: apps/v1\nkind: Deployment\nmetadata: {name: cart}\nspec: {replicas: 1}\n";
+    fixture.create(&format!("{POD}\n{others}")).await;
+    let (session, drawn) = (fixture.session(Connection::default()), OutputBuffer::default());
+    let (keys, pressed) = mpsc::unbounded_channel();
+    let press = |text: &str| text.chars().for_each(|key| keys.send(key).unwrap());
+    let mut screen = TestScreen { drawn: drawn.clone(), keys: pressed };
+    let (mut out, mut err) = (Vec::new(), Vec::new());
+    let mut streams = Streams { out: &mut out, err: &mut err };
+    let view = View::open(&session, TABLE).await.unwrap();
+    let person = async {
+        drawn.wait_for("Running").await;
+        press("dyes\n");
+        drawn.wait_for("pod/web -n default is being deleted").await;
+        press("2");
+        drawn.wait_for("deployment/cart").await;
+        press("r7\n");
+        drawn.wait_for("0/7").await;
+        press(":cm\n");
+        drawn.wait_for("settings").await;
+        press(":nonsense\n");
+        drawn.wait_for("\"nonsense\"").await;
+        press("qq");
+    };
+    let (code, ()) = tokio::join!(view.run(&mut screen, &mut streams), person);
+    assert_eq!(code.unwrap(), 0);
+    let left = session.client().unwrap().get::<Pod>("default", "web").await;
+    assert!(left.is_err() || objects::pod::is_deleting(&left.unwrap()));
 }
 
 /// Names what the test does in a process of its own.

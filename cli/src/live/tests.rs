@@ -172,9 +172,10 @@ fn the_tables_show_the_cluster() {
         used.set("memory", Amount::parse(memory).unwrap());
         used
     };
-    let usage = [(("", "n1"), used("500m", "512Mi")), (("shop", "web-1"), used("100m", "64Mi"))];
+    let usage = [(("", "n1"), used("500m", "512Mi")), (("shop", "web-1"), used("100m", "300Ki"))];
     let owned = |((namespace, name), used): ((&str, &str), Resources)| ((namespace.into(), name.into()), used);
     person.tell(Input::Usage(usage.into_iter().map(owned).collect::<Usage>()));
+    person.sees(&["web-1 1/1 Running 0 100m 300Ki"]);
     person.press(KeyCode::Char('1'));
     person.sees(&["n1 Ready worker 2 500m 25% 512Mi 50% 24h v1.36.0", "n2 NotReady <none> 1 - - 24h"]);
     person.press(KeyCode::Tab);
@@ -390,4 +391,37 @@ message: \"a\\nb\\e]0;title\\a\\u009b31m\"
     let screen = person.screen();
     assert!(screen.contains("a b]0;title31m"), "{screen}");
     assert!(!screen.chars().any(|letter| letter != '\n' && letter.is_control()) && !screen.contains('\u{202e}'));
+}
+
+#[test]
+fn nothing_is_deleted_or_scaled_without_an_answer() {
+    let mut person = Person::new(110, 10);
+    person.type_text("d");
+    person.sees(&["Delete pod/dns -n kube-system?"]);
+    person.press(KeyCode::Down);
+    person.press(KeyCode::Enter);
+    person.type_text("dy");
+    person.press(KeyCode::Enter);
+    person.type_text("r");
+    person.sees(&["pod/dns -n kube-system has no replicas"]);
+    for tab in ["1", "4"] {
+        person.type_text(&format!("{tab}d"));
+        person.sees(&["Only pods and workloads are deleted here"]);
+    }
+    person.type_text("2r-1");
+    person.press(KeyCode::Enter);
+    person.sees(&["Nothing was changed"]);
+    assert_eq!(person.commands, []);
+
+    person.type_text("r12");
+    person.press(KeyCode::Enter);
+    person.type_text("3dyes");
+    person.press(KeyCode::Enter);
+    let [Command::Scale(scaled, 12), Command::Delete(deleted, uid)] = &person.commands[..] else {
+        panic!("{:?}", person.commands)
+    };
+    assert_eq!(
+        [scaled.title(), deleted.title(), uid.clone()],
+        ["deployment/web -n shop", "pod/dns -n kube-system", "u3"]
+    );
 }

@@ -36,7 +36,7 @@ pub fn draw(frame: &mut Frame<'_>, state: &State) {
     draw_title(buffer, state);
     let typed = if let Some(chooser) = &state.chooser {
         draw_chooser(buffer, chooser, state);
-        Some((chooser.title, chooser.typed.as_str()))
+        Some((chooser.title.as_str(), chooser.typed.as_str()))
     } else if let Some(document) = &state.document {
         draw_document(buffer, document, state);
         Some(("Filter", document.filter.as_str()))
@@ -205,7 +205,7 @@ fn draw_document(buffer: &mut Buffer, document: &Document, state: &State) {
 }
 
 fn draw_chooser(buffer: &mut Buffer, chooser: &Chooser, state: &State) {
-    put(buffer, 1, 1, chooser.title, HEADING);
+    put(buffer, 1, 1, &chooser.title, HEADING);
     for (line, (option, is_selected)) in (2..).zip(chooser.visible(state.document_height())) {
         put(buffer, 1, line, option, if is_selected { SELECTED } else { Style::new() });
     }
@@ -218,6 +218,7 @@ fn keys(state: &State) -> &'static str {
             "Esc back  / filter  p previous  w why  s shell  ? all keys"
         }
         Some(Document { kind: DocumentKind::Help, .. }) => "Esc back",
+        Some(Document { kind: DocumentKind::List, .. }) => "Esc back  / filter  : another kind, or again",
         Some(_) => "Esc back  / filter  w why  l logs  s shell  y YAML  ? all keys",
         None => "Enter why  l logs  s shell  y YAML  p pods  n namespace  / filter  ! failing  ? keys  q quit",
     }

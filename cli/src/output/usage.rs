@@ -9,3 +9,8 @@ pub fn cpu(amount: Amount) -> String {
 pub fn memory(amount: Amount) -> String {
     format!("{}Mi", amount.value() >> 20)
 }
+
+/// As [`memory`], but in KiB where that would say 0.
+pub fn small_memory(amount: Amount) -> String {
+    if amount.value() >> 20 == 0 { format!("{}Ki", amount.value() >> 10) } else { memory(amount) }
+}

@@ -13,7 +13,7 @@ use crate::{
     failure::Failures,
     flags::{Filenames, SelectorFlags, Validate},
     manifest,
-    output::{self, Format, PrintFlags, ResourceObject, Streams, columns::Columns},
+    output::{self, Format, PrintFlags, ResourceObject, Streams, columns::Columns, escaping::Escaping},
     past,
     resource::{self, Query, is_same},
     session::{Session, is_not_found, target},
@@ -27,7 +27,7 @@ use printer::Printer;
 use rows::Rows;
 
 /// Show objects: `stay get pods`, `stay get rc/web svc/web`, `stay get all -A`
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub struct Get {
     /// TYPE, TYPE NAME..., or TYPE/NAME...; several types with commas
     pub words: Vec<String>,
@@ -90,6 +90,23 @@ struct Table {
     printer: Printer,
     columns: Columns,
     is_headed: bool,
+}
+
+/// The table of all objects of a type in a namespace; "" for all.
+///
+/// # Errors
+/// There is no such type, or it cannot be listed.
+pub async fn table(session: &Session, word: &str, namespace: &str) -> anyhow::Result<String> {
+    let info = session.resources().await?.lookup(word)?;
+    let mut get = Get::default();
+    get.selector_flags.all_namespaces = namespace.is_empty();
+    let request = Request { info, namespace: namespace.to_owned(), name: None };
+    let (objects, _) = get.fetch(session, &request).await?;
+    let found: Vec<ResourceObject> =
+        objects.into_iter().map(|object| ResourceObject::of_answer(info, object)).collect();
+    let (mut out, mut err) = (Escaping(Vec::new()), Escaping(Vec::new()));
+    get.print(session, &[request], false, &found, &mut Streams { out: &mut out, err: &mut err }, true).await?;
+    Ok(String::from_utf8_lossy(&[out.0, err.0].concat()).into_owned())
 }
 
 impl Get {

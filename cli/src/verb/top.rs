@@ -96,7 +96,14 @@ impl Top {
         match self.of {
             Some(TopOf::Nodes(nodes)) => nodes.run(session, streams).await?,
             Some(TopOf::Pods(pods)) => pods.run(session, streams).await?,
-            None if live::is_present() => return live::run(session, streams).await,
+            None if live::is_present() => {
+                return live::run(
+                    session,
+                    |session, word, namespace| Box::pin(super::get::table(session, word, namespace)),
+                    streams,
+                )
+                .await;
+            }
             None => {
                 // Nobody would see a live view.
                 write!(streams.err, "{}", help())?;

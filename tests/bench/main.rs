@@ -8,6 +8,7 @@ mod allocations;
 mod creates;
 mod extensions;
 mod headline;
+mod history;
 mod large;
 mod latency;
 mod lines;
@@ -36,6 +37,7 @@ enum Benchmark {
     Pod,
     Creates,
     Statuses,
+    History,
     Crowd,
     Watchers,
     Workloads,
@@ -76,6 +78,7 @@ async fn main() {
             Benchmark::Pod => pod::run(runs).await,
             Benchmark::Creates => creates::run(runs).await,
             Benchmark::Statuses => statuses::run(runs).await,
+            Benchmark::History => history::run(runs).await,
             Benchmark::Crowd => crowd(runs).await,
             Benchmark::Watchers => watchers::run(runs).await,
             Benchmark::Workloads => workloads::run(runs).await,

@@ -2,8 +2,8 @@
 # Collects the licenses of the libraries in the programs: most of them ask to be passed on with every copy. Sourced by
 # deploy/package.
 
-# notices SBOM METADATA PACKAGE...: prints the license files of the SBOM's crates, which METADATA (`cargo metadata`) locates, and
-# of Debian's packages. A text that several have stands once.
+# notices SBOM METADATA PACKAGE...: prints the license files of the SBOM's crates, which METADATA (`cargo metadata`) locates, of
+# the console's libraries, and of Debian's packages. A text that several have stands once.
 notices() {
     local sbom=$1 metadata=$2 name license crate file sum files
     local -A first
@@ -28,6 +28,7 @@ notices() {
         ($sbom[0].components | INDEX(.purl)) as $linked
         | .packages | sort_by(.name, .version)[] | select(.source and $linked["pkg:cargo/\(.name)@\(.version)"])
         | ["\(.name) \(.version)", .license // "see below", (.manifest_path | rtrimstr("/Cargo.toml"))] | @tsv' "$metadata")
+    cat services/console/assets/vendor/licenses.txt
     for name in "$@"; do
         printf '\n======== %s\n' "$(dpkg-query --show --showformat '${source:Package} ${source:Version}, of Debian' "$name")"
         cat "/usr/share/doc/${name%:*}/copyright"

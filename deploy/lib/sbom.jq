@@ -1,5 +1,5 @@
 # A CycloneDX document of all crates that are in the programs named as arguments, from `cargo metadata`. $system has lines of
-# Debian's source packages, with their versions, that are linked statically.
+# Debian's source packages, with their versions, that are linked statically. $bundled is the console's licenses.txt.
 def purl: "pkg:cargo/\(.name)@\(.version)";
 
 ($lock | split("[[package]]")[1:] | map(
@@ -18,7 +18,10 @@ def purl: "pkg:cargo/\(.name)@\(.version)";
     name: .[0],
     version: .[1],
     purl: "pkg:deb/debian/\(.[0])@\(.[1] | @uri)"
-  })) as $linked
+  })) as $of_debian
+| ([$bundled | capture("(?m)^======== (?<name>[^ ]+) (?<version>[^:]+): (?<license>.*)$"; "g")
+    | "pkg:npm/\(.name | sub("^@"; "%40"))@\(.version)" as $purl
+    | {type: "library", "bom-ref": $purl, name, version, purl: $purl, licenses: [{expression: .license}]}] + $of_debian) as $linked
 | {
     bomFormat: "CycloneDX",
     specVersion: "1.5",

@@ -69,6 +69,8 @@ declare namespace K8s {
     apiVersion?: string;
     kind?: string;
     metadata: Metadata;
+    /** Set by api/past.js: it is from the history, and has no status. */
+    isPast?: boolean;
   }
 
   interface List<T> {
@@ -323,6 +325,7 @@ declare namespace Why {
     remedies: { text: string; command?: string }[];
     unreadable: string[];
     changes?: Past.Change[];
+    readyUntil?: number;
   }
 
   interface Survey {

@@ -43,6 +43,16 @@ const press = (name, target = page) => target.getByRole("button", { name, exact:
 const fact = (name) => page.locator(".facts > div").filter({ has: page.locator("dt").getByText(name, { exact: true }) }).locator("dd");
 const row = (table, text) => page.getByRole("table", { name: table, exact: true }).getByRole("row").filter({ hasText: text });
 
+const editor = () => page.getByRole("textbox", { name: "YAML", exact: true });
+const editorLine = (text) => page.locator(".cm-line").filter({ hasText: text });
+const menu = (name) => page.getByRole("navigation").getByRole("link", { name, exact: true }).click();
+
+/** By keys: the editor learns of a selection that a script has made only later. */
+async function replaceText(text) {
+  await editor().press("Control+a");
+  await page.keyboard.insertText(text);
+}
+
 /** The lines that a difference removes and adds, once it is there. */
 async function changedLines() {
   await page.locator(".diff").waitFor();
@@ -107,14 +117,33 @@ test("a broken pod says why it does not run, and runs once the remedy is applied
 test("the example is applied without a line of YAML written", async () => {
   await go("apply");
   await press("Example: Guestbook");
-  await until("it is there", WAIT_MS, async () => (await page.getByLabel("YAML", { exact: true }).inputValue()).includes("kind: Service"));
+  await editorLine("# A guestbook").waitFor();
   await press("Show what changes");
-  await page.locator(".diff .added").first().waitFor();
+  await see("Service guestbook in default will be created");
+  assert.equal(await page.locator(".diff").getByText("#!/bin/sh").first().isVisible(), false, "the preview opens with a script");
+  await picture("guestbook");
   await press("Apply");
   await page.getByRole("link", { name: "Service guestbook", exact: true }).waitFor();
   await page.getByRole("link", { name: "Go to the guestbook" }).click();
   await heading("guestbook");
   await see("3 of 3 are ready");
+});
+
+test("an image of one's own is deployed from a form", async () => {
+  await menu("Workloads");
+  await page.getByRole("main").getByRole("link", { name: "Deploy an image" }).click();
+  await page.getByLabel("Image").fill("own:1");
+  // As YAML without quotes, this would be no text.
+  await page.getByLabel("Name", { exact: true }).fill("true");
+  await page.getByLabel("Port").fill("8080");
+  await picture("deploy");
+  await press("Continue");
+  await heading("Apply YAML");
+  await press("Show what changes");
+  await press("Apply");
+  await page.getByRole("link", { name: "Service true", exact: true }).click();
+  await see("1 of 1 are ready");
+  await cluster.stay("delete", "deployment/true", "service/true");
 });
 
 test("before YAML is applied, the scheduler's plan says where its pods would run, or why they would not", async () => {
@@ -132,7 +161,7 @@ spec:
   await go("apply");
   await heading("Apply YAML");
   const text = `${deployment("small", 2, "")}---${deployment("huge", 1, "resources: {requests: {cpu: 10000}}")}`;
-  await page.getByLabel("YAML", { exact: true }).fill(text);
+  await replaceText(text);
   await press("Show what changes");
   const plan = (name) => page.getByRole("list", { name: `Pods of ${name}` }).textContent();
   assert.match(await plan("small"), /2 pods would run on n1/);
@@ -142,7 +171,7 @@ spec:
 
 test("YAML that is refused shows the server's reason", async () => {
   await go("apply");
-  await page.getByLabel("YAML", { exact: true }).fill("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: typo\ndata: {a b: c}\n");
+  await replaceText("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: typo\ndata: {a b: c}\n");
   await press("Show what changes");
   await see(/Invalid value: "a b"/);
 });
@@ -172,17 +201,17 @@ test("a Deployment is scaled, and its pods appear by themselves", async () => {
 
 test("YAML is changed with help, after a look at what changes, and rolled back", async () => {
   await page.getByRole("link", { name: "YAML", exact: true }).click();
-  const editor = page.getByLabel("YAML", { exact: true });
-  await until("the object is there", WAIT_MS, async () => (await editor.inputValue()).includes("image: web:1"));
-  const text = await editor.inputValue();
-  assert.ok(!text.includes("managedFields"));
-  await editor.fill(text.replace("image: web:1", "image: web:2"));
-  await editor.evaluate((field) => {
-    const at = field.value.indexOf("image: web:2");
-    field.setSelectionRange(at + 3, at + 3);
-  });
-  await editor.press("ArrowRight");
+  await editorLine("apiVersion: apps/v1").waitFor();
+  assert.equal(await editorLine("managedFields").count(), 0);
+  await page.locator(".cm-lineNumbers").getByText("12", { exact: true }).waitFor();
+  await page.getByText("You may only read it").waitFor({ state: "detached" });
+  const keyColor = () => editor().getByText("apiVersion", { exact: true }).evaluate((node) => getComputedStyle(node).color);
+  await until("keys have a color", WAIT_MS, async () => (await keyColor()) === "rgb(11, 95, 102)");
+  await editorLine("image: web:1").click();
+  for (const key of ["End", "Backspace", "2"]) await page.keyboard.press(key);
   await page.getByRole("heading", { name: "Deployment.spec.template.spec.containers.image" }).waitFor();
+  await press("Earlier");
+  await press("Cancel");
   // Somebody else is quicker.
   await cluster.stay("label", "deployment/web", "-n", "shop", "team=blue");
   await press("Show what changes");
@@ -246,8 +275,76 @@ spec:
 test("a shell runs in a container", async () => {
   await go("shell/shop/broken");
   // The fake runtime prints the command that it would run.
-  await page.getByRole("log", { name: "Output" }).getByText("exec sh").waitFor();
+  await page.locator(".xterm-rows").getByText("exec sh").waitFor();
   await see("The shell has ended");
+});
+
+test("the terminal shows colors, sends keys and its size, and is left with Shift+Tab", async () => {
+  const sent = [];
+  const other = await open();
+  // The fake runtime runs no shell.
+  await other.routeWebSocket(/\/exec\?/, (socket) => {
+    socket.onMessage((message) => sent.push(String(message)));
+    socket.send(Buffer.from("\x01\x1b[32mgreen\x1b[0m \x1b[38;2;1;200;3mexact\x1b[0m <b>text</b> 漢字"));
+  });
+  await other.goto(await cluster.ui());
+  await heading("Overview", other);
+  await go("shell/shop/broken", other);
+  const word = (text) => other.locator(".xterm-rows").getByText(text, { exact: true });
+  const colors = () => Promise.all(["green", "exact"].map((text) => word(text).evaluate((node) => getComputedStyle(node).color)));
+  // The terminal replaces its elements whenever it draws.
+  await until("the words have their colors", WAIT_MS, async () => (await colors()).join() === "rgb(78, 154, 6),rgb(1, 200, 3)");
+  assert.equal(await other.locator(".shell b").count(), 0, "text became markup");
+  for (const key of ["/", "ArrowUp", "Control+c", "Shift+Tab", "x"]) await other.keyboard.press(key);
+  await other.setViewportSize({ width: 700, height: 500 });
+  const widths = () => sent.filter((message) => message[0] === "\x04").map((message) => JSON.parse(message.slice(1)).Width);
+  await until("the size follows the window", WAIT_MS, () => widths().some((width) => width > 100) && widths().at(-1) < 100);
+  assert.deepEqual(sent.filter((message) => message[0] === "\0"), ["\0/", "\0\x1b[A", "\0\x03"]);
+  await picture("shell", other);
+  await other.context().close();
+});
+
+test("CPU and memory are drawn over time", async () => {
+  const other = await open();
+  let samples = 0;
+  // The fake runtime uses nothing: the figures are made up, for three pods of the Deployment and one other.
+  await other.route("**/metrics.k8s.io/v1beta1/namespaces/shop/pods", async (route) => {
+    const number = ++samples;
+    const containers = [{ usage: { cpu: `${[10, 50, 20, 30][number % 4]}m`, memory: `${10 * number}Mi` } }];
+    const items = ["web", "web", "web", "other"].map((app, at) => ({ metadata: { name: `${app}-${at}`, labels: { app } }, containers }));
+    await route.fulfill({ json: { items } });
+  });
+  await other.clock.install();
+  await other.goto(await cluster.ui());
+  await heading("Overview", other);
+  await go("workloads/deployments/shop/web", other);
+  const graph = (name) => other.getByRole("img", { name });
+  for (let number = 1; number < 6; number++) {
+    await graph(`Memory over time: latest ${30 * number} MiB`).waitFor();
+    await other.clock.fastForward(15_000);
+  }
+  await graph("CPU over time: latest 0.06 cores, peak 0.15 cores").waitFor();
+  assert.match(await graph("CPU over time").locator("path").getAttribute("d"), /^M[^L]+(L[^LM]+){5}$/);
+  await graph("CPU over time").scrollIntoViewIfNeeded();
+  await picture("graphs", other);
+  await other.context().close();
+});
+
+test("the map leads from an Ingress to the pods, and marks what is missing", async () => {
+  await cluster.stay("create", "ingress", "door", "-n", "shop", "--rule=shop.example.com/=web:80", "--rule=shop.example.com/old=nowhere:80");
+  await go("workloads/deployments/shop/web");
+  await page.getByRole("link", { name: "Its map" }).click();
+  await heading("Map of Deployment web");
+  const boxes = page.getByRole("group", { name: "From Ingress/door" }).getByRole("listitem");
+  await boxes.filter({ hasText: "leads to Deployment/web" }).waitFor();
+  await boxes.filter({ hasText: /^nowhere.*Missing/ }).waitFor();
+  await until("three pods run", WAIT_MS, async () => (await boxes.filter({ hasText: "Running" }).count()) === 3);
+  assert.equal(await page.getByRole("group").count(), 1);
+  await menu("Map");
+  await page.getByRole("main").getByRole("link", { name: "shop" }).click();
+  await page.getByRole("group", { name: "From Service/lost" }).getByText("Selects nothing").waitFor();
+  await picture("map");
+  await cluster.stay("delete", "ingress", "door", "-n", "shop");
 });
 
 test("a Service is the path of a request, and says where it breaks", async () => {
@@ -335,23 +432,24 @@ test("events stand beside what people changed, and are searched", async () => {
   await row("Events", "Pod broken").filter({ hasText: "settings" }).first().waitFor();
   await page.getByLabel("Show").selectOption("Change");
   await page.getByLabel("Find").fill("settings");
-  await row("Events", "ConfigMap settings").getByText("Created with the program console").waitFor();
+  await row("Events", "ConfigMap settings").getByText(/Created by \S+ with console/).waitFor();
+  await page.getByLabel("Show").selectOption("");
+  await page.getByLabel("Find").fill("rollout");
+  await row("Events", "Deployment web").getByText("Began to roll out web:2").waitFor();
 });
 
-test("a change names its program and the cause that this noted, and says where the user is found", async () => {
+test("a change on the time line names its user, program and lines, and leads to its undo", async () => {
   await go("events?type=Change");
   const service = ["service/lost", "-n", "shop"];
   await cluster.stay("annotate", ...service, "kubernetes.io/change-cause=ticket 7", "--field-manager=release");
-  await cluster.stay("label", ...service, "team=red", "--field-manager=kubectl-label");
-  await page.getByLabel("Find").fill("lost");
-  const message = (program) => row("Events", `the program ${program}`).getByRole("cell").last().textContent();
-  assert.equal(await message("release"), "Changed with the program release. Its last change-cause: ticket 7");
-  assert.equal(await message("kubectl-label"), "Changed with the program kubectl-label");
-  await see("Who made a change, and what it was, is in the");
+  await cluster.kubectl("label", ...service, "team=red");
+  await row("Events", "Service lost").getByText(/Changed by \S+ with kubectl label: .*\+team: red/).waitFor();
   await picture("changes");
   await page.setViewportSize({ width: 360, height: 740 });
-  await see("with kubectl-label");
+  await page.locator("small").getByText("with kubectl label").waitFor();
   await page.setViewportSize({ width: 1280, height: 900 });
+  await row("Events", "+team: red").getByRole("link", { name: /^Undo change/ }).click();
+  await see("Service lost will be changed");
 });
 
 test("a change that breaks a Deployment is shown with the problem, and undone from there", async () => {
@@ -361,10 +459,24 @@ test("a change that breaks a Deployment is shown with the problem, and undone fr
   const cart = { apiVersion: "apps/v1", kind: "Deployment", metadata: { name: "cart", namespace: "shop" }, spec: { selector: { matchLabels: labels }, template } };
   await cluster.stay("create", "configmap", "theme", "-n", "shop", "--from-literal=color=red");
   await cluster.stayWith(JSON.stringify(cart), "apply", "-f", "-", "--atomic", "--wait");
-  await cluster.stay("patch", "configmap", "theme", "-n", "shop", "-p", '{"data":{"color":null,"colour":"red"}}');
-  await cluster.stay("delete", "pods", "-n", "shop", "-l", "app=cart");
+  await cluster.kubectl("patch", "configmap", "theme", "-n", "shop", "-p", '{"data":{"color":null,"colour":"red"}}');
+  const created = Date.parse(await cluster.kubectl("get", "deployment/cart", "-n", "shop", "-o", "jsonpath={.metadata.creationTimestamp}"));
+  await until("it has been ready for a while", WAIT_MS, () => Date.now() > created + 3000);
+  await cluster.kubectl("delete", "pods", "-n", "shop", "-l", "app=cart");
   await go("workloads/deployments/shop/cart");
-  await see("CreateContainerConfigError");
+  await see("CreateContainerConfigError in 1 of 1 pods");
+  await page.locator(".why .change").getByText("with kubectl patch").waitFor();
+  await see("It was ready until");
+  assert.match(await cluster.stay("why", "deployment/cart", "-n", "shop").catch(({ output }) => output), /It was ready until .*\nAt .* changed configmap\/theme/);
+  await page.locator(".why .cause").getByText('no key "color"').waitFor();
+  // The README's picture.
+  await picture("console");
+  await page.setViewportSize({ width: 1360, height: 900 });
+  await menu("Workloads");
+  const status = row("Workloads", "cart").locator(".badge");
+  assert.ok(await status.evaluate((node) => node.scrollWidth <= node.clientWidth && node.scrollHeight <= node.clientHeight + 2), "the status is cut off");
+  await picture("workloads");
+  await page.setViewportSize({ width: 1280, height: 900 });
   await go("overview");
   // The page keeps its problems for a while.
   await page.reload();
@@ -396,6 +508,46 @@ test("a change that breaks a Deployment is shown with the problem, and undone fr
   await cluster.stay("delete", "deployment/cart", "-n", "shop", "--cascade=foreground");
 });
 
+test("pages show the cluster as it was, and offer no change of it", async () => {
+  await menu("History");
+  const deletion = page.locator(".change").filter({ hasText: "deleted Deployment cart" });
+  await deletion.getByRole("button", { name: "As it was before" }).click();
+  await see("As declared at");
+  await page.getByRole("group", { name: "From Deployment/cart" }).getByRole("link", { name: "cart" }).click();
+  await see("1 pod declared");
+  assert.equal(await fact("Images").textContent(), "cart:1");
+  assert.deepEqual(await page.getByRole("button", { name: /^(Scale|Delete|Restart)\b/ }).allTextContents(), []);
+  await picture("past");
+  for (const [name, text] of [["Overview", "cart:1"], ["Services", "Not kept"], ["Pods", "This page has no past"], ["Namespaces", "kube-system"]]) {
+    await menu(name);
+    await page.getByRole("main").getByText(text).first().waitFor();
+    assert.equal(await page.getByRole("alert").count(), 0, name);
+  }
+
+  await menu("History");
+  const undone = page.locator(".change").filter({ hasText: "changed ConfigMap theme in shop with console" });
+  await undone.getByRole("button", { name: "As it was before" }).click();
+  await menu("ConfigMaps");
+  await page.getByRole("link", { name: "theme", exact: true }).click();
+  await editorLine("colour: red").waitFor();
+  await editorLine("kind: ConfigMap").click();
+  await page.keyboard.type("typed");
+  assert.equal(await editorLine("typed").count(), 0);
+  await picture("past-yaml");
+  await page.getByLabel("Time", { exact: true }).fill("2020-01-01T00:00:01");
+  await press("Show");
+  await see("the history begins at");
+  await press("Back to now");
+  await editorLine("color: red").waitFor();
+
+  await menu("History");
+  await undone.getByRole("button", { name: "As it was before" }).click();
+  await menu("History");
+  await undone.getByRole("link", { name: /^Undo change/ }).click();
+  await see("ConfigMap theme will be changed");
+  assert.equal(await page.getByText("As declared at").count(), 0, "an undo is offered in the past");
+});
+
 test("who logs in with a token sees and may do what the roles allow", async () => {
   const reader = await open({ ignoreHTTPSErrors: true });
   await reader.goto(`${cluster.address}/ui/`);
@@ -413,6 +565,10 @@ test("who logs in with a token sees and may do what the roles allow", async () =
   await see("Pods (3)", reader);
   await see("Revision 3", reader);
   assert.deepEqual(await reader.getByRole("button", { name: /^(Scale|Delete|Roll back|Restart)\b/ }).allTextContents(), []);
+  // Without a right to the history, the time line has the programs and the causes that they noted.
+  await go("events?type=Change&find=lost", reader);
+  await see("Changed with the program release. Its last change-cause: ticket 7", reader);
+  await reader.getByText("Changed with the program kubectl-label", { exact: true }).waitFor();
   await go("masters", reader);
   await see("only the group system:masters", reader);
 
@@ -432,6 +588,7 @@ test("every page is readable on a phone, in light and dark, and by keyboard", as
   const pages = [
     "overview", "nodes", "nodes/n1", "workloads", "workloads/deployments/shop/web", "pods", "services", "services/shop/web", "events",
     "logs?namespace=shop", "resources", "resources/core/v1/configmaps/namespaced", "yaml/apps/v1/deployments/shop/web", "apply", "masters", "history",
+    "map?namespace=shop", "deploy",
   ];
   const found = [];
   await page.setViewportSize({ width: 360, height: 740 });
@@ -445,6 +602,13 @@ test("every page is readable on a phone, in light and dark, and by keyboard", as
     }
   }
   assert.deepEqual(found, []);
+  await go("logs?namespace=shop");
+  await page.locator(".log .line").first().waitFor();
+  assert.ok(await page.locator(".log").evaluate((log) => log.scrollWidth <= log.clientWidth), "lines of a log are not wrapped");
+  await go("overview");
+  await page.locator(".why").first().waitFor();
+  const top = async (selector) => (await page.locator(selector).first().boundingBox()).y;
+  assert.ok((await top(".why")) < (await top(".cards")), "problems come after the cards");
   await page.setViewportSize({ width: 1280, height: 900 });
   await page.emulateMedia({ colorScheme: "light" });
   await go("services");

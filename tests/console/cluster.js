@@ -44,10 +44,18 @@ export class Cluster {
 
   /** The same, with text on its standard input. */
   stayWith(input, ...words) {
+    return this.client(path.join(programs, "stay"), input, words);
+  }
+
+  kubectl(...words) {
+    return this.client("kubectl", "", [`--cache-dir=${this.folder}/cache`, ...words]);
+  }
+
+  client(program, input, words) {
     const arguments_ = ["--kubeconfig", `${this.folder}/data/admin.kubeconfig`, ...words];
     return new Promise((resolve, reject) => {
-      const child = execFile(path.join(programs, "stay"), arguments_, (error, output, errors) => {
-        if (error) reject(new Error(`stay ${words.join(" ")}: ${errors || error.message}`));
+      const child = execFile(program, arguments_, (error, output, errors) => {
+        if (error) reject(Object.assign(new Error(`${program} ${words.join(" ")}: ${errors || error.message}`), { output }));
         else resolve(output);
       });
       child.stdin.end(input);

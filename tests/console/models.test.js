@@ -3,18 +3,20 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { DAEMON_SETS, DEPLOYMENTS, JOBS, pathOf, PODS, REPLICATION_CONTROLLERS } from "./js/api/resources.js";
-import { changes, diff, merge } from "./js/model/diff.js";
-import { LogBuffer } from "./js/model/log.js";
-import { fullDisks } from "./js/model/node.js";
-import { summary } from "./js/model/pod.js";
-import { amount, bytes, display } from "./js/model/quantity.js";
-import { pageFor } from "./js/model/remedy.js";
-import { route, schemeOf } from "./js/model/route.js";
-import { span } from "./js/model/time.js";
-import { changesOf, histogram, ofEvent } from "./js/model/timeline.js";
-import { deploymentRevisions, health, labelsOf, podsByWorkload, progress, undo } from "./js/model/workload.js";
-import { documents, fieldAt, podTemplateOf, statusOf, withoutManagedFields } from "./js/model/yaml.js";
+import { DAEMON_SETS, DEPLOYMENTS, JOBS, pathOf, PODS, REPLICATION_CONTROLLERS } from "./assets/js/api/resources.js";
+import { changes, diff, merge } from "./assets/js/model/diff.js";
+import { pathThrough } from "./assets/js/model/graph.js";
+import { LogBuffer } from "./assets/js/model/log.js";
+import { applications } from "./assets/js/model/map.js";
+import { fullDisks } from "./assets/js/model/node.js";
+import { summary } from "./assets/js/model/pod.js";
+import { amount, bytes, display } from "./assets/js/model/quantity.js";
+import { pageFor } from "./assets/js/model/remedy.js";
+import { route, schemeOf } from "./assets/js/model/route.js";
+import { span } from "./assets/js/model/time.js";
+import { changesOf, histogram, ofEvent } from "./assets/js/model/timeline.js";
+import { deploymentRevisions, health, labelsOf, podsByWorkload, progress, undo } from "./assets/js/model/workload.js";
+import { documents, fieldAt, onlyItem, podTemplateOf, statusOf, withoutManagedFields } from "./assets/js/model/yaml.js";
 
 const pod = (status, spec = {}, metadata = {}) => ({
   metadata: { name: "web", ...metadata },
@@ -72,7 +74,7 @@ test("a workload with broken pods says what breaks them", () => {
   const mine = podsByWorkload(pods, [deployment, set]);
   assert.deepEqual([...mine].map(([uid, { length }]) => `${uid}: ${length}`), ["2: 2", "1: 2"]);
   const { text, mood } = health(DEPLOYMENTS, deployment, mine.get("1"));
-  assert.equal(`${text} (${mood})`, "ImagePullBackOff, 1 of 2 pods (bad)");
+  assert.equal(`${text} (${mood})`, "ImagePullBackOff in 1 of 2 pods (bad)");
   assert.equal(health(DEPLOYMENTS, deployment, pods.slice(1)).text, "1 of 2 pods are not ready");
   assert.deepEqual(labelsOf(DEPLOYMENTS, { spec: { selector: { matchLabels: { app: "web" } } } }), { app: "web" });
   assert.deepEqual(labelsOf(REPLICATION_CONTROLLERS, { spec: { selector: { app: "web" } } }), { app: "web" });
@@ -269,4 +271,30 @@ test("the message of a refusal is read in each form of YAML that the server writ
   for (const [written, message] of forms) {
     assert.deepEqual(statusOf(`details:\n  message: other\nmessage: ${written}\nreason: Invalid\n`), { message, reason: "Invalid" });
   }
+});
+
+test("a line has a gap where samples are missing", () => {
+  const points = [[0, 0], [10, 5], [90, 10]].map(([time, value]) => ({ time, value }));
+  assert.equal(pathThrough(points, { from: 0, to: 100, top: 10, gap: 20 }), "M0.0 100.0h0L10.0 50.0M90.0 0.0h0");
+});
+
+test("the item of a List keeps its texts", () => {
+  const list = "apiVersion: v1\nitems:\n- data:\n    a: |\n      one\n\n      two\n  kind: ConfigMap\nkind: List\n";
+  assert.equal(onlyItem(list), "data:\n  a: |\n    one\n\n    two\nkind: ConfigMap");
+  assert.equal(onlyItem("apiVersion: v1\nitems: []\nkind: List\n"), "");
+});
+
+test("workloads that share a ConfigMap are one application, and many pods are counted", () => {
+  const workload = (name, spec) => ({ resource: DEPLOYMENTS, workload: { metadata: { name, uid: name }, spec: { template: { metadata: { labels: { app: name } }, spec } } } });
+  const shared = { containers: [{ envFrom: [{ configMapRef: { name: "both" } }] }] };
+  const pods = Array.from({ length: 8 }, (_, at) => ({ metadata: { name: `a-${at}`, labels: { at: `${at}` }, ownerReferences: [{ controller: true, uid: "a" }] }, status: { phase: "Succeeded" } }));
+  const found = applications({
+    ingresses: [],
+    services: [{ metadata: { name: "b" }, spec: { selector: { app: "b" } } }, { metadata: { name: "last" }, spec: { selector: { at: "7" } } }],
+    workloads: [workload("a", shared), workload("b", shared), workload("c", { volumes: [{ secret: { secretName: "key", optional: true } }] })],
+    pods,
+    isMissing: () => true,
+  });
+  const shown = found.map(({ boxes }) => boxes.filter(({ kind }) => kind !== "Pod").map(({ name, column, row, mood }) => `${name} ${column},${row}${mood === "bad" ? "!" : ""}`));
+  assert.deepEqual(shown, [["b 0,0", "last 0,1", "b 1,0", "a 1,1", "both 2,0!", "and 2 more pods 2,7"], ["c 0,0", "key 1,0"]]);
 });

@@ -1,4 +1,4 @@
-//! The history over REST, in JSON: `/apis/forestay.dev/v1/[namespaces/NAMESPACE/]changes`. See docs/history.md.
+//! The history over REST, in JSON or YAML: `/apis/forestay.dev/v1/[namespaces/NAMESPACE/]changes`. See docs/history.md.
 
 use apiserver_request::{
     Target,
@@ -10,7 +10,7 @@ use apiserver_verbs::{
     history::{GROUP, ObjectKey, RESOURCE},
 };
 use axum::response::Response;
-use http::{StatusCode, request::Parts};
+use http::{StatusCode, header, request::Parts};
 use jiff::Timestamp;
 use proto::forestay::api::v1::Change;
 use serde_json::{Value, json};
@@ -65,7 +65,11 @@ pub async fn serve(api: &Api, state: &RequestState, info: &RequestInfo, parts: &
             ));
         }
     };
-    Ok(response::with_body(StatusCode::OK, accept::JSON, answer.to_string()))
+    let accepted = parts.headers.get(header::ACCEPT).and_then(|accepted| accepted.to_str().ok());
+    Ok(match accept::of_error(accepted) {
+        accept::Encoding::Yaml => response::with_body(StatusCode::OK, accept::YAML, objects::yaml::to_string(&answer)),
+        _ => response::with_body(StatusCode::OK, accept::JSON, answer.to_string()),
+    })
 }
 
 fn time(query: &Query, name: &str) -> Result<Option<i64>> {

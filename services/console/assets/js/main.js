@@ -1,12 +1,16 @@
 // Starts the console: the routes of its pages.
 
+import * as icons from "../vendor/icons.js";
 import { applyPage } from "./pages/apply.js";
+import { deployPage } from "./pages/deploy.js";
 import { eventsPage } from "./pages/events.js";
 import { historyPage, undoPage } from "./pages/history.js";
 import { logsPage } from "./pages/logs.js";
+import { mapPage } from "./pages/map.js";
 import { mastersPage } from "./pages/masters.js";
 import { nodePage, nodesPage } from "./pages/nodes.js";
 import { overviewPage } from "./pages/overview.js";
+import { pastListPage, pastYamlPage } from "./pages/past.js";
 import { podPage, podsPage } from "./pages/pods.js";
 import { resourcePage, resourcesPage } from "./pages/resources.js";
 import { servicePage, servicesPage } from "./pages/services.js";
@@ -15,44 +19,50 @@ import { workloadPage, workloadsPage } from "./pages/workloads.js";
 import { yamlPage } from "./pages/yaml.js";
 import { App } from "./view/app.js";
 
+/** @typedef {import("./view/app.js").Route} Route */
+
 /**
  * A kind whose list is in the navigation.
  *
  * @param {string} name
+ * @param {Route["icon"]} icon
  * @param {string} group
  * @param {string} plural
+ * @returns {Route}
  */
-function kind(name, group, plural, scope = "namespaced") {
-  const make = (/** @type {App} */ app) => ({ ...resourcePage(app, group, "v1", plural, scope), title: name, parents: [] });
-  return { path: plural, name, make };
+function kind(name, icon, group, plural, scope = "namespaced") {
+  const titled = (/** @type {import("./view/app.js").PageMaker} */ page) => (/** @type {App} */ app) => ({ ...page(app, group, "v1", plural, scope), title: name, parents: [] });
+  return { path: plural, name, icon, make: titled(resourcePage), past: titled(pastListPage) };
 }
 
-/** Those with a name are in the navigation. */
+/** @type {Route[]} */
 const ROUTES = [
-  { path: "overview", name: "Overview", make: overviewPage },
-  { path: "nodes", name: "Nodes", make: nodesPage },
+  { path: "overview", name: "Overview", icon: icons.LayoutDashboard, make: overviewPage, past: workloadsPage },
+  { path: "map", name: "Map", icon: icons.Network, make: mapPage, past: "same" },
+  { path: "nodes", name: "Nodes", icon: icons.Server, make: nodesPage },
   { path: "nodes/:name", make: nodePage },
-  { path: "workloads", name: "Workloads", make: workloadsPage },
-  { path: "workloads/:plural/:namespace/:name", make: workloadPage },
-  { path: "pods", name: "Pods", make: podsPage },
+  { path: "workloads", name: "Workloads", icon: icons.Boxes, make: workloadsPage, past: "same" },
+  { path: "workloads/:plural/:namespace/:name", make: workloadPage, past: "same" },
+  { path: "pods", name: "Pods", icon: icons.Box, make: podsPage },
   { path: "pods/:namespace/:name", make: podPage },
   { path: "shell/:namespace/:name", make: shellPage },
-  { path: "services", name: "Services", make: servicesPage },
-  { path: "services/:namespace/:name", make: servicePage },
-  kind("Ingresses", "networking.k8s.io", "ingresses"),
-  kind("ConfigMaps", "core", "configmaps"),
-  kind("Secrets", "core", "secrets"),
-  kind("Volume claims", "core", "persistentvolumeclaims"),
-  kind("Namespaces", "core", "namespaces", "cluster"),
-  { path: "events", name: "Events", make: eventsPage },
-  { path: "history", name: "History", make: historyPage },
-  { path: "history/:revision", make: undoPage },
-  { path: "logs", name: "Logs", make: logsPage },
-  { path: "resources", name: "All kinds", make: resourcesPage },
-  { path: "resources/:group/:version/:plural/:scope", make: resourcePage },
-  { path: "yaml/:group/:version/:plural/:namespace/:name", make: yamlPage },
-  { path: "apply", name: "Apply YAML", make: applyPage },
-  { path: "masters", name: "Masters", make: mastersPage },
+  { path: "services", name: "Services", icon: icons.Cable, make: servicesPage, past: "same" },
+  { path: "services/:namespace/:name", make: servicePage, past: "same" },
+  kind("Ingresses", icons.DoorOpen, "networking.k8s.io", "ingresses"),
+  kind("ConfigMaps", icons.FileCog, "core", "configmaps"),
+  kind("Secrets", icons.KeyRound, "core", "secrets"),
+  kind("Volume claims", icons.HardDrive, "core", "persistentvolumeclaims"),
+  kind("Namespaces", icons.Folders, "core", "namespaces", "cluster"),
+  { path: "events", name: "Events", icon: icons.CalendarClock, make: eventsPage, past: "timeless" },
+  { path: "history", name: "History", icon: icons.History, make: historyPage, past: "timeless" },
+  { path: "history/:revision", make: undoPage, past: "ends" },
+  { path: "logs", name: "Logs", icon: icons.ScrollText, make: logsPage },
+  { path: "resources", name: "All kinds", icon: icons.Shapes, make: resourcesPage, past: "same" },
+  { path: "resources/:group/:version/:plural/:scope", make: resourcePage, past: pastListPage },
+  { path: "yaml/:group/:version/:plural/:namespace/:name", make: yamlPage, past: pastYamlPage },
+  { path: "deploy", name: "Deploy", icon: icons.Rocket, make: deployPage },
+  { path: "apply", name: "Apply YAML", icon: icons.FileCode, make: applyPage },
+  { path: "masters", name: "Masters", icon: icons.Crown, make: mastersPage },
 ];
 
 const root = document.getElementById("page");

@@ -48,7 +48,7 @@ export class Api {
    */
   async fetch(path, { method = "GET", query, body, type, accept = "application/json", signal } = {}) {
     /** @type {Record<string, string>} */
-    const headers = { Authorization: `Bearer ${this.token}`, Accept: accept };
+    const headers = { Authorization: `Bearer ${this.token}`, Accept: accept, "Forestay-Command": "console" };
     if (body !== undefined) headers["Content-Type"] = type ?? "application/json";
     const sent = body === undefined || typeof body === "string" ? body : JSON.stringify(body);
     /** @type {Response} */

@@ -4,17 +4,17 @@
 import { asApiError } from "./client.js";
 import { Collection } from "./collection.js";
 import { NODES, NODE_METRICS, POD_METRICS, pathOf } from "./resources.js";
+import { SAMPLE_MS, KEPT_MS as USAGE_KEPT_MS, Usage } from "./usage.js";
 
 /** How long something is kept that no page shows. */
 const KEPT_MS = 60_000;
-/** How often usage is read: the nodes measure it every 15 seconds. */
-const METRICS_MS = 15_000;
 /** Each kubelet is asked for its disks, with a request of its own. */
 const DISKS_MS = 60_000;
 const KUBELET_TIMEOUT_MS = 5_000;
 /** How often the server is asked whether it is there, and how long it may take. */
 const HEARTBEAT_MS = 4_000;
 const WHY_MS = 15_000;
+const HISTORY_MS = 3_000;
 /** How soon an explanation is asked for again when its object has changed. */
 const SOON_MS = 1_000;
 /** How soon a document that could not be read is tried again. */
@@ -24,11 +24,20 @@ const PROBLEMS_MS = 20_000;
 /** Rights hardly change. The server has the last word anyway. */
 const RIGHTS_MS = 600_000;
 
+/** @type {import("./usage.js").Sample["figures"]} */
+const NO_FIGURES = new Map();
+
 /**
  * A document that is read again when it is older than its lifetime.
  *
  * @template T
  * @typedef {{ value?: T, error?: import("./client.js").ApiError, readAt: number, isReading: boolean, revision: string }} Document
+ */
+
+/**
+ * Objects of a resource, and how far they are known.
+ *
+ * @typedef {Pick<Collection<any>, "items" | "get" | "state" | "error"> & { warnings?: string[] }} Listed
  */
 
 export class Cluster {
@@ -43,6 +52,8 @@ export class Cluster {
     this.collections = new Map();
     /** @type {Map<string, Document<any>>} */
     this.documents = new Map();
+    /** @type {Map<string, Usage>} */
+    this.usages = new Map();
     this.timer = setInterval(() => this.sweep(), KEPT_MS / 4);
   }
 
@@ -50,6 +61,7 @@ export class Cluster {
     clearInterval(this.timer);
     for (const { collection } of this.collections.values()) collection.stop();
     this.collections.clear();
+    for (const usage of this.usages.values()) usage.stop();
   }
 
   /**
@@ -58,7 +70,7 @@ export class Cluster {
    * @param {K8s.Resource} resource
    * @param {string} namespace
    * @param {{ fieldSelector?: string, labelSelector?: string }} [selection]
-   * @returns {Collection<any>}
+   * @returns {Listed}
    */
   watch(resource, namespace, selection = {}) {
     const name = JSON.stringify([pathOf(resource, namespace), selection]);
@@ -78,6 +90,11 @@ export class Cluster {
       if (Date.now() - usedAt < KEPT_MS) continue;
       collection.stop();
       this.collections.delete(name);
+    }
+    for (const [name, usage] of this.usages) {
+      if (Date.now() - usage.usedAt < USAGE_KEPT_MS) continue;
+      usage.stop();
+      this.usages.delete(name);
     }
     for (const [name, { readAt, isReading }] of this.documents) {
       if (!isReading && Date.now() - readAt > RIGHTS_MS) this.documents.delete(name);
@@ -157,17 +174,21 @@ export class Cluster {
   }
 
   /**
-   * Measured use by node.
+   * The use of the pods of a namespace over time; for "", that of all nodes.
    *
-   * @returns {Map<string, K8s.Quantities>}
+   * @param {string} namespace
    */
+  usage(namespace) {
+    const usage = this.usages.get(namespace) ?? new Usage(this.api, namespace ? POD_METRICS : NODE_METRICS, namespace, this.onchange);
+    this.usages.set(namespace, usage);
+    usage.usedAt = Date.now();
+    return usage;
+  }
+
+  /** The last measured use, by node. */
   nodeUsage() {
-    const usage = this.document("node usage", METRICS_MS, async () => {
-      /** @type {K8s.List<K8s.NodeMetrics>} */
-      const list = await this.api.json(pathOf(NODE_METRICS));
-      return new Map((list.items ?? []).map(({ metadata, usage }) => [metadata.name, usage]));
-    });
-    return usage.value ?? new Map();
+    const { samples, error } = this.usage("");
+    return (!error && samples.at(-1)?.figures) || NO_FIGURES;
   }
 
   /**
@@ -209,7 +230,7 @@ export class Cluster {
    */
   podUsage(namespace, name) {
     const path = pathOf(POD_METRICS, namespace, name);
-    const usage = this.document(path, METRICS_MS, async () => {
+    const usage = this.document(path, SAMPLE_MS, async () => {
       /** @type {K8s.PodMetrics} */
       const metrics = await this.api.json(path);
       return new Map(metrics.containers.map(({ name, usage }) => [name, usage]));
@@ -229,6 +250,16 @@ export class Cluster {
     const query = { group, version, resource: plural, namespace, name };
     const read = () => this.api.json("ui/api/why", { query });
     return this.document(`why ${JSON.stringify(query)}`, WHY_MS, read, `${resourceVersion} ${shown}`);
+  }
+
+  /**
+   * A page of the history.
+   *
+   * @param {Record<string, string>} query
+   * @returns {Document<Past.Page>}
+   */
+  changes(query) {
+    return this.document(`changes ${JSON.stringify(query)}`, HISTORY_MS, () => this.api.json("ui/api/changes", { query }));
   }
 
   /**

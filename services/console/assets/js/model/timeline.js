@@ -1,6 +1,7 @@
-// What has happened, in order: events, and beside them which program changed what.
+// What has happened, in order: events and rollouts, and beside them who changed what.
 
 import { EventType } from "../api/status.js";
+import { images } from "./workload.js";
 
 /**
  * @typedef {object} Entry
@@ -14,10 +15,13 @@ import { EventType } from "../api/status.js";
  * @property {string} text
  * @property {number} count
  * @property {string} [program] With which a change was made, as it calls itself.
+ * @property {number} [revision] Of a change in the history.
  */
 
 /** The cluster's own components change objects all the time. */
 const COMPONENTS = /^(kube-|kubelet|forestay|raft-store|system:)/;
+/** Changed lines in the text of a change. */
+const DIFF_LINES = 6;
 const CAUSE = "kubernetes.io/change-cause";
 
 /** @param {K8s.Event} event */
@@ -44,7 +48,33 @@ export function ofEvent(event) {
 }
 
 /**
- * The last change that each program of the users made to an object, as its managed fields tell. They do not name the user.
+ * @param {Past.Change} change
+ * @returns {Entry}
+ */
+export function ofChange({ revision, time, user, program, verb, object: { kind, namespace = "", name }, diff }) {
+  const reason = verb.charAt(0).toUpperCase() + verb.slice(1);
+  const lines = verb === "changed" ? diff.filter((line) => /^[-+].*[^:]$/.test(line)).map((line) => `${line[0] === "-" ? "−" : "+"}${line.slice(1).trim()}`) : [];
+  const text = `${reason} by ${user || "somebody"}${program && ` with ${program}`}${lines.length > 0 ? `: ${lines.slice(0, DIFF_LINES).join(" ")}` : ""}`;
+  return { key: `${revision} ${kind} ${namespace} ${name}`, time, type: "Change", kind, namespace, name, reason, text, count: 1, program, revision };
+}
+
+/**
+ * When a Deployment first rolled out the template of a ReplicaSet.
+ *
+ * @param {K8s.Workload} set
+ * @returns {Entry[]}
+ */
+export function rolloutOf(set) {
+  const { uid = "", namespace = "", creationTimestamp, ownerReferences } = set.metadata;
+  const owner = ownerReferences?.find(({ controller, kind }) => controller && kind === "Deployment");
+  if (!owner) return [];
+  const [time, text] = [Date.parse(creationTimestamp ?? "") || 0, `Began to roll out ${images(set).join(", ")}`];
+  return [{ key: uid, time, type: EventType.Normal, kind: owner.kind, namespace, name: owner.name, reason: "Rollout", text, count: 1 }];
+}
+
+/**
+ * For those who may not read the history: the last change that each program of the users made to an object, as its managed fields
+ * tell. They do not name the user.
  *
  * @param {string} kind
  * @param {K8s.Any} object

@@ -72,6 +72,12 @@ function jobProgress({ completions, parallelism, suspend }, { succeeded = 0, fai
 }
 
 /**
+ * @param {K8s.Resource} resource
+ * @param {number} desired
+ */
+const declared = (resource, desired) => (resource === DAEMON_SETS ? "A pod on each node" : `${desired} ${desired === 1 ? "pod" : "pods"} declared`);
+
+/**
  * As [progress], and what holds its pods up: that is no matter of waiting.
  *
  * @param {K8s.Resource} resource
@@ -81,10 +87,11 @@ function jobProgress({ completions, parallelism, suspend }, { succeeded = 0, fai
  */
 export function health(resource, workload, pods) {
   const found = progress(resource, workload);
+  if (workload.isPast) return { ...found, mood: "done", text: resource === CRON_JOBS ? found.text : declared(resource, found.desired) };
   const troubled = pods.map(summary).filter(({ mood }) => mood === "bad");
   const [first] = troubled;
   if (found.mood !== "busy" || !first) return found;
-  return { ...found, mood: "bad", text: `${first.word}, ${troubled.length} of ${pods.length} pods` };
+  return { ...found, mood: "bad", text: `${first.word} in ${troubled.length} of ${pods.length} pods` };
 }
 
 /**
@@ -121,10 +128,10 @@ export function labelsOf(resource, { spec }) {
 }
 
 /** @param {K8s.Workload} workload */
-export function images({ spec }) {
-  const template = spec?.template ?? spec?.jobTemplate?.spec?.template;
-  return (template?.spec?.containers ?? []).map(({ image = "" }) => image);
-}
+export const images = (workload) => (templateOf(workload)?.spec?.containers ?? []).map(({ image = "" }) => image);
+
+/** @param {K8s.Workload} workload */
+export const templateOf = ({ spec }) => spec?.template ?? spec?.jobTemplate?.spec?.template;
 
 /**
  * @param {K8s.Any} object

@@ -69,6 +69,18 @@ export function fieldAt(text, offset) {
 }
 
 /**
+ * The only item of a List, as a document of its own.
+ *
+ * @param {string} list As the server writes it.
+ */
+export function onlyItem(list) {
+  const lines = list.split("\n");
+  const item = lines.slice(lines.indexOf("items:") + 1 || lines.length);
+  const end = item.findIndex((line) => /^\w/.test(line));
+  return item.slice(0, end < 0 ? undefined : end).map((line) => line.slice(2)).join("\n");
+}
+
+/**
  * Removes who owns which field: nobody edits that.
  *
  * @param {string} text

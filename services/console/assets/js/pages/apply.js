@@ -115,6 +115,7 @@ export function applyPage(app) {
   };
   return {
     title: "Apply YAML",
+    stop: () => editor.stop(),
     view() {
       const hasText = editor.text.trim() !== "";
       const mayApply = hasText && looked === editor.text;
@@ -130,7 +131,7 @@ export function applyPage(app) {
           !hasText && Object.entries(EXAMPLES).map(([name, title]) => h("button", { key: name, onclick: () => void load(name) }, `Example: ${title}`)),
           h("span", { class: "quiet" }, hasText && !mayApply && !isApplied && "First see what changes, then apply it. ", `Objects without a namespace go to ${app.namespace || "default"}.`),
         ),
-        outcomes.map((outcome, at) => h("div", { key: `${at}` }, outcomeView(outcome, isApplied))),
+        outcomes.map((outcome, at) => h("div", { key: `${at}` }, outcomeView(outcome, isApplied, outcomes.length > 1))),
         planView(plan),
         editor.view(false),
       ];
@@ -143,12 +144,16 @@ export function applyPage(app) {
  *
  * @param {Outcome} outcome
  * @param {boolean} isApplied
+ * @param {boolean} isOneOfSeveral Then a new object is folded: the editor has its text.
  */
-function outcomeView({ kind, namespace, name, error, changes, written }, isApplied) {
+function outcomeView({ kind, namespace, name, error, changes, written }, isApplied, isOneOfSeveral) {
   const title = `${kind} ${name}`;
   if (isApplied && !error) {
     const what = changes.length === 0 ? "unchanged" : written?.change === "created" ? "created" : "changed";
     return h("p", null, badge("good", what), " ", objectLink(kind, namespace, name, title), namespace && ` in ${namespace}`);
+  }
+  if (isOneOfSeveral && written?.change === "created") {
+    return h("details", null, h("summary", null, h("strong", null, title), namespace && ` in ${namespace}`, " will be created"), diffView(changes));
   }
   return h(
     "section",

@@ -1,15 +1,17 @@
 // Events on a time line, with what was changed beside them.
 
-import { CONFIG_MAPS, DAEMON_SETS, DEPLOYMENTS, EVENTS, SERVICES, STATEFUL_SETS } from "../api/resources.js";
+import { CONFIG_MAPS, DAEMON_SETS, DEPLOYMENTS, EVENTS, REPLICA_SETS, SERVICES, STATEFUL_SETS } from "../api/resources.js";
 import { EventType } from "../api/status.js";
 import { clock } from "../model/time.js";
-import { changesOf, histogram, ofEvent } from "../model/timeline.js";
+import { changesOf, histogram, ofChange, ofEvent, rolloutOf } from "../model/timeline.js";
 import { h } from "../view/dom.js";
-import { badge, count, objectLink, since, state } from "../view/parts.js";
+import { badge, count, link, objectLink, since, state, withQuery } from "../view/parts.js";
 import { Table, remembered } from "../view/table.js";
 
 /** @typedef {import("../model/timeline.js").Entry} Entry */
 
+/** @type {never[]} The same list each time, so that nothing is computed again. */
+const NONE = [];
 /** What people change. */
 const CHANGED = [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, SERVICES, CONFIG_MAPS];
 const HOUR = 3_600_000;
@@ -25,9 +27,9 @@ export function eventsPage(app) {
   let type = app.query.get("type") ?? "";
   /** The chosen minute, as its end. */
   let minute = 0;
-  const entries = remembered((/** @type {any[][]} */ ...[events = [], ...objects]) => {
+  const entries = remembered((/** @type {any[][]} */ ...[events = [], sets = [], history = [], ...objects]) => {
     const changes = objects.flatMap((list, at) => list.flatMap((object) => changesOf(CHANGED[at]?.kind ?? "", object)));
-    return [...events.map(ofEvent), ...changes].sort((a, b) => b.time - a.time);
+    return [...events.map(ofEvent), ...sets.flatMap(rolloutOf), ...history.map(ofChange), ...changes].sort((a, b) => b.time - a.time);
   });
   const found = remembered((/** @type {any[]} */ ...[entries, text, type]) => {
     const wanted = text.trim().toLowerCase();
@@ -48,11 +50,17 @@ export function eventsPage(app) {
       // Narrow screens have no room for the message.
       cell: ({ type, reason, program }) => [badge(MOODS[type], reason), program && h("small", { class: "narrow quiet", title: `with the program ${program}` }, `with ${program}`)],
     },
-    { title: "Object", style: "name", cell: ({ kind, namespace, name }) => h("span", { title: `${kind} ${name}` }, objectLink(kind, namespace, name, `${kind} ${name}`)) },
+    { title: "Object", style: "name", cell: ({ kind, namespace, name }) => h("span", { class: "two-lines", title: `${kind} ${name}` }, objectLink(kind, namespace, name, `${kind} ${name}`)) },
     {
       title: "Message",
       style: "wide",
-      cell: ({ text, count: times }) => h("span", { title: text }, times > 1 && `${times} times: `, text),
+      cell: ({ text, count: times }) => h("span", { class: "two-lines", title: text }, times > 1 && `${times} times: `, text),
+    },
+    {
+      title: "Undo",
+      style: "short wide",
+      cell: ({ revision, namespace, kind, name }) =>
+        revision && h("a", { href: withQuery(link("history", `${revision}`), { namespace }), "aria-label": `Undo change ${revision} of ${kind} ${name}` }, "Undo…"),
     },
   ];
   const table = new Table(app, "Events", columns, ({ key }) => key);
@@ -64,8 +72,11 @@ export function eventsPage(app) {
     title: "Events",
     view() {
       const events = app.cluster.watch(EVENTS, app.namespace);
-      const objects = CHANGED.map((resource) => app.cluster.watch(resource, app.namespace));
-      const all = found(entries(events.items, ...objects.map(({ items }) => items)), text, type);
+      const history = app.cluster.changes({ namespace: app.namespace });
+      const hasHistory = !history.error && history.value?.changes.length !== 0;
+      const objects = CHANGED.map((resource) => (hasHistory ? NONE : app.cluster.watch(resource, app.namespace).items));
+      const sets = app.cluster.watch(REPLICA_SETS, app.namespace).items;
+      const all = found(entries(events.items, sets, (hasHistory && history.value?.changes) || NONE, ...objects), text, type);
       const rows = minute ? ofMinute(all, minute) : all;
       return [
         state(events),
@@ -96,14 +107,14 @@ export function eventsPage(app) {
               },
               h("option", { value: "" }, "Everything"),
               h("option", { value: EventType.Warning }, "Warnings"),
-              h("option", { value: "Change" }, "Changes, and by which program"),
+              h("option", { value: "Change" }, "Changes"),
             ),
           ),
           minute > 0 && h("button", { onclick: () => choose(minute) }, `Only ${minuteText(minute - HOUR / BARS)} to ${minuteText(minute)} ×`),
           h("span", { class: "quiet", role: "status" }, count(rows.length, "entry", "entries")),
         ),
-        rows.some(({ type }) => type === "Change") &&
-          h("p", { class: "quiet" }, "Who made a change, and what it was, is in the ", h("a", { href: "#/history" }, "history"), "."),
+        hasHistory && Boolean(history.value?.next) && h("p", { class: "quiet" }, "Earlier changes are in the ", h("a", { href: link("history") }, "history"), "."),
+        history.error && h("p", { class: "quiet" }, `Without the history, only the last change of each program is known: ${history.error.message}`),
         table.view(rows),
       ];
     },

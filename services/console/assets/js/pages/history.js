@@ -5,7 +5,6 @@ import { changeDetails } from "../view/diff.js";
 import { h } from "../view/dom.js";
 import { change, link, problem, withQuery } from "../view/parts.js";
 
-const LIFETIME_MS = 3_000;
 const loading = () => h("p", { class: "quiet", role: "status" }, "Loading…");
 
 /** @param {import("../view/app.js").App} app */
@@ -17,18 +16,27 @@ export function historyPage(app) {
     ...(object.name ? { parents: [["History", link("history")]] } : {}),
     view() {
       const query = { ...object, namespace: object.name ? object.namespace : app.namespace, revision: given("before") || "0" };
-      /** @type {() => Promise<Past.Page>} */
-      const read = () => app.api.json("ui/api/changes", { query });
-      const { value, error } = app.cluster.document(`changes ${JSON.stringify(query)}`, LIFETIME_MS, read);
+      const { value, error } = app.cluster.changes(query);
       if (!value) return error ? problem(error) : loading();
       return [
         problem(error),
         value.changes.length === 0 && h("p", { class: "quiet" }, "Nothing has changed here."),
-        value.changes.map((one) => change(one, query.namespace)),
+        value.changes.map((one) => change(one, query.namespace, h("button", { onclick: () => showBefore(app, one) }, "As it was before"))),
         value.next > 0 && h("p", null, h("a", { class: "button", href: withQuery(link("history"), { ...object, before: `${value.next}` }) }, "Earlier changes")),
       ];
     },
   };
+}
+
+/**
+ * Leads to the map of the change's namespace, a moment before it.
+ *
+ * @param {import("../view/app.js").App} app
+ * @param {Past.Change} change
+ */
+function showBefore(app, { time, object }) {
+  location.hash = withQuery(link("map"), { namespace: object.namespace ?? (object.kind === "Namespace" ? object.name : "") });
+  app.showAt(time - 1);
 }
 
 /**
@@ -60,8 +68,9 @@ export function undoPage(app, revision) {
     const body = plan;
     plan = undefined;
     app.update();
-    if (await app.act(`Change ${revision} is undone.`, () => app.api.json("ui/api/undo", { method: "POST", query, body }))) location.hash = link("history");
-    else await ask();
+    const { page } = app;
+    if (!(await app.act(`Change ${revision} is undone.`, () => app.api.json("ui/api/undo", { method: "POST", query, body })))) await ask();
+    else if (app.page === page) location.hash = link("history");
   };
   /**
    * @param {"wholeCommand" | "force"} name

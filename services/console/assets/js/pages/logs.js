@@ -19,6 +19,8 @@ const RETRY_MS = 1_000;
 const RETRY_MS_MAX = 30_000;
 /** As in the style sheet. */
 const LINE_PIXELS = 20;
+/** Wrapped lines differ in height, so all of them are on the page. */
+const WRAPPED_MAX = 1_000;
 
 /** @param {App} app */
 export function logsPage(app) {
@@ -39,6 +41,7 @@ export function logsPage(app) {
   /** @type {Map<string, LogStream>} */
   const streams = new Map();
   let isFollowing = true;
+  let isWrapped = matchMedia("(max-width: 800px)").matches;
   /** @type {HTMLElement | undefined} */
   let box;
 
@@ -82,6 +85,10 @@ export function logsPage(app) {
     restart();
     app.remember({ previous: isPrevious ? "yes" : "" });
   };
+  const wrapped = () => {
+    isWrapped = !isWrapped;
+    app.update();
+  };
   const scrolled = () => {
     // Who scrolls up wants to read.
     if (box) isFollowing = box.scrollTop + box.clientHeight >= box.scrollHeight - LINE_PIXELS;
@@ -109,6 +116,7 @@ export function logsPage(app) {
           h("label", null, h("span", null, "Search"), h("input", { type: "search", value: search, oninput: searched })),
           !pod && h("label", null, h("span", null, "Pods"), h("input", { value: wanted, placeholder: "all", onchange: chose, size: 14 })),
           h("label", null, h("input", { type: "checkbox", checked: isPrevious, onchange: turnedBack }), "Before the last restart"),
+          h("label", null, h("input", { type: "checkbox", checked: isWrapped, onchange: wrapped }), "Wrap lines"),
           h("span", { class: "quiet", role: "status" }, `${count(lines.length, "line")} of ${count(streams.size, "container")}`),
           !isFollowing && h("button", { onclick: toEnd }, "Follow"),
           lines.length > 0 && h("button", { onclick: () => save(lines, pod || "pods") }, "Download"),
@@ -122,7 +130,8 @@ export function logsPage(app) {
             h("summary", null, `${count(errors.length, "log")} cannot be read: ${errors[0]?.error}`),
             errors.map(({ source, container, error }) => h("p", { key: source || container }, `${source || container}: ${error}`)),
           ),
-        lineList(lines, search, box, (node) => (box = node), scrolled),
+        isWrapped && lines.length > WRAPPED_MAX && h("p", { class: "quiet" }, `The last ${count(WRAPPED_MAX, "line")} are shown while they are wrapped.`),
+        lineList(isWrapped ? lines.slice(-WRAPPED_MAX) : lines, search, isWrapped, box, (node) => (box = node), scrolled),
       ];
     },
   };
@@ -158,22 +167,23 @@ function save(lines, name) {
 /**
  * @param {import("../model/log.js").Line[]} lines
  * @param {string} search
+ * @param {boolean} isWrapped
  * @param {HTMLElement | undefined} box
  * @param {(node: HTMLElement) => void} mounted
  * @param {() => void} onscroll
  */
-function lineList(lines, search, box, mounted, onscroll) {
+function lineList(lines, search, isWrapped, box, mounted, onscroll) {
   const height = box?.clientHeight ?? 600;
   // At the end the box has not been scrolled yet to the lines that have just come.
   const isAtEnd = !box || box.scrollTop + height >= box.scrollHeight - LINE_PIXELS;
-  const room = Math.ceil(height / LINE_PIXELS) + 40;
+  const room = isWrapped ? lines.length : Math.ceil(height / LINE_PIXELS) + 40;
   const first = isAtEnd ? lines.length - room : Math.floor((box?.scrollTop ?? 0) / LINE_PIXELS) - 20;
   const from = Math.max(0, Math.min(first, lines.length - room));
   const shown = lines.slice(from, from + room);
   const space = (/** @type {string} */ key, /** @type {number} */ rows) => h("div", { key, style: { height: `${rows * LINE_PIXELS}px` } });
   return h(
     "div",
-    { class: "log", tabindex: 0, role: "log", "aria-label": "Log", "aria-live": "off", mounted, onscroll },
+    { class: isWrapped ? "log wrapped" : "log", tabindex: 0, role: "log", "aria-label": "Log", "aria-live": "off", mounted, onscroll },
     space("above", from),
     shown.map(({ number, time, source, text }) =>
       h(

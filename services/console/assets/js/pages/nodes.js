@@ -5,7 +5,8 @@ import { nodeState, roles } from "../model/node.js";
 import { amount, display, requested } from "../model/quantity.js";
 import { h } from "../view/dom.js";
 import { Filter } from "../view/filter.js";
-import { action, badge, conditionsOf, eventsOf, facts, link, meter, section, since, state, why, yamlLink } from "../view/parts.js";
+import { graphs } from "../view/graph.js";
+import { action, badge, conditionsOf, eventsOf, facts, link, meter, nameLink, section, since, state, why, yamlLink } from "../view/parts.js";
 import { Table, remembered } from "../view/table.js";
 import { podColumns, podKey } from "./pods.js";
 
@@ -28,7 +29,7 @@ export function nodesPage(app) {
   const podsOf = (node) => podsByNode(app.cluster.watch(PODS, "").items).get(node.metadata.name) ?? [];
   /** @type {import("../view/table.js").Column<K8s.Node>[]} */
   const columns = [
-    { title: "Name", style: "node", order: ({ metadata }) => metadata.name, cell: ({ metadata }) => h("a", { href: link("nodes", metadata.name) }, metadata.name) },
+    { title: "Name", style: "node", order: ({ metadata }) => metadata.name, cell: ({ metadata }) => nameLink(link("nodes", metadata.name), metadata.name) },
     { title: "Status", order: (node) => nodeState(node).text, cell: (node) => stateBadge(node) },
     { title: "Pods", style: "short", order: (node) => podsOf(node).length, cell: (node) => podsOf(node).length },
     { title: "CPU", style: "use wide", cell: (node) => use(app, node, podsOf(node), "cpu") },
@@ -65,7 +66,7 @@ function stateBadge(node) {
 function use(app, { metadata, status }, pods, resource) {
   const total = amount(status?.allocatable?.[resource]);
   const measured = app.cluster.nodeUsage().get(metadata.name);
-  const used = measured ? amount(measured[resource]) : requested(pods, resource);
+  const used = measured ? measured[resource] : requested(pods, resource);
   const name = resource === "cpu" ? "CPU" : "Memory";
   return meter(`${name} ${measured ? "in use" : "requested"}`, used, total, `${display(resource, used)} of ${display(resource, total)}`);
 }
@@ -113,6 +114,7 @@ export function nodePage(app, name) {
           ["Runtime", info.containerRuntimeVersion],
           ["Version", info.kubeletVersion],
         ]),
+        graphs(app.cluster.usage(""), (figure) => figure.name === name),
         section(`Pods (${pods.items.length})`, state(pods), table.view(pods.items)),
         conditionsOf(status.conditions),
         eventsOf(app, NODES, "", name),

@@ -5,7 +5,8 @@ import { fullDisks, hasDiskPressure, isReady } from "../model/node.js";
 import { summary } from "../model/pod.js";
 import { amount, bytes, display, requested } from "../model/quantity.js";
 import { h } from "../view/dom.js";
-import { badge, commandLine, count, diagnosis, link, meter, objectLink, problem, section, state, withQuery } from "../view/parts.js";
+import { graphs } from "../view/graph.js";
+import { badge, commandLine, count, diagnosis, link, meter, objectLink, problem, section, since, state, withQuery } from "../view/parts.js";
 import { remembered } from "../view/table.js";
 
 /** @typedef {import("../view/app.js").App} App */
@@ -34,7 +35,7 @@ export function overviewPage(app) {
       const usage = app.cluster.nodeUsage();
       const resources = /** @type {const} */ ([["CPU", "cpu"], ["Memory", "memory"]]).map(([label, resource]) => {
         const total = sum(nodes.items.map(({ status }) => amount(status?.allocatable?.[resource])));
-        const used = sum([...usage.values()].map((quantities) => amount(quantities[resource])));
+        const used = sum([...usage.values()].map((figure) => figure[resource]));
         const of = display(resource, total) + (resource !== "cpu" ? "" : total === 1 ? " core" : " cores");
         return h(
           "div",
@@ -47,9 +48,12 @@ export function overviewPage(app) {
       const isIdle = pods.state === "live" && !pods.items.some(({ metadata }) => metadata.namespace !== "kube-system");
       const disks = nodeDisks(app, nodes.items);
       const warnings = [...disks.warnings, ...storeWarnings(app)];
+      const found = problems(app, warnings.length > 0);
+      const hasProblems = (app.cluster.problems(app.namespace).value?.problems.length ?? 0) > 0;
       return [
         state(nodes, pods),
         warnings.length > 0 && section("Running out of space", warnings),
+        hasProblems && found,
         isIdle && firstSteps(app),
         h(
           "div",
@@ -63,7 +67,8 @@ export function overviewPage(app) {
           ]),
           nodes.items.length > 0 && resources,
         ),
-        problems(app, warnings.length > 0),
+        !hasProblems && found,
+        graphs(app.cluster.usage(app.namespace), () => true),
         disks.unmeasured > 0 && h("p", { class: "quiet" }, `The disks of ${count(disks.unmeasured, "node")} were not measured: a warning comes only once pods are evicted.`),
       ];
     },
@@ -86,7 +91,7 @@ function firstSteps(app) {
       "div",
       { class: "actions" },
       h("a", { class: "button primary", href: withQuery(link("apply"), { example: "guestbook" }) }, "Set up the guestbook"),
-      h("a", { class: "button", href: link("apply") }, "Start something of your own"),
+      h("a", { class: "button", href: link("deploy") }, "Start something of your own"),
     ),
   );
 }
@@ -151,12 +156,14 @@ const warning = (key, machine, isBad, text, remedy) =>
  * @param {boolean} hasWarnings
  */
 function problems(app, hasWarnings) {
-  const { value, error } = app.cluster.problems(app.namespace);
+  const { value, error, readAt } = app.cluster.problems(app.namespace);
   if (error) return section("Problems", problem(error));
   if (!value) return section("Problems", h("p", { class: "quiet", role: "status" }, "Looking for them…"));
-  if (value.problems.length === 0) return section("Problems", h("p", { class: "quiet" }, hasWarnings ? "No others were found." : "None were found."));
+  const age = [since(new Date(readAt).toISOString()), " ago."];
+  if (value.problems.length === 0) return section("Problems", h("p", { class: "quiet" }, hasWarnings ? "No others were found " : "None were found ", age));
   return section(
     "Problems",
+    h("p", { class: "quiet" }, "Found ", age),
     value.problems.map((found) => {
       const { kind, namespace = "", name } = found.object;
       const place = namespace && !app.namespace ? ` in ${namespace}` : "";

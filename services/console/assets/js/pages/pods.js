@@ -5,8 +5,9 @@ import { stateText, summary } from "../model/pod.js";
 import { amount, display } from "../model/quantity.js";
 import { h } from "../view/dom.js";
 import { Filter } from "../view/filter.js";
+import { graphs } from "../view/graph.js";
 import {
-  badge, conditionsOf, deleteButton, eventsOf, facts, link, objectLink, section, since, state, why, withQuery, yamlLink,
+  badge, conditionsOf, deleteButton, eventsOf, facts, link, nameLink, objectLink, section, since, state, why, withQuery, yamlLink,
 } from "../view/parts.js";
 import { Table } from "../view/table.js";
 
@@ -26,7 +27,7 @@ export function podColumns(hasNamespace) {
       title: "Name",
       style: "name",
       order: ({ metadata }) => metadata.name,
-      cell: ({ metadata: { namespace = "", name } }) => h("a", { href: link("pods", namespace, name), title: name }, name),
+      cell: ({ metadata: { namespace = "", name } }) => nameLink(link("pods", namespace, name), name),
     },
     { title: "Status", order: (pod) => summary(pod).word, cell: (pod) => badge(summary(pod).mood, summary(pod).word) },
     { title: "Ready", style: "short wide", cell: (pod) => `${summary(pod).ready}/${summary(pod).total}` },
@@ -104,6 +105,7 @@ export function podPage(app, namespace, name) {
           ["Labels", Object.entries(metadata.labels ?? {}).map(([key, value]) => `${key}=${value}`).join(", ")],
         ]),
         section("Containers", h("ul", { class: "containers" }, containers(app, pod))),
+        graphs(app.cluster.usage(namespace), (figure) => figure.name === name),
         conditionsOf(status.conditions),
         eventsOf(app, PODS, namespace, name),
       ];

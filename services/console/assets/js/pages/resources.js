@@ -3,7 +3,7 @@
 import { discover, pathOf } from "../api/resources.js";
 import { h } from "../view/dom.js";
 import { Filter } from "../view/filter.js";
-import { link, problem } from "../view/parts.js";
+import { link, nameLink, problem } from "../view/parts.js";
 import { Table, remembered } from "../view/table.js";
 
 /** @typedef {import("../view/app.js").App} App */
@@ -67,7 +67,7 @@ export function resourcePage(app, group, version, plural, scope) {
       const cell = (/** @type {Row} */ { cells, object: { metadata } }) => {
         const value = String(cells[at] ?? "");
         if (at > 0) return h("span", { title: value }, value);
-        return h("a", { href: link("yaml", group, version, plural, metadata.namespace || "-", metadata.name), title: value }, value);
+        return nameLink(link("yaml", group, version, plural, metadata.namespace || "-", metadata.name), value);
       };
       return [{ title: name, style: at === 0 ? "name" : at > 2 ? "wide" : "", order, cell }];
     });

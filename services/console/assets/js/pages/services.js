@@ -6,7 +6,7 @@ import { isReady } from "../model/node.js";
 import { isApi, isDns, route, schemeOf } from "../model/route.js";
 import { h } from "../view/dom.js";
 import { Filter } from "../view/filter.js";
-import { badge, commandLine, deleteButton, eventsOf, facts, historyLink, link, section, since, state, why, yamlLink } from "../view/parts.js";
+import { badge, commandLine, deleteButton, eventsOf, facts, historyLink, link, mapLink, nameLink, section, since, state, why, yamlLink } from "../view/parts.js";
 import { Table, remembered } from "../view/table.js";
 
 /** @typedef {import("../view/app.js").App} App */
@@ -31,6 +31,7 @@ export function servicesPage(app) {
   const endpoints = (service) => {
     const { metadata, spec } = service;
     if (spec?.type === "ExternalName") return { mood: "done", text: "Another name" };
+    if (app.past) return { mood: "done", text: "Not kept" };
     if (isApi(service)) return { mood: "good", text: "API servers" };
     if (isDns(service)) return { mood: "good", text: "Every node" };
     const slices = app.cluster.watch(ENDPOINT_SLICES, app.namespace);
@@ -43,7 +44,7 @@ export function servicesPage(app) {
       title: "Name",
       style: "name",
       order: ({ metadata }) => metadata.name,
-      cell: ({ metadata: { namespace = "", name } }) => h("a", { href: link("services", namespace, name), title: name }, name),
+      cell: ({ metadata: { namespace = "", name } }) => nameLink(link("services", namespace, name), name),
     },
     { title: "Namespace", style: "kind wide", order: ({ metadata }) => metadata.namespace ?? "", cell: ({ metadata }) => metadata.namespace },
     { title: "Endpoints", cell: (service) => badge(endpoints(service).mood, endpoints(service).text) },
@@ -79,19 +80,19 @@ export function servicePage(app, namespace, name) {
       const others = [ENDPOINT_SLICES, PODS, INGRESSES].map((resource) => app.cluster.watch(resource, namespace));
       /** @type {K8s.Service | undefined} */
       const service = services.get(namespace, name);
-      if (!service) return [state(services), services.state === "live" && h("p", null, "There is no such Service any more.")];
+      if (!service) return [state(services), services.state === "live" && h("p", null, app.past ? "There was no such Service then." : "There is no such Service any more.")];
       const [slices = [], pods = [], ingresses = []] = others.map(({ items }) => items);
       const { steps, backends } = route(service, slices, pods, ingresses);
-      const pathSteps = steps.map(({ title, text, problem }) =>
+      const pathSteps = steps.filter(({ title }) => !app.past || title !== "Endpoints").map(({ title, text, problem }) =>
         h("li", { key: title, class: problem ? "bad" : "" }, h("h3", null, title), h("p", null, text), problem && h("p", { class: "cause" }, problem)),
       );
       const ends = backends.map(({ address, pod, isReady, text }) =>
         h("li", { key: `${address} ${pod}` }, badge(isReady ? "good" : "bad", text), " ", pod ? h("a", { href: link("pods", namespace, pod) }, pod) : "", h("span", { class: "quiet" }, ` ${address}`)),
       );
       return [
-        h("div", { class: "actions" }, yamlLink(SERVICES, namespace, name), historyLink(SERVICES, namespace, name), deleteButton(app, SERVICES, service)),
+        h("div", { class: "actions" }, mapLink(SERVICES, namespace, name), yamlLink(SERVICES, namespace, name), historyLink(SERVICES, namespace, name), deleteButton(app, SERVICES, service)),
         why(app.cluster.why(SERVICES, service, JSON.stringify([steps, backends]))),
-        addresses(app, service, forwarded),
+        !app.past && addresses(app, service, forwarded),
         section("The path of a request", state(...others), h("ol", { class: "path" }, pathSteps), h("ul", { class: "ends" }, ends)),
         facts([
           ["Type", service.spec?.type],

@@ -5,13 +5,15 @@ import { diff } from "../model/diff.js";
 import {
   ACTIONS, controllerRevisions, deploymentRevisions, health, images, labelsOf, pause, podsByWorkload, restart, scale, suspend, undo,
 } from "../model/workload.js";
+import { matches } from "../model/pod.js";
 import { podTemplateOf } from "../model/yaml.js";
 import { h } from "../view/dom.js";
 import { diffView } from "../view/diff.js";
 import { Filter } from "../view/filter.js";
+import { graphs } from "../view/graph.js";
 import {
-  action, badge, conditionsOf, count, deleteButton, eventsOf, facts, historyLink, link, problem, section, since, state, why,
-  withQuery, yamlLink,
+  action, badge, conditionsOf, count, deleteButton, eventsOf, facts, historyLink, link, mapLink, nameLink, problem, section, since,
+  state, why, withQuery, yamlLink,
 } from "../view/parts.js";
 import { Table, remembered } from "../view/table.js";
 import { podColumns, podKey } from "./pods.js";
@@ -43,11 +45,11 @@ export function workloadsPage(app) {
       style: "name",
       order: ({ workload }) => workload.metadata.name,
       cell: ({ resource, workload: { metadata } }) =>
-        h("a", { href: link("workloads", resource.plural, metadata.namespace ?? "", metadata.name), title: metadata.name }, metadata.name),
+        nameLink(link("workloads", resource.plural, metadata.namespace ?? "", metadata.name), metadata.name),
     },
     { title: "Kind", style: "kind wide", order: ({ resource }) => resource.kind, cell: ({ resource }) => resource.kind },
     { title: "Namespace", style: "kind wide", order: ({ workload }) => workload.metadata.namespace ?? "", cell: ({ workload }) => workload.metadata.namespace },
-    { title: "Ready", style: "short wide", cell: ({ progress }) => counts(progress) },
+    { title: "Ready", style: "short wide", cell: ({ progress }) => !app.past && counts(progress) },
     { title: "Status", style: "long", order: ({ progress }) => progress.text, cell: ({ progress }) => badge(progress.mood, progress.text) },
     { title: "Images", style: "wide", cell: ({ workload }) => h("span", { title: images(workload).join("\n") }, images(workload).join(", ")) },
     { title: "Age", style: "short wide", order: ({ workload }) => workload.metadata.creationTimestamp ?? "", cell: ({ workload }) => since(workload.metadata.creationTimestamp) },
@@ -61,7 +63,8 @@ export function workloadsPage(app) {
       const collections = WORKLOADS.map((resource) => app.cluster.watch(resource, app.namespace));
       const pods = app.cluster.watch(PODS, app.namespace);
       const rows = listed(pods.items, ...collections.map(({ items }) => items));
-      return [state(...collections), filter.view(rows), table.view(filter.rows(rows))];
+      const deploy = app.cluster.may("create", DEPLOYMENTS, app.namespace || "default") && h("a", { class: "button", href: link("deploy") }, "Deploy an image");
+      return [state(...collections), filter.view(rows, deploy), table.view(filter.rows(rows))];
     },
   };
 }
@@ -89,32 +92,38 @@ export function workloadPage(app, plural, namespace, name) {
       const workloads = app.cluster.watch(resource, namespace);
       /** @type {K8s.Workload | undefined} */
       const workload = workloads.get(namespace, name);
-      if (!workload) return [state(workloads), workloads.state === "live" && h("p", null, `There is no such ${resource.kind} any more.`)];
+      if (!workload) return [state(workloads), workloads.state === "live" && h("p", null, app.past ? `There was no such ${resource.kind} then.` : `There is no such ${resource.kind} any more.`)];
       const all = app.cluster.watch(PODS, namespace);
       const { metadata, status = {} } = workload;
       const pods = own(all.items, made ? app.cluster.watch(made, namespace).items : NONE, metadata.uid);
       const selector = Object.entries(labelsOf(resource, workload)).map(([key, value]) => `${key}=${value}`).join(",");
       const progress = health(resource, workload, pods);
+      const names = new Set(pods.map(({ metadata }) => metadata.name));
       return [
         h(
           "div",
           { class: "actions" },
           badge(progress.mood, progress.text),
           actions(app, resource, workload),
-          selector && h("a", { class: "button", href: withQuery(link("logs"), { namespace, selector }) }, "Logs"),
+          mapLink(resource, namespace, name),
+          selector && !app.past && h("a", { class: "button", href: withQuery(link("logs"), { namespace, selector }) }, "Logs"),
           yamlLink(resource, namespace, name),
           historyLink(resource, namespace, name),
           deleteButton(app, resource, workload),
         ),
-        why(app.cluster.why(resource, workload)),
+        state(workloads),
+        why(app.cluster.why(resource, workload, progress.text)),
         facts([
-          ["Ready", counts(progress)],
+          ["Ready", !app.past && counts(progress)],
           ["Images", images(workload).join(", ")],
           ["Selector", selector],
-          ["Created", since(metadata.creationTimestamp)],
+          ["Created", metadata.creationTimestamp && since(metadata.creationTimestamp)],
         ]),
-        ACTIONS.restart.has(resource) && revisions(workload),
-        section(`Pods (${pods.length})`, state(all), table.view(pods)),
+        !app.past && [
+          ACTIONS.restart.has(resource) && revisions(workload),
+          section(`Pods (${pods.length})`, state(all), table.view(pods)),
+          graphs(app.cluster.usage(namespace), ({ name, labels }) => names.has(name) || (selector !== "" && matches({ matchLabels: labelsOf(resource, workload) }, labels))),
+        ],
         conditionsOf(status.conditions),
         eventsOf(app, resource, namespace, name),
       ];

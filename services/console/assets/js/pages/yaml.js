@@ -97,6 +97,7 @@ export function yamlPage(app, group, version, plural, namespace, name) {
   return {
     title: `YAML of ${name}`,
     parents: [[plural, link("resources", group, version, plural, isNamespaced ? "namespaced" : "cluster")], [isNamespaced ? namespace : "", ""]],
+    stop: () => editor.stop(),
     view() {
       const mayWrite = app.cluster.may("update", resource, place);
       const isChanged = editor.text !== base;

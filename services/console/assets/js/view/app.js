@@ -3,9 +3,12 @@
 import { Api, asApiError, redeem, saveToken, savedToken, shareToken } from "../api/client.js";
 import { Cluster } from "../api/cluster.js";
 import { CHANGES_MS } from "../api/collection.js";
+import { PastCluster } from "../api/past.js";
 import { NAMESPACES } from "../api/resources.js";
 import { h, render } from "./dom.js";
+import { icon, logo } from "./icons.js";
 import { loginPage } from "./login.js";
+import { timeChooser, withoutPast } from "./time-travel.js";
 
 /** Ages grow, and documents get old. */
 const TICK_MS = 5_000;
@@ -21,18 +24,32 @@ const NAMESPACE = "forestay.namespace";
  * @property {() => void} [stop]
  */
 /** @typedef {(app: App, ...parts: string[]) => Page} PageMaker */
+/**
+ * @typedef {object} Route
+ * @property {string} path
+ * @property {PageMaker} make
+ * @property {string} [name] Those with a name are in the navigation.
+ * @property {Parameters<typeof icon>[0]} [icon]
+ * @property {PageMaker | "same" | "timeless" | "ends"} [past] What it shows at an earlier time. A timeless page shows the present;
+ *   "ends" leads all pages back to it.
+ */
 /** @typedef {{ text: string, action: string, resolve: (isYes: boolean) => void }} Question */
 
 export class App {
   /**
    * @param {HTMLElement} root
-   * @param {{ path: string, name?: string, make: PageMaker }[]} routes
+   * @param {Route[]} routes
    */
   constructor(root, routes) {
     this.root = root;
     this.routes = routes;
     this.api = new Api("");
-    this.cluster = new Cluster(this.api, () => this.changed());
+    this.present = new Cluster(this.api, () => this.changed());
+    /** @type {PastCluster | undefined} While pages show an earlier time. */
+    this.past = undefined;
+    /** When the user began to choose a time; 0 otherwise. */
+    this.choosingSince = 0;
+    this.isTimeless = false;
     this.user = "";
     /** @type {string[]} Those of the user. */
     this.groups = [];
@@ -41,6 +58,8 @@ export class App {
     this.loginError = "";
     /** @type {Page} */
     this.page = { title: "", view: () => "" };
+    /** How many pages were made: each has elements of its own. */
+    this.pages = 0;
     this.address = "";
     /** The entry of the browser's history, and how far each was scrolled: the way back leads to the same place. */
     this.entry = 0;
@@ -54,6 +73,28 @@ export class App {
     /** @type {ReturnType<typeof setTimeout> | undefined} */
     this.waiting = undefined;
     this.isMenuOpen = false;
+  }
+
+  /** What the page reads. */
+  get cluster() {
+    return (!this.isTimeless && this.past) || this.present;
+  }
+
+  /**
+   * Lets the pages show the cluster as it was.
+   *
+   * @param {number | undefined} time Undefined for now.
+   */
+  showAt(time) {
+    this.past?.stop();
+    this.past = time === undefined ? undefined : new PastCluster(this.api, () => this.changed(), time);
+    [this.choosingSince, this.address] = [0, ""];
+    this.navigate();
+  }
+
+  toggleTimeChooser() {
+    this.choosingSince = this.choosingSince ? 0 : Date.now();
+    this.update();
   }
 
   async start() {
@@ -106,8 +147,8 @@ export class App {
     saveToken(token);
     api.onrefused = () => this.logout("The server does not accept the token any more. Log in again.");
     this.api = api;
-    this.cluster.stop();
-    this.cluster = new Cluster(api, () => this.changed());
+    this.present.stop();
+    this.present = new Cluster(api, () => this.changed());
     this.navigate();
   }
 
@@ -118,7 +159,9 @@ export class App {
     this.page.stop?.();
     this.page = { title: "", view: () => "" };
     this.address = "";
-    this.cluster.stop();
+    this.present.stop();
+    this.past?.stop();
+    this.past = undefined;
     this.user = "";
     this.loginError = reason;
     this.update();
@@ -136,7 +179,14 @@ export class App {
     const parts = path.split("/").map(decodeURIComponent);
     const route = this.routes.find((route) => matchesRoute(route.path, parts)) ?? this.routes[0];
     const values = parts.filter((_, at) => route?.path.split("/")[at]?.startsWith(":"));
-    if (route) this.page = route.make(this, ...values);
+    if (route?.past === "ends") {
+      this.past?.stop();
+      this.past = undefined;
+    }
+    this.isTimeless = route?.past === "timeless";
+    const make = !this.past || typeof route?.past === "string" ? route?.make : route?.past;
+    this.page = make?.(this, ...values) ?? { title: route?.name ?? values.at(-1) ?? "", view: withoutPast };
+    this.pages += 1;
     this.isMenuOpen = false;
     document.title = `${this.page.title} · Forestay`;
     const known = history.state?.entry;
@@ -172,8 +222,8 @@ export class App {
    * @param {KeyboardEvent} event
    */
   find(event) {
-    const { target } = event;
-    const isTyping = target instanceof HTMLElement && target.matches("input, textarea, select");
+    const [target] = event.composedPath();
+    const isTyping = target instanceof HTMLElement && (target.matches("input, textarea, select") || target.isContentEditable);
     if (event.key !== "/" || event.ctrlKey || event.altKey || event.metaKey || isTyping) return;
     /** @type {HTMLInputElement | null} */
     const field = this.root.querySelector("main input[type=search]");
@@ -255,16 +305,16 @@ export class App {
   frame() {
     const first = this.address.split(/[/?]/)[0] || "overview";
     const current = { yaml: "resources", shell: "pods" }[first] ?? first;
-    const links = this.routes.filter(({ name }) => name).map(({ path, name }) => {
+    const links = this.routes.filter(({ name }) => name).map(({ path, name, icon: shapes }) => {
       const isCurrent = path === current;
-      return h("li", { key: path }, h("a", { href: `#/${path}`, "aria-current": isCurrent ? "page" : false }, name));
+      return h("li", { key: path }, h("a", { href: `#/${path}`, "aria-current": isCurrent ? "page" : false }, shapes && icon(shapes), name));
     });
     return [
       h("button", { class: "skip", onclick: () => this.root.querySelector("h1")?.focus() }, "Skip to the content"),
       h(
         "header",
         { class: "top" },
-        h("a", { class: "brand", href: "#/overview" }, "Forestay"),
+        h("a", { class: "brand", href: "#/overview", "aria-label": "Forestay" }, logo(), h("span", { class: "wide" }, "Forestay")),
         h(
           "button",
           {
@@ -279,16 +329,19 @@ export class App {
           "Menu",
         ),
         this.namespaceChooser(),
+        h("button", { title: "Show the cluster as it was", onclick: () => this.toggleTimeChooser() }, "Earlier"),
         h("span", { class: "user", title: this.user }, this.user),
         h("button", { onclick: () => this.logout("You have logged out.") }, "Log out"),
       ),
       h("nav", { id: "views", class: this.isMenuOpen ? "open" : "", "aria-label": "Views" }, h("ul", null, links)),
       h(
         "main",
-        { key: `page ${this.entry}` },
+        { key: `page ${this.pages}` },
+        (this.past !== undefined || this.choosingSince > 0) && timeChooser(this),
         this.trail(),
         h("h1", { tabindex: -1 }, this.page.title),
-        this.cluster.isSilent() && h("p", { class: "bad box", role: "alert" }, "No connection to the cluster: this may be out of date."),
+        this.past && this.isTimeless && h("p", { class: "quiet" }, "This page also shows what came later."),
+        this.present.isSilent() && h("p", { class: "bad box", role: "alert" }, "No connection to the cluster: this may be out of date."),
         this.page.view(),
       ),
       this.noticeList(),

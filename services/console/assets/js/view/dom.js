@@ -8,7 +8,7 @@
 /** @typedef {Dom.View} View */
 
 const SVG = "http://www.w3.org/2000/svg";
-const SVG_TAGS = new Set(["svg", "rect", "path", "line", "title", "g"]);
+const SVG_TAGS = new Set(["svg", "rect", "path", "line", "title", "g", "circle", "ellipse", "polyline", "polygon"]);
 /** Set on the object, since the attributes are only initial values. */
 const LIVE = new Set(["value", "checked", "disabled", "selected"]);
 
@@ -20,7 +20,8 @@ const shown = new WeakMap();
 
 /**
  * An element. Properties are its attributes; `onclick` and the like are functions, `key` names it among its siblings,
- * `style` holds CSS properties, and `mounted` is called with the node once it is on the page.
+ * `style` holds CSS properties, and `mounted` is called with the node once it is on the page. With `isForeign` a library
+ * fills the element.
  *
  * Views that are false or null keep their place, so that the siblings after them stay the same elements.
  *
@@ -153,7 +154,7 @@ function update(node, view) {
 function change(node, old, view) {
   shown.set(node, view);
   // First the children: the value of a select is one of them.
-  updateChildren(node, flatten(view.children));
+  if (!view.props.isForeign) updateChildren(node, flatten(view.children));
   for (const name of Object.keys(old.props)) {
     if (!(name in view.props)) set(node, name, undefined);
   }
@@ -171,7 +172,7 @@ function change(node, old, view) {
 function set(node, name, value) {
   /** @type {any} */
   const object = node;
-  if (name === "key" || name === "mounted") return;
+  if (name === "key" || name === "mounted" || name === "isForeign") return;
   if (name.startsWith("on")) {
     object[name] = value ?? null;
   } else if (LIVE.has(name)) {

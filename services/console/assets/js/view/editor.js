@@ -1,4 +1,4 @@
-// A text field for YAML that explains the field at the cursor.
+// An editor for YAML that explains the field at the cursor.
 
 import { Schemas } from "../api/schema.js";
 import { fieldAt } from "../model/yaml.js";
@@ -16,36 +16,44 @@ export class Editor {
     this.resource = resource;
     this.text = "";
     this.cursor = 0;
-    /** @type {HTMLTextAreaElement | undefined} */
+    /** @type {ReturnType<typeof import("./code.js").mount> | undefined} */
     this.field = undefined;
+    /** @type {{ text: string, isReadOnly: boolean } | undefined} What the field has. */
+    this.shown = undefined;
+  }
+
+  stop() {
+    this.field?.stop();
+  }
+
+  /** @param {HTMLElement} host */
+  async mount(host) {
+    try {
+      const { mount } = await import("./code.js");
+      if (!host.isConnected) return;
+      this.field = mount(host, (text, cursor) => {
+        [this.text, this.cursor] = [text, cursor];
+        if (this.shown) this.shown.text = text;
+        this.app.update();
+      });
+      this.app.update();
+    } catch (error) {
+      this.app.notify(`The editor cannot be loaded: reload the page. ${error}`, true);
+    }
   }
 
   /** @param {boolean} isReadOnly */
   view(isReadOnly) {
-    const changed = (/** @type {{ target: HTMLTextAreaElement }} */ { target }) => {
-      [this.text, this.cursor] = [target.value, target.selectionStart];
-      this.app.update();
-    };
+    if (this.field && (this.shown?.text !== this.text || this.shown.isReadOnly !== isReadOnly)) {
+      if (this.shown?.text !== this.text) this.cursor = 0;
+      this.shown = { text: this.text, isReadOnly };
+      this.field.show(this.text, this.cursor, isReadOnly);
+    }
     return h(
       "div",
-      { class: "editor" },
-      h("textarea", {
-        "aria-label": "YAML",
-        "aria-describedby": "help",
-        class: "code",
-        value: this.text,
-        readonly: isReadOnly,
-        spellcheck: "false",
-        autocapitalize: "off",
-        autocomplete: "off",
-        wrap: "off",
-        oninput: changed,
-        onkeydown: indent,
-        onkeyup: changed,
-        onclick: changed,
-        mounted: (/** @type {HTMLTextAreaElement} */ node) => (this.field = node),
-      }),
-      h("aside", { id: "help", "aria-label": "Help for the field at the cursor" }, this.help()),
+      { key: "editor", class: "editor" },
+      h("div", { class: "code", mounted: (/** @type {HTMLElement} */ node) => void this.mount(node) }),
+      h("aside", { "aria-label": "Help for the field at the cursor" }, this.help()),
     );
   }
 
@@ -56,12 +64,7 @@ export class Editor {
    * @param {string} name
    */
   write(word, name) {
-    const field = this.field;
-    if (!field || field.readOnly) return;
-    field.focus();
-    field.setSelectionRange(this.cursor - word.length, this.cursor);
-    // The only way that keeps the browser's undo.
-    document.execCommand("insertText", false, `${name}: `);
+    this.field?.replace(Math.max(0, this.cursor - word.length), this.cursor, `${name}: `);
   }
 
   help() {
@@ -95,19 +98,4 @@ export class Editor {
       ),
     ];
   }
-}
-
-/**
- * A new line begins where the last one did.
- *
- * @param {KeyboardEvent} event
- */
-function indent(event) {
-  const field = /** @type {HTMLTextAreaElement} */ (event.target);
-  if (event.key !== "Enter" || event.ctrlKey || event.isComposing || field.readOnly) return;
-  const line = field.value.slice(0, field.selectionStart).split("\n").at(-1) ?? "";
-  const spaces = /^ */.exec(line)?.[0] ?? "";
-  event.preventDefault();
-  // The only way that keeps the browser's undo.
-  document.execCommand("insertText", false, `\n${spaces}`);
 }

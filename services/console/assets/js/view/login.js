@@ -1,6 +1,7 @@
 // The page for those who have not logged in.
 
 import { h } from "./dom.js";
+import { logo } from "./icons.js";
 
 /** @param {import("./app.js").App} app */
 export function loginPage(app) {
@@ -12,7 +13,7 @@ export function loginPage(app) {
   return h(
     "main",
     { class: "login", key: "login" },
-    h("h1", null, "Forestay"),
+    h("h1", { class: "brand" }, logo(), "Forestay"),
     app.loginError && h("p", { class: "bad box", role: "alert" }, app.loginError),
     h(
       "form",

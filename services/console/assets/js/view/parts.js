@@ -40,7 +40,7 @@ export const link = (...parts) => `#/${parts.map(encodeURIComponent).join("/")}`
  * @param {string} kind
  * @param {string} namespace
  * @param {string} name
- * @param {string} [text]
+ * @param {View} [text]
  */
 export function objectLink(kind, namespace, name, text = name) {
   const workload = WORKLOADS.find((resource) => resource.kind === kind);
@@ -51,6 +51,23 @@ export function objectLink(kind, namespace, name, text = name) {
   const other = OTHERS.find((resource) => resource.kind === kind);
   return other ? h("a", { href: yamlAddress(other, namespace, name) }, text) : h("span", null, text);
 }
+
+/** Generated names differ in so many of their last characters. */
+const NAME_END = 6;
+
+/**
+ * A name that loses its middle where there is no room.
+ *
+ * @param {string} name
+ */
+export const shortened = (name) =>
+  h("span", { class: "shortened", title: name }, h("span", null, name.slice(0, -NAME_END)), h("span", null, name.slice(-NAME_END)));
+
+/**
+ * @param {string} href
+ * @param {string} name
+ */
+export const nameLink = (href, name) => h("a", { href, "aria-label": name }, shortened(name));
 
 /**
  * Names and values.
@@ -76,16 +93,27 @@ export const problem = (error) => error && h("p", { class: "bad box", role: "ale
 /**
  * Says that a list is still coming, cannot be read, or is no longer up to date.
  *
- * @param {import("../api/collection.js").Collection<any>[]} collections
+ * @param {import("../api/cluster.js").Listed[]} collections
  */
 export function state(...collections) {
   const broken = collections.find(({ error }) => error);
   if (broken?.error?.code === 403) {
     return h("p", { class: "bad box", role: "alert" }, broken.error.message, ". Choose a namespace in which you may read them.");
   }
+  if (broken?.error?.code === 400) return problem(broken.error);
   if (broken) return h("p", { class: "bad box", role: "alert" }, `${broken.error?.message} This may be out of date; trying again.`);
-  return collections.some(({ state }) => state === "loading") && h("p", { class: "quiet", role: "status" }, "Loading…");
+  if (collections.some(({ state }) => state === "loading")) return h("p", { class: "quiet", role: "status" }, "Loading…");
+  return gaps(collections.flatMap(({ warnings = [] }) => warnings));
 }
+
+/**
+ * What the history does not know of a time.
+ *
+ * @param {string[]} warnings
+ */
+export const gaps = (warnings) =>
+  warnings.length > 0 &&
+  h("details", { class: "quiet" }, h("summary", null, count(warnings.length, "gap"), " in the history"), warnings.map((text) => h("p", { key: text }, text)));
 
 /**
  * How much of something is used.
@@ -156,7 +184,14 @@ export function historyLink({ group, plural }, namespace, name) {
  * @param {string} namespace
  * @param {string} name
  */
-const yamlAddress = ({ group, version, plural }, namespace, name) => link("yaml", group || "core", version, plural, namespace || "-", name);
+export const mapLink = ({ kind }, namespace, name) => h("a", { class: "button", href: withQuery(link("map"), { namespace, of: `${kind}/${name}` }) }, "Its map");
+
+/**
+ * @param {K8s.Resource} resource
+ * @param {string} namespace
+ * @param {string} name
+ */
+export const yamlAddress = ({ group, version, plural }, namespace, name) => link("yaml", group || "core", version, plural, namespace || "-", name);
 
 /**
  * Why an object is not as it should be, with what helps.
@@ -169,13 +204,14 @@ export function why({ value, error }) {
 }
 
 /** @param {Why.Diagnosis} found */
-export function diagnosis({ cause, steps, remedies, unreadable, changes = [] }) {
+export function diagnosis({ cause, steps, remedies, unreadable, changes = [], readyUntil }) {
   // What has just been created has a cause, too, and no problem.
   const isProblem = steps.some((step) => step.isProblem);
   return h(
     "div",
     { class: isProblem ? "why" : "why normal" },
     h("p", { class: "cause" }, cause),
+    readyUntil && h("p", null, `It was ready until ${moment(new Date(readyUntil).toISOString())}.`),
     changes.map((one) => change(one, one.object.namespace ?? "")),
     remedies.map(({ text, command }, at) => h("div", { key: `remedy ${at}`, class: "remedy" }, h("p", null, text), command && commandLine(command))),
     steps.length > 0 &&
@@ -194,8 +230,9 @@ export function diagnosis({ cause, steps, remedies, unreadable, changes = [] }) 
  *
  * @param {Past.Change} one
  * @param {string} namespace One in which the user may read the history.
+ * @param {View} [more] Further buttons.
  */
-export function change(one, namespace) {
+export function change(one, namespace, more) {
   const { revision, time, user, program, verb, object } = one;
   const name = `${object.kind} ${object.name}`;
   const place = `${object.namespace ? ` in ${object.namespace}` : ""}${program ? ` with ${program}` : ""}`;
@@ -207,6 +244,7 @@ export function change(one, namespace) {
       "div",
       { class: "actions" },
       h("p", null, h("strong", null, user || "Somebody"), ` ${verb} `, h("strong", null, name), `${place}, `, since(new Date(time).toISOString()), " ago"),
+      more,
       h("a", { class: "button", href, "aria-label": `Undo change ${revision} of ${name}` }, "Undo…"),
     ),
     changeDetails(one),
@@ -264,6 +302,7 @@ function step({ object, finding, isProblem, evidence = [] }, at) {
  * @param {string} name
  */
 export function eventsOf(app, { kind }, namespace, name) {
+  if (app.past) return null;
   // The events of nodes are in the namespace "default".
   const events = app.cluster.watch(EVENTS, namespace || "default", {
     fieldSelector: `involvedObject.kind=${kind},involvedObject.name=${name}`,

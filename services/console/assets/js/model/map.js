@@ -1,0 +1,143 @@
+// The objects of applications, and what leads from one to another: Ingress, Service, workload, and its pods and files.
+
+import { matches, summary } from "./pod.js";
+import { health, podsByWorkload, templateOf } from "./workload.js";
+
+/** More pods of one workload are counted. */
+const PODS_MAX = 6;
+
+/**
+ * @typedef {object} Box
+ * @property {string} key "Kind/name"
+ * @property {string} kind "" for the count of more pods.
+ * @property {string} name
+ * @property {number} column
+ * @property {"good" | "busy" | "bad" | "done"} mood
+ * @property {string} text
+ * @property {string[]} next The keys of the boxes that it leads to.
+ */
+/** @typedef {{ boxes: (Box & { row: number })[], rows: number }} Application */
+/**
+ * @typedef {object} Objects Those of one namespace.
+ * @property {K8s.Ingress[]} ingresses
+ * @property {K8s.Service[]} services
+ * @property {{ resource: K8s.Resource, workload: K8s.Workload }[]} workloads
+ * @property {K8s.Pod[]} pods
+ * @property {(kind: string, name: string) => boolean} isMissing False where that is not known.
+ */
+
+/**
+ * @param {Objects} objects
+ * @returns {Application[]} What is connected belongs to one.
+ */
+export function applications(objects) {
+  const boxes = boxesOf(objects);
+  /** @type {Map<string, Set<string>>} */
+  const groups = new Map([...boxes.keys()].map((key) => [key, new Set([key])]));
+  for (const { key, next } of boxes.values()) {
+    for (const other of next) {
+      const [own, theirs] = [groups.get(key), groups.get(other)];
+      if (!own || !theirs || own === theirs) continue;
+      for (const member of theirs) groups.set(member, own.add(member));
+    }
+  }
+  return [...new Set(groups.values())].map((keys) => arranged([...keys].flatMap((key) => boxes.get(key) ?? []), boxes));
+}
+
+/** @param {Objects} objects */
+function boxesOf({ ingresses, services, workloads, pods, isMissing }) {
+  /** @type {Map<string, Box>} */
+  const boxes = new Map();
+  /** @type {(column: number, kind: string, name: string, state: Partial<Box>) => string} */
+  const add = (column, kind, name, state) => {
+    const key = state.key ?? `${kind}/${name}`;
+    if (!boxes.has(key)) boxes.set(key, { key, kind, name, column, mood: "done", text: "", next: [], ...state });
+    return key;
+  };
+  const addPod = (/** @type {number} */ column, /** @type {K8s.Pod} */ pod, /** @type {string[]} */ next = []) =>
+    add(column, "Pod", pod.metadata.name, { mood: summary(pod).mood, text: summary(pod).word, next });
+  const addUsed = (/** @type {K8s.PodSpec | undefined} */ spec) =>
+    used(spec).map(({ kind, name, isOptional }) => add(3, kind, name, isMissing(kind, name) ? { mood: isOptional ? "done" : "bad", text: "Missing" } : {}));
+
+  const owned = podsByWorkload(pods, workloads.map(({ workload }) => workload));
+  /** @type {{ key: string, labels?: K8s.Labels }[]} */
+  const served = [];
+  for (const { resource, workload } of workloads.filter(({ workload }) => !hasController(workload))) {
+    const { name, uid = "" } = workload.metadata;
+    const own = [...(owned.get(uid) ?? [])].sort((a, b) => Number(summary(b).mood === "bad") - Number(summary(a).mood === "bad"));
+    const next = own.slice(0, PODS_MAX).map((pod) => addPod(3, pod));
+    if (own.length > PODS_MAX) next.push(add(3, "", `and ${own.length - PODS_MAX} more pods`, { key: `more/${uid}` }));
+    const { mood, text } = health(resource, workload, own);
+    const template = templateOf(workload);
+    served.push({ key: add(2, resource.kind, name, { mood, text, next: [...next, ...addUsed(template?.spec)] }), labels: template?.metadata?.labels });
+    // Pods have more labels than their template.
+    for (const { metadata } of own) served.push({ key: `${resource.kind}/${name}`, labels: metadata.labels });
+  }
+  const ofWorkloads = new Set(workloads.flatMap(({ workload }) => (hasController(workload) ? [] : (owned.get(workload.metadata.uid ?? "") ?? []))));
+  for (const pod of pods.filter((pod) => !ofWorkloads.has(pod))) served.push({ key: addPod(2, pod, addUsed(pod.spec)), labels: pod.metadata.labels });
+  for (const { metadata, isPast, spec: { selector, type = "" } = {} } of services) {
+    const next = selector ? served.filter(({ labels }) => matches({ matchLabels: selector }, labels)).map(({ key }) => key) : [];
+    add(1, "Service", metadata.name, selector && next.length === 0 && !isPast ? { mood: "bad", text: "Selects nothing" } : { text: type, next });
+  }
+  for (const { metadata, spec = {} } of ingresses) {
+    const backends = [spec.defaultBackend, ...(spec.rules ?? []).flatMap(({ http }) => http?.paths ?? []).map(({ backend }) => backend)];
+    const names = new Set(backends.flatMap((backend) => backend?.service?.name ?? []));
+    const next = [...names].map((name) => add(1, "Service", name, isMissing("Service", name) ? { mood: "bad", text: "Missing" } : {}));
+    add(0, "Ingress", metadata.name, { text: (spec.rules ?? []).flatMap(({ host }) => host ?? []).join(", "), next });
+  }
+  return boxes;
+}
+
+/** @param {K8s.Any} object */
+const hasController = ({ metadata }) => metadata.ownerReferences?.some(({ controller }) => controller) ?? false;
+
+/** The fields of a pod that name an object, and its kind. @type {Record<string, string>} */
+const REFERENCES = {
+  configMap: "ConfigMap", configMapRef: "ConfigMap", configMapKeyRef: "ConfigMap",
+  secret: "Secret", secretRef: "Secret", secretKeyRef: "Secret",
+  persistentVolumeClaim: "PersistentVolumeClaim",
+};
+/** Every pod has it. */
+const ROOT_CA = "kube-root-ca.crt";
+
+/**
+ * The ConfigMaps, Secrets and claims that a part of a pod names.
+ *
+ * @param {unknown} value
+ * @returns {{ kind: string, name: string, isOptional: boolean }[]}
+ */
+function used(value) {
+  if (typeof value !== "object" || value === null) return [];
+  return Object.entries(value).flatMap(([field, inner]) => {
+    const kind = Object.hasOwn(REFERENCES, field) ? REFERENCES[field] : undefined;
+    const name = inner?.name ?? inner?.secretName ?? inner?.claimName;
+    if (!kind || typeof name !== "string") return used(inner);
+    return name === ROOT_CA ? [] : [{ kind, name, isOptional: inner.optional === true }];
+  });
+}
+
+/**
+ * Gives each box a row: that of the first one which it leads to, if that is free.
+ *
+ * @param {Box[]} own
+ * @param {Map<string, Box>} all
+ * @returns {Application}
+ */
+function arranged(own, all) {
+  const free = [0, 0, 0, 0];
+  /** @type {Map<string, Box & { row: number }>} */
+  const placed = new Map();
+  /** @type {(box: Box | undefined) => number} */
+  const place = (box) => {
+    if (!box || placed.has(box.key)) return Infinity;
+    const beside = Math.min(...box.next.map((key) => place(all.get(key))));
+    const row = Math.max(free[box.column] ?? 0, Number.isFinite(beside) ? beside : 0);
+    free[box.column] = row + 1;
+    placed.set(box.key, { ...box, next: [...new Set(box.next)], row });
+    return row;
+  };
+  own.toSorted((a, b) => a.column - b.column || a.key.localeCompare(b.key)).forEach(place);
+  const first = Math.min(...own.map(({ column }) => column));
+  const boxes = [...placed.values()].map((box) => ({ ...box, column: box.column - first }));
+  return { boxes: boxes.sort((a, b) => a.column - b.column || a.row - b.row), rows: Math.max(...free) };
+}

@@ -136,7 +136,7 @@ function arranged(own, all) {
     placed.set(box.key, { ...box, next: [...new Set(box.next)], row });
     return row;
   };
-  own.toSorted((a, b) => a.column - b.column || a.key.localeCompare(b.key)).forEach(place);
+  [...own].sort((a, b) => a.column - b.column || a.key.localeCompare(b.key)).forEach(place);
   const first = Math.min(...own.map(({ column }) => column));
   const boxes = [...placed.values()].map((box) => ({ ...box, column: box.column - first }));
   return { boxes: boxes.sort((a, b) => a.column - b.column || a.row - b.row), rows: Math.max(...free) };

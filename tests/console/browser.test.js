@@ -518,7 +518,7 @@ test("pages show the cluster as it was, and offer no change of it", async () => 
   assert.equal(await fact("Images").textContent(), "cart:1");
   assert.deepEqual(await page.getByRole("button", { name: /^(Scale|Delete|Restart)\b/ }).allTextContents(), []);
   await picture("past");
-  for (const [name, text] of [["Overview", "cart:1"], ["Services", "Not kept"], ["Pods", "This page has no past"], ["Namespaces", "kube-system"]]) {
+  for (const [name, text] of [["Overview", "cart:1"], ["Services", "Not kept"], ["Pods", "broken"], ["Nodes", "This page has no past"], ["Namespaces", "kube-system"]]) {
     await menu(name);
     await page.getByRole("main").getByText(text).first().waitFor();
     assert.equal(await page.getByRole("alert").count(), 0, name);

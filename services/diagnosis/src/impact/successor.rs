@@ -12,8 +12,6 @@ use proto::{
 
 use crate::snapshot::{Snapshot, Stored};
 
-const BACKOFF_LIMIT_DEFAULT: i32 = 6;
-
 pub fn is_controlled_by_kind<K: Kind>(pod: &Pod) -> bool {
     controller_of(pod.meta()).is_some_and(|owner| owner.kind == K::KIND && owner.api_version == K::API_VERSION)
 }
@@ -52,7 +50,8 @@ pub fn named_node<'a>(snapshot: &'a Snapshot, pod: &Pod) -> Option<&'a String> {
 /// may ignore them, or end the Job at once.
 pub fn exceeded_backoff_limit(job: &Job, ended: usize) -> Option<i32> {
     let spec = job::spec(job);
-    let limit = spec.backoff_limit.unwrap_or(BACKOFF_LIMIT_DEFAULT);
+    // The API server sets its default.
+    let limit = spec.backoff_limit?;
     let failed = job::status(job).failed.saturating_add(i32::try_from(ended).unwrap_or(i32::MAX));
     (spec.pod_failure_policy.is_none() && failed > limit).then_some(limit)
 }

@@ -24,7 +24,7 @@ use super::{
     successor::{self, is_controlled_by_kind},
 };
 use crate::{
-    plan::{Placer, PodPlan},
+    plan::{PodPlan, SchedulingSimulator},
     remedies::template_owner,
     report::{ObjectRef, Step},
     scheduling::cluster,
@@ -111,7 +111,7 @@ impl<'a> Trial<'a> {
         let Some(mut cluster) = cluster.filter(|_| !self.after.is_incomplete()) else { return (placed, unplaced) };
         ended.retain(|pod| is_scheduled(pod));
         ended.sort_by_key(|pod| Reverse(spec(pod).priority));
-        let mut placer = Placer { after: &mut self.after, cluster: &mut cluster };
+        let mut simulator = SchedulingSimulator { after: &mut self.after, cluster: &mut cluster };
         let mut problems: BTreeMap<ObjectRef, BTreeMap<String, String>> = BTreeMap::new();
         for old in ended {
             // The pods of a StatefulSet differ in their claims.
@@ -122,7 +122,7 @@ impl<'a> Trial<'a> {
                     PodPlan { problem: format!("Its template has the nodeName {node}."), ..PodPlan::default() }
                 }
                 Some(node) => PodPlan { node: node.clone(), ..PodPlan::default() },
-                None => placer.place(&successor::of(old), problems.entry(alike).or_default()),
+                None => simulator.place(&successor::of(old), problems.entry(alike).or_default()),
             };
             let victims = pod.evicts.iter().filter_map(|victim| victim.split_once('/'));
             self.down.extend(victims.map(|(namespace, name)| ObjectRef::named::<Pod>(namespace, name)));

@@ -22,7 +22,7 @@ use proto::{
 };
 
 pub use limits::Limits;
-pub(crate) use placement::Placer;
+pub(crate) use placement::SchedulingSimulator;
 pub use report::{Change, ObjectPlan, Plan, PodPlan};
 
 use crate::{

@@ -98,7 +98,7 @@ impl Trial<'_> {
         if let Err(problem) = self.quotas.take(pod) {
             return PodPlan { problem, ..PodPlan::default() };
         }
-        let found = Placer { after: self.after, cluster: self.cluster }.place(pod, problems);
+        let found = SchedulingSimulator { after: self.after, cluster: self.cluster }.place(pod, problems);
         if found.node.is_empty() {
             self.quotas.release(pod);
         }
@@ -107,12 +107,12 @@ impl Trial<'_> {
 }
 
 /// Puts pods where the scheduler would, in both views of the cluster.
-pub struct Placer<'a> {
+pub struct SchedulingSimulator<'a> {
     pub after: &'a mut Snapshot,
     pub cluster: &'a mut SchedulerSnapshot,
 }
 
-impl Placer<'_> {
+impl SchedulingSimulator<'_> {
     /// `problems` has the explanations of the scheduler's messages so far, for pods that are alike.
     pub fn place(&mut self, pod: &Pod, problems: &mut BTreeMap<String, String>) -> PodPlan {
         let (node, evicts) = match self.cluster.place(pod) {

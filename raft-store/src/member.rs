@@ -56,6 +56,7 @@ pub use relay::Question;
 pub(crate) use relay::Relay;
 pub(crate) use relocation::Relocation;
 pub use restore::{Restore, Restored};
+pub(crate) use watch::WatchPermission;
 
 use crate::{
     consensus::{self, Peers, RaftNode, RaftStatus},

@@ -100,6 +100,40 @@ async fn only_a_first_user_or_role_ends_the_way_back_to_an_older_build() {
     assert_eq!(anonymous(&cluster, 3).must("RoleList", json!({})).await["roles"], json!(["r"]));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn watch_ends_when_its_permission_is_revoked() {
+    let cluster = with_users().await;
+    let root = anonymous(&cluster, 1).log_in("root", "root").await.unwrap();
+    let keys = json!({"permType": "READ", "key": b("a/"), "range_end": b("a0")});
+    for (name, method, request) in [
+        ("u1", "UserDelete", json!({"name": "u1"})),
+        ("u2", "UserRevokeRole", json!({"name": "u2", "role": "u2"})),
+        ("u3", "RoleDelete", json!({"role": "u3"})),
+        ("u4", "RoleRevokePermission", json!({"role": "u4", "key": b("a/"), "range_end": b("a0")})),
+        ("u5", "UserChangePassword", json!({"name": "u5", "password": "new"})),
+    ] {
+        root.must("RoleAdd", json!({"name": name})).await;
+        root.must("RoleGrantPermission", json!({"name": name, "perm": keys})).await;
+        root.must("UserAdd", json!({"name": name, "password": name})).await;
+        root.must("UserGrantRole", json!({"user": name, "role": name})).await;
+        let user = anonymous(&cluster, 2).log_in(name, name).await.unwrap();
+        let mut watch = user.stream("Watch", json!({"create_request": {"key": b("a/k")}})).await.unwrap();
+        assert_eq!(watch.message().await.unwrap().unwrap()["created"], true);
+
+        root.must("RoleAdd", json!({"name": format!("unrelated-{name}")})).await;
+        root.must("Put", json!({"key": b("a/k")})).await;
+        assert!(watch.message().await.unwrap().unwrap()["events"].is_array(), "{method}");
+        let mut observer = user.stream("Observe", json!({"name": b("a")})).await.unwrap();
+        observer.message().await.unwrap().unwrap();
+
+        root.must(method, request).await;
+        root.must("Put", json!({"key": b("a/k")})).await;
+        let last = watch.message().await.unwrap().unwrap();
+        assert!(last["canceled"] == true && last["events"].is_null(), "{method}: {last}");
+        observer.message().await.unwrap_err();
+    }
+}
+
 struct Running(Child);
 
 impl Drop for Running {

@@ -8,9 +8,45 @@ use tonic::Status;
 
 use super::{Member, failed};
 use crate::{
-    state_machine::{EtcdError, auth::Access},
+    state_machine::{
+        EtcdError,
+        auth::{self, Access},
+    },
     watch::{WatchFilter, WatchUpdate, Watcher},
 };
+
+/// A caller's permission to read the keys of a watch. It can be revoked while the watch is open.
+pub(crate) struct WatchPermission {
+    /// Acts on behalf of the caller.
+    member: Member,
+    key: Vec<u8>,
+    range_end: Vec<u8>,
+    /// The number of user and role changes at the last successful check. `None` if authentication was disabled.
+    checked_at: Option<u64>,
+}
+
+impl WatchPermission {
+    /// Checks the permission again if users or roles have changed. Call this after reading an update and before sending it.
+    ///
+    /// # Errors
+    /// Returns an error if the caller may no longer read the keys.
+    pub(crate) fn recheck(&mut self) -> Result<(), Status> {
+        let applied_state = self.member.raft_node().applied_state();
+        if !applied_state.auth().is_enabled {
+            return Ok(());
+        }
+        let checked = applied_state.read(|view, position| {
+            let changes = auth::state(position).changes;
+            if self.checked_at == Some(changes) {
+                return Ok(Ok(changes));
+            }
+            let access = Access::Read(&self.key, &self.range_end);
+            Ok(self.member.check_access(view, position, access)?.map(|()| changes))
+        });
+        self.checked_at = Some(checked.map_err(failed)??);
+        Ok(())
+    }
+}
 
 impl Member {
     /// Watches a range of keys from any revision that is not compacted. The first response says `created`; all events
@@ -22,29 +58,38 @@ impl Member {
         &self,
         create: WatchCreateRequest,
     ) -> Result<BoxStream<'static, Result<WatchResponse, Status>>, Status> {
-        self.authorize_watch(&create).await?;
+        let permission = self.authorize_watch(&create).await?;
         let (first, watcher) = self.open_watch(&create);
         let member = self.clone();
-        let rest = stream::unfold((member, watcher), |(member, watcher)| async move {
-            let mut watcher = watcher?;
+        let open = watcher.map(|watcher| (watcher, permission));
+        let rest = stream::unfold((member, open), |(member, open)| async move {
+            let (mut watcher, mut permission) = open?;
             let update = tokio::select! {
                 update = watcher.next() => update,
                 () = member.until_corrupt() => return Some((Err(EtcdError::Corrupt.into()), (member, None))),
                 () = member.inner.shutdown.triggered() => return Some((Err(EtcdError::Stopped.into()), (member, None))),
             };
-            Some(match member.watch_response(update) {
+            Some(match permission.recheck().and_then(|()| member.watch_response(update)) {
                 Ok(response) if response.canceled => (Ok(response), (member, None)),
-                Ok(response) => (Ok(response), (member, Some(watcher))),
+                Ok(response) => (Ok(response), (member, Some((watcher, permission)))),
                 Err(status) => (Err(status), (member, None)),
             })
         });
         Ok(stream::iter(first.into_iter().map(Ok)).chain(rest).boxed())
     }
 
-    pub(crate) async fn authorize_watch(&self, create: &WatchCreateRequest) -> Result<(), Status> {
+    pub(crate) async fn authorize_watch(&self, create: &WatchCreateRequest) -> Result<WatchPermission, Status> {
         // An empty key means the smallest key.
         let key = if create.key.is_empty() { &[0][..] } else { &create.key };
-        self.authorize(Access::Read(key, &create.range_end)).await
+        let state = self.raft_node().applied_state().auth();
+        self.authorize(Access::Read(key, &create.range_end)).await?;
+        let checked_at = state.is_enabled.then_some(state.changes);
+        Ok(WatchPermission {
+            member: self.clone(),
+            key: key.to_vec(),
+            range_end: create.range_end.to_vec(),
+            checked_at,
+        })
     }
 
     /// The first responses of a watch, and the watcher unless the watch has already ended.

@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{EtcdService, OVERHEAD_BYTES, ResponseStream};
 use crate::{
-    member::{Credentials, Member},
+    member::{Credentials, Member, WatchPermission},
     state_machine::EtcdError,
     watch::Watcher,
 };
@@ -73,6 +73,11 @@ fn counted(answer: &WatchResponse) -> u32 {
     let len = |kv: &Option<KeyValue>| kv.as_ref().map_or(0, |kv| kv.key.len() + kv.value.len());
     let bytes: usize = answer.events.iter().map(|event| len(&event.kv) + len(&event.prev_kv)).sum();
     if bytes <= SMALL_RESPONSE_BYTES_MAX { 0 } else { bytes.min(RESPONSES_BYTES_MAX) as u32 }
+}
+
+/// Formats a status as Go does, because etcd's client compares this text.
+fn cancel_reason(status: &Status) -> String {
+    format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
 }
 
 struct Active {
@@ -170,10 +175,10 @@ impl Session {
     async fn create(&mut self, create: WatchCreateRequest) {
         let permitted =
             async { self.member.on_behalf_of(self.credentials.clone()).await?.authorize_watch(&create).await };
-        if let Err(status) = permitted.await {
-            // As Go prints a status: etcd's client compares this text.
-            return self.refuse(format!("rpc error: code = {:?} desc = {}", status.code(), status.message())).await;
-        }
+        let permission = match permitted.await {
+            Ok(permission) => permission,
+            Err(status) => return self.refuse(cancel_reason(&status)).await,
+        };
         let _progress_lock = self.progress_lock.clone().lock_owned().await;
         let has_keys = !crate::watch::WatchFilter::of(&create).is_empty();
         let Some(id) = (if has_keys { self.id_for(create.watch_id) } else { Some(NO_WATCH) }) else {
@@ -195,6 +200,7 @@ impl Session {
             send_budget: self.send_budget.clone(),
             revision_limit,
             watcher,
+            permission,
             bytes_max,
         };
         let watches = self.watches.clone();
@@ -296,13 +302,25 @@ struct WatchForwarder {
     send_budget: Arc<Semaphore>,
     revision_limit: watch::Receiver<i64>,
     watcher: Watcher,
+    permission: WatchPermission,
     bytes_max: Option<usize>,
 }
 
 impl WatchForwarder {
     async fn run(mut self) {
         loop {
-            let response = match self.member.watch_response(self.watcher.next().await) {
+            let update = self.watcher.next().await;
+            let response = match self.permission.recheck() {
+                Ok(()) => self.member.watch_response(update),
+                // The other watches of the stream may still be permitted.
+                Err(status) => Ok(WatchResponse {
+                    header: Some(self.member.header_now()),
+                    canceled: true,
+                    cancel_reason: cancel_reason(&status),
+                    ..WatchResponse::default()
+                }),
+            };
+            let response = match response {
                 Ok(response) => WatchResponse { watch_id: self.id, ..response },
                 Err(status) => {
                     let _ = self.responses.send(Err(status)).await;

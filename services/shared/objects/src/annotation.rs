@@ -84,6 +84,8 @@ pub const WIREGUARD_KEY: &str = "forestay.dev/wireguard-public-key";
 // Leases
 /// On a node's Lease: `cpu=<milli>m,memory=<bytes>`. The scheduler considers it beside the pods' requests.
 pub const MEASURED_USE: &str = "forestay.dev/measured-use";
+/// On a ControllerRevision: its pod template was invalid when it was created. Only the API server sets it, and it is permanent.
+pub const INVALID_TEMPLATE: &str = "forestay.dev/invalid-template";
 /// On a leader's Lease: `VERSION@SECONDS` of its last renewal. Leaders before version 0.3 leave it as it is.
 pub const RENEWED_BY: &str = "forestay.dev/renewed-by";
 /// On the scheduler's Lease: its profiles, as a KubeSchedulerConfiguration in JSON. Missing if it has no such file.

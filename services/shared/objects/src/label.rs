@@ -60,6 +60,8 @@ pub const SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";
 // Remote nodes
 /// On a node that accepts no connections, whatever the value. Its kubelet sets and removes it.
 pub const BEHIND_NAT: &str = "forestay.dev/behind-nat";
+/// Whether a node may relay WireGuard traffic between nodes behind NAT: "true" or "false". A node cannot set "true".
+pub const WIREGUARD_RELAY: &str = "node-restriction.kubernetes.io/wireguard-relay";
 
 // Volumes and containers
 /// The node that has a local volume's folder, or whose kubelet created a container.

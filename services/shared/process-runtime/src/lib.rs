@@ -5,6 +5,7 @@
 pub mod api_proxy;
 pub mod clock;
 pub mod connection_limit;
+pub mod drain;
 pub mod file_descriptors;
 pub mod grpc;
 pub mod hpack;

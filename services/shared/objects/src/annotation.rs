@@ -63,6 +63,10 @@ pub const VOLUME_FOLDERS: &str = "forestay.dev/volumes";
 /// Of a claim and its built-in volume: the deleted volume of a claim of the same name, whose files it begins with.
 pub const RESTORE_VOLUME: &str = "forestay.dev/restore-volume";
 
+// History
+/// On a Namespace that an undo creates: the uid of the deleted namespace that it restores.
+pub const RESTORED_FROM: &str = "forestay.dev/restored-from";
+
 // ResourceClaims
 /// Names the entry of a pod's `resourceClaims` for which a claim was made.
 pub const POD_CLAIM_NAME: &str = "resource.kubernetes.io/pod-claim-name";
